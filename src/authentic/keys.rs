@@ -65,7 +65,8 @@ impl SessionKeys {
     pub fn agree(&self, key: &PublicKey) -> Option<SharedSecret> {
         let own = self.secret.signing.as_ref()?;
         let shared = once::secret(own.verifying_key().as_bytes(), key, || match VerifyingKey::from_bytes(key) {
-            Ok(theirs) => theirs.to_montgomery().mul_clamped(own.to_scalar_bytes()).to_bytes(),
+            // The same point as by Montgomery's ladder, also in constant time, and with vector instructions where there are any.
+            Ok(theirs) => theirs.to_edwards().mul_clamped(own.to_scalar_bytes()).to_montgomery().to_bytes(),
             Err(_) => [0; 32],
         });
         // No key, or one of small order: everybody would know the secret.

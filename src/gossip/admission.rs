@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use crate::model::{Card, Record, Sender, Timestamp, can_be_told};
 
-use super::roster::Horizon;
+use super::horizon::Horizon;
 use super::scene::Scene;
 
 /// What becomes of a record that came.

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::authentic::{CHAIN_LINKS, ShownLink, is_its_accusers, is_its_owners, report_code};
-use crate::model::{Card, Departure, HashLink, NodeId, Record, Report, Sender, Suspicion, Timestamp, Version};
+use crate::model::{Card, Departure, HashLink, IdMap, NodeId, Record, Report, Sender, Suspicion, Timestamp, Version};
 
 use super::budget::Budget;
 use super::scene::Scene;
@@ -38,7 +38,7 @@ const YOUNGER_MAX: Duration = Duration::from_millis(500);
 /// What this host knows of the chains of others.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Authors {
-    known: BTreeMap<NodeId, Author>,
+    known: IdMap<Author>,
     /// By where they are.
     budgets: BTreeMap<Option<IpAddr>, Budget>,
 }
@@ -91,7 +91,7 @@ const GENUINE: Word = Word::Genuine { forger: None };
 impl Authors {
     /// `id` has left the table.
     pub fn forget(&mut self, id: NodeId) {
-        self.known.remove(&id);
+        self.known.remove(id);
     }
 
     /// Judges what was brought, which was made at `made`. A report gets the life to which it belongs.
@@ -135,7 +135,7 @@ impl Authors {
             (Some(_), None) | (None, Some(_)) => return Word::OfAnotherCard,
         };
         let shown = ShownLink { sequence: report.version.sequence, link: shows.link };
-        let known = self.known.get(&report.id).copied().filter(|author| author.anchor == signed.anchor);
+        let known = self.known.get(report.id).copied().filter(|author| author.anchor == signed.anchor);
         let last = known.map_or(ShownLink::of(signed), |author| author.shown);
         let (older, newer) = if shown.sequence > last.sequence { (last, shown) } else { (shown, last) };
         let Some(distance) = older.distance(newer.sequence.into()) else { return Word::OfAnotherCard };
@@ -187,7 +187,7 @@ impl Authors {
         let Version { incarnation, sequence: said } = departure.version;
         let is_the_last = incarnation == card.version.incarnation && u64::from(said) == sequence;
         let Some(end) = departure.end.filter(|_| is_the_last) else { return Word::Forged };
-        let last = self.known.get(&departure.id).filter(|author| author.anchor == signed.anchor);
+        let last = self.known.get(departure.id).filter(|author| author.anchor == signed.anchor);
         let last = last.map_or(ShownLink::of(signed), |author| author.shown);
         if !last.distance(sequence).is_some_and(|distance| self.may_cost(see.now, by, distance)) {
             return Word::Dropped;

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use crate::model::{Card, HostName, HostState, NodeId, StateCounts, Timestamp};
 
+use super::horizon::Horizon;
 use super::node::Node;
 use super::reach::Reachability;
-use super::roster::{Horizon, Host};
+use super::roster::Host;
 use super::scene::Scene;
 use super::{Event, Omission, Output, groups};
 

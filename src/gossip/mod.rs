@@ -58,6 +58,7 @@ mod examine;
 mod first_hops;
 mod greet;
 mod groups;
+mod horizon;
 mod inquiry;
 mod intake;
 mod join;

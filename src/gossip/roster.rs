@@ -5,14 +5,17 @@
 //! their repetition don't matter. Whether a record may be taken at all (its age, the limits, valid_ips) is
 //! asked before, in [`super::admission`].
 
+use std::borrow::BorrowMut;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::model::{
-    Card, Departure, HostState, NodeId, Record, Report, SessionId, Suspicion, Timestamp, UnknownRecord, Version,
+    Card, Departure, HostState, IdMap, NodeId, Record, Report, SessionId, Suspicion, Timestamp, UnknownRecord, Version,
 };
+
+use super::horizon::Horizon;
 
 /// Kinds of record that this version doesn't know, per host: what newer versions may add before this one is
 /// too old to take part.
@@ -29,36 +32,6 @@ pub(super) const SUSPICION_GRACE: Duration = Duration::from_millis(700);
 /// refutation that came over three hops looks a little older than it is. The silence that led to the
 /// suspicion is longer by far.
 const SUSPICION_SLACK: Duration = Duration::from_millis(300);
-
-/// What the ages of a host are compared with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Horizon {
-    /// The larger of the host's own interval and the median of the living.
-    pub interval: Duration,
-}
-
-impl Horizon {
-    /// Fresh up to this age.
-    pub fn fresh(self) -> Duration {
-        (self.interval * 2).max(Duration::from_secs(1))
-    }
-
-    /// Late up to this age, dead above it.
-    pub fn removal(self) -> Duration {
-        (self.interval * 6).max(Duration::from_secs(3))
-    }
-
-    /// A host that is not in the table enters it only when its news is younger: half the removal time, so
-    /// that no sync brings back a host which others are about to drop.
-    pub fn entry(self) -> Duration {
-        self.removal() / 2
-    }
-
-    /// Left and dead hosts are remembered this long, to keep old copies out.
-    pub fn tombstone(self) -> Duration {
-        self.removal() * 10
-    }
-}
 
 /// A record and when it was made, on this host's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,8 +62,9 @@ pub(super) struct Host {
     /// When the report came here: whatever age it claims, its host is not forgotten at once.
     report_came: Option<Timestamp>,
     pub unknown: Vec<Held<UnknownRecord>>,
-    pub departure: Option<Held<Departure>>,
-    pub suspicion: Option<Held<Suspicion>>,
+    /// Boxed, as the next one: few hosts have either.
+    pub departure: Option<Box<Held<Departure>>>,
+    pub suspicion: Option<Box<Held<Suspicion>>>,
     /// When the suspicion came here: the grace counts from then.
     pub suspicion_came: Timestamp,
     /// The newest version that was held when somebody who knew it too suspected the host: whatever age is said of that report, it
@@ -207,7 +181,7 @@ impl Host {
                 self.covered == Some(self.version()) && self.version().incarnation >= self.card_version().incarnation;
             is_known || self.newest().is_none_or(|made| made <= held.made.before(SUSPICION_SLACK))
         };
-        self.suspicion.as_ref().is_some_and(covers)
+        self.suspicion.as_deref().is_some_and(covers)
     }
 
     /// Whether such a suspicion counts here: it does not where the host was heard since, whatever its accuser heard.
@@ -287,7 +261,7 @@ impl Host {
                 }
                 let better = self.suspicion.as_ref().is_none_or(|held| (made, &suspicion) > (held.made, &held.record));
                 if better {
-                    self.suspicion = Some(Held { made, record: suspicion });
+                    self.suspicion = Some(Box::new(Held { made, record: suspicion }));
                 } else if already_doubted || !self.is_doubted() {
                     return Merged::Nothing;
                 }
@@ -322,13 +296,13 @@ impl Host {
 
 /// The lattice of one slot.
 fn merge_slot<R: Ord>(
-    slot: &mut Option<Held<R>>,
+    slot: &mut Option<impl BorrowMut<Held<R>> + From<Held<R>>>,
     made: Timestamp,
     record: R,
     version: impl Fn(&R) -> Version,
 ) -> Merged {
-    let Some(held) = slot else {
-        *slot = Some(Held { made, record });
+    let Some(held) = slot.as_mut().map(BorrowMut::borrow_mut) else {
+        *slot = Some(Held { made, record }.into());
         return Merged::News;
     };
     match version(&record).cmp(&version(&held.record)) {
@@ -354,18 +328,18 @@ fn merge_slot<R: Ord>(
 /// The table: every host that is known, this one included.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Roster {
-    hosts: BTreeMap<NodeId, Host>,
+    hosts: IdMap<Host>,
     /// Who is known at an address: at most [`HOSTS_PER_ADDRESS_MAX`], and this host.
     per_address: BTreeMap<IpAddr, Vec<NodeId>>,
 }
 
 impl Roster {
     pub fn get(&self, id: NodeId) -> Option<&Host> {
-        self.hosts.get(&id)
+        self.hosts.get(id)
     }
 
     pub fn get_mut(&mut self, id: NodeId) -> Option<&mut Host> {
-        self.hosts.get_mut(&id)
+        self.hosts.get_mut(id)
     }
 
     /// Where a host listens, as its card says.
@@ -375,7 +349,7 @@ impl Roster {
 
     /// In which session it speaks, as its card says.
     pub fn session_of(&self, id: NodeId) -> Option<SessionId> {
-        self.get(id)?.card.as_ref().map(|held| held.record.session)
+        SessionId::new(self.get(id)?.facts.session)
     }
 
     /// Whose suspicion takes it from the offer, where there is one.
@@ -386,19 +360,17 @@ impl Roster {
 
     /// In order of ids.
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, &Host)> {
-        self.hosts.iter().map(|(id, host)| (*id, host))
+        self.hosts.iter()
     }
 
     /// Hosts between two ids, both included, in order.
     pub fn range(&self, from: NodeId, to: NodeId) -> impl Iterator<Item = (NodeId, &Host)> {
-        // A range that ends before it begins, as a malformed question may have it, is empty.
-        let to = to.max(from);
-        self.hosts.range(from..=to).map(|(id, host)| (*id, host))
+        self.hosts.iter_from(from).take_while(move |(id, _)| *id <= to)
     }
 
     /// Changes what this host says of itself.
     pub fn put_own(&mut self, id: NodeId, put: impl FnOnce(&mut Host)) {
-        let host = self.hosts.entry(id).or_default();
+        let host = self.hosts.get_or_insert_with(id, Host::default);
         host.vouched = Vouched::Proven;
         put(host);
         host.note_facts();
@@ -410,7 +382,7 @@ impl Roster {
 
     /// `id` has shown that it is there. Returns whether that is news.
     pub fn prove(&mut self, id: NodeId) -> bool {
-        let Some(host) = self.hosts.get_mut(&id).filter(|host| host.card.is_some()) else { return false };
+        let Some(host) = self.hosts.get_mut(id).filter(|host| host.card.is_some()) else { return false };
         std::mem::replace(&mut host.vouched, Vouched::Proven) != Vouched::Proven
     }
 
@@ -423,7 +395,7 @@ impl Roster {
     /// A member at `voice` tells of `id`. Returns whether it is the second one, so that `id` counts from now on.
     pub fn vouch(&mut self, id: NodeId, voice: IpAddr) -> bool {
         let is_news = self.is_news_from(id, voice);
-        let Some(host) = self.hosts.get_mut(&id).filter(|_| is_news) else { return false };
+        let Some(host) = self.hosts.get_mut(id).filter(|_| is_news) else { return false };
         let is_second = host.vouched != Vouched::ByNobody;
         host.vouched = if is_second { Vouched::Proven } else { Vouched::By(voice) };
         is_second
@@ -446,7 +418,10 @@ impl Roster {
     /// Merges one record, made at `made`.
     pub fn merge(&mut self, now: Timestamp, made: Timestamp, record: Record) -> Merged {
         let id = record.id();
-        let host = self.hosts.entry(id).or_default();
+        let host = self.hosts.get_or_insert_with(id, Host::default);
+        if !matches!(record, Record::Card(_)) {
+            return host.merge(now, made, record);
+        }
         let before = host.card.as_ref().map(|held| held.record.endpoint.address);
         let life = host.card.as_ref().map(|held| held.record.session);
         let merged = host.merge(now, made, record);
@@ -463,7 +438,7 @@ impl Roster {
     }
 
     pub fn remove(&mut self, id: NodeId) -> Option<Host> {
-        let host = self.hosts.remove(&id)?;
+        let host = self.hosts.remove(id)?;
         self.note_address(id, host.card.as_ref().map(|held| held.record.endpoint.address), None);
         Some(host)
     }
@@ -479,7 +454,7 @@ impl Roster {
             suspicion: host.suspicion.clone(),
             ..Host::default()
         };
-        self.hosts.values().map(bare).collect()
+        self.hosts.iter().map(|(_, host)| bare(host)).collect()
     }
 
     fn note_address(&mut self, id: NodeId, before: Option<IpAddr>, after: Option<IpAddr>) {

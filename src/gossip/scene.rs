@@ -14,7 +14,8 @@ use crate::model::{
 
 use super::calendar::Calendar;
 use super::census::Census;
-use super::roster::{Horizon, Host, Roster};
+use super::horizon::Horizon;
+use super::roster::{Host, Roster};
 use super::{Event, Settings};
 
 /// A report may be a little late.

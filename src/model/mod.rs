@@ -9,6 +9,7 @@ mod card;
 mod checkup;
 mod claim;
 mod dice;
+mod id_map;
 mod message;
 mod networks;
 mod node;
@@ -24,6 +25,7 @@ pub use card::{Card, Endpoint, LABELS_MAX, Label, LabelError, NETWORK_ADDRESSES_
 pub use checkup::{Checkup, Examination, FileInUse, Given, IntervalInUse, PeerFinding, Reach, SeedFinding, SeedState};
 pub use claim::{Claim, ClaimAnswer};
 pub(crate) use dice::Dice;
+pub(crate) use id_map::IdMap;
 pub use message::{Destination, Inquiry, Known, Member, Message, Sender, Urgency, Verdict};
 pub use networks::{INTERFACES, NetworkList, NetworkListError};
 pub use node::{HOST_NAME_MAX, HostName, HostNameError, NodeId, PublicKey, SessionId, Version};

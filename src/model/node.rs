@@ -1,5 +1,6 @@
 //! Who a host is: its id, its name, the session in which it seals, and the version of what it says.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::net::IpAddr;
 use std::num::NonZeroU64;
@@ -11,7 +12,7 @@ use sha2::{Digest, Sha256};
 ///
 /// Everybody can check it from the card, so nobody can choose where in the ring, and in which group, it
 /// sits. 48 bits: among 10,000 hosts the chance of any two with one id is 2 in 10^7, and a salt fixes it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct NodeId([u8; 6]);
 
 impl NodeId {
@@ -47,7 +48,21 @@ impl NodeId {
     /// The id as a number of 48 bits, in ring order.
     #[must_use]
     pub fn as_u64(self) -> u64 {
-        self.0.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+        let [a, b, c, d, e, f] = self.0;
+        u64::from(u32::from_be_bytes([a, b, c, d])) << 16 | u64::from(u16::from_be_bytes([e, f]))
+    }
+}
+
+/// The order of its bytes, without the call of `memcmp` that a build for size makes of that.
+impl Ord for NodeId {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.as_u64().cmp(&other.as_u64())
+    }
+}
+
+impl PartialOrd for NodeId {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

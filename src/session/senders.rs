@@ -13,7 +13,7 @@ use super::keyring::KEYS_MAX;
 use super::pairs::PairKey;
 use super::recent::Recent;
 use super::window::{ReplayWindow, WINDOW};
-use crate::model::{Member, NodeId, SessionId, Timestamp};
+use crate::model::{IdMap, Member, NodeId, SessionId, Timestamp};
 use crate::wire::limits::HOSTS_MAX;
 
 /// Sessions of no member whose windows are kept, the most recently heard: as many as join at once.
@@ -57,7 +57,7 @@ struct Refused {
 /// All senders.
 #[derive(Clone, Debug)]
 pub(super) struct Senders {
-    members: BTreeMap<NodeId, Peer>,
+    members: IdMap<Peer>,
     /// Which members say that a session is theirs.
     claims: BTreeSet<(SessionId, NodeId)>,
     /// Of sessions that are claimed.
@@ -116,7 +116,7 @@ impl Peer {
 impl Senders {
     pub fn new() -> Self {
         Self {
-            members: BTreeMap::new(),
+            members: IdMap::default(),
             claims: BTreeSet::new(),
             claimed: BTreeMap::new(),
             strangers: Recent::new(STRANGERS_MAX),
@@ -127,16 +127,16 @@ impl Senders {
     }
 
     pub fn member(&self, id: NodeId) -> Option<&Peer> {
-        self.members.get(&id)
+        self.members.get(id)
     }
 
     /// The member that speaks in `session`. Where several claim it, the one at that address does.
     pub fn owner(&self, now: Timestamp, session: SessionId, address: IpAddr) -> Option<NodeId> {
         let claims = self.claims_on(session).take(CLAIMS_ASKED);
-        let mut owners = claims.filter(|id| self.members.get(id).is_some_and(|peer| peer.speaks_in(now, session)));
+        let mut owners = claims.filter(|id| self.members.get(*id).is_some_and(|peer| peer.speaks_in(now, session)));
         let first = owners.next()?;
         let lives_there = |id: &NodeId| {
-            let address_on_card = self.members.get(id).map(|peer| peer.address.ip().to_canonical());
+            let address_on_card = self.members.get(*id).map(|peer| peer.address.ip().to_canonical());
             address_on_card == Some(address.to_canonical())
         };
         if lives_there(&first) { Some(first) } else { owners.find(lives_there).or(Some(first)) }
@@ -144,7 +144,7 @@ impl Senders {
 
     /// Whether a member may say one more thing.
     pub fn take_budget(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.members.get_mut(&id).is_some_and(|peer| peer.budget.take(now, MEMBER))
+        self.members.get_mut(id).is_some_and(|peer| peer.budget.take(now, MEMBER))
     }
 
     /// Whether `counter` came in `session` before, or may have.
@@ -191,14 +191,14 @@ impl Senders {
 
     /// Whether a hello may go to a member that is not proven.
     pub fn may_greet(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.members.get_mut(&id).is_some_and(|peer| peer.greetings.take(now, GREETINGS))
+        self.members.get_mut(id).is_some_and(|peer| peer.greetings.take(now, GREETINGS))
     }
 
     /// A hello of ours was answered at `address`, in `session`: the members that it proves.
     pub fn prove(&mut self, address: SocketAddr, session: SessionId) -> Vec<NodeId> {
         let there: Vec<NodeId> = self.claims_on(session).take(CLAIMS_ASKED).collect();
         let mut is_there = |id: &NodeId| {
-            let peer = self.members.get_mut(id).filter(|peer| (peer.address, peer.session) == (address, session));
+            let peer = self.members.get_mut(*id).filter(|peer| (peer.address, peer.session) == (address, session));
             peer.map(|peer| peer.is_proven = true).is_some()
         };
         there.into_iter().filter(|id| is_there(id)).collect()
@@ -206,7 +206,7 @@ impl Senders {
 
     /// `member` is one, or what its card says has changed. `is_proven`: a hello of ours was answered there.
     pub fn admit(&mut self, now: Timestamp, member: &Member, is_proven: bool) {
-        let before = self.members.get(&member.id).copied();
+        let before = self.members.get(member.id).copied();
         if before.is_none() && self.members.len() >= HOSTS_MAX {
             return;
         }
@@ -244,7 +244,7 @@ impl Senders {
 
     /// It is a member no longer.
     pub fn dismiss(&mut self, id: NodeId) {
-        if let Some(peer) = self.members.remove(&id) {
+        if let Some(peer) = self.members.remove(id) {
             for session in peer.former.map(|former| former.session).into_iter().chain([peer.session]) {
                 self.release(session, id);
             }
@@ -271,14 +271,15 @@ impl Senders {
 
     /// The session and the key that `member` had until now, where it has others.
     pub fn pairing_before(&self, member: &Member) -> Option<(SessionId, PairKey)> {
-        let peer = self.members.get(&member.id).filter(|peer| peer.session != member.session)?;
+        let peer = self.members.get(member.id).filter(|peer| peer.session != member.session)?;
         Some((peer.session, peer.pairing?))
     }
 
     /// How what is said in `session` is sealed, where a member has it.
     pub fn pairing(&mut self, session: SessionId) -> Option<&mut PairKey> {
-        let id = self.claims_on(session).find(|id| self.members.get(id).is_some_and(|peer| peer.session == session))?;
-        self.members.get_mut(&id)?.pairing.as_mut()
+        let id =
+            self.claims_on(session).find(|id| self.members.get(*id).is_some_and(|peer| peer.session == session))?;
+        self.members.get_mut(id)?.pairing.as_mut()
     }
 
     fn claims_on(&self, session: SessionId) -> impl Iterator<Item = NodeId> {
@@ -330,7 +331,7 @@ impl Senders {
     #[cfg(test)]
     pub fn sizes(&self) -> [usize; 5] {
         let sessions = |peer: &Peer| peer.former.map(|former| former.session).into_iter().chain([peer.session]);
-        let said = self.members.iter().flat_map(|(id, peer)| sessions(peer).map(|session| (session, *id)));
+        let said = self.members.iter().flat_map(|(id, peer)| sessions(peer).map(move |session| (session, id)));
         assert_eq!(self.claims, said.collect());
         assert!(self.claimed.keys().all(|session| self.claims_on(*session).next().is_some()));
         [self.members.len(), self.claims.len(), self.claimed.len(), self.strangers.len(), self.aside.len()]

@@ -12,17 +12,18 @@ const WORDS: usize = (WINDOW / WORD) as usize;
 pub(super) struct ReplayWindow {
     /// One more than the highest counter that came; 0: none did.
     next: u64,
-    /// Counter c of the last [`WINDOW`] stands at bit c modulo [`WINDOW`].
-    seen: [u64; WORDS],
+    /// Counter c of the last [`WINDOW`] stands at bit c modulo [`WINDOW`]. None until one came: most members of a large
+    /// network never speak here.
+    seen: Option<Box<[u64; WORDS]>>,
 }
 
 impl ReplayWindow {
     /// Of a sender that has not been heard.
-    pub const EMPTY: Self = Self { next: 0, seen: [0; WORDS] };
+    pub const EMPTY: Self = Self { next: 0, seen: None };
 
     /// Of a sender of which only the highest counter is remembered.
     pub fn above(highest: u32) -> Self {
-        Self { next: u64::from(highest) + 1, seen: [u64::MAX; WORDS] }
+        Self { next: u64::from(highest) + 1, seen: Some(Box::new([u64::MAX; WORDS])) }
     }
 
     /// The highest counter that came.
@@ -43,7 +44,7 @@ impl ReplayWindow {
     pub fn mark(&mut self, counter: u32) {
         let counter = u64::from(counter);
         if counter >= self.next + WINDOW {
-            self.seen = [0; WORDS];
+            self.seen = None;
         } else {
             // What lies between has not come; its bits stand for counters that leave the window.
             let mut skipped = self.next;
@@ -60,11 +61,11 @@ impl ReplayWindow {
     }
 
     fn word(&self, counter: u64) -> u64 {
-        self.seen[place(counter)]
+        self.seen.as_ref().map_or(0, |seen| seen[place(counter)])
     }
 
     fn word_mut(&mut self, counter: u64) -> &mut u64 {
-        &mut self.seen[place(counter)]
+        &mut self.seen.get_or_insert_default()[place(counter)]
     }
 }
 

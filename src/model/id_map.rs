@@ -1,0 +1,146 @@
+//! A map with an entry for each host of a network.
+//!
+//! Ids are hashes, so an id says about where it stands among the others (interpolation search): a lookup touches two or three lines of
+//! memory, where a B-tree of 10,000 touches ten, and leaves a third of its nodes empty besides. Each report that comes is looked up.
+
+use super::node::NodeId;
+
+/// Room is added by this part of what there is: doubling would leave megabytes unused in the largest tables.
+const GROWTH_DIVISOR: usize = 8;
+
+/// Values by id, in the order of ids. Whatever ids somebody chooses, a lookup takes logarithmic time, and an insertion moves only the
+/// index: 12 bytes a host.
+#[derive(Clone, Debug)]
+pub(crate) struct IdMap<V> {
+    /// Sorted: each id, and which of the slots is its own.
+    index: Vec<(NodeId, u32)>,
+    slots: Vec<Option<V>>,
+    vacant: Vec<u32>,
+}
+
+impl<V> IdMap<V> {
+    pub fn len(&self) -> usize {
+        self.index.len()
+    }
+
+    pub fn get(&self, id: NodeId) -> Option<&V> {
+        let (_, slot) = self.index[self.search(id).ok()?];
+        self.slots[slot as usize].as_ref()
+    }
+
+    pub fn get_mut(&mut self, id: NodeId) -> Option<&mut V> {
+        let (_, slot) = self.index[self.search(id).ok()?];
+        self.slots[slot as usize].as_mut()
+    }
+
+    pub fn get_or_insert_with(&mut self, id: NodeId, new: impl FnOnce() -> V) -> &mut V {
+        self.slot(id).get_or_insert_with(new)
+    }
+
+    pub fn insert(&mut self, id: NodeId, value: V) {
+        *self.slot(id) = Some(value);
+    }
+
+    pub fn remove(&mut self, id: NodeId) -> Option<V> {
+        let (_, slot) = self.index.remove(self.search(id).ok()?);
+        self.vacant.push(slot);
+        self.slots[slot as usize].take()
+    }
+
+    /// In the order of ids.
+    pub fn iter(&self) -> impl Iterator<Item = (NodeId, &V)> {
+        self.iter_from(NodeId::from_bytes([0; 6]))
+    }
+
+    /// The same, without those before `first`.
+    pub fn iter_from(&self, first: NodeId) -> impl Iterator<Item = (NodeId, &V)> {
+        let (Ok(place) | Err(place)) = self.search(first);
+        self.index[place..].iter().filter_map(|(id, slot)| Some((*id, self.slots[*slot as usize].as_ref()?)))
+    }
+
+    /// In no particular order.
+    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+        self.slots.iter_mut().flatten()
+    }
+
+    /// The slot of `id`; a new one is for the caller to fill.
+    fn slot(&mut self, id: NodeId) -> &mut Option<V> {
+        let place = self.search(id).unwrap_or_else(|place| {
+            let slot = self.vacant.pop().unwrap_or_else(|| self.add_slot());
+            self.index.insert(place, (id, slot));
+            place
+        });
+        &mut self.slots[self.index[place].1 as usize]
+    }
+
+    fn add_slot(&mut self) -> u32 {
+        let slot = self.slots.len();
+        if slot == self.slots.capacity() {
+            self.slots.reserve_exact(1 + slot / GROWTH_DIVISOR);
+        }
+        self.slots.push(None);
+        u32::try_from(slot).expect("each table of hosts has a bound, far below that")
+    }
+
+    /// As `binary_search`, in a window that widens around where `id` should be.
+    fn search(&self, id: NodeId) -> Result<usize, usize> {
+        let len = self.index.len();
+        let share = |id: NodeId| (((id.as_u64() >> 16) * len as u64) >> 32) as usize;
+        let Some((found, _)) = self.index.get(share(id)) else { return Err(0) };
+        // Ids nearby are off their share by about as much as that one is.
+        let guess = (2 * share(id)).saturating_sub(share(*found)).min(len - 1);
+        let (mut low, mut high, mut step) = (guess, guess + 1, 2);
+        while low > 0 && self.index[low].0 > id {
+            (low, high, step) = (low.saturating_sub(step), low, 2 * step);
+        }
+        while high < len && self.index[high - 1].0 < id {
+            (low, high, step) = (high, (high + step).min(len), 2 * step);
+        }
+        let place = self.index[low..high].binary_search_by_key(&id, |(id, _)| *id);
+        place.map(|place| low + place).map_err(|place| low + place)
+    }
+}
+
+impl<V> Default for IdMap<V> {
+    fn default() -> Self {
+        Self { index: Vec::new(), slots: Vec::new(), vacant: Vec::new() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Spread over the ring, or crowded at its ends and in its middle, as a forger would have them.
+    fn id() -> impl Strategy<Value = NodeId> {
+        let spread = any::<u8>().prop_map(|first| [first, 0, 0, 0, 0, 0]);
+        let crowded =
+            (prop::sample::select(&[0, 127, 255][..]), 0..40u8).prop_map(|(at, last)| [at, at, at, at, at, last]);
+        prop_oneof![spread, crowded].prop_map(NodeId::from_bytes)
+    }
+
+    proptest! {
+        #[test]
+        fn it_is_an_ordered_map_that_needs_no_more_slots_than_it_ever_had_hosts(
+            changes in prop::collection::vec((id(), any::<Option<u8>>(), id()), 0..300),
+        ) {
+            let (mut map, mut model, mut most) = (IdMap::default(), BTreeMap::new(), 0);
+            for (id, value, asked) in changes {
+                if let Some(value) = value {
+                    map.insert(id, value);
+                    model.insert(id, value);
+                } else {
+                    prop_assert_eq!(map.remove(id), model.remove(&id));
+                }
+                most = most.max(model.len());
+                prop_assert_eq!((map.len(), map.slots.len()), (model.len(), most));
+                prop_assert_eq!(map.get(asked), model.get(&asked));
+                prop_assert!(map.iter_from(asked).eq(model.range(asked..).map(|(id, value)| (*id, value))));
+            }
+        }
+    }
+}
