@@ -78,6 +78,8 @@ pub(super) enum Word {
     Restored { forger: IpAddr },
     /// That of a host that says it of another one which it is not there to watch: only who can see for itself listens.
     OfAStranger,
+    /// That of an accuser that lacks many reports of its suspect. It may be an old one that somebody tells again.
+    Stale,
     /// It belongs to another card than the one that is here, or to none.
     OfAnotherCard,
     /// Nobody can tell, or it says nothing new.
@@ -204,18 +206,20 @@ impl Authors {
         let is_own_word = by.sender.member == Some(suspicion.by);
         let held = see.roster.get(suspicion.id).and_then(|host| host.suspicion.as_ref());
         let copied = held.filter(|held| held.record == *suspicion && !is_own_word);
+        let life = see.roster.get(suspicion.id).map(|host| host.version().incarnation);
         if suspicion.by == see.me
-            || is_old(see, suspicion)
+            || life > Some(suspicion.version.incarnation)
             || copied.is_some_and(|held| made > held.made.after(YOUNGER_MAX))
         {
             return Word::Dropped;
         }
-        if copied.is_some() {
+        if copied.is_some() && !is_old(see, suspicion) {
             return GENUINE;
         }
         match signed(suspicion.by) {
             Some(_) if !self.may_cost(see.now, by, SIGNATURE) => Word::Dropped,
             Some(accuser) if !is_its_accusers(suspicion, &accuser.key) => Word::Forged,
+            Some(_) | None if is_old(see, suspicion) => Word::Stale,
             // Where not all reach each other, others than its neighbours may watch a host.
             Some(_) if is_near(see, suspicion.id, suspicion.by) => GENUINE,
             Some(_) | None => Word::OfAStranger,
@@ -236,9 +240,18 @@ impl Authors {
 
 /// Whether a suspicion that `by` raises of `id` counts for all others.
 pub(super) fn counts_for_all(see: &Scene, id: NodeId, by: NodeId) -> bool {
-    let is_signed =
-        see.roster.get(id).and_then(|host| host.card.as_ref()).is_some_and(|held| held.record.signed.is_some());
-    !is_signed || is_near(see, id, by)
+    !is_signed(see, id) || is_near(see, id, by)
+}
+
+/// Whether this host is to raise anew the suspicion that it believes of `id`: the last reports of that host came after it, and whoever
+/// got those first does not take it. No stranger's word is made a neighbour's by that.
+pub(super) fn is_to_renew(see: &Scene, id: NodeId) -> bool {
+    let counted = |held: &Suspicion| [held.by, see.me].iter().all(|by| is_signed(see, *by) && is_near(see, id, *by));
+    see.roster.doubt(id).is_some_and(|held| is_signed(see, id) && is_old(see, held) && counted(held))
+}
+
+fn is_signed(see: &Scene, id: NodeId) -> bool {
+    see.roster.get(id).and_then(|host| host.card.as_ref()).is_some_and(|held| held.record.signed.is_some())
 }
 
 /// Whether `by` is one of the next few after `id`, those not counted that are suspected themselves.

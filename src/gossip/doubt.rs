@@ -14,6 +14,7 @@ use crate::model::{Destination, Dice, Message, NodeId, Record, Timestamp};
 use super::budget::Budget;
 use super::roster::Host;
 use super::scene::{Effect, Effects, Scene};
+use super::watch::WATCHERS;
 
 /// Pings before the grace of a suspicion is over, and their distance: at 30 % loss all are lost once in 15 times.
 const PINGS: u8 = 4;
@@ -38,11 +39,16 @@ const REPEATED_WITHIN: Duration = Duration::from_millis(500);
 /// part of a network in pieces.
 const ACCUSERS_MAX: usize = 16;
 
+/// Reports that are sent for stale suspicions, and such suspicions that are raised anew: so many at once, then one a second. Any member can tell old ones again.
+const UPDATES_BURST: u32 = 4;
+const UPDATES_PAUSE: Duration = Duration::from_secs(1);
+
 /// Suspicions that are being looked into.
 #[derive(Clone, Debug)]
 pub(super) struct Doubts {
     checks: BTreeMap<NodeId, Check>,
     budget: Budget,
+    updates: Budget,
     dice: Dice,
     due: Option<Timestamp>,
 }
@@ -69,7 +75,13 @@ impl Check {
 
 impl Doubts {
     pub fn new(now: Timestamp, dice: Dice) -> Self {
-        Self { checks: BTreeMap::new(), budget: Budget::new(now, CHECKS_BURST, CHECKS_PAUSE), dice, due: None }
+        Self {
+            checks: BTreeMap::new(),
+            budget: Budget::new(now, CHECKS_BURST, CHECKS_PAUSE),
+            updates: Budget::new(now, UPDATES_BURST, UPDATES_PAUSE),
+            dice,
+            due: None,
+        }
     }
 
     pub fn due(&self) -> Option<Timestamp> {
@@ -119,6 +131,25 @@ impl Doubts {
             self.pass_suspicion(see, id, out);
         }
         self.tick(see, out);
+    }
+
+    /// A suspicion of `id` came that lacks too many of its reports to count here. Its watchers may believe it, and raise no other: one of
+    /// them gets the last report, and so raises one that counts, or learns that `id` lives.
+    pub fn update_a_watcher(&mut self, see: &Scene, id: NodeId, out: &mut Effects) {
+        if see.roster.doubt(id).is_some() || !self.updates.take(see.now) {
+            return;
+        }
+        let (before, after) = see.census.ring.split_at(see.census.ring.partition_point(|other| *other <= id));
+        let others = after.iter().chain(before).copied().filter(|other| ![id, see.me].contains(other));
+        if let Some(watcher) = self.dice.pick(&others.take(WATCHERS).collect::<Vec<_>>()) {
+            let records = see.roster.report_of(see.now, id).into_iter().collect();
+            out.push(Effect::Send(Destination::Member(*watcher), Message::Bundle { records }));
+        }
+    }
+
+    /// Whether a stale suspicion may be raised anew now; it counts as raised.
+    pub fn may_renew(&mut self, now: Timestamp) -> bool {
+        self.updates.take(now)
     }
 
     /// This host suspects `id` itself: where it hears it after all, the suspect shall know.
@@ -310,6 +341,15 @@ mod tests {
         }
         assert_eq!(until, 25);
         assert_eq!(doubts.due(), None);
+    }
+
+    #[test]
+    fn of_many_stale_suspicions_four_bring_a_watcher_the_last_report() {
+        let stage = Stage::new(9);
+        let (mut doubts, mut out) = (doubts(&stage), Effects::new());
+        (0..100).for_each(|_| doubts.update_a_watcher(&stage.see(), stage.id(2), &mut out));
+        let (told, watchers) = (sent_to(&out, is_told), [3, 4, 5].map(|host| stage.id(host)));
+        assert!(told.len() == 4 && told.iter().all(|id| watchers.contains(id)), "{out:?}");
     }
 
     #[test]

@@ -133,7 +133,7 @@ impl Peers<'_> {
         }
         let any = *dice.pick(&see.census.living)?;
         let group = groups::members(&see.census.living, any, see.census.bits).iter().copied();
-        self.first_hops.first(see, group.filter(|id| *id != see.me && self.answers(*id)))
+        self.first_hops.first(see, group.filter(|id| *id != see.me && self.answers(*id) && !see.is_suspect(*id)))
     }
 }
 

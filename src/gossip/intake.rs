@@ -71,7 +71,11 @@ impl Node {
                     self.out.push(Output::Forged(forger));
                     self.roster.get_mut(id).into_iter().for_each(|host| host.report = None);
                 }
-                Word::OfAStranger if self.watches_for(now, id) => continue,
+                Word::OfAStranger | Word::Stale if self.watches_for(now, id) => continue,
+                Word::Stale => {
+                    self.rule(now, |rules, see, out| rules.doubts.update_a_watcher(see, id, out));
+                    continue;
+                }
                 // Nor does it take the place of one that counts.
                 Word::OfAStranger if self.roster.doubted_by(id).is_none() && self.can_look(now, id) => {}
                 Word::OfAStranger | Word::Dropped => continue,
@@ -114,8 +118,6 @@ impl Node {
                 self.forget_a_strangers_word(now, id);
             }
             let doubt = self.roster.doubted_by(id);
-            // Whoever accused a host may take that back with a record of the host's.
-            let may_relay = is_origin || is_report && origin.is_some() && doubt == origin;
             let life = value.version().incarnation;
             let named = if let Record::Card(card) = &value { Some(card.session) } else { None };
             let merged = self.roster.merge(now, made, value);
@@ -143,17 +145,22 @@ impl Node {
                 }
                 Merged::Outdated(_) | Merged::Conflicting(_) => {}
             }
-            if may_relay && !matches!(merged, Merged::Outdated(_)) {
+            // Whoever accused a host may take that back with a record of the host's.
+            let takes_back = is_report && origin.is_some() && doubt == origin && self.roster.doubt(id).is_none();
+            if (is_origin || takes_back) && !matches!(merged, Merged::Outdated(_)) {
                 taken.origins.push(item);
             }
             if is_suspicion {
                 self.weigh_suspicion(now, id);
             } else if merged == Merged::News {
-                self.note_life(now, id, made);
+                // One report may have been kept back: it does not make all watchers of a suspect leave it to others.
+                if doubt.is_none_or(|by| by == self.rules.own.id()) {
+                    self.note_life(now, id, made);
+                }
                 if is_report && sender.member != Some(id) {
                     self.note_hearsay(now, id);
                 }
-                self.suspicion_was_refuted(now, id);
+                self.review_suspicion(now, id);
             }
             if is_report
                 && merged == Merged::News

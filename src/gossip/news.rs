@@ -11,9 +11,14 @@ impl Roster {
     /// The newest report of a host, and its records of kinds that this version doesn't know.
     pub fn news_about(&self, now: Timestamp, id: NodeId) -> Vec<Aged<Record>> {
         let Some(host) = self.get(id) else { return Vec::new() };
-        let report = host.report.iter().map(|held| Aged::at(now, held.made, Record::Report(held.record.clone())));
         let unknown = host.unknown.iter().map(|held| Aged::at(now, held.made, Record::Unknown(held.record.clone())));
-        report.chain(unknown).collect()
+        self.report_of(now, id).into_iter().chain(unknown).collect()
+    }
+
+    /// The report alone.
+    pub fn report_of(&self, now: Timestamp, id: NodeId) -> Option<Aged<Record>> {
+        let held = self.get(id)?.report.as_ref()?;
+        Some(Aged::at(now, held.made, Record::Report(held.record.clone())))
     }
 
     /// The card of a host.

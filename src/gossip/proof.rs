@@ -122,7 +122,7 @@ impl Proofs {
     /// Where places are few, those that are there must show it too.
     fn ask_the_unproven(&mut self, see: &Scene, address: IpAddr, out: &mut Effects) {
         if see.roster.is_crowded(address) {
-            let there = see.roster.at_address(address).iter().copied();
+            let there = see.roster.at_address(address);
             let unproven = there.filter(|id| !see.roster.is_proven(*id));
             let addresses: Vec<SocketAddr> = unproven.filter_map(|id| see.roster.socket_of(id)).collect();
             addresses.into_iter().for_each(|address| self.ask_who_is_at(see.now, address, None, out));
@@ -175,9 +175,9 @@ impl Proofs {
 
     /// Of the hosts at a crowded address the one that has shown least that it is there; none where all have.
     pub fn least_proven(see: &Scene, address: IpAddr) -> Option<NodeId> {
-        let unproven = see.roster.at_address(address).iter().filter_map(|id| {
-            let host = see.roster.get(*id).filter(|host| *id != see.me && !host.is_proven())?;
-            Some((host.heard, host.life_came(), *id))
+        let unproven = see.roster.at_address(address).filter_map(|id| {
+            let host = see.roster.get(id).filter(|host| id != see.me && !host.is_proven())?;
+            Some((host.heard, host.life_came(), id))
         });
         unproven.min().map(|(.., id)| id)
     }

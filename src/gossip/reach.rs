@@ -25,10 +25,14 @@ const UNHEARD_MIN: Duration = Duration::from_secs(2);
 /// Who was pinged answers within this, however busy it is.
 const ANSWER_WAIT: Duration = Duration::from_secs(1);
 
+/// Pings of a question, all within that time, until one is answered. Loss must not pass for a closed way: who is out of reach is not
+/// watched, and has this host look at 64 more. At 30 % loss all eight bring nothing once in 200 times.
+const QUESTION_PINGS: u8 = 8;
+const QUESTION_PAUSE: Duration = Duration::from_millis(125);
+
 /// All are looked at together at most this often, and so many of them; who was heard just now needs no look.
 const LOOK_AROUND_PAUSE: Duration = Duration::from_secs(10);
 const LOOKED_AT_MAX: usize = 64;
-const LOOK_AROUND_PINGS: u32 = 2;
 const HEARD_JUST_NOW: Duration = Duration::from_secs(1);
 
 /// What this host knows of its ways to others.
@@ -37,6 +41,8 @@ pub(super) struct Reachability {
     dice: Dice,
     /// Since when a host has answered no ping.
     unanswered: BTreeMap<NodeId, Timestamp>,
+    /// Who is being asked: when the next ping goes, and how many are left.
+    questions: BTreeMap<NodeId, (Timestamp, u8)>,
     /// Who is out of reach, and when it was pinged last.
     lost: BTreeMap<NodeId, Timestamp>,
     /// Who spoke elsewhere and not here, and when its answer to this host's pings is overdue.
@@ -50,6 +56,7 @@ impl Reachability {
         Self {
             dice,
             unanswered: BTreeMap::new(),
+            questions: BTreeMap::new(),
             lost: BTreeMap::new(),
             missed: BTreeMap::new(),
             ping_due: None,
@@ -72,7 +79,8 @@ impl Reachability {
     }
 
     pub fn due(&self) -> Option<Timestamp> {
-        self.missed.values().copied().chain(self.ping_due).min()
+        let questions = self.questions.values().map(|(next, _)| *next);
+        questions.chain(self.missed.values().copied()).chain(self.ping_due).min()
     }
 
     /// Pings that began at `since` were not answered.
@@ -143,10 +151,11 @@ impl Reachability {
 
     /// Asks `id` whether it answers: if it speaks later, and has not, it is out of reach.
     pub fn question(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
-        self.note_silence(id, now.after(ANSWER_WAIT));
-        for _ in 0..LOOK_AROUND_PINGS {
-            self.ping(id, out);
+        if !self.is_silent(id) {
+            self.questions.insert(id, (now.after(QUESTION_PAUSE), QUESTION_PINGS - 1));
         }
+        self.note_silence(id, now.after(ANSWER_WAIT));
+        self.ping(id, out);
     }
 
     /// Something of `id` opened that may be no answer: is it in reach again?
@@ -159,12 +168,14 @@ impl Reachability {
 
     /// `id` answered this host; whether it was out of reach.
     pub fn answered(&mut self, id: NodeId) -> bool {
+        self.questions.remove(&id);
         self.unanswered.remove(&id);
         self.missed.remove(&id);
         self.lost.remove(&id).is_some()
     }
 
     pub fn tick(&mut self, see: &Scene, out: &mut Effects) {
+        self.ask_again(see.now, out);
         let overdue: Vec<NodeId> = self.missed.iter().filter(|(_, due)| **due <= see.now).map(|(id, _)| *id).collect();
         for id in overdue {
             let asked = self.missed.remove(&id).map(|due| due.before(ANSWER_WAIT));
@@ -182,6 +193,16 @@ impl Reachability {
         }
         let pause = (see.settings.interval / PING_DIVISOR).clamp(PING_PAUSE_MIN, PING_PAUSE_MAX);
         self.ping_due = longest.map(|_| see.now.after(pause));
+    }
+
+    fn ask_again(&mut self, now: Timestamp, out: &mut Effects) {
+        let mut asked = Vec::new();
+        for (id, (next, left)) in self.questions.iter_mut().filter(|(_, (next, _))| *next <= now) {
+            (*next, *left) = (now.after(QUESTION_PAUSE), *left - 1);
+            asked.push(*id);
+        }
+        self.questions.retain(|_, (_, left)| *left > 0);
+        asked.into_iter().for_each(|id| self.ping(id, out));
     }
 
     fn ping_lost(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
@@ -221,6 +242,22 @@ mod tests {
     }
 
     #[test]
+    fn a_question_is_eight_pings_within_a_second_or_as_many_as_it_takes() {
+        for (answered, pings) in [(1, 1), (3, 3), (usize::MAX, 8)] {
+            let (mut stage, mut reach, mut out) = (Stage::new(5), reach(), Effects::new());
+            reach.question(stage.now, stage.id(2), &mut out);
+            for _ in 0..999 {
+                if out.len() == answered {
+                    reach.answered(stage.id(2));
+                }
+                stage.pass(1);
+                reach.tick(&stage.see(), &mut out);
+            }
+            assert_eq!((sent_to(&out, is_ping).len(), reach.due()), (pings, None));
+        }
+    }
+
+    #[test]
     fn who_answers_is_in_reach_again() {
         let (mut stage, mut reach, mut out) = (Stage::new(5), reach(), Effects::new());
         let id = stage.id(2);
@@ -255,7 +292,7 @@ mod tests {
         let id = stage.id(1);
         reach.is_not_heard_by(&stage.see(), id, &mut out);
         reach.is_not_heard_by(&stage.see(), id, &mut out);
-        assert_eq!(sent_to(&out, is_ping), [id, id], "it is asked once, with two pings");
+        assert_eq!(sent_to(&out, is_ping), [id], "it is asked once");
         stage.pass(999);
         stage.publishes(1);
         reach.tick(&stage.see(), &mut out);
@@ -271,8 +308,10 @@ mod tests {
         let (mut stage, mut reach, mut out) = (Stage::new(5), reach(), Effects::new());
         let id = stage.id(1);
         reach.is_not_heard_by(&stage.see(), id, &mut out);
-        stage.pass(5_000);
-        reach.tick(&stage.see(), &mut out);
+        for _ in 0..50 {
+            stage.pass(100);
+            reach.tick(&stage.see(), &mut out);
+        }
         assert!(!reach.is_lost(id) && reach.is_silent(id));
         assert_eq!(reach.due(), None);
     }
@@ -293,7 +332,7 @@ mod tests {
         assert_eq!(out, []);
         stage.pass(1);
         reach.hearsay(&stage.see(), stage.id(2), &mut out);
-        assert_eq!(sent_to(&out, is_ping).len(), 2);
+        assert_eq!(sent_to(&out, is_ping).len(), 1);
         // In groups hosts hear of most others by relays only.
         out.clear();
         stage.census.bits = 3;

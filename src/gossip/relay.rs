@@ -29,6 +29,9 @@ const URGENT_HOLD: Duration = Duration::from_millis(100);
 const URGENT_BURST: u32 = 3;
 const URGENT_PAUSE: Duration = Duration::from_millis(500);
 
+/// Those with nothing but loads are rarer: a job that starts everywhere leaves room for suspicions and their refutations.
+const LOADS_PAUSE: Duration = Duration::from_millis(750);
+
 /// Urgent news of one origin, in bytes that a relay tells for it: so much at once, and then two kilobytes a second. A card in
 /// the largest group is 23 kB.
 const ORIGIN_BURST: u32 = 32;
@@ -64,7 +67,7 @@ pub(super) struct Item {
     rank: u8,
     kind: u32,
     pub id: NodeId,
-    version: Version,
+    pub version: Version,
 }
 
 impl Item {
@@ -120,6 +123,7 @@ pub(super) struct Relay {
     urgent: BTreeMap<Topic, (Item, u8)>,
     urgent_due: Option<Timestamp>,
     urgent_budget: Budget,
+    loads_budget: Budget,
     /// The newest version of what was told, and when.
     told: BTreeMap<Topic, (Version, Timestamp)>,
     origins: BTreeMap<NodeId, Budget>,
@@ -149,6 +153,7 @@ impl Relay {
             urgent: BTreeMap::new(),
             urgent_due: None,
             urgent_budget: Budget::new(now, URGENT_BURST, URGENT_PAUSE),
+            loads_budget: Budget::new(now, URGENT_BURST, LOADS_PAUSE),
             told: BTreeMap::new(),
             origins: BTreeMap::new(),
             repeats: Vec::new(),
@@ -204,6 +209,15 @@ impl Relay {
         self.urgent_due = Some(self.urgent_due.map_or(due, |earlier| earlier.min(due)));
     }
 
+    /// `item` is handed over so many times more. What waits already is not put off by that.
+    fn repeat(&mut self, now: Timestamp, item: Item, left: u8) {
+        if self.repeats.is_empty() {
+            self.repeats_due = now.after(REPEAT_PAUSE);
+        }
+        self.repeats.retain(|repeat| repeat.item.topic() != item.topic());
+        self.repeats.push(Repeat { item, left });
+    }
+
     /// Hands this host's own report to one relay of each group.
     pub fn hand_over_report(&mut self, see: &Scene, by: &mut Fanout) {
         self.handed_to.clear();
@@ -223,8 +237,7 @@ impl Relay {
                     self.repeats_told.clear();
                 }
                 by.hand_over(see, Urgency::Urgent, &news, &mut self.repeats_told);
-                self.repeats.push(Repeat { item, left: REPEATS - 1 });
-                self.repeats_due = see.now.after(REPEAT_PAUSE);
+                self.repeat(see.now, item, REPEATS - 1);
             }
             Record::Report(_) | Record::Card(_) | Record::Unknown(_) => {
                 let mut relays = Vec::new();
@@ -241,8 +254,7 @@ impl Relay {
                             self.repeats_told.clear();
                         }
                         self.repeats_told.append(&mut relays);
-                        self.repeats.push(Repeat { item, left: 1 });
-                        self.repeats_due = see.now.after(REPEAT_PAUSE);
+                        self.repeat(see.now, item, 1);
                     }
                 }
             }
@@ -262,8 +274,7 @@ impl Relay {
         by.hand_over(see, Urgency::Urgent, &news_of(see, item), &mut self.repeats_told);
         if see.census.bits < groups::DIRECT {
             self.hold_urgent(see.now, item, see.census.bits);
-            self.repeats.push(Repeat { item, left: 1 });
-            self.repeats_due = see.now.after(REPEAT_PAUSE);
+            self.repeat(see.now, item, 1);
         }
     }
 
@@ -344,6 +355,13 @@ impl Relay {
         if ready.is_empty() {
             return;
         }
+        let is_load =
+            |item: &Item| item.is_report() && see.roster.get(item.id).is_some_and(|host| host.suspicion.is_none());
+        if ready.values().all(|(item, _)| is_load(item)) && !self.loads_budget.take(see.now) {
+            // Soon, since one of them may turn out to be a refutation.
+            self.urgent_due = Some(self.loads_budget.ready().min(see.now.after(URGENT_HOLD)));
+            return;
+        }
         if !self.urgent_budget.take(see.now) {
             self.urgent_due = Some(self.urgent_budget.ready());
             return;
@@ -396,9 +414,10 @@ impl Fanout<'_> {
                 used.retain(|id| !group.contains(id));
                 free = group.iter().copied().filter(|id| *id != see.me).collect();
             }
-            // Who is out of reach is told where nobody else is there to tell: the way may be open again.
-            if free.iter().any(|id| !self.reach.is_lost(*id)) {
-                free.retain(|id| !self.reach.is_lost(*id));
+            // Who is out of reach or suspect is told where nobody else is there to tell: that may be over.
+            let is_there = |id: &NodeId| !self.reach.is_lost(*id) && !see.is_suspect(*id);
+            if free.iter().any(is_there) {
+                free.retain(is_there);
             }
             if let Some(relay) = self.first_hops.first(see, free.into_iter()) {
                 used.push(relay);
@@ -458,7 +477,10 @@ fn news_of(see: &Scene, item: Item) -> Vec<Aged<Record>> {
     match item.kind {
         CARD => see.roster.card_of(see.now, item.id).into_iter().chain(news()).collect(),
         DEPARTURE => see.roster.departure_of(see.now, item.id).into_iter().collect(),
-        SUSPICION => see.roster.suspicion_of(see.now, item.id).into_iter().collect(),
+        // With the last report: who got that only later, and as younger than it is, would take it for a refutation.
+        SUSPICION => see.roster.suspicion_of(see.now, item.id).map_or_else(Vec::new, |suspicion| {
+            see.roster.report_of(see.now, item.id).into_iter().chain([suspicion]).collect()
+        }),
         REPORT.. => news(),
     }
 }

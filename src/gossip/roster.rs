@@ -6,7 +6,7 @@
 //! asked before, in [`super::admission`].
 
 use std::borrow::BorrowMut;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -256,6 +256,7 @@ impl Host {
             Record::Suspicion(suspicion) => {
                 // The newest doubt covers most; of two made at once one is chosen by content.
                 let already_doubted = self.is_doubted();
+                let is_repeated = self.suspicion.as_ref().is_some_and(|held| held.record.version == suspicion.version);
                 if suspicion.version >= self.version() {
                     self.covered = Some(self.version());
                 }
@@ -265,7 +266,8 @@ impl Host {
                 } else if already_doubted || !self.is_doubted() {
                     return Merged::Nothing;
                 }
-                if !already_doubted {
+                // One that has had its grace, and seems refuted, gets none anew for when that turns out to be untrue.
+                if !already_doubted && (self.is_doubted() || !is_repeated) {
                     self.suspicion_came = now;
                 }
                 if self.is_doubted() { Merged::News } else { Merged::Nothing }
@@ -330,7 +332,7 @@ fn merge_slot<R: Ord>(
 pub(super) struct Roster {
     hosts: IdMap<Host>,
     /// Who is known at an address: at most [`HOSTS_PER_ADDRESS_MAX`], and this host.
-    per_address: BTreeMap<IpAddr, Vec<NodeId>>,
+    per_address: BTreeSet<(IpAddr, NodeId)>,
 }
 
 impl Roster {
@@ -352,10 +354,15 @@ impl Roster {
         SessionId::new(self.get(id)?.facts.session)
     }
 
-    /// Whose suspicion takes it from the offer, where there is one.
-    pub fn doubted_by(&self, id: NodeId) -> Option<NodeId> {
+    /// The suspicion that takes it from the offer, where there is one.
+    pub fn doubt(&self, id: NodeId) -> Option<&Suspicion> {
         let host = self.get(id).filter(|host| host.is_doubted())?;
-        host.suspicion.as_ref().map(|held| held.record.by)
+        host.suspicion.as_ref().map(|held| &held.record)
+    }
+
+    /// Whose that is.
+    pub fn doubted_by(&self, id: NodeId) -> Option<NodeId> {
+        self.doubt(id).map(|suspicion| suspicion.by)
     }
 
     /// In order of ids.
@@ -406,13 +413,14 @@ impl Roster {
     }
 
     /// The hosts that are known at `address`.
-    pub fn at_address(&self, address: IpAddr) -> &[NodeId] {
-        self.per_address.get(&address).map_or(&[], Vec::as_slice)
+    pub fn at_address(&self, address: IpAddr) -> impl Iterator<Item = NodeId> {
+        let from_there = self.per_address.range((address, NodeId::from_u64(0))..);
+        from_there.take_while(move |(at, _)| *at == address).map(|(_, id)| *id)
     }
 
     /// No further host finds a place there.
     pub fn is_crowded(&self, address: IpAddr) -> bool {
-        self.at_address(address).len() >= HOSTS_PER_ADDRESS_MAX
+        self.at_address(address).count() >= HOSTS_PER_ADDRESS_MAX
     }
 
     /// Merges one record, made at `made`.
@@ -458,16 +466,9 @@ impl Roster {
     }
 
     fn note_address(&mut self, id: NodeId, before: Option<IpAddr>, after: Option<IpAddr>) {
-        if let Some(address) = before
-            && let Some(there) = self.per_address.get_mut(&address)
-        {
-            there.retain(|other| *other != id);
-            if there.is_empty() {
-                self.per_address.remove(&address);
-            }
+        if let Some(address) = before {
+            self.per_address.remove(&(address, id));
         }
-        if let Some(address) = after {
-            self.per_address.entry(address).or_default().push(id);
-        }
+        self.per_address.extend(after.map(|address| (address, id)));
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::model::{Age, Aged, Destination, Dice, Inquiry, Message, NodeId, Record, RecordKind, Timestamp};
 
-use super::authors::{Authors, counts_for_all};
+use super::authors::{Authors, counts_for_all, is_to_renew};
 use super::calendar::Calendar;
 use super::census::Census;
 use super::doubt::Doubts;
@@ -235,14 +235,17 @@ impl Node {
         }
     }
 
-    /// No answer of its own, a third host's no and no yes: this host suspects `id`, and tells first it and then everybody.
+    /// No answer of its own, a third host's no and no yes: this host suspects `id`, unless all have been told so.
     fn suspect(&mut self, now: Timestamp, id: NodeId) {
-        let Some(host) = self.roster.get(id) else { return };
         let see = self.see(now);
-        let is_told = self.roster.doubted_by(id).is_some_and(|by| by == see.me || counts_for_all(&see, id, by));
-        if see.is_isolated || is_told {
-            return;
+        if !self.roster.doubted_by(id).is_some_and(|by| by == see.me || counts_for_all(&see, id, by)) {
+            self.accuse(now, id);
         }
+    }
+
+    /// Tells first `id` and then everybody that this host suspects it.
+    fn accuse(&mut self, now: Timestamp, id: NodeId) {
+        let Some(host) = self.roster.get(id).filter(|_| !self.rules.join.is_isolated()) else { return };
         let record = Record::Suspicion(self.rules.own.accuse(id, host.version()));
         self.roster.merge(now, now, record.clone());
         self.census.outdate();
@@ -331,11 +334,20 @@ impl Node {
 
     /// A suspicion of `id` came.
     pub(super) fn weigh_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        self.rule(now, |rules, see, out| rules.doubts.weigh(see, id, out));
+        self.rule(now, |rules, see, out| {
+            rules.doubts.weigh(see, id, out);
+            // Where it lives and answers nobody, its watchers shall not find that out one after the other, each by a suspicion.
+            if rules.watch.watches(id) && see.roster.doubt(id).is_some() && !rules.reach.is_silent(id) {
+                out.push(Effect::Question(id));
+            }
+        });
     }
 
-    /// Something newer of `id` came.
-    pub(super) fn suspicion_was_refuted(&mut self, now: Timestamp, id: NodeId) {
+    /// Something newer of `id` came: it refutes a suspicion, or was said before that.
+    pub(super) fn review_suspicion(&mut self, now: Timestamp, id: NodeId) {
+        if is_to_renew(&self.see(now), id) && self.rules.doubts.may_renew(now) {
+            self.accuse(now, id);
+        }
         self.rule(now, |rules, see, out| {
             rules.doubts.news_came(see, id, out);
             rules.inquiries.news_came(see, id, out);

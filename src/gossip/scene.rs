@@ -57,6 +57,12 @@ impl Scene<'_> {
         if id == self.me { HostState::Fresh } else { host.state(self.now, self.census.horizon(host)) }
     }
 
+    /// Whether a suspicion has taken `id` from the offer.
+    pub fn is_suspect(&self, id: NodeId) -> bool {
+        self.census.counts.suspect > 0
+            && self.roster.get(id).is_some_and(|host| self.state_of(id, host) == HostState::Suspect)
+    }
+
     /// What the ages of `id` are compared with, whether it is in the table or not.
     pub fn horizon_of(&self, id: NodeId) -> Horizon {
         self.roster.get(id).map_or(Horizon { interval: self.census.median }, |host| self.census.horizon(host))
@@ -64,7 +70,7 @@ impl Scene<'_> {
 
     /// Hosts that are known at `address` under other ids than `id` and this host's.
     pub fn others_at(&self, address: SocketAddr, id: NodeId) -> impl Iterator<Item = NodeId> {
-        let there = self.roster.at_address(address.ip()).iter().copied();
+        let there = self.roster.at_address(address.ip());
         there.filter(move |other| ![id, self.me].contains(other) && self.roster.socket_of(*other) == Some(address))
     }
 
@@ -79,7 +85,7 @@ impl Scene<'_> {
 
     /// The living member that listens at `address`.
     pub fn living_at(&self, address: SocketAddr) -> Option<NodeId> {
-        let others = self.roster.at_address(address.ip()).iter().copied();
+        let others = self.roster.at_address(address.ip());
         let me = (self.endpoint.socket() == address).then_some(self.me);
         let is_there = |id: &NodeId| self.roster.socket_of(*id) == Some(address) && self.census.is_living(*id);
         me.into_iter().chain(others).find(is_there)

@@ -55,6 +55,8 @@ pub enum Omission {
     Comparisons,
     /// Nobody watches anybody.
     Watching,
+    /// Five watch each host, not three.
+    FewWatchers,
 }
 
 impl Settings {

@@ -13,16 +13,15 @@ use super::scene::{Effect, Effects, Scene};
 
 /// How many hosts watch each host: the chance that a crash takes all of a host's watchers with it, where a
 /// tenth of all crash at once, is 1 in 1,000.
-const WATCHERS: usize = 3;
+pub(super) const WATCHERS: usize = 3;
+
+/// What a bench compares that with.
+const MANY_WATCHERS: usize = 5;
 
 /// A heartbeat's pause H follows T within these bounds: not a flood for short T, a crash seen in time for
 /// long T.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(500);
 const HEARTBEAT_MAX: Duration = Duration::from_millis(2_400);
-
-/// The watchers of a host hear of it in turn, one of them each 0.8 s, whatever else it told them: so there is always one
-/// that soon misses the heartbeat of a host which was started again and whose new life knows nobody. That one says hello.
-const TURN: Duration = Duration::from_millis(800);
 
 /// In groups with a T up to this, relays tell a host something every second or so; what its new life cannot open is enough.
 const OFTEN_TOLD: Duration = Duration::from_secs(5);
@@ -33,15 +32,15 @@ const TURN_GRACE: Duration = Duration::from_millis(250);
 /// Silence beyond H before the first ping: a heartbeat may be this late.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// Pings in a row and their distance: at 30 % loss eight answers are all lost once in 200 times.
-const PINGS: u8 = 8;
-const PING_PAUSE: Duration = Duration::from_millis(120);
+/// Pings in a row and their distance: at 30 % loss twelve answers are all lost once in 3,000 times.
+const PINGS: u8 = 12;
+const PING_PAUSE: Duration = Duration::from_millis(80);
 
 /// Third hosts that are asked.
 const HELPERS: usize = 3;
 
 /// So many pings without an answer, and a third host that has one, make a host that may be out of reach.
-const UNANSWERED_MIN: u8 = 3;
+const UNANSWERED_MIN: u8 = 4;
 
 /// A neighbour on the ring answers questions, so a third host that hears it can have it show that it lives, within this. Who
 /// only says so may be lying.
@@ -123,10 +122,27 @@ fn heartbeat(interval: Duration) -> Duration {
     interval.clamp(HEARTBEAT_MIN, HEARTBEAT_MAX)
 }
 
+fn watchers(see: &Scene) -> usize {
+    if see.settings.is_without(Omission::FewWatchers) { MANY_WATCHERS } else { WATCHERS }
+}
+
+/// The watchers of a host hear of it in turn, one of them each 0.8 s, whatever else it told them: so there is always one
+/// that soon misses the heartbeat of a host which was started again and whose new life knows nobody. That one says hello.
+fn turn(see: &Scene) -> Duration {
+    HEARTBEAT_MAX / watchers(see) as u32
+}
+
 /// Whether the watchers of a host with this interval hear of it in turn.
 fn takes_turns(see: &Scene, interval: Duration) -> bool {
     let is_told_often = see.census.bits < groups::DIRECT && interval <= OFTEN_TOLD;
-    heartbeat(interval) > TURN && !is_told_often
+    heartbeat(interval) > turn(see) && !is_told_often
+}
+
+impl Probe {
+    fn new(now: Timestamp, dice: &mut Dice) -> Self {
+        let (token, helpers) = (dice.number() as u32, Vec::new());
+        Self { started: now, token, sent: 0, next: now, refused: false, helpers, denied: false, vouched: None }
+    }
 }
 
 impl Watched {
@@ -142,8 +158,8 @@ impl Watched {
 
     /// When the heartbeat is missed that its turn should have brought.
     fn turn_ends(&self, see: &Scene) -> Option<Timestamp> {
-        let watchers = see.census.living.len().saturating_sub(1).clamp(1, WATCHERS);
-        let turns = TURN * u32::try_from(watchers).unwrap_or(1) + TURN_GRACE;
+        let watchers = see.census.living.len().saturating_sub(1).clamp(1, watchers(see));
+        let turns = turn(see) * u32::try_from(watchers).unwrap_or(1) + TURN_GRACE;
         self.heartbeat.map(|came| came.after(turns))
     }
 }
@@ -175,17 +191,21 @@ impl Watch {
         let ring = &see.census.ring;
         let place = ring.partition_point(|id| *id < see.me);
         let others = ring.len().saturating_sub(usize::from(ring.get(place) == Some(&see.me)));
-        let count = others.min(WATCHERS);
+        let count = others.min(watchers(see));
         let after = |steps: usize| ring[(place + steps) % ring.len()];
         self.watchers = (1..=count).map(after).map(|id| Watcher { id, told: self.told(id) }).collect();
         let neighbours: Vec<NodeId> = (1..=count).map(|steps| after(ring.len() - steps)).collect();
         self.asked_to.retain(|id| ring.binary_search(id).is_ok() && !neighbours.contains(id));
+        // Who takes the place of a suspect was watched by it, and may have crashed with it and its other watchers.
+        let has_lost_one = self.watched.iter().any(|watched| watched.neighbour && see.is_suspect(watched.id));
         let others = self.asked_to.iter().map(|id| (*id, false));
         let watched = neighbours.into_iter().map(|id| (id, true)).chain(others).map(|(id, neighbour)| {
             let known = self.watched.iter().find(|watched| watched.id == id).cloned();
             let known = known.unwrap_or_else(|| {
                 out.push(Effect::Question(id));
-                Watched { id, since: see.now, neighbour, heartbeat: None, probe: None }
+                let is_orphan = has_lost_one && neighbour && !self.patience.contains_key(&id);
+                let probe = is_orphan.then(|| Probe::new(see.now, &mut self.dice));
+                Watched { id, since: see.now, neighbour, heartbeat: None, probe }
             });
             Watched { neighbour, ..known }
         });
@@ -217,7 +237,7 @@ impl Watch {
     /// Somebody else hears nothing of `id`: where it is a neighbour, it is asked now. Whether this host misses it too; `None`: it is
     /// no neighbour.
     pub fn hear_of_silence(&mut self, see: &Scene, id: NodeId) -> Option<bool> {
-        let probe = self.new_probe(see.now);
+        let probe = Probe::new(see.now, &mut self.dice);
         let watched = self.watched.iter_mut().find(|watched| watched.id == id && watched.neighbour)?;
         let interval = see.roster.get(id).map_or(see.settings.interval, Host::interval);
         let is_missed = see.now.since(watched.heard(see)) > heartbeat(interval);
@@ -275,8 +295,8 @@ impl Watch {
 
     pub fn tick(&mut self, see: &Scene, out: &mut Effects) {
         if takes_turns(see, see.settings.interval) && self.turn_due <= see.now {
-            let next = self.turn_due.after(TURN);
-            self.turn_due = if next > see.now { next } else { see.now.after(TURN) };
+            let next = self.turn_due.after(turn(see));
+            self.turn_due = if next > see.now { next } else { see.now.after(turn(see)) };
             self.turn += 1;
             let turn = self.turn.checked_rem(self.watchers.len());
             if let Some(id) = turn.map(|turn| self.watchers[turn].id) {
@@ -292,6 +312,7 @@ impl Watch {
         for place in 0..self.watched.len() {
             self.look_at(see, place, out);
         }
+        self.watched.retain(|watched| watched.neighbour || self.asked_to.contains(&watched.id));
         self.reckon_due(see);
     }
 
@@ -300,9 +321,8 @@ impl Watch {
         if !see.was_not_heard_for(watcher, UNHEARD_MIN) {
             return self.tell(see, watcher, Message::Heartbeat, out);
         }
-        out.push(Effect::Unanswered(watcher, see.now));
-        let token = self.dice.number() as u32;
-        self.tell(see, watcher, Message::Ping { token }, out);
+        self.note_told(see.now, watcher);
+        out.push(Effect::Question(watcher));
     }
 
     /// Looks whether number `place` of the watched is silent, and goes on with its probe.
@@ -311,11 +331,8 @@ impl Watch {
         if let Some(started) = watched.probe.as_ref().map(|probe| probe.started) {
             if watched.heard(see) > started {
                 watched.probe = None;
-                // It answers, and has chosen other watchers.
-                if !watched.neighbour {
-                    self.asked_to.remove(&watched.id);
-                    out.push(Effect::Recount);
-                }
+                // Who is no neighbour, answers and sends no heartbeats has chosen other watchers.
+                self.asked_to.remove(&watched.id);
             } else if watched.is_pinged_out() && see.roster.get(watched.id).and_then(Host::newest) > Some(started) {
                 // Its records come, and nothing else of it: it lives, and is out of reach.
                 watched.probe = None;
@@ -328,7 +345,7 @@ impl Watch {
             out.extend(see.roster.socket_of(watched.id).map(Effect::Hello));
         }
         if watched.probe.is_none() && self.patience_ends(see, &watched) <= see.now {
-            watched.probe = Some(self.new_probe(see.now));
+            watched.probe = Some(Probe::new(see.now, &mut self.dice));
         }
         if watched.probe.as_ref().is_some_and(|probe| probe.next <= see.now) {
             self.go_on(see, &mut watched, out);
@@ -345,13 +362,14 @@ impl Watch {
             probe.next = see.now.after(PING_PAUSE);
             self.tell(see, id, Message::Ping { token: probe.token }, out);
             match probe.sent {
-                2 => {
+                3 => {
                     probe.helpers = self.helpers(see, id);
                     self.inquire(see, id, probe, out);
                 }
                 // The host may have a new session, for which no ping is sealed.
-                3 => out.extend(see.roster.socket_of(id).map(Effect::Hello)),
-                4 | 6 => self.inquire(see, id, probe, out),
+                4 => out.extend(see.roster.socket_of(id).map(Effect::Hello)),
+                // The last time they have found out, and say again what got lost.
+                6 | 10 => self.inquire(see, id, probe, out),
                 _ => {}
             }
             return;
@@ -376,20 +394,7 @@ impl Watch {
             self.inquire(see, id, probe, out);
         } else {
             // Nobody said anything: other third hosts are asked.
-            watched.probe = Some(self.new_probe(see.now));
-        }
-    }
-
-    fn new_probe(&mut self, now: Timestamp) -> Probe {
-        Probe {
-            started: now,
-            token: self.dice.number() as u32,
-            sent: 0,
-            next: now,
-            refused: false,
-            helpers: Vec::new(),
-            denied: false,
-            vouched: None,
+            watched.probe = Some(Probe::new(see.now, &mut self.dice));
         }
     }
 
@@ -426,7 +431,7 @@ impl Watch {
 
     /// Nobody listens at the port of `id`.
     pub fn is_refused(&mut self, now: Timestamp, id: NodeId) {
-        let probe = self.new_probe(now);
+        let probe = Probe::new(now, &mut self.dice);
         if let Some(watched) = self.watched.iter_mut().find(|watched| watched.id == id) {
             watched.probe.get_or_insert(probe).refused = true;
             self.due = Some(now);

@@ -39,6 +39,13 @@ impl NodeId {
         Self(bytes)
     }
 
+    /// From the last 48 bits of a number.
+    #[must_use]
+    pub const fn from_u64(number: u64) -> Self {
+        let [_, _, bytes @ ..] = number.to_be_bytes();
+        Self(bytes)
+    }
+
     /// Its bytes.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 6] {

@@ -328,9 +328,10 @@ impl StandIn {
         match message {
             Message::Handover { records, .. } => {
                 for Aged { age, value } in records {
-                    if let Record::Report(report) = value {
+                    if let Record::Report(report) = value
+                        && report.id == id
+                    {
                         let made = world.now.before(age.as_duration());
-                        let id = report.id;
                         place.heard.insert(id, (report, made));
                         self.queue(world, place, id);
                     }

@@ -78,6 +78,8 @@ pub(super) struct SimHost {
     pub power: Power,
     /// Its process is stopped (SIGSTOP): datagrams wait in the socket.
     pub stopped: bool,
+    /// A HUP came while it was stopped or asleep.
+    is_hup_pending: bool,
     pub figures: HostFacts,
     /// What people call it, where that is not its number, and what is said of it.
     pub called: Option<HostName>,
@@ -112,6 +114,7 @@ impl SimHost {
             daemon: None,
             power: Power::On,
             stopped: false,
+            is_hup_pending: false,
             figures,
             called: None,
             labels: Vec::new(),
@@ -257,6 +260,9 @@ impl SimHost {
     /// The process goes on: it reads its socket empty before it looks at its timers.
     pub fn go_on(&mut self, world: &mut World) {
         self.stopped = false;
+        if self.is_hup_pending {
+            self.reload(world);
+        }
         for (arrived, from, to, bytes) in std::mem::take(&mut self.socket) {
             self.open(world, from, to, &bytes, world.now.since(arrived));
         }
@@ -292,8 +298,12 @@ impl SimHost {
         self.carry_out(world);
     }
 
-    /// HUP: keys, accepted addresses and labels are read again.
+    /// HUP: keys, accepted addresses and labels are read again, as soon as the process runs.
     pub fn reload(&mut self, world: &mut World) {
+        self.is_hup_pending = !self.is_up();
+        if self.is_hup_pending {
+            return;
+        }
         let now = self.clock(world.now);
         let keys = self.plan.keyring();
         let slow = self.identity(&keys).slow;

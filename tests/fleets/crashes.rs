@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use peermon::model::{HostState, NodeId};
+use peermon::model::{HostState, Message, NodeId};
 use peermon::sim::Fleet;
 
 use super::{GLANCE, seconds, settled};
@@ -101,4 +101,52 @@ fn a_crash_of_a_third_takes_no_living_host_from_any_table() {
     assert_eq!(survey.missing, 0);
     let table = fleet.table(1);
     assert_eq!(table.iter().filter(|view| view.is_offered()).count(), 40);
+}
+
+/// The numbers of the hosts, in the order of their ids.
+fn ring(fleet: &Fleet) -> Vec<usize> {
+    let mut ring: Vec<usize> = fleet.living().collect();
+    ring.sort_by_key(|host| fleet.id(*host));
+    ring
+}
+
+#[test]
+fn a_host_that_crashes_together_with_all_its_watchers_is_gone_after_7_seconds() {
+    for seed in 1..=4 {
+        let mut fleet = settled(seed, 40, 20.0, 0);
+        let ring = ring(&fleet);
+        let id = fleet.id(ring[10]);
+        for host in &ring[10..14] {
+            fleet.crash(*host);
+        }
+        assert!(until_gone(&mut fleet, id, 7.0).is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_host_whose_last_reports_none_of_its_watchers_got_is_gone_after_6_seconds_also_where_they_came() {
+    let mut fleet = settled(5, 40, 20.0, 0);
+    let ring = ring(&fleet);
+    let (victim, relay, id) = (ring[0], ring[39], fleet.id(ring[0]));
+    fleet.put_on_island(victim, 2);
+    for _ in 0..6 {
+        fleet.drain(victim, None);
+    }
+    let records = fleet.introduction(victim);
+    for host in &ring[20..] {
+        fleet.put_on_island(*host, 1);
+    }
+    fleet.crash(victim).speak(relay, &Message::Bundle { records }).run(seconds(0.005)).heal();
+    assert!(until_gone(&mut fleet, id, 6.0).is_some(), "offered by {}", fleet.offered_by(id));
+}
+
+#[test]
+fn loss_is_not_taken_for_closed_ways_and_without_loss_hardly_anybody_is_pinged() {
+    for (loss, each_second) in [(0, 0.05), (30, 1.0)] {
+        let mut fleet = settled(6, 60, 20.0, loss);
+        let pings = |fleet: &Fleet| fleet.traffic_by_kind()["ping"].0 as f64 / 60.0;
+        let before = pings(&fleet);
+        let rate = (pings(fleet.run(seconds(200.0))) - before) / 200.0;
+        assert!(rate <= each_second, "{loss} % loss: {rate} pings of a host in a second");
+    }
 }

@@ -20,11 +20,15 @@ const EPISODES: usize = 6;
 /// A look is so long after the last one.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// Nobody offers who has been gone for so long, whatever is lost besides. The worst in a thousand seeds: 31 s, at T = 20 s.
+/// Nobody offers who has been gone for so long, whatever is lost besides. Longest take two or three that are cut off from all
+/// others, and have to find out about each of them.
 const GONE: f64 = 35.0;
 
 /// A figure may seem younger by what it was on the way, and by the hundredths in which ages are told.
 const WIRE: f64 = 0.03;
+
+/// The same figure may seem older by this from one look to the next: each hop rounds its age up, and of two copies the older counts.
+const COPIED: f64 = 0.2;
 
 /// What befalls hosts. The first ones leave all others as they are.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +40,8 @@ enum Fault {
     Stop(usize),
     Suspend(usize),
     ClockJump(usize, i64),
-    Label(usize),
+    /// Its labels change ten times in a second.
+    LabelStorm(usize),
     Job,
     /// All at once, as a script does it: the new key beside the old one, then before it, then alone.
     NewKey,
@@ -57,7 +62,7 @@ impl Fault {
             4 => Self::Stop(host),
             5 => Self::Suspend(host),
             6 => Self::ClockJump(host, dice.below(7_200) as i64 - 3_600),
-            7 => Self::Label(host),
+            7 => Self::LabelStorm(host),
             8 => Self::Job,
             9 => Self::NewKey,
             10 => Self::Split(1 + dice.below(hosts - 1)),
@@ -77,7 +82,7 @@ impl Fault {
             | Self::Stop(host)
             | Self::Suspend(host)
             | Self::ClockJump(host, _) => Some(vec![host]),
-            Self::Label(_) | Self::Job | Self::Loss(_) => Some(Vec::new()),
+            Self::LabelStorm(_) | Self::Job | Self::Loss(_) => Some(Vec::new()),
             Self::NewKey | Self::Split(_) | Self::Cut(..) | Self::BadLink(_) => None,
         }
     }
@@ -89,8 +94,10 @@ struct Watched {
     key: u8,
     /// Since when nothing runs there, and whether it only sleeps.
     down: BTreeMap<usize, (Duration, bool)>,
-    /// When what a host shows of another one was read, as of the last look.
-    read: BTreeMap<(usize, NodeId), f64>,
+    /// Which reading a host shows of another one, and when it says that it was read, as of the last look.
+    read: BTreeMap<(usize, NodeId), (Option<u32>, f64)>,
+    /// The longest that a host was offered after its end.
+    offered: Duration,
 }
 
 impl Watched {
@@ -110,7 +117,10 @@ impl Watched {
                 fleet.kill(host).start(host)
             }
             Fault::ClockJump(host, seconds) => fleet.step_wall_clock(host, seconds),
-            Fault::Label(host) => fleet.relabel(host, vec![format!("turn={}", now.as_millis()).parse().unwrap()]),
+            Fault::LabelStorm(host) => (0..10).fold(fleet, |fleet, _| {
+                let label = format!("turn={}", fleet.elapsed().as_millis()).parse().unwrap();
+                fleet.relabel(host, vec![label]).run(seconds(0.1))
+            }),
             Fault::Job => fleet.start_job_everywhere(seconds(2.0), 1_600),
             Fault::NewKey => return self.renew_key(),
             Fault::Split(count) => fleet.split(count),
@@ -159,8 +169,13 @@ impl Watched {
         for who in fleet.living() {
             for row in fleet.table(who) {
                 let read = now.as_secs_f64() - row.age_hundredths as f64 / 100.0;
-                let before = self.read.insert((who, row.id), read);
-                if before.is_some_and(|before| read + WIRE < before) {
+                let number = row.memory_available_mib;
+                let goes_back = |(earlier, before): (Option<u32>, f64)| match number.zip(earlier) {
+                    Some((number, earlier)) if number != earlier => number < earlier,
+                    Some(_) => read + COPIED < before,
+                    None => read + WIRE < before,
+                };
+                if self.read.insert((who, row.id), (number, read)).is_some_and(goes_back) {
                     return Err(format!("{who} shows older figures of {} than before", row.name));
                 }
             }
@@ -170,7 +185,10 @@ impl Watched {
             let hears_some = |who: &usize| fleet.summary(*who).is_some_and(|summary| !summary.isolated);
             let id = fleet.id_at_start(*host);
             let offered = fleet.living().filter(hears_some).filter(|who| fleet.offers(*who, id)).count();
-            if (now - *since).as_secs_f64() > GONE && offered > 0 {
+            if offered > 0 {
+                self.offered = self.offered.max(now - *since);
+            }
+            if self.offered > seconds(GONE) {
                 return Err(format!("{offered} offer {host}, which has been gone since {since:?}"));
             }
         }
@@ -185,12 +203,20 @@ impl Watched {
     }
 }
 
-fn run(seed: u64) -> Result<(), String> {
+/// What a seed came to: the virtual time of all its hosts together, and for how long one that was gone was offered at most.
+fn run(seed: u64) -> Result<(Duration, Duration), String> {
     let mut dice = Dice::new(seed);
-    let hosts = 3 + dice.below(18);
+    // Above twenty there are groups and relays, above 32 contacts; and a look costs the square.
+    let hosts = if seed.is_multiple_of(10) { 21 + dice.below(24) } else { 3 + dice.below(18) };
     let interval = [1.0, 5.0, 20.0][dice.below(3)];
     let fleet = Fleet::new(seed).interval(seconds(interval)).keys(keys(&[1])).numbered();
-    let mut lab = Watched { fleet: fleet.hosts(hosts), key: 1, down: BTreeMap::new(), read: BTreeMap::new() };
+    let mut lab = Watched {
+        fleet: fleet.hosts(hosts),
+        key: 1,
+        down: BTreeMap::new(),
+        read: BTreeMap::new(),
+        offered: Duration::ZERO,
+    };
     settle(&mut lab.fleet);
     for episode in 0..EPISODES {
         let faults: Vec<Fault> = (0..=dice.below(4)).map(|_| Fault::draw(&mut dice, hosts)).collect();
@@ -218,7 +244,7 @@ fn run(seed: u64) -> Result<(), String> {
         lab.check(None).map_err(told)?;
         lab.fleet.forget_events();
     }
-    Ok(())
+    Ok((lab.fleet.elapsed() * hosts as u32, lab.offered))
 }
 
 #[test]
@@ -226,11 +252,16 @@ fn whatever_happens_who_lives_is_offered_who_is_gone_is_not_and_no_figure_is_unt
     let wanted = env::var("PEERMON_SEEDS").unwrap_or_else(|_| "1..12".to_owned());
     let (from, to) = wanted.split_once("..").expect("PEERMON_SEEDS=FROM..TO");
     let (from, to): (u64, u64) = (from.parse().unwrap(), to.parse().unwrap());
-    let failed: Vec<String> = (from..=to)
-        .filter_map(|seed| {
-            let why = run(seed).err()?;
-            Some(format!("{why}\n  again: PEERMON_SEEDS={seed}..{seed} cargo test --test fleets mixed::"))
-        })
-        .collect();
+    let (mut failed, mut lived, mut longest) = (Vec::new(), Duration::ZERO, (Duration::ZERO, from));
+    for seed in from..=to {
+        match run(seed) {
+            Ok((time, offered)) => (lived, longest) = (lived + time, longest.max((offered, seed))),
+            Err(why) => {
+                failed.push(format!("{why}\n  again: PEERMON_SEEDS={seed}..{seed} cargo test --test fleets mixed::"))
+            }
+        }
+    }
+    let (days, (offered, seed)) = (lived.as_secs_f64() / 86_400.0, longest);
+    println!("{days:.1} host days; a host that was gone was offered for {offered:.1?} at most (seed {seed})");
     assert!(failed.is_empty(), "{} of {} seeds:\n{}", failed.len(), to + 1 - from, failed.join("\n"));
 }

@@ -6,10 +6,10 @@ use peermon::sim::{Crowd, Fleet, Survey};
 
 use super::{seconds, settled};
 
-#[test]
-fn where_a_tenth_of_all_relays_tell_nobody_what_they_hear_all_hear_it_in_time_and_soon_by_others() {
+/// A tenth of all relays tells nothing, and nobody is late for it: the questions for reports in each of three times 8 T.
+fn questions_beside_mute_relays(seed: u64) -> Vec<u64> {
     let (hosts, interval) = (80, 5.0);
-    let mut fleet = settled(7, hosts, interval, 0);
+    let mut fleet = settled(seed, hosts, interval, 0);
     for mute in (0..hosts).step_by(10) {
         fleet.keep_news_to_itself(mute);
     }
@@ -32,8 +32,15 @@ fn where_a_tenth_of_all_relays_tell_nobody_what_they_hear_all_hear_it_in_time_an
     assert_eq!(survey.missing, 0);
     assert!(survey.age_percentile(99.0) <= 1.6, "{:.2} T", survey.age_percentile(99.0));
     assert!(very_old.values().all(|times| *times < 2), "{very_old:?}");
-    // Whoever hands its news to them finds out, and takes others.
-    assert!(questions[2] * 4 < questions[0], "{questions:?}");
+    questions
+}
+
+#[test]
+fn where_a_tenth_of_all_relays_tell_nobody_what_they_hear_all_hear_it_in_time_and_soon_by_others() {
+    let questions = [7, 8, 9, 10].map(questions_beside_mute_relays);
+    // Whoever hands its news to them finds out, and takes others. How many remain, in groups with several of them, is chance.
+    let [first, last] = [0, 2].map(|span| questions.iter().map(|of_seed| of_seed[span]).sum::<u64>());
+    assert!(last * 4 < first, "{questions:?}");
 }
 
 #[test]

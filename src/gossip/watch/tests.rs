@@ -87,7 +87,7 @@ fn three_watchers_hear_of_a_host_in_turn_one_every_800_milliseconds() {
 #[test]
 fn the_three_before_it_on_the_ring_are_pinged_after_2_9_seconds_of_silence_and_nobody_else() {
     let mut bench = Bench::new(8);
-    let wanted = bench.run(3_000, |_| false);
+    let wanted = bench.run(2_950, |_| false);
     for host in 1..8 {
         let pinged = times(&wanted, bench.stage.id(host), is_ping);
         assert_eq!(pinged, if host >= 5 { vec![2_900] } else { vec![] }, "host {host}");
@@ -95,7 +95,7 @@ fn the_three_before_it_on_the_ring_are_pinged_after_2_9_seconds_of_silence_and_n
 }
 
 #[test]
-fn at_the_second_ping_three_helpers_are_asked_and_the_third_is_a_hello_too() {
+fn at_the_third_ping_three_helpers_are_asked_and_the_fourth_is_a_hello_too() {
     let mut bench = Bench::new(12);
     let wanted = bench.run(3_200, |host| host != 11);
     let asked: Vec<u128> = wanted
@@ -103,20 +103,20 @@ fn at_the_second_ping_three_helpers_are_asked_and_the_third_is_a_hello_too() {
         .filter(|(_, effect)| !sent_to(std::slice::from_ref(effect), is_inquiry).is_empty())
         .map(|(at, _)| *at)
         .collect();
-    assert_eq!(asked, [3_020; HELPERS]);
+    assert_eq!(asked, [3_060; HELPERS]);
     let hello = Effect::Hello(bench.stage.roster.socket_of(bench.stage.id(11)).unwrap());
     assert_eq!(wanted.iter().filter(|(_, effect)| *effect == hello).map(|(at, _)| *at).collect::<Vec<_>>(), [3_140]);
 }
 
 #[test]
-fn a_host_is_suspected_after_eight_pings_and_one_no() {
+fn a_host_is_suspected_after_twelve_pings_and_one_no() {
     let mut bench = Bench::new(12);
     let (silent, suspect) = (|host| host != 11, Effect::Suspect(bench.stage.id(11)));
     let wanted = bench.run(3_400, silent);
     assert_eq!(bench.answer(&wanted, Verdict::Silent), []);
     let wanted = bench.run(6_000, silent);
     let suspected: Vec<u128> = wanted.iter().filter(|(_, effect)| *effect == suspect).map(|(at, _)| *at).collect();
-    assert_eq!(suspected, [2_900 + 8 * 120]);
+    assert_eq!(suspected, [2_900 + 12 * 80]);
 }
 
 #[test]
@@ -133,9 +133,9 @@ fn where_there_is_no_third_host_a_watcher_believes_its_own_pings() {
     assert!(bench.run(5_000, |_| false).iter().any(|(_, effect)| *effect == suspect));
 }
 
-/// Twelve hosts; the last one is silent, and a third host says yes at the second ping. What is wanted by then, and later.
+/// Twelve hosts; the last one is silent, and a third host says yes at the third ping. What is wanted by then, and later.
 fn vouched_for(bench: &mut Bench, then: impl FnOnce(&mut Bench)) -> Vec<Effect> {
-    let wanted = bench.run(3_050, |host| host != 11);
+    let wanted = bench.run(3_100, |host| host != 11);
     assert_eq!(bench.answer(&wanted, Verdict::Alive), []);
     then(bench);
     bench.run(7_000, |host| host != 11).into_iter().map(|(_, effect)| effect).collect()
@@ -163,7 +163,7 @@ fn a_yes_is_believed_of_who_may_be_unable_to_hear_questions() {
     bench.watch.heartbeat_came(&bench.stage.see(), id, &mut Effects::new());
     let silent = |host| host != 3;
     let wanted = bench.run(3_150, silent);
-    assert_eq!(times(&wanted, id, is_ping).len(), 3);
+    assert_eq!(times(&wanted, id, is_ping).len(), 4);
     let started = bench.start.after(Duration::from_millis(2_900));
     assert_eq!(bench.answer(&wanted, Verdict::Alive), [Effect::Unanswered(id, started)]);
     assert_eq!(times(&bench.run(6_000, silent), id, is_ping), []);
@@ -200,12 +200,34 @@ fn who_sends_heartbeats_is_watched_though_it_is_no_neighbour() {
 }
 
 #[test]
+fn who_is_no_neighbour_and_has_chosen_other_watchers_is_pinged_once_and_then_left_alone() {
+    let mut bench = Bench::new(8);
+    let id = bench.stage.id(3);
+    bench.watch.heartbeat_came(&bench.stage.see(), id, &mut Effects::new());
+    assert_eq!(times(&bench.run(2_910, |host| host != 3), id, is_ping), [2_900]);
+    bench.stage.hears(3);
+    assert_eq!(times(&bench.run(20_000, |host| host != 3), id, is_ping), []);
+}
+
+#[test]
+fn who_takes_the_place_of_a_suspect_is_probed_at_once() {
+    let mut bench = Bench::new(8);
+    let (suspect, me) = (bench.stage.id(7), bench.stage.id(0));
+    bench.stage.accuse(suspect, me);
+    bench.run(1_000, |_| false);
+    bench.stage.census.counts.suspect = 1;
+    bench.stage.census.ring.retain(|id| *id != suspect);
+    bench.watch.follow_ring(&bench.stage.see(), &mut Effects::new());
+    assert_eq!(times(&bench.run(1_100, |_| false), bench.stage.id(4), is_ping), [1_010, 1_090]);
+}
+
+#[test]
 fn a_refused_port_is_no_proof_and_third_hosts_are_asked_at_once() {
     let mut bench = Bench::new(8);
     let id = bench.stage.id(7);
     bench.stage.pass(500);
     bench.watch.is_refused(bench.stage.now, id);
-    let wanted = bench.run(600, |_| false);
+    let wanted = bench.run(550, |_| false);
     assert_eq!(times(&wanted, id, is_ping), []);
     let asked: Vec<Effect> = wanted.into_iter().map(|(_, effect)| effect).collect();
     assert_eq!(sent_to(&asked, is_inquiry).len(), HELPERS);
