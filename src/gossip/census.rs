@@ -224,10 +224,7 @@ impl Node {
             }
         }
         if before.living != self.census.living {
-            let (roster, living, rules) = (&self.roster, &self.census.living, &mut self.rules);
-            rules.reach.retain(|id| roster.get(id).is_some());
-            rules.looks.follow(living, rules.own.id(), &mut rules.dice);
-            rules.sync.follow(living, rules.own.id(), &mut rules.dice);
+            self.rules.reach.retain(|id| self.roster.get(id).is_some());
         }
         if before.ring != self.census.ring {
             self.rule(now, |rules, see, out| rules.watch.follow_ring(see, out));

@@ -52,6 +52,12 @@ fn group(id: NodeId, bits: u8) -> u64 {
     id.as_u64().checked_shr(u32::from(DIRECT - bits.min(DIRECT))).unwrap_or(0)
 }
 
+/// The first and the last id that the group of `id` can have.
+pub(super) fn bounds(id: NodeId, bits: u8) -> (NodeId, NodeId) {
+    let rest = (1 << (DIRECT - bits.min(DIRECT))) - 1;
+    (NodeId::from_u64(id.as_u64() & !rest), NodeId::from_u64(id.as_u64() | rest))
+}
+
 /// How many leading bits two ids share.
 pub(super) fn shared_bits(a: NodeId, b: NodeId) -> u8 {
     let differing = (a.as_u64() ^ b.as_u64()) << 16;

@@ -77,11 +77,6 @@ impl Looks {
         self.due
     }
 
-    /// Others live than before.
-    pub fn follow(&mut self, living: &[NodeId], me: NodeId, dice: &mut Dice) {
-        self.walk.follow(living, me, dice);
-    }
-
     /// `id` has left the table.
     pub fn forget(&mut self, id: NodeId) {
         self.questions.remove(&id);
@@ -215,7 +210,6 @@ mod tests {
     /// What a host looks for that has just come to it.
     fn looked_for(stage: &Stage) -> Effects {
         let (mut looks, mut dice, mut out) = (Looks::new(stage.now), Dice::new(1), Effects::new());
-        looks.follow(&stage.census.living, stage.id(0), &mut dice);
         looks.tick(&stage.see(), &mut dice, &Ways::open().peers(), &mut out);
         out
     }
@@ -245,7 +239,6 @@ mod tests {
         let mut stage = Stage::new(4);
         stage.pass(30_000);
         let (mut looks, mut dice, mut out) = (Looks::new(stage.now), Dice::new(1), Effects::new());
-        looks.follow(&stage.census.living, stage.id(0), &mut dice);
         let all = [1, 2, 3].map(|host| stage.id(host));
         looks.tick(&stage.see(), &mut dice, &Ways::closed_to(&all).peers(), &mut out);
         assert_eq!(out, []);
@@ -261,7 +254,6 @@ mod tests {
         let mut stage = Stage::new(40);
         stage.census.bits = groups::bits(&stage.census.living);
         let (mut looks, mut dice, ways) = (Looks::new(stage.now), Dice::new(1), Ways::open());
-        looks.follow(&stage.census.living, stage.id(0), &mut dice);
         let mut asked = Vec::new();
         for turn in 0..5 {
             // All others tell theirs.

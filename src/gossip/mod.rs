@@ -53,6 +53,7 @@ mod authors;
 mod budget;
 mod calendar;
 mod census;
+mod contacts;
 mod doubt;
 mod examine;
 mod first_hops;

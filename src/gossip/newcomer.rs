@@ -21,7 +21,12 @@ impl Node {
         match self.rule(now, |rules, see, _| rules.rounds.turn(see)) {
             Some(Turn::Compare) => {
                 self.rule(now, |rules, see, out| rules.own.follow_calendar(see, out));
-                self.rule(now, |rules, see, out| rules.rounds.compare(see, &mut rules.dice, out));
+                self.rule(now, |rules, see, out| {
+                    for (to, question) in rules.voices.questions(see, &mut rules.dice) {
+                        rules.rounds.ask(see, to, question, out);
+                    }
+                    rules.rounds.compare(see, &mut rules.dice, out);
+                });
             }
             Some(Turn::End) => self.end_rounds(now),
             None => {}
@@ -81,7 +86,7 @@ impl Node {
 
     /// The newcomer knows everybody; now everybody may know it.
     fn end_rounds(&mut self, now: Timestamp) {
-        self.rules.rounds.end();
+        self.rules.rounds.end(now);
         self.recount(now);
         self.carry_out(now, Effect::Tell(RecordKind::Card));
     }

@@ -275,8 +275,12 @@ impl Node {
         }
         match message {
             Message::Handover { bits, urgency, records } => {
-                let taken = self.take(now, sender, lag, records);
-                self.rule(now, |rules, see, _| rules.relay.hold(see, sender.member, bits, urgency, &taken.origins));
+                let mut taken = self.take(now, sender, lag, records);
+                self.rule(now, |rules, see, _| {
+                    // Its group has that card by the same way; who has not, asks for it when the report comes.
+                    taken.origins.retain(|item| !rules.rounds.have_brought(see, item));
+                    rules.relay.hold(see, sender.member, bits, urgency, &taken.origins);
+                });
             }
             Message::Bundle { records } => {
                 self.take(now, sender, lag, records);

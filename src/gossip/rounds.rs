@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use crate::model::{Destination, Dice, Message, NodeId, Timestamp};
 
+use super::contacts;
+use super::relay::Item;
 use super::scene::{Effect, Effects, Scene};
 use super::sync::card_hash;
 
@@ -22,9 +24,6 @@ const ROUNDS_MAX: u8 = 20;
 const PEERS: usize = 3;
 const AGREEMENTS: u8 = 3;
 
-/// Hosts that a newcomer spreads its questions over, so that nobody sends it the whole table.
-const ASKED_HOSTS: usize = 32;
-
 /// What is asked of a host that does not know this one yet follows its introduction by this: where the question
 /// overtook it, the answer would be one for a stranger, and cut to almost nothing.
 const INTRODUCTION_LEAD: Duration = Duration::from_millis(5);
@@ -40,8 +39,10 @@ const LEARNED_MAX: usize = 256;
 pub(super) struct Rounds {
     /// None once it knows everybody.
     course: Option<Course>,
+    /// When its last rounds ended.
+    ended: Timestamp,
     learned: Vec<NodeId>,
-    /// To whom this host introduced itself in this round.
+    /// To whom this host introduced itself since a round last taught it little.
     introduced: BTreeSet<NodeId>,
     /// What follows the introductions.
     later: VecDeque<(Timestamp, Destination, Message)>,
@@ -55,6 +56,8 @@ struct Course {
     next: Timestamp,
     /// The buckets of cards that were asked for in this round, a bit each.
     asked: u64,
+    /// This round taught it much.
+    is_learning: bool,
 }
 
 /// What a round is for.
@@ -68,7 +71,7 @@ pub(super) enum Turn {
 
 impl Course {
     fn new(now: Timestamp) -> Self {
-        Self { left: ROUNDS_MAX, agreed: 0, next: now, asked: 0 }
+        Self { left: ROUNDS_MAX, agreed: 0, next: now, asked: 0, is_learning: false }
     }
 }
 
@@ -76,6 +79,7 @@ impl Rounds {
     pub fn new(now: Timestamp) -> Self {
         Self {
             course: Some(Course::new(now)),
+            ended: now,
             learned: Vec::new(),
             introduced: BTreeSet::new(),
             later: VecDeque::new(),
@@ -97,10 +101,18 @@ impl Rounds {
     }
 
     /// It knows everybody.
-    pub fn end(&mut self) {
-        self.course = None;
+    pub fn end(&mut self, now: Timestamp) {
+        (self.course, self.ended) = (None, now);
         self.learned.clear();
         self.introduced.clear();
+    }
+
+    /// Whether `item` is a card that came while this host was a newcomer: as where both started together, and a whole lab with them.
+    pub fn have_brought(&self, see: &Scene, item: &Item) -> bool {
+        let until = if self.is_newcomer() { see.now } else { self.ended };
+        let Some(host) = see.roster.get(item.id).filter(|host| host.life_came() < until) else { return false };
+        let first = host.card.as_ref().filter(|card| card.made <= host.life_came());
+        item.is_card() && first.is_some_and(|card| card.record.version == item.version)
     }
 
     /// A card came: a newcomer goes on with that host.
@@ -127,7 +139,10 @@ impl Rounds {
     pub fn turn(&mut self, see: &Scene) -> Option<Turn> {
         let course = self.course.as_mut().filter(|course| course.next <= see.now)?;
         (course.next, course.asked) = (see.now.after(ROUND_PAUSE), 0);
-        self.introduced.clear();
+        if !std::mem::take(&mut course.is_learning) {
+            // An introduction may have been lost.
+            self.introduced.clear();
+        }
         if see.census.living.iter().all(|id| *id == see.me) {
             return None;
         }
@@ -139,12 +154,12 @@ impl Rounds {
     /// Compares cards with a few hosts, those that were learned last first.
     pub fn compare(&mut self, see: &Scene, dice: &mut Dice, out: &mut Effects) {
         let hash = card_hash(see);
-        for peer in self.peers(see, dice, PEERS) {
+        for peer in self.peers(see, dice) {
             self.ask(see, Destination::Member(peer), Message::CardHash { hash, confirm: true }, out);
         }
     }
 
-    /// Asks a host something that may not know this one: once a round it is told who asks, and then what.
+    /// Asks a host something that may not know this one: first it is told who asks, and then what.
     pub fn ask(&mut self, see: &Scene, to: Destination, question: Message, out: &mut Effects) {
         let is_introduced = match to {
             Destination::Member(id) => !self.introduced.insert(id),
@@ -166,7 +181,7 @@ impl Rounds {
         }
     }
 
-    /// Spreads many questions over many hosts; who answered gets the first.
+    /// Asks who answered. Of many questions all but one go to contacts, each to where it is about: nobody sends the whole table.
     pub fn spread(
         &mut self,
         see: &Scene,
@@ -176,9 +191,16 @@ impl Rounds {
         out: &mut Effects,
     ) {
         let is_many = questions.len() > AGREEMENTS as usize;
-        let others = if is_many { self.peers(see, dice, ASKED_HOSTS) } else { Vec::new() };
-        let asked = std::iter::once(answerer).chain(others.into_iter().map(Destination::Member)).cycle();
-        for (question, to) in questions.into_iter().zip(asked) {
+        // Where a split heals, only who answered may know more.
+        let of_the_answerer = dice.below(questions.len());
+        for (place, question) in questions.into_iter().enumerate() {
+            let contact = match question {
+                Message::AskCards { from, to, .. } if is_many && place != of_the_answerer => {
+                    contacts::between(see, dice, from, to)
+                }
+                _ => None,
+            };
+            let to = contact.map_or(answerer, Destination::Member);
             if self.is_newcomer() {
                 self.ask(see, to, question, out);
             } else {
@@ -187,16 +209,19 @@ impl Rounds {
         }
     }
 
-    /// Different members, half of them learned a moment ago where there are such.
-    fn peers(&self, see: &Scene, dice: &mut Dice, count: usize) -> Vec<NodeId> {
-        let mut peers = Vec::with_capacity(count);
-        for turn in 0..4 * count {
+    /// Different members, half of them near those that were learned a moment ago; contacts where there are such.
+    fn peers(&self, see: &Scene, dice: &mut Dice) -> Vec<NodeId> {
+        let mut peers = Vec::with_capacity(PEERS);
+        for turn in 0..4 * PEERS {
             let from = if turn % 2 == 0 && !self.learned.is_empty() { &self.learned } else { &see.census.living };
-            match dice.pick(from) {
-                Some(id) if *id != see.me && !peers.contains(id) && see.census.is_living(*id) => peers.push(*id),
-                Some(_) | None => {}
+            let Some(any) = dice.pick(from).copied() else { break };
+            // Others ask its own group for this host, so that one must get to know it.
+            let near = if turn == 0 { see.me } else { any };
+            let id = contacts::near(see, dice, near, |id| !peers.contains(&id)).unwrap_or(any);
+            if id != see.me && !peers.contains(&id) && see.census.is_living(id) {
+                peers.push(id);
             }
-            if peers.len() == count {
+            if peers.len() == PEERS {
                 break;
             }
         }
@@ -221,7 +246,7 @@ impl Rounds {
     pub fn hasten(&mut self, now: Timestamp) {
         let soon = now.after(ROUND_PAUSE_LEARNING);
         if let Some(course) = self.course.as_mut().filter(|course| course.next > soon) {
-            course.next = soon;
+            (course.next, course.is_learning) = (soon, true);
             course.left = (course.left + 1).min(ROUNDS_MAX);
         }
     }
@@ -263,7 +288,7 @@ mod tests {
         rounds.differ();
         assert_eq!([(); 3].map(|()| rounds.agree(9)), [false, false, true]);
         assert!(Rounds::new(now).agree(1));
-        rounds.end();
+        rounds.end(now);
         assert!(!rounds.agree(1) && !rounds.is_newcomer());
     }
 

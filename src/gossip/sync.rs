@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use crate::model::{Aged, Destination, Dice, HostState, Known, Message, NodeId, Record, Sender, Timestamp, Version};
 
-use super::Omission;
 use super::budget::Budget;
 use super::first_hops::Peers;
 use super::roster::Host;
 use super::scene::{Effect, Effects, Scene};
 use super::walk::Walk;
+use super::{Omission, contacts};
 
 /// Comparisons per T of a settled host.
 const SYNCS_PER_INTERVAL: u32 = 4;
@@ -19,9 +19,9 @@ const SYNCS_PER_INTERVAL: u32 = 4;
 /// But no more often than this: what a comparison puts right is seldom wrong, whatever T is.
 const SYNC_PAUSE_MIN: Duration = Duration::from_secs(5);
 
-/// For so long after something has changed pauses are a fifth: what is told at once may be lost.
+/// For so long after something has changed pauses are a tenth: what is told at once may be lost.
 const HURRY: Duration = Duration::from_secs(10);
-const HURRIED: u32 = 5;
+const HURRIED: u32 = 10;
 
 /// More than this share of the buckets different: something large happened (a partition healed), and both
 /// hosts compare on with others as newcomers do.
@@ -229,11 +229,6 @@ impl Sync {
         self.due
     }
 
-    /// Others live than before.
-    pub fn follow(&mut self, living: &[NodeId], me: NodeId, dice: &mut Dice) {
-        self.walk.follow(living, me, dice);
-    }
-
     /// Somebody came, went, is suspected, or says other things of itself. Who missed that shall not miss it for long.
     pub fn hurry(&mut self, now: Timestamp) {
         if self.hurries_until <= now {
@@ -304,13 +299,15 @@ impl Sync {
     }
 
     /// What to ask for, in stretches of the ring that each fit a datagram. Neighbouring stretches are joined
-    /// where they fit together, with what lies between them.
+    /// where they fit together, with what lies between them; by a newcomer only within a group, since it asks somebody there.
     pub fn questions(&self, see: &Scene, different: &[usize]) -> Vec<Message> {
         let mut questions = Vec::new();
         let mut open: Option<(NodeId, NodeId, Vec<Known>)> = None;
         for place in different {
             let (from, to) = stretch(*place);
-            if let Some((begin, end, known)) = &mut open {
+            if let Some((begin, end, known)) = &mut open
+                && (!see.is_newcomer || contacts::share_group(see, *begin, from))
+            {
                 let joined = self.known_between(see, *begin, to);
                 if joined.len() <= Message::ASKED_MAX {
                     (*end, *known) = (to, joined);
@@ -371,6 +368,8 @@ impl Sync {
             .filter(|known| known.version != Version::MAX && known.id != see.me)
             .filter(|known| see.roster.get(known.id).is_none_or(|host| host.card_version() < known.version))
             .filter(|known| !self.refuses(known.id, see.now))
+            // A newcomer is about to ask for the others anyway, and would get them twice.
+            .filter(|known| !see.is_newcomer || contacts::share_group(see, known.id, see.me))
             .map(|known| known.id)
             .take(ANSWER_MAX)
             .collect();

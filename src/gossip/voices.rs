@@ -2,28 +2,32 @@
 //! at two addresses tell. Whoever holds the network's key can invent hosts, but makes an address answer only where it is.
 //!
 //! Until then a host is held, and neither shown, nor told on, nor counted on. Two members tell of a newcomer soon anyway: two
-//! relays of its card, or those with whom a newcomer compares. So in a large network hardly anybody is asked by everybody.
+//! relays of its card. A newcomer has two in each group ([`contacts`]). So in a large network hardly anybody is asked by everybody.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::model::{NodeId, Sender, SessionId, Timestamp};
+use crate::model::{Destination, Dice, Known, Message, NodeId, Sender, SessionId, Timestamp, Version};
 
 use super::budget::Budget;
-use super::groups;
 use super::node::Node;
 use super::proof::Proofs;
 use super::scene::{Effects, Scene};
 use super::sync::is_in;
+use super::{contacts, groups};
 
 /// A second member has this long to tell of a host before that is asked itself: relays hold its card for less.
 const SECOND_VOICE: Duration = Duration::from_secs(1);
 
-/// Hosts of which others tell are asked at this pace: so many at once, as where thousands start together, and then 66 a second. Who speaks for
-/// itself is asked at once: it has paid for the question.
-const ASKED_BURST: u32 = 2_048;
+/// Hosts of which others tell are asked at this pace: so many at once, and then 66 a second. That is half of a kernel's table of neighbours,
+/// and more than a newcomer among 10,000 has contacts. Who speaks for itself is asked at once: it has paid for the question.
+const ASKED_BURST: u32 = 512;
 const ASKED_PAUSE: Duration = Duration::from_millis(15);
+
+/// A newcomer that waits for fewer hosts than this asks the next one at once: the last ones of a start are known to so few that no second
+/// voice is found.
+const FEW_UNPROVEN: usize = 4;
 
 /// Who does not answer is asked again after this: at 30 % loss one in eight hears none of three hellos, or is not heard.
 const ASKED_AGAIN: Duration = Duration::from_secs(3);
@@ -87,7 +91,9 @@ impl Voices {
         self.forget(id);
         let end = see.now.after(see.census.median.max(PATIENCE_MIN));
         // Among few hosts each tells all others of itself, and a newcomer cannot wait.
-        let is_urgent = see.is_newcomer || see.census.bits >= groups::DIRECT;
+        let is_awaited = |other| self.unproven.get(&other).is_some_and(|probation| probation.is_asked);
+        let is_urgent = (see.is_newcomer || see.census.bits >= groups::DIRECT)
+            && (self.unproven.len() < FEW_UNPROVEN || contacts::is_wanted(see, id, is_awaited));
         let is_asked = speaks || is_urgent && self.budget.take(see.now);
         if is_asked {
             ask(see, proofs, id, out);
@@ -103,6 +109,24 @@ impl Voices {
             self.forget(id);
             self.put(id, Probation { next: see.now.after(ASKED_AGAIN), is_asked: true, ..probation });
         }
+    }
+
+    /// What a newcomer asks of whom, to hear a second voice: in each group a contact for the reports of those that lack one.
+    pub fn questions(&self, see: &Scene, dice: &mut Dice) -> Vec<(Destination, Message)> {
+        let waiting = self.unproven.iter().filter(|(_, probation)| !probation.is_asked);
+        let waiting: Vec<NodeId> = waiting.map(|(id, _)| *id).collect();
+        let is_second = |contact: NodeId, id: NodeId| {
+            see.roster.socket_of(contact).is_some_and(|address| see.roster.is_news_from(id, address.ip()))
+        };
+        let groups = waiting.chunk_by(|one, other| contacts::share_group(see, *one, *other));
+        let question = |group: &[NodeId]| {
+            let any = *dice.pick(group)?;
+            let contact = contacts::near(see, dice, any, |contact| is_second(contact, any))?;
+            let known = group.iter().filter(|id| is_second(contact, **id));
+            let known = known.map(|id| Known { id: *id, version: Version::default() }).collect();
+            Some((Destination::Member(contact), Message::Look { known }))
+        };
+        groups.filter_map(question).collect()
     }
 
     /// Asks those for whom no second member speaks. Returns who did not show in time that it is there.

@@ -19,7 +19,7 @@ pub(super) struct Walk {
 impl Walk {
     /// Follows the membership: who is gone leaves the list, a newcomer gets a random place in it.
     /// `living` is sorted.
-    pub fn follow(&mut self, living: &[NodeId], me: NodeId, dice: &mut Dice) {
+    fn follow(&mut self, living: &[NodeId], me: NodeId, dice: &mut Dice) {
         self.order.retain(|id| *id != me && living.binary_search(id).is_ok());
         if self.order.len() + 1 >= living.len() {
             return;
@@ -35,12 +35,14 @@ impl Walk {
 
     /// Whom to ask now: one of those with whom this host speaks anyway, or the next member that answers, where one comes soon.
     pub fn next_peer(&mut self, see: &Scene, dice: &mut Dice, peers: &Peers) -> Option<NodeId> {
-        let usual = peers.usual(see, dice);
-        usual.or_else(|| (0..SKIPS_MAX).find_map(|_| self.next(dice).filter(|id| peers.answers(*id))))
+        peers.usual(see, dice).or_else(|| {
+            self.follow(&see.census.living, see.me, dice);
+            (0..SKIPS_MAX).find_map(|_| self.next(dice).filter(|id| peers.answers(*id)))
+        })
     }
 
     /// The next member; after the last a new order begins.
-    pub fn next(&mut self, dice: &mut Dice) -> Option<NodeId> {
+    fn next(&mut self, dice: &mut Dice) -> Option<NodeId> {
         if self.place >= self.order.len() {
             dice.shuffle(&mut self.order);
             self.place = 0;

@@ -154,7 +154,7 @@ impl Message {
 
     /// Most cards that one [`Message::AskCards`] lists: about 20 bytes each, so that it fits a datagram of
     /// the smallest size.
-    pub const ASKED_MAX: usize = 20;
+    pub const ASKED_MAX: usize = 40;
 
     /// About how much memory it takes while it waits.
     #[must_use]

@@ -32,9 +32,11 @@ fn a_large_lab_that_starts_at_once_does_not_stand_in_line_at_its_seeds() {
     let whole = |fleet: &Fleet| fleet.living().count() == hosts && fleet.everyone_knows_everyone();
     let took = fleet.run_until(seconds(3.0), GLANCE, whole);
     assert!(took.is_some(), "{} pairs missing", fleet.missing_pairs());
-    // Of about 28,000 datagrams in all: everybody's hellos, introductions and first questions, but not the table.
+    // Everybody's hellos, introductions and first questions, but not the table.
     let [seed, total] = [fleet.traffic(0).sent, fleet.total_traffic().sent];
     assert!(seed * 20 < total, "a seed sent {seed} of {total} datagrams");
+    let hellos = fleet.run(seconds(3.0)).traffic_by_kind()["hello"].0 as usize / hosts;
+    assert!(hellos * 2 < hosts, "each said {hellos} hellos");
 }
 
 #[test]
@@ -58,7 +60,8 @@ fn a_newcomer_is_known_in_time_where_questions_overtake_introductions() {
         fleet.start(newcomer);
         let took = fleet.run_until(seconds(2.0), GLANCE, Fleet::everyone_knows_everyone);
         assert!(took.is_some(), "newcomer {turn}: {} pairs missing", fleet.missing_pairs());
-        fleet.run(seconds(2.0));
+        let met = fleet.run(seconds(2.0)).destinations(newcomer);
+        assert!(met < 175, "newcomer {turn} spoke with {met} of 300");
     }
 }
 

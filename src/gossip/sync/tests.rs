@@ -75,7 +75,6 @@ fn a_comparison_goes_to_the_next_host_that_answers_and_is_not_left_alone_and_a_n
     let (mut dice, see) = (Dice::new(1), stage.see());
     let compared = |see: &Scene, dice: &mut Dice| {
         let (mut sync, mut out) = (Sync::new(stage.now), Effects::new());
-        sync.follow(&see.census.living, see.me, dice);
         sync.leave_alone(see, stage.id(2));
         sync.tick(see, dice, &Ways::closed_to(&[stage.id(1)]).peers(), false, &mut out);
         out
