@@ -40,6 +40,9 @@ const INTERVALS_TOLD_MAX: usize = 1_000;
 const CLAIMS_MAX: u32 = 2_000;
 const CLAIMS_SPAN: Duration = Duration::from_secs(1);
 
+/// The bytes of a reply, which many clients may be sent. Not a slice: that would be a copy, of a megabyte for 10,000 hosts.
+pub(super) type SharedReply = Arc<Vec<u8>>;
+
 /// What does not change while a daemon runs.
 #[derive(Debug)]
 pub(super) struct DaemonInfo {
@@ -71,8 +74,8 @@ pub(super) struct Answers {
     facts: DaemonInfo,
     core: WakingSender<CoreCommand>,
     /// By whom it was made for; for everybody where nothing is pending.
-    tables: BTreeMap<Option<User>, (Timestamp, Arc<[u8]>)>,
-    legacy: Option<(Timestamp, Arc<[u8]>)>,
+    tables: BTreeMap<Option<User>, (Timestamp, SharedReply)>,
+    legacy: Option<(Timestamp, SharedReply)>,
     /// Claims of each user in the second that began then.
     claims_since: Timestamp,
     claims: BTreeMap<User, u32>,
@@ -132,7 +135,7 @@ impl Answers {
         client: ClientProcess,
         is_admin: bool,
         request: &[u8],
-    ) -> Result<Arc<[u8]>, FrameError> {
+    ) -> Result<SharedReply, FrameError> {
         let reply = match decode_request(request)? {
             Request::Hosts => return Ok(self.table(now, client.user)),
             Request::Status => Reply::Status(Box::new(self.status(now))),
@@ -159,7 +162,7 @@ impl Answers {
     }
 
     /// What others are told.
-    pub fn not_for(&self, user: User) -> Arc<[u8]> {
+    pub fn not_for(&self, user: User) -> SharedReply {
         let whose = self.facts.private_to.map_or_else(String::new, |User(uid)| format!(" of user {uid}"));
         let who = match user {
             User::UNKNOWN => "for one whom the kernel does not tell".to_owned(),
@@ -169,28 +172,28 @@ impl Answers {
     }
 
     /// What somebody is told who speaks otherwise.
-    pub fn not_understood(why: FrameError) -> Arc<[u8]> {
+    pub fn not_understood(why: FrameError) -> SharedReply {
         encode_reply(&Reply::Refused(why.to_string())).into()
     }
 
     /// The table for clients of PeerMon 1.1.
-    pub fn legacy(&mut self, now: Timestamp) -> Arc<[u8]> {
+    pub fn legacy(&mut self, now: Timestamp) -> SharedReply {
         if let Some(table) = still_new(now, self.legacy.as_ref()) {
             return table;
         }
         let hosts = self.window.look().hosts(clock::now());
-        let table: Arc<[u8]> = legacy::encode(&hosts, hundredths_of(self.facts.interval)).into();
+        let table: SharedReply = legacy::encode(&hosts, hundredths_of(self.facts.interval)).into();
         self.legacy = Some((now, Arc::clone(&table)));
         table
     }
 
-    fn table(&mut self, now: Timestamp, user: User) -> Arc<[u8]> {
+    fn table(&mut self, now: Timestamp, user: User) -> SharedReply {
         let user = (!self.pending.is_empty()).then_some(user);
         if let Some(table) = still_new(now, self.tables.get(&user)) {
             return table;
         }
-        let table: Arc<[u8]> = self.write_table(now, user).into();
         self.tables.retain(|_, (made, _)| now.since(*made) < TABLE_AGE_MAX);
+        let table: SharedReply = self.write_table(now, user).into();
         self.tables.insert(user, (now, Arc::clone(&table)));
         table
     }
@@ -359,7 +362,7 @@ fn seed(line: &SeedLine, examination: &Examination) -> SeedFinding {
 }
 
 /// A table that need not be made again.
-fn still_new(now: Timestamp, made: Option<&(Timestamp, Arc<[u8]>)>) -> Option<Arc<[u8]>> {
+fn still_new(now: Timestamp, made: Option<&(Timestamp, SharedReply)>) -> Option<SharedReply> {
     made.filter(|(made, _)| now.since(*made) < TABLE_AGE_MAX).map(|(_, table)| Arc::clone(table))
 }
 

@@ -4,7 +4,6 @@ use std::io::{self, Read, Write};
 use std::net::TcpListener;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixListener;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{getsockopt, sockopt};
 
-use super::answers::Answers;
+use super::answers::{Answers, SharedReply};
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::os::socket_owner;
@@ -138,7 +137,7 @@ struct Connection {
     /// Looked up with the first request: most that come in over TCP to do harm send none.
     client: Option<ClientProcess>,
     request: Vec<u8>,
-    reply: Option<(Arc<[u8]>, usize)>,
+    reply: Option<(SharedReply, usize)>,
     /// After the reply it is over.
     last: bool,
     ends: Timestamp,
@@ -165,7 +164,7 @@ impl Connection {
     }
 
     /// One that is told something at once, and no more.
-    fn telling(now: Timestamp, stream: Stream, told: Arc<[u8]>) -> Self {
+    fn telling(now: Timestamp, stream: Stream, told: SharedReply) -> Self {
         let ends = now.after(REPLY_TIME);
         Self { reply: Some((told, 0)), last: true, ends, ..Self::new(now, stream) }
     }

@@ -37,6 +37,11 @@ impl ShownHost {
 impl WrittenRows {
     /// Writes those of `rows` that have changed.
     pub fn follow(&mut self, rows: &[Arc<Row>]) {
+        if self.0.iter().map(|host| host.row.card.id).eq(rows.iter().map(|row| row.card.id)) {
+            // Nobody came or went: no second list is needed, which is a megabyte for 10,000.
+            let changed = self.0.iter_mut().zip(rows).filter(|(host, row)| !Arc::ptr_eq(&host.row, row));
+            return changed.for_each(|(host, row)| *host = ShownHost::new(row));
+        }
         let mut before = std::mem::take(&mut self.0).into_iter().peekable();
         let written = rows.iter().map(|row| {
             while before.next_if(|old| old.row.card.id < row.card.id).is_some() {}
