@@ -1,6 +1,6 @@
-//! `cargo bench --bench query`: how long a client waits, with 100 and with 2,000 hosts in the table.
+//! `cargo bench --bench query`: how long a client waits, with 100 and with 2,000 hosts in the table; and the memory of 10,000.
 //!
-//! A real daemon (the release executable) runs on a loopback address; two stand-ins fill its table with cards and
+//! A real daemon (the release executable) runs on a loopback address; stand-ins fill its table with cards and
 //! reports of invented hosts, sealed as any member's. Then whole processes are timed, `peermon query` and
 //! `peermon --version` (the floor: a process that only starts) in turn, and the daemon's part by itself: one request and
 //! its reply, read to the end and not decoded. Exits 1 where a figure is above what is promised.
@@ -11,7 +11,7 @@ mod filled;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use filled::{Daemon, binary, fill};
+use filled::{Daemon, Words, binary, fill};
 
 const RUNS: usize = 60;
 
@@ -19,8 +19,8 @@ fn main() -> ExitCode {
     let mut kept = true;
     println!("{:<44} {:>9} {:>9} {:>9}  promise", "", "median", "p90", "ratio");
     for (hosts, whole_max) in [(100, 5.0), (2_000, 15.0)] {
-        let daemon = Daemon::start();
-        fill(hosts - 1);
+        let daemon = Daemon::start("");
+        fill(hosts - 1, Words::Plain);
         daemon.wait_for(hosts);
         let floor = summary(|| timed(|| daemon.peermon(&["--version"])));
         let table = summary(|| timed(|| daemon.peermon(&["query", "--output", "table"])));
@@ -34,9 +34,29 @@ fn main() -> ExitCode {
         kept &=
             print(&format!("request and reply, N={hosts}"), exchange, floor, Some(if hosts > 100 { 2.0 } else { 1.0 }));
     }
+    kept &= memory();
     let size = std::fs::metadata(binary()).unwrap().len() as f64 / 1e6;
     println!("\n{:<44} {size:>6.1} MB  5 MB stripped (this one keeps its symbol table)", binary().display());
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Of a daemon without history that knows 10,000 hosts, after clients have asked for all of them. What is not its own are
+/// pages of the program and the C library, however many hosts there are.
+fn memory() -> bool {
+    const HOSTS: usize = 10_000;
+    let kept = [(Words::Plain, 16.0), (Words::Signed, 18.0)].map(|(words, most)| {
+        let daemon = Daemon::start("[history]\nhours = 0\n");
+        fill(HOSTS - 1, words);
+        daemon.wait_for(HOSTS);
+        for _ in 0..10 {
+            daemon.exchange();
+        }
+        let [all, own] = daemon.resident();
+        let verdict = if own <= most { "kept" } else { "NOT kept" };
+        println!("N={HOSTS}, {words:?}: {all:.1} MiB resident, {own:.1} of them its own  {most} MiB: {verdict}");
+        own <= most
+    });
+    kept == [true; 2]
 }
 
 fn print(what: &str, (median, p90): (f64, f64), (floor, _): (f64, f64), most: Option<f64>) -> bool {

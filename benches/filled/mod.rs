@@ -1,16 +1,19 @@
-//! A real daemon (the release executable) on a loopback address, whose table two stand-ins fill with cards and reports of
+//! A real daemon (the release executable) on a loopback address, whose table a few stand-ins fill with cards and reports of
 //! invented hosts, sealed as any member's.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use peermon::authentic::{HashChain, SessionKeys, report_code, sign_card};
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{
-    Age, Aged, Card, Destination, Endpoint, Message, NetworkList, Record, Report, SessionId, Timestamp, Version,
+    Age, Aged, Card, ChainLink, Destination, Endpoint, Message, NetworkList, Record, Report, SessionId, Signed,
+    Timestamp, Version,
 };
 use peermon::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::wire::client::{FRAME_HEADER_LEN, Request, encode_request, reply_len};
@@ -30,13 +33,17 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    pub fn start() -> Self {
+    /// `settings`: its peermon.toml.
+    pub fn start(settings: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
+        std::fs::DirBuilder::new().mode(0o700).create(folder.path().join("peermon")).unwrap();
+        std::fs::write(folder.path().join("peermon/peermon.toml"), settings).unwrap();
         let process = Command::new(binary())
             .args(["daemon", "-u", "--no-tcp", "-n", "300", "--advertise", "127.0.0.1", "--log", "error"])
             .args(["-p", &PORT.to_string(), "-l", &CLIENT_PORT.to_string()])
             .env("XDG_RUNTIME_DIR", folder.path())
             .env("XDG_CONFIG_HOME", folder.path())
+            .env("XDG_STATE_HOME", folder.path())
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
@@ -51,6 +58,15 @@ impl Daemon {
 
     pub fn socket(&self) -> PathBuf {
         self.folder.path().join(format!("peermon/{CLIENT_PORT}.sock"))
+    }
+
+    /// What is resident, in MiB: all, and what it shares with no other process.
+    pub fn resident(&self) -> [f64; 2] {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
+        ["VmRSS:", "RssAnon:"].map(|name| {
+            let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1024.0
+        })
     }
 
     pub fn peermon(&self, arguments: &[&str]) {
@@ -109,19 +125,30 @@ fn exchange(socket: &Path) {
     stream.read_exact(&mut reply).unwrap();
 }
 
-/// Tells the daemon of so many invented hosts, all on loopback addresses. Two of them are there and speak for the rest.
-pub fn fill(hosts: usize) {
-    let mut voices = [0, 1].map(StandIn::meet);
+/// Whether invented hosts prove what they say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Words {
+    Plain,
+    Signed,
+}
+
+/// Stand-ins that speak for the others, two for each: a daemon checks no more than 3,000 signatures at once for one member.
+const VOICES: usize = 8;
+
+/// Tells the daemon of so many invented hosts, all on loopback addresses. The first of them are there and speak for the rest.
+pub fn fill(hosts: usize, words: Words) {
+    let invent = |number| if words == Words::Signed { signed(number) } else { plain(card(number, &[])) };
+    let others: Vec<(Card, Report)> = (VOICES..hosts).map(invent).collect();
+    let mut voices: [StandIn; VOICES] = std::array::from_fn(StandIn::meet);
     let sessions = voices.each_ref().map(|voice| voice.session.id());
-    let cards: Vec<Card> = (0..hosts).map(|number| card(number, &sessions)).collect();
     // Themselves first: from then on they are members, and have a member's budget.
-    for (voice, card) in voices.iter_mut().zip(&cards) {
-        voice.tell(std::slice::from_ref(card));
+    for (number, voice) in voices.iter_mut().enumerate() {
+        voice.tell(&[plain(card(number, &sessions))]);
         voice.answer();
     }
-    for some in cards.chunks(100) {
-        voices.iter_mut().for_each(|voice| voice.tell(some));
-        std::thread::sleep(Duration::from_millis(30));
+    for (turn, some) in others.chunks(100).enumerate() {
+        [turn, turn + 1].into_iter().for_each(|voice| voices[voice % VOICES].tell(some));
+        std::thread::sleep(Duration::from_millis(40));
     }
 }
 
@@ -138,7 +165,7 @@ impl StandIn {
     fn meet(number: usize) -> Self {
         let socket = UdpSocket::bind(endpoint(number).socket()).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-        let own = SessionId::from_entropy(u64::from(std::process::id()) * 2 + number as u64);
+        let own = SessionId::from_entropy(u64::from(std::process::id()) * VOICES as u64 + number as u64);
         let keyring = Keyring::open("default");
         let key_ids = keyring.key_ids();
         let mut session = Session::new(NOW, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, own);
@@ -174,8 +201,8 @@ impl StandIn {
         self.socket.send_to(&reply, daemon().socket()).unwrap();
     }
 
-    fn tell(&mut self, cards: &[Card]) {
-        let records = cards.iter().flat_map(records).collect();
+    fn tell(&mut self, hosts: &[(Card, Report)]) {
+        let records = hosts.iter().flat_map(records).collect();
         let to = Destination::Member(daemon().id());
         for datagram in self.session.seal(NOW, &to, &Message::Bundle { records }).unwrap().datagrams {
             self.socket.send_to(&datagram, daemon().socket()).unwrap();
@@ -219,10 +246,25 @@ fn card(number: usize, sessions: &[SessionId]) -> Card {
     }
 }
 
-fn records(card: &Card) -> [Aged<Record>; 2] {
+fn plain(card: Card) -> (Card, Report) {
     let load = Load { load1_hundredths: Some(37), memory_available_mib: Some(40_000) };
-    let version = Version { incarnation: 1_797_000_000, sequence: 9 };
+    let version = Version { sequence: 9, ..card.version };
     let report = Report { id: card.id, version, card: 1, quick: load.into(), not_offered: false, link: None };
+    (card, report)
+}
+
+fn signed(number: usize) -> (Card, Report) {
+    let keys = SessionKeys::draw((number as u64).to_be_bytes().repeat(4).try_into().unwrap(), true);
+    let (mut card, mut report) = plain(Card { session: keys.session(), ..card(number, &[]) });
+    let chain = HashChain::new(&keys, card.version.incarnation, 0);
+    let ((base, anchor), (link, next)) = (chain.anchor(), chain.at(report.version.sequence).unwrap());
+    card.signed = Some(Box::new(Signed { key: keys.public().unwrap(), base, anchor, signature: [0; 64] }));
+    sign_card(&keys, &mut card);
+    report.link = Some(ChainLink { link, mac: report_code(&next, &report) });
+    (card, report)
+}
+
+fn records((card, report): &(Card, Report)) -> [Aged<Record>; 2] {
     let aged = |value| Aged { age: Age::from_hundredths(50), value };
-    [aged(Record::Card(Box::new(card.clone()))), aged(Record::Report(report))]
+    [aged(Record::Card(Box::new(card.clone()))), aged(Record::Report(report.clone()))]
 }

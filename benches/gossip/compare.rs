@@ -27,7 +27,7 @@ pub fn designs(_: &mut Report, effort: Effort) {
         let limit = hosts as f64 * REPORT_BYTES / interval;
         // Ten thousand tables of ten thousand hosts don't fit into memory: a hundred whole hosts among stand-ins.
         let (survey, rate) = if hosts > 2_000 {
-            let (survey, rate, _) = among_standins(100, hosts, 7, interval);
+            let (survey, rate) = among_standins(100, hosts, 7, interval);
             (survey, rate)
         } else {
             quiet(hosts, interval, 0, if hosts > 500 { 2 } else { 8 })

@@ -1,10 +1,9 @@
 //! Something happens: crashes, leaves, newcomers, cold starts, partitions.
 
-use std::collections::BTreeSet;
-
 use peermon::model::NodeId;
 use peermon::sim::Fleet;
 
+use crate::dice::Dice;
 use crate::rows::{Effort, Report, seconds, settled, until_gone};
 
 /// One host crashes, its machine too: nobody offers it after so many seconds, at worst.
@@ -22,8 +21,8 @@ pub fn crash(report: &mut Report, effort: Effort) {
         }
         report.row(
             &format!("crash: offered by nobody after, s, N={hosts}, T={interval} s"),
-            Some(6.0),
             Some(5.0),
+            (*interval <= 5.0).then_some(3.0),
             worst,
         );
     }
@@ -37,14 +36,9 @@ pub fn a_tenth_crashes(report: &mut Report, effort: Effort) {
     for seed in 1..=fleets {
         let mut settled = settled(seed, hosts, interval, 10);
         for crash in 0..crashes {
-            settled.run(seconds(interval * 0.37));
+            settled.run(seconds(interval * 0.13));
             let mut fleet = settled.clone();
-            let victims = (0..hosts / 10).map(|nth| (crash * 7 + nth * (10 + crash)) % hosts);
-            let victims: BTreeSet<usize> = victims.collect();
-            let gone: Vec<NodeId> = victims.iter().map(|host| fleet.id(*host)).collect();
-            victims.iter().for_each(|host| {
-                fleet.crash(*host);
-            });
+            let gone = crash_a_tenth(&mut fleet, seed * crashes + crash);
             fleet.run(seconds(6.0));
             left += gone.iter().map(|id| fleet.offered_by(*id)).sum::<usize>();
             pairs += gone.len() * (hosts - gone.len());
@@ -59,6 +53,13 @@ pub fn a_tenth_crashes(report: &mut Report, effort: Effort) {
     report.row(&name, Some(8.0), None, last[(last.len() * 95).div_ceil(100) - 1]);
     let name = format!("a tenth crashes, 10 % loss: the last pair is gone after, s, the worst, {case}");
     report.row(&name, Some(12.0), None, last[last.len() - 1]);
+}
+
+/// Any tenth of the hosts, as `seed` decides: their ids.
+pub fn crash_a_tenth(fleet: &mut Fleet, seed: u64) -> Vec<NodeId> {
+    let mut hosts: Vec<usize> = fleet.living().collect();
+    Dice::new(seed).shuffle(&mut hosts);
+    hosts[..hosts.len() / 10].iter().map(|host| fleet.crash(*host).id_at_start(*host)).collect()
 }
 
 /// A host says goodbye.
@@ -98,10 +99,10 @@ pub fn newcomer(report: &mut Report, effort: Effort) {
     report.row(&format!("newcomer: knows all and is known by all after, s, N={hosts}"), Some(5.0), Some(2.0), worst);
 }
 
-/// No segment of a campus has more: a kernel has 1,024 places for neighbours, and at a start each host meets all.
+/// No segment of a campus has more: a kernel has 1,024 places for neighbours, and at a start each seed meets all.
 const SEGMENT: usize = 250;
 
-/// All start at once with three seeds.
+/// All start at once with three seeds: how long that takes, and what it costs.
 pub fn cold_start(report: &mut Report, effort: Effort) {
     let cases = [(100, 6.0, 2.5), (500, 10.0, 5.0), (2_000, 15.0, 5.0)];
     for (hosts, must, goal) in cases.into_iter().take(effort.pick(1, 3)) {
@@ -109,12 +110,20 @@ pub fn cold_start(report: &mut Report, effort: Effort) {
         let mut fleet = fleet.segments_of(SEGMENT).hosts(hosts);
         let whole = |fleet: &Fleet| fleet.living().count() == hosts && fleet.everyone_knows_everyone();
         let took = fleet.run_until(seconds(60.0), seconds(0.1), whole).map_or(f64::INFINITY, |took| took.as_secs_f64());
-        report.row(
-            &format!("cold start from three seeds: all know all after, s, N={hosts}"),
-            Some(must),
-            Some(goal),
-            took,
-        );
+        let mut row = |what: &str, must, goal, measured| {
+            report.row(&format!("cold start from three seeds: {what}, N={hosts}"), must, goal, measured);
+        };
+        row("all know all after, s", Some(must), Some(goal), took);
+        fleet.run(seconds(20.0).saturating_sub(fleet.elapsed()));
+        let met = (0..hosts).map(|host| fleet.destinations(host)).sum::<usize>();
+        row("others that a host speaks with", None, None, met as f64 / hosts as f64);
+        let all = fleet.total_traffic().sent as f64;
+        let most = (0..hosts).map(|host| fleet.traffic(host).sent).max().unwrap_or(0) as f64;
+        let quiet = fleet.run(seconds(20.0)).total_traffic().sent as f64 - all;
+        row("datagrams of a host in 20 s", None, None, all / hosts as f64);
+        row("of a quiet T's", None, Some(5.0), all / quiet);
+        row("those of the busiest seed", None, Some(10.0), most * hosts as f64 / quiet);
+        row("hosts wrongly suspected", Some(0.0), None, fleet.suspicions_since(seconds(0.0)).count() as f64);
     }
 }
 

@@ -14,6 +14,9 @@
 )]
 
 mod compare;
+#[allow(dead_code, reason = "shared with the tests")]
+#[path = "../../tests/fleets/dice.rs"]
+mod dice;
 mod events;
 mod quiet;
 mod rows;

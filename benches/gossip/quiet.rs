@@ -32,8 +32,8 @@ pub fn quiet(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (Survey, f6
 
 /// What it costs that hosts prove what they say: the same fleets with and without that, one after the other.
 pub fn proving(report: &mut Report, effort: Effort) {
-    let cases = [(32, 5.0, None), (100, 5.0, Some(0.03)), (500, 20.0, None)];
-    for (hosts, interval, cpu_max) in cases.into_iter().take(effort.pick(2, 3)) {
+    let cases = [(32, 5.0, Some(510.0), None), (100, 5.0, Some(1_050.0), Some(0.03)), (500, 20.0, None, None)];
+    for (hosts, interval, bytes_max, cpu_max) in cases.into_iter().take(effort.pick(2, 3)) {
         let rounds = if interval < 10.0 { 40 } else { 5 };
         let costs = |fleet: Fleet| {
             let mut fleet = settle(fleet, hosts, interval, 0);
@@ -45,7 +45,7 @@ pub fn proving(report: &mut Report, effort: Effort) {
         };
         let (plain, proven) = (costs(Fleet::new(9).plain()), costs(Fleet::new(9)));
         let case = format!("N={hosts}, T={interval} s");
-        report.row(&format!("bytes per host and second without proofs, {case}"), None, None, plain.0);
+        report.row(&format!("bytes per host and second without proofs, {case}"), bytes_max, None, plain.0);
         report.row(&format!("with them, {case}"), Some(1_350.0), None, proven.0);
         report.row(&format!("CPU without proofs, % of a core, {case}"), None, None, plain.1);
         report.row(&format!("more with them, {case}"), cpu_max, None, proven.1 - plain.1);
@@ -54,7 +54,7 @@ pub fn proving(report: &mut Report, effort: Effort) {
 
 /// A living host offers a living host; and it is not suspected.
 pub fn looks(report: &mut Report, effort: Effort) {
-    for (loss, allowed, suspected) in [(10, 0.0, (0.1, 0.01)), (30, 1e-5, (1.0, 0.1))] {
+    for (loss, goal) in [(10, Some(0.01)), (30, None)] {
         let (hosts, rounds) = effort.pick((100, 40), (100, 540));
         let interval = 20.0;
         let mut fleet = settled(u64::from(loss), hosts, interval, loss);
@@ -64,9 +64,9 @@ pub fn looks(report: &mut Report, effort: Effort) {
         let host_days = hosts as f64 * (fleet.elapsed() - start).as_secs_f64() / 86_400.0;
         let wrong = fleet.suspicions_since(start).count() as f64 / host_days;
         let name = format!("share of {} looks at which a living host is missing, {loss} % loss", survey.looks);
-        report.row(&name, Some(allowed), Some(0.0), share);
+        report.row(&name, Some(0.0), None, share);
         let name = format!("wrong suspicions per host and day, {loss} % loss ({host_days:.0} host days)");
-        report.row(&name, Some(suspected.0), Some(suspected.1), wrong);
+        report.row(&name, Some(0.1), goal, wrong);
     }
 }
 
@@ -113,8 +113,8 @@ pub fn job_start(report: &mut Report, effort: Effort) {
     let ratio = (fleet.total_traffic().sent - before - quiet) as f64 / quiet as f64;
     report.row(
         &format!("a job starts everywhere: datagrams in 20 s, of a quiet T's, N={hosts}"),
-        Some(5.0),
         Some(2.0),
+        None,
         ratio,
     );
 }
@@ -122,20 +122,16 @@ pub fn job_start(report: &mut Report, effort: Effort) {
 /// Ten thousand hosts: a hundred whole ones among stand-ins.
 pub fn ten_thousand(report: &mut Report, effort: Effort) {
     let (whole, hosts, bits, interval) = effort.pick((20, 1_000, 6, 20.0), (100, 10_000, 7, 20.0));
-    let memory = resident_mib();
-    let (survey, rate, crowd) = among_standins(whole, hosts, bits, interval);
+    let (survey, rate) = among_standins(whole, hosts, bits, interval);
     let case = format!("N={hosts}, T={interval} s, {whole} whole ones among stand-ins");
     report.row(&format!("bytes per host and second, {case}"), None, Some(20_000.0), rate);
     report.row(&format!("mean age in T, {case}"), None, Some(0.68), survey.mean_age());
     report.row(&format!("p99 age in T, {case}"), None, Some(1.3), survey.age_percentile(99.0));
     report.row(&format!("living hosts missing, {case}"), None, Some(0.0), survey.missing as f64);
-    let each = (resident_mib() - memory) / whole as f64;
-    report.row(&format!("resident MiB per whole host, stand-ins counted in, {case}"), None, Some(16.0), each);
-    drop(crowd);
 }
 
 /// As [`quiet`], for whole hosts among stand-ins.
-pub fn among_standins(whole: usize, hosts: usize, bits: u8, interval: f64) -> (Survey, f64, Crowd) {
+pub fn among_standins(whole: usize, hosts: usize, bits: u8, interval: f64) -> (Survey, f64) {
     let mut crowd = Crowd::new(10, whole, hosts - whole, seconds(interval), bits);
     crowd.run(seconds(2.0 * interval));
     let before = crowd.traffic();
@@ -145,13 +141,7 @@ pub fn among_standins(whole: usize, hosts: usize, bits: u8, interval: f64) -> (S
         crowd.look(&mut survey);
     }
     let sent = crowd.traffic().since(&before).sent_bytes as f64;
-    (survey, sent / whole as f64 / interval / 2.0, crowd)
-}
-
-/// Resident memory of this process.
-fn resident_mib() -> f64 {
-    let pages = std::fs::read_to_string("/proc/self/statm").unwrap();
-    pages.split(' ').nth(1).unwrap().parse::<f64>().unwrap() * 4_096.0 / 1_048_576.0
+    (survey, sent / whole as f64 / interval / 2.0)
 }
 
 /// What one core does for one host, codec and sealing and this simulator included; and a client's whole table.

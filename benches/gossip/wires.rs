@@ -5,6 +5,7 @@ use std::time::Duration;
 use peermon::gossip::Omission;
 use peermon::sim::{Crowd, Fleet};
 
+use crate::events::crash_a_tenth;
 use crate::rows::{Effort, Report, seconds, settle, until_gone};
 
 /// Linux forgets a UDP "connection" that was silent for this long (`nf_conntrack_udp_timeout_stream`). Each pair of hosts has two, since who begins
@@ -72,6 +73,7 @@ pub fn ablation(report: &mut Report, effort: Effort) {
         Some(Omission::Looks),
         Some(Omission::Comparisons),
         Some(Omission::Watching),
+        Some(Omission::FewWatchers),
     ];
     let (hosts, interval) = (100, 5.0);
     for omission in cases {
@@ -90,17 +92,28 @@ pub fn ablation(report: &mut Report, effort: Effort) {
         report.row(&format!("datagrams per host and second, {case}"), None, None, sent.sent as f64 / host_seconds);
         report.row(&format!("mean age in T, {case}"), None, None, survey.mean_age());
         report.row(&format!("p99 age in T, {case}"), None, None, survey.age_percentile(99.0));
-        let id = fleet.id(50);
-        fleet.crash(50);
-        report.row(
-            &format!("crash: offered by nobody after, s, {case}"),
-            None,
-            None,
-            until_gone(&mut fleet, &[id], 120.0),
-        );
+        let crashes = effort.pick(2, 10);
+        let crash = |host| {
+            let mut fleet = fleet.clone();
+            let id = fleet.id(host);
+            until_gone(fleet.crash(host), &[id], 120.0)
+        };
+        let mean = (50..50 + crashes).map(crash).sum::<f64>() / crashes as f64;
+        report.row(&format!("crash: offered by nobody after, s, mean, {case}"), None, None, mean);
         let mut fleet = with_loss(10);
         let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 4.0));
         report.row(&format!("p99 age in T, 10 % loss, {case}"), None, None, survey.age_percentile(99.0));
+        let last = (0..crashes as u64).map(|seed| {
+            let mut fleet = fleet.clone();
+            let gone = crash_a_tenth(&mut fleet, seed);
+            until_gone(&mut fleet, &gone, 120.0)
+        });
+        report.row(
+            &format!("a tenth crashes, 10 % loss: gone after, s, worst, {case}"),
+            None,
+            None,
+            last.fold(0.0, f64::max),
+        );
         let joined = fleet.add_host();
         fleet.start(joined);
         let known = |fleet: &Fleet| fleet.everyone_knows_everyone();

@@ -68,26 +68,6 @@ pub fn a_tenth_crashes(report: &mut Report, effort: Effort) {
     report.row(&format!("a tenth crashes: living hosts suspected, N={hosts}"), Some(0.0), None, wrong as f64);
 }
 
-/// All start at once.
-pub fn all_start(report: &mut Report, effort: Effort) {
-    let hosts = effort.pick(200, 2_000);
-    let mut fleet = Fleet::new(7).interval(seconds(20.0)).start_within(seconds(0.1)).hosts(hosts);
-    let whole = |fleet: &Fleet| fleet.living().count() == hosts && fleet.everyone_knows_everyone();
-    let took = fleet.run_until(seconds(60.0), seconds(0.25), whole).map_or(f64::INFINITY, |took| took.as_secs_f64());
-    report.row(&format!("all start at once: all know all after, s, N={hosts}"), Some(15.0), Some(5.0), took);
-    fleet.run(seconds(20.0 - took.min(20.0)));
-    let sent: Vec<u64> = (0..hosts).map(|host| fleet.traffic(host).sent).collect();
-    let before = fleet.total_traffic().sent;
-    fleet.run(seconds(20.0));
-    let quiet = (fleet.total_traffic().sent - before) as f64 / hosts as f64;
-    let mean = sent.iter().sum::<u64>() as f64 / hosts as f64 / quiet;
-    let most = sent.iter().max().copied().unwrap_or(0) as f64 / quiet;
-    report.row(&format!("all start at once: datagrams in 20 s, of a quiet T's, N={hosts}"), None, Some(5.0), mean);
-    report.row(&format!("all start at once: of the busiest host (a seed), N={hosts}"), None, None, most);
-    let wrong = fleet.suspicions_since(Duration::ZERO).count() as f64;
-    report.row(&format!("all start at once: hosts wrongly suspected, N={hosts}"), Some(0.0), None, wrong);
-}
-
 /// One host behind a link that loses 30 %, for an hour: how often it is wrong about others, and they about it.
 pub fn lossy_watcher(report: &mut Report, effort: Effort) {
     let (hosts, hours) = effort.pick((60, 0.2), (100, 1.0));

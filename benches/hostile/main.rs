@@ -40,7 +40,6 @@ const PARTS: &[Part] = &[
     ("decode", fleets::decode),
     ("job", fleets::job_start),
     ("tenth", fleets::a_tenth_crashes),
-    ("start", fleets::all_start),
     ("watcher", fleets::lossy_watcher),
     ("churn", fleets::churn),
     ("day", fleets::a_day_of_churn),

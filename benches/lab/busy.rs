@@ -22,24 +22,27 @@ const CONTROL_GROUPS: [(&str, &str, &str, usize); 2] = [
     ("/sys/fs/cgroup/cpu/cpu.shares", "/sys/fs/cgroup/cpu", "cpu.shares", 1_024),
 ];
 
-/// All start in one moment: seconds of a processor until all know all, and in the half minute after.
+/// All start in one moment, without proofs and with them: seconds of a processor in the first ten seconds, and in ten quiet ones.
 pub fn start(count: usize, interval: Duration) -> ExitCode {
-    let mut lab = fleets::lab(count, interval);
-    let started = lab.start();
-    // Whoever asks costs something too.
-    thread::sleep(Duration::from_secs(10));
-    let used = fleets::processor(&mut lab);
-    let all: Vec<usize> = (0..count).collect();
-    lab.expect("everybody knows everybody", Duration::from_secs(30), started, |lab| lab.all_offer(&all));
-    print_start("10 s from the start on", count, used);
-    let before = fleets::processor(&mut lab);
-    thread::sleep(Duration::from_secs(30));
-    let after = fleets::processor(&mut lab);
-    print_start(
-        "30 s after that",
-        count,
-        Processor { own: after.own - before.own, kernel: after.kernel - before.kernel },
-    );
+    const SPAN: Duration = Duration::from_secs(10);
+    for authentic in [false, true] {
+        let mut lab = fleets::lab(count, interval);
+        let settings = format!("[gossip]\nauthentic = {authentic}\n");
+        lab.hosts().iter().for_each(|host| host.write_config("peermon.toml", &settings));
+        let started = lab.start();
+        // Whoever asks costs something too.
+        thread::sleep(SPAN);
+        let used = fleets::processor(&mut lab);
+        let all: Vec<usize> = (0..count).collect();
+        lab.expect("everybody knows everybody", Duration::from_secs(30), started, |lab| lab.all_offer(&all));
+        print_start(&format!("authentic = {authentic}, 10 s from the start on"), count, used);
+        thread::sleep(SPAN);
+        let before = fleets::processor(&mut lab);
+        thread::sleep(SPAN);
+        let after = fleets::processor(&mut lab);
+        let quiet = Processor { own: after.own - before.own, kernel: after.kernel - before.kernel };
+        print_start(&format!("authentic = {authentic}, 10 quiet s"), count, quiet);
+    }
     ExitCode::SUCCESS
 }
 

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Instant;
 
-use super::filled::{Daemon, binary, fill};
+use super::filled::{Daemon, Words, binary, fill};
 
 const RUNS: usize = 60;
 
@@ -41,8 +41,8 @@ pub fn processes() -> bool {
     println!("{:<58} {:>9} {:>9} {:>9} {:>6}  goal", "whole processes, in turn", "least", "median", "p90", "ratio");
     let port = open_port();
     for (hosts, goal) in [(100, 10.0), (2_000, 20.0)] {
-        let daemon = Daemon::start();
-        fill(hosts - 1);
+        let daemon = Daemon::start("");
+        fill(hosts - 1, Words::Plain);
         daemon.wait_for(hosts);
         println!("N={hosts}");
         with_a_table(&daemon, port, goal);
