@@ -120,8 +120,8 @@ fn urgent_news_waits_a_tenth_of_a_second_and_is_told_once_however_often_it_comes
     assert!(bench.relay.due().is_some());
 }
 
-#[test]
-fn in_a_storm_of_news_a_relay_tells_three_bundles_at_once_and_then_two_a_second() {
+/// When a relay tells bundles that is handed an urgent report each 100 ms. `before`: what befalls its host first.
+fn bundles_in_a_storm(before: impl Fn(&mut Stage, NodeId)) -> Vec<u128> {
     let mut bench = Bench::new();
     let (start, mut told) = (bench.stage.now, Vec::new());
     for turn in 0..25 {
@@ -129,11 +129,24 @@ fn in_a_storm_of_news_a_relay_tells_three_bundles_at_once_and_then_two_a_second(
             told.push(bench.stage.now.since(start).as_millis());
         }
         // Many origins, so that it is not the budget of one that runs dry.
+        let origin = bench.stage.id(10 + turn);
+        before(&mut bench.stage, origin);
         bench.stage.publishes(10 + turn);
         bench.takes(10 + turn, Urgency::Urgent);
         bench.stage.pass(100);
     }
-    assert_eq!(told, [100, 200, 300, 600, 1_100, 1_600, 2_100]);
+    told
+}
+
+#[test]
+fn in_a_storm_of_news_a_relay_tells_three_bundles_at_once_and_then_two_a_second() {
+    let refutations = bundles_in_a_storm(|stage, origin| stage.accuse(origin, stage.id(1)));
+    assert_eq!(refutations, [100, 200, 300, 600, 1_100, 1_600, 2_100]);
+}
+
+#[test]
+fn bundles_of_nothing_but_loads_leave_room_for_others() {
+    assert_eq!(bundles_in_a_storm(|_, _| {}), [100, 200, 300, 900, 1_600, 2_400]);
 }
 
 #[test]

@@ -38,19 +38,19 @@ fn cards_are_compared_four_times_an_interval_and_every_five_seconds_at_most() {
 }
 
 #[test]
-fn for_ten_seconds_after_somebody_came_or_went_cards_are_compared_five_times_as_often() {
+fn for_ten_seconds_after_somebody_came_or_went_cards_are_compared_ten_times_as_often() {
     let mut stage = Stage::new(2);
     let (mut sync, mut dice, ways) = (Sync::new(stage.now), Dice::new(1), Ways::open());
     sync.tick(&stage.see(), &mut dice, &ways.peers(), false, &mut Effects::new());
     sync.hurry(stage.now);
     let mut pauses = Vec::new();
-    for _ in 0..14 {
+    for _ in 0..24 {
         pauses.push(sync.due().since(stage.now).as_millis());
         stage.now = sync.due();
         sync.tick(&stage.see(), &mut dice, &ways.peers(), false, &mut Effects::new());
     }
-    let is_short = |pause: &u128| *pause <= 1_050;
-    assert!(pauses[..10].iter().all(is_short) && !pauses[12..].iter().any(is_short), "{pauses:?}");
+    let is_short = |pause: &u128| *pause <= 525;
+    assert!(pauses[..20].iter().all(is_short) && !pauses[22..].iter().any(is_short), "{pauses:?}");
 }
 
 #[test]
