@@ -1,7 +1,7 @@
 //! The targets of the gossip, measured in virtual time through the real codec and the real sessions, beside a model
 //! of the original and the limit N r / T.
 //!
-//!     cargo bench --bench gossip                     everything, about half an hour on two cores
+//!     cargo bench --bench gossip                     everything, about two hours
 //!     cargo bench --bench gossip -- --quick          small samples, under three minutes
 //!     cargo bench --bench gossip -- --rows crash     only rows whose name contains a word
 //!
