@@ -4,6 +4,8 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use peermon::facts::{FACTS, HostFacts, Kind, Load};
+use peermon::model::HostView;
 use peermon::render::plot::PlottedRun;
 use peermon::sim::Fleet;
 
@@ -115,17 +117,30 @@ pub fn simulated(count: usize, interval: Duration, start: Duration) -> Fleet {
     fleet
 }
 
-/// Of real daemons; and how long it took to start them.
-pub fn of_daemons(count: usize, interval: Duration) -> (Figures, Duration) {
+/// Of real daemons, and of the same fleet in virtual time: as long a start, and hosts that say the same of themselves.
+pub fn of_both(count: usize, interval: Duration) -> [Figures; 2] {
     let mut lab = lab(count, interval);
     let (started, start) = self::start(&mut lab);
-    (look(&mut Daemons { lab, started }, count, interval), start)
+    let mut daemons = Daemons { lab, started };
+    let real = look(&mut daemons, count, interval);
+    let table = daemons.lab[0].table().unwrap();
+    drop(daemons);
+    let mut fleet = simulated(count, interval, start);
+    for (host, view) in table.hosts.iter().enumerate() {
+        fleet.set_facts(host, reported(view));
+    }
+    [real, look(&mut Simulated { fleet, count, start }, count, interval)]
 }
 
-/// Of the same fleet in virtual time.
-pub fn of_simulated(count: usize, interval: Duration, start: Duration) -> Figures {
-    let fleet = simulated(count, interval, start);
-    look(&mut Simulated { fleet, count, start }, count, interval)
+/// What makes reports of the size that this daemon's have.
+fn reported(view: &HostView) -> HostFacts {
+    let HostView { load1_hundredths, memory_available_mib, cores, memory_total_mib, .. } = *view;
+    let load = Load { load1_hundredths, memory_available_mib };
+    let mut facts = HostFacts { load, cores, memory_total_mib, ..HostFacts::default() };
+    for fact in FACTS.iter().filter(|fact| fact.kind == Kind::Quick) {
+        view.further.get(fact.number).into_iter().for_each(|bytes| facts.more_quick.put(fact.number, bytes));
+    }
+    facts
 }
 
 fn look(hosts: &mut dyn Hosts, count: usize, interval: Duration) -> Figures {

@@ -123,9 +123,8 @@ fn main() -> ExitCode {
     let mut kept = true;
     for (hosts, seconds) in shapes {
         let interval = Duration::from_secs(seconds);
-        let (real, start) = fleets::of_daemons(hosts, interval);
+        let [real, simulated] = fleets::of_both(hosts, interval);
         print(hosts, seconds, "daemons", &real);
-        let simulated = fleets::of_simulated(hosts, interval, start);
         print(hosts, seconds, "simulator", &simulated);
         for (name, target) in targets(hosts, seconds) {
             print_target(hosts, seconds, name, target);
