@@ -6,6 +6,8 @@
 
 #[doc(hidden)]
 pub mod authentic;
+#[doc(hidden)]
+pub mod cli;
 pub mod client;
 #[doc(hidden)]
 pub mod cmd;
@@ -15,8 +17,11 @@ pub mod codec;
 pub mod config;
 #[doc(hidden)]
 pub mod daemon;
+mod deploy;
 #[doc(hidden)]
 pub mod dns;
+#[doc(hidden)]
+pub mod doctor;
 #[doc(hidden)]
 pub mod facts;
 #[doc(hidden)]
@@ -33,10 +38,15 @@ pub mod placement;
 #[doc(hidden)]
 pub mod render;
 #[doc(hidden)]
+pub mod reservation;
+#[doc(hidden)]
 pub mod sense;
 #[doc(hidden)]
 pub mod session;
 #[doc(hidden)]
 pub mod sim;
+mod ssh;
+mod tui;
+mod web;
 #[doc(hidden)]
 pub mod wire;

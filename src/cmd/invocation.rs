@@ -5,7 +5,9 @@ use std::path::Path;
 
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches};
 
-use super::args::{Cli, Command, MpigenArgs, SshArgs};
+use crate::cmd::args::{Cli, Command};
+use crate::cmd::mpigen::args::MpigenArgs;
+use crate::cmd::ssh::args::SshArgs;
 
 /// The names of the executable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,18 +9,12 @@
 )]
 
 pub mod args;
-mod ask;
-mod choose;
 mod completions;
-mod console;
-mod daemon;
+pub(crate) mod daemon;
 mod demo;
-mod detach;
 mod dns_update;
 pub mod doctor;
 mod drain;
-pub mod exit;
-mod health;
 mod history;
 mod inventory;
 mod invite;
@@ -28,37 +22,31 @@ pub mod invocation;
 mod join;
 mod keygen;
 pub mod manual;
-mod moments;
-mod monitoring;
 mod mpigen;
 mod net;
 mod query;
-mod reminder;
 mod sense;
 mod serve;
 mod settings;
-mod settings_file;
 mod setup;
 mod show;
 mod simulate;
-mod ssh;
-mod ssh_config;
-mod status;
-mod top;
-mod turns;
+pub(crate) mod ssh;
+pub(crate) mod ssh_config;
+pub(crate) mod top;
 mod upgrade_check;
-mod usage;
-mod watch;
 
 use std::env;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::thread;
 
+pub use crate::cli::console::{Console, explain_panics};
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::usage;
+use crate::cmd::invocation::Invocation;
 use args::Command;
-pub use console::{Console, explain_panics};
-use exit::{Exit, Failure};
-use invocation::Invocation;
+use query::monitoring;
 
 /// The whole program.
 #[must_use]
@@ -103,7 +91,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::Drain(args) => drain::run(&args, console),
         Command::Undrain(args) => drain::undo(&args, console),
         Command::Net(args) => net::run(&args.action, console),
-        Command::Settings(args) => settings_file::run(&args.action, console),
+        Command::Settings(args) => settings::run(&args.action, console),
         Command::Sense(args) => sense::run(&args, console),
         Command::Setup(args) => setup::run(&args.step, console),
         Command::Keygen(args) => keygen::run(&args, console),

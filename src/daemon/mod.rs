@@ -7,34 +7,21 @@
 //! panic ends the whole process, so that it is never half alive.
 #![allow(clippy::disallowed_methods, reason = "the shell: here the threads are started")]
 
-mod answers;
-mod checked;
 mod clients;
 mod core;
-mod discovery;
-mod drains;
 mod files;
-mod hanging;
-mod helper;
-mod line_limit;
 mod log;
-mod log_queue;
+mod net;
 mod notify;
-mod on_the_way;
-mod place;
+mod placements;
 mod reload;
-mod remembered;
-mod seeds;
-mod sensed;
 mod sensors;
-mod sent;
 mod shared;
-mod snapshot;
+mod stalls;
 mod startup;
-mod talk;
+mod store;
 mod threads;
 mod waker;
-mod written;
 
 use std::io;
 use std::panic;
@@ -51,13 +38,13 @@ use crate::os::restarts::FailedStarts;
 use crate::os::{privileges, shell};
 
 pub use files::{FilesError, keyring_in, machines_in, trusted, valid_ips_in};
-pub use helper::{CHECKS_FOLDER, ENDS_WITH_STDIN};
-pub use place::{PlaceError, wish};
-pub use seeds::look_up_within;
+pub use net::address::{PlaceError, wish};
+pub use net::seeds::look_up_within;
+pub use sensors::helper::{CHECKS_FOLDER, ENDS_WITH_STDIN};
 pub use startup::StartError;
 
-use hanging::Board;
 use log::{Log, LogStyle};
+use stalls::Board;
 use startup::Resources;
 use threads::Threads;
 

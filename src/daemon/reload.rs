@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::core::CoreCommand;
 use super::files::{read_keyring, read_machines, read_valid_ips};
-use super::hanging::Board;
+use super::stalls::Board;
 use super::waker::WakingSender;
 use crate::config::machines::Machine;
 use crate::config::paths::DaemonPaths;

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use super::hanging::Board;
 use super::log::Log;
-use super::seeds::SeedLine;
+use super::net::seeds::SeedLine;
+use super::stalls::Board;
 use crate::model::Timestamp;
 use crate::os::clock;
 

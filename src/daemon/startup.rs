@@ -11,8 +11,9 @@ use tracing::{info, warn};
 
 use super::files::{FilesError, read_keyring, read_machines, read_valid_ips};
 use super::log::Log;
-use super::place::{self, Location, PlaceError};
-use super::{Start, runtime_folders, seeds};
+use super::net::address::{self, Location, PlaceError};
+use super::net::seeds;
+use super::{Start, runtime_folders};
 use crate::config::DaemonSettings;
 use crate::config::machines::Machine;
 use crate::config::paths::Realm;
@@ -108,7 +109,7 @@ impl Resources {
         let files = raise_file_limit();
         let becomes = whom_to_become(settings.realm)?;
         let name = host_name(settings)?;
-        let sockets = GossipSockets::bind(place::listen(settings), settings.port.get())?;
+        let sockets = GossipSockets::bind(address::listen(settings), settings.port.get())?;
         let refused = sockets.refused_options();
         if !refused.is_empty() {
             info!("this kernel refuses {}: ages and refused ports are known less exactly", refused.join(", "));

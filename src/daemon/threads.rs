@@ -9,25 +9,26 @@ use std::time::Duration;
 
 use crossbeam::channel::{self, Receiver};
 
-use super::answers::{Answers, DaemonInfo};
-use super::checked::Checked;
+use super::clients::requests::{Answers, DaemonInfo};
+use super::clients::snapshot::{QUESTIONS_MAX, SnapshotReader, SnapshotRequest};
 use super::clients::{self, ClientListener};
 use super::core::{Core, CoreCommand};
-use super::drains;
 use super::files::Files;
-use super::hanging::Board;
-use super::helper::{self, CHECKS_FOLDER, Helper, PROGRAMS_FOLDER};
 use super::log::Log;
-use super::on_the_way::OnTheWay;
-use super::remembered::Remembered;
-use super::sensed::Sensed;
+use super::net::transport::Talk;
+use super::net::{address, seeds};
+use super::placements::OnTheWay;
 use super::sensors::Sensors;
+use super::sensors::external::Sensed;
+use super::sensors::health::Checked;
+use super::sensors::helper::{self, CHECKS_FOLDER, Helper, PROGRAMS_FOLDER};
 use super::shared::Shared;
-use super::snapshot::{QUESTIONS_MAX, SnapshotReader, SnapshotRequest};
+use super::stalls::Board;
 use super::startup::{Listeners, Resources, StartError};
-use super::talk::Talk;
+use super::store::drain;
+use super::store::history::Remembered;
 use super::waker::{Waker, WakingSender};
-use super::{Start, place, seeds, system};
+use super::{Start, system};
 use crate::authentic::SessionKeys;
 use crate::config::paths::{Realm, RuntimeFolders};
 use crate::config::{DaemonSettings, DaemonSource};
@@ -123,7 +124,7 @@ impl Threads {
             left_out: 0,
             checked: Checked::default(),
             on_the_way: OnTheWay::default(),
-            drained: drains::read(&drained),
+            drained: drain::read(&drained),
             sensed: Sensed::default(),
             to_self: commands.clone(),
             clients_moved: Arc::clone(&clients_moved),
@@ -144,7 +145,7 @@ impl Threads {
                 port,
                 started: now,
                 proc_root: proc_root.clone(),
-                bound: place::bound(&settings),
+                bound: address::bound(&settings),
                 own: User(privileges::own_uid()),
                 drained,
                 programs: privileges::runner_of_programs().map(User),
@@ -163,7 +164,7 @@ impl Threads {
         };
         {
             let commands = commands.clone();
-            let own = seeds::Own { listen: place::listen(&settings), port: settings.port.get() };
+            let own = seeds::Own { listen: address::listen(&settings), port: settings.port.get() };
             let shared = Arc::clone(&shared);
             spawn("seeds", move || {
                 let tell = |lines| *shared.seeds() = lines;

@@ -48,45 +48,18 @@
 //! - Records and fields that this version doesn't understand are relayed as they came.
 //! - What is to be randomly chosen comes from one generator, seeded by the shell.
 
-mod admission;
-mod authors;
-mod budget;
-mod calendar;
-mod census;
-mod contacts;
-mod doubt;
-mod examine;
-mod first_hops;
-mod greet;
-mod groups;
-mod horizon;
-mod inquiry;
-mod intake;
+mod broadcast;
+mod context;
+mod diagnostics;
+mod failure;
 mod join;
-#[cfg(test)]
-mod laws;
-mod look;
-mod newcomer;
-mod news;
+mod local;
 mod node;
-mod outbox;
-mod own;
-mod owners;
-mod proof;
-mod reach;
-mod relay;
-mod roster;
-mod rounds;
-mod rows;
-mod rules;
-mod scene;
-mod seeds;
+mod rate_limit;
+mod repair;
 mod settings;
-mod sync;
-mod voices;
-mod walk;
-mod watch;
-mod witness;
+mod state;
+mod validate;
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -96,10 +69,10 @@ use crate::model::{
     Body, Destination, HostName, Member, Message, NetworkList, NodeId, Sender, SessionId, StateCounts, Statement,
 };
 
-pub use examine::EXAMINATION_PAUSE;
-pub use groups::group_bits;
+pub use diagnostics::EXAMINATION_PAUSE;
 pub use node::Node;
 pub use settings::{HOSTS_MAX, Identity, Omission, Settings};
+pub use state::groups::group_bits;
 
 /// What the world tells the state machine.
 #[derive(Clone, Debug, PartialEq)]

@@ -4,10 +4,10 @@
 //! machine has a gap. Those of the last ten minutes are kept one by one, all before them as means and greatest values of five minutes.
 //! A figure takes one byte ([`PastFigure`] has the scales).
 
-mod figure;
+mod backfill;
+mod metric;
+mod persistence;
 mod ring;
-mod saved;
-mod told;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,9 +19,9 @@ use crate::facts::drain_of;
 use crate::model::{
     HostName, HostPast, HostState, HostView, LabEvent, LabPast, NodeId, PastQuestion, PastSpan, Timestamp,
 };
-pub use figure::PastFigure;
+use backfill::{Absence, Hearsay};
+pub use metric::PastFigure;
 use ring::{HostRing, RING_BYTES_MAX};
-use told::{Absence, Hearsay};
 
 /// From one look to the next.
 pub const STEP: Duration = Duration::from_secs(5);

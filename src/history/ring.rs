@@ -1,6 +1,6 @@
 //! What is remembered of one host.
 
-use super::figure::GAP;
+use super::metric::GAP;
 use super::{CELL, PastCondition, PastFigure, RECENT, STEP};
 use crate::model::{HostName, HostPast, PastSeries, PastSpan};
 

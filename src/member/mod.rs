@@ -14,7 +14,6 @@
 //! One queue holds all that is to be done, and [`Membership::poll`] alone takes from it: a new session begins between what is
 //! sealed in the old one and what is sealed in the new one, and a message is sealed when it leaves, not before.
 
-mod grants;
 mod held;
 #[cfg(test)]
 mod laws;
@@ -31,7 +30,7 @@ use crate::model::{
 };
 use crate::session::{Keyring, Opened, Reject, Sealed, Session};
 
-use grants::Grants;
+use crate::reservation::ledger::Grants;
 use held::UnsentMessages;
 
 /// A datagram that lay in the socket for longer is dropped: this process was stopped, and what is in it is asked for again.

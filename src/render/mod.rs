@@ -17,8 +17,6 @@ pub mod names;
 pub mod net;
 pub mod page;
 pub mod past;
-pub mod plot;
-pub mod simulation;
 pub mod spelling;
 pub mod status;
 pub mod table;

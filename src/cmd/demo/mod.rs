@@ -1,8 +1,10 @@
 //! `peermon demo`: a network of real daemons on this machine, whose machines and loads are invented, so that a
 //! newcomer can try everything before there is a lab.
 
+pub mod args;
 mod fleet;
 mod machines;
+pub mod manual;
 
 use std::borrow::Cow;
 use std::env;
@@ -15,16 +17,16 @@ use crossbeam::channel::{self, Receiver, RecvTimeoutError, Sender};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use super::args::DemoArgs;
-use super::console::Console;
-use super::exit::{Exit, Failure};
-use super::watch::Screen;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::watch::Screen;
 use crate::client::HostTable;
 use crate::facts::Gpus;
 use crate::model::HostView;
 use crate::placement::{Criteria, Policy, Ranking, rank};
 use crate::render::names::Naming;
 use crate::render::{Style, table};
+use args::DemoArgs;
 use fleet::{DemoFleet, FleetError};
 
 /// How often loads move and the table is drawn: T of the daemons.

@@ -3,33 +3,25 @@
 //! `facts` collects, `check` names the checks; the other files judge, each a group of them. What needs no look at the
 //! world is judged by functions of values, so that tables test it.
 
-mod address;
-pub mod check;
-mod daemon;
-mod facts;
-mod figures;
-mod files;
-mod firewall;
-mod hosts;
-mod library;
-mod patience;
-mod reach;
-mod sensors;
+pub mod args;
+pub mod manual;
 
-use super::args::DoctorArgs;
-use super::console::Console;
-use super::exit::{Exit, Failure};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
 use crate::render::doctor::{CheckVerdict, Finding};
 use crate::render::{self, json};
+use args::DoctorArgs;
 
-use check::DoctorCheck;
-use facts::CheckInput;
-
-/// Why nothing can be said of what only a daemon knows.
-const NO_DAEMON: &str = "no daemon answers";
-
-/// Why nothing can be said of what only a newer daemon tells.
-const OLD_DAEMON: &str = "the daemon is older than this peermon and does not tell";
+use crate::doctor::address;
+use crate::doctor::check::DoctorCheck;
+use crate::doctor::daemon;
+use crate::doctor::files;
+use crate::doctor::hosts;
+use crate::doctor::input::CheckInput;
+use crate::doctor::libc;
+use crate::doctor::metrics;
+use crate::doctor::reachability;
+use crate::doctor::sensors;
 
 /// Looks at everything, and says what it found.
 pub fn run(args: &DoctorArgs, console: &Console) -> Result<Exit, Failure> {
@@ -39,25 +31,25 @@ pub fn run(args: &DoctorArgs, console: &Console) -> Result<Exit, Failure> {
     })?;
     // These take their time while the daemon looks for others.
     let read = files::read(&facts);
-    let sshd = figures::sshd(&facts, &read);
+    let sshd = metrics::sshd(&facts, &read);
     let client_port = daemon::client_port(&facts);
     facts.finish(client);
     let findings = DoctorCheck::ALL.into_iter().map(|check| match check {
         DoctorCheck::Daemon => daemon::answers(&facts),
         DoctorCheck::Files => files::judge(&facts, &read),
         DoctorCheck::Address => address::judge(&facts, &read),
-        DoctorCheck::Reached => reach::reached(&facts),
-        DoctorCheck::Seeds => reach::seeds(&facts),
+        DoctorCheck::Reached => reachability::reached(&facts),
+        DoctorCheck::Seeds => reachability::seeds(&facts),
         DoctorCheck::Twins => hosts::twins(&facts),
         DoctorCheck::Mixture => hosts::mixture(&facts),
-        DoctorCheck::Drops => figures::drops(&facts),
-        DoctorCheck::Figures => figures::judge(&facts),
+        DoctorCheck::Drops => metrics::drops(&facts),
+        DoctorCheck::Figures => metrics::judge(&facts),
         DoctorCheck::Sensors => sensors::judge(&facts),
         DoctorCheck::Sshd => sshd.clone(),
         DoctorCheck::Key => files::key(&facts, &read),
         DoctorCheck::ClientPort => client_port.clone(),
     });
-    let findings: Vec<Finding> = findings.chain(library::judge()).collect();
+    let findings: Vec<Finding> = findings.chain(libc::judge()).collect();
     console.print(&shown(args, &facts, &findings, console))?;
     let failed = findings.iter().any(|finding| finding.verdict == CheckVerdict::Fail);
     Ok(if failed { Exit::Failed } else { Exit::Done })

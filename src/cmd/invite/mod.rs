@@ -1,6 +1,8 @@
 //! `peermon invite`: prints a short code, and gives the network's key to the machine on which somebody types it.
 
+pub mod args;
 mod call;
+pub mod manual;
 mod waiting_room;
 
 use std::ffi::OsStr;
@@ -12,11 +14,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::args::InviteArgs;
-use super::console::Console;
 use super::daemon::files_hint;
-use super::exit::{Exit, Failure};
-use super::settings::LoadedSettings;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::settings::LoadedSettings;
 use crate::client::{HostTable, Port};
 use crate::config::paths::Realm;
 use crate::daemon::{self, FilesError};
@@ -25,6 +26,7 @@ use crate::os::secret::{self, SecretError};
 use crate::os::{clock, entropy, privileges, shell};
 use crate::session::Keyring;
 use crate::session::pairing::JoinCode;
+use args::InviteArgs;
 
 pub(super) use call::{EXCHANGE_MAX, ShortCall};
 use waiting_room::{GUESSES_MAX, Visits, WaitingRoom};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::call::ShortCall;
-use crate::cmd::console::Console;
+use crate::cli::console::Console;
 use crate::model::{HostName, Timestamp};
 use crate::os::{clock, entropy};
 use crate::session::pairing::{JoinCode, Pairing, PairingError, PairingRole};

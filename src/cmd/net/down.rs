@@ -1,13 +1,13 @@
 //! `peermon net down`: ends the daemons, and takes away what they leave.
 
-use super::super::args::DownArgs;
-use super::super::console::Console;
-use super::super::exit::{Exit, Failure};
-use super::folder::NetFolder;
-use super::remote::{RemoteReply, RemoteRequest};
-use super::talk::{AgentAnswer, AgentRequest};
+use super::args::DownArgs;
 use super::{ASK_MAX, ask_all, complain, failures, not_all, reach};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
 use crate::config::ssh_hosts::SshHost;
+use crate::deploy::protocol::{AgentAnswer, AgentRequest};
+use crate::deploy::remote::{RemoteReply, RemoteRequest};
+use crate::deploy::store::NetFolder;
 
 /// Ends the daemons of the network, or those of some hosts, which are no longer in it then.
 pub(super) fn run(args: &DownArgs, console: &Console) -> Result<Exit, Failure> {

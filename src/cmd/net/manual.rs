@@ -3,7 +3,7 @@
 use crate::cmd::manual::{Page, Section};
 
 /// All of them.
-pub(in super::super) const NET: Page = Page {
+pub const NET: Page = Page {
     name: "peermon-net",
     description: &[
         "A network of your own on machines where you may log in through ssh, and nothing else: no root, nothing installed there before. \
@@ -24,7 +24,7 @@ pub(in super::super) const NET: Page = Page {
     ],
 };
 
-pub(in super::super) const NET_UP: Page = Page {
+pub const NET_UP: Page = Page {
     name: "peermon-net-up",
     description: &[
         "On each host: the program is copied where there is none, or an older one; key and machines file are put beside it; a daemon is \
@@ -40,7 +40,7 @@ pub(in super::super) const NET_UP: Page = Page {
     see_also: &["peermon-net(1)", "peermon-daemon(1)", "ssh(1)"],
 };
 
-pub(in super::super) const NET_STATUS: Page = Page {
+pub const NET_STATUS: Page = Page {
     name: "peermon-net-status",
     description: &[
         "One line a host: whether its daemon is up, which version it is, for how long it has run, and whom it sees; or why the host \
@@ -50,7 +50,7 @@ pub(in super::super) const NET_STATUS: Page = Page {
     see_also: &["peermon-net(1)"],
 };
 
-pub(in super::super) const NET_DOWN: Page = Page {
+pub const NET_DOWN: Page = Page {
     name: "peermon-net-down",
     description: &[
         "Ends the daemons that peermon net up started, and no other process: each is known by its process number and the moment at which it \
@@ -63,14 +63,14 @@ pub(in super::super) const NET_DOWN: Page = Page {
     see_also: &["peermon-net(1)"],
 };
 
-pub(in super::super) const NET_ADD: Page = Page {
+pub const NET_ADD: Page = Page {
     name: "peermon-net-add",
     description: &["As peermon net up HOST: the hosts that are in the network go on as they are, or come back."],
     sections: &[EXIT_STATUS],
     see_also: &["peermon-net-up(1)"],
 };
 
-pub(in super::super) const NET_LOGS: Page = Page {
+pub const NET_LOGS: Page = Page {
     name: "peermon-net-logs",
     description: &["The last lines of the log that the host's daemon keeps in /tmp."],
     sections: &[EXIT_STATUS],

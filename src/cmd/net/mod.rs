@@ -4,36 +4,28 @@
 //! there, and [`talk`] is what it is asked and answers. Here it is decided what that is: [`ports`], [`facts`], [`programs`]; [`folder`] keeps what is
 //! to be remembered.
 
-mod agent;
+pub mod args;
 mod down;
-mod facts;
-mod folder;
 pub(super) mod manual;
-mod parallel;
-mod ports;
-mod programs;
-mod remote;
 mod status;
-mod talk;
-mod trouble;
 mod up;
 
 use std::ffi::OsString;
 use std::time::Duration;
 
-use super::args::{LogsArgs, NetAction, ReachArgs};
-use super::console::Console;
-use super::exit::{Exit, Failure};
-use super::settings::LoadedSettings;
-use super::ssh;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::settings::LoadedSettings;
 use crate::config::ssh_hosts::SshHost;
 use crate::config::values::Count;
+use crate::deploy::agent;
+use crate::deploy::error::Trouble;
+use crate::deploy::parallel;
+use crate::deploy::protocol::{AgentAnswer, AgentRequest};
+use crate::deploy::remote::{RemoteReply, RemoteRequest, SshTransport};
+use crate::deploy::store::{NetFolder, SavedNetwork};
 use crate::render::one_line;
-use folder::{NetFolder, SavedNetwork};
-pub(super) use ports::Ports;
-use remote::{RemoteReply, RemoteRequest, SshTransport};
-use talk::{AgentAnswer, AgentRequest};
-use trouble::Trouble;
+use args::{LogsArgs, NetAction, ReachArgs};
 
 /// Sessions at a time where nothing is said: two cores do so many key exchanges in a second.
 const JOBS: usize = 16;
@@ -43,9 +35,6 @@ const JOBS_MAX: usize = 128;
 
 /// Longest session that only asks. A host that swaps takes its time.
 const ASK_MAX: Duration = Duration::from_secs(40);
-
-/// Of this program: the version that is copied, and that an agent has.
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Does what was typed.
 pub(super) fn run(action: &NetAction, console: &Console) -> Result<Exit, Failure> {
@@ -69,7 +58,7 @@ fn reach(args: &ReachArgs, network: &SavedNetwork, console: &Console) -> Result<
     let settings = LoadedSettings::read(console)?;
     let remembered = || network.ssh_args.iter().map(OsString::from).collect();
     Ok(SshTransport {
-        program: ssh::program(&settings),
+        program: crate::ssh::command::program(&settings),
         args: if args.ssh_args.is_empty() { remembered() } else { args.ssh_args.clone() },
         jobs: args.jobs.map_or(JOBS, |Count(jobs)| (jobs as usize).min(JOBS_MAX)),
     })

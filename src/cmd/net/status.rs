@@ -1,14 +1,14 @@
 //! `peermon net status`: who is up, and what each daemon says.
 
-use super::super::args::StatusArgs;
-use super::super::console::Console;
-use super::super::exit::{Exit, Failure};
-use super::folder::NetFolder;
-use super::remote::{RemoteReply, RemoteRequest};
-use super::talk::{AgentAnswer, AgentRequest, Saying};
-use super::trouble::Trouble;
+use super::args::StatusArgs;
 use super::{ASK_MAX, ask_all, existing, failures, not_all, reach};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
 use crate::config::ssh_hosts::SshHost;
+use crate::deploy::error::Trouble;
+use crate::deploy::protocol::{AgentAnswer, AgentRequest, Saying};
+use crate::deploy::remote::{RemoteReply, RemoteRequest};
+use crate::deploy::store::NetFolder;
 use crate::render::net::{NetRow, Standing, network as table};
 
 impl Saying {

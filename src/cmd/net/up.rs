@@ -5,21 +5,22 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::super::args::{AddArgs, ReachArgs, UpArgs};
-use super::super::console::Console;
-use super::super::exit::{Exit, Failure};
-use super::facts::{HostProfile, is_older};
-use super::folder::{NetFolder, SavedNetwork};
-use super::ports::{Ports, RequestedPorts};
-use super::programs::Programs;
-use super::remote::{RemoteRequest, SshTransport};
-use super::talk::{AgentAnswer, AgentRequest, NamedHost, NetDaemon, Saying, WantedDaemon};
-use super::trouble::{Trouble, WORDS_MAX};
-use super::{ASK_MAX, VERSION, ask_all, complain, existing, not_all, parallel, reach};
+use super::args::{AddArgs, ReachArgs, UpArgs};
+use super::{ASK_MAX, ask_all, complain, existing, not_all, reach};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, Daemon};
 use crate::config::Environment;
 use crate::config::machines::Machine;
 use crate::config::ssh_hosts::{self, SSH_HOSTS_MAX, SshHost};
+use crate::deploy::error::{Trouble, WORDS_MAX};
+use crate::deploy::host_profile::{HostProfile, is_older};
+use crate::deploy::ports::{Ports, RequestedPorts};
+use crate::deploy::programs::Programs;
+use crate::deploy::protocol::{AgentAnswer, AgentRequest, NamedHost, NetDaemon, Saying, WantedDaemon};
+use crate::deploy::remote::{RemoteRequest, SshTransport};
+use crate::deploy::store::{NetFolder, SavedNetwork};
+use crate::deploy::{VERSION, parallel};
 use crate::render::{OTHERS_LINE_MAX, excerpt};
 
 /// Longest session that may copy the program: 3 MiB over a line of a megabit take half a minute, and a daemon has ten seconds to

@@ -4,6 +4,7 @@
 //! (`--read`), and this one has no file of a driver open. It ends the reader where that hangs, by TERM alone: a process that was killed within a
 //! driver has frozen whole machines. While nobody computes the reader is there for a moment each minute.
 
+pub mod args;
 mod checks;
 mod programs;
 
@@ -18,12 +19,11 @@ use std::{env, io, thread};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::settings::LoadedSettings;
 use crate::client::{Client, Daemon};
-use crate::cmd::args::SenseArgs;
-use crate::cmd::console::Console;
 use crate::cmd::daemon::end_with_stdin;
-use crate::cmd::exit::{Exit, Failure};
-use crate::cmd::settings::LoadedSettings;
 use crate::config::sense::CheckWish;
 use crate::config::sense::Sense;
 use crate::daemon::{CHECKS_FOLDER, ENDS_WITH_STDIN};
@@ -33,6 +33,7 @@ use crate::os::clock;
 use crate::sense::checks::{BuiltInCheck, CheckOutcome};
 use crate::sense::gpu::{self, FreeRule};
 use crate::sense::{Slice, ThisMachine};
+use args::SenseArgs;
 
 /// How often GPUs are read on which somebody may compute.
 const PAUSE: Duration = Duration::from_secs(5);

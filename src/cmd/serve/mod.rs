@@ -2,8 +2,8 @@
 //!
 //! One loop serves everybody, as the daemon serves its clients: whoever is slow or silent waits alone. Each connection has one answer.
 
-mod http;
-mod pages;
+pub mod args;
+pub mod manual;
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -18,15 +18,17 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::gethostname;
 use sha2::{Digest, Sha256};
 
-use super::args::{ListenAt, ServeArgs};
-use super::ask::Question;
-use super::console::Console;
-use super::exit::{Exit, Failure};
+use crate::cli::ask::Question;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::model::{DaemonStatus, INTERFACES, NetworkList, PastQuestion, Timestamp};
 use crate::os::{addresses, clock};
-use http::{HttpAnswer, HttpRequest};
-use pages::KnownLab;
+use crate::web::http;
+use crate::web::http::{HttpAnswer, HttpRequest};
+use crate::web::routes;
+use crate::web::routes::KnownLab;
+use args::{ListenAt, ServeArgs};
 
 /// Most at once; the one that came first makes room.
 const CONNECTIONS_MAX: usize = 1_200;
@@ -118,7 +120,7 @@ fn allowed(args: &ServeArgs) -> Result<NetworkList, Failure> {
 /// Nothing from elsewhere: the page's own script and style, known by their hashes, and the hosts from here.
 fn policy() -> String {
     let hash = |tag: &str| {
-        let page = include_str!("page.html");
+        let page = include_str!("../../web/page.html");
         let (_, rest) = page.split_once(&format!("<{tag}>")).unwrap_or_default();
         let text = rest.split_once(&format!("</{tag}>")).unwrap_or_default().0;
         format!("'sha256-{}'", base64::encode_string(&Sha256::digest(text.as_bytes())))
@@ -300,7 +302,7 @@ impl WebServer {
                 return None;
             }
             let table = self.look().table.as_ref().ok().map(|(table, _)| table);
-            let answer = table.zip(name).and_then(|(table, name)| pages::agent(table, name));
+            let answer = table.zip(name).and_then(|(table, name)| routes::agent(table, name));
             return Some(answer.unwrap_or_default().into_bytes());
         }
         let asked = http::request(&visitor.said)?;
@@ -321,7 +323,7 @@ impl WebServer {
         let (shows_people, seats) = (self.shows_people, Rc::clone(&self.seats));
         if let Some(name) = asked.path.strip_prefix("/api/v1/hosts/").and_then(|path| path.strip_suffix("/history")) {
             let past = name.parse().ok().and_then(|name| self.question.past(&PastQuestion::Host(name)).ok());
-            return pages::history(past, shows_people);
+            return routes::history(past, shows_people);
         }
         let (table, daemon) = match &self.look().table {
             Ok((table, daemon)) => (Ok(table), daemon.as_ref()),

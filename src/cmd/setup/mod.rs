@@ -1,5 +1,6 @@
 //! `peermon setup`: the steps of `install.sh` that want to know keys, ports, settings and the table.
 
+pub mod args;
 mod network;
 
 use std::collections::BTreeSet;
@@ -14,20 +15,22 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use nix::unistd::gethostname;
 
-use super::args::{Cli, Command, SetupStep, WhichFileArgs};
-use super::console::Console;
+use super::args::{Cli, Command};
 use super::daemon::settings_failure;
-use super::exit::{Exit, Failure};
-use super::net::Ports;
 use super::query;
-use super::settings_file::{SettingsFile, cannot_write};
+use super::settings::args::WhichFileArgs;
+use super::settings::{SettingsFile, cannot_write};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, Daemon, HostTable};
 use crate::config::client::ClientLayer;
 use crate::config::machines::Machine;
 use crate::config::paths::{Realm, SYSTEM_RUNTIME_FOLDER, socket_in};
 use crate::config::values::Port;
 use crate::config::{DaemonSettings, DaemonSource, Environment, FileSettings};
+use crate::deploy::ports::Ports;
 use crate::os::{listeners, logind, new_file, privileges, processes, shell, udp};
+use args::SetupStep;
 
 /// Hosts know each other within a second or two of starting.
 const MEET_MAX: Duration = Duration::from_secs(6);

@@ -5,13 +5,14 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 
+use super::args::NetworkArgs;
 use super::{add_lines, lay_out_private_files};
-use crate::cmd::args::{NetworkArgs, WhichFileArgs};
-use crate::cmd::console::Console;
-use crate::cmd::exit::{Exit, Failure};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
 use crate::cmd::join::JoiningPlace;
 use crate::cmd::keygen;
-use crate::cmd::settings_file::{SettingsFile, cannot_write};
+use crate::cmd::settings::args::WhichFileArgs;
+use crate::cmd::settings::{SettingsFile, cannot_write};
 use crate::config::paths::Realm;
 use crate::config::{TextSource, valid_ips};
 use crate::model::INTERFACES;

@@ -1,41 +1,34 @@
 //! `peermon ssh`, `smarterSSH`: picks the best host and becomes ssh, whose terminal, signals and exit code are then
 //! its own.
 
-mod choice;
-mod command;
-mod devices;
-mod effective;
-mod handover;
-mod last_host;
-mod resolve;
-mod way;
+pub mod args;
+pub mod manual;
 
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::process::CommandExt;
 
-use super::args::SshArgs;
-use super::ask::{Question, TableAnswer, nobody, place};
-use super::console::Console;
-use super::exit::{Exit, Failure};
-use super::turns::{TurnAnswer, Turns};
+use crate::cli::ask::{Question, TableAnswer, nobody, place};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::reserve::{TurnAnswer, Turns};
 use crate::client::{Client, HostTable};
 use crate::config::values::{Count, WaitTime};
 use crate::placement::Policy;
 use crate::render::names::Naming;
 use crate::render::{self, table};
+use args::SshArgs;
 
 use crate::model::HostView;
 use crate::os::{privileges, probe};
 
-pub(super) use choice::{Tried, keep_own_names, probes, tell_wait, to_try};
-use command::SshCommand;
-pub(super) use command::program;
-use devices::Devices;
-pub(super) use effective::Effective;
-pub(super) use handover::{Handover, keep, take};
-use way::Way;
-pub(super) use way::address_of;
+use crate::ssh::candidates::{Tried, keep_own_names, probes, tell_wait, to_try};
+use crate::ssh::command;
+use crate::ssh::command::SshCommand;
+use crate::ssh::devices::Devices;
+use crate::ssh::handover::Handover;
+use crate::ssh::last_host;
+use crate::ssh::route::Way;
 
 /// Does what was typed: lists, prints, or becomes ssh and returns only where that failed.
 pub fn run(args: &SshArgs, console: &Console) -> Result<Exit, Failure> {

@@ -5,8 +5,8 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use super::super::exit::{Exit, Failure};
 use super::not_changed;
+use crate::cli::exit::{Exit, Failure};
 use crate::model::HostName;
 
 /// Drop-ins end so.
@@ -116,7 +116,7 @@ fn files_in(folder: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// `path` as it can stand between quotes in an ssh_config, alone or in a command, whichever version of ssh and whichever
 /// shell reads it. What one of them would take for something else is refused.
-pub(in super::super) fn for_ssh(path: &Path) -> Result<&str, Failure> {
+pub(crate) fn for_ssh(path: &Path) -> Result<&str, Failure> {
     let text = path
         .to_str()
         .filter(|text| !text.contains(|letter: char| letter.is_control() || "\"'\\%$*?[]{}`!".contains(letter)));

@@ -6,6 +6,7 @@
 //! that reads it. Without a pick, as where no daemon answers, ssh goes on with the plain name.
 
 mod folder;
+pub mod manual;
 mod pick;
 
 use std::env;
@@ -13,18 +14,17 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::args::{LabArgs, RemoveArgs, SshConfigAction};
-use super::ask::Question;
-use super::console::Console;
-use super::exit::{Exit, Failure};
-use super::ssh;
+use super::ssh::args::{LabArgs, RemoveArgs, SshConfigAction};
+use crate::cli::ask::Question;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
 use crate::client::Place;
 use crate::config::client::Daemon;
 use crate::os::new_file;
 use crate::placement::Policy;
 
 use folder::SshFolder;
-pub(super) use folder::for_ssh;
+pub(crate) use folder::for_ssh;
 
 /// Does what was typed.
 pub fn run(action: &SshConfigAction, console: &Console) -> Result<Exit, Failure> {
@@ -32,8 +32,8 @@ pub fn run(action: &SshConfigAction, console: &Console) -> Result<Exit, Failure>
         SshConfigAction::Install(args) => install(args, console),
         SshConfigAction::Remove(args) => remove(args),
         SshConfigAction::Pick(args) => pick::run(args, console),
-        SshConfigAction::Keep => ssh::keep(),
-        SshConfigAction::Take(args) => ssh::take(&args.connection, &args.host, args.port),
+        SshConfigAction::Keep => crate::ssh::handover::keep(),
+        SshConfigAction::Take(args) => crate::ssh::handover::take(&args.connection, &args.host, args.port),
     }
 }
 

@@ -8,18 +8,21 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::super::args::{LabArgs, PickArgs};
-use super::super::ask::{Question, TableAnswer, place};
-use super::super::console::Console;
-use super::super::exit::{Exit, Failure};
-use super::super::ssh::{Effective, Handover, Tried, address_of, keep_own_names, probes, tell_wait, to_try};
 use super::folder::{READ, SshFolder, for_ssh};
 use super::not_changed;
+use crate::cli::ask::{Question, TableAnswer, place};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cmd::ssh::args::{LabArgs, PickArgs};
 use crate::model::HostView;
 use crate::os::new_file;
 use crate::os::parent::{self, Parent};
 use crate::os::probe::{self, ProbeTarget};
 use crate::placement::Policy;
+use crate::ssh::candidates::{Tried, keep_own_names, probes, tell_wait, to_try};
+use crate::ssh::effective::Effective;
+use crate::ssh::handover::Handover;
+use crate::ssh::route::address_of;
 
 /// Set where we ask ssh for its settings: there it runs us again, and there is nothing to pick.
 const INNER: &str = "PEERMON_SSH_CONFIG_INNER";

@@ -1,8 +1,7 @@
 //! `peermon top`: all machines on one screen. A client like any other; a thread asks the daemon, so that keys never wait for it.
 
-mod listing;
-mod picture;
-mod screen;
+pub mod args;
+pub mod manual;
 
 use std::io::{self, Stdout, Write};
 use std::os::unix::process::CommandExt;
@@ -23,18 +22,19 @@ use signal_hook::consts::{SIGHUP, SIGTERM};
 use signal_hook::iterator::Signals;
 use terminal_size::{Width, terminal_size};
 
-use super::args::TopArgs;
-use super::ask::{self, Question};
-use super::console::Console;
-use super::exit::{Exit, Failure};
+use crate::cli::ask::{self, Question};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::config::values::Seconds;
 use crate::model::{NodeId, PastQuestion};
 use crate::os::{clock, new_file};
 use crate::render::{Style, page, past};
-use listing::{Listing, ShownHosts};
-use picture::Look;
-use screen::{TopScreen, TopWish};
+use crate::tui::listing::{Listing, ShownHosts};
+use crate::tui::screen::{TopScreen, TopWish};
+use crate::tui::table;
+use crate::tui::table::Look;
+use args::TopArgs;
 
 /// Whoever looks more often sees nothing more: reports come at their own pace.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -88,9 +88,9 @@ fn once(listing: Listing, look: Look, console: &Console) -> Result<Exit, Failure
     let width = terminal_size().map_or(WIDTH, |(Width(width), _)| width);
     let height = u16::try_from(listing.rows.len() + 1).unwrap_or(u16::MAX);
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
-    picture::draw(&listing, listing.came, 0, buffer.area, look, &mut buffer);
-    let lines: String = (0..height).map(|y| picture::line(&buffer, y, look) + "\n").collect();
-    console.print(&format!("{}\n{lines}", picture::totals(&listing)))?;
+    table::draw(&listing, listing.came, 0, buffer.area, look, &mut buffer);
+    let lines: String = (0..height).map(|y| table::line(&buffer, y, look) + "\n").collect();
+    console.print(&format!("{}\n{lines}", table::totals(&listing)))?;
     Ok(Exit::Done)
 }
 

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use peermon::cmd::doctor::check::DoctorCheck;
+use peermon::doctor::check::DoctorCheck;
 
 use super::accounts::{USER, in_a_lab_of_several_users, lend, open_to_all, with_system_daemon};
 use super::world::{Host, Lab, binary, key};

@@ -1,0 +1,202 @@
+//! Which hosts are good: flags, environment and files to one [`Criteria`], the same for all commands.
+
+use super::args::ChooseArgs;
+use crate::config::choose::PolicyName;
+use crate::config::client::{VariableError, variable};
+use crate::config::values::{Count, Delta, MemorySize, Seconds};
+use crate::config::{Environment, file};
+use crate::placement::{ClassicKey, Criteria, Filter, Policy};
+
+/// Why no policy can be made of what was said.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ChooseError {
+    /// Only `classic` goes with letters.
+    #[error("--policy {0} and -c, -m or -r say two things")]
+    TwoPolicies(PolicyName),
+    /// The environment.
+    #[error(transparent)]
+    Variable(#[from] VariableError),
+}
+
+/// What the flags say; where they say nothing, the environment; then the files; then the defaults. Who this host is, and so
+/// whom `--exclude-self` leaves out, only the daemon knows.
+///
+/// `classic_memory_step_kib` is the command's own, [`Policy::CLASSIC_MEMORY_STEP_KIB`] or that of mpigen. `classic`, wherever it
+/// was said, stays so under `-c`, `-m` and `-r`; other policies give way to them.
+pub(crate) fn criteria(
+    flags: &ChooseArgs,
+    environment: &Environment,
+    files: &file::Choose,
+    classic_memory_step_kib: u64,
+) -> Result<Criteria, ChooseError> {
+    let by_letters = by_letters(flags);
+    if let (Some(policy), Some(_)) = (flags.policy.filter(|policy| *policy != PolicyName::Classic), by_letters) {
+        return Err(ChooseError::TwoPolicies(policy));
+    }
+    let named = match flags.policy {
+        None => variable("PEERMON_POLICY", environment.policy.as_deref())?.or(files.policy),
+        Some(_) => flags.policy,
+    };
+    let name = match (named, by_letters) {
+        (Some(PolicyName::Classic), _) => PolicyName::Classic,
+        (_, Some(by_letters)) => by_letters,
+        (named, None) => named.unwrap_or_default(),
+    };
+    let delta = flags.cpu_delta.or(files.cpu_delta).map_or(Policy::CPU_DELTA, |Delta(delta)| delta);
+    let delta_bytes = flags.mem_delta.or(files.mem_delta).map_or(Policy::MEM_DELTA_BYTES, |MemorySize(bytes)| bytes);
+    let policy = match name {
+        PolicyName::Balanced => Policy::Balanced { delta },
+        PolicyName::Cpu => Policy::Cpu { delta },
+        PolicyName::Memory => Policy::Memory { delta_bytes },
+        PolicyName::Random => Policy::Random,
+        PolicyName::Classic => classic_key(flags)
+            .map_or(Policy::Random, |key| Policy::Classic { key, memory_step_kib: classic_memory_step_kib }),
+    };
+    let exclude = if flags.exclude.is_empty() { files.exclude.as_ref() } else { Some(&flags.exclude) };
+    Ok(Criteria {
+        filters: filters(flags),
+        exclude: exclude.cloned().unwrap_or_default(),
+        max_age: flags.max_age.or(files.max_age).map(|Seconds(span)| span),
+        ..Criteria::all(policy)
+    })
+}
+
+/// What `--where` and its short forms say.
+fn filters(flags: &ChooseArgs) -> Vec<Filter> {
+    let least = |field: &str, least: String| format!("{field} >= {least}").parse().expect("a field and a number");
+    let memory = flags.mem_free.map(|MemorySize(bytes)| match bytes {
+        bytes if bytes.trailing_zeros() >= 30 => least("mem", format!("{}G", bytes >> 30)),
+        bytes => least("mem", bytes.to_string()),
+    });
+    let cores = flags.cores.map(|Count(cores)| least("cores", cores.to_string()));
+    let gpus = flags.gpu.clone().map(Filter::of_gpus);
+    flags.filters.iter().cloned().chain(gpus).chain(memory).chain(cores).collect()
+}
+
+/// What `-c`, `-m` and `-r` say; `None` where there are none.
+fn by_letters(flags: &ChooseArgs) -> Option<PolicyName> {
+    match (flags.random, flags.cpu, flags.mem) {
+        (true, _, _) => Some(PolicyName::Random),
+        (false, true, false) => Some(PolicyName::Cpu),
+        (false, false, true) => Some(PolicyName::Memory),
+        (false, true, true) => Some(PolicyName::Balanced),
+        (false, false, false) => None,
+    }
+}
+
+/// What PeerMon 1.1 sorts by where these letters are given to it. `None`: it does not sort.
+fn classic_key(flags: &ChooseArgs) -> Option<ClassicKey> {
+    match (flags.random, flags.cpu, flags.mem) {
+        (true, _, _) => None,
+        (false, true, false) => Some(ClassicKey::Cpu),
+        (false, false, true) => Some(ClassicKey::Memory),
+        (false, true, true) | (false, false, false) => Some(ClassicKey::Both),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const STEP: u64 = Policy::CLASSIC_MEMORY_STEP_KIB;
+    const BALANCED: Policy = Policy::Balanced { delta: Policy::CPU_DELTA };
+    const CPU: Policy = Policy::Cpu { delta: Policy::CPU_DELTA };
+    const MEMORY: Policy = Policy::Memory { delta_bytes: Policy::MEM_DELTA_BYTES };
+
+    fn letters(text: &str) -> ChooseArgs {
+        let [cpu, mem, random] = ['c', 'm', 'r'].map(|letter| text.contains(letter));
+        ChooseArgs { cpu, mem, random, ..ChooseArgs::default() }
+    }
+
+    /// Letters, `--policy`, `PEERMON_POLICY` and the file; empty is not said.
+    #[track_caller]
+    fn settle(given: [&str; 4]) -> Result<Policy, ChooseError> {
+        let [typed, flag, environment, file] = given;
+        let name = |text: &str| (!text.is_empty()).then(|| text.parse().unwrap());
+        let flags = ChooseArgs { policy: name(flag), ..letters(typed) };
+        let variable = (!environment.is_empty()).then(|| environment.into());
+        let environment = Environment { policy: variable, ..Environment::default() };
+        let file = file::Choose { policy: name(file), ..file::Choose::default() };
+        criteria(&flags, &environment, &file, STEP).map(|criteria| criteria.policy)
+    }
+
+    #[track_caller]
+    fn check(given: [&str; 4], expected: Policy) {
+        assert_eq!(settle(given), Ok(expected), "{given:?}");
+    }
+
+    fn classic(key: ClassicKey) -> Policy {
+        Policy::Classic { key, memory_step_kib: STEP }
+    }
+
+    #[test]
+    fn letters_and_names_choose_the_policy_and_the_first_source_counts() {
+        check(["", "", "", ""], BALANCED);
+        check(["c", "", "", ""], CPU);
+        check(["m", "", "", ""], MEMORY);
+        check(["cm", "", "", ""], BALANCED);
+        check(["r", "", "", ""], Policy::Random);
+        check(["cr", "", "", ""], Policy::Random);
+        check(["", "cpu", "mem", "random"], CPU);
+        check(["", "", "mem", "random"], MEMORY);
+        check(["", "", "", "random"], Policy::Random);
+        check(["c", "", "mem", "random"], CPU);
+    }
+
+    #[test]
+    fn classic_wherever_it_was_said_stays_so_under_letters() {
+        for given in [["classic", "", ""], ["", "classic", ""], ["", "", "classic"]] {
+            let [flag, environment, file] = given;
+            check(["", flag, environment, file], classic(ClassicKey::Both));
+            check(["cm", flag, environment, file], classic(ClassicKey::Both));
+            check(["c", flag, environment, file], classic(ClassicKey::Cpu));
+            check(["m", flag, environment, file], classic(ClassicKey::Memory));
+            check(["r", flag, environment, file], Policy::Random);
+        }
+    }
+
+    #[test]
+    fn letters_beside_another_policy_are_two_policies() {
+        for policy in ["balanced", "cpu", "mem", "random"] {
+            let error = settle(["c", policy, "", ""]).expect_err("two policies");
+            assert_eq!(error.to_string(), format!("--policy {policy} and -c, -m or -r say two things"));
+        }
+        let error = settle(["", "", "best", ""]).expect_err("no policy");
+        assert_eq!(error.to_string(), "'best' is not a policy (balanced, cpu, mem, random, classic) (PEERMON_POLICY)");
+    }
+
+    #[test]
+    fn differences_ages_and_hosts_to_leave_out_come_from_the_flags_or_else_from_the_files() {
+        let files = file::Choose {
+            policy: None,
+            cpu_delta: Some(Delta(0.5)),
+            mem_delta: Some(MemorySize(7)),
+            max_age: Some("60".parse().unwrap()),
+            exclude: Some(vec!["file".parse().unwrap()]),
+        };
+        let environment = Environment::default();
+        let by_file = criteria(&ChooseArgs::default(), &environment, &files, STEP).unwrap();
+        assert_eq!(
+            by_file,
+            Criteria {
+                policy: Policy::Balanced { delta: 0.5 },
+                exclude: vec!["file".parse().unwrap()],
+                exclude_self: None,
+                max_age: Some(Duration::from_secs(60)),
+                filters: Vec::new(),
+            }
+        );
+        let flags = ChooseArgs {
+            mem_delta: Some(MemorySize(9)),
+            exclude: vec!["flag".parse().unwrap()],
+            max_age: Some("5".parse().unwrap()),
+            ..letters("m")
+        };
+        let by_flag = criteria(&flags, &environment, &files, STEP).unwrap();
+        assert_eq!(by_flag.policy, Policy::Memory { delta_bytes: 9 });
+        assert_eq!(by_flag.exclude, ["flag".parse().unwrap()]);
+        assert_eq!(by_flag.max_age, Some(Duration::from_secs(5)));
+    }
+}

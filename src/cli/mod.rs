@@ -1,0 +1,18 @@
+//! Code that all commands share: common options, settings, output and exit codes.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_macros,
+    reason = "I/O layer: uses clocks, threads and the environment"
+)]
+
+pub mod args;
+pub(crate) mod ask;
+pub(crate) mod choose;
+pub mod console;
+pub mod exit;
+pub(crate) mod reminder;
+pub(crate) mod reserve;
+pub(crate) mod settings;
+pub(crate) mod time;
+pub(crate) mod usage;
+pub(crate) mod watch;

@@ -1,0 +1,56 @@
+//! What somebody should know who looks at a network, and not each time.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use crate::client::Client;
+use crate::config::Environment;
+use crate::facts::{Gpus, Traits};
+use crate::model::HostView;
+use crate::os::{clock, new_file, privileges};
+
+const DAY: u64 = 24 * 60 * 60;
+
+/// That the network of this daemon is open, where it is and nobody was told today. Where it cannot be remembered that somebody
+/// was told, nobody is.
+pub(crate) fn of_an_open_network(client: &mut Client, environment: &Environment) -> Option<String> {
+    let told = environment.state_folder.as_ref()?.join("peermon/told-open");
+    let now = clock::wall_seconds();
+    if !is_due(&told, now) {
+        return None;
+    }
+    let status = client.status().ok().filter(|status| !status.keyed)?;
+    fs::create_dir_all(told.parent()?).and_then(|()| new_file::pass(&told, now.to_string())).ok()?;
+    Some(format!(
+        "this network is open: whoever reaches UDP port {} can join it and tell it lies; peermon query --status says how to close it \
+         (you are told once a day)",
+        status.port
+    ))
+}
+
+/// That some hosts are of an older version, which does not tell what others do: once, after the first upgrade.
+pub(crate) fn of_silent_hosts(hosts: &[HostView], environment: &Environment) -> Option<String> {
+    let living: Vec<&HostView> = hosts.iter().filter(|host| host.state.is_offered()).collect();
+    let silent = living.iter().filter(|host| !Traits::are_told_by(host) && Gpus::of(host).is_none()).count();
+    if silent == 0 || silent == living.len() {
+        return None;
+    }
+    let told = environment.state_folder.as_ref()?.join("peermon/told-silent");
+    if told.exists() || !is_due(&told, clock::wall_seconds()) {
+        return None;
+    }
+    fs::create_dir_all(told.parent()?).and_then(|()| new_file::pass(&told, "")).ok()?;
+    Some(format!(
+        "{silent} of {} hosts run an older peermon and tell nothing of GPUs, people and free space yet (you are told once)",
+        living.len()
+    ))
+}
+
+/// Whether a day has passed, in a folder of one's own: under sudo it may be somebody else's.
+fn is_due(told: &Path, now: u64) -> bool {
+    let owner = told.ancestors().skip(1).find_map(|folder| fs::metadata(folder).ok()).map(|folder| folder.uid());
+    let last: Option<u64> = fs::read_to_string(told).ok().and_then(|last| last.parse().ok());
+    // A clock that was set back is no reason to be silent for longer.
+    owner == Some(privileges::own_uid()) && last.is_none_or(|last| now.abs_diff(last) >= DAY)
+}

@@ -1,0 +1,31 @@
+//! `peermon completions`: the files of `completions`, for a program that came without them.
+
+pub mod args;
+pub mod manual;
+
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use args::{CompletionsArgs, Shell};
+
+/// Those of all three names.
+pub fn run(args: CompletionsArgs, console: &Console) -> Result<Exit, Failure> {
+    let files = match args.shell {
+        Shell::Bash => [
+            include_str!("../../../completions/peermon.bash"),
+            include_str!("../../../completions/smarterSSH.bash"),
+            include_str!("../../../completions/autoMPIgen.bash"),
+        ],
+        Shell::Zsh => [
+            include_str!("../../../completions/_peermon"),
+            include_str!("../../../completions/_smarterSSH"),
+            include_str!("../../../completions/_autoMPIgen"),
+        ],
+        Shell::Fish => [
+            include_str!("../../../completions/peermon.fish"),
+            include_str!("../../../completions/smarterSSH.fish"),
+            include_str!("../../../completions/autoMPIgen.fish"),
+        ],
+    };
+    console.print(&files.concat())?;
+    Ok(Exit::Done)
+}

@@ -1,0 +1,417 @@
+//! `peermon dns-update`: a name that leads to the best hosts. It chooses first and changes then, in one step that holds
+//! only while the name still has the addresses that it was found with; on any failure it has what it had.
+
+pub mod args;
+pub mod manual;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use crate::cli::ask::Question;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::settings::LoadedSettings;
+use crate::client::HostTable;
+use crate::config::machines::Machine;
+use crate::config::paths::{DaemonPaths, Realm, RuntimeFolders};
+use crate::config::values::{Count, Percent, Port, Timeout, Ttl};
+use crate::config::{TextSource, valid_ips};
+use crate::dns::{Change, DnsClient, DnsError, NameError, Owner, Server, TsigKey, TsigKeyError, Zone, nsupdate};
+use crate::model::{HostView, NetworkList, can_be_told};
+use crate::os::lock::{self, Lock};
+use crate::os::runtime::{self, ClaimError};
+use crate::os::secret::{self, SecretError, Trusted};
+use crate::os::{addresses, entropy, privileges, services};
+use crate::placement::publish::{Families, Publishing, TableDoubt, Witness};
+use crate::placement::{LeftOut, Policy, Ranking};
+use crate::render::names::Naming;
+use crate::render::{OTHERS_LINE_MAX, excerpt};
+use args::{DnsUpdateArgs, FamilyArg};
+
+/// The name where nothing is said.
+const NAME: &str = "peermon";
+
+/// How many hosts where nothing is said, as in the old manual.
+const COUNT: usize = 5;
+
+/// Most hosts of one name: with two addresses each they still fit one answer by TCP, and one update.
+const COUNT_MAX: usize = 500;
+
+/// The server where nothing is said.
+const SERVER: &str = "127.0.0.1";
+
+/// An update is tried so often when somebody else changes the name at the same time.
+const TRIES: usize = 2;
+
+/// Longest name of a file; a lock's is cut to it.
+const FILE_NAME_MAX: usize = 255;
+
+/// Most letters of a line in which a host or a server may have written, behind the program's name.
+const SAID_MAX: usize = OTHERS_LINE_MAX - "peermon dns-update: ".len();
+
+/// What is to be done, settled.
+struct Job {
+    owner: Owner,
+    ttl: u32,
+    publishing: Publishing,
+    server: Server,
+    patience: Duration,
+    dry_run: bool,
+}
+
+/// Does what was typed.
+pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
+    let mut question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let settings = &question.settings;
+    let mut job = Job::settle(&args, settings)?;
+    let key = key(&args, settings)?;
+    let _lock = if job.dry_run {
+        None
+    } else {
+        match take_lock(&job.owner, settings) {
+            Ok(Some(lock)) => Some(lock),
+            Ok(None) => {
+                console.say(format_args!("another run is at {} just now; nothing to do", job.owner));
+                return Ok(Exit::Done);
+            }
+            Err(error) => {
+                console.warn(format_args!("no lock keeps other runs away: {error}"));
+                None
+            }
+        }
+    };
+    question.min = question.min.or(settings.files.dns.min);
+    let table = question.ask(console)?.table;
+    let mut ranking = question.rank(&table);
+    if args.only_network.is_empty() {
+        // Where a host is to be found it tells itself: what answered there need not be one of the lab.
+        let known = known_networks(settings, console);
+        ranking.leave_out(&LeftOut::OtherNetwork, |host| can_be_told(host.address) && !known.accepts(host.address));
+        job.publishing.networks = known;
+    }
+    job.publishing.sift(&mut ranking);
+    console.explain(&question.explanation(&ranking, Naming::Addresses));
+    if let Some(doubt) = witness(&table).doubt(&ranking.eligible) {
+        return Err(doubtful(doubt));
+    }
+    question.has_enough(&ranking, &table, Some(job.publishing.count))?;
+    let mut talk =
+        DnsClient::new(&job.server, key, job.patience, entropy::draw()).map_err(|error| dns_failure(&error))?;
+    publish(&job, question.policy(), &ranking, &mut talk, console)
+}
+
+/// Reads, compares and changes.
+fn publish(
+    job: &Job,
+    policy: &Policy,
+    ranking: &Ranking<'_>,
+    talk: &mut DnsClient,
+    console: &Console,
+) -> Result<Exit, Failure> {
+    let failed = |error: DnsError| dns_failure(&error);
+    let mut found = talk.read(&job.owner).map_err(failed)?;
+    let mut before = found.addresses.clone();
+    let mut asked_for = None;
+    let mut tries = 0;
+    loop {
+        let hosts = job.publishing.choose(policy, &ranking.eligible, &found.addresses);
+        let after: BTreeSet<IpAddr> = hosts.iter().flat_map(|ranked| job.publishing.addresses(ranked.host)).collect();
+        if found.are(&after, job.ttl) {
+            // Somebody else's update, or ours: its answer may have got lost, and not the update.
+            if let Some(before) = asked_for {
+                console.say(changed(job, &before, &after, ranking));
+            }
+            return Ok(Exit::Done);
+        }
+        if tries == TRIES {
+            let what = format!("somebody else changed {} at the same time, {TRIES} times", job.owner);
+            let hint = "does another host update it too, or is --server not the primary? the next run tries again";
+            return Err(Failure::new(Exit::Failed, what, hint));
+        }
+        let change = Change { owner: job.owner.clone(), before, after, ttl: job.ttl };
+        if job.dry_run {
+            console.print(&nsupdate(&change, talk.server()))?;
+            return Ok(Exit::Done);
+        }
+        if talk.update(&change).map_err(failed)? {
+            console.say(changed(job, &found.addresses, &change.after, ranking));
+            return Ok(Exit::Done);
+        }
+        let now = talk.read(&job.owner).map_err(failed)?;
+        if let Some(target) = now.alias {
+            // A wildcard's alone is none at the name, and would not have been in the way.
+            return Err(failed(DnsError::Alias { name: job.owner.to_string(), target }));
+        }
+        // What was read is there, and is no set of the name: it comes from a wildcard (RFC 4592), and the name has none.
+        before = if now == found { BTreeSet::new() } else { now.addresses.clone() };
+        asked_for = Some(std::mem::replace(&mut found, now).addresses);
+        tries += 1;
+    }
+}
+
+impl Job {
+    fn settle(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Self, Failure> {
+        let files = &settings.files.dns;
+        let zone = match (&args.zone, &files.zone) {
+            (Some(zone), _) => zone.clone(),
+            (None, Some(zone)) => zone.parse().map_err(|error: NameError| in_file("zone", &error))?,
+            (None, None) => {
+                let hint = "--zone cs.example.edu, or [dns] zone in peermon.toml";
+                return Err(Failure::new(Exit::Usage, "--zone is missing", hint));
+            }
+        };
+        let owner = owner(args, settings, &zone)?;
+        let count = args.num.or(files.count).map_or(COUNT, |Count(count)| count as usize);
+        if count > COUNT_MAX {
+            let what = format!("-n: '{count}' is more than {COUNT_MAX}");
+            return Err(Failure::new(Exit::Usage, what, "a name with five hosts serves hundreds of users"));
+        }
+        let hysteresis = args.hysteresis.or(files.hysteresis);
+        let families = match args.family {
+            Some(FamilyArg::V4) => Families::V4,
+            Some(FamilyArg::V6) => Families::V6,
+            Some(FamilyArg::Both) | None => Families::Both,
+        };
+        Ok(Self {
+            owner,
+            ttl: args.ttl.or(files.ttl).unwrap_or(Ttl::DEFAULT).0,
+            publishing: Publishing {
+                count,
+                hysteresis: hysteresis.map_or(Publishing::HYSTERESIS, |Percent(percent)| percent / 100.0),
+                families,
+                networks: NetworkList::new(args.only_network.clone()),
+            },
+            server: server(args, settings)?,
+            patience: args.timeout.unwrap_or(Timeout::DEFAULT).0,
+            dry_run: args.dry_run,
+        })
+    }
+}
+
+/// The networks in which hosts of the lab are: those that `valid_ips` accepts, and those of this host's interfaces.
+fn known_networks(settings: &LoadedSettings, console: &Console) -> NetworkList {
+    let usual = |realm| Some(DaemonPaths::of(realm, &settings.environment)?.valid_ips);
+    let own = usual(Realm::User).filter(|path| path.exists());
+    let path = settings.files.gossip.valid_ips.clone().or(own).or_else(|| usual(Realm::System));
+    let accepted = path.map(|path| valid_ips::read(&path, TextSource::Anything)).transpose();
+    let accepted = accepted.unwrap_or_else(|error| {
+        console.warn(format_args!("only hosts in networks of this one are published: {error}"));
+        None
+    });
+    accepted.map(|(list, _)| list).unwrap_or_default().with_interfaces(addresses::networks())
+}
+
+fn owner(args: &DnsUpdateArgs, settings: &LoadedSettings, zone: &Zone) -> Result<Owner, Failure> {
+    let name = args.name.as_deref().or(settings.files.dns.name.as_deref()).unwrap_or(NAME);
+    Owner::parse(name, zone).map_err(|error| {
+        let hint = match &error {
+            NameError::Apex { .. } => "give a name below it: --name peermon",
+            NameError::Outside { .. } => "give a label, a full name in the zone, or another --zone",
+            NameError::Empty(_) | NameError::LabelTooLong(_) | NameError::TooLong(_) | NameError::Character(_) => {
+                "a label as in --name peermon, or a full name in the zone"
+            }
+        };
+        Failure::new(Exit::Usage, format_args!("--name: {error}"), hint)
+    })
+}
+
+fn server(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Server, Failure> {
+    let text = args.server.as_deref().or(settings.files.dns.server.as_deref()).unwrap_or(SERVER);
+    match Machine::parse(text, Port::DNS) {
+        Ok(Machine::Address(address)) => Ok(Server::Address(address)),
+        Ok(Machine::Name(name, port)) => Ok(Server::Name(name.to_string(), port)),
+        Err(error) => Err(Failure::new(
+            Exit::Usage,
+            format_args!("--server: {error}"),
+            "an address or a name, as in 127.0.0.1, [::1]:53 or ns1.example.edu",
+        )),
+    }
+}
+
+fn in_file(key: &str, error: &NameError) -> Failure {
+    Failure::new(Exit::Usage, format_args!("[dns] {key}: {error}"), "fix that line in peermon.toml")
+}
+
+/// The key that signs, where one is named.
+fn key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey>, Failure> {
+    let own = privileges::own_uid();
+    let (path, uid) = match (&args.local_key, args.key_file.as_ref().or(settings.files.dns.key_file.as_ref())) {
+        // Root may read what BIND, which is another user, left for root and itself.
+        (Some(path), _) if own == 0 => (path, fs::symlink_metadata(path).map_or(own, |metadata| metadata.uid())),
+        (Some(path), _) | (None, Some(path)) => (path, own),
+        (None, None) => return Ok(None),
+    };
+    refuse_secret(path)?;
+    let is_key = |text: &str| TsigKey::parse(text).is_ok();
+    let text = secret::read(path, Trusted { uid, gid: None }, is_key).map_err(|error| unread(&error))?;
+    let Some(text) = text else {
+        let what = format!("there is no key file {}", path.display());
+        let hint = if args.local_key.is_some() {
+            "BIND writes it where a zone has `update-policy local`; its session-keyfile may be elsewhere: --local-key=FILE"
+        } else {
+            "tsig-keygen -a hmac-sha256 peermon-key makes one"
+        };
+        return Err(Failure::new(Exit::Usage, what, hint));
+    };
+    TsigKey::parse(&text).map(Some).map_err(|error| {
+        let what = format!("the key file {} {error}", path.display());
+        let hint = match error {
+            TsigKeyError::Several(_) => "copy the one that is meant into a file of its own, mode 0600",
+            TsigKeyError::Nameless => "dnssec-keygen made two files: take the one that ends in .key, mode 0600",
+            TsigKeyError::Form
+            | TsigKeyError::Dnssec
+            | TsigKeyError::Weak(_)
+            | TsigKeyError::Algorithm(_)
+            | TsigKeyError::Name
+            | TsigKeyError::Secret => {
+                "tsig-keygen -a hmac-sha256 peermon-key makes a good one; sha384 and sha512 are taken too"
+            }
+        };
+        Failure::new(Exit::Usage, what, hint)
+    })
+}
+
+/// Who gave the key itself in place of its file must hear of it, and the key must not be repeated.
+fn refuse_secret(path: &Path) -> Result<(), Failure> {
+    let looks_like_a_key = path.to_string_lossy().to_ascii_lowercase().starts_with("hmac-");
+    if looks_like_a_key && path.to_string_lossy().matches(':').count() >= 2 && !path.exists() {
+        let hint = "write it into a file that only you can read; this one is known to all users now";
+        return Err(Failure::new(Exit::Usage, "--key-file takes the name of a file, not the key", hint));
+    }
+    Ok(())
+}
+
+fn unread(error: &SecretError) -> Failure {
+    let hint = match error {
+        SecretError::Unreadable { path, user, owner: Some(owner), .. } if owner != user => {
+            Some(format!("it must be readable for user {user}: chown {user} {}", path.display()))
+        }
+        SecretError::Open { .. }
+        | SecretError::Owner { .. }
+        | SecretError::Link(_)
+        | SecretError::Unreadable { .. } => error.hint(),
+        SecretError::NotAFile(_) | SecretError::TooLarge(_) | SecretError::NotText(_) => None,
+    };
+    let hint = hint.unwrap_or_else(|| "a file of yours with one key in it, mode 0600".to_owned());
+    Failure::new(Exit::Usage, format_args!("key file: {error}"), hint)
+}
+
+/// Keeps two runs for one name apart. `None`: the other one is at it.
+fn take_lock(owner: &Owner, settings: &LoadedSettings) -> Result<Option<Lock>, ClaimError> {
+    let folders = RuntimeFolders::of(&settings.environment, privileges::own_uid());
+    let of_session = folders.session.filter(|folder| folder.parent().is_some_and(Path::is_dir));
+    let mut name = format!("dns-{owner}.lock");
+    name.drain(..name.len().saturating_sub(FILE_NAME_MAX));
+    runtime::in_first(&of_session.map_or(folders.detached, |folder| vec![folder]), |folder| {
+        let path = folder.join(&name);
+        lock::take(&path).map_err(|error| ClaimError::Io { path, error })
+    })
+}
+
+fn witness(table: &HostTable) -> Witness {
+    Witness {
+        own: table.own,
+        isolated: table.isolated,
+        up: Duration::from_secs(table.up_seconds),
+        interval: Duration::from_millis(u64::from(table.interval_hundredths) * 10),
+    }
+}
+
+fn doubtful(doubt: TableDoubt) -> Failure {
+    let hint = match doubt {
+        TableDoubt::Isolated => "the name keeps its addresses; peermon query --status says more",
+        TableDoubt::Young { .. } => "the name keeps its addresses until then",
+        TableDoubt::OnlyLate => {
+            "the name keeps its addresses; is the network of this host well? peermon query --status"
+        }
+    };
+    Failure::new(Exit::NobodyEligible, doubt, hint)
+}
+
+/// What changed, for people, as far as a line holds it: hosts choose their names.
+fn changed(job: &Job, before: &BTreeSet<IpAddr>, after: &BTreeSet<IpAddr>, ranking: &Ranking<'_>) -> String {
+    excerpt(&format!("{}: {}", job.owner, told(before, after, ranking)), SAID_MAX)
+}
+
+/// Addresses, and whose they are.
+fn told(before: &BTreeSet<IpAddr>, after: &BTreeSet<IpAddr>, ranking: &Ranking<'_>) -> String {
+    let has = |host: &HostView, address: &IpAddr| host.address == *address || host.addresses.contains(address);
+    let whose = |address: &IpAddr| {
+        if let Some(ranked) = ranking.eligible.iter().find(|ranked| has(ranked.host, address)) {
+            return format!("{address} ({})", ranked.host.name);
+        }
+        match ranking.left_out.iter().find(|(host, _)| has(host, address)) {
+            Some((host, why)) => format!("{address} ({}: {})", host.name, why.short()),
+            None => address.to_string(),
+        }
+    };
+    let list = |addresses: BTreeSet<&IpAddr>| addresses.into_iter().map(whose).collect::<Vec<_>>().join(", ");
+    let added = list(after.difference(before).collect());
+    let removed = list(before.difference(after).collect());
+    match (added.as_str(), removed.as_str()) {
+        ("", "") => "new time to live".to_owned(),
+        (added, "") => format!("added {added}"),
+        ("", removed) => format!("removed {removed}"),
+        (added, removed) => format!("added {added}; removed {removed}"),
+    }
+}
+
+/// What went wrong with the server, and what to do about it.
+fn dns_failure(error: &DnsError) -> Failure {
+    let (exit, hint) = match error {
+        DnsError::NoSuchServer { .. } => (Exit::Network, "give --server an address instead"),
+        DnsError::NoAnswer { .. } => {
+            (Exit::Network, "does the zone's primary server run there? --server says where; the next run tries again")
+        }
+        DnsError::Forged { .. } => (
+            Exit::Network,
+            "is --server the primary itself, with nothing between that answers in its place, and does it know the key?",
+        ),
+        DnsError::Unsigned { code, .. } => match code.as_str() {
+            "NOTAUTH" | "REFUSED" => (
+                Exit::Refused,
+                "the server needs the same key, of the same name and secret, for this zone (PowerDNS: pdnsutil import-tsig-key)",
+            ),
+            "NOTIMP" => (Exit::Refused, "is --server the zone's primary, and one that takes signed dynamic updates?"),
+            "NOTZONE" => (Exit::Usage, "is --zone the zone that the server has, and the name in it?"),
+            "SERVFAIL" => (Exit::Network, "the server's log says why; the next run tries again"),
+            _ => (Exit::Failed, "does it know signed messages (TSIG)? its log may say why"),
+        },
+        DnsError::Truncated { .. } | DnsError::NoTcp { .. } => {
+            (Exit::Network, "let this host reach the server's TCP port too")
+        }
+        DnsError::ServerFailed { .. } => {
+            (Exit::Network, "the server's log says why: is the zone's folder not writable for it?")
+        }
+        DnsError::Refused { code: "NOTIMP", .. } => {
+            (Exit::Refused, "is --server the zone's primary, and one that takes dynamic updates?")
+        }
+        DnsError::Refused { .. } => (
+            Exit::Refused,
+            "let the key (--key-file) or this host change the name there (update-policy or allow-update in named.conf), or is the zone frozen?",
+        ),
+        DnsError::NotAuthoritative { .. } => (Exit::Refused, "is --zone right, and --server its primary?"),
+        DnsError::BadKey { .. } => (
+            Exit::Refused,
+            "the server needs the same key, of the same name; Knot says this too where its acl does not let the key change the name",
+        ),
+        DnsError::BadSignature { .. } => (Exit::Refused, "copy the key file from the server again"),
+        DnsError::BadTime { .. } => {
+            let hint = format!("let both hosts keep their time with NTP ({})", services::typed("status", "chrony"));
+            return Failure::new(Exit::Refused, error, hint);
+        }
+        DnsError::NotZone { .. } | DnsError::NoSuchName { .. } => {
+            (Exit::Usage, "is --zone the zone that the server has, and the name in it?")
+        }
+        DnsError::Alias { .. } => (Exit::Usage, "take the CNAME out of the zone, or give another --name"),
+        DnsError::Renamed { .. } => (Exit::Usage, "give a --name that does not lie below it"),
+        DnsError::TooLarge(_) => (Exit::Failed, "nsupdate removes them in pieces"),
+        DnsError::Other { .. } => (Exit::Failed, "the server's log may say why"),
+    };
+    // What an alias leads to is the server's word.
+    Failure::new(exit, excerpt(&error.to_string(), SAID_MAX), hint)
+}

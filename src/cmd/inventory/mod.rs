@@ -1,0 +1,21 @@
+//! `peermon inventory`, which Ansible calls as `peermon-inventory`.
+
+pub mod args;
+pub mod manual;
+
+use crate::cli::ask::Question;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::render::inventory;
+use args::InventoryArgs;
+
+/// Prints what Ansible asks for.
+pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
+    let question = Question::of_all(&args.client, console)?;
+    let hosts = question.ask(console)?.table.hosts;
+    let text = match &args.host {
+        Some(name) => inventory::host(hosts.iter().find(|host| host.name.as_str() == name)),
+        None => inventory::list(&hosts),
+    };
+    console.print(&text).map(|()| Exit::Done)
+}

@@ -1,0 +1,322 @@
+//! `peermon join`: fetches a network's key and a few of its machines from where `peermon invite` waits.
+
+pub mod manual;
+
+use std::fs;
+use std::io::{self, BufRead, IsTerminal, Write};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::sys::stat::{Mode, umask};
+use nix::unistd::{AccessFlags, Pid, access, gethostname};
+
+use super::daemon::settings_failure;
+use super::invite::args::{Inviter, JoinArgs};
+use super::invite::{EXCHANGE_MAX, JoinTicket, ShortCall};
+use super::keygen;
+use super::settings::args::WhichFileArgs;
+use super::settings::{SettingsFile, cannot_write};
+use super::setup::add_lines;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::settings::has_user_unit;
+use crate::client::{Client, Daemon, Place, Port};
+use crate::config::machines::{self, Machine};
+use crate::config::paths::{Realm, RuntimeFolders, socket_in};
+use crate::config::values::NetworkName;
+use crate::config::{DaemonSettings, DaemonSource, Environment, FileSettings, TextSource, valid_ips};
+use crate::os::services::ServiceManager;
+use crate::os::{clock, entropy, new_file, privileges, shell};
+use crate::session::Keyring;
+use crate::session::pairing::{JoinCode, Paired, Pairing, PairingError, PairingRole};
+
+/// Hosts know each other within a second or two of hearing of each other.
+const MEET_MAX: Duration = Duration::from_secs(6);
+const MEET_PAUSE: Duration = Duration::from_millis(200);
+
+/// How often a code is asked for again after a slip: a person finds it in the second look.
+const ASKED_MAX: u32 = 5;
+
+/// Joins, and tells the daemon.
+pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
+    let realm = if args.user || privileges::own_uid() != 0 { Realm::User } else { Realm::System };
+    let place = JoiningPlace::of(realm)?;
+    let needs_restart = place.join(&args.host, args.replace || place.is_alone(), console)?;
+    match place.daemon() {
+        Some((_, pid)) if needs_restart => {
+            let what = format!(
+                "the key is here; the daemon (process {pid}) has to be started anew: its network's name changed"
+            );
+            console.say(what);
+        }
+        Some((mut client, pid)) => {
+            kill(pid, Signal::SIGHUP).map_err(|errno| {
+                Failure::new(Exit::Failed, format_args!("cannot tell the daemon ({errno})"), place.start())
+            })?;
+            place.meet(&mut client, console);
+        }
+        None => console.say(format_args!("the key is here, and no daemon runs; now type: {}", place.start())),
+    }
+    Ok(Exit::Done)
+}
+
+/// The files of the daemon that is to join.
+pub(super) struct JoiningPlace {
+    realm: Realm,
+    environment: Environment,
+    settings: DaemonSettings,
+}
+
+impl JoiningPlace {
+    pub fn of(realm: Realm) -> Result<Self, Failure> {
+        let environment = Environment::of_process();
+        let source = DaemonSource { flags: FileSettings::default(), realm, environment: environment.clone() };
+        let settings = source.read().map_err(settings_failure)?;
+        Ok(Self { realm, environment, settings })
+    }
+
+    /// Its key file, which need not be there.
+    pub fn key(&self) -> &Path {
+        self.settings.key.path()
+    }
+
+    /// A few machines to start from.
+    pub fn machines(&self) -> &Path {
+        self.settings.machines.path()
+    }
+
+    /// Who may take part.
+    pub fn valid_ips(&self) -> &Path {
+        self.settings.valid_ips.path()
+    }
+
+    /// What it means to have no key.
+    pub fn who_can_join(&self) -> String {
+        let who = match valid_ips::read(self.valid_ips(), TextSource::Anything) {
+            Ok((list, _)) if list.follows_interfaces() => {
+                "whoever is in a network of this machine's interfaces".to_owned()
+            }
+            Ok((list, _)) if !list.is_empty() => format!("whoever has an address of {}", self.valid_ips().display()),
+            Ok(_) | Err(_) => format!("whoever reaches UDP port {}", self.settings.port),
+        };
+        format!("{who} can read it, join it and tell it lies")
+    }
+
+    /// Whether no other host is known to have its key, so that nobody is lost with it: a new installation makes one of its own.
+    fn is_alone(&self) -> bool {
+        let names_nobody = match machines::read(self.machines(), TextSource::Anything, self.settings.port) {
+            Ok((machines, _)) => machines.is_empty(),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        let knows_nobody = |(mut client, _): (Client, Pid)| {
+            client.hosts().is_ok_and(|table| table.hosts.len() <= 1) && client.status().is_ok_and(|status| status.keyed)
+        };
+        names_nobody && self.daemon().is_some_and(knows_nobody)
+    }
+
+    /// Fetches the key and writes all down. Whether a daemon must be started anew to know it.
+    pub fn join(&self, inviter: &Inviter, replaces: bool, console: &Console) -> Result<bool, Failure> {
+        // All that can be in the way is found before the code is spent.
+        self.check(replaces)?;
+        let code = match &inviter.code {
+            Some(code) => code.clone(),
+            None => ask_for_code()?,
+        };
+        let (mut call, pair, ticket, from) = fetch(&inviter.machine, &code)?;
+        let changes_name = self.write(&ticket, &inviter.machine, from)?;
+        let name = gethostname().unwrap_or_default();
+        // It says who came. Where that is lost the key is here all the same.
+        let _ = call.say_sealed(&pair, name.to_string_lossy().as_bytes());
+        console.say(format_args!("the key of that network is in {}", self.key().display()));
+        Ok(changes_name)
+    }
+
+    fn check(&self, replaces: bool) -> Result<(), Failure> {
+        if self.realm == Realm::System {
+            // The daemon reads these files as user peermon. The key has a mode of its own.
+            umask(Mode::from_bits_truncate(0o022));
+        }
+        let key = self.key();
+        if !replaces && fs::symlink_metadata(key).is_ok() {
+            let what = format!("{} exists: this machine has the key of a network already", key.display());
+            let hint = "--replace puts the other one in its place; whoever has only the old one is not heard any more";
+            return Err(Failure::new(Exit::Failed, what, hint));
+        }
+        for file in [key, self.machines()] {
+            let folder = file.parent().unwrap_or(Path::new("/"));
+            fs::create_dir_all(folder).map_err(|error| cannot_write(file, &error))?;
+            access(folder, AccessFlags::W_OK).map_err(|errno| cannot_write(file, &errno.into()))?;
+        }
+        Ok(())
+    }
+
+    /// The key comes last of what the network needs: until it is there, all of this can be done again.
+    fn write(&self, ticket: &JoinTicket, typed: &Machine, from: SocketAddr) -> Result<bool, Failure> {
+        let odd = || {
+            Failure::new(Exit::Failed, "what came is no key of a network", "are both of one version? peermon --version")
+        };
+        let network: NetworkName = ticket.network.parse().map_err(|_| odd())?;
+        let keys: String = ticket.keys.iter().map(|key| format!("{key}\n")).collect();
+        let new = Keyring::parse(&keys).map_err(|_| odd())?;
+        debug_assert!(new.is_keyed());
+        let mut machines: Vec<String> = ticket.machines.iter().map(ToString::to_string).collect();
+        // Where it is reached under another address than it knows of, that one leads there from here.
+        if let Some(first) = ticket.machines.first()
+            && first.ip().to_canonical() != from.ip().to_canonical()
+        {
+            let typed = match typed {
+                Machine::Address(address) => SocketAddr::new(address.ip(), first.port()).to_string(),
+                Machine::Name(name, _) => format!("{name}:{}", first.port()),
+            };
+            machines.insert(0, typed);
+        }
+        add_lines(self.machines(), &machines, || Ok(()))?;
+        let mut file = SettingsFile::open(&WhichFileArgs { user: self.realm == Realm::User, file: None })?;
+        let changes_name = network != self.settings.network;
+        if changes_name {
+            file.set("gossip.network".parse().expect("there is such a setting"), &[network.as_str().to_owned()])?;
+        }
+        let key = self.key();
+        new_file::replace_secret(key, &keys, keygen::group(key)).map_err(|error| cannot_write(key, &error))?;
+        file.set("gossip.require_key".parse().expect("there is such a setting"), &["true".to_owned()])?;
+        Ok(changes_name)
+    }
+
+    /// The daemon that reads these files, and its process.
+    fn daemon(&self) -> Option<(Client, Pid)> {
+        let RuntimeFolders { session, detached, system } = RuntimeFolders::of(&self.environment, privileges::own_uid());
+        let folders = match self.realm {
+            Realm::System => vec![system],
+            Realm::User => session.into_iter().chain(detached).collect(),
+        };
+        folders.iter().find_map(|folder| {
+            let socket = Place::Socket(socket_in(folder, self.settings.client_port));
+            let client = Client::connect(&Daemon::At(socket), &self.environment).ok()?;
+            let pid = client.process().filter(|_| client.is_trusted())?;
+            Some((client, Pid::from_raw(pid)))
+        })
+    }
+
+    /// What is typed to start it.
+    fn start(&self) -> String {
+        let manager = || ServiceManager::of("peermon").map(|manager| manager.command("start", "peermon"));
+        match self.realm {
+            Realm::System => manager().unwrap_or_else(|| "peermon daemon --detach".to_owned()),
+            Realm::User if has_user_unit() => "systemctl --user start peermon".to_owned(),
+            Realm::User => "peermon daemon --user --detach".to_owned(),
+        }
+    }
+
+    /// Waits until the daemon knows others, and says how many.
+    fn meet(&self, client: &mut Client, console: &Console) {
+        let begin = clock::now();
+        while clock::now().since(begin) < MEET_MAX {
+            thread::sleep(MEET_PAUSE);
+            let others = client.hosts().map_or(0, |table| table.hosts.len().saturating_sub(1));
+            if others > 0 && client.status().is_ok_and(|status| status.keyed) {
+                return console.say(format_args!("joined: its daemon knows {others} other hosts"));
+            }
+        }
+        let ports = format!("{} and {}", self.settings.port, self.settings.port.above());
+        console.warn(format_args!(
+            "no other host has answered yet: do firewalls let UDP ports {ports} pass? peermon doctor says more"
+        ));
+    }
+}
+
+/// Whoever types it is asked again after a slip; what comes from a pipe is taken or not.
+fn ask_for_code() -> Result<JoinCode, Failure> {
+    let hint = "peermon invite, on a machine of that network, prints one; an open network is joined without: ./install.sh --open --join HOST";
+    let mut input = io::stdin().lock();
+    for _ in 0..ASKED_MAX {
+        let _ = io::stderr().write_all(b"The code that peermon invite shows there: ");
+        let mut line = String::new();
+        let read = input.read_line(&mut line).unwrap_or(0);
+        if !io::stdin().is_terminal() {
+            let _ = io::stderr().write_all(b"\n");
+        }
+        if read == 0 {
+            return Err(Failure::new(Exit::Usage, "no code was typed", hint));
+        }
+        match line.trim().parse() {
+            Ok(code) => return Ok(code),
+            Err(error) if io::stdin().is_terminal() => {
+                let _ = io::stderr().write_all(format!("{error}\n").as_bytes());
+            }
+            Err(error) => return Err(Failure::new(Exit::Usage, error, hint)),
+        }
+    }
+    Err(Failure::new(Exit::Usage, "that is no code", hint))
+}
+
+/// What `machine` gives to who knows the code, and the connection, which waits to hear that it has arrived.
+fn fetch(machine: &Machine, code: &JoinCode) -> Result<(ShortCall, Paired, JoinTicket, SocketAddr), Failure> {
+    let (stream, from) = connect(machine)?;
+    let mut call = ShortCall::new(stream);
+    let not_there = |error: io::Error| {
+        let hint = "does peermon invite wait there? it prints the port, too";
+        Failure::new(Exit::Network, format_args!("nobody invites at {machine} ({error})"), hint)
+    };
+    let (pairing, opening) = Pairing::begin(PairingRole::Joins, code, entropy::source());
+    call.say(&opening).map_err(not_there)?;
+    let pair = pairing.meet(&call.hear().map_err(not_there)?).map_err(|error| {
+        let hint = match error {
+            PairingError::Greeting => "is it another program's port, or a peermon of another version?",
+            PairingError::Element => STRANGER,
+        };
+        Failure::new(Exit::Refused, format_args!("{machine}: {error}"), hint)
+    })?;
+    let refused = |error: io::Error| match error.kind() {
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
+            Failure::new(Exit::Network, format_args!("{machine} fell silent"), "try again, with a new code")
+        }
+        _ => Failure::new(Exit::Refused, format_args!("{machine} does not take this code"), STRANGER),
+    };
+    call.say(&pair.proof()).map_err(refused)?;
+    if !pair.is_proof(&call.hear().map_err(refused)?) {
+        let what = format!("what answers at {machine} does not know the code itself");
+        return Err(Failure::new(Exit::Refused, what, STRANGER));
+    }
+    let ticket = call.hear_sealed(&pair).map_err(refused)?;
+    let ticket = serde_json::from_slice(&ticket).map_err(|_| {
+        Failure::new(
+            Exit::Failed,
+            format_args!("{machine} says what this version does not know"),
+            "upgrade the older one",
+        )
+    })?;
+    Ok((call, pair, ticket, from))
+}
+
+/// Why a code that was typed well is not taken.
+const STRANGER: &str = "is it that of today's peermon invite, and not used up? if it is right, somebody may stand between: take another \
+                        way, as scp of the key file";
+
+fn connect(machine: &Machine) -> Result<(TcpStream, SocketAddr), Failure> {
+    let (host, port) = match machine {
+        Machine::Address(address) => (address.ip().to_string(), address.port()),
+        Machine::Name(name, port) => (name.to_string(), *port),
+    };
+    let addresses: Vec<SocketAddr> =
+        (host.as_str(), port).to_socket_addrs().map(Iterator::collect).map_err(|error| {
+            let hint = format!("is that spelled right? getent hosts {}", shell::word(&host));
+            Failure::new(Exit::Network, format_args!("no address is known for {host} ({error})"), hint)
+        })?;
+    let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    let patience = EXCHANGE_MAX / u32::try_from(addresses.len().max(1)).unwrap_or(1);
+    for address in addresses {
+        match TcpStream::connect_timeout(&address, patience) {
+            Ok(stream) => return Ok((stream, address)),
+            Err(error) => refused = error,
+        }
+    }
+    let hint = format!(
+        "type peermon invite there, and here the host as it prints it; does a firewall there let TCP port {port} pass? the key file can \
+         be copied, too"
+    );
+    let port = Port::try_from(port).unwrap_or(Port::GOSSIP);
+    Err(Failure::new(Exit::Network, format_args!("nobody invites at {host}, TCP port {port} ({refused})"), hint))
+}

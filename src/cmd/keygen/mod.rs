@@ -1,0 +1,110 @@
+//! `peermon keygen`: a new key, for whoever may read it and nobody else.
+
+pub mod args;
+pub mod manual;
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::daemon::files_hint;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::config::paths::Realm;
+use crate::config::{DaemonSource, Environment, FileSettings, FileSource};
+use crate::daemon::{self, FilesError};
+use crate::os::secret::SecretError;
+use crate::os::{entropy, new_file, privileges};
+use crate::session::{Keyring, new_key_file};
+use args::KeygenArgs;
+
+/// Makes a key and writes it where it was asked for.
+pub fn run(args: &KeygenArgs, console: &Console) -> Result<Exit, Failure> {
+    if !args.check.is_empty() {
+        return check(&args.check);
+    }
+    let text = new_key_file(&entropy::draw_bytes());
+    if args.file == Path::new("-") {
+        console.print(&text)?;
+    } else {
+        if Environment::of_process().is_in_own_folder(&args.file) {
+            new_file::make_folder_of(&args.file).map_err(|error| failure(&args.file, &error))?;
+        }
+        new_file::create(&args.file, &text, group(&args.file)).map_err(|error| failure(&args.file, &error))?;
+    }
+    Ok(Exit::Done)
+}
+
+/// Whether a daemon would take each of these files, and speak through one to who has another.
+fn check(paths: &[PathBuf]) -> Result<Exit, Failure> {
+    let trusted = daemon::trusted(Realm::System, privileges::own_uid());
+    let mut first: Option<Keyring> = None;
+    for path in paths {
+        let ring =
+            daemon::keyring_in(&FileSource::Named(path.clone()), trusted).map_err(|error| refusal(path, &error))?;
+        let Some(ring) = ring else { continue };
+        if first.as_ref().is_some_and(|first| !first.has_key_of(&ring)) {
+            let what = format!("{} has no key of {}", path.display(), paths[0].display());
+            let hint =
+                "hosts of one network have a key in common; docs/admin.md says how to change it without losing a host";
+            return Err(Failure::new(Exit::Failed, what, hint));
+        }
+        first = first.or(Some(ring));
+    }
+    Ok(Exit::Done)
+}
+
+/// Why a key file is none. One that holds no key, as /etc/passwd, is not to be closed to others.
+fn refusal(path: &Path, error: &FilesError) -> Failure {
+    let no_key = match error {
+        FilesError::Key { error, .. } => Some(format!(" ({error})")),
+        FilesError::Secret(SecretError::Open { is_key: false, .. } | SecretError::Owner { is_key: false, .. }) => {
+            Some(String::new())
+        }
+        _ => None,
+    };
+    let Some(why) = no_key else { return Failure::new(Exit::Failed, error, files_hint(error)) };
+    let hint = "a key file has one to four lines of 64 hex digits; peermon keygen FILE makes one";
+    Failure::new(Exit::Failed, format_args!("{} holds no key{why}", path.display()), hint)
+}
+
+/// The host's own daemon reads its key as user `peermon`, on HUP too: where root makes that key, root lends it to that group, and a
+/// daemon that was broken into cannot replace it.
+pub(super) fn group(path: &Path) -> Option<u32> {
+    if privileges::own_uid() == 0 && is_the_hosts(path) { privileges::group() } else { None }
+}
+
+/// Whether the key is for the host's own daemon: in the folder of its settings, however that is written, or where they say.
+fn is_the_hosts(path: &Path) -> bool {
+    let environment = Environment::of_process();
+    let folder = environment.system_config_folder();
+    let above = path.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    if above == folder
+        || fs::canonicalize(above).is_ok_and(|above| fs::canonicalize(&folder).is_ok_and(|it| it == above))
+    {
+        return true;
+    }
+    let settings = DaemonSource { flags: FileSettings::default(), realm: Realm::System, environment }.read();
+    let said = settings.ok().map(|settings| settings.key.path().to_owned());
+    said.is_some_and(|said| std::path::absolute(path).is_ok_and(|path| path == said))
+}
+
+fn failure(path: &Path, error: &io::Error) -> Failure {
+    let is_folder = path.is_dir();
+    let path = path.display();
+    if is_folder {
+        let hint = format!("name a file in it, as {path}/gossip.key");
+        return Failure::new(Exit::Failed, format_args!("cannot write {path} (it is a folder)"), hint);
+    }
+    if error.kind() == io::ErrorKind::AlreadyExists {
+        // The second hint is how a key is changed without a moment in which hosts do not understand each other.
+        let hint = format!("name another file; peermon keygen >> {path} adds a key to a file that hosts share");
+        return Failure::new(Exit::Failed, format_args!("{path} exists already, and stays as it is"), hint);
+    }
+    let hint = match error.kind() {
+        io::ErrorKind::NotFound => "make that folder first (mkdir -p), or name a file in another one",
+        io::ErrorKind::PermissionDenied => "do it as root, or name a file in a folder of your own",
+        _ => "name a file elsewhere; - is stdout",
+    };
+    Failure::new(Exit::Failed, format_args!("cannot write {path} ({error})"), hint)
+}

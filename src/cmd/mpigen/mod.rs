@@ -1,0 +1,245 @@
+//! `peermon mpigen`, `autoMPIgen`: a host file of the best hosts. Chooses first, writes then, and on any failure the
+//! old file stays.
+
+pub mod args;
+pub mod manual;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use nix::unistd::gethostname;
+
+use crate::cli::ask::{Question, TableAnswer, place};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::reserve::Turns;
+use crate::cli::settings::LoadedSettings;
+use crate::client::HostTable;
+use crate::config::values::{Count, WaitTime};
+use crate::model::HostView;
+use crate::os::addresses::is_here;
+use crate::os::{new_file, resolver};
+use crate::placement::{Policy, Share, Shares, Slots, Wanted, share};
+use crate::render::hostfile::{self, HostfileFormat};
+use crate::render::names::Naming;
+use crate::render::spelling::{self, NameDoubt, Surroundings};
+use crate::render::{self, table};
+use args::{MpigenArgs, SlotsArg};
+
+/// Most slots with one host: formats that repeat names would fill the disk. No machine has that many processors.
+const SLOTS_MAX: u32 = 65_536;
+
+/// A name service that takes longer is not waited for: then addresses are written, which the gossip brought.
+const PATIENCE: Duration = Duration::from_millis(300);
+
+/// Most hosts that one message names: it stays a line or two.
+const NAMED_MAX: usize = 8;
+
+/// Does what was typed.
+pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
+    let mut question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MPIGEN_STEP_KIB, console)?;
+    let format = format(args, &question.settings)?;
+    let slots = slots(args)?;
+    let wanted = wanted(args)?;
+    if slots == Slots::PerFreeGpu {
+        question.want("gpus_free >= 1");
+    }
+    if let Some(wait) = args.wait {
+        let mut turns = Turns::new(args.choose.gpu.as_ref(), Some(wait.map(|WaitTime(span)| span)));
+        let hosts = if let Wanted::Hosts(count) = wanted { count } else { 1 };
+        turns.wait_for(&mut question, hosts, console)?;
+    }
+    let TableAnswer { mut client, table: known, .. } = question.ask(console)?;
+    let ranking = question.rank(&known);
+    let naming = if args.ip { Naming::Addresses } else { Naming::Names };
+    console.explain(&question.explanation(&ranking, naming));
+    let hosts_wanted = match wanted {
+        Wanted::Hosts(count) => Some(count),
+        Wanted::Cpus(_) | Wanted::CpusExactly(_) => None,
+    };
+    question.has_enough(&ranking, &known, hosts_wanted)?;
+    let Shares { shares, missing } = share(&ranking.eligible, wanted, slots);
+    if let Some(failure) = too_few(&shares, missing, wanted) {
+        if question.is_strict() {
+            return Err(failure);
+        }
+        console.warn(&failure.what);
+    }
+    let rows: Vec<&HostView> = shares.iter().map(|share| share.host).collect();
+    if args.verbose {
+        let fields = table::columns(&[], naming, &known.hosts);
+        if args.info {
+            console.print(&table::hosts(&rows, &fields, console.style()))?;
+            return Ok(Exit::Done);
+        }
+        console.explain(&table::hosts(&rows, &fields, render::Style::Plain));
+    }
+    let texts = spelled(&rows, &known, format, naming, args, console)?;
+    let text = hostfile::lines(&shares, &texts, format);
+    let path = args.hostfile.as_deref().unwrap_or(Path::new("-"));
+    if args.info || path == Path::new("-") || new_file::is_stdout(path) {
+        console.print(&text)?;
+    } else {
+        new_file::replace(path, &text).map_err(|error| not_written(path, &error))?;
+    }
+    if args.info {
+        return Ok(Exit::Done);
+    }
+    if !args.no_pending {
+        place(&mut client, shares.iter().map(|share| (share.host, share.jobs())));
+    }
+    Ok(Exit::Done)
+}
+
+fn format(args: &MpigenArgs, settings: &LoadedSettings) -> Result<HostfileFormat, Failure> {
+    let of_files = || settings.files.mpigen.format.as_deref().map(str::parse).transpose();
+    match args.format {
+        Some(format) => Ok(format),
+        None => of_files().map(Option::unwrap_or_default).map_err(|error| {
+            let typed = settings.files.mpigen.format.as_deref().unwrap_or_default();
+            let what = format!("[mpigen] format: '{}' is {error}", typed.escape_debug());
+            Failure::new(Exit::Usage, what, "fix that line in peermon.toml, or give --format")
+        }),
+    }
+}
+
+fn slots(args: &MpigenArgs) -> Result<Slots, Failure> {
+    match args.slots {
+        Some(SlotsArg::Gpus) => Ok(Slots::PerFreeGpu),
+        Some(SlotsArg::Each(Count(slots))) if slots > SLOTS_MAX => {
+            let what = format!("--slots: '{slots}' is more than {SLOTS_MAX}");
+            Err(Failure::new(Exit::Usage, what, "-q gives each host as many as it has CPUs"))
+        }
+        Some(SlotsArg::Each(Count(slots))) => Ok(Slots::Each(slots)),
+        None if args.quantify => Ok(Slots::PerCpu),
+        None => Ok(Slots::Unsaid),
+    }
+}
+
+fn wanted(args: &MpigenArgs) -> Result<Wanted, Failure> {
+    let count = args.num.map(|Count(count)| count);
+    match (args.cpus, count) {
+        (false, count) => Ok(Wanted::Hosts(count.unwrap_or(1) as usize)),
+        (true, Some(count)) if args.quantify => {
+            Ok(if args.exact { Wanted::CpusExactly(count) } else { Wanted::Cpus(count) })
+        }
+        (true, _) => {
+            let what = "-x lets -n count CPUs, so it goes with both -n and -q";
+            Err(Failure::new(Exit::Usage, what, "as in autoMPIgen -n 16 -q -x hosts: hosts with 16 CPUs together"))
+        }
+    }
+}
+
+/// What stands for each of `hosts`, and on stderr what somebody should know of it.
+fn spelled(
+    hosts: &[&HostView],
+    table: &HostTable,
+    format: HostfileFormat,
+    naming: Naming,
+    args: &MpigenArgs,
+    console: &Console,
+) -> Result<Vec<String>, Failure> {
+    let surroundings = match naming {
+        Naming::Names => surroundings(hosts, format),
+        Naming::Addresses => Surroundings::default(),
+    };
+    let spellings = spelling::spell(hosts, &table.hosts, format, naming, &surroundings);
+    let mut doubted: BTreeMap<NameDoubt, Vec<&HostView>> = BTreeMap::new();
+    let mut nowhere = Vec::new();
+    let mut meant: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
+    for (host, spelling) in hosts.iter().zip(&spellings) {
+        if let Some(doubt) = spelling.doubt {
+            doubted.entry(doubt).or_default().push(host);
+        }
+        match &spelling.text {
+            Some(text) => meant.entry(text).or_default().push(host),
+            None => nowhere.push(*host),
+        }
+    }
+    if !nowhere.is_empty() {
+        return Err(cannot_be_held(&nowhere, format, doubted.keys().next_back().copied()));
+    }
+    for (doubt, hosts) in &doubted {
+        let names = some(hosts);
+        match (format, doubt) {
+            (HostfileFormat::Slurm, _) => console.warn(format_args!(
+                "is {names} the right NodeName in slurm.conf (scontrol show nodes)? {doubt}; --exclude leaves hosts out"
+            )),
+            (_, NameDoubt::NoAnswer) => {
+                console.warn(format_args!("{doubt} within {} ms: by address stand {names}", PATIENCE.as_millis()));
+            }
+            _ if args.verbose => console.say(format_args!("by address: {names} ({doubt})")),
+            _ => {}
+        }
+    }
+    if format == HostfileFormat::Slurm && naming == Naming::Addresses {
+        console.warn("Slurm takes names of nodes and no addresses: leave -I out");
+    }
+    if format == HostfileFormat::OpenMpi
+        && let Some(address) = meant.keys().find(|text| text.contains(':'))
+    {
+        console.warn(format_args!(
+            "Open MPI 4 starts nothing by IPv6 addresses like {address}, except as mpirun --mca regx naive"
+        ));
+    }
+    for (text, hosts) in meant.iter().filter(|(_, hosts)| hosts.len() > 1) {
+        let names = some(hosts);
+        console
+            .warn(format_args!("{names} stand as {text}, one host to a launcher: leave all but one out (--exclude)"));
+    }
+    Ok(spellings.into_iter().filter_map(|spelling| spelling.text).collect())
+}
+
+fn surroundings(hosts: &[&HostView], format: HostfileFormat) -> Surroundings {
+    Surroundings {
+        own_name: gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default(),
+        here: hosts.iter().filter(|host| is_here(host.address)).map(|host| host.id).collect(),
+        leads: resolver::look_up(spelling::names_to_look_up(hosts, format), PATIENCE),
+    }
+}
+
+fn cannot_be_held(hosts: &[&HostView], format: HostfileFormat, doubt: Option<NameDoubt>) -> Failure {
+    let what = format!("{format} host files cannot hold the IPv6 address of {}", some(hosts));
+    match doubt {
+        None => Failure::new(Exit::Usage, what, "leave -I out, or choose another --format"),
+        Some(doubt) => Failure::new(
+            Exit::Usage,
+            format_args!("{what}, and {doubt}"),
+            "let such names lead to their hosts (/etc/hosts, DNS), leave them out (--exclude), or choose another --format",
+        ),
+    }
+}
+
+/// Their names, of many the first.
+fn some(hosts: &[&HostView]) -> String {
+    let names: Vec<String> = hosts.iter().take(NAMED_MAX).map(|host| host.name.to_string()).collect();
+    let more = hosts.len() - names.len();
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    names.join(", ") + &more
+}
+
+fn too_few(shares: &[Share<'_>], missing: u32, wanted: Wanted) -> Option<Failure> {
+    let (have, of, what) = match wanted {
+        Wanted::Hosts(count) => (shares.len() as u64, count as u64, "hosts"),
+        Wanted::Cpus(count) | Wanted::CpusExactly(count) => (u64::from(count - missing), u64::from(count), "CPUs"),
+    };
+    let said = format!("only {have} of {of} {what} are there");
+    (missing > 0).then(|| Failure::new(Exit::NotAll, said, "without --strict what there is is written"))
+}
+
+fn not_written(path: &Path, error: &io::Error) -> Failure {
+    let hint = match error.kind() {
+        io::ErrorKind::IsADirectory => "name a file in it",
+        io::ErrorKind::NotFound => "make that folder first (mkdir -p)",
+        io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+            "name a file where you may write; - is stdout"
+        }
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            "make room, or name a file elsewhere; the old file is as it was"
+        }
+        _ => "name a file elsewhere; - is stdout",
+    };
+    Failure::new(Exit::Failed, format_args!("cannot write {} ({error})", path.display()), hint)
+}

@@ -1,0 +1,64 @@
+//! `peermon query --status`: the daemon itself.
+
+use std::path::Path;
+
+use super::args::{OutputFormat, QueryArgs};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::settings::LoadedSettings;
+use crate::cli::watch::Picture;
+use crate::client::{Candidate, Client, Daemon};
+use crate::config::Environment;
+use crate::config::paths::{DaemonPaths, Realm};
+use crate::os::services::ServiceManager;
+use crate::render::status::HowToClose;
+use crate::render::{self, Style};
+use crate::session::Reject;
+
+/// How it is printed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StatusFormat {
+    Words(Style),
+    Json,
+}
+
+impl StatusFormat {
+    /// As it was asked for.
+    pub fn of(args: &QueryArgs, console: &Console) -> Result<Self, Failure> {
+        match (args.json, args.output) {
+            (true, _) | (false, Some(OutputFormat::Json)) => Ok(Self::Json),
+            (false, Some(OutputFormat::Table) | None) => Ok(Self::Words(console.style())),
+            (false, Some(_)) => {
+                Err(Failure::new(Exit::Usage, "--status is a table or JSON", "leave --output out, or say --json"))
+            }
+        }
+    }
+}
+
+/// Asks for it and shows it.
+pub(crate) fn picture(settings: &LoadedSettings, daemon: &Daemon, form: StatusFormat) -> Result<Picture, Failure> {
+    let (client, status, warnings) = settings.ask(daemon, Client::status)?;
+    let text = match form {
+        StatusFormat::Json => render::json::status(&status),
+        StatusFormat::Words(style) => {
+            let explain = |reason: &str| Reject::named(reason).map(Reject::explain);
+            let how_to_close = how_to_close(client.daemon(), status.pid, &settings.environment);
+            render::status::status(&status, &how_to_close, explain, style)
+        }
+    };
+    Ok(Picture { text, explanation: String::new(), warnings, shortfall: None })
+}
+
+/// What closes the network of the daemon that answered: the host's own, or a private one.
+fn how_to_close(daemon: &Candidate, pid: u32, environment: &Environment) -> HowToClose {
+    let (realm, read_key) = match daemon {
+        Candidate::Unix(path) if !path.starts_with("/run/peermon") => (Realm::User, format!("kill -HUP {pid}")),
+        Candidate::Unix(_) | Candidate::Tcp(_) => {
+            let reload = ServiceManager::of("peermon").map(|manager| manager.command("reload", "peermon"));
+            (Realm::System, reload.unwrap_or_else(|| format!("kill -HUP {pid}")))
+        }
+    };
+    let paths = DaemonPaths::of(realm, environment);
+    let key = paths.as_ref().map_or(Path::new("~/.config/peermon/gossip.key"), |paths| &paths.key);
+    HowToClose { make_key: format!("peermon keygen {}", key.display()), read_key }
+}

@@ -1,0 +1,18 @@
+//! `peermon upgrade-check`.
+
+use clap::Args;
+
+use crate::cli::args::ClientArgs;
+use crate::cmd::manual;
+
+/// `peermon upgrade-check`
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = manual::examples("peermon-upgrade-check"))]
+pub struct UpgradeCheckArgs {
+    /// One object: versions, and who runs them
+    #[arg(long)]
+    pub json: bool,
+    /// Which daemon.
+    #[command(flatten)]
+    pub client: ClientArgs,
+}

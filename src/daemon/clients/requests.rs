@@ -1,0 +1,384 @@
+//! What clients are answered.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::row_cache::WrittenRows;
+use super::snapshot::{ExaminationResult, Snapshot, SnapshotReader, TooBusy};
+use crate::daemon::core::CoreCommand;
+use crate::daemon::files::Files;
+use crate::daemon::net::seeds::SeedLine;
+use crate::daemon::shared::Shared;
+use crate::daemon::store::drain::{self, Drained};
+use crate::daemon::store::history::Remembered;
+use crate::daemon::waker::WakingSender;
+use crate::facts::{self, Teller, kind_of_told};
+use crate::model::{
+    Checkup, Claim, DaemonStatus, Examination, Further, HostName, HostState, IntervalInUse, NodeId, PeerFinding, Reach,
+    RejectCount, Row, SeedFinding, SeedState, Timestamp,
+};
+use crate::os::clock;
+use crate::placement::pending::{ClientProcess, Pending, Placed, User};
+use crate::wire::client::{
+    DrainOrder, FrameError, HostTable, NOT_REMEMBERED, Placement, Reply, Request, decode_request, encode_reply,
+    encode_table,
+};
+use crate::wire::legacy;
+
+/// A table that was made a moment ago answers again, so that a crowd of clients costs what one does.
+const TABLE_AGE_MAX: Duration = Duration::from_millis(20);
+
+/// Most intervals of which a checkup tells: a lab has a few.
+const INTERVALS_TOLD_MAX: usize = 1_000;
+
+/// Claims of one user in this time, at most: each is a datagram to somebody. A session looks for its answer a hundred times a second for a
+/// moment, and a hundred that wait each stand in line at sixteen hosts.
+const CLAIMS_MAX: u32 = 2_000;
+const CLAIMS_SPAN: Duration = Duration::from_secs(1);
+
+/// The bytes of a reply, which many clients may be sent. Not a slice: that would be a copy, of a megabyte for 10,000 hosts.
+pub(crate) type SharedReply = Arc<Vec<u8>>;
+
+/// What does not change while a daemon runs.
+#[derive(Debug)]
+pub(crate) struct DaemonInfo {
+    pub name: HostName,
+    pub network: String,
+    pub interval: Duration,
+    pub port: u16,
+    pub started: Timestamp,
+    pub proc_root: PathBuf,
+    pub bound: Option<IpAddr>,
+    /// As whom it runs.
+    pub own: User,
+    /// Where it is remembered that this host takes no work.
+    pub drained: PathBuf,
+    /// As whom programs in facts.d run, where it is somebody else.
+    pub programs: Option<User>,
+    /// Whose private daemon it is.
+    pub private_to: Option<User>,
+}
+
+/// Makes replies.
+#[derive(Debug)]
+pub(crate) struct Answers {
+    shared: Arc<Shared>,
+    window: SnapshotReader,
+    rows: WrittenRows,
+    /// Of this moment, not of the snapshot's: whoever chooses sees all who chose before.
+    pending: Pending,
+    facts: DaemonInfo,
+    core: WakingSender<CoreCommand>,
+    /// By whom it was made for; for everybody where nothing is pending.
+    tables: BTreeMap<Option<User>, (Timestamp, SharedReply)>,
+    legacy: Option<(Timestamp, SharedReply)>,
+    /// Claims of each user in the second that began then.
+    claims_since: Timestamp,
+    claims: BTreeMap<User, u32>,
+    /// `None`: nothing is to be remembered.
+    past: Option<Remembered>,
+}
+
+impl Answers {
+    pub fn new(
+        shared: Arc<Shared>,
+        window: SnapshotReader,
+        facts: DaemonInfo,
+        core: WakingSender<CoreCommand>,
+        past: Option<Remembered>,
+    ) -> Self {
+        let (rows, pending) = (WrittenRows::default(), Pending::default());
+        Self {
+            shared,
+            window,
+            rows,
+            pending,
+            facts,
+            core,
+            tables: BTreeMap::new(),
+            legacy: None,
+            claims_since: Timestamp::default(),
+            claims: BTreeMap::new(),
+            past,
+        }
+    }
+
+    /// Looks at all hosts where it is time for that, and says when it will be again.
+    pub fn remember(&mut self, now: Timestamp) -> Option<Timestamp> {
+        let past = self.past.as_mut()?;
+        if past.due() <= now {
+            let Snapshot { rows, own, .. } = self.window.look();
+            past.note(now, rows.iter().map(|row| facts::view(row, now)));
+            let is_there = |row: &&Arc<Row>| row.state == HostState::Fresh && row.card.id != *own;
+            let said = past.talk(now, *own, || rows.iter().filter(is_there).map(|row| row.card.id).collect());
+            if !said.is_empty() {
+                // The core is gone only when this process ends.
+                let _ = self.core.send(CoreCommand::Past(said));
+            }
+        }
+        Some(past.due())
+    }
+
+    /// The daemon ends.
+    pub fn end(&self) {
+        self.past.iter().for_each(Remembered::end);
+    }
+
+    /// The reply to the body of a request.
+    pub fn to(
+        &mut self,
+        now: Timestamp,
+        client: ClientProcess,
+        is_admin: bool,
+        request: &[u8],
+    ) -> Result<SharedReply, FrameError> {
+        let reply = match decode_request(request)? {
+            Request::Hosts => return Ok(self.table(now, client.user)),
+            Request::Status => Reply::Status(Box::new(self.status(now))),
+            Request::Place(placements) => self.place(now, client, &placements),
+            Request::Tell(facts) => self.hear(client.user, facts),
+            Request::Drain(order) => self.drain(client, is_admin, order),
+            Request::Claim(host, claim) => self.claim(now, client.user, host, claim),
+            Request::Past(question) => match &self.past {
+                Some(past) => Reply::Past(Box::new(past.tell(now, &question))),
+                None => Reply::Refused("it remembers nothing: [history] hours = 0 in its settings".to_owned()),
+            },
+            Request::Checkup => match self.checkup() {
+                Ok(checkup) => Reply::Checkup(Box::new(checkup)),
+                Err(why) => Reply::Refused(why.to_string()),
+            },
+        };
+        Ok(encode_reply(&reply).into())
+    }
+
+    /// Whether who comes in over TCP is served: a private daemon serves its own user, and root. (Its Unix socket lies in a
+    /// folder that others cannot enter.)
+    pub fn are_for(&self, user: User) -> bool {
+        self.facts.private_to.is_none_or(|own| user == own || user == User(0))
+    }
+
+    /// What others are told.
+    pub fn not_for(&self, user: User) -> SharedReply {
+        let whose = self.facts.private_to.map_or_else(String::new, |User(uid)| format!(" of user {uid}"));
+        let who = match user {
+            User::UNKNOWN => "for one whom the kernel does not tell".to_owned(),
+            User(uid) => format!("for user {uid}"),
+        };
+        encode_reply(&Reply::Refused(format!("it is a private daemon{whose}, and not {who}"))).into()
+    }
+
+    /// What somebody is told who speaks otherwise.
+    pub fn not_understood(why: FrameError) -> SharedReply {
+        encode_reply(&Reply::Refused(why.to_string())).into()
+    }
+
+    /// The table for clients of PeerMon 1.1.
+    pub fn legacy(&mut self, now: Timestamp) -> SharedReply {
+        if let Some(table) = still_new(now, self.legacy.as_ref()) {
+            return table;
+        }
+        let hosts = self.window.look().hosts(clock::now());
+        let table: SharedReply = legacy::encode(&hosts, hundredths_of(self.facts.interval)).into();
+        self.legacy = Some((now, Arc::clone(&table)));
+        table
+    }
+
+    fn table(&mut self, now: Timestamp, user: User) -> SharedReply {
+        let user = (!self.pending.is_empty()).then_some(user);
+        if let Some(table) = still_new(now, self.tables.get(&user)) {
+            return table;
+        }
+        self.tables.retain(|_, (made, _)| now.since(*made) < TABLE_AGE_MAX);
+        let table: SharedReply = self.write_table(now, user).into();
+        self.tables.insert(user, (now, Arc::clone(&table)));
+        table
+    }
+
+    fn write_table(&mut self, now: Timestamp, user: Option<User>) -> Vec<u8> {
+        let snapshot = self.window.look();
+        self.rows.follow(&snapshot.rows);
+        let elsewhere = self.rows.on_the_way(clock::now(), snapshot.own);
+        let user = user.unwrap_or(User::UNKNOWN);
+        let pending = |id, cores| {
+            let told = elsewhere.get(&id).copied().unwrap_or(0.0);
+            self.pending.hundredths(now, user, id, cores, told)
+        };
+        encode_table(&HostTable {
+            own: snapshot.own,
+            interval_hundredths: hundredths_of(self.facts.interval),
+            isolated: snapshot.is_isolated(),
+            up_seconds: now.since(self.facts.started).as_secs(),
+            // As old as they are by now: the core may have been waited for.
+            hosts: self.rows.at(clock::now(), pending),
+            hanging: self.shared.board.hanging(now),
+        })
+    }
+
+    fn place(&mut self, now: Timestamp, client: ClientProcess, placements: &[Placement]) -> Reply {
+        let snapshot = self.window.look();
+        let placed = placements.iter().filter_map(|placement| {
+            let row = snapshot.row(placement.id)?;
+            Some(Placed {
+                id: placement.id,
+                count: placement.count,
+                cores: facts::HostFacts::heard(None, &row.card.slow).0.cores,
+            })
+        });
+        self.tables.clear();
+        match self.pending.place(now, client, placed) {
+            Ok(told) => {
+                // The core is gone only when this process ends.
+                let _ = self.core.send(CoreCommand::Placed(told));
+                Reply::Placed
+            }
+            Err(why) => Reply::Refused(why.to_string()),
+        }
+    }
+
+    fn claim(&mut self, now: Timestamp, user: User, host: NodeId, claim: Claim) -> Reply {
+        if now.since(self.claims_since) >= CLAIMS_SPAN {
+            (self.claims_since, self.claims) = (now, BTreeMap::new());
+        }
+        let claims = self.claims.entry(user).or_default();
+        *claims += 1;
+        if *claims > CLAIMS_MAX {
+            return Reply::Refused("too many claims in a second".to_owned());
+        }
+        match self.window.claim(host, claim) {
+            Ok(answer) => Reply::Claimed(answer),
+            Err(why) => Reply::Refused(why.to_string()),
+        }
+    }
+
+    /// What somebody else has read of this host. Whom the daemon runs as, and root, may say all of it, and whoever runs the programs in
+    /// facts.d what those print.
+    fn hear(&self, user: User, facts: Further) -> Reply {
+        let programs = [Teller::Programs]
+            .into_iter()
+            .find(|teller| facts.iter().any(|(number, _)| kind_of_told(*teller, number).is_some()));
+        let teller = programs.unwrap_or(Teller::Sensor);
+        let may_say =
+            [self.facts.own, User(0)].contains(&user) || programs.is_some() && self.facts.programs == Some(user);
+        if !may_say {
+            return Reply::Refused("only this host's own sensors can tell its daemon of it".to_owned());
+        }
+        // Nothing is said of nothing: whose it would be is not known.
+        if facts.iter().len() > 0 {
+            // The core is gone only when this process ends.
+            let _ = self.core.send(CoreCommand::Sensed(teller, facts));
+        }
+        Reply::Told
+    }
+
+    /// Over TCP nobody is asked who he is as surely as over the socket.
+    fn drain(&self, client: ClientProcess, is_admin: bool, order: Option<DrainOrder>) -> Reply {
+        if !is_admin && (![self.facts.own, User(0)].contains(&client.user) || !client.is_seen()) {
+            return Reply::Refused(
+                "only root, the daemon's own user and group peermon-admin say whether this host takes work".to_owned(),
+            );
+        }
+        let drained = order.map(Drained::new);
+        let written = drain::write(&self.facts.drained, drained.as_ref());
+        let _ = self.core.send(CoreCommand::Drained(drained));
+        match written {
+            Ok(()) => Reply::Told,
+            Err(error) => Reply::Refused(format!("{NOT_REMEMBERED}: {error}")),
+        }
+    }
+
+    fn status(&mut self, now: Timestamp) -> DaemonStatus {
+        let snapshot = self.window.look();
+        let Snapshot { summary, traffic, .. } = snapshot;
+        let own = snapshot.row(snapshot.own).filter(|_| snapshot.waits_for.is_none());
+        DaemonStatus {
+            name: own.map_or_else(|| self.facts.name.clone(), |row| row.card.name.clone()),
+            software: env!("CARGO_PKG_VERSION").into(),
+            pid: std::process::id(),
+            up_seconds: now.since(self.facts.started).as_secs(),
+            network: self.facts.network.clone(),
+            keyed: snapshot.keyed,
+            interval_hundredths: hundredths_of(self.facts.interval),
+            port: self.facts.port,
+            address: own.map_or(std::net::Ipv4Addr::UNSPECIFIED.into(), |row| row.card.endpoint.address),
+            hosts: summary.hosts,
+            last_heard_hundredths: summary.last_heard.map(hundredths),
+            isolated: snapshot.is_isolated(),
+            twin: summary.twin,
+            lacking_first_key: summary.lacking_first_key,
+            datagrams_in: traffic.datagrams_in,
+            datagrams_out: traffic.datagrams_out,
+            bytes_in: traffic.bytes_in,
+            bytes_out: traffic.bytes_out,
+            kernel_drops: snapshot.kernel_drops,
+            send_errors: traffic.send_errors,
+            rejects: snapshot.rejects.iter().cloned().chain(unreadable_facts(&snapshot.rows)).collect(),
+            core_moved_hundredths: hundredths(self.shared.still_for(now)),
+            hanging: self.shared.board.hanging(now),
+            log_lines_dropped: self.shared.log.dropped(),
+            waits_for: snapshot.waits_for.clone(),
+            silent_family: snapshot.silent.map(|family| family.as_str().to_owned()),
+        }
+    }
+
+    /// What this daemon stands on, and what came of looking for others: begun now, or a moment ago.
+    fn checkup(&mut self) -> Result<Checkup, TooBusy> {
+        let snapshot = self.window.examine()?;
+        let ExaminationResult { examination, intervals } = snapshot.found.clone().ok_or(TooBusy)?;
+        let peer = |(id, reach): (NodeId, Reach)| {
+            let card = &snapshot.row(id)?.card;
+            Some(PeerFinding { name: card.name.clone(), address: card.endpoint.address, reach })
+        };
+        let interval = |(hundredths, (hosts, example))| IntervalInUse { hundredths, hosts, example };
+        let Files { private, settings, machines, valid_ips, key, given } = Files::clone(&snapshot.files);
+        let seeds = self.shared.seeds().iter().map(|line| seed(line, &examination)).collect();
+        Ok(Checkup {
+            private,
+            settings,
+            machines,
+            valid_ips,
+            key,
+            proc_root: self.facts.proc_root.as_os_str().as_bytes().into(),
+            bound: self.facts.bound,
+            intervals: intervals.into_iter().take(INTERVALS_TOLD_MAX).map(interval).collect(),
+            examined_hundredths: examination.age_hundredths,
+            is_over: examination.is_over,
+            peers: examination.peers.into_iter().filter_map(peer).collect(),
+            seeds,
+            given,
+        })
+    }
+}
+
+/// What came of a line of machines.txt: of several addresses one that answers suffices.
+fn seed(line: &SeedLine, examination: &Examination) -> SeedFinding {
+    let asked = |address: &SocketAddr| examination.seeds.iter().find(|(asked, _)| asked == address);
+    let states = line.addresses.iter().map(|address| asked(address).map_or(SeedState::NotAsked, |(_, state)| *state));
+    let state = if line.is_own { SeedState::Own } else { states.min().unwrap_or(SeedState::Unresolved) };
+    SeedFinding { machine: line.machine.to_string(), state }
+}
+
+/// A table that need not be made again.
+fn still_new(now: Timestamp, made: Option<&(Timestamp, SharedReply)>) -> Option<SharedReply> {
+    made.filter(|(made, _)| now.since(*made) < TABLE_AGE_MAX).map(|(_, table)| Arc::clone(table))
+}
+
+fn hundredths(span: Duration) -> u64 {
+    u64::try_from(span.as_millis() / 10).unwrap_or(u64::MAX)
+}
+
+fn hundredths_of(interval: Duration) -> u32 {
+    u32::try_from(hundredths(interval)).unwrap_or(u32::MAX)
+}
+
+/// Facts in the table that cannot be read, and who said the last of them. They are unknown; what else that host says counts.
+fn unreadable_facts(rows: &[Arc<Row>]) -> Option<RejectCount> {
+    let counts = rows.iter().map(|row| (facts::unreadable(row), row.card.endpoint.address));
+    let (count, last) = counts
+        .filter(|(count, _)| *count > 0)
+        .fold((0, None), |(sum, _), (count, address)| (sum + u64::from(count), Some(address)));
+    (count > 0).then(|| RejectCount { reason: "unreadable_fact".to_owned(), count, last_sender: last })
+}

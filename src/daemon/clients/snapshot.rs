@@ -1,0 +1,227 @@
+//! What clients are shown of the core: a snapshot, made when one of them asks. The clients' thread reads it as long as it
+//! likes and takes no lock that the core takes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam::channel::{Receiver, TrySendError};
+
+use crate::daemon::files::Files;
+use crate::daemon::net::transport::Traffic;
+use crate::daemon::waker::WakingSender;
+use crate::facts;
+use crate::gossip::Summary;
+use crate::model::{Claim, ClaimAnswer, Examination, Family, HostName, HostView, NodeId, RejectCount, Row, Timestamp};
+use crate::os::clock;
+
+/// A snapshot that is younger answers again: a crowd of clients costs the core what one does.
+const RENEWED_AFTER: Duration = Duration::from_millis(100);
+
+/// A core that does not answer within this stands still: clients are shown what it said last, and for how long it has not moved.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Questions that wait for the core. Whoever asks waits for the answer, so a second one waits
+/// only where the core stands still.
+pub(crate) const QUESTIONS_MAX: usize = 1;
+
+/// What clients want of the core.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SnapshotRequest {
+    /// To see it.
+    Look,
+    /// To have it look who answers, and to see what is known of that.
+    Examine,
+    /// To have it ask that host for somebody who wants to go there, and to see what it has answered.
+    Claim(NodeId, Claim),
+}
+
+/// The core at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct Snapshot {
+    pub made: Timestamp,
+    /// What it answers.
+    pub question: SnapshotRequest,
+    pub own: NodeId,
+    /// All hosts in order of ids, this one only where it has an address.
+    pub rows: Vec<Arc<Row>>,
+    pub summary: Summary,
+    pub keyed: bool,
+    pub rejects: Vec<RejectCount>,
+    /// Why others are told nothing yet, in words.
+    pub waits_for: Option<String>,
+    /// The family that brings no answer, and that gave way to the other one.
+    pub silent: Option<Family>,
+    pub traffic: Traffic,
+    pub kernel_drops: u64,
+    pub files: Arc<Files>,
+    pub found: Option<ExaminationResult>,
+    /// What only [`SnapshotRequest::Claim`] brings.
+    pub claimed: Option<ClaimAnswer>,
+}
+
+/// What only [`SnapshotRequest::Examine`] brings.
+#[derive(Clone, Debug)]
+pub(crate) struct ExaminationResult {
+    pub examination: Examination,
+    pub intervals: BTreeMap<u32, (u32, HostName)>,
+}
+
+impl Snapshot {
+    /// Whether this host hears nobody, or has no address and takes nothing in.
+    pub fn is_isolated(&self) -> bool {
+        self.summary.isolated || self.waits_for.is_some()
+    }
+
+    /// All hosts, as a client sees them.
+    pub fn hosts(&self, now: Timestamp) -> Vec<HostView> {
+        self.rows.iter().map(|row| facts::view(row, now)).collect()
+    }
+
+    /// The row of a host.
+    pub fn row(&self, id: NodeId) -> Option<&Row> {
+        self.rows.binary_search_by_key(&id, |row| row.card.id).ok().map(|place| &*self.rows[place])
+    }
+}
+
+/// The core stands still, and somebody waits for it already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this daemon is too busy for that: try again in a moment")]
+pub(crate) struct TooBusy;
+
+/// Through which the clients' thread sees the core.
+#[derive(Debug)]
+pub(crate) struct SnapshotReader {
+    questions: WakingSender<SnapshotRequest>,
+    shown: Receiver<Snapshot>,
+    last: Snapshot,
+}
+
+impl SnapshotReader {
+    /// `shown`: where the answers to `questions` come. `first` is shown only where the core never answers: nothing was read
+    /// for it.
+    pub fn new(questions: WakingSender<SnapshotRequest>, shown: Receiver<Snapshot>, first: Snapshot) -> Self {
+        Self { questions, shown, last: Snapshot { made: Timestamp::from_micros(i64::MIN), ..first } }
+    }
+
+    /// The core as it is, or was a moment ago.
+    pub fn look(&mut self) -> &Snapshot {
+        if clock::now().since(self.last.made) >= RENEWED_AFTER {
+            // Where it stands still, clients are shown that: see `PATIENCE`.
+            let _ = self.ask(SnapshotRequest::Look);
+        }
+        &self.last
+    }
+
+    /// Has the core look who answers; what is known of that so far.
+    pub fn examine(&mut self) -> Result<&Snapshot, TooBusy> {
+        self.ask(SnapshotRequest::Examine)?;
+        Ok(&self.last)
+    }
+
+    /// Has the core ask `host` for what somebody wants there; what it has answered so far.
+    pub fn claim(&mut self, host: NodeId, claim: Claim) -> Result<Option<ClaimAnswer>, TooBusy> {
+        self.ask(SnapshotRequest::Claim(host, claim))?;
+        Ok(self.last.claimed)
+    }
+
+    fn ask(&mut self, question: SnapshotRequest) -> Result<(), TooBusy> {
+        let asked = clock::now();
+        match self.questions.sender.try_send(question) {
+            Ok(()) => self.questions.waker.wake(),
+            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => return Err(TooBusy),
+        }
+        let until = asked.after(PATIENCE);
+        loop {
+            self.last = self.shown.recv_timeout(until.since(clock::now())).map_err(|_| TooBusy)?;
+            // An answer to an earlier question may have been late.
+            if self.last.made >= asked && (question == SnapshotRequest::Look || question == self.last.question) {
+                return Ok(());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use crossbeam::channel::{self, Sender};
+
+    use super::*;
+    use crate::daemon::waker::Waker;
+    use crate::model::StateCounts;
+
+    /// Which one is seen from `kernel_drops`.
+    fn snapshot(number: u64, question: SnapshotRequest) -> Snapshot {
+        let hosts = StateCounts::default();
+        Snapshot {
+            made: clock::now(),
+            question,
+            own: NodeId::derive([127, 0, 0, 1].into(), 1, 0),
+            rows: Vec::new(),
+            summary: Summary { hosts, last_heard: None, isolated: false, twin: false, lacking_first_key: 0 },
+            keyed: false,
+            rejects: Vec::new(),
+            waits_for: None,
+            silent: None,
+            traffic: Traffic::default(),
+            kernel_drops: number,
+            files: Arc::default(),
+            found: (question == SnapshotRequest::Examine)
+                .then(|| ExaminationResult { examination: Examination::default(), intervals: BTreeMap::new() }),
+            claimed: None,
+        }
+    }
+
+    fn window() -> (SnapshotReader, Receiver<SnapshotRequest>, Sender<Snapshot>) {
+        let (sender, questions) = channel::bounded(QUESTIONS_MAX);
+        let (shown, views) = channel::bounded(QUESTIONS_MAX);
+        let waker = Arc::new(Waker::new().unwrap());
+        (
+            SnapshotReader::new(WakingSender { sender, waker }, views, snapshot(0, SnapshotRequest::Look)),
+            questions,
+            shown,
+        )
+    }
+
+    #[test]
+    fn a_crowd_of_clients_costs_the_core_one_snapshot_in_a_tenth_of_a_second() {
+        let (mut window, questions, shown) = window();
+        let core = thread::spawn(move || {
+            let answer = |(question, number)| drop(shown.send(snapshot(number, question)));
+            questions.iter().zip(1..).map(answer).count()
+        });
+        let began = clock::now();
+        let mut looks = 0;
+        while clock::now().since(began) < RENEWED_AFTER * 3 {
+            assert!(window.look().kernel_drops > 0);
+            looks += 1;
+        }
+        let most = clock::now().since(began).as_millis() / RENEWED_AFTER.as_millis() + 1;
+        drop(window);
+        let made = core.join().unwrap();
+        assert!((1..=most).contains(&(made as u128)) && looks > 1_000, "{made} for {looks} looks");
+    }
+
+    #[test]
+    fn where_the_core_stands_still_clients_are_shown_what_it_said_last_and_refused_what_it_would_have_to_do() {
+        let (mut window, questions, shown) = window();
+        let began = clock::now();
+        for _ in 0..1_000 {
+            assert_eq!(window.look().kernel_drops, 0);
+            assert_eq!(window.examine().err(), Some(TooBusy));
+        }
+        // The first one has waited for it.
+        assert!(clock::now().since(began) < PATIENCE * 3);
+        // It goes on, and answers what was asked long ago, then what is asked now.
+        shown.send(snapshot(1, questions.recv().unwrap())).unwrap();
+        let core = thread::spawn(move || {
+            questions.iter().zip(2..).for_each(|(question, number)| drop(shown.send(snapshot(number, question))));
+        });
+        let found = window.examine().unwrap();
+        assert!(found.kernel_drops == 2 && found.found.is_some());
+        drop(window);
+        core.join().unwrap();
+    }
+}

@@ -1,0 +1,185 @@
+//! What the log says, and where it goes.
+//!
+//! Nobody outside may make it long: refused datagrams are counted, and told of once a minute at most; what happens to
+//! other hosts is told within the bounds of [`rate_limit`].
+
+pub(super) mod queue;
+pub(super) mod rate_limit;
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use tracing::level_filters::LevelFilter;
+use tracing::{Level, Metadata, info, warn};
+use tracing_subscriber::fmt::MakeWriter;
+
+use super::stalls::Board;
+use crate::config::values::LogLevel;
+use crate::gossip::Event;
+use crate::model::RejectCount;
+use queue::{LogFile, LogQueue};
+
+/// What was said last is waited for no longer when the daemon ends: nobody may read it.
+const LAST_WORDS_TAKE: Duration = Duration::from_millis(150);
+
+/// Where the log goes: to stderr, until a detached daemon turns to a file. Whoever logs never waits.
+#[derive(Clone, Debug)]
+pub(super) struct Log {
+    queue: LogQueue,
+    style: LogStyle,
+}
+
+/// What stands before each line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LogStyle {
+    /// The time.
+    Stamped,
+    /// Nothing: a person just started it.
+    Bare,
+    /// The priority, as sd-daemon(3) has it: the journal adds the time.
+    Journal,
+}
+
+impl Log {
+    /// From now on everything that is traced in this process goes here.
+    pub fn start(level: LogLevel, style: LogStyle, board: &Board) -> io::Result<Self> {
+        let log = Self { queue: LogQueue::start(board)?, style };
+        let level = match level {
+            LogLevel::Error => LevelFilter::ERROR,
+            LogLevel::Warn => LevelFilter::WARN,
+            LogLevel::Info => LevelFilter::INFO,
+            LogLevel::Debug => LevelFilter::DEBUG,
+        };
+        let lines = tracing_subscriber::fmt()
+            .with_max_level(level)
+            .with_target(false)
+            .with_ansi(false)
+            .log_internal_errors(false)
+            .with_writer(log.clone());
+        // Only a test that starts two daemons in one process finds a log there already; it stays.
+        let _ = match style {
+            LogStyle::Stamped => lines.try_init(),
+            LogStyle::Bare | LogStyle::Journal => lines.without_time().try_init(),
+        };
+        Ok(log)
+    }
+
+    /// A detached daemon writes to a file beside its socket: nobody reads its stderr.
+    pub fn turn_to(&self, path: &Path) -> io::Result<()> {
+        self.queue.turn_to(LogFile::open(path)?);
+        Ok(())
+    }
+
+    /// How many lines nobody took in time.
+    pub fn dropped(&self) -> u64 {
+        self.queue.dropped()
+    }
+
+    /// Waits until all is written, and not long.
+    pub fn finish(&self) {
+        self.queue.wait_until_written(LAST_WORDS_TAKE);
+    }
+}
+
+/// One line on its way.
+#[derive(Debug)]
+pub(super) struct LogLine<'a> {
+    queue: &'a LogQueue,
+    prefix: &'static str,
+}
+
+impl io::Write for LogLine<'_> {
+    /// Is called once with all of it.
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.queue.put([self.prefix.as_bytes(), bytes].concat());
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl<'a> MakeWriter<'a> for Log {
+    type Writer = LogLine<'a>;
+
+    fn make_writer(&'a self) -> LogLine<'a> {
+        LogLine { queue: &self.queue, prefix: "" }
+    }
+
+    fn make_writer_for(&'a self, meta: &Metadata<'_>) -> LogLine<'a> {
+        let prefix = match self.style {
+            LogStyle::Stamped | LogStyle::Bare => "",
+            LogStyle::Journal => priority(*meta.level()),
+        };
+        LogLine { queue: &self.queue, prefix }
+    }
+}
+
+/// A level as syslog(3) counts it.
+fn priority(level: Level) -> &'static str {
+    match level {
+        Level::ERROR => "<3>",
+        Level::WARN => "<4>",
+        Level::INFO => "<6>",
+        Level::DEBUG | Level::TRACE => "<7>",
+    }
+}
+
+/// Tells what happened to the network, as far as this host knows. `may_tell`: whether there is room for one more line
+/// of so many letters about another host.
+pub(super) fn tell(event: &Event, may_tell: impl FnOnce(usize) -> bool) {
+    let line = match event {
+        Event::Joined { name, address } => format!("joined: {name} ({address})"),
+        Event::Left { name, address } => format!("left: {name} ({address})"),
+        Event::Suspected { name, address, by } => format!("suspected: {name} ({address}), silent to its watcher {by}"),
+        Event::Recovered { name, address } => format!("recovered: {name} ({address}) was suspected and lives"),
+        Event::Lost { name, address } => format!("lost: {name} ({address}), not heard of for six intervals"),
+        Event::Isolated => {
+            return warn!("isolated: nothing heard from anybody for 10 s; the table ages until somebody is heard");
+        }
+        Event::Reconnected => return info!("reconnected: others are heard again"),
+        Event::Twin => {
+            return warn!(
+                "twin: another daemon speaks with this host's address and port; was this machine cloned? \
+                 hint: give one of them another address"
+            );
+        }
+    };
+    if may_tell(line.len()) {
+        info!("{line}");
+    }
+}
+
+/// Says how much was left out in the last minute.
+pub(super) fn tell_left_out(lines: u64) {
+    if lines > 0 {
+        info!("and {lines} more such lines about other hosts in the last minute; `peermon query` shows them all");
+    }
+}
+
+/// Sums up what was refused since it was last asked.
+#[derive(Debug, Default)]
+pub(super) struct RejectSummary {
+    before: Vec<RejectCount>,
+}
+
+impl RejectSummary {
+    /// One line for all that came to `rejects` since the last call, or none.
+    pub fn tell(&mut self, rejects: Vec<RejectCount>) {
+        let counted = |reason: &str| self.before.iter().find(|one| one.reason == reason).map_or(0, |one| one.count);
+        let mut parts = Vec::new();
+        for now in &rejects {
+            let new = now.count.saturating_sub(counted(&now.reason));
+            if new > 0 {
+                let from = now.last_sender.map_or(String::new(), |sender| format!(" (last from {sender})"));
+                parts.push(format!("{new} {}{from}", now.reason));
+            }
+        }
+        if !parts.is_empty() {
+            info!("refused datagrams since the last such line: {}", parts.join(", "));
+        }
+        self.before = rejects;
+    }
+}

@@ -1,0 +1,202 @@
+//! The way of the log from whoever says something to where it is written: a bounded queue, and a thread that alone waits
+//! where nobody reads (a full pipe, a terminal that was stopped, a file system that hangs). What finds no room is counted.
+
+use std::collections::VecDeque;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::thread;
+use std::time::Duration;
+
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::unistd;
+use tracing::warn;
+
+use crate::daemon::stalls::Board;
+
+/// Bytes that wait to be written: an hour of a busy daemon's log, and nothing beside its table.
+const WAITING_MAX: usize = 128 << 10;
+
+/// A detached daemon's log is set aside as `PORT.log.old` when it is this long: a year of lines.
+const FILE_MAX: u64 = 4 << 20;
+
+const NEVER_POISONED: &str = "a panic ends the process";
+
+/// What waits to be written.
+#[derive(Clone, Debug)]
+pub(crate) struct LogQueue(Arc<LogQueueState>);
+
+#[derive(Debug, Default)]
+struct LogQueueState {
+    waiting: Mutex<QueuedLines>,
+    changed: Condvar,
+    /// Lines that nobody took, since the start. Beside the lock, so that whoever asks holds up nobody who says something.
+    dropped: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct QueuedLines {
+    items: VecDeque<LogItem>,
+    bytes: usize,
+    is_writing: bool,
+    /// Lines that nobody took, since that was last said.
+    unsaid: u64,
+}
+
+#[derive(Debug)]
+enum LogItem {
+    Line(Vec<u8>),
+    /// What follows goes there.
+    Turn(LogFile),
+}
+
+/// Where lines are written.
+#[derive(Debug)]
+enum LogSink {
+    Stderr,
+    File(LogFile),
+}
+
+/// The log of a detached daemon.
+#[derive(Debug)]
+pub(crate) struct LogFile {
+    path: PathBuf,
+    file: File,
+    length: u64,
+}
+
+impl LogQueue {
+    /// Writes to stderr what it is given. What is being written stands on `board`.
+    pub fn start(board: &Board) -> io::Result<Self> {
+        let queue = Self(Arc::default());
+        let (shared, board) = (Arc::clone(&queue.0), board.clone());
+        thread::Builder::new().name("log".to_owned()).spawn(move || write_for_ever(&shared, &board))?;
+        Ok(queue)
+    }
+
+    /// One line, if there is room for it.
+    pub fn put(&self, line: Vec<u8>) {
+        let mut waiting = self.0.waiting();
+        if waiting.bytes + line.len() > WAITING_MAX {
+            self.0.dropped.fetch_add(1, Ordering::Relaxed);
+            waiting.unsaid += 1;
+            return;
+        }
+        waiting.bytes += line.len();
+        waiting.items.push_back(LogItem::Line(line));
+        self.0.changed.notify_all();
+    }
+
+    /// What is put in from now on goes to that file.
+    pub fn turn_to(&self, file: LogFile) {
+        self.0.waiting().items.push_back(LogItem::Turn(file));
+        self.0.changed.notify_all();
+    }
+
+    /// Lines that nobody took, since the start.
+    pub fn dropped(&self) -> u64 {
+        self.0.dropped.load(Ordering::Relaxed)
+    }
+
+    /// Until nothing waits any more, at most for `most`.
+    pub fn wait_until_written(&self, most: Duration) {
+        let is_busy = |waiting: &mut QueuedLines| waiting.is_writing || !waiting.items.is_empty();
+        let waited = self.0.changed.wait_timeout_while(self.0.waiting(), most, is_busy);
+        drop(waited.expect(NEVER_POISONED));
+    }
+}
+
+impl LogQueueState {
+    fn waiting(&self) -> MutexGuard<'_, QueuedLines> {
+        self.waiting.lock().expect(NEVER_POISONED)
+    }
+
+    fn next(&self) -> LogItem {
+        let waiting = self.changed.wait_while(self.waiting(), |waiting| waiting.items.is_empty());
+        let mut waiting = waiting.expect(NEVER_POISONED);
+        waiting.is_writing = true;
+        waiting.items.pop_front().expect("waited for")
+    }
+
+    /// An item is dealt with. How many lines before the next one were dropped, once.
+    fn end(&self, item: &LogItem, is_written: bool) -> u64 {
+        let mut waiting = self.waiting();
+        waiting.is_writing = false;
+        if let LogItem::Line(line) = item {
+            waiting.bytes -= line.len();
+            self.dropped.fetch_add(u64::from(!is_written), Ordering::Relaxed);
+        }
+        self.changed.notify_all();
+        if is_written { std::mem::take(&mut waiting.unsaid) } else { 0 }
+    }
+}
+
+fn write_for_ever(shared: &LogQueueState, board: &Board) {
+    let mut target = LogSink::Stderr;
+    let mut what: Arc<str> = "writing the log to stderr".into();
+    loop {
+        let mut item = shared.next();
+        let is_written = match &mut item {
+            LogItem::Turn(_) => true,
+            LogItem::Line(line) => {
+                let _writing = board.begin(&what);
+                target.write(line).is_ok()
+            }
+        };
+        let dropped = shared.end(&item, is_written);
+        if let LogItem::Turn(file) = item {
+            what = format!("writing the log to {}", file.path.display()).into();
+            target = LogSink::File(file);
+        }
+        // Behind all that waits: there they would stand.
+        if dropped > 0 {
+            warn!("{dropped} lines of this log are missing here: nobody took them in time");
+        }
+    }
+}
+
+impl LogSink {
+    fn write(&mut self, line: &[u8]) -> io::Result<()> {
+        match self {
+            Self::Stderr => write_to_stderr(line),
+            Self::File(log) => {
+                if log.length > FILE_MAX {
+                    *log = LogFile::open(&log.path)?;
+                }
+                log.length += line.len() as u64;
+                log.file.write_all(line)
+            }
+        }
+    }
+}
+
+/// Not through `io::stderr()`: its lock would be held for as long as nobody reads. Somebody who shares it may have made it
+/// nonblocking.
+fn write_to_stderr(mut line: &[u8]) -> io::Result<()> {
+    let stderr = io::stderr();
+    while !line.is_empty() {
+        match unistd::write(&stderr, line) {
+            Ok(count) => line = &line[count..],
+            Err(Errno::EINTR) => {}
+            Err(Errno::EAGAIN) => {
+                let _ =
+                    poll(&mut [PollFd::new(std::os::fd::AsFd::as_fd(&stderr), PollFlags::POLLOUT)], PollTimeout::NONE);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+impl LogFile {
+    /// A new one; the one before is set aside.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let _ = fs::rename(path, path.with_extension("log.old"));
+        let file = OpenOptions::new().append(true).create_new(true).mode(0o600).open(path)?;
+        Ok(Self { path: path.into(), file, length: 0 })
+    }
+}

@@ -1,0 +1,7 @@
+//! The daemon's gossip transport, its own address and its seed hosts.
+
+pub(super) mod address;
+pub(super) mod discovery;
+pub(super) mod recent_sends;
+pub(super) mod seeds;
+pub(super) mod transport;

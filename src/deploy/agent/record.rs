@@ -1,0 +1,96 @@
+//! Which process the daemon of the network is: the one of that number that began at that moment. Another one that has got the
+//! number is never taken for it.
+
+use std::fmt;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::AgentError;
+use crate::deploy::ports::Ports;
+use crate::deploy::protocol::NetDaemon;
+use crate::os::parent::identity;
+
+/// How long a daemon may take to end, and how often it is looked whether it has.
+const END_MAX: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// A daemon that was started here, as `net` beside its socket has it in one line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DaemonRecord {
+    pub pid: u32,
+    pub identity: String,
+    pub daemon: NetDaemon,
+}
+
+impl DaemonRecord {
+    /// Of a process that lives.
+    pub fn of(pid: u32, daemon: NetDaemon) -> Option<Self> {
+        Some(Self { pid, identity: identity(pid)?, daemon })
+    }
+
+    /// From its line.
+    pub fn parse(line: &str) -> Option<Self> {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let [pid, begun, realm, version, gossip, client, ref files @ ..] = words[..] else { return None };
+        let ports = Ports { gossip: gossip.parse().ok()?, client: client.parse().ok()? };
+        let daemon = NetDaemon { version: version.to_owned(), ports, files: files.concat(), saying: None };
+        Some(Self { pid: pid.parse().ok()?, identity: [pid, begun, realm].join(" "), daemon })
+    }
+
+    pub fn lives(&self) -> bool {
+        identity(self.pid).as_ref() == Some(&self.identity)
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        let _ = i32::try_from(self.pid).map(|pid| kill(Pid::from_raw(pid), signal));
+    }
+
+    /// Ends it, as politely as it can be done. One that was stopped hears of it only when it goes on.
+    pub fn end(&self) -> Result<(), AgentError> {
+        self.signal(Signal::SIGTERM);
+        self.signal(Signal::SIGCONT);
+        let begin = Instant::now();
+        while self.lives() {
+            if begin.elapsed() > END_MAX {
+                let what = format!("process {} has not ended within {} s of TERM", self.pid, END_MAX.as_secs());
+                return Err(AgentError::new("end", what));
+            }
+            thread::sleep(PAUSE);
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for DaemonRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let NetDaemon { version, ports: Ports { gossip, client }, files, .. } = &self.daemon;
+        write!(f, "{} {version} {gossip} {client} {files}", self.identity)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_process_is_known_again_by_its_line_and_another_of_its_number_is_not() {
+        let pid = std::process::id();
+        let line = format!("{} 2.0.0 13000 13002 ab", identity(pid).unwrap());
+        let own = DaemonRecord::parse(&format!("{line}\n")).unwrap();
+        assert_eq!((own.to_string(), DaemonRecord::of(pid, own.daemon.clone()).as_ref()), (line.clone(), Some(&own)));
+        assert!(own.lives());
+        assert!(!DaemonRecord::parse(&line.replacen(' ', " 1", 1)).unwrap().lives());
+    }
+
+    #[test]
+    fn a_daemon_at_ports_that_no_daemon_can_have_is_none() {
+        let parse = |rest: &str| DaemonRecord::parse(&format!("77 1 boot {rest}"));
+        assert_eq!(parse("2.0.0 13000 13002 ab").map(|record| record.daemon.ports.gossip.above()), Some(13_001));
+        for said in ["2.0.0 65535 13002 ab", "2.0.0 13000 0", "2.0.0 13000", "2.0.0 99999 1", ""] {
+            assert_eq!(parse(said), None, "{said}");
+        }
+    }
+}

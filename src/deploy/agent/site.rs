@@ -1,0 +1,147 @@
+//! What lies on this host: the folder that all hosts of a home share, and those that are this host's own.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::AgentError;
+use super::record::DaemonRecord;
+use crate::client::{Client, ClientError, Daemon, Place, Port};
+use crate::config::Environment;
+use crate::config::paths::RuntimeFolders;
+use crate::deploy::ports::Ports;
+use crate::deploy::protocol::NetDaemon;
+use crate::deploy::store::NetFolder;
+use crate::model::DaemonStatus;
+use crate::os::{lock, new_file, privileges};
+
+/// How long a daemon that is there, but does not answer, is asked again: so long a busy host may take.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Says which process the daemon is.
+const RECORD: &str = "net";
+
+/// Where it lies.
+pub(crate) struct Site {
+    pub folder: NetFolder,
+    /// Where the daemon may have its socket, pid, lock and log, and `net`, which says who it is.
+    runtime: Vec<PathBuf>,
+}
+
+impl Site {
+    pub fn of_user() -> Result<Self, AgentError> {
+        let folder = NetFolder::of_user().map_err(|failure| AgentError::new("write", failure.what))?;
+        let runtime = RuntimeFolders::of(&Environment::of_process(), privileges::own_uid()).detached;
+        Ok(Self { folder, runtime })
+    }
+
+    /// Runs `program` so that it and its daemon take the network's folder for the config folder: neither the user's other networks nor
+    /// the host's have anything to do with them, nor mistakes in their settings.
+    pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Command::new(program);
+        for name in ["PEERMON_SOCKET", "PEERMON_CLIENT_PORT", "PEERMON_POLICY", "PEERMON_LOG"] {
+            command.env_remove(name);
+        }
+        command.env("XDG_CONFIG_HOME", self.folder.path()).env("PEERMON_CONFIG_DIR", self.folder.key_folder());
+        command
+    }
+
+    /// The files of that name that are there, in folders that are ours: anybody can have taken the one in `/tmp`.
+    pub fn own_files(&self, name: String) -> impl Iterator<Item = PathBuf> {
+        let own = self.runtime.iter().filter(|folder| privileges::owns(folder));
+        own.map(move |folder| folder.join(&name)).filter(|path| path.exists())
+    }
+
+    fn record_file(&self) -> Option<PathBuf> {
+        self.own_files(RECORD.to_owned()).next()
+    }
+
+    /// What was written down of the daemon, whether it is still true or not.
+    pub fn record(&self) -> Option<DaemonRecord> {
+        fs::read_to_string(self.record_file()?).ok().and_then(|line| DaemonRecord::parse(&line))
+    }
+
+    /// The daemon that was started here, if it lives.
+    pub fn living(&self, client_port: Option<Port>) -> Option<DaemonRecord> {
+        match self.record() {
+            Some(record) => Some(record).filter(DaemonRecord::lives),
+            None if self.record_file().is_some() => None,
+            None => self.adopt(client_port?),
+        }
+    }
+
+    /// What tidies up may take the record after some days. Then the daemon says itself who it is, at the network's socket in a folder
+    /// that is ours, and has to run the program that lies here.
+    fn adopt(&self, client_port: Port) -> Option<DaemonRecord> {
+        let status = self.sockets(client_port).find_map(|socket| ask(&Daemon::At(Place::Socket(socket))).ok())?;
+        let ports = Ports { gossip: status.port.try_into().ok()?, client: client_port };
+        let daemon = NetDaemon { version: status.software.into(), ports, files: String::new(), saying: None };
+        DaemonRecord::of(status.pid, daemon).filter(|_| self.is_ours(status.pid))
+    }
+
+    fn sockets(&self, client_port: Port) -> impl Iterator<Item = PathBuf> {
+        self.own_files(format!("{client_port}.sock"))
+    }
+
+    /// Whether process `pid` runs the program that lies here, or lay here before another one took its name.
+    pub fn is_ours(&self, pid: u32) -> bool {
+        let runs = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
+        let folder = self.folder.program().parent().and_then(|folder| fs::canonicalize(folder).ok());
+        folder.is_some_and(|folder| ["peermon", "peermon (deleted)"].iter().any(|name| folder.join(name) == runs))
+    }
+
+    /// Writes down who the daemon is, beside its socket.
+    pub fn note(&self, daemon: &DaemonRecord) -> Result<(), AgentError> {
+        let beside = self.sockets(daemon.daemon.ports.client).next().or_else(|| self.record_file());
+        let beside = beside.ok_or_else(|| AgentError::new("write", "the daemon has no folder of its own"))?;
+        put(&beside.with_file_name(RECORD), &format!("{daemon}\n"))
+    }
+
+    /// What the daemon of this client port says of itself.
+    pub fn ask(&self, client_port: Port) -> Result<DaemonStatus, ClientError> {
+        let begin = Instant::now();
+        loop {
+            match ask(&Daemon::OfPort(client_port)) {
+                Err(ClientError::Timeout(_) | ClientError::Io { .. }) if begin.elapsed() < ANSWER_MAX => {
+                    thread::sleep(PAUSE);
+                }
+                said => return said,
+            }
+        }
+    }
+
+    /// Takes away what a daemon that has ended leaves for whoever comes after it, unless another one is there now.
+    pub fn clear(&self, client_port: Port) {
+        for folder in self.runtime.iter().filter(|folder| privileges::owns(folder)) {
+            let beside = |kind: &str| folder.join(format!("{client_port}.{kind}"));
+            if let Ok(Some(_lock)) = lock::take(&beside("lock")) {
+                for kind in ["sock", "lock", "pid", "log", "log.old", "history", "drained"] {
+                    let _ = fs::remove_file(beside(kind));
+                }
+            }
+            let _ = fs::remove_file(folder.join(RECORD));
+            let _ = fs::remove_dir(folder);
+            // What was made above it in a home, where other hosts have nothing there.
+            if let Some(above) = folder.parent().filter(|above| above.ends_with("peermon")) {
+                above.ancestors().take(2).for_each(|folder| drop(fs::remove_dir(folder)));
+            }
+        }
+    }
+}
+
+fn ask(daemon: &Daemon) -> Result<DaemonStatus, ClientError> {
+    Client::connect(daemon, &Environment::of_process()).and_then(|mut client| client.status())
+}
+
+/// Puts `text` there, whole or not at all, for this user alone; a file that says so already stays.
+pub(crate) fn put(path: &Path, text: &str) -> Result<(), AgentError> {
+    let write = || -> io::Result<()> {
+        if fs::read_to_string(path).is_ok_and(|old| old == text) { Ok(()) } else { new_file::replace(path, text) }
+    };
+    write().map_err(|error| AgentError::new("write", format_args!("{}: {error}", path.display())))
+}

@@ -1,0 +1,179 @@
+//! The address that others are told of this host.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use super::check::DoctorCheck;
+use super::files::Read;
+use super::input::CheckInput;
+use crate::config::DaemonSettings;
+use crate::daemon;
+use crate::model::NetworkList;
+use crate::os::addresses::{self, AddressNeeds, LocalAddress};
+use crate::os::links::LinkState;
+use crate::os::shell;
+use crate::render::doctor::Finding;
+
+/// What is known of an address.
+struct Seen<'a> {
+    address: IpAddr,
+    /// It is a loopback address, and somebody asked for it.
+    is_wanted_loopback: bool,
+    /// The interface that has it.
+    interface: Option<LocalAddress>,
+    valid: Option<&'a NetworkList>,
+}
+
+/// Names of machines are looked up for no longer: a name service that hangs is told of elsewhere.
+const NAMES_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Of a bridge within this host.
+const FIX_BRIDGE: &str = "ip address; set interface = \"NAME\" in [host] of peermon.toml, then";
+
+/// The address that others are told, or would be; `None`: the settings cannot be read. An error says why there is none.
+pub(crate) fn own(facts: &CheckInput, read: &Read) -> Option<Result<IpAddr, String>> {
+    match (&facts.running, &facts.settings) {
+        (Ok(running), _) => Some(Ok(running.status.address)),
+        (Err(_), Ok(settings)) => Some(would_advertise(settings, read)),
+        (Err(_), Err(_)) => None,
+    }
+}
+
+pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
+    if let Ok(running) = &facts.running
+        && let Some(why) = &running.status.waits_for
+    {
+        return DoctorCheck::Address.fail(
+            format!("others are told nothing yet: {why}"),
+            "ip address; is the network up? else --advertise or --interface, or [host] in peermon.toml",
+        );
+    }
+    let address = match own(facts, read) {
+        Some(Ok(address)) => address,
+        Some(Err(why)) => {
+            return DoctorCheck::Address
+                .fail(why, "ip address; then --advertise or --interface, or [host] in peermon.toml");
+        }
+        None => return DoctorCheck::Address.skip("its settings cannot be read"),
+    };
+    let bound = match (&facts.running, &facts.settings) {
+        (Ok(running), _) => running.checkup.as_ref().and_then(|checkup| checkup.bound),
+        (Err(_), Ok(settings)) => settings.advertise.filter(IpAddr::is_loopback),
+        (Err(_), Err(_)) => None,
+    };
+    let locals = addresses::local();
+    let interface = locals.iter().find(|local| local.address == address).cloned();
+    let valid = read.valid_ips.as_ref().ok().map(|(list, _)| list);
+    let seen = Seen { address, is_wanted_loopback: bound == Some(address), interface, valid };
+    judge_seen(&seen, facts.files.valid_ips.path(), &facts.reload(), &facts.restart())
+}
+
+/// What a daemon would tell others, as far as it can be said without the name service.
+fn would_advertise(settings: &DaemonSettings, read: &Read) -> Result<IpAddr, String> {
+    let machines = read.machines.as_ref().ok().and_then(|(machines, _)| machines.as_deref()).unwrap_or_default();
+    let (peers, is_unresolved) = daemon::look_up_within(machines.to_vec(), NAMES_PATIENCE);
+    let valid = read.valid_ips.as_ref().map(|(list, _)| list.clone()).unwrap_or_default();
+    let purpose = AddressNeeds { peers: &peers, is_unresolved, valid, ..AddressNeeds::default() };
+    let told = addresses::choose(&daemon::wish(settings), &purpose, settings.port.get());
+    let told = told.map_err(|error| error.to_string())?;
+    Ok(told.address)
+}
+
+fn judge_seen(seen: &Seen<'_>, valid_ips: &Path, reload: &str, restart: &str) -> Finding {
+    let Seen { address, is_wanted_loopback, interface, valid } = seen;
+    if address.is_unspecified() {
+        return DoctorCheck::Address.skip("this host has not told others an address yet");
+    }
+    if address.is_loopback() && *is_wanted_loopback {
+        return DoctorCheck::Address.warn(
+            format!("{address} was asked for: only daemons of this machine take part"),
+            format!("for a network of several machines: {restart}, without --advertise"),
+        );
+    }
+    if address.is_loopback() {
+        return DoctorCheck::Address.fail(
+            format!("others are told {address}, which is themselves: this host found no other address at its start"),
+            format!("ip address; set advertise = \"IP\" in [host] of peermon.toml, then {restart}"),
+        );
+    }
+    let Some(interface) = interface else {
+        return DoctorCheck::Address.fail(
+            format!("others are told {address}, and no interface of this host has it"),
+            format!("ip address; fix advertise in [host] of peermon.toml or --advertise, then {restart}"),
+        );
+    };
+    if valid.is_some_and(|list| !list.accepts(*address)) {
+        let valid_ips = shell::path(valid_ips);
+        return DoctorCheck::Address.fail(
+            format!("this host's own address {address} is not in {valid_ips}: hosts with the same file refuse it"),
+            format!("echo {address} >> {valid_ips} && {reload}; likewise on the other hosts"),
+        );
+    }
+    let name = &interface.interface;
+    let inner = match interface.standing {
+        LinkState::Outward => None,
+        LinkState::Inward => Some("a bridge for containers or virtual machines of this host"),
+        LinkState::Idle => Some("which has no carrier, or nothing behind it"),
+    };
+    if let Some(inner) = inner {
+        return DoctorCheck::Address.warn(
+            format!("{address} is on {name}, {inner}: do others reach it there?"),
+            format!("{FIX_BRIDGE} {restart}"),
+        );
+    }
+    let accepted = match valid {
+        Some(list) if list.is_empty() => ", all addresses are accepted",
+        Some(_) => ", accepted by valid_ips",
+        None => "",
+    };
+    DoctorCheck::Address.ok(format!("{address} on {name}{accepted}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::render::doctor::CheckVerdict;
+
+    #[track_caller]
+    fn check(
+        address: &str,
+        wanted: bool,
+        interface: Option<&str>,
+        prefix: Option<&str>,
+        verdict: CheckVerdict,
+        says: &str,
+    ) {
+        let list = NetworkList::new(prefix.map(|line| NetworkList::parse_line(line).unwrap()).into_iter().collect());
+        let seen = Seen {
+            address: address.parse().unwrap(),
+            is_wanted_loopback: wanted,
+            interface: interface.map(|name| LocalAddress {
+                interface: name.to_owned(),
+                address: address.parse().unwrap(),
+                standing: match name {
+                    "docker0" => LinkState::Idle,
+                    "virbr0" => LinkState::Inward,
+                    _ => LinkState::Outward,
+                },
+            }),
+            valid: Some(&list),
+        };
+        let found = judge_seen(&seen, Path::new("v; x"), "reload", "restart");
+        assert_eq!(found.verdict, verdict, "{found:?}");
+        assert!(found.says.contains(says), "{found:?}");
+    }
+
+    #[test]
+    fn an_address_is_real_on_an_interface_and_accepted() {
+        check("192.0.2.1", false, Some("eth0"), None, CheckVerdict::Ok, "192.0.2.1 on eth0, all addresses");
+        check("192.0.2.1", false, Some("eth0"), Some("192.0.2"), CheckVerdict::Ok, "accepted by valid_ips");
+        check("192.0.2.1", false, Some("eth0"), Some("192.0.3"), CheckVerdict::Fail, "is not in 'v; x'");
+        check("172.17.0.1", false, Some("docker0"), None, CheckVerdict::Warn, "172.17.0.1 is on docker0, which has no");
+        check("192.168.122.1", false, Some("virbr0"), None, CheckVerdict::Warn, "on virbr0, a bridge for containers");
+        check("192.0.2.1", false, None, None, CheckVerdict::Fail, "no interface of this host has it");
+        check("127.0.0.1", false, Some("lo"), None, CheckVerdict::Fail, "which is themselves");
+        check("127.0.0.3", true, None, None, CheckVerdict::Warn, "was asked for");
+        check("0.0.0.0", false, None, None, CheckVerdict::Skip, "not told");
+    }
+}

@@ -1,0 +1,371 @@
+//! The files of a daemon: whether they say something, and whether only those can change them who may.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use super::check::DoctorCheck;
+use super::input::{CheckInput, FilePaths, RunningDaemon};
+use super::timeout::unless_it_hangs;
+use crate::cmd::daemon::{files_hint, settings_hint};
+use crate::config::machines::Machine;
+use crate::config::paths::Realm;
+use crate::config::valid_ips::ValidIpsError;
+use crate::config::values::Port;
+use crate::config::{FileSource, FileWarning, NoFile, TextSource};
+use crate::daemon::{self, FilesError};
+use crate::model::NetworkList;
+use crate::os::secret::{SecretError, Trusted};
+use crate::os::{fuse, privileges, shell};
+use crate::render::doctor::Finding;
+
+/// Names of these mean something else to each process.
+const DIFFERENT: [&str; 4] = ["/dev/fd", "/dev/stdin", "/proc/self", "/proc/thread-self"];
+
+/// What is in the files, read as the daemon reads them.
+#[derive(Debug)]
+pub(crate) struct Read {
+    pub machines: Result<(Option<Vec<Machine>>, Vec<FileWarning>), FilesError>,
+    pub valid_ips: Result<(NetworkList, Vec<FileWarning>), FilesError>,
+    pub key: Result<KeyStatus, FilesError>,
+    /// One of them that is left to the daemon.
+    pub unread: Option<PathBuf>,
+    /// Why none was read: it hangs.
+    pub hangs: Option<String>,
+}
+
+/// What is known of the key.
+#[derive(Debug)]
+pub(crate) enum KeyStatus {
+    /// There are as many.
+    Keys(usize),
+    /// There is none.
+    None,
+    /// Whoever asks may not read it, which is as it should be.
+    NotForUs,
+}
+
+/// Reads them, and does not wait where that hangs.
+pub(crate) fn read(facts: &CheckInput) -> Read {
+    let FilePaths { settings, machines, valid_ips, key } = &facts.files;
+    let paths = [settings, machines.path(), valid_ips.path(), key.path()];
+    let said = |running: &RunningDaemon| paths.iter().find_map(|path| running.hangs_at(path));
+    let hangs = facts.running.as_ref().ok().and_then(said);
+    let (files, realm, uid) = (facts.files.clone(), facts.realm, facts.uid);
+    let read = if hangs.is_some() { None } else { unless_it_hangs(move || read_all(&files, realm, uid)) };
+    read.unwrap_or_else(|| {
+        let folder = machines.path().parent().unwrap_or(Path::new("/")).display();
+        Read {
+            machines: Ok((None, Vec::new())),
+            valid_ips: Ok(Default::default()),
+            key: Ok(KeyStatus::NotForUs),
+            unread: None,
+            hangs: hangs.or_else(|| Some(format!("reading what is in {folder} hangs"))),
+        }
+    })
+}
+
+fn read_all(files: &FilePaths, realm: Realm, uid: u32) -> Read {
+    for path in [files.machines.path(), files.valid_ips.path(), files.key.path()] {
+        fuse::wait_for(path);
+    }
+    let port = Port::GOSSIP;
+    let key = match daemon::keyring_in(&files.key, daemon::trusted(realm, uid)) {
+        Ok(Some(keyring)) => Ok(KeyStatus::Keys(keyring.key_ids().len())),
+        Ok(None) => Ok(KeyStatus::None),
+        Err(error) if is_kept_from_us(&error, uid) => Ok(KeyStatus::NotForUs),
+        Err(error) => Err(error),
+    };
+    let FilePaths { machines, valid_ips, .. } = files;
+    let mut unread = None;
+    let machines_read = unless_left(machines, &mut unread, |source| daemon::machines_in(machines, source, port));
+    let valid_ips_read = unless_left(valid_ips, &mut unread, |source| daemon::valid_ips_in(valid_ips, source));
+    Read { machines: machines_read, valid_ips: valid_ips_read, key, unread, hangs: None }
+}
+
+/// What `read` brings of that file. A pipe or the like is `left` to the daemon: it would miss what is read of it here, and it may
+/// never say anything.
+fn unless_left<T: Default>(
+    file: &FileSource,
+    left: &mut Option<PathBuf>,
+    read: impl FnOnce(TextSource) -> Result<T, FilesError>,
+) -> Result<T, FilesError> {
+    let path = file.path();
+    // Whoever wants no machines says so.
+    let source = if path == Path::new("/dev/null") { TextSource::Anything } else { TextSource::FilesOnly };
+    let is_different = DIFFERENT.iter().any(|folder| path.starts_with(folder));
+    let read = if is_different { None } else { Some(read(source)) };
+    match read {
+        Some(read) if !read.as_ref().err().and_then(io_error).is_some_and(NoFile::is_why) => read,
+        Some(_) | None => {
+            left.get_or_insert_with(|| path.to_owned());
+            Ok(T::default())
+        }
+    }
+}
+
+/// What the kernel said, where that is why a file was not read.
+fn io_error(error: &FilesError) -> Option<&io::Error> {
+    match error {
+        FilesError::Secret(SecretError::Unreadable { error, .. })
+        | FilesError::Machines { error, .. }
+        | FilesError::ValidIps(ValidIpsError::Unreadable { error, .. }) => Some(error),
+        FilesError::Secret(_)
+        | FilesError::ValidIps(_)
+        | FilesError::NoKeyFile(_)
+        | FilesError::Key { .. }
+        | FilesError::KeyRequired(_) => None,
+    }
+}
+
+/// Who is neither root nor the daemon's user may not read its files, and need not.
+fn is_kept_from_us(error: &FilesError, uid: u32) -> bool {
+    let asks_for_others = privileges::own_uid() != 0 && privileges::own_uid() != uid;
+    asks_for_others && io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+}
+
+/// What keeps the daemon's user from a file that root reads, and how to fix it.
+fn closed_to_daemon(path: &Path, is_key: bool, trusted: Trusted) -> Option<(String, String)> {
+    let lacks = |file: &fs::Metadata, bit: u32| {
+        let shift = match file {
+            file if file.uid() == trusted.uid => 6,
+            file if trusted.gid == Some(file.gid()) => 3,
+            _ => 0,
+        };
+        file.mode() >> shift & bit == 0
+    };
+    if privileges::own_uid() != 0 || trusted.uid == 0 {
+        return None;
+    }
+    let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
+    let shut = path.ancestors().skip(1).find(|folder| fs::metadata(folder).is_ok_and(|folder| lacks(&folder, 1)));
+    let fix = match shut {
+        Some(folder) => format!("chmod o+x {}", shell::path(folder)),
+        None if !lacks(&file, 4) => return None,
+        None if is_key => format!("chown {} {}", trusted.uid, shell::path(path)),
+        None => format!("chmod o+r {}", shell::path(path)),
+    };
+    let user = crate::os::processes::user_name(trusted.uid);
+    Some((format!("{} cannot be read by {user}, as whom the daemon runs", path.display()), fix))
+}
+
+pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
+    let reload = facts.reload();
+    if let Some(hangs) = &read.hangs {
+        return DoctorCheck::Files.fail(
+            format!("{hangs}: the daemon goes on with what it has read before, and would not start again"),
+            "df; mount | grep nfs: does the file server answer?",
+        );
+    }
+    // An error first: what keeps a daemon from starting again.
+    if let Err(error) = &facts.settings {
+        return DoctorCheck::Files.fail(error.to_string(), settings_hint(error));
+    }
+    if let Err(error) = &facts.client_settings {
+        return DoctorCheck::Files.fail(
+            format!("{error}: no peermon command of yours works"),
+            "fix that line or take it away: man peermon-daemon lists the keys",
+        );
+    }
+    let errors = [read.machines.as_ref().err(), read.valid_ips.as_ref().err(), read.key.as_ref().err()];
+    if let Some(error) = errors.into_iter().flatten().next() {
+        return match is_kept_from_us(error, facts.uid) {
+            true => DoctorCheck::Files.skip(format!("{error}: sudo peermon doctor reads it")),
+            false => DoctorCheck::Files.fail(error.to_string(), files_hint(error)),
+        };
+    }
+    let trusted = daemon::trusted(facts.realm, facts.uid);
+    let whole = |source: &FileSource, is_key| closed_to_daemon(source.path(), is_key, trusted);
+    let FilePaths { machines, valid_ips, key, settings } = &facts.files;
+    let closed = || closed_to_daemon(settings, false, trusted);
+    if let Some((what, fix)) =
+        closed().or_else(|| whole(machines, false)).or_else(|| whole(valid_ips, false)).or_else(|| whole(key, true))
+    {
+        return DoctorCheck::Files.fail(what, fix);
+    }
+    if let (Ok(KeyStatus::None), Ok(settings)) = (&read.key, &facts.settings)
+        && settings.require_key
+    {
+        let error = FilesError::KeyRequired(facts.files.key.path().into());
+        return DoctorCheck::Files.fail(error.to_string(), files_hint(&error));
+    }
+    let files = &facts.files;
+    let changeable = [&files.settings, files.machines.path(), files.valid_ips.path()];
+    if let Some((what, fix)) = changeable.into_iter().find_map(|path| open_to_others(path, facts.uid)) {
+        return DoctorCheck::Files.fail(what, fix);
+    }
+    let odd = |read: Option<&Vec<FileWarning>>| read.and_then(|odd| odd.first()).cloned();
+    let machines = odd(read.machines.as_ref().ok().map(|(_, odd)| odd));
+    let valid_ips = odd(read.valid_ips.as_ref().ok().map(|(_, odd)| odd));
+    if let Some(line) = machines.or(valid_ips) {
+        let fix = format!("fix line {} of {}, then {reload}", line.line, shell::path(&line.file));
+        let says = if may_show(&line.file, facts) { line.to_string() } else { unshown(&line) };
+        return DoctorCheck::Files.warn(says, fix);
+    }
+    if let Some(line) = facts.client_settings.as_ref().ok().and_then(|odd| odd.first()) {
+        return DoctorCheck::Files
+            .warn(line.to_string(), format!("fix line {} of {}", line.line, shell::path(&line.file)));
+    }
+    if let Some(path) = &read.unread {
+        return DoctorCheck::Files
+            .skip(format!("{} is a pipe or a device, which only the daemon reads", path.display()));
+    }
+    DoctorCheck::Files.ok(said(facts, read))
+}
+
+/// Whether the text of a line may be told. Root can read what the daemon's user cannot, and a daemon that somebody has broken
+/// into names whatever file that somebody wants to see: so root shows only what its own daemon or its own settings name.
+fn may_show(path: &Path, facts: &CheckInput) -> bool {
+    let known = [facts.known.machines.path(), facts.known.valid_ips.path()];
+    let is_roots =
+        |folder: &Path| fs::symlink_metadata(folder).is_ok_and(|folder| folder.is_dir() && folder.uid() == 0);
+    privileges::own_uid() != 0 || facts.is_own_daemon() || known.contains(&path) && path.parent().is_some_and(is_roots)
+}
+
+fn unshown(odd: &FileWarning) -> String {
+    format!(
+        "{}:{}: the line is odd and passed over (not shown: the daemon's user may not be allowed to read it)",
+        odd.file.display(),
+        odd.line
+    )
+}
+
+fn said(facts: &CheckInput, read: &Read) -> String {
+    let machines = match &read.machines {
+        Ok((Some(machines), _)) if machines.len() == 1 => "1 machine".to_owned(),
+        Ok((Some(machines), _)) => format!("{} machines", machines.len()),
+        Ok((None, _)) | Err(_) => "no machines file".to_owned(),
+    };
+    let prefixes = match &read.valid_ips {
+        Ok((list, _)) if !list.is_empty() => "valid_ips",
+        Ok(_) | Err(_) => "no valid_ips (all are accepted)",
+    };
+    let key = match &read.key {
+        Ok(KeyStatus::Keys(1)) => "a key",
+        Ok(KeyStatus::Keys(_)) => "several keys",
+        Ok(KeyStatus::NotForUs) => "a key that only the daemon may read",
+        Ok(KeyStatus::None) | Err(_) => "no key",
+    };
+    let folder = facts.files.settings.parent().unwrap_or(Path::new("/"));
+    format!("{}: {machines}, {prefixes}, {key}", folder.display())
+}
+
+/// Why others could change that file or put another one in its place, and how to fix it.
+fn open_to_others(path: &Path, uid: u32) -> Option<(String, String)> {
+    let is_stranger = |owner: u32| owner != 0 && owner != uid && owner != privileges::own_uid();
+    let shown = path.display();
+    // A device is everybody's to write, and nothing stays in it.
+    let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
+    if is_stranger(file.uid()) {
+        let owner = crate::os::processes::user_name(file.uid());
+        return Some((
+            format!("{shown} belongs to {owner}, who can say who takes part"),
+            format!("chown root {}", shell::path(path)),
+        ));
+    }
+    if file.mode() & 0o002 != 0 {
+        let mode = file.mode() & 0o7777;
+        let what = format!("{shown} can be changed by everybody (mode {mode:04o})");
+        return Some((what, format!("chmod go-w {}", shell::path(path))));
+    }
+    let folder = path.parent()?;
+    let above = fs::metadata(folder).ok()?;
+    // Where everybody may write, the sticky bit keeps what is somebody's.
+    if above.mode() & 0o1002 == 0o002 {
+        let what = format!("everybody can replace the files in {}", folder.display());
+        return Some((what, format!("chmod go-w {}", shell::path(folder))));
+    }
+    None
+}
+
+pub(crate) fn key(facts: &CheckInput, read: &Read) -> Finding {
+    let make = shell::path(facts.files.key.path());
+    let close = || format!("peermon keygen {make}; copy that file to every host; then {} on each", facts.reload());
+    match (&facts.running, &read.key) {
+        (Ok(running), _) if running.status.keyed && running.status.lacking_first_key > 0 => DoctorCheck::Key.warn(
+            format!("{} members lack the key that this host puts first", running.status.lacking_first_key),
+            format!("copy {make} to them before an older key goes, and {} there", facts.reload()),
+        ),
+        (Ok(running), _) if running.status.keyed => DoctorCheck::Key.ok("a key closes the network"),
+        (_, Ok(KeyStatus::NotForUs)) if read.hangs.is_some() => {
+            DoctorCheck::Key.skip("its file cannot be read: see files")
+        }
+        (Ok(running), Ok(KeyStatus::Keys(_) | KeyStatus::NotForUs)) => DoctorCheck::Key.warn(
+            format!(
+                "the network {} is open: there is a key file, and the daemon has not read it",
+                running.status.network
+            ),
+            facts.reload(),
+        ),
+        (Ok(running), Ok(KeyStatus::None) | Err(_)) => DoctorCheck::Key.warn(
+            format!(
+                "the network {} is open: whoever reaches UDP port {} can read it, join it and tell it lies",
+                running.status.network, running.status.port
+            ),
+            close(),
+        ),
+        (Err(_), Ok(KeyStatus::Keys(_) | KeyStatus::NotForUs)) => DoctorCheck::Key.ok("a key would close the network"),
+        (Err(_), Ok(KeyStatus::None)) => DoctorCheck::Key
+            .warn("there is no key: the network would be open to whoever reaches it".to_owned(), close()),
+        (Err(_), Err(_)) => DoctorCheck::Key.skip("the key file cannot be used (see files)"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_others_can_change_or_replace_is_found() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("machines.txt");
+        fs::write(&file, "").unwrap();
+        let own = privileges::own_uid();
+        let set = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+        for (file_mode, folder_mode, says) in [
+            (0o644, 0o755, None),
+            (0o664, 0o775, None),
+            (0o644, 0o1777, None),
+            (0o666, 0o755, Some("can be changed by everybody (mode 0666)")),
+            (0o644, 0o777, Some("everybody can replace the files in")),
+        ] {
+            set(&file, file_mode);
+            set(folder.path(), folder_mode);
+            let found = open_to_others(&file, own);
+            assert_eq!(found.is_some(), says.is_some(), "{found:?}");
+            if let (Some((what, fix)), Some(says)) = (found, says) {
+                assert!(what.contains(says) && fix.starts_with("chmod go-w "), "{what}, {fix}");
+            }
+        }
+        assert_eq!(open_to_others(&folder.path().join("none"), own), None);
+    }
+
+    #[test]
+    fn what_is_no_file_is_left_to_the_daemon() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("machines.txt");
+        let is_left = |path: &Path| {
+            let (mut left, source) = (None, FileSource::Usual(path.to_owned()));
+            let read = |text| daemon::machines_in(&source, text, Port::GOSSIP);
+            unless_left(&source, &mut left, read).unwrap();
+            left.is_some()
+        };
+        assert!(!is_left(&file));
+        fs::write(&file, "").unwrap();
+        assert!(!is_left(&file));
+        let pipe = folder.path().join("pipe");
+        nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        let link = folder.path().join("link");
+        std::os::unix::fs::symlink(&pipe, &link).unwrap();
+        let others = ["/dev/zero", "/dev/fd/63", "/proc/self/fd/63"].map(PathBuf::from);
+        for path in others.iter().chain([&pipe, &link]) {
+            assert!(is_left(path), "{}", path.display());
+        }
+        // Whoever wants no machines file says so.
+        assert!(!is_left(Path::new("/dev/null")));
+    }
+}

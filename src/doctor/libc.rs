@@ -1,0 +1,37 @@
+//! The C library that this program was built with: musl, which has it run anywhere, knows less than the host's own.
+
+use std::path::Path;
+
+use crate::render::doctor::{CheckVerdict, Finding};
+
+/// A line that only such a build shows.
+pub(crate) fn judge() -> Option<Finding> {
+    cfg!(target_env = "musl").then(|| judge_musl(Path::new("/proc/driver/nvidia/version").exists()))
+}
+
+fn judge_musl(has_nvidia: bool) -> Finding {
+    let check = "c-library";
+    if has_nvidia {
+        return Finding {
+            check,
+            verdict: CheckVerdict::Warn,
+            says: "built with musl, this program cannot load NVIDIA's library: nobody is told of the GPUs here".into(),
+            fix: Some("take the build for glibc (its name ends in -linux-gnu)".into()),
+        };
+    }
+    let says = "built with musl: names come from files and DNS alone, users not from NIS, LDAP or sssd";
+    Finding { check, verdict: CheckVerdict::Ok, says: says.into(), fix: None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_static_build_is_no_trouble_but_where_a_library_has_to_be_loaded() {
+        assert_eq!(judge_musl(false).verdict, CheckVerdict::Ok);
+        let finding = judge_musl(true);
+        assert!(finding.verdict == CheckVerdict::Warn && finding.fix.is_some(), "{finding:?}");
+        assert_eq!(judge().is_some(), cfg!(target_env = "musl"));
+    }
+}

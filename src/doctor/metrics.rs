@@ -1,0 +1,456 @@
+//! This host itself: what the kernel drops, whether its figures can be read, whether sshd takes connections.
+
+use std::ffi::OsStr;
+use std::fs::{Metadata, OpenOptions};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
+
+use nix::libc;
+
+use super::NO_DAEMON;
+use super::address;
+use super::check::DoctorCheck;
+use super::files::Read;
+use super::input::{CheckInput, RunningDaemon, has_systemd};
+use super::timeout::unless_it_hangs;
+use crate::config::paths::Realm;
+use crate::facts::HostFacts;
+use crate::model::{Given, HostView};
+use crate::os::listeners::{self, Listener};
+use crate::os::processes::Process;
+use crate::os::udp::{self, UdpCounters};
+use crate::os::{privileges, processes, services, shell};
+use crate::render::doctor::Finding;
+use crate::render::units;
+use crate::sense::{self, Slice};
+use crate::ssh::effective::Effective;
+
+/// Of this many datagrams one may be lost before it is worth a word: what is lost is asked for again.
+const LOSS_BORNE: u64 = 1_000;
+
+/// A handful is no rate.
+const LOSSES_MIN: u64 = 10;
+
+/// Running and waiting processes per processor beyond which something hangs.
+const LOAD_PER_CORE_MAX: u64 = 100;
+
+/// No machine that runs this has less.
+const MEMORY_MIN_MIB: u32 = 32;
+
+/// sshd accepts whoever comes at once, or something is wrong with it.
+const ACCEPTS_WITHIN: Duration = Duration::from_millis(250);
+
+pub(crate) fn drops(facts: &CheckInput) -> Finding {
+    let Ok(running) = &facts.running else { return DoctorCheck::Drops.skip(NO_DAEMON) };
+    let port = running.status.port;
+    let bound = running.checkup.as_ref().and_then(|checkup| checkup.bound);
+    let is_ours = |socket: &udp::UdpSocket| {
+        (socket.port == port || socket.port == port + 1) && bound.is_none_or(|bound| bound == socket.address)
+    };
+    let dropped: u64 = udp::sockets().iter().filter(|socket| is_ours(socket)).map(|socket| socket.drops).sum();
+    let dropped = dropped.max(running.status.kernel_drops);
+    judge_drops(
+        dropped,
+        running.status.datagrams_in,
+        running.status.send_errors,
+        running.status.datagrams_out,
+        udp::counters(),
+    )
+}
+
+fn judge_drops(dropped: u64, received: u64, unsent: u64, sent: u64, host: UdpCounters) -> Finding {
+    let is_much = |lost: u64, of: u64| lost >= LOSSES_MIN && lost > of / LOSS_BORNE;
+    if is_much(dropped, received) {
+        return DoctorCheck::Drops.warn(
+            format!("the kernel dropped {dropped} datagrams because the daemon did not read in time ({received} arrived): the host is short of CPU, or somebody floods the port"),
+            "sysctl -w net.core.rmem_max=1048576 and restart the daemon; peermon query --status names who sends what is refused",
+        );
+    }
+    // Some never leave: hosts that are gone have no neighbour's address any more.
+    if unsent >= LOSSES_MIN && unsent > sent {
+        return DoctorCheck::Drops.warn(
+            format!("the kernel would not send {unsent} datagrams ({sent} left): a route is missing, or a firewall here lets nothing out"),
+            "ip route; nft list ruleset",
+        );
+    }
+    if is_much(host.damaged, host.received) {
+        return DoctorCheck::Drops.warn(
+            format!(
+                "{} of {} UDP datagrams arrived damaged on this host: a cable, or a network card's checksums",
+                host.damaged, host.received
+            ),
+            "ethtool -S INTERFACE; ethtool -K INTERFACE rx off tries without the card's checksums",
+        );
+    }
+    let few = if dropped == 0 { "none".to_owned() } else { format!("only {dropped}") };
+    let others = match host.overflowed {
+        0 => String::new(),
+        all => format!("; {all} of all programs of this host since it started"),
+    };
+    DoctorCheck::Drops.ok(format!("{few} of {received} datagrams dropped by the kernel{others}"))
+}
+
+pub(crate) fn judge(facts: &CheckInput) -> Finding {
+    let running = facts.running.as_ref().ok();
+    let checkup = running.and_then(|running| running.checkup.as_ref());
+    let root = checkup.map_or_else(|| "/proc".into(), |checkup| PathBuf::from(OsStr::from_bytes(&checkup.proc_root)));
+    let is_elsewhere = root != Path::new("/proc");
+    let elsewhere =
+        |why: &str| DoctorCheck::Figures.skip(format!("the daemon reads them in {}, which {why}", root.display()));
+    if is_elsewhere && running.is_some_and(|running| !running.is_trusted) {
+        return elsewhere("only somebody else's daemon names");
+    }
+    // Held, so that nobody puts another folder in its place. There may be pipes in it, which never say anything, and devices.
+    let hold = || OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(&root).ok();
+    let held = if is_elsewhere { hold() } else { None };
+    if let Some(why) = held.as_ref().and_then(|held| why_not_read(&held.metadata().ok()?)) {
+        return elsewhere(&why);
+    }
+    let slice = match facts.realm {
+        Realm::System => Slice::Host,
+        Realm::User => Slice::User,
+    };
+    let hangs = running.and_then(|running| running.hangs_at(&root));
+    let from = root.clone();
+    let sample = move || match &held {
+        Some(held) => sense::sample(Path::new(&format!("/proc/self/fd/{}", held.as_raw_fd())), slice),
+        None => sense::sample(&from, slice),
+    };
+    let read = if hangs.is_some() { None } else { unless_it_hangs(sample) };
+    let Some(sample) = read else {
+        let hangs = hangs.unwrap_or_else(|| format!("reading {} hangs", root.display()));
+        return DoctorCheck::Figures.fail(
+            format!("{hangs}: what it says is unknown, and no tool sends work to a host whose load or cores are"),
+            format!("grep {} /proc/self/mounts names what lies there; where it is lxcfs: restart that outside of the container", shell::path(&root)),
+        );
+    };
+    let given = checkup.map(|checkup| checkup.given).unwrap_or_default();
+    judge_figures(&sample, running.and_then(own_row).map(|row| (row, given)), &shell::path(&root))
+}
+
+/// Why nothing is opened in a folder that the daemon names: somebody else can put things there.
+fn why_not_read(folder: &Metadata) -> Option<String> {
+    if ![0, privileges::own_uid()].contains(&folder.uid()) {
+        return Some(format!("belongs to {}", processes::user_name(folder.uid())));
+    }
+    (folder.mode() & 0o002 != 0).then(|| "everybody can change".to_owned())
+}
+
+fn own_row(running: &RunningDaemon) -> Option<&HostView> {
+    running.table.hosts.iter().find(|host| host.id == running.table.own)
+}
+
+/// `sample` is what this process reads, `row` what the daemon told others.
+fn judge_figures(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &str) -> Finding {
+    let row = told.map(|(row, _)| row);
+    // What was given need not be read.
+    let given = told.map(|(_, given)| given).unwrap_or_default();
+    let sample = &HostFacts {
+        cores: sample.cores.or(row.filter(|_| given.cores).and_then(|row| row.cores)),
+        memory_total_mib: sample.memory_total_mib.or(row.filter(|_| given.memory).and_then(|row| row.memory_total_mib)),
+        ..sample.clone()
+    };
+    const NO_WORK: &str = "no tool sends work to it";
+    const LAST: &str = "it comes last wherever memory counts";
+    let figures = [
+        (
+            "load",
+            "loadavg",
+            NO_WORK,
+            sample.load.load1_hundredths.is_some(),
+            row.map(|row| row.load1_hundredths.is_some()),
+        ),
+        ("cores", "cpuinfo", NO_WORK, sample.cores.is_some(), row.map(|row| row.cores.is_some())),
+        ("memory", "meminfo", LAST, sample.memory_total_mib.is_some(), row.map(|row| row.memory_total_mib.is_some())),
+    ];
+    for (figure, file, follows, is_read, is_told) in figures {
+        match (is_read, is_told) {
+            (false, _) => {
+                return DoctorCheck::Figures.fail(
+                    format!("{root}/{file} does not say this host's {figure}: {follows}"),
+                    format!("cat {root}/{file}; in a container: mount /proc, or lxcfs"),
+                );
+            }
+            (true, Some(false)) => {
+                return DoctorCheck::Figures.fail(
+                    format!("the daemon cannot read this host's {figure}, which you can: {follows}"),
+                    format!("mount | grep ' /proc '; without hidepid, and without ProcSubset=pid in its unit, it can read {root}/{file}"),
+                );
+            }
+            (true, Some(true) | None) => {}
+        }
+    }
+    let (Some(load), Some(cores)) = (sample.load.load1_hundredths, sample.cores) else {
+        return DoctorCheck::Figures.skip("unknown");
+    };
+    let memory = |mib: Option<u32>| mib.map_or("unknown".to_owned(), units::memory);
+    let (available, total) = (sample.load.memory_available_mib, sample.memory_total_mib);
+    let seen = format!(
+        "load {}, {cores} cores, {} of {} available",
+        units::hundredths(load.into()),
+        memory(available),
+        memory(total)
+    );
+    if let Some(says) = told.and_then(|(row, given)| contradiction(sample, row, given)) {
+        return DoctorCheck::Figures.fail(
+            format!("{says}: the daemon reads another {root} than you do, and work is sent here by what it tells"),
+            if has_systemd() {
+                "does lxcfs put a guest's figures there, and the daemon's unit hide them? systemctl cat peermon shows whether BindReadOnlyPaths names them; else restart the daemon"
+            } else {
+                "was the daemon started outside of this container, or before it had its figures? restart it from here"
+            },
+        );
+    }
+    // All tools offer such a host.
+    if available.is_none() {
+        return DoctorCheck::Figures.warn(
+            format!("{seen}: {root}/meminfo does not say; such a host comes last where memory counts"),
+            format!("cat {root}/meminfo; memory = \"16G\" in [host] of peermon.toml says how much there is"),
+        );
+    }
+    let total = total.unwrap_or(0);
+    if u64::from(load) > LOAD_PER_CORE_MAX * 100 * u64::from(cores) {
+        return DoctorCheck::Figures.warn(
+            format!("{seen}: far more processes wait than {cores} cores can run, on a disk or a server that hangs?"),
+            "ps -eo state,pid,user,wchan:20,cmd | grep '^D'",
+        );
+    }
+    if total < MEMORY_MIN_MIB {
+        return DoctorCheck::Figures.warn(
+            format!("{seen}: no host has so little; is a limit set?"),
+            if has_systemd() {
+                "cat /sys/fs/cgroup/memory.max; systemctl show peermon --property=MemoryMax"
+            } else {
+                "cat /sys/fs/cgroup/memory.max"
+            },
+        );
+    }
+    DoctorCheck::Figures.ok(seen)
+}
+
+/// A host's memory may change while it runs, and a little is the kernel's.
+const MEMORY_DIFFERS: f64 = 0.1;
+
+/// What the daemon has told, and cannot have read where this process reads.
+fn contradiction(sample: &HostFacts, row: &HostView, given: Given) -> Option<String> {
+    if let (Some(told), Some(read), false) = (row.cores, sample.cores, given.cores)
+        && told != read
+    {
+        return Some(format!("the daemon tells {told} cores, and {read} are seen"));
+    }
+    if let (Some(told), Some(read), false) = (row.memory_total_mib, sample.memory_total_mib, given.memory)
+        && f64::from(told.abs_diff(read)) > MEMORY_DIFFERS * f64::from(told.max(read))
+    {
+        return Some(format!(
+            "the daemon tells {} of memory, and {} are seen",
+            units::memory(told),
+            units::memory(read)
+        ));
+    }
+    let (told, read) = (row.load1_hundredths?, sample.load.load1_hundredths?);
+    let least = least_load_after(told, row.age_hundredths);
+    (f64::from(read) < least).then(|| {
+        let (told, read) = (units::hundredths(told.into()), units::hundredths(read.into()));
+        format!("the daemon told a load of {told}, and it is {read}: no load falls so fast")
+    })
+}
+
+/// What is left of a load average after a second: e^(-1 s / 60 s). Whole powers of it need no mathematical library, which would be
+/// a sixteenth of a daemon's resident memory, since it is the same executable.
+const LEFT_AFTER_A_SECOND: f64 = 0.983_471_453_821_617_4;
+
+/// How far a load average over a minute can have fallen in that time, in hundredths; with some room, since the kernel looks
+/// each 5 s only.
+fn least_load_after(told_hundredths: u32, age_hundredths: u64) -> f64 {
+    let seconds = i32::try_from(age_hundredths / 100 + 10).unwrap_or(i32::MAX);
+    f64::from(told_hundredths) * LEFT_AFTER_A_SECOND.powi(seconds) * 0.8 - 50.0
+}
+
+/// Looked for at the address that others use, and at the port that ssh uses for this host. The kernel is asked who listens
+/// there: an sshd counts who comes and leaves without a login against this host (PerSourcePenalties of sshd_config(5)).
+pub(crate) fn sshd(facts: &CheckInput, read: &Read) -> Finding {
+    let running = facts.running.as_ref().ok();
+    if running.and_then(own_row).is_some_and(|row| row.collector) {
+        return DoctorCheck::Sshd.ok("not asked: a collector is never a target");
+    }
+    let address = address::own(facts, read).and_then(Result::ok).filter(|address| !address.is_unspecified());
+    let name = running.map_or_else(|| "localhost".to_owned(), |running| running.status.name.to_string());
+    let port = Effective::ask(OsStr::new("ssh"), &[], &name).port;
+    let address = SocketAddr::new(address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), port);
+    let look = || Some(listeners::at(address).ok()?.first().copied());
+    let Some(mut listener) = look() else {
+        return DoctorCheck::Sshd.skip("who listens is not to be seen: /proc/net/tcp cannot be read");
+    };
+    if listener.is_some_and(|listener| listener.waiting > 0) {
+        // Somebody may come at this very moment.
+        thread::sleep(ACCEPTS_WITHIN);
+        listener = look().flatten();
+    }
+    let holder = listener.and_then(|listener| processes::holder_of_socket(listener.inode));
+    judge_sshd(address, listener, holder)
+}
+
+fn judge_sshd(address: SocketAddr, listener: Option<Listener>, holder: Option<Process>) -> Finding {
+    let Some(Listener { uid, waiting, .. }) = listener else {
+        let says = format!("sshd takes no connection at {address} (nobody listens): smarterSSH passes this host over");
+        return DoctorCheck::Sshd.fail(says, start_sshd());
+    };
+    let user = processes::user_name(uid);
+    let who = holder.map_or_else(|| user.clone(), |process| format!("{} (process {})", process.name, process.pid));
+    if waiting > 0 {
+        let says = format!("{who} listens at {address} and accepts nobody: {waiting} connections wait");
+        return DoctorCheck::Sshd.fail(says, start_sshd());
+    }
+    if uid != 0 {
+        let says = format!("{who} listens at {address} as {user}, not as root: no sshd that takes everybody");
+        return DoctorCheck::Sshd.warn(says, start_sshd());
+    }
+    DoctorCheck::Sshd.ok(format!("{who} listens at {address}"))
+}
+
+/// Debian calls it ssh, others sshd.
+fn start_sshd() -> String {
+    if !Path::new("/usr/sbin/sshd").exists() {
+        return "apt-get install openssh-server (dnf on Red Hat)".to_owned();
+    }
+    let is_debian =
+        ["/usr/lib/systemd/system/ssh.service", "/etc/init.d/ssh"].iter().any(|file| Path::new(file).exists());
+    let start = services::typed("start", if is_debian { "ssh" } else { "sshd" });
+    format!("{start}; sshd -t checks its settings")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::facts::Load;
+    use crate::render::doctor::CheckVerdict;
+
+    #[test]
+    fn a_few_lost_datagrams_are_no_trouble_and_many_are() {
+        let judge = |dropped, received, unsent, damaged| {
+            let host = UdpCounters { received: 100_000, overflowed: 3, damaged };
+            judge_drops(dropped, received, unsent, 100_000, host)
+        };
+        assert_eq!(judge(0, 0, 0, 0).verdict, CheckVerdict::Ok);
+        assert_eq!(judge(9, 10, 0, 0).verdict, CheckVerdict::Ok);
+        assert_eq!(judge(99, 100_000, 99, 99).verdict, CheckVerdict::Ok);
+        assert!(judge(500, 100_000, 0, 0).says.starts_with("the kernel dropped 500"));
+        assert_eq!(judge(0, 100_000, 99_000, 0).verdict, CheckVerdict::Ok);
+        assert!(judge(0, 100_000, 100_500, 0).says.starts_with("the kernel would not send 100500"));
+        assert!(judge(0, 100_000, 0, 500).says.starts_with("500 of 100000 UDP datagrams arrived damaged"));
+    }
+
+    #[test]
+    fn who_listens_where_sshd_should_is_told_and_nobody_is_a_failure() {
+        let address = "192.0.2.1:22".parse().unwrap();
+        let listener = |uid, waiting| Some(Listener { uid, waiting, inode: 7 });
+        let judge = |listener| judge_sshd(address, listener, None);
+        assert_eq!(judge(listener(0, 0)).verdict, CheckVerdict::Ok);
+        let sshd = Process { pid: 7, name: "sshd".to_owned() };
+        assert_eq!(judge_sshd(address, listener(0, 0), Some(sshd)).says, "sshd (process 7) listens at 192.0.2.1:22");
+        for (found, verdict, says) in [
+            (None, CheckVerdict::Fail, "sshd takes no connection at 192.0.2.1:22"),
+            (listener(0, 3), CheckVerdict::Fail, "accepts nobody: 3 connections wait"),
+            (listener(4_000_000_000, 0), CheckVerdict::Warn, "as user 4000000000, not as root"),
+        ] {
+            let found = judge(found);
+            assert_eq!(found.verdict, verdict, "{found:?}");
+            assert!(found.says.contains(says) && found.fix.is_some(), "{found:?}");
+        }
+    }
+
+    #[track_caller]
+    fn check_figures(change: impl FnOnce(&mut HostFacts), verdict: CheckVerdict, says: &str) {
+        let mut sample = HostFacts {
+            load: Load { load1_hundredths: Some(150), memory_available_mib: Some(1_024) },
+            cores: Some(4),
+            memory_total_mib: Some(2_048),
+            ..HostFacts::default()
+        };
+        change(&mut sample);
+        let found = judge_figures(&sample, None, "/proc");
+        assert_eq!(found.verdict, verdict, "{found:?}");
+        assert!(found.says.contains(says), "{found:?}");
+    }
+
+    #[test]
+    fn figures_are_there_and_plausible() {
+        check_figures(|_| {}, CheckVerdict::Ok, "load 1.50, 4 cores, 1.0 GiB of 2.0 GiB available");
+        check_figures(|sample| sample.load.load1_hundredths = None, CheckVerdict::Fail, "/proc/loadavg");
+        check_figures(|sample| sample.cores = None, CheckVerdict::Fail, "/proc/cpuinfo");
+        check_figures(
+            |sample| sample.memory_total_mib = None,
+            CheckVerdict::Fail,
+            "/proc/meminfo does not say this host's memory",
+        );
+        check_figures(
+            |sample| sample.load.memory_available_mib = None,
+            CheckVerdict::Warn,
+            "/proc/meminfo does not say",
+        );
+        check_figures(|sample| sample.load.load1_hundredths = Some(50_000), CheckVerdict::Warn, "wait");
+        check_figures(|sample| sample.memory_total_mib = Some(8), CheckVerdict::Warn, "so little");
+    }
+    #[test]
+    fn a_daemon_that_tells_other_figures_than_are_seen_is_found_out_and_one_that_was_given_them_is_not() {
+        let seen = HostFacts {
+            load: Load { load1_hundredths: Some(725), memory_available_mib: Some(3_072) },
+            cores: Some(4),
+            memory_total_mib: Some(4_096),
+            ..HostFacts::default()
+        };
+        let same = HostView { load1_hundredths: Some(725), cores: Some(4), memory_total_mib: Some(4_096), ..row() };
+        let given = |cores, memory| Given { cores, memory, name: false };
+        let none = Given::default();
+        let rows = [
+            (same.clone(), none, ""),
+            (
+                HostView { memory_total_mib: Some(24_105), ..same.clone() },
+                none,
+                "tells 23.5 GiB of memory, and 4.0 GiB are seen",
+            ),
+            (HostView { memory_total_mib: Some(24_105), ..same.clone() }, given(false, true), ""),
+            (HostView { memory_total_mib: Some(4_200), ..same.clone() }, none, ""),
+            (HostView { cores: Some(64), ..same.clone() }, none, "tells 64 cores, and 4 are seen"),
+            (HostView { cores: Some(64), ..same.clone() }, given(true, false), ""),
+            (HostView { load1_hundredths: Some(69_200), ..same.clone() }, none, "a load of 692.00, and it is 7.25"),
+            // Loads rise as fast as they like, and fall with time.
+            (HostView { load1_hundredths: Some(0), ..same.clone() }, none, ""),
+            (HostView { load1_hundredths: Some(1_000), ..same.clone() }, none, ""),
+            (HostView { load1_hundredths: Some(69_200), age_hundredths: 60_000, ..same.clone() }, none, ""),
+            (HostView { load1_hundredths: None, cores: None, memory_total_mib: None, ..same }, none, ""),
+        ];
+        for (row, given, says) in rows {
+            let found = contradiction(&seen, &row, given).unwrap_or_default();
+            assert!(found.contains(says) && found.is_empty() == says.is_empty(), "{says:?}: {found:?} of {row:?}");
+        }
+    }
+
+    fn row() -> HostView {
+        HostView {
+            id: crate::model::Endpoint { address: [192, 0, 2, 1].into(), port: 1, salt: 0 }.id(),
+            name: "a".parse().unwrap(),
+            address: [192, 0, 2, 1].into(),
+            addresses: vec![[192, 0, 2, 1].into()],
+            port: 1,
+            state: crate::model::HostState::Fresh,
+            age_hundredths: 100,
+            load1_hundredths: None,
+            pending_hundredths: 0,
+            cores: None,
+            memory_available_mib: None,
+            memory_total_mib: None,
+            uptime_seconds: None,
+            collector: false,
+            labels: Vec::new(),
+            software: "2".into(),
+            not_offered: false,
+            further: Default::default(),
+        }
+    }
+}

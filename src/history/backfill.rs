@@ -1,0 +1,369 @@
+//! Hours in which this daemon was not there, as a neighbour remembers them.
+//!
+//! With each look it asks one neighbour for the next piece, and is told cells: which host, which figure, how long ago. They go where
+//! nothing was heard, and who told them is kept beside them. What somebody was told himself he does not tell on, nor who was logged in.
+//! A member that lies can so rewrite the last night of a newcomer, under its own name, and of nobody else.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::metric::GAP;
+use super::ring::{HostRing, place};
+use super::{CELL, HOSTS_MAX, History, PastCondition, PastEvent, PastFigure, STEP, keep};
+use crate::codec::{Fault, Reader, Writer};
+use crate::model::{HostName, NodeId, PastHearsay, PastTalk, Timestamp};
+
+/// A piece fits the smallest datagram.
+const PIECE_MAX: usize = 900;
+
+/// Pieces for all who ask, from one look to the next: below 1.5 kB/s, whoever comes.
+const PIECES_MAX: usize = 8;
+
+/// Looks that a neighbour may let pass without an answer, and neighbours that are asked.
+const SILENCE_MAX: u8 = 3;
+const NEIGHBOURS_MAX: u8 = 5;
+
+/// Absences of the last day that others have told of. Whoever is away more often has gaps.
+const HEARSAY_MAX: usize = 16;
+
+/// What neighbours tell: nobody is told by others who was logged in.
+const TOLD: [PastFigure; 3] = [PastFigure::Load, PastFigure::Memory, PastFigure::Gpus];
+
+/// Of this host the figures from this one on, then the hosts behind it.
+type Position = (NodeId, u8);
+
+const FIRST: Position = (NodeId::from_bytes([0; 6]), 0);
+
+/// Steps in which nobody looked here, and how far a neighbour has told of them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Absence {
+    pub from: u64,
+    pub to: u64,
+    of: Option<NodeId>,
+    next: Position,
+    /// Something that was not known, since the last question.
+    has_told: bool,
+    /// Whether it has ever told such a thing.
+    is_of_use: bool,
+    silence: u8,
+    given_up: u8,
+}
+
+/// Steps of which somebody else told.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Hearsay {
+    by: String,
+    from: u64,
+    to: u64,
+}
+
+/// What is asked: from so many seconds ago until so many, behind what is known already.
+struct PastWanted {
+    from: u32,
+    until: u32,
+    next: Position,
+}
+
+/// One figure of one host.
+struct ToldColumn<'a> {
+    host: NodeId,
+    name: HostName,
+    /// It has left (1) or died (2), and was heard last so many seconds ago.
+    gone: u8,
+    heard: u32,
+    figure: PastFigure,
+    /// How long ago the last cell ended.
+    ended: u32,
+    /// Two bytes each.
+    cells: &'a [u8],
+}
+
+impl Hearsay {
+    /// The first step of it.
+    pub fn from(&self) -> u64 {
+        self.from
+    }
+
+    pub fn is_newer(&self, step: u64) -> bool {
+        self.to > step
+    }
+}
+
+impl Absence {
+    /// `None`: it was too short for a cell, or others have told of too many.
+    pub fn between(from: u64, to: u64, hearsay: &[Hearsay]) -> Option<Self> {
+        let has_cell = (to / CELL as u64) > from.div_ceil(CELL as u64);
+        (has_cell && hearsay.len() < HEARSAY_MAX).then_some(Self {
+            from,
+            to,
+            of: None,
+            next: FIRST,
+            has_told: false,
+            is_of_use: false,
+            silence: 0,
+            given_up: 0,
+        })
+    }
+}
+
+impl History {
+    /// What is to be asked now, and whom. `living`: all others that are there, in the order of ids.
+    pub fn ask(
+        &mut self,
+        now: Timestamp,
+        own: NodeId,
+        living: impl FnOnce() -> Vec<NodeId>,
+    ) -> Option<(NodeId, PastTalk)> {
+        let mut absence = self.absence.filter(|_| self.step >= self.quiet_until)?;
+        let living = living();
+        let first = living.first()?;
+        absence.silence = if std::mem::take(&mut absence.has_told) { 0 } else { absence.silence + 1 };
+        if absence.of.is_none() || absence.silence > SILENCE_MAX {
+            // The next one on the ring: after a night without power not all ask the same.
+            let before = absence.of.unwrap_or(own);
+            let next = living.iter().find(|id| **id > before).unwrap_or(first);
+            absence = Absence {
+                of: Some(*next),
+                next: FIRST,
+                silence: 0,
+                is_of_use: false,
+                given_up: absence.given_up + 1,
+                ..absence
+            };
+        }
+        self.absence = Some(absence).filter(|absence| absence.given_up <= NEIGHBOURS_MAX);
+        self.absence?;
+        let mut out = Writer::default();
+        out.array(3);
+        out.uint(self.seconds_since(now, absence.from));
+        out.uint(self.seconds_since(now, absence.to));
+        write_position(&mut out, absence.next);
+        Some((absence.of?, PastTalk::Asked(out.into_bytes().into())))
+    }
+
+    fn seconds_since(&self, now: Timestamp, step: u64) -> u32 {
+        u32::try_from(now.since(self.time_of(step)).as_secs()).unwrap_or(u32::MAX)
+    }
+
+    fn step_ago(&self, now: Timestamp, seconds: u32) -> u64 {
+        now.before(Duration::from_secs(seconds.into())).since(self.began).as_secs() / STEP.as_secs()
+    }
+
+    /// Takes in what `by` says, and answers questions. `answered`: pieces that were told since the last look.
+    pub fn hear(&mut self, now: Timestamp, by: NodeId, talk: &PastTalk, answered: &mut usize) -> Vec<PastTalk> {
+        match talk {
+            PastTalk::Asked(question) => {
+                let Ok(wanted) = read_wanted(question) else { return Vec::new() };
+                let pieces = self.pieces(now, &wanted, PIECES_MAX.saturating_sub(*answered));
+                *answered += pieces.len();
+                pieces.into_iter().map(|piece| PastTalk::Told(piece.into())).collect()
+            }
+            PastTalk::Told(piece) => {
+                // Of what is no piece the rest is left out.
+                let _ = self.take(now, by, piece);
+                Vec::new()
+            }
+        }
+    }
+
+    fn pieces(&self, now: Timestamp, wanted: &PastWanted, most: usize) -> Vec<Vec<u8>> {
+        let begun = self.step / CELL as u64;
+        let from = self.step_ago(now, wanted.from).div_ceil(CELL as u64);
+        let from = from.max((begun + 1).saturating_sub(self.cells as u64));
+        let until = (self.step_ago(now, wanted.until) / CELL as u64).min(begun);
+        let (mut next, mut pieces) = (Some(wanted.next), Vec::new());
+        while let Some(position) = next.filter(|_| pieces.len() < most) {
+            let (columns, behind) = self.columns(now, position, from..until);
+            next = behind;
+            let mut out = Writer::default();
+            out.array(4);
+            write_position(&mut out, position);
+            out.bool(next.is_none());
+            write_position(&mut out, next.unwrap_or(position));
+            out.raw(&columns);
+            pieces.push(out.into_bytes());
+        }
+        pieces
+    }
+
+    /// As many columns as fit a piece, and where the next one begins.
+    fn columns(&self, now: Timestamp, from: Position, cells: std::ops::Range<u64>) -> (Vec<u8>, Option<Position>) {
+        let mut columns = Vec::new();
+        let mut length = 0;
+        for (id, ring) in self.hosts.range(from.0..) {
+            let begin = if *id == from.0 { from.1 } else { 0 };
+            for (number, figure) in (0..).zip(TOLD).filter(|(number, _)| *number >= begin) {
+                let Some(column) = self.column(now, *id, ring, figure, cells.clone()) else { continue };
+                if length + column.len() > PIECE_MAX {
+                    return (listed(&columns), Some((*id, number)));
+                }
+                length += column.len();
+                columns.push(column);
+            }
+        }
+        (listed(&columns), None)
+    }
+
+    fn column(
+        &self,
+        now: Timestamp,
+        id: NodeId,
+        ring: &HostRing,
+        figure: PastFigure,
+        cells: std::ops::Range<u64>,
+    ) -> Option<Vec<u8>> {
+        let kept = &ring.columns[figure as usize].as_ref()?.cells;
+        let is_hearsay =
+            |cell: u64| self.hearsay.iter().any(|told| (told.from..told.to).contains(&(cell * CELL as u64)));
+        let known = |cell: u64| {
+            kept.get(place(cell, self.cells.max(1)))
+                .copied()
+                .filter(|_| cell >= ring.since / CELL as u64 && !is_hearsay(cell))
+        };
+        let is_known = |cell: &u64| known(*cell).is_some_and(|(mean, _)| mean != GAP);
+        let (first, last) = (cells.clone().find(is_known)?, cells.rev().find(is_known)?);
+        let gone = match ring.condition {
+            PastCondition::Left => 1_u8,
+            PastCondition::Dead => 2,
+            PastCondition::Up | PastCondition::Drained(_) | PastCondition::Suspected => 0,
+        };
+        let bytes_of = |cell| known(cell).map_or([GAP, GAP], |(mean, greatest)| [mean, greatest]);
+        let bytes: Vec<u8> = (first..=last).flat_map(bytes_of).collect();
+        let mut out = Writer::default();
+        out.array(7);
+        out.id(id);
+        out.text(ring.name.as_str());
+        out.uint(gone);
+        out.uint(self.seconds_since(now, ring.heard));
+        out.uint(figure as u8);
+        out.uint(self.seconds_since(now, (last + 1) * CELL as u64));
+        out.bytes(&bytes);
+        Some(out.into_bytes())
+    }
+
+    fn take(&mut self, now: Timestamp, by: NodeId, piece: &[u8]) -> Result<(), Fault> {
+        let Some(absence) = self.absence.filter(|absence| absence.of == Some(by)) else { return Ok(()) };
+        let Some(teller) = self.hosts.get(&by).map(|ring| ring.name.clone()) else { return Ok(()) };
+        let mut reader = Reader::new(piece);
+        reader.array_of(4)?;
+        let position = read_position(&mut reader)?;
+        // One that was lost is asked for again, and all behind it.
+        if position != absence.next {
+            return Ok(());
+        }
+        let (is_last, next) = (reader.bool()?, read_position(&mut reader)?);
+        let mut has_told = false;
+        for _ in 0..reader.array()? {
+            let column = read_column(&mut reader)?;
+            if let Some(from) = self.fill(now, absence, &column) {
+                has_told = true;
+                let known = self.hearsay.iter_mut().find(|told| told.to == absence.to && told.by == teller.as_str());
+                match known {
+                    Some(told) => told.from = told.from.min(from),
+                    None => self.hearsay.push(Hearsay { by: teller.to_string(), from, to: absence.to }),
+                }
+            }
+        }
+        let (is_over, is_of_use) = (is_last || next <= position, absence.is_of_use || has_told);
+        let has_told = absence.has_told || has_told;
+        self.absence = match is_over {
+            true if is_of_use => None,
+            // One that knows nothing, as a newcomer does: the next one is asked.
+            true => Some(Absence { has_told: false, silence: SILENCE_MAX, ..absence }),
+            false => Some(Absence { next, has_told, is_of_use, ..absence }),
+        };
+        Ok(())
+    }
+
+    /// Puts cells where nothing is known. The first step of the first one; `None`: none of them was missing.
+    fn fill(&mut self, now: Timestamp, absence: Absence, column: &ToldColumn) -> Option<u64> {
+        let (begun, cells) = (self.step / CELL as u64, self.cells);
+        let middle = STEP.as_secs() as u32 * CELL as u32 / 2;
+        let step = |back: u32| self.step_ago(now, column.ended.saturating_add(middle + back * 2 * middle));
+        let places: Vec<(u64, (u8, u8))> = (0_u32..)
+            .zip(column.cells.chunks_exact(2).rev())
+            .filter(|(_, cell)| cell[0] != GAP)
+            .map(|(back, cell)| (step(back), (cell[0], cell[1])))
+            .filter(|(step, _)| (absence.from..absence.to).contains(step))
+            .map(|(step, cell)| (step / CELL as u64, cell))
+            .filter(|(cell, _)| *cell < begun && cell + cells as u64 > begun)
+            .collect();
+        let first = places.iter().map(|(cell, _)| cell * CELL as u64).min()?;
+        if !self.hosts.contains_key(&column.host) && !self.add_gone(now, column) {
+            return None;
+        }
+        let ring = self.hosts.get_mut(&column.host)?;
+        ring.since = ring.since.min(first);
+        let (kept, mut is_new) = (ring.cells_of(column.figure, self.step, cells), false);
+        for (cell, (mean, max)) in places {
+            if let Some(kept) = kept.get_mut(place(cell, cells)).filter(|kept| kept.0 == GAP) {
+                (*kept, is_new) = ((mean, max.max(mean)), true);
+            }
+        }
+        is_new.then_some(first)
+    }
+
+    /// Who left or died meanwhile is in no table. At most as many as there are in it: a neighbour may invent them.
+    fn add_gone(&mut self, now: Timestamp, column: &ToldColumn) -> bool {
+        let gone = self.hosts.values().filter(|ring| !ring.condition.is_heard()).count();
+        if column.gone == 0 || gone * 2 >= self.hosts.len() || self.hosts.len() >= HOSTS_MAX / 2 {
+            return false;
+        }
+        let condition = if column.gone == 1 { PastCondition::Left } else { PastCondition::Dead };
+        let step = self.step_ago(now, column.heard).min(self.step);
+        self.hosts.insert(column.host, HostRing::new(column.name.clone(), step, condition.clone()));
+        let (host, name) = (column.host, column.name.clone());
+        keep(&mut self.events, PastEvent { step, host, name, before: Some(PastCondition::Up), now: condition });
+        self.events.make_contiguous().sort_by_key(|event| event.step);
+        true
+    }
+
+    /// Of which hours others have told, and who.
+    pub(super) fn heard_from(&self, now: Timestamp) -> Vec<PastHearsay> {
+        let ago = |step: u64| now.since(self.time_of(step)).as_secs();
+        let told = |told: &Hearsay| {
+            Some(PastHearsay { name: told.by.parse().ok()?, from_seconds: ago(told.from), until_seconds: ago(told.to) })
+        };
+        self.hearsay.iter().filter_map(told).collect()
+    }
+}
+
+fn listed(columns: &[Vec<u8>]) -> Vec<u8> {
+    let mut out = Writer::default();
+    out.array(columns.len());
+    columns.iter().for_each(|column| out.raw(column));
+    out.into_bytes()
+}
+
+fn write_position(out: &mut Writer, (id, figure): Position) {
+    out.array(2);
+    out.id(id);
+    out.uint(figure);
+}
+
+fn read_position(reader: &mut Reader<'_>) -> Result<Position, Fault> {
+    reader.array_of(2)?;
+    Ok((reader.id()?, reader.uint()?))
+}
+
+fn read_wanted(question: &[u8]) -> Result<PastWanted, Fault> {
+    let mut reader = Reader::new(question);
+    reader.array_of(3)?;
+    let wanted = PastWanted { from: reader.uint()?, until: reader.uint()?, next: read_position(&mut reader)? };
+    reader.finish()?;
+    Ok(wanted)
+}
+
+fn read_column<'a>(reader: &mut Reader<'a>) -> Result<ToldColumn<'a>, Fault> {
+    reader.array_of(7)?;
+    Ok(ToldColumn {
+        host: reader.id()?,
+        name: reader.name()?,
+        gone: reader.uint()?,
+        heard: reader.uint()?,
+        figure: *TOLD.get(reader.uint::<usize>()?).ok_or(Fault::OutOfRange)?,
+        ended: reader.uint()?,
+        cells: reader.bytes()?,
+    })
+}

@@ -1,0 +1,3 @@
+//! Advisory GPU and host reservations. No I/O.
+
+pub mod ledger;

@@ -1,0 +1,187 @@
+//! What ssh's own settings say of one destination, as `ssh -G` shows them: where it would go, and whether the connection may
+//! be made for it.
+
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::net::IpAddr;
+use std::os::unix::fs::FileTypeExt;
+use std::process::{Command, Stdio};
+
+/// Where sshd listens unless something is said (RFC 4250, 4.1).
+const SSH_PORT: u16 = 22;
+
+/// With them a host can log in elsewhere as the user, and read what is typed and shown here.
+const FORWARDED: [&str; 2] = ["ForwardAgent", "ForwardX11"];
+
+/// What of ssh's settings concerns the connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Effective {
+    /// Where ssh would go; `None` where it does not say.
+    pub hostname: Option<String>,
+    /// The name whose key it expects, where that is said.
+    pub key_alias: Option<String>,
+    /// The port that it will use.
+    pub port: u16,
+    /// Which addresses it may use.
+    pub family: AddressFamily,
+    /// Whether the kernel is to look now and then whether the other side lives.
+    pub keep_alive: bool,
+    /// What is forwarded to the host that could be used against this one: keywords.
+    pub forwarded: Vec<&'static str>,
+    /// Why only ssh itself may make the connection: what we made would not be the same, or ssh would not use it.
+    pub alone: Option<String>,
+}
+
+/// `AddressFamily`
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AddressFamily {
+    Any,
+    V4,
+    V6,
+}
+
+impl AddressFamily {
+    /// Whether `address` is one of these.
+    pub fn has(self, address: &IpAddr) -> bool {
+        match self {
+            Self::Any => true,
+            Self::V4 => address.is_ipv4(),
+            Self::V6 => address.is_ipv6(),
+        }
+    }
+}
+
+impl Effective {
+    /// Asks `program`, with these options, for this destination.
+    pub fn ask(program: &OsStr, options: &[OsString], destination: &str) -> Self {
+        Self::said_by(Command::new(program).arg("-G").args(options).arg("--").arg(destination))
+    }
+
+    /// What `command` says, which is `ssh -G` with something more.
+    pub fn said_by(command: &mut Command) -> Self {
+        let asked = command.stdin(Stdio::null()).stderr(Stdio::null()).output();
+        match asked {
+            Ok(output) if output.status.success() => Self::read(&String::from_utf8_lossy(&output.stdout)),
+            // What is wrong it will say itself.
+            Ok(_) | Err(_) => Self { alone: Some("ssh -G fails".to_owned()), ..Self::read("") },
+        }
+    }
+
+    /// From lines of `keyword value`. What makes no sense says nothing.
+    fn read(text: &str) -> Self {
+        let value = |keyword: &str| {
+            let line = text.lines().find_map(|line| line.strip_prefix(keyword)?.strip_prefix(' '));
+            line.map(str::trim).filter(|value| !value.is_empty() && *value != "none")
+        };
+        let port = value("port").and_then(|port| port.parse().ok()).filter(|port| *port != 0);
+        let is_set = |keyword: &str| value(keyword).is_some();
+        let is_on = |keyword: &str| value(keyword).is_some_and(|value| value != "no");
+        let through = |name: &str| Some(format!("the way goes through {name}"));
+        let by_itself = |name: &str| Some(format!("{name} is for ssh itself to follow"));
+        let alone = if is_set("proxyjump") {
+            through("ProxyJump")
+        } else if is_set("proxycommand") {
+            through("ProxyCommand")
+        } else if is_set("bindaddress") {
+            by_itself("BindAddress")
+        } else if is_set("bindinterface") {
+            by_itself("BindInterface")
+        } else if value("canonicalizehostname").is_some_and(|value| !matches!(value, "no" | "false")) {
+            by_itself("CanonicalizeHostname")
+        } else if value("controlpath").is_some_and(is_socket) {
+            Some("ssh shares a connection that is there already (ControlPath)".to_owned())
+        } else if !is_set("hostname") && !is_set("port") {
+            // What is no ssh may take its words otherwise.
+            Some("ssh -G says nothing".to_owned())
+        } else {
+            None
+        };
+        let family = match value("addressfamily") {
+            Some("inet") => AddressFamily::V4,
+            Some("inet6") => AddressFamily::V6,
+            Some(_) | None => AddressFamily::Any,
+        };
+        Self {
+            hostname: value("hostname").map(str::to_owned),
+            key_alias: value("hostkeyalias").map(str::to_owned),
+            port: port.unwrap_or(SSH_PORT),
+            family,
+            keep_alive: value("tcpkeepalive") != Some("no"),
+            forwarded: FORWARDED.into_iter().filter(|keyword| is_on(&keyword.to_ascii_lowercase())).collect(),
+            alone,
+        }
+    }
+}
+
+fn is_socket(path: &str) -> bool {
+    fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(text: &str, port: u16, alone: Option<&str>) {
+        let effective = Effective::read(text);
+        assert_eq!((effective.port, effective.alone.as_deref()), (port, alone), "{text:?}");
+    }
+
+    #[test]
+    fn the_port_and_the_way_are_ssh_s_own() {
+        check("user ada\nhostname node1\nport 2222\nproxycommand none\n", 2222, None);
+        check("port 22\nproxyjump gate.example.edu\n", 22, Some("the way goes through ProxyJump"));
+        check("proxycommand nc -X 5 %h %p\nport 23\n", 23, Some("the way goes through ProxyCommand"));
+    }
+
+    #[test]
+    fn what_only_ssh_can_follow_is_left_to_it() {
+        for (setting, name) in [("bindaddress 10.0.0.9", "BindAddress"), ("bindinterface ib0", "BindInterface")] {
+            check(setting, 22, Some(&format!("{name} is for ssh itself to follow")));
+        }
+        for value in ["true", "always", "yes"] {
+            let text = format!("canonicalizehostname {value}");
+            check(&text, 22, Some("CanonicalizeHostname is for ssh itself to follow"));
+        }
+        check("port 22\ncanonicalizehostname false\nbindaddress none\n", 22, None);
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("master");
+        let text = format!("port 22\ncontrolpath {}\n", path.display());
+        check(&text, 22, None);
+        let _master = std::os::unix::net::UnixListener::bind(&path).unwrap();
+        check(&text, 22, Some("ssh shares a connection that is there already (ControlPath)"));
+    }
+
+    #[test]
+    fn where_ssh_would_go_and_with_what_is_read() {
+        let said = "hostname 10.0.0.7\nhostkeyalias node7\naddressfamily inet6\ntcpkeepalive no\n";
+        let effective = Effective::read(said);
+        assert_eq!(effective.hostname.as_deref(), Some("10.0.0.7"));
+        assert_eq!(effective.key_alias.as_deref(), Some("node7"));
+        assert_eq!((effective.family, effective.keep_alive), (AddressFamily::V6, false));
+        assert!(effective.forwarded.is_empty());
+        let forwards = |text: &str| Effective::read(text).forwarded;
+        assert_eq!(forwards("forwardagent yes\nforwardx11 no\n"), ["ForwardAgent"]);
+        assert_eq!(forwards("forwardagent /run/agent\nforwardx11 yes\n"), ["ForwardAgent", "ForwardX11"]);
+        let silent = Effective::read("addressfamily any\n");
+        assert_eq!((silent.family, silent.keep_alive, silent.hostname), (AddressFamily::Any, true, None));
+    }
+
+    #[test]
+    fn what_makes_no_sense_means_port_22() {
+        for text in ["", "-G -- node1", "port", "portable 7"] {
+            check(text, 22, Some("ssh -G says nothing"));
+        }
+        for text in ["port x", "port 70000", "port 0"] {
+            check(text, 22, None);
+        }
+    }
+
+    #[test]
+    fn an_ssh_that_refuses_its_settings_is_left_to_say_so_itself() {
+        let effective = Effective::ask(OsStr::new("false"), &[], "node1");
+        assert_eq!(effective.alone.as_deref(), Some("ssh -G fails"));
+        let effective = Effective::ask(OsStr::new("/nonexistent/ssh"), &[], "node1");
+        assert_eq!(effective.alone.as_deref(), Some("ssh -G fails"));
+    }
+}

@@ -1,0 +1,191 @@
+//! How ssh gets the connection that was made for it: it is told a ProxyCommand, which is this program, and which passes
+//! the connection on (ProxyUseFdpass of ssh_config(5)). So the host that was tried is the one that is logged in to, and no
+//! sshd sees anybody come and leave.
+
+use std::env;
+use std::ffi::OsStr;
+use std::io::{self, Read};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use socket2::SockRef;
+
+use crate::cli::exit::{Exit, Failure};
+use crate::cmd::invocation::Program;
+use crate::cmd::ssh_config::for_ssh;
+use crate::os::handover;
+use crate::os::probe::{self, ProbeTarget};
+
+/// The shells that are known to say nothing of their own where they run one command, as they read no file first.
+const QUIET_SHELLS: [&str; 10] = ["sh", "bash", "dash", "ash", "busybox", "ksh", "ksh93", "mksh", "posh", "yash"];
+
+/// Another shell may read its files first, which takes a while; one that needs longer would hold up every ssh.
+const SHELL_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Most that is read of what it says: more than it should.
+const SAID_MAX: u64 = 1 << 10;
+
+/// The shell of an account that names none.
+const USUAL_SHELL: &str = "/bin/sh";
+
+/// A way on which a connection can reach ssh.
+pub(crate) struct Handover {
+    giver: handover::Giver,
+    starter: Child,
+    program: String,
+}
+
+impl Handover {
+    /// Prepares it; the reason where there is none.
+    pub fn prepare() -> Result<Self, String> {
+        let program = own_program().ok_or("this program's path cannot stand in a ProxyCommand")?;
+        let shell = PathBuf::from(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or(USUAL_SHELL.into()));
+        if !is_quiet(&shell, &program) {
+            return Err(format!("{} says more than the commands that it runs", shell.display()));
+        }
+        Self::start(program).map_err(|error| format!("a connection cannot be handed to ssh here ({error})"))
+    }
+
+    fn start(program: String) -> io::Result<Self> {
+        let (giver, listener) = handover::Giver::new()?;
+        // The shell ends at once: what it leaves behind is no child of the ssh that this process becomes. It is in a
+        // group of its own, so that Ctrl-C is for ssh alone.
+        let starter = Command::new(USUAL_SHELL)
+            .args(["-c", "\"$0\" ssh-config keep &", &program])
+            .stdin(Stdio::null())
+            .stdout(Stdio::from(listener))
+            .stderr(Stdio::null())
+            .current_dir("/")
+            .process_group(0)
+            .spawn()?;
+        Ok(Self { giver, starter, program })
+    }
+
+    /// Hands `connection` over; what ssh is to be told is a keyword and a value each.
+    pub fn give(self, connection: &TcpStream, keep_alive: bool) -> io::Result<[(&'static str, String); 2]> {
+        connection.set_nonblocking(false)?;
+        SockRef::from(connection).set_keepalive(keep_alive)?;
+        self.giver.give(connection.as_fd())?;
+        let command = format!("'{}' ssh-config take {} %h %p", self.program, self.giver.name);
+        Ok([("ProxyCommand", command), ("ProxyUseFdpass", "yes".to_owned())])
+    }
+}
+
+impl Drop for Handover {
+    /// The shell has ended by now; it may not be left for ssh, which knows nothing of it.
+    fn drop(&mut self) {
+        let _ = self.starter.wait();
+    }
+}
+
+/// This program, as a shell and ssh take it.
+fn own_program() -> Option<String> {
+    let program = env::current_exe().ok()?;
+    // A copy that is called smarterSSH takes no commands; whoever made it has the other one beside it.
+    let program = match Program::called(program.as_os_str()) {
+        Program::Peermon => program,
+        Program::SmarterSsh | Program::AutoMpigen => program.with_file_name(Program::Peermon.name()),
+    };
+    Some(for_ssh(&program).ok().filter(|_| program.exists())?.to_owned())
+}
+
+/// Whether `shell`, which ssh has run a ProxyCommand, writes nothing but what the command does.
+fn is_quiet(shell: &Path, program: &str) -> bool {
+    let name = shell.file_name().and_then(OsStr::to_str).unwrap_or_default();
+    if QUIET_SHELLS.contains(&name) && !(name == "bash" && bash_reads_a_file()) {
+        return shell.exists();
+    }
+    said_by(shell, &format!("exec '{program}' --version")).is_some_and(|said| said == own_version())
+}
+
+/// bash reads a file that a variable names, and ~/.bashrc where its input is a socket, as a ProxyCommand's is, and no other shell
+/// is around it.
+fn bash_reads_a_file() -> bool {
+    let value = |name| env::var(name).unwrap_or_default();
+    !value("BASH_ENV").is_empty()
+        || value("SHLVL").parse::<u32>().is_ok_and(|level| level < 1)
+        || value("SHLVL").is_empty()
+}
+
+fn own_version() -> String {
+    format!("peermon {}\n", env!("CARGO_PKG_VERSION"))
+}
+
+/// What `shell` writes where it runs `command` as ssh would have it do.
+fn said_by(shell: &Path, command: &str) -> Option<String> {
+    let (mut ours, its) = UnixStream::pair().ok()?;
+    let input = its.try_clone().ok()?;
+    let mut child = Command::new(shell)
+        .args(["-c", command])
+        .stdin(Stdio::from(OwnedFd::from(input)))
+        .stdout(Stdio::from(OwnedFd::from(its)))
+        .stderr(Stdio::null())
+        .spawn()
+        .ok()?;
+    ours.set_read_timeout(Some(SHELL_PATIENCE)).ok()?;
+    let mut said = String::new();
+    let heard = ours.by_ref().take(SAID_MAX).read_to_string(&mut said);
+    if heard.is_err() {
+        let _ = child.kill();
+    }
+    // Not waited for any longer than that: what writes on meets nobody.
+    drop(ours);
+    let ended = child.wait().ok()?;
+    (heard.is_ok() && ended.success()).then_some(said)
+}
+
+/// `peermon ssh-config keep`: has a connection until ssh takes it.
+pub(crate) fn keep() -> Result<Exit, Failure> {
+    // Nobody would read why not; who comes to take it makes a connection of its own then.
+    let kept = io::stdout().as_fd().try_clone_to_owned().and_then(handover::keep);
+    Ok(if kept.is_ok() { Exit::Done } else { Exit::Failed })
+}
+
+/// `peermon ssh-config take`, which ssh runs: passes the connection of this name on to it, or else a new one.
+pub(crate) fn take(name: &str, host: &str, port: u16) -> Result<Exit, Failure> {
+    let ssh = io::stdout();
+    if handover::take(name, ssh.as_fd()).is_ok() {
+        return Ok(Exit::Done);
+    }
+    let passed = connect(host, port).and_then(|connection| handover::pass(connection.as_fd(), ssh.as_fd()));
+    passed.map(|()| Exit::Done).map_err(|error| {
+        let what = format!("cannot connect to {host} port {port} ({error})");
+        Failure::new(Exit::Network, what, "does sshd run there? try again, for another host may be best now")
+    })
+}
+
+/// As the first one was made.
+fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
+    let target = ProbeTarget::At((host, port).to_socket_addrs()?.collect());
+    let outcome = probe::first_to_greet(1, |_| target.clone(), |_| {});
+    let connection = outcome.connection.ok_or(io::ErrorKind::ConnectionRefused)?;
+    connection.set_nonblocking(false)?;
+    Ok(connection)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_that_says_something_of_its_own_is_found_out() {
+        let folder = tempfile::tempdir().unwrap();
+        let shell = |text: &str| {
+            let path = folder.path().join("fish");
+            std::fs::write(&path, text).unwrap();
+            std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+            is_quiet(&path, "/bin/peermon")
+        };
+        let version = own_version();
+        assert!(shell(&format!("#!/bin/sh\nprintf '{version}'\n")));
+        assert!(!shell(&format!("#!/bin/sh\necho hello\nprintf '{version}'\n")));
+        assert!(!shell("#!/bin/sh\nexec cat\n"), "nobody writes to it");
+        assert!(!shell("#!/bin/sh\necho 'This account is not available.'\nexit 1\n"));
+        assert!(is_quiet(Path::new("/bin/sh"), "/bin/peermon") && !is_quiet(Path::new("/nonexistent/sh"), ""));
+    }
+}

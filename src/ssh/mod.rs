@@ -1,0 +1,11 @@
+//! Builds ssh command lines and connects to the chosen host.
+#![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
+
+pub mod candidates;
+pub mod command;
+pub mod devices;
+pub mod effective;
+pub mod handover;
+pub mod last_host;
+pub mod resolve;
+pub mod route;
