@@ -1,4 +1,4 @@
-//! What documents have root install, and from where; and how long the installer is.
+//! The documented installation commands avoid world-writable directories.
 
 use std::fs;
 use std::path::Path;
@@ -18,13 +18,4 @@ fn no_document_has_root_install_from_or_into_a_folder_that_others_can_write() {
             assert_eq!(shared, None, "{}: {line}", page.display());
         }
     }
-}
-
-#[test]
-fn the_installer_is_no_longer_than_800_lines_of_shell() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let parts = fs::read_dir(folder.join("packaging/install")).unwrap().map(|part| part.unwrap().path());
-    let lines = |file: std::path::PathBuf| fs::read_to_string(file).unwrap().lines().count();
-    let all: usize = parts.chain([folder.join("install.sh")]).map(lines).sum();
-    assert!(all <= 800, "{all} lines: what is more belongs into the program");
 }

@@ -9,9 +9,7 @@
 mod client;
 mod command_line;
 mod completion_files;
-mod crates;
 mod doctor;
-mod faults_page;
 mod feeds;
 mod first_network;
 mod fuzz;

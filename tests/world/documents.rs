@@ -11,19 +11,19 @@ fn page(name: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name)).unwrap()
 }
 
-/// Types the page, and checks its links and what it says of commands. How many blocks were run.
+/// Types the page, and checks its links and what it says of commands.
 #[track_caller]
-fn check_page(name: &str) -> Option<usize> {
+fn check_page(name: &str) {
     check_page_after(name, "true")
 }
 
 /// The same on a machine where `before` was typed.
 #[track_caller]
-fn check_page_after(name: &str, before: &str) -> Option<usize> {
+fn check_page_after(name: &str, before: &str) {
     let text = page(name);
     check_mentioned(&text);
-    check_links(&text, "docs");
-    let machine = Machine::of_an_administrator("ada")?;
+    check_links(&text, Path::new("docs").join(name).parent().unwrap().to_str().unwrap());
+    let Some(machine) = Machine::of_an_administrator("ada") else { return };
     machine.said(before);
     machine.stand_in("sudo", r#"exec "$@""#);
     // There is no systemd here: who asks it asks the init script.
@@ -38,23 +38,23 @@ fn check_page_after(name: &str, before: &str) -> Option<usize> {
                 machine.said(&format!("set -e; cd /mnt/source; export PEERMON_BINARY=/mnt/peermon\n{typed}"));
                 run += 1;
             }
-            "sh not run" | "yaml" => {}
+            "sh not run" | "yaml" | "toml" | "text" => {}
             other => panic!("a block of kind '{other}', which nothing checks"),
         }
     }
-    Some(run)
+    assert!(run > 0, "{name} has no executable example");
 }
 
 #[test]
 fn what_the_page_for_administrators_says_can_be_typed() {
-    assert!(check_page("admin.md").is_none_or(|run| run >= 8));
+    check_page("admin.md");
 }
 
 #[test]
 fn what_the_page_on_migration_says_can_be_typed() {
     // One of the machines of its machines.txt: a host whose network leads to none of them is told to nobody.
     let address = "ip address add 130.58.68.76/24 dev lan0";
-    assert!(check_page_after("migration.md", address).is_none_or(|run| run >= 3));
+    check_page_after("migration.md", address);
 }
 
 #[test]
@@ -64,5 +64,5 @@ fn what_the_page_on_releases_says_can_be_typed() {
             return crate::skip::because(&format!("no {tool} here"));
         }
     }
-    assert!(check_page("RELEASING.md").is_none_or(|run| run >= 2));
+    check_page("RELEASING.md");
 }

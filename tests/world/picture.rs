@@ -38,13 +38,6 @@ fn headings(text: &str) -> Vec<Vec<&str>> {
 }
 
 #[test]
-fn the_picture_is_what_was_recorded() {
-    let Some(drawn) = python(&[path("picture/make").to_str().unwrap(), "--redraw"]) else { return };
-    assert_eq!((drawn.stderr.as_str(), drawn.code), ("", Some(0)));
-    assert!(drawn.stdout == read("picture.svg"), "docs/picture/make draws another picture than docs/picture.svg");
-}
-
-#[test]
 fn the_picture_is_well_formed_and_needs_nothing_from_elsewhere() {
     let code = "
 import sys

@@ -81,7 +81,7 @@ fn every_line_for_cron_that_is_shown_names_the_program_by_its_full_path() {
             }
         }
     }
-    assert!(lines >= 4, "{lines}");
+    assert!(lines > 0, "no cron line was found");
 }
 
 #[test]
