@@ -1,13 +1,13 @@
-//! How a command ends: the codes that scripts rely on, and the two lines that a person reads.
+//! Exit codes and error messages.
 
 use std::fmt;
 use std::process::ExitCode;
 
-/// The exit codes of every command; they are promises to users.
+/// The exit codes of all commands. Scripts depend on their values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Exit {
-    /// Done; also: nothing to change.
+    /// Success, including when there was nothing to change.
     Done = 0,
     /// Any failure that has no code of its own.
     Failed = 1,
@@ -17,14 +17,13 @@ pub enum Exit {
     NoDaemon = 3,
     /// No eligible host, or fewer than `--min`.
     NobodyEligible = 4,
-    /// Not all that was asked for.
+    /// Partial success.
     NotAll = 5,
     /// Refused, or not authorised.
     Refused = 6,
     /// The network failed, or time ran out.
     Network = 7,
-    /// `ssh` only: any failure of ours where ssh would have been started; ssh's own codes end at 255, and its
-    /// failures are 255.
+    /// peermon failed before it could start the remote command. ssh reports its own failures as 255.
     InPlaceOfSsh = 125,
     /// `ssh` only: ssh cannot be run.
     SshNotRun = 126,
@@ -38,32 +37,30 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Why a command did not do what it was asked: one line that says what failed and what was tried, and one that
-/// says what to do.
+/// A command's error: what failed, and what to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The code that the process ends with.
     pub exit: Exit,
     /// What failed (what was tried), without the program's name.
     pub what: String,
-    /// What to do about it.
+    /// The next step, or empty if there is none to suggest.
     pub hint: String,
 }
 
 impl Failure {
-    /// A failure of this kind.
+    /// Creates an error with the given exit code.
     pub fn new(exit: Exit, what: impl fmt::Display, hint: impl fmt::Display) -> Self {
         Self { exit, what: what.to_string(), hint: hint.to_string() }
     }
 
-    /// The same for `parallel --limit`, which starts nothing more where that is 1, and ends a job that runs where it is 2.
+    /// Uses exit code 1, on which `parallel --limit` starts no more jobs. On 2 it would kill a running job.
     #[must_use]
     pub fn for_a_limit(self) -> Self {
         Self { exit: Exit::Failed, ..self }
     }
 
-    /// The same where ssh would have been started: one code for all, so that it can't be taken for the remote
-    /// command's own.
+    /// Uses exit code 125, so that the error is not mistaken for the remote command's status.
     #[must_use]
     pub fn in_place_of_ssh(self) -> Self {
         let exit = match self.exit {

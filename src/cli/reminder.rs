@@ -1,4 +1,4 @@
-//! What somebody should know who looks at a network, and not each time.
+//! Occasional warnings about the network, rate-limited through files in the user's state directory.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -12,8 +12,7 @@ use crate::os::{clock, new_file, privileges};
 
 const DAY: u64 = 24 * 60 * 60;
 
-/// That the network of this daemon is open, where it is and nobody was told today. Where it cannot be remembered that somebody
-/// was told, nobody is.
+/// Warns once a day that the network has no key. Stays silent if the time of the warning cannot be saved.
 pub(crate) fn of_an_open_network(client: &mut Client, environment: &Environment) -> Option<String> {
     let told = environment.state_folder.as_ref()?.join("peermon/told-open");
     let now = clock::wall_seconds();
@@ -23,13 +22,13 @@ pub(crate) fn of_an_open_network(client: &mut Client, environment: &Environment)
     let status = client.status().ok().filter(|status| !status.keyed)?;
     fs::create_dir_all(told.parent()?).and_then(|()| new_file::pass(&told, now.to_string())).ok()?;
     Some(format!(
-        "this network is open: whoever reaches UDP port {} can join it and tell it lies; peermon query --status says how to close it \
-         (you are told once a day)",
+        "this network is open: anyone who can reach UDP port {} can join it and send false metrics; \
+         run 'peermon query --status' to see how to add a key (shown once a day)",
         status.port
     ))
 }
 
-/// That some hosts are of an older version, which does not tell what others do: once, after the first upgrade.
+/// Warns once that some hosts run an older version that reports fewer metrics.
 pub(crate) fn of_silent_hosts(hosts: &[HostView], environment: &Environment) -> Option<String> {
     let living: Vec<&HostView> = hosts.iter().filter(|host| host.state.is_offered()).collect();
     let silent = living.iter().filter(|host| !Traits::are_told_by(host) && Gpus::of(host).is_none()).count();
@@ -42,15 +41,15 @@ pub(crate) fn of_silent_hosts(hosts: &[HostView], environment: &Environment) -> 
     }
     fs::create_dir_all(told.parent()?).and_then(|()| new_file::pass(&told, "")).ok()?;
     Some(format!(
-        "{silent} of {} hosts run an older peermon and tell nothing of GPUs, people and free space yet (you are told once)",
+        "{silent} of {} hosts run an older peermon and do not report GPUs, users or free disk space (shown once)",
         living.len()
     ))
 }
 
-/// Whether a day has passed, in a folder of one's own: under sudo it may be somebody else's.
+/// Whether a day has passed and this user owns the directory. Under sudo it may belong to another user.
 fn is_due(told: &Path, now: u64) -> bool {
     let owner = told.ancestors().skip(1).find_map(|folder| fs::metadata(folder).ok()).map(|folder| folder.uid());
     let last: Option<u64> = fs::read_to_string(told).ok().and_then(|last| last.parse().ok());
-    // A clock that was set back is no reason to be silent for longer.
+    // Setting the clock back must not suppress the warning.
     owner == Some(privileges::own_uid()) && last.is_none_or(|last| now.abs_diff(last) >= DAY)
 }

@@ -1,32 +1,33 @@
-//! What clap has to say, in the form that all our messages have.
+//! Converts clap's errors to peermon's message format.
 
-use clap::Error;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, Command, Error};
 
 use super::exit::{Exit, Failure};
+use crate::config::nearest;
 
-/// What a parse that gave no command comes to.
+/// The result of a command line that names no command to run.
 #[derive(Debug)]
 pub enum ParseOutcome {
-    /// Help or version, which was asked for.
+    /// The user asked for help or the version.
     Asked(Error),
-    /// Help that was not asked for: nothing was typed.
+    /// No arguments were given, so help goes to stderr.
     Nothing(Error),
-    /// A mistake.
+    /// A usage error.
     Mistake(Failure),
 }
 
-/// Sorts clap's errors. `helper` is what `--help` can be asked of.
+/// Classifies `error`. `command` is the innermost subcommand on the command line, and `path` is its full name.
 #[must_use]
-pub fn read(error: Error, helper: &str) -> ParseOutcome {
+pub fn read(error: Error, command: &Command, path: &str) -> ParseOutcome {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => ParseOutcome::Asked(error),
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => ParseOutcome::Nothing(error),
-        _ => ParseOutcome::Mistake(mistake(&error, helper)),
+        _ => ParseOutcome::Mistake(mistake(&error, command, path)),
     }
 }
 
-fn mistake(error: &Error, helper: &str) -> Failure {
+fn mistake(error: &Error, command: &Command, path: &str) -> Failure {
     let context = |kind| error.get(kind).map(text).filter(|text| !text.is_empty());
     let argument = context(ContextKind::InvalidArg).unwrap_or_default();
     let value = context(ContextKind::InvalidValue).unwrap_or_default();
@@ -36,10 +37,10 @@ fn mistake(error: &Error, helper: &str) -> Failure {
             format!("unknown command '{}'", context(ContextKind::InvalidSubcommand).unwrap_or_default())
         }
         ErrorKind::InvalidValue if value.is_empty() => format!("a value is missing after {argument}"),
-        ErrorKind::InvalidValue => format!("'{value}' is no value for {argument}"),
+        ErrorKind::InvalidValue => format!("invalid value '{value}' for {argument}"),
         ErrorKind::ValueValidation => {
             let why = std::error::Error::source(error).map_or(String::new(), ToString::to_string);
-            // What has a picture below it says there what was typed.
+            // A multi-line error already quotes the value, with a marker under the error.
             if let Some((first, picture)) = why.split_once('\n') {
                 format!("{argument}: {first}\n{picture}")
             } else if why.contains(&value) {
@@ -49,31 +50,52 @@ fn mistake(error: &Error, helper: &str) -> Failure {
             }
         }
         ErrorKind::ArgumentConflict => match context(ContextKind::PriorArg) {
-            Some(prior) if prior == argument => format!("{argument} is there twice"),
-            Some(prior) => format!("{argument} does not go with {prior}"),
-            None => format!("{argument} does not go with the other options"),
+            Some(prior) if prior == argument => format!("{argument} cannot be used more than once"),
+            Some(prior) => format!("{argument} cannot be used with {prior}"),
+            None => format!("{argument} cannot be used with the other options"),
         },
         ErrorKind::MissingRequiredArgument if argument.contains(", ") => format!("{argument} are missing"),
         ErrorKind::MissingRequiredArgument => format!("{argument} is missing"),
-        // Rare ones, in clap's own words: the first line, without its "error:".
+        // Use the first line of clap's message for the rare kinds.
         _ => {
             let rendered = error.to_string();
-            let first = rendered.lines().next().unwrap_or("wrong usage");
+            let first = rendered.lines().next().unwrap_or("invalid usage");
             first.strip_prefix("error: ").unwrap_or(first).to_owned()
         }
     };
-    let meant = [ContextKind::SuggestedSubcommand, ContextKind::SuggestedArg, ContextKind::SuggestedValue]
-        .into_iter()
-        .find_map(context);
-    let hint = match (meant, context(ContextKind::ValidValue)) {
-        (Some(meant), _) => format!("did you mean '{meant}'? {helper} --help lists all there is"),
-        (None, Some(valid)) => format!("it takes {valid}"),
-        (None, None) => format!("{helper} --help lists all there is"),
+    let suggestion = match error.kind() {
+        ErrorKind::InvalidSubcommand => {
+            let visible = command.get_subcommands().filter(|found| !found.is_hide_set());
+            let names = visible.flat_map(Command::get_name_and_visible_aliases).collect();
+            suggest(&context(ContextKind::InvalidSubcommand).unwrap_or_default(), names).map(str::to_owned)
+        }
+        ErrorKind::UnknownArgument => argument.strip_prefix("--").and_then(|typed| {
+            let visible = command.get_arguments().filter(|found| !found.is_hide_set());
+            let names = visible.filter_map(Arg::get_long).chain(["help"]).collect();
+            suggest(typed, names).map(|name| format!("--{name}"))
+        }),
+        _ => context(ContextKind::SuggestedValue),
+    };
+    let hint = match (suggestion, context(ContextKind::ValidValue)) {
+        (Some(suggestion), _) => format!("did you mean '{suggestion}'?"),
+        (None, Some(valid)) => format!("use one of: {valid}"),
+        (None, None) => format!("see '{path} --help'"),
     };
     Failure::new(Exit::Usage, what, hint)
 }
 
-/// One value, or several with commas between. Of an argument only its flag, without the value's name.
+/// The name that `typed` abbreviates or misspells. Stricter than clap, which suggests `--port` for `--sort`.
+fn suggest<'a>(typed: &str, mut names: Vec<&'a str>) -> Option<&'a str> {
+    let typed = typed.to_lowercase();
+    names.retain(|name| name.chars().next() == typed.chars().next());
+    if let [only] = names.iter().filter(|name| name.starts_with(&typed)).collect::<Vec<_>>()[..] {
+        return Some(only);
+    }
+    // Two edits turn a short word into an unrelated one: `stop` into `show`.
+    nearest(&typed, &names).filter(|name| typed.len() > 5 || strsim::osa_distance(&typed, name) <= 1)
+}
+
+/// Joins the values with commas, dropping the value name from `--flag <VALUE>`.
 fn text(value: &ContextValue) -> String {
     let flag = |text: &String| text.split(" <").next().unwrap_or(text).to_owned();
     match value {

@@ -1,4 +1,4 @@
-//! The same question once, or again and again (`--watch`).
+//! Prints a query's result once or repeatedly (`--watch`).
 
 use std::fmt::Write;
 use std::path::Path;
@@ -11,23 +11,23 @@ use super::console::Console;
 use super::exit::{Exit, Failure};
 use crate::os::new_file;
 
-/// An answer, as it is shown.
+/// The rendered result of one query.
 #[derive(Clone, Debug, Default)]
 pub struct Picture {
     /// For stdout.
     pub text: String,
-    /// `--explain`: for people, in several lines.
+    /// The output of `--explain`, for stderr.
     pub explanation: String,
-    /// For people, and no obstacle.
+    /// Warnings for stderr.
     pub warnings: Vec<String>,
-    /// What is missing of what was asked for; the text is shown all the same.
+    /// The error to report if the result is incomplete. The text is still printed.
     pub shortfall: Option<Failure>,
 }
 
 /// Lines of a terminal whose size is not known.
 const HEIGHT_DEFAULT: usize = 24;
 
-/// Shows one picture.
+/// Prints one result.
 pub fn once(look: impl Fn() -> Result<Picture, Failure>, console: &Console) -> Result<Exit, Failure> {
     let picture = look()?;
     picture.warnings.iter().for_each(|warning| console.warn(warning));
@@ -36,8 +36,7 @@ pub fn once(look: impl Fn() -> Result<Picture, Failure>, console: &Console) -> R
     picture.shortfall.map_or(Ok(Exit::Done), Err)
 }
 
-/// Shows a picture after each pause, until somebody ends it. The first question must be answered; a daemon that is
-/// away later is waited for.
+/// Prints a result every `pause` until interrupted. Only a failure of the first query is fatal.
 pub fn for_ever(
     look: impl Fn() -> Result<Picture, Failure>,
     pause: Duration,
@@ -54,8 +53,7 @@ pub fn for_ever(
     }
 }
 
-/// Keeps the file at `path` as the answer is, for programs that read it again when it changes: they never see half of it, and where
-/// nobody is found they keep what they have.
+/// Replaces the file at `path` atomically whenever the result changes. An empty result leaves it as it is.
 pub fn into_file(
     look: impl Fn() -> Result<Picture, Failure>,
     pause: Option<Duration>,
@@ -66,7 +64,7 @@ pub fn into_file(
     let mut was_answered = false;
     loop {
         let picture = look().or_else(|failure| match pause {
-            // A daemon that is away later is waited for.
+            // After the first result, wait for the daemon to return.
             Some(_) if was_answered => Ok(Picture { shortfall: Some(failure), ..Picture::default() }),
             _ => Err(failure),
         })?;
@@ -74,7 +72,7 @@ pub fn into_file(
         if !picture.text.is_empty() && picture.text != written {
             new_file::replace(path, &picture.text).map_err(|error| {
                 let what = format!("cannot write {} ({error})", path.display());
-                Failure::new(Exit::Failed, what, "is there such a folder, and room, and may you write there?")
+                Failure::new(Exit::Failed, what, "check that the directory exists, is writable and has free space")
             })?;
             written = picture.text;
         }
@@ -91,17 +89,17 @@ pub fn into_file(
     }
 }
 
-/// What was shown so far.
+/// The state of a repeating display.
 #[derive(Debug)]
 pub(crate) struct Screen {
     is_terminal: bool,
-    /// The words for people that were last written to stderr: they are not repeated with every picture.
+    /// The last diagnostics written to stderr, so that a refresh does not repeat them.
     said: Vec<String>,
     is_first: bool,
 }
 
 impl Screen {
-    /// Nothing was shown yet.
+    /// Creates an empty display.
     pub fn of(console: &Console) -> Self {
         Self { is_terminal: console.is_terminal(), said: Vec::new(), is_first: true }
     }
@@ -138,8 +136,7 @@ impl Screen {
         }
     }
 
-    /// On a terminal: over the last picture, without a flicker. Lines are cut at the right edge by the terminal, at the
-    /// lower one here; `notes` are always seen.
+    /// Redraws the terminal without flicker. The text is cut to fit; `notes` are always visible.
     pub fn draw(&mut self, text: &str, notes: &[String], console: &Console) -> Result<(), Failure> {
         let height = terminal_size().map_or(HEIGHT_DEFAULT, |(_, Height(rows))| rows.into());
         let frame = frame(text, notes, height);
@@ -148,7 +145,7 @@ impl Screen {
     }
 }
 
-/// The picture as a terminal of `height` lines takes it.
+/// Renders one frame for a terminal of `height` lines.
 fn frame(text: &str, notes: &[String], height: usize) -> String {
     let lines: Vec<&str> = text.lines().collect();
     // The last line stays free for the cursor.

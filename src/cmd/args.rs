@@ -1,4 +1,4 @@
-//! What can be typed: definitions only. Man pages and completions are made from these.
+//! The top-level command line. Man pages and completions are generated from these definitions.
 
 use clap::{ArgAction, Parser, Subcommand};
 
@@ -26,11 +26,10 @@ use super::ssh::args::{SshArgs, SshConfigArgs};
 use super::top::args::TopArgs;
 use super::upgrade_check::args::UpgradeCheckArgs;
 
-/// Every host of a lab knows how busy all the others are, with no server.
+/// Find and use idle hosts in a Linux lab, with no central server
 #[derive(Debug, Parser)]
 #[command(name = "peermon", version, disable_help_subcommand = true, arg_required_else_help = true)]
 #[command(disable_version_flag = true)]
-#[command(after_help = "`peermon -p 1288 ...` without a command is `peermon daemon -p 1288 ...`.")]
 pub struct Cli {
     /// Print the version
     #[arg(short = 'v', short_alias = 'V', long, action = ArgAction::Version)]
@@ -43,59 +42,60 @@ pub struct Cli {
 /// The commands of the one binary.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Tell the other hosts how busy this one is, and keep the table of all
+    /// Monitor this host and exchange metrics with its peers
     Daemon(Box<DaemonArgs>),
-    /// Print the table: who is there, and who has room
+    /// List available hosts, best first
+    #[command(alias = "list")]
     Query(Box<QueryArgs>),
-    /// All machines on one screen
+    /// Show a live view of all hosts
     Top(TopArgs),
-    /// The table for browsers, Prometheus and HAProxy
+    /// Serve a dashboard, a JSON API and Prometheus metrics
     Serve(ServeArgs),
-    /// The last day of a host, also of one that is dead
+    /// Show a host's recent metrics, even if it is down
     History(HistoryArgs),
-    /// Who joined, left, died, was drained and came back, and when
+    /// List when hosts joined, left, failed or were drained
     Events(EventsArgs),
-    /// The hosts as Ansible's inventory
+    /// Print an Ansible inventory
     Inventory(InventoryArgs),
-    /// All that is known of one host
+    /// Show the details of one host
     Show(ShowArgs),
     /// Log in to the best host
     Ssh(Box<SshArgs>),
-    /// Let `ssh lab`, scp, rsync and git go to the best host by themselves
+    /// Make 'ssh lab', scp, rsync and git use the best host
     SshConfig(SshConfigArgs),
     /// Write an MPI host file of the best hosts
     Mpigen(Box<MpigenArgs>),
     /// Point a DNS name to the best hosts
     DnsUpdate(Box<DnsUpdateArgs>),
-    /// Have hosts take no work, and say why
+    /// Stop sending new work to hosts
     Drain(DrainArgs),
-    /// Have them take work again
+    /// Return drained hosts to service
     Undrain(UndrainArgs),
-    /// A private network over a list of hosts, through ssh and without root
+    /// Deploy a private network over ssh, without root
     Net(NetArgs),
     /// Read, change or check peermon.toml
     Settings(SettingsArgs),
-    /// For service managers: reads GPUs, and tells the daemon
+    /// Run sensors and report to the daemon (internal)
     #[command(hide = true)]
     Sense(SenseArgs),
-    /// For install.sh
+    /// Run a step of install.sh (internal)
     #[command(hide = true)]
     Setup(SetupArgs),
-    /// Make a key that closes a network
+    /// Generate a shared cluster key
     Keygen(KeygenArgs),
-    /// Let another machine into this network: prints a short code for it
+    /// Print a code that lets another host join this network
     Invite(InviteArgs),
-    /// Bring this machine into a network, with the code that peermon invite prints there
+    /// Join a network with a code from 'peermon invite'
     Join(JoinArgs),
-    /// Say what is wrong here, and how to fix it
+    /// Diagnose problems and suggest fixes
     Doctor(DoctorArgs),
-    /// Print what has a shell complete the words of all this
+    /// Generate shell completions
     Completions(CompletionsArgs),
-    /// Which hosts run which version, and what a mixture means
+    /// List the versions in use and check their compatibility
     UpgradeCheck(UpgradeCheckArgs),
-    /// Any number of hosts in virtual time: what a larger lab would be like
+    /// Simulate a network of any size
     Simulate(Box<SimulateArgs>),
-    /// Try everything: real daemons with invented loads on this machine
+    /// Start a demo network on this machine
     Demo(DemoArgs),
 }
 

@@ -1,4 +1,4 @@
-//! One executable, three names: which command was meant.
+//! Multicall dispatch: finds the command from the program name and the arguments.
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -20,18 +20,18 @@ pub enum Program {
     AutoMpigen,
 }
 
-/// What stands alone as the first argument asks `peermon` itself; everything else that begins with `-` is, as in PeerMon 1.1,
-/// for the daemon.
+/// Options that apply to `peermon` itself when given alone. Any other leading option starts the daemon, as in PeerMon
+/// 1.1.
 const LONE_OPTIONS: [&str; 5] = ["-h", "--help", "-v", "-V", "--version"];
 
-/// What Ansible calls, as a link: nobody types it.
+/// The name of the link that Ansible runs as an inventory script.
 const INVENTORY: &str = "peermon-inventory";
 
 impl Program {
-    /// All there are.
+    /// All program names.
     pub const ALL: [Self; 3] = [Self::Peermon, Self::SmarterSsh, Self::AutoMpigen];
 
-    /// As it is spelled.
+    /// The canonical spelling.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -41,7 +41,7 @@ impl Program {
         }
     }
 
-    /// The one that `name` means, in any letter case, and with the ending that PeerMon 1.1's own had.
+    /// Matches `name` in any letter case, with or without PeerMon 1.1's `.py` suffix.
     fn of_name(name: &OsStr) -> Option<Self> {
         let is = |program: &Self| {
             let ours = program.name();
@@ -50,18 +50,18 @@ impl Program {
         Self::ALL.into_iter().find(is)
     }
 
-    /// The one as which the executable at `path` runs; `peermon` for every name that is not ours.
+    /// The program that the executable at `path` runs as. Unknown names run as `peermon`.
     #[must_use]
     pub fn called(path: &OsStr) -> Self {
         Path::new(path).file_name().and_then(Self::of_name).unwrap_or(Self::Peermon)
     }
 
-    /// What can be typed after it.
+    /// The program's command-line definition.
     #[must_use]
     pub fn command(self) -> clap::Command {
         let all = with_version(Cli::command(), Self::Peermon.name());
         let subcommand = match self {
-            Self::Peermon => return all,
+            Self::Peermon => return super::help::grouped(all),
             Self::SmarterSsh => "ssh",
             Self::AutoMpigen => "mpigen",
         };
@@ -70,7 +70,7 @@ impl Program {
     }
 }
 
-/// The same, in which every command says the version of `program`.
+/// Adds `--version` to `command` and all its subcommands.
 fn with_version(command: clap::Command, program: &'static str) -> clap::Command {
     let has_one = command.get_arguments().any(|argument| argument.get_id() == "version");
     let command = command.version(env!("CARGO_PKG_VERSION")).display_name(program).disable_version_flag(true);
@@ -79,18 +79,18 @@ fn with_version(command: clap::Command, program: &'static str) -> clap::Command 
     if has_one { command } else { command.arg(version) }
 }
 
-/// The word that asks for help, before what help is wanted of.
+/// The first word of `peermon help COMMAND`.
 const HELP: &str = "help";
 
-/// What was typed, by whichever name.
+/// A normalised command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invocation {
     /// The name.
     pub program: Program,
-    /// What came after it; with the command that was left out where it was.
+    /// The arguments, including an implied subcommand.
     pub arguments: Vec<OsString>,
-    /// The name by which it was called, where that says nothing and no command does.
-    pub stranger: Option<OsString>,
+    /// The program name, if it is unknown and no subcommand was given.
+    pub unknown_name: Option<OsString>,
 }
 
 impl Invocation {
@@ -110,11 +110,11 @@ impl Invocation {
         // Ansible runs a script that it is given, and adds options.
         if name == INVENTORY {
             arguments.insert(0, "inventory".into());
-            return Self { program: Program::Peermon, arguments, stranger: None };
+            return Self { program: Program::Peermon, arguments, unknown_name: None };
         }
-        // By a name that is none of ours nobody means a daemon.
-        let stranger = (program.is_none() && is_option && !is_lone).then(|| name.to_owned());
-        let mut invocation = Self { program: program.unwrap_or(Program::Peermon), arguments, stranger };
+        // Never start a daemon implicitly under an unknown name.
+        let unknown_name = (program.is_none() && is_option && !is_lone).then(|| name.to_owned());
+        let mut invocation = Self { program: program.unwrap_or(Program::Peermon), arguments, unknown_name };
         invocation.spell_out_help();
         if invocation.places_work() {
             invocation.spell_out_ips();
@@ -125,7 +125,7 @@ impl Invocation {
     /// `peermon help ssh` means `peermon ssh --help`, and so does `peermon help smarterSSH`.
     fn spell_out_help(&mut self) {
         let asks = self.arguments.first().is_some_and(|first| first == HELP);
-        // A file may be called so.
+        // `help` may be the name of a host file.
         if !asks || self.program != Program::Peermon && self.arguments.len() > 1 {
             return;
         }
@@ -144,7 +144,7 @@ impl Invocation {
         self.program != Program::Peermon || matches!(typed, Some("ssh" | "mpigen"))
     }
 
-    /// Whether ssh would have been started, had there been no mistake.
+    /// Whether a valid command line would have started ssh.
     #[must_use]
     pub fn would_become_ssh(&self) -> bool {
         let typed = self.arguments.first().and_then(|first| first.to_str());
@@ -167,7 +167,7 @@ impl Invocation {
         }
     }
 
-    /// What messages begin with: the program, and its command where it has one.
+    /// The prefix of messages: the program and its subcommand, if any.
     #[must_use]
     pub fn title(&self) -> String {
         let name = self.program.name();
@@ -175,16 +175,16 @@ impl Invocation {
             self.arguments.first().and_then(|first| first.to_str()).filter(|_| self.program == Program::Peermon);
         let known = typed.filter(|typed| Cli::command().find_subcommand(typed).is_some());
         match known {
-            // Nobody else calls it.
+            // Only the installer runs `setup`.
             Some("setup") => "install.sh".to_owned(),
             Some(command) => format!("{name} {command}"),
             None => name.to_owned(),
         }
     }
 
-    /// Of what `--help` says most about what was typed: the program with its command and that one's own.
+    /// The innermost subcommand on the command line, and its full name.
     #[must_use]
-    pub fn helper(&self) -> String {
+    pub fn innermost(&self) -> (clap::Command, String) {
         let mut command = self.program.command();
         let mut title = self.program.name().to_owned();
         for typed in &self.arguments {
@@ -192,7 +192,7 @@ impl Invocation {
             title = format!("{title} {}", next.get_name());
             command = next.clone();
         }
-        title
+        (command, title)
     }
 
     /// The command with its arguments.
@@ -216,7 +216,7 @@ mod tests {
         let words = |text: &str| text.split_whitespace().map(OsString::from).collect::<Vec<_>>();
         let invocation = Invocation::of(words(typed));
         assert_eq!((invocation.program, invocation.arguments), (program, words(arguments)), "{typed}");
-        assert_eq!(invocation.stranger, None, "{typed}");
+        assert_eq!(invocation.unknown_name, None, "{typed}");
     }
 
     #[test]
@@ -239,7 +239,7 @@ mod tests {
         for name in ["peermon-old", "smarterssh2", "foo", "peermon.bak", "smarterSSH.pyc", ""] {
             for typed in ["-p", "-c", "-ips", "--detach"] {
                 let invocation = Invocation::of([name, typed, "1"].map(OsString::from));
-                assert_eq!(invocation.stranger, Some(name.into()), "{name:?} {typed}");
+                assert_eq!(invocation.unknown_name, Some(name.into()), "{name:?} {typed}");
             }
         }
     }

@@ -1,9 +1,8 @@
-//! What the man pages say beyond the options: descriptions, examples, exit codes, files, variables. The examples stand below
-//! `--help` too.
+//! The index of man pages, the top-level page and the sections that pages share. `--help` shows the examples too.
 
 use std::fmt::Write;
 
-/// A man page, as far as the parser's definitions do not say it.
+/// The parts of a man page that do not come from the argument definitions.
 #[derive(Clone, Copy, Debug)]
 pub struct Page {
     /// As in `man peermon-query`.
@@ -16,12 +15,12 @@ pub struct Page {
     pub see_also: &'static [&'static str],
 }
 
-/// A heading and what stands under it.
+/// A titled list of terms.
 #[derive(Clone, Copy, Debug)]
 pub struct Section {
     /// In capitals.
     pub title: &'static str,
-    /// What is set off, and what is said of it.
+    /// Terms and their descriptions.
     pub items: &'static [(&'static str, &'static str)],
 }
 
@@ -31,7 +30,7 @@ pub fn page(name: &str) -> Option<&'static Page> {
     PAGES.iter().find(|page| page.name == name)
 }
 
-/// The examples of a page, as they stand below `--help`.
+/// Formats a page's examples for `--help`.
 #[must_use]
 pub fn examples(name: &str) -> String {
     let sections = page(name).map_or(&[][..], |page| page.sections);
@@ -87,19 +86,19 @@ pub const PAGES: &[Page] = &[
 const PEERMON: Page = Page {
     name: "peermon",
     description: &[
-        "Every host runs a daemon (peermon-daemon(1)). Each daemon measures how busy its own host is, tells the others straight, and \
-         keeps a table of what it has heard. There is no server and no leader. Commands ask the daemon of the host that they are \
-         typed on.",
-        "Called as smarterSSH or autoMPIgen, in any letter case, it is peermon ssh or peermon mpigen. Options without a command, as in \
-         peermon -p 1288 -c, are those of the daemon.",
+        "Every host runs a daemon (peermon-daemon(1)) that measures its load and exchanges metrics with its peers. There is no \
+         server or leader. Commands query the daemon on the local host.",
+        "When run as smarterSSH or autoMPIgen, in any letter case, the program acts as peermon ssh or peermon mpigen. Options \
+         without a command start the daemon, as in peermon -p 1288 -c. peermon list is an alias of peermon query.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon daemon --user", "a private network, as whoever starts it"),
-                ("peermon query", "who is there, and who has room"),
-                ("ssh $(peermon query -n 1)", "to the best host"),
+                ("peermon daemon --user --detach", "Start a daemon without root"),
+                ("peermon query -n 3 --mem-free 8G", "List the best three hosts with 8 GiB of free memory"),
+                ("peermon ssh", "Log in to the best host"),
+                ("peermon run --gpu 1 -- python train.py", "Run a job on the next free GPU"),
             ],
         },
         EXIT_STATUS,
@@ -126,13 +125,13 @@ const PEERMON: Page = Page {
 pub(super) const EXIT_STATUS: Section = Section {
     title: "EXIT STATUS",
     items: &[
-        ("0", "Done. Also where nobody reads the output to its end."),
-        ("1", "Any other failure, as a full disk."),
-        ("2", "Wrong usage or settings."),
+        ("0", "Success, or the reader closed the output pipe."),
+        ("1", "Any other failure, such as a full disk."),
+        ("2", "Invalid usage or configuration."),
         ("3", "No daemon answers."),
         ("4", "No host is eligible, or fewer than --min."),
         ("5", "With --strict: fewer hosts than -n."),
-        ("6", "Refused: what answers belongs to somebody who is not trusted."),
+        ("6", "Permission denied, or the daemon belongs to an untrusted user."),
         ("7", "The network failed."),
     ],
 };
@@ -140,22 +139,22 @@ pub(super) const EXIT_STATUS: Section = Section {
 pub(super) const CLIENT_ENVIRONMENT: Section = Section {
     title: "ENVIRONMENT",
     items: &[
-        ("PEERMON_CLIENT_PORT", "As -p."),
-        ("PEERMON_SOCKET", "As --socket."),
-        ("PEERMON_POLICY", "As --policy."),
-        ("PEERMON_CONFIG_DIR", "Where the host's own settings lie, instead of /etc/peermon."),
-        ("NO_COLOR", "No colour on terminals."),
+        ("PEERMON_CLIENT_PORT", "Default for -p."),
+        ("PEERMON_SOCKET", "Default for --socket."),
+        ("PEERMON_POLICY", "Default for --policy."),
+        ("PEERMON_CONFIG_DIR", "System configuration directory (default /etc/peermon)."),
+        ("NO_COLOR", "Disable colour."),
     ],
 };
 
-/// Of a client that chooses no hosts.
+/// The environment of commands that do not select hosts.
 pub(super) const DAEMON_ENVIRONMENT: Section = Section {
     title: "ENVIRONMENT",
     items: &[
-        ("PEERMON_CLIENT_PORT", "As -p."),
-        ("PEERMON_SOCKET", "As --socket."),
-        ("PEERMON_CONFIG_DIR", "Where the host's own settings lie, instead of /etc/peermon."),
-        ("NO_COLOR", "No colour on terminals."),
+        ("PEERMON_CLIENT_PORT", "Default for -p."),
+        ("PEERMON_SOCKET", "Default for --socket."),
+        ("PEERMON_CONFIG_DIR", "System configuration directory (default /etc/peermon)."),
+        ("NO_COLOR", "Disable colour."),
     ],
 };
 
@@ -164,12 +163,12 @@ pub(super) const CLIENT_FILES: Section = Section {
     items: &[
         (
             "~/.config/peermon/peermon.toml, /etc/peermon/peermon.toml",
-            "Settings; what the first one says counts. peermon-daemon(1) lists the keys.",
+            "Settings. The user's file takes precedence. peermon-daemon(1) lists the keys.",
         ),
         (
             "$XDG_RUNTIME_DIR/peermon/PORT.sock, ~/.local/state/peermon/HOST/PORT.sock, /tmp/peermon-UID/PORT.sock, /run/peermon/PORT.sock, 127.0.0.1:PORT",
-            "Where the daemon of client port PORT (1981) is looked for, in this order. Only one that runs as root, as user peermon or as \
-             whoever asks is believed; another one is named and passed over. --socket believes what it is told.",
+            "The daemon's sockets for client port PORT (default 1981), in search order. A daemon is trusted only if it runs as \
+             root, as the peermon user or as you; any other is reported and skipped. --socket bypasses this check.",
         ),
     ],
 };

@@ -1,7 +1,7 @@
-//! Arguments in, exit code out; the only printer.
+//! The subcommands and their dispatch.
 //!
-//! A command is a struct in [`args`], a file with a `run` that takes it and a [`Console`], and a line in `run`. The man
-//! page and the completions follow from the struct.
+//! Each command has a directory with its arguments (`args.rs`), handler (`mod.rs`) and manual text (`manual.rs`). Man
+//! pages and completions are generated from them.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_macros,
@@ -15,6 +15,7 @@ mod demo;
 mod dns_update;
 pub mod doctor;
 mod drain;
+mod help;
 mod history;
 mod inventory;
 mod invite;
@@ -56,7 +57,7 @@ pub fn main() -> ExitCode {
     let console = Console::new(invocation.title());
     let mut starts = None;
     let result = match invocation.parse() {
-        _ if invocation.stranger.is_some() => Err(stranger(&invocation)),
+        _ if invocation.unknown_name.is_some() => Err(unknown_name(&invocation)),
         Ok(command) => {
             starts = daemon::failed_starts(&command);
             run(command, &console)
@@ -105,13 +106,13 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
     }
 }
 
-/// By another name it could be anything.
-fn stranger(invocation: &Invocation) -> Failure {
-    let name = invocation.stranger.clone().unwrap_or_default();
+/// The error for options without a subcommand under an unknown program name.
+fn unknown_name(invocation: &Invocation) -> Failure {
+    let name = invocation.unknown_name.clone().unwrap_or_default();
     let typed: Vec<_> = invocation.arguments.iter().take(1).map(|typed| typed.to_string_lossy()).collect();
-    let what = format!("called '{}', it cannot know whose option {} is", name.to_string_lossy(), typed.concat());
-    let hint =
-        "its names are peermon, smarterSSH and autoMPIgen; by any other say the command first, as in daemon -p 1288";
+    let what =
+        format!("unknown program name '{}': a command is required before {}", name.to_string_lossy(), typed.concat());
+    let hint = "give the command first, as in 'daemon -p 1288', or name the program peermon, smarterSSH or autoMPIgen";
     Failure::new(Exit::Usage, what, hint)
 }
 
@@ -120,9 +121,10 @@ fn is_for_a_limit(word: &OsString) -> bool {
     word.as_encoded_bytes().starts_with(b"--check-limit")
 }
 
-/// Help and version, or what was wrong.
+/// Prints help or the version, or returns the usage error.
 fn explain(error: clap::Error, invocation: &Invocation, console: &Console) -> Result<Exit, Failure> {
-    match usage::read(error, &invocation.helper()) {
+    let (command, path) = invocation.innermost();
+    match usage::read(error, &command, &path) {
         usage::ParseOutcome::Asked(help) => {
             let help = match console.style() {
                 crate::render::Style::Colour => help.render().ansi().to_string(),

@@ -52,6 +52,28 @@ fn an_unknown_command_is_named_with_the_nearest_one() {
 }
 
 #[test]
+fn suggestions_are_visible_and_related() {
+    for typed in ["setu", "sens", "stop", "kill", "net agen", "doctor --sort"] {
+        let outcome = Place::new().run(typed);
+        assert!(outcome.code == Some(2) && !outcome.stderr.contains("did you mean"), "{typed}: {outcome:?}");
+    }
+    check_refused("dns", 2, "unknown command", "did you mean 'dns-update'?");
+    check_refused("net stauts", 2, "unknown command", "did you mean 'status'?");
+    assert_eq!(ask(&FakeDaemon::knowing(vec![host("a")]), "list").stdout, "a\n");
+}
+
+#[test]
+fn help_lists_each_visible_command_once() {
+    let help = Place::new().run("--help").stdout;
+    for command in peermon::cmd::invocation::Program::Peermon.command().get_subcommands() {
+        let listed = help.matches(&format!("\n  {} ", command.get_name())).count();
+        assert_eq!(listed, usize::from(!command.is_hide_set()), "{}", command.get_name());
+    }
+    let order = ["Everyday use:", "  top ", "Running work:", "  ssh ", "Administration:", "  drain ", "Examples:"];
+    assert!(order.map(|text| help.find(text).unwrap()).is_sorted(), "{help}");
+}
+
+#[test]
 fn a_port_out_of_range_is_refused_with_the_range() {
     for port in ["0", "65535", "70000", "x", "-1", "1.5"] {
         check_refused(
@@ -75,8 +97,8 @@ fn a_number_of_hosts_is_a_whole_number_from_1_up() {
 #[test]
 fn other_values_are_refused_in_words_that_show_them() {
     for (arguments, what) in [
-        ("query --policy best", "'best' is no value for --policy"),
-        ("query --output xml", "'xml' is no value for --output"),
+        ("query --policy best", "invalid value 'best' for --policy"),
+        ("query --output xml", "invalid value 'xml' for --output"),
         ("query --cpu-delta -1", "'-1' is not a difference"),
         ("query --mem-delta 5X", "'5X' is not an amount of memory"),
         ("query --max-age soon", "'soon' is not a number of seconds"),
@@ -98,12 +120,12 @@ fn other_values_are_refused_in_words_that_show_them() {
 fn options_that_contradict_each_other_are_named() {
     for (arguments, what) in [
         ("query -c --policy mem", "--policy mem and -c, -m or -r say two things"),
-        ("query --json --output csv", "--json does not go with --output"),
+        ("query --json --output csv", "--json cannot be used with --output"),
         ("query --fold --json", "--fold"),
-        ("query --status --all", "--status does not go with --all"),
-        ("query --status -c", "--status does not go with --cpu"),
+        ("query --status --all", "--status cannot be used with --all"),
+        ("query --status -c", "--status cannot be used with --cpu"),
         ("query -p 5 --socket x", "--socket"),
-        ("query --all --all", "--all is there twice"),
+        ("query --all --all", "--all cannot be used more than once"),
     ] {
         check_refused(arguments, 2, what, "");
     }
@@ -199,7 +221,7 @@ fn output_to_a_full_disk_is_an_error() {
     ] {
         let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
         let output = Place::new().peermon(arguments).stdout(full).output().unwrap();
-        check_failure(&output.into(), 1, "cannot write the output (No space left on device", "make room");
+        check_failure(&output.into(), 1, "cannot write the output (No space left on device", "disk space");
     }
 }
 
@@ -274,7 +296,7 @@ fn by_a_name_that_is_none_of_ours_it_is_no_daemon() {
         for typed in ["-ips -n 5", "-c", "-p 1288 -u", "--detach"] {
             let outcome =
                 Outcome::from(place.program("timeout", "10").arg(&link).args(typed.split(' ')).output().unwrap());
-            check_failure(&outcome, 2, &format!("called '{name}', it cannot know whose option"), "smarterSSH");
+            check_failure(&outcome, 2, &format!("unknown program name '{name}'"), "smarterSSH");
         }
         let outcome = Outcome::from(place.program(&link, "query").output().unwrap());
         check_failure(&outcome, 3, "peermon query: no daemon answers", "");
@@ -360,5 +382,5 @@ fn a_defect_of_ours_is_two_lines_and_exit_1() {
         .output()
         .unwrap();
     let outcome = Outcome { stdout: String::new(), ..output.into() };
-    check_failure(&outcome, 1, "peermon: a defect in peermon itself: the reason\\nof it (", "report this line");
+    check_failure(&outcome, 1, "peermon: internal error: the reason\\nof it (", "report this line");
 }

@@ -49,7 +49,7 @@ fn a_key_is_never_written_over_an_existing_file() {
 fn a_key_into_a_full_stdout_is_an_error() {
     let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
     let outcome = Place::new().peermon("keygen").stdout(full).output().unwrap().into();
-    check_failure(&outcome, 1, "cannot write the output", "make room");
+    check_failure(&outcome, 1, "cannot write the output", "disk space");
 }
 
 #[test]

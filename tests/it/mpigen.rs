@@ -285,7 +285,7 @@ fn wrong_usage_leaves_the_file_as_it_was() {
         ("mpigen -n x hosts", "whole number from 1 up"),
         ("mpigen -s 0 hosts", "whole number from 1 up"),
         ("mpigen -s 100000 hosts", "more than 65536"),
-        ("mpigen -q -s 2 hosts", "does not go with"),
+        ("mpigen -q -s 2 hosts", "cannot be used with"),
         ("mpigen -x hosts", "-x lets -n count CPUs, so it goes with both -n and -q"),
         ("mpigen -x -n 4 hosts", "it goes with both -n and -q"),
         ("mpigen --exact hosts", "missing"),

@@ -272,7 +272,7 @@ fn fields_are_listed_and_a_misspelt_one_is_recognised() {
     check_failure(
         &Place::new().run("query --fields nmae"),
         2,
-        "'nmae' is no value for --fields",
+        "invalid value 'nmae' for --fields",
         "did you mean 'name'?",
     );
     check_failure(&Place::new().run("query --output names --fields name"), 2, "--fields does not go with", "csv");

@@ -45,7 +45,7 @@ fn after_the_upgrade_of_some_hosts_a_person_is_told_once_how_many_tell_less() {
     let place = Place::new();
     let is_told = |hosts: &[HostView]| {
         let said = look(&place, &FakeDaemon::knowing(hosts.to_vec()), "query");
-        said.contains("2 of 3 hosts run an older peermon and tell nothing of GPUs, people and free space yet")
+        said.contains("2 of 3 hosts run an older peermon and do not report GPUs")
     };
     assert_eq!([&older[..], &mixed[2..], &mixed, &mixed].map(is_told), [false, false, true, false]);
 }

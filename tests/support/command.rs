@@ -118,13 +118,14 @@ pub fn ask(daemon: &FakeDaemon, arguments: &str) -> Outcome {
     Place::new().ask(daemon, arguments)
 }
 
-/// Checks that a command fails with these two lines and nothing on stdout.
+/// Checks that a command fails with this error and hint, and nothing on stdout. An empty `hint` makes it optional.
 #[track_caller]
 pub fn check_failure(outcome: &Outcome, code: i32, what: &str, hint: &str) {
     let Outcome { stdout, stderr, code: found } = outcome;
     let lines: Vec<&str> = stderr.lines().collect();
-    assert!(lines.len() == 2 && lines[0].contains(what), "expected '{what}', found {outcome:?}");
-    let said = lines[1].strip_prefix("hint: ").unwrap_or_else(|| panic!("no hint: {outcome:?}"));
+    assert!(matches!(lines.len(), 1 | 2) && lines[0].contains(what), "expected '{what}', found {outcome:?}");
+    let said =
+        lines.get(1).map_or("", |line| line.strip_prefix("hint: ").unwrap_or_else(|| panic!("no hint: {outcome:?}")));
     assert!(said.contains(hint), "expected '{hint}', found {outcome:?}");
     assert_eq!((stdout.as_str(), *found), ("", Some(code)), "{outcome:?}");
 }

@@ -8,7 +8,7 @@ use crate::cmd::manual;
 #[derive(Clone, Copy, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-completions"))]
 pub struct CompletionsArgs {
-    /// Whose they are
+    /// Generate completions for this shell
     #[arg(value_name = "SHELL", value_enum)]
     pub shell: Shell,
 }

@@ -5,13 +5,16 @@ use crate::cmd::manual::{Page, Section};
 pub const COMPLETIONS: Page = Page {
     name: "peermon-completions",
     description: &[
-        "For a program that was copied or came with pip; install.sh and packages put these files where shells look.",
+        "Use this command if you copied the program or installed it with pip. install.sh and the packages already install completions.",
     ],
     sections: &[Section {
         title: "EXAMPLES",
         items: &[
-            ("source <(peermon completions bash)", "in ~/.bashrc; with zsh in ~/.zshrc, below compinit"),
-            ("peermon completions fish >~/.config/fish/conf.d/peermon.fish", "fish reads it at its start"),
+            (
+                "source <(peermon completions bash)",
+                "Add this to ~/.bashrc; for zsh, add the equivalent to ~/.zshrc after compinit",
+            ),
+            ("peermon completions fish >~/.config/fish/conf.d/peermon.fish", "Install completions for fish"),
         ],
     }],
     see_also: &["peermon(1)"],

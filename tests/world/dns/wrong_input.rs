@@ -44,7 +44,7 @@ fn numbers_out_of_range_are_refused() {
         ("--ttl 1h", "'1h' is not a time to live"),
         ("--hysteresis -5", "'-5' is not a percentage"),
         ("--min 0", "'0' is not a whole number from 1 up"),
-        ("--family 5", "'5' is no value for --family"),
+        ("--family 5", "invalid value '5' for --family"),
         ("--only-network 10.0.0.0/33", "is neither an address, a prefix"),
     ] {
         check(&updater, &format!("--zone lab.test {arguments}"), 2, what, "");
@@ -91,7 +91,7 @@ fn keys_that_are_weak_or_no_keys_are_refused_and_never_shown() {
     check_failure(&outcome, 2, "--key-file takes the name of a file, not the key", "only you can read");
     assert!(!outcome.stderr.contains(&SECRET[..8]), "{outcome:?}");
     for arguments in ["--key-file a --local-key", "--local-key=a --key-file b"] {
-        check(&updater, &format!("--zone lab.test {arguments}"), 2, "does not go with", "");
+        check(&updater, &format!("--zone lab.test {arguments}"), 2, "cannot be used with", "");
     }
 }
 

@@ -169,7 +169,7 @@ fn a_key_file_that_cannot_be_used_is_refused_with_what_fixes_it() {
 
 /// What is said of a value, and the option it stands behind.
 fn complaint(what: &str, option: &str) -> String {
-    format!("peermon daemon: {what} ({option})\nhint: peermon daemon --help lists all there is\n")
+    format!("peermon daemon: {what} ({option})\nhint: see 'peermon daemon --help'\n")
 }
 
 #[test]
