@@ -5,7 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-use nix::sys::statvfs::{FsFlags, Statvfs, statvfs};
+use nix::sys::statvfs::{Statvfs, statvfs};
+use procfs::process::MountInfo;
 
 use super::machine::{ThisMachine, read};
 use crate::os::tool;
@@ -66,8 +67,7 @@ impl BuiltInCheck {
             Self::Sshd => greets(SocketAddr::from((Ipv4Addr::LOCALHOST, SSH_PORT))),
             Self::Disk => full(&["/", "/tmp"]),
             Self::ReadOnly => {
-                let is_so = volume("/")?.flags().contains(FsFlags::ST_RDONLY);
-                Ok(is_so.then(|| "/ is read-only".to_owned()))
+                read_only_root(&read(&machine.proc.join("self/mountinfo")).ok_or("cannot read mountinfo")?)
             }
             Self::Gpu => Err("the daemon knows it".to_owned()),
             Self::Swap => thrashes(&read(&machine.proc.join("pressure/memory")).ok_or("the kernel tells no pressure")?),
@@ -100,6 +100,15 @@ fn volume(path: &str) -> Result<Statvfs, String> {
     statvfs(Path::new(path)).map_err(|errno| format!("{path} does not say: {errno}"))
 }
 
+/// Reads the superblock options. The mount's own flags, and so `statvfs`, always report read-only under systemd's
+/// `ProtectSystem=strict`. After an error, ext4 in recent kernels shows `emergency_ro` instead of `ro`.
+fn read_only_root(mountinfo: &str) -> CheckOutcome {
+    let mut mounts = mountinfo.lines().filter_map(|line| MountInfo::from_line(line).ok());
+    let root = mounts.rfind(|mount| mount.mount_point == Path::new("/")).ok_or("mountinfo does not list /")?;
+    let is_read_only = ["ro", "emergency_ro"].iter().any(|option| root.super_options.contains_key(*option));
+    Ok(is_read_only.then(|| "/ is read-only".to_owned()))
+}
+
 fn full(paths: &[&str]) -> CheckOutcome {
     for path in paths {
         let volume = volume(path)?;
@@ -125,6 +134,18 @@ mod tests {
     use std::thread;
 
     use super::*;
+
+    #[test]
+    fn readonly_follows_the_superblock() {
+        let check = |options: &str| {
+            let others = "1 1 0:2 / / rw - rootfs rootfs rw\n30 22 7:0 / /snap/a ro - squashfs /dev/loop0 ro";
+            read_only_root(&format!("{others}\n22 1 8:1 / / ro,nosuid - ext4 /dev/sda1 {options}\n"))
+        };
+        assert_eq!(check("rw,errors=remount-ro"), Ok(None));
+        assert!(check("ro,errors=remount-ro").unwrap().is_some());
+        assert!(check("rw,emergency_ro").unwrap().is_some());
+        assert!(read_only_root("").is_err());
+    }
 
     #[test]
     fn an_sshd_that_refuses_or_does_not_greet_is_found() {
