@@ -10,6 +10,7 @@
 mod clients;
 mod core;
 mod files;
+mod hints;
 mod log;
 mod net;
 mod notify;
@@ -38,6 +39,7 @@ use crate::os::restarts::FailedStarts;
 use crate::os::{privileges, shell};
 
 pub use files::{FilesError, keyring_in, machines_in, trusted, valid_ips_in};
+pub(crate) use hints::{files_hint, settings_hint};
 pub use net::address::{PlaceError, wish};
 pub use net::seeds::look_up_within;
 pub use sensors::helper::{CHECKS_FOLDER, ENDS_WITH_STDIN};

@@ -1,15 +1,23 @@
 //! Deploys a private network over ssh, for `peermon net`.
+//!
+//! Each step of [`up`], [`status`], [`down`] and [`logs`] is one ssh session per host ([`remote`]). `bootstrap.sh` installs
+//! and starts the [`agent`] there, which speaks [`protocol`]. [`store`] holds the key and the host list.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
 pub mod agent;
+pub mod down;
 pub mod error;
+pub mod fleet;
 pub mod host_profile;
+pub mod logs;
 pub mod parallel;
 pub mod ports;
 pub mod programs;
 pub mod protocol;
 pub mod remote;
+pub mod status;
 pub mod store;
+pub mod up;
 
 /// Of this program: the version that is copied, and that an agent has.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");

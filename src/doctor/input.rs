@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::timeout::unless_it_hangs;
 use crate::client::{Candidate, Client, ClientError, Daemon, HostTable, Port};
-use crate::cmd::doctor::args::DoctorArgs;
 use crate::config::client::{ClientLayer, VariableError, read_files};
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::FileError;
@@ -107,14 +106,13 @@ pub(crate) struct FilePaths {
 
 impl CheckInput {
     /// Asks the daemon that is wanted, which begins to look for others, and finds its files.
-    pub fn collect(args: &DoctorArgs) -> Result<(Self, Option<Client>), VariableError> {
+    pub fn collect(target: ClientLayer, private: bool) -> Result<(Self, Option<Client>), VariableError> {
         let environment = Environment::of_process();
         let (client_files, client_settings) = match read_files(&environment) {
             Ok((files, odd)) => (files, Ok(odd)),
             Err(error) => (FileSettings::default(), Err(error)),
         };
-        let said = ClientLayer { port: args.client.port, socket: args.client.socket.clone() };
-        let wanted = Daemon::settle(said, &environment, &client_files.client)?;
+        let wanted = Daemon::settle(target, &environment, &client_files.client)?;
         let (running, client) = match ask(&wanted, &environment) {
             Ok((running, client)) => (Ok(running), Some(client)),
             Err(error) => (Err(error), None),
@@ -126,7 +124,7 @@ impl CheckInput {
             (Some(checkup), _) if checkup.private => Realm::User,
             (Some(_), _) => Realm::System,
             (None, Ok(running)) => realm_of(&running.at),
-            (None, Err(_)) => realm_to_look_at(args, &environment),
+            (None, Err(_)) => realm_to_look_at(private, &environment),
         };
         let uid = trusted.and_then(|running| processes::uid_of(running.status.pid));
         let usual_uid = || match realm {
@@ -274,13 +272,13 @@ fn realm_of(at: &Candidate) -> Realm {
 }
 
 /// Without a daemon: the host's own network, unless there is only a private one.
-fn realm_to_look_at(args: &DoctorArgs, environment: &Environment) -> Realm {
+fn realm_to_look_at(private: bool, environment: &Environment) -> Realm {
     let is_there = |realm| {
         let paths = DaemonPaths::of(realm, environment);
         paths.is_some_and(|paths| paths.settings.parent().is_some_and(Path::exists))
     };
     let only_private = privileges::own_uid() != 0 && !is_there(Realm::System) && is_there(Realm::User);
-    if args.user || only_private { Realm::User } else { Realm::System }
+    if private || only_private { Realm::User } else { Realm::System }
 }
 
 impl FilePaths {

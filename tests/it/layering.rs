@@ -52,7 +52,7 @@ const ARROWS: &[(&str, Kind, &[&str])] = &[
     (
         "doctor",
         Kind::Shell,
-        &["client", "cmd", "config", "daemon", "facts", "gossip", "model", "os", "render", "sense", "session", "ssh"],
+        &["client", "config", "daemon", "facts", "gossip", "model", "os", "render", "sense", "session", "ssh"],
     ),
     ("web", Kind::Shell, &["client", "facts", "model", "placement", "render"]),
     ("tui", Kind::Shell, &["client", "cmd", "facts", "model", "placement", "render"]),

@@ -14,13 +14,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::daemon::files_hint;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
 use crate::client::{HostTable, Port};
 use crate::config::paths::Realm;
-use crate::daemon::{self, FilesError};
+use crate::daemon::{self, FilesError, files_hint};
 use crate::model::{Checkup, DaemonStatus, HostState};
 use crate::os::secret::{self, SecretError};
 use crate::os::{clock, entropy, privileges, shell};

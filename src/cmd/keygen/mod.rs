@@ -7,12 +7,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::daemon::files_hint;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::paths::Realm;
 use crate::config::{DaemonSource, Environment, FileSettings, FileSource};
-use crate::daemon::{self, FilesError};
+use crate::daemon::{self, FilesError, files_hint};
 use crate::os::secret::SecretError;
 use crate::os::{entropy, new_file, privileges};
 use crate::session::{Keyring, new_key_file};

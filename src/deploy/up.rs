@@ -5,22 +5,21 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::args::{AddArgs, ReachArgs, UpArgs};
-use super::{ASK_MAX, ask_all, complain, existing, not_all, reach};
+use super::error::{Trouble, WORDS_MAX};
+use super::fleet::{ASK_MAX, SshOptions, ask_all, complain, existing, not_all};
+use super::host_profile::{HostProfile, is_older};
+use super::ports::{Ports, RequestedPorts};
+use super::programs::Programs;
+use super::protocol::{AgentAnswer, AgentRequest, NamedHost, NetDaemon, Saying, WantedDaemon};
+use super::remote::{RemoteRequest, SshTransport};
+use super::store::{NetFolder, SavedNetwork};
+use super::{VERSION, parallel};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, Daemon};
 use crate::config::Environment;
 use crate::config::machines::Machine;
-use crate::config::ssh_hosts::{self, SSH_HOSTS_MAX, SshHost};
-use crate::deploy::error::{Trouble, WORDS_MAX};
-use crate::deploy::host_profile::{HostProfile, is_older};
-use crate::deploy::ports::{Ports, RequestedPorts};
-use crate::deploy::programs::Programs;
-use crate::deploy::protocol::{AgentAnswer, AgentRequest, NamedHost, NetDaemon, Saying, WantedDaemon};
-use crate::deploy::remote::{RemoteRequest, SshTransport};
-use crate::deploy::store::{NetFolder, SavedNetwork};
-use crate::deploy::{VERSION, parallel};
+use crate::config::ssh_hosts::{SSH_HOSTS_MAX, SshHost};
 use crate::render::{OTHERS_LINE_MAX, excerpt};
 
 /// Longest session that may copy the program: 3 MiB over a line of a megabit take half a minute, and a daemon has ten seconds to
@@ -37,31 +36,27 @@ const MACHINES: usize = 32;
 const USUAL_FOLDER: &str = "~/.local/share/peermon/net";
 
 /// `peermon net up`
-pub(super) fn up(args: &UpArgs, console: &Console) -> Result<Exit, Failure> {
+pub(crate) fn up(
+    hosts: &[SshHost],
+    ports: RequestedPorts,
+    ssh: &SshOptions,
+    console: &Console,
+) -> Result<Exit, Failure> {
     let folder = NetFolder::of_user()?;
-    let mut hosts = args.hosts.clone();
-    if let Some(file) = &args.file {
-        let read = ssh_hosts::read(file);
-        hosts.extend(read.map_err(|error| Failure::new(Exit::Usage, error, "one host a line: node1, or ada@node1"))?);
-    }
-    let names_some = !args.hosts.is_empty() || args.file.is_some();
-    if names_some && hosts.is_empty() {
-        return Err(no_hosts("the list of hosts is empty"));
-    }
     if hosts.is_empty() && folder.network()?.hosts.is_empty() {
         return Err(no_hosts("no hosts are given, and there is no network yet"));
     }
-    bring_up(&folder, &hosts, RequestedPorts { gossip: args.port, client: args.client_port }, &args.reach, console)
+    bring_up(&folder, hosts, ports, ssh, console)
 }
 
 /// `peermon net add`
-pub(super) fn add(args: &AddArgs, console: &Console) -> Result<Exit, Failure> {
+pub(crate) fn add(hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let folder = NetFolder::of_user()?;
     existing(&folder)?;
-    bring_up(&folder, &args.hosts, RequestedPorts::default(), &args.reach, console)
+    bring_up(&folder, hosts, RequestedPorts::default(), ssh, console)
 }
 
-fn no_hosts(what: &str) -> Failure {
+pub(crate) fn no_hosts(what: &str) -> Failure {
     Failure::new(Exit::Usage, what, "peermon net up node1 node2, or -f FILE with one host a line")
 }
 
@@ -99,15 +94,15 @@ fn bring_up(
     folder: &NetFolder,
     wanted: &[SshHost],
     wish: RequestedPorts,
-    reach_args: &ReachArgs,
+    ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
     let turn = folder.take_turn()?;
     let mut network = folder.network()?;
-    let hosts = all_hosts(&network, wanted, reach_args.user.as_deref())?;
-    let reach = reach(reach_args, &network, console)?;
-    if !reach_args.ssh_args.is_empty() {
-        network.ssh_args = remembered(&reach_args.ssh_args)?;
+    let hosts = all_hosts(&network, wanted, ssh.user.as_deref())?;
+    let reach = ssh.transport(&network);
+    if !ssh.ssh_args.is_empty() {
+        network.ssh_args = remembered(&ssh.ssh_args)?;
     }
     let mut failed: Vec<(SshHost, Trouble)> = Vec::new();
 

@@ -1,14 +1,13 @@
 //! `peermon net status`: who is up, and what each daemon says.
 
-use super::args::StatusArgs;
-use super::{ASK_MAX, ask_all, existing, failures, not_all, reach};
+use super::error::Trouble;
+use super::fleet::{ASK_MAX, SshOptions, ask_all, existing, failures, not_all};
+use super::protocol::{AgentAnswer, AgentRequest, Saying};
+use super::remote::{RemoteReply, RemoteRequest};
+use super::store::NetFolder;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::ssh_hosts::SshHost;
-use crate::deploy::error::Trouble;
-use crate::deploy::protocol::{AgentAnswer, AgentRequest, Saying};
-use crate::deploy::remote::{RemoteReply, RemoteRequest};
-use crate::deploy::store::NetFolder;
 use crate::render::net::{NetRow, Standing, network as table};
 
 impl Saying {
@@ -29,9 +28,9 @@ impl Saying {
 }
 
 /// Asks all hosts of the network.
-pub(super) fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
+pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let network = existing(&NetFolder::of_user()?)?;
-    let reach = reach(&args.reach, &network, console)?;
+    let reach = ssh.transport(&network);
     let request = RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, ASK_MAX);
     let asked = ask_all(&network.hosts, &request, &reach, "asking", console)?;
     let rows: Vec<NetRow> = asked.iter().map(|(host, answer)| row(host, answer, asked.len() == 1)).collect();

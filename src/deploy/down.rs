@@ -1,27 +1,26 @@
 //! `peermon net down`: ends the daemons, and takes away what they leave.
 
-use super::args::DownArgs;
-use super::{ASK_MAX, ask_all, complain, failures, not_all, reach};
+use super::fleet::{ASK_MAX, SshOptions, ask_all, complain, failures, not_all};
+use super::protocol::{AgentAnswer, AgentRequest};
+use super::remote::{RemoteReply, RemoteRequest};
+use super::store::NetFolder;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::ssh_hosts::SshHost;
-use crate::deploy::protocol::{AgentAnswer, AgentRequest};
-use crate::deploy::remote::{RemoteReply, RemoteRequest};
-use crate::deploy::store::NetFolder;
 
 /// Ends the daemons of the network, or those of some hosts, which are no longer in it then.
-pub(super) fn run(args: &DownArgs, console: &Console) -> Result<Exit, Failure> {
+pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let folder = NetFolder::of_user()?;
-    if folder.network()?.hosts.is_empty() && args.hosts.is_empty() {
+    if folder.network()?.hosts.is_empty() && only.is_empty() {
         console.say("there is no network");
         return Ok(Exit::Done);
     }
     let turn = folder.take_turn()?;
     // Whoever had the turn before may have changed it.
     let mut network = folder.network()?;
-    let reach = reach(&args.reach, &network, console)?;
-    let named = args.hosts.iter().map(|host| network.meant(&host.clone().or_as(args.reach.user.as_deref())));
-    let hosts: Vec<SshHost> = if args.hosts.is_empty() { network.hosts.clone() } else { named.collect() };
+    let reach = ssh.transport(&network);
+    let named = only.iter().map(|host| network.meant(&host.clone().or_as(ssh.user.as_deref())));
+    let hosts: Vec<SshHost> = if only.is_empty() { network.hosts.clone() } else { named.collect() };
     for host in hosts.iter().filter(|host| !network.hosts.contains(host)) {
         console.say(format_args!("{host} is not in the network"));
     }
@@ -32,7 +31,7 @@ pub(super) fn run(args: &DownArgs, console: &Console) -> Result<Exit, Failure> {
         complain(console, host, trouble);
     }
     let has_failed = |host: &SshHost| failed.iter().any(|(other, _)| *other == host);
-    if !args.hosts.is_empty() {
+    if !only.is_empty() {
         network.hosts.retain(|host| !hosts.contains(host) || has_failed(host));
         folder.keep(&network)?;
     }
@@ -52,7 +51,7 @@ pub(super) fn run(args: &DownArgs, console: &Console) -> Result<Exit, Failure> {
     if let Some(failure) = not_all(&failed, hosts.len(), hint) {
         return Err(failure);
     }
-    if args.purge {
+    if purge {
         // Only now: hosts may share the program, and it ends the daemons.
         let asked = ask_all(&hosts, &RemoteRequest::new(&AgentRequest::Purge, ASK_MAX), &reach, "tidying", console)?;
         let failed = failures(&asked);

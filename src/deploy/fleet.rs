@@ -1,0 +1,95 @@
+//! Sends one request to many hosts and reports the ones that failed.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use super::error::Trouble;
+use super::parallel;
+use super::remote::{RemoteReply, RemoteRequest, SshTransport};
+use super::store::{NetFolder, SavedNetwork};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::config::ssh_hosts::SshHost;
+use crate::config::values::Count;
+
+/// Sessions at a time where nothing is said: two cores do so many key exchanges in a second.
+const JOBS: usize = 16;
+
+/// Most of them: each is a process and two pipes.
+const JOBS_MAX: usize = 128;
+
+/// Longest session that only asks. A host that swaps takes its time.
+pub(super) const ASK_MAX: Duration = Duration::from_secs(40);
+
+/// The ssh options of one invocation.
+pub(crate) struct SshOptions {
+    pub program: OsString,
+    /// The login name for hosts that are given without one.
+    pub user: Option<String>,
+    /// If empty, the arguments saved with the network apply.
+    pub ssh_args: Vec<OsString>,
+    pub jobs: Option<Count>,
+}
+
+impl SshOptions {
+    pub(super) fn transport(&self, network: &SavedNetwork) -> SshTransport {
+        let saved = || network.ssh_args.iter().map(OsString::from).collect();
+        SshTransport {
+            program: self.program.clone(),
+            args: if self.ssh_args.is_empty() { saved() } else { self.ssh_args.clone() },
+            jobs: self.jobs.map_or(JOBS, |Count(jobs)| (jobs as usize).min(JOBS_MAX)),
+        }
+    }
+}
+
+/// The network that was brought up; a failure where there is none.
+pub(super) fn existing(folder: &NetFolder) -> Result<SavedNetwork, Failure> {
+    let network = folder.network()?;
+    if network.hosts.is_empty() {
+        return Err(Failure::new(Exit::Usage, "there is no network yet", "peermon net up HOSTS… makes one"));
+    }
+    Ok(network)
+}
+
+/// A host that was asked, and what came of it.
+type HostOutcome<'a> = (&'a SshHost, Result<RemoteReply, Trouble>);
+
+/// Asks all of `hosts` the same. `what` is done, as a person sees it. A failure where ssh cannot be run: then it is none of a host.
+pub(super) fn ask_all<'a>(
+    hosts: &'a [SshHost],
+    request: &RemoteRequest,
+    reach: &SshTransport,
+    what: &str,
+    console: &Console,
+) -> Result<Vec<HostOutcome<'a>>, Failure> {
+    let asked = parallel::each(hosts, reach.jobs, (console, what), |host| reach.ask(host, request));
+    if let Some(trouble) =
+        asked.iter().filter_map(|answer| answer.as_ref().err()).find(|trouble| trouble.is_everywhere())
+    {
+        return Err(Failure::new(Exit::Failed, trouble.what(), trouble.hint(&hosts[0])));
+    }
+    Ok(hosts.iter().zip(asked).collect())
+}
+
+/// Those of `asked` that failed.
+pub(super) fn failures<'a>(asked: &'a [HostOutcome<'a>]) -> Vec<(&'a SshHost, &'a Trouble)> {
+    asked.iter().filter_map(|(host, answer)| Some((*host, answer.as_ref().err()?))).collect()
+}
+
+/// Says what failed on `host`.
+pub(super) fn complain(console: &Console, host: &SshHost, trouble: &Trouble) {
+    console.fail(&Failure::new(Exit::NotAll, format_args!("{host}: {}", trouble.what()), trouble.hint(host)));
+}
+
+/// How a command ends in which these hosts, of so many, failed for these reasons: none is reached, or not all did it.
+pub(super) fn not_all(failed: &[(&SshHost, &Trouble)], all: usize, hint: &str) -> Option<Failure> {
+    if failed.is_empty() {
+        return None;
+    }
+    let unreached = failed.iter().filter(|(_, trouble)| trouble.is_unreached()).count();
+    let exit = if unreached == all { Exit::Network } else { Exit::NotAll };
+    let names: Vec<String> = failed.iter().map(|(host, _)| host.to_string()).collect();
+    let what =
+        format!("{} of {all} {} failed: {}", failed.len(), if all == 1 { "host" } else { "hosts" }, names.join(", "));
+    Some(Failure::new(exit, what, hint))
+}
