@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{CLIENT_VERSION, PLACEMENTS_MAX, REFUSAL_MAX, REPLY_MAX, REQUEST_MAX};
 pub use super::table::{PresentRow, WrittenRow};
-use super::{claim, table};
+use super::{claim, first_release, table};
 use crate::codec::check_unique;
 use crate::codec::{Fault, Reader, Writer};
 
@@ -267,6 +267,16 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
     let (kind, fields) = open_body(body)?;
     match kind {
         reply::REFUSED => fields.read(1, |reader| Ok(Reply::Refused(reader.plain_text(REFUSAL_MAX)?.to_owned()))),
+        reply::HOSTS if fields.count == table::FIRST_RELEASE_FIELDS => {
+            fields.read(table::FIRST_RELEASE_FIELDS, table::read_first_release).map(Reply::Hosts)
+        }
+        // In the first release these two start with a string and a boolean; later releases start with a map.
+        reply::STATUS if fields.reader.clone().text().is_ok() => {
+            fields.read(first_release::STATUS_FIELDS, first_release::read_status).map(Box::new).map(Reply::Status)
+        }
+        reply::CHECKUP if fields.reader.is_bool() => {
+            fields.read(first_release::CHECKUP_FIELDS, first_release::read_checkup).map(Box::new).map(Reply::Checkup)
+        }
         reply::HOSTS => fields.read(table::FIELDS, |reader| Ok(Reply::Hosts(table::read(reader)?))),
         reply::STATUS => fields.read(1, |reader| Ok(Reply::Status(reader.object()?))),
         reply::PLACED => fields.read(0, |_| Ok(Reply::Placed)),

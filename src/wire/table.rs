@@ -15,6 +15,10 @@ pub(super) const FIELDS: usize = 6;
 const ROW_FIELDS: usize = 17;
 const HANGING_FIELDS: usize = 2;
 
+/// The first release (e0050a6) sends a prefix of the reply's fields and of each row's.
+pub(super) const FIRST_RELEASE_FIELDS: usize = 5;
+const FIRST_RELEASE_ROW_FIELDS: usize = 15;
+
 pub(super) fn write<H>(out: &mut Writer, table: &HostTable<H>, write_row: impl Fn(&mut Writer, &H)) {
     out.id(table.own);
     out.uint(table.interval_hundredths);
@@ -26,16 +30,27 @@ pub(super) fn write<H>(out: &mut Writer, table: &HostTable<H>, write_row: impl F
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> Result<HostTable, Fault> {
+    let table = read_hosts(reader, |reader| reader.row(ROW_FIELDS, read_row))?;
+    Ok(HostTable { hanging: read_hanging(reader)?, ..table })
+}
+
+pub(super) fn read_first_release(reader: &mut Reader<'_>) -> Result<HostTable, Fault> {
+    read_hosts(reader, |reader| reader.row(FIRST_RELEASE_ROW_FIELDS, read_base_row))
+}
+
+fn read_hosts<'a>(
+    reader: &mut Reader<'a>,
+    read_host: impl FnMut(&mut Reader<'a>) -> Result<HostView, Fault>,
+) -> Result<HostTable, Fault> {
     let own = reader.id()?;
     let interval_hundredths = reader.uint()?;
     let isolated = reader.bool()?;
     let up_seconds = reader.uint()?;
-    let hosts = reader.list(HOSTS_MAX, |reader| reader.row(ROW_FIELDS, read_row))?;
+    let hosts = reader.list(HOSTS_MAX, read_host)?;
     if hosts.windows(2).any(|pair| pair[0].id >= pair[1].id) {
         return Err(Fault::OutOfRange);
     }
-    let hanging = read_hanging(reader)?;
-    Ok(HostTable { own, interval_hundredths, isolated, up_seconds, hosts, hanging })
+    Ok(HostTable { own, interval_hundredths, isolated, up_seconds, hosts, hanging: Vec::new() })
 }
 
 fn write_hanging(out: &mut Writer, hanging: &[Hanging]) {
@@ -139,6 +154,12 @@ pub(super) fn write_row(out: &mut Writer, host: &HostView) {
 }
 
 fn read_row(reader: &mut Reader<'_>) -> Result<HostView, Fault> {
+    let base = read_base_row(reader)?;
+    Ok(HostView { not_offered: reader.bool()?, further: read_further(reader)?, ..base })
+}
+
+/// Reads the fields that every release sends.
+fn read_base_row(reader: &mut Reader<'_>) -> Result<HostView, Fault> {
     let id = reader.id()?;
     let name = reader.name()?;
     let addresses = reader.list(1 + NETWORK_ADDRESSES_MAX, Reader::address)?;
@@ -161,8 +182,8 @@ fn read_row(reader: &mut Reader<'_>) -> Result<HostView, Fault> {
         collector: reader.bool()?,
         labels: reader.list(LABELS_MAX, Reader::label)?,
         software: reader.software()?,
-        not_offered: reader.bool()?,
-        further: read_further(reader)?,
+        not_offered: false,
+        further: Further::default(),
     })
 }
 

@@ -44,7 +44,12 @@ pub fn reply(bytes: &[u8]) -> bool {
     // What serde reads has many forms.
     if !matches!(reply, Reply::Status(_) | Reply::Checkup(_) | Reply::Past(_)) {
         check_canonical(bytes);
-        assert!(body.len() <= bytes.len());
+        // A first-release table (an array of 7) gains one field, and two in each row, when it is re-encoded.
+        let growth = match &reply {
+            Reply::Hosts(table) if bytes[0] == 0x87 => 1 + 2 * table.hosts.len(),
+            _ => 0,
+        };
+        assert!(body.len() <= bytes.len() + growth);
     }
     match &reply {
         Reply::Hosts(table) => {

@@ -1,0 +1,133 @@
+//! Decoders for the status and checkup replies of the first release (e0050a6).
+//!
+//! That release sends positional fields; later ones send one CBOR map. The requests are identical, so a daemon cannot
+//! tell which form a client expects and always sends the map. Clients accept both, because an old daemon keeps running
+//! after an upgrade until it is restarted.
+
+use crate::codec::{Fault, Reader};
+use crate::model::{
+    Checkup, DaemonStatus, FileInUse, Given, IntervalInUse, PeerFinding, Reach, RejectCount, SeedFinding, SeedState,
+    StateCounts,
+};
+
+// Field counts of the two replies and of their nested arrays.
+pub(super) const STATUS_FIELDS: usize = 21;
+pub(super) const CHECKUP_FIELDS: usize = 12;
+const COUNTS_FIELDS: usize = 5;
+const REJECT_FIELDS: usize = 3;
+const FILE_FIELDS: usize = 2;
+const INTERVAL_FIELDS: usize = 3;
+const PEER_FIELDS: usize = 3;
+const SEED_FIELDS: usize = 2;
+
+// The length limits that the first release's encoder applies.
+const NETWORK_NAME_MAX: usize = 64;
+const REJECTS_MAX: usize = 64;
+const REASON_MAX: usize = 64;
+const PATH_MAX: usize = 4_096;
+const MACHINE_MAX: usize = 260;
+const FINDINGS_MAX: usize = 1_000;
+
+pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, Fault> {
+    Ok(DaemonStatus {
+        name: reader.name()?,
+        software: reader.software()?,
+        pid: reader.uint()?,
+        up_seconds: reader.uint()?,
+        network: reader.plain_text(NETWORK_NAME_MAX)?.to_owned(),
+        keyed: reader.bool()?,
+        interval_hundredths: reader.uint()?,
+        port: reader.port()?,
+        address: reader.any_address()?,
+        hosts: reader.row(COUNTS_FIELDS, read_counts)?,
+        last_heard_hundredths: reader.optional()?,
+        isolated: reader.bool()?,
+        twin: reader.bool()?,
+        lacking_first_key: reader.uint()?,
+        datagrams_in: reader.uint()?,
+        datagrams_out: reader.uint()?,
+        bytes_in: reader.uint()?,
+        bytes_out: reader.uint()?,
+        kernel_drops: reader.uint()?,
+        send_errors: reader.uint()?,
+        rejects: reader.list(REJECTS_MAX, |reader| reader.row(REJECT_FIELDS, read_reject))?,
+        // That release does not track these conditions.
+        core_moved_hundredths: 0,
+        hanging: Vec::new(),
+        log_lines_dropped: 0,
+        waits_for: None,
+        silent_family: None,
+    })
+}
+
+fn read_counts(reader: &mut Reader<'_>) -> Result<StateCounts, Fault> {
+    Ok(StateCounts {
+        fresh: reader.uint()?,
+        late: reader.uint()?,
+        suspect: reader.uint()?,
+        left: reader.uint()?,
+        dead: reader.uint()?,
+    })
+}
+
+fn read_reject(reader: &mut Reader<'_>) -> Result<RejectCount, Fault> {
+    Ok(RejectCount {
+        reason: reader.plain_text(REASON_MAX)?.to_owned(),
+        count: reader.uint()?,
+        last_sender: if reader.null() { None } else { Some(reader.any_address()?) },
+    })
+}
+
+pub(super) fn read_checkup(reader: &mut Reader<'_>) -> Result<Checkup, Fault> {
+    let read_file = |reader: &mut Reader<'_>| {
+        reader.row(FILE_FIELDS, |reader| Ok(FileInUse { path: read_path(reader)?, named: reader.bool()? }))
+    };
+    Ok(Checkup {
+        private: reader.bool()?,
+        settings: read_file(reader)?,
+        machines: read_file(reader)?,
+        valid_ips: read_file(reader)?,
+        key: read_file(reader)?,
+        proc_root: read_path(reader)?,
+        bound: if reader.null() { None } else { Some(reader.any_address()?) },
+        intervals: reader.list(FINDINGS_MAX, |reader| reader.row(INTERVAL_FIELDS, read_interval))?,
+        examined_hundredths: reader.uint()?,
+        is_over: reader.bool()?,
+        peers: reader.list(FINDINGS_MAX, |reader| reader.row(PEER_FIELDS, read_peer))?,
+        seeds: reader.list(FINDINGS_MAX, |reader| reader.row(SEED_FIELDS, read_seed))?,
+        given: Given::default(),
+    })
+}
+
+fn read_path(reader: &mut Reader<'_>) -> Result<Box<[u8]>, Fault> {
+    let path = reader.bytes()?;
+    if path.len() <= PATH_MAX { Ok(path.into()) } else { Err(Fault::OutOfRange) }
+}
+
+fn read_interval(reader: &mut Reader<'_>) -> Result<IntervalInUse, Fault> {
+    Ok(IntervalInUse { hundredths: reader.uint()?, hosts: reader.uint()?, example: reader.name()? })
+}
+
+fn read_peer(reader: &mut Reader<'_>) -> Result<PeerFinding, Fault> {
+    Ok(PeerFinding { name: reader.name()?, address: reader.any_address()?, reach: one_of(reader, &REACHES)? })
+}
+
+fn read_seed(reader: &mut Reader<'_>) -> Result<SeedFinding, Fault> {
+    let machine = reader.plain_text(MACHINE_MAX)?.to_owned();
+    Ok(SeedFinding { machine, state: one_of(reader, &SEED_STATES)? })
+}
+
+/// Indexed by wire value.
+const REACHES: [Reach; 3] = [Reach::Reaches, Reach::OnlyAnswers, Reach::Silent];
+const SEED_STATES: [SeedState; 6] = [
+    SeedState::Answers,
+    SeedState::Own,
+    SeedState::NotAsked,
+    SeedState::Refuses,
+    SeedState::Silent,
+    SeedState::Unresolved,
+];
+
+fn one_of<T: Copy>(reader: &mut Reader<'_>, all: &[T]) -> Result<T, Fault> {
+    all.get(reader.uint::<usize>()?).copied().ok_or(Fault::OutOfRange)
+}
