@@ -1,29 +1,29 @@
-//! One number for each of some runs of fleets in virtual time: every datagram with its bytes and its time.
+//! Prints a fingerprint of several simulations, covering the bytes and timing of every datagram.
 //!
 //!     cargo run --profile test --example fleets
 //!
-//! A change of the gossip that shall change nothing that a host says leaves all of them as they are. Which is no
-//! promise to anybody: what pays may change them, and the commit says why.
+//! Compare the output before and after a refactoring to confirm that gossip behaves the same. The fingerprints are not
+//! a stable interface: an intended protocol change alters them.
 #![allow(clippy::disallowed_macros, reason = "it prints")]
 
 use std::time::Duration;
 
 use peermon::sim::Fleet;
 
-/// What befalls a fleet.
-type Story = fn(&mut Fleet);
+/// The events applied to a fleet.
+type Scenario = fn(&mut Fleet);
 
-/// Hosts, T in seconds, loss in percent, and what happens. Together they come by every rule.
-const RUNS: &[(&str, usize, u64, u32, Story)] = &[
+/// Name, hosts, report interval in seconds, packet loss in percent, and scenario.
+const RUNS: &[(&str, usize, u64, u32, Scenario)] = &[
     ("quiet", 2, 20, 0, quiet),
     ("quiet", 20, 1, 0, quiet),
     ("quiet", 20, 20, 0, quiet),
     ("quiet", 32, 5, 0, quiet),
     ("quiet", 100, 5, 10, quiet),
     ("hosts crash, are killed, leave and come back", 40, 5, 10, come_and_go),
-    ("not all reach each other", 20, 20, 0, cut),
-    ("not all reach each other", 40, 5, 0, cut),
-    ("a split heals", 30, 5, 0, split),
+    ("partial connectivity", 20, 20, 0, cut),
+    ("partial connectivity", 40, 5, 0, cut),
+    ("a partition heals", 30, 5, 0, split),
     ("machines sleep, are copied, restored and moved", 25, 5, 0, strange),
 ];
 
@@ -54,10 +54,10 @@ fn strange(fleet: &mut Fleet) {
 }
 
 fn main() {
-    for (place, (name, hosts, interval, loss, story)) in RUNS.iter().enumerate() {
+    for (place, (name, hosts, interval, loss, scenario)) in RUNS.iter().enumerate() {
         let mut fleet = Fleet::new(place as u64 + 1).interval(Duration::from_secs(*interval)).hosts(*hosts);
         fleet.run(Duration::from_secs(10)).lose(*loss).run_rounds(2);
-        story(&mut fleet);
+        scenario(&mut fleet);
         println!("{:016x}  {name}, N={hosts}, T={interval} s, {loss} % loss", fleet.fingerprint());
     }
 }

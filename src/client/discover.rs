@@ -1,7 +1,7 @@
-//! Finding the daemon, and whether to believe it.
+//! Daemon discovery and the trust check.
 //!
-//! While a daemon is down anybody on the host may bind its port and serve lies. So who answers is believed only if it
-//! runs as root, as user `peermon` or as whoever asks; others are named and passed over.
+//! While the daemon is down, any local user can bind its port and serve false data. Discovery therefore accepts only a
+//! listener that runs as root, as user `peermon` or as the current user. Others are skipped and reported.
 
 use std::fmt;
 use std::fs;
@@ -18,31 +18,31 @@ use crate::config::paths::{Candidate, candidates};
 use crate::os::peer::PeerConnection;
 use crate::os::privileges;
 
-/// A place where no daemon was found.
+/// A failed attempt to connect to a daemon.
 #[derive(Debug)]
 pub struct Attempt {
-    /// Where.
+    /// The address that was tried.
     pub at: Candidate,
-    /// Why not.
+    /// The reason for the failure.
     pub why: PassedOver,
 }
 
-/// Why whoever may be there was not asked.
+/// The reason why discovery skipped an address.
 #[derive(Debug)]
 pub enum PassedOver {
-    /// Nobody answers.
+    /// The connection failed.
     Io(io::Error),
-    /// This user answers, and is not trusted.
+    /// The listener belongs to an untrusted user.
     Stranger {
-        /// Its number.
+        /// That user's id.
         uid: u32,
     },
-    /// The kernel does not say who answers.
+    /// The listener's owner could not be determined.
     Unknown,
 }
 
 impl PassedOver {
-    /// Whether somebody answered, and is not trusted.
+    /// Returns whether a listener was found but failed the trust check.
     #[must_use]
     pub fn is_untrusted(&self) -> bool {
         match self {
@@ -56,7 +56,7 @@ impl fmt::Display for Attempt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.at.fmt(f)?;
         match &self.why {
-            // What everybody expects where no daemon runs.
+            // These errors only mean that no daemon is running.
             PassedOver::Io(error)
                 if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) =>
             {
@@ -64,18 +64,18 @@ impl fmt::Display for Attempt {
             }
             PassedOver::Io(error) => write!(f, ": {error}"),
             PassedOver::Stranger { uid } => write!(f, " which belongs to user {uid}"),
-            PassedOver::Unknown => write!(f, " whose user the kernel does not tell"),
+            PassedOver::Unknown => write!(f, " whose owner is unknown"),
         }
     }
 }
 
-/// All of them in one line.
+/// Formats the attempts as a comma-separated list.
 pub(super) fn listed(attempts: &[Attempt]) -> String {
     let texts: Vec<String> = attempts.iter().map(ToString::to_string).collect();
     texts.join(", ")
 }
 
-/// Connects to `daemon`, waiting for each place no longer than `patience`.
+/// Connects to `daemon`, with a timeout of `patience` for each address.
 pub(super) fn connect(daemon: &Daemon, environment: &Environment, patience: Duration) -> Result<Client, ClientError> {
     match daemon {
         Daemon::OfPort(port) => search(candidates(environment, privileges::own_uid(), *port), patience),
@@ -83,11 +83,11 @@ pub(super) fn connect(daemon: &Daemon, environment: &Environment, patience: Dura
     }
 }
 
-/// The first candidate that answers and is trusted.
+/// Connects to the first trusted candidate.
 fn search(candidates: Vec<Candidate>, patience: Duration) -> Result<Client, ClientError> {
     let mut attempts = Vec::new();
     for at in candidates {
-        // Whoever can put a socket there need not accept, and would be waited for.
+        // Check before connecting: an untrusted listener could stall the client by never accepting.
         if let Some(why) = stranger_in_folder_of(&at) {
             attempts.push(Attempt { at, why });
             continue;
@@ -108,7 +108,7 @@ fn search(candidates: Vec<Candidate>, patience: Duration) -> Result<Client, Clie
     }
 }
 
-/// Whoever is not trusted and owns the folder in which the socket `at` lies.
+/// Returns a reason to skip the socket `at` if an untrusted user owns its directory.
 fn stranger_in_folder_of(at: &Candidate) -> Option<PassedOver> {
     let Candidate::Unix(socket) = at else { return None };
     let is_there = fs::symlink_metadata(socket).is_ok();
@@ -116,7 +116,7 @@ fn stranger_in_folder_of(at: &Candidate) -> Option<PassedOver> {
     judge(&[folder.uid()]).err()
 }
 
-/// Exactly the daemon at `place`, whoever it is.
+/// Connects to `place` without a trust check.
 fn take(place: &Place, patience: Duration) -> Result<Client, ClientError> {
     let candidates = match place {
         Place::Socket(path) => vec![Candidate::Unix(path.clone())],
@@ -143,8 +143,8 @@ fn dial(at: &Candidate, patience: Duration) -> io::Result<PeerConnection> {
     }
 }
 
-/// Whether whoever runs as one of `uids`, of which there is one at least, is believed. User `peermon` is looked up only where it matters: name services
-/// may take their time.
+/// Checks that `uids` is not empty and holds only trusted users. User `peermon` is looked up last, because the name
+/// service can be slow.
 pub(super) fn judge(uids: &[u32]) -> Result<(), PassedOver> {
     let known = |uid: &u32| *uid == 0 || *uid == privileges::own_uid();
     let peermon = |uid: u32| privileges::account().is_some_and(|account| account.uid == uid);

@@ -1,4 +1,4 @@
-//! Ask the peermon daemon on this host which hosts there are and how busy they are.
+//! Query a peermon daemon for the hosts in its network and their load.
 //!
 //! ```no_run
 //! use peermon::client::{Client, ClientError};
@@ -10,9 +10,9 @@
 //! }
 //! ```
 //!
-//! [`Client::find`] looks where `peermon query` looks and believes whom it believes: root, user `peermon`, and whoever runs
-//! this process. [`Client::connect`] asks one particular daemon. A client that is going to send work somewhere says so
-//! with [`Client::place`], so that the next one takes another host.
+//! [`Client::find`] locates the daemon as `peermon query` does. Unless a socket is configured explicitly, the daemon
+//! must run as root, as user `peermon` or as the current user. [`Client::connect`] connects to a specific daemon.
+//! Call [`Client::place`] before you start a job, so that other clients do not all choose the same host.
 #![allow(clippy::disallowed_methods, reason = "the shell: a client has deadlines and waits")]
 
 mod discover;
@@ -39,8 +39,8 @@ pub use crate::config::values::Port;
 pub use crate::wire::client::{DrainOrder, HostTable, NOT_REMEMBERED, Placement};
 pub use discover::{Attempt, PassedOver};
 
-/// Longest time from the first byte of a request to the last of its answer. A daemon answers within milliseconds; on a
-/// host that is out of memory or that just woke up it may take a second.
+/// Timeout for one request and its reply. A daemon normally replies within milliseconds, but can take a second on a
+/// host that is out of memory or has just resumed.
 pub const EXCHANGE_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A connection to a daemon.
@@ -51,48 +51,48 @@ pub struct Client {
     passed_over: Vec<Attempt>,
 }
 
-/// Why a daemon was not asked, or did not answer. After one of these, connect again.
+/// An error while connecting to a daemon or making a request. Reconnect before you try again.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The settings that say which daemon to ask cannot be used.
+    /// The configuration that selects the daemon is invalid.
     #[error("{0}")]
     Settings(String),
-    /// Nobody answers anywhere.
+    /// No daemon is listening at any of the locations tried.
     #[error("no daemon answers (tried {})", discover::listed(.0))]
     NoDaemon(Vec<Attempt>),
-    /// Somebody answers, but none of them runs as root, as user `peermon` or as this process's user.
-    #[error("no daemon to be trusted answers (tried {})", discover::listed(.0))]
+    /// Something is listening, but it does not run as root, as user `peermon` or as the current user.
+    #[error("no trusted daemon answers (tried {})", discover::listed(.0))]
     Untrusted(Vec<Attempt>),
-    /// It took longer than [`EXCHANGE_PATIENCE`].
+    /// No reply arrived within [`EXCHANGE_PATIENCE`].
     #[error("the daemon at {0} did not answer within {time} s", time = EXCHANGE_PATIENCE.as_secs())]
     Timeout(Candidate),
-    /// The connection broke.
-    #[error("the daemon at {daemon} broke off: {error}")]
+    /// The connection failed.
+    #[error("lost the connection to the daemon at {daemon}: {error}")]
     Io {
-        /// Who was asked.
+        /// The daemon's address.
         daemon: Candidate,
-        /// What the kernel said.
+        /// The underlying error.
         error: io::Error,
     },
-    /// What came back is no reply of a daemon of this version.
-    #[error("what answers at {daemon} speaks otherwise: {error}")]
+    /// The reply could not be decoded.
+    #[error("invalid reply from {daemon}: {error}")]
     Protocol {
-        /// Who was asked.
+        /// The daemon's address.
         daemon: Candidate,
-        /// What is wrong with it.
+        /// The decoding error.
         error: FrameError,
     },
-    /// The reply answers another request.
-    #[error("the daemon at {0} answered another request")]
+    /// The type of the reply does not match the request.
+    #[error("the daemon at {0} sent the wrong type of reply")]
     OtherReply(Candidate),
-    /// The daemon does not do what was asked.
-    #[error("the daemon refuses: {0}")]
+    /// The daemon refused the request, for the given reason.
+    #[error("the daemon refused the request: {0}")]
     Refused(String),
 }
 
 impl Client {
-    /// Connects to the daemon that the environment (`PEERMON_SOCKET`, `PEERMON_CLIENT_PORT`) and the settings files of this
-    /// process's user and of the host name, usually the one of client port 1981.
+    /// Connects to the daemon selected by `PEERMON_SOCKET`, `PEERMON_CLIENT_PORT` or the user's and the system's
+    /// `peermon.toml`. The default is the local daemon with client port 1981.
     pub fn find() -> Result<Self, ClientError> {
         let environment = Environment::of_process();
         let (settings, _) = read_files(&environment).map_err(|error| ClientError::Settings(error.to_string()))?;
@@ -101,12 +101,13 @@ impl Client {
         Self::connect(&daemon, &environment)
     }
 
-    /// Connects to `daemon`. `environment` says where its socket may lie.
+    /// Connects to `daemon`. `environment` determines which directories are searched for its socket.
     pub fn connect(daemon: &Daemon, environment: &Environment) -> Result<Self, ClientError> {
         discover::connect(daemon, environment, EXCHANGE_PATIENCE)
     }
 
-    /// All hosts that the daemon knows, in every state.
+    /// Returns all known hosts, including unavailable ones. Filter them with
+    /// [`is_offered`](crate::model::HostView::is_offered).
     pub fn hosts(&mut self) -> Result<HostTable, ClientError> {
         match self.exchange(&Request::Hosts)? {
             Reply::Hosts(table) => Ok(without_idle_addresses(table)),
@@ -114,7 +115,7 @@ impl Client {
         }
     }
 
-    /// The daemon itself: whether it is well, and whom it refuses.
+    /// Returns the daemon's health and traffic counters.
     pub fn status(&mut self) -> Result<DaemonStatus, ClientError> {
         match self.exchange(&Request::Status)? {
             Reply::Status(status) => Ok(*status),
@@ -122,7 +123,8 @@ impl Client {
         }
     }
 
-    /// Says that so many jobs go to these hosts, which their loads will show only later. Once a second at most.
+    /// Reports jobs that are about to start, so that other clients count them before they show in the hosts' load. Call
+    /// this at most once a second.
     pub fn place(&mut self, placements: &[Placement]) -> Result<(), ClientError> {
         match self.exchange(&Request::Place(placements.to_vec()))? {
             Reply::Placed => Ok(()),
@@ -130,8 +132,9 @@ impl Client {
         }
     }
 
-    /// What the daemon stands on, and who answers it: asked for the first time in two seconds, it begins to look for
-    /// others, which takes less than that; asked again, it says what came of it so far.
+    /// Returns the daemon's configuration and the results so far of a connectivity test.
+    ///
+    /// Starts a test unless one was started in the last two seconds. Call again until [`Checkup::is_over`] is true.
     pub fn checkup(&mut self) -> Result<Checkup, ClientError> {
         match self.exchange(&Request::Checkup)? {
             Reply::Checkup(checkup) => Ok(*checkup),
@@ -139,7 +142,7 @@ impl Client {
         }
     }
 
-    /// Facts of this host that the daemon cannot read itself.
+    /// Submits metrics that the daemon cannot read itself.
     pub(crate) fn tell(&mut self, facts: &Further) -> Result<(), ClientError> {
         match self.exchange(&Request::Tell(facts.clone()))? {
             Reply::Told => Ok(()),
@@ -147,7 +150,7 @@ impl Client {
         }
     }
 
-    /// What the daemon remembers of the last day.
+    /// Queries the daemon's history, which covers the last day by default.
     pub fn past(&mut self, question: &PastQuestion) -> Result<LabPast, ClientError> {
         match self.exchange(&Request::Past(question.clone()))? {
             Reply::Past(past) => Ok(*past),
@@ -155,7 +158,7 @@ impl Client {
         }
     }
 
-    /// Asks `host` for what `claim` says; `None`: it has not answered yet. Ask again, with the same request.
+    /// Requests a reservation on `host`. Returns `None` until the host has replied; poll with the same request.
     pub(crate) fn claim(&mut self, host: NodeId, claim: Claim) -> Result<Option<ClaimAnswer>, ClientError> {
         match self.exchange(&Request::Claim(host, claim))? {
             Reply::Claimed(answer) => Ok(answer),
@@ -163,7 +166,7 @@ impl Client {
         }
     }
 
-    /// Has this host take no work from now on, or take some again. Root and the daemon's own user may.
+    /// Drains the daemon's host, or lifts the drain if `order` is `None`. Requires root or the daemon's user.
     pub fn drain(&mut self, order: Option<DrainOrder>) -> Result<(), ClientError> {
         match self.exchange(&Request::Drain(order))? {
             Reply::Told => Ok(()),
@@ -171,31 +174,32 @@ impl Client {
         }
     }
 
-    /// Where those find the same daemon who may drain its host and are not root.
+    /// The daemon's admin socket, through which authorised users other than root can drain the host.
     pub(crate) fn admins(&self) -> Option<Daemon> {
         let Candidate::Unix(path) = &self.daemon else { return None };
         Some(Daemon::At(Place::Socket(path.with_extension("admin.sock"))))
     }
 
-    /// Where the daemon was found.
+    /// Returns the address of the connected daemon.
     #[must_use]
     pub fn daemon(&self) -> &Candidate {
         &self.daemon
     }
 
-    /// Its process, as the kernel has it. Unknown over TCP, and where it runs in a container.
+    /// Returns the daemon's process id as reported by the kernel, or `None` over TCP or across a container boundary.
     #[must_use]
     pub fn process(&self) -> Option<i32> {
         self.peer.process()
     }
 
-    /// Whether it runs as root, as user `peermon` or as this process's user. One that was named is asked whoever it is.
+    /// Returns whether the daemon runs as root, as user `peermon` or as the current user. Connecting with
+    /// [`Daemon::At`] does not check this.
     #[must_use]
     pub fn is_trusted(&self) -> bool {
         self.peer.uids().is_ok_and(|uids| discover::judge(&uids).is_ok())
     }
 
-    /// Those that answered before it and are not trusted: somebody pretends to be the daemon.
+    /// Returns the untrusted listeners that were skipped during discovery. They may be impersonating the daemon.
     #[must_use]
     pub fn passed_over(&self) -> &[Attempt] {
         &self.passed_over
@@ -253,7 +257,7 @@ impl Client {
     }
 }
 
-/// Of a host's further addresses those that lead to it: a name that leads to 127.0.1.1 leads to whoever looks it up.
+/// Removes secondary addresses, such as 127.0.1.1, at which other machines cannot reach the host.
 fn without_idle_addresses(mut table: HostTable) -> HostTable {
     for host in &mut table.hosts {
         let first = host.address;

@@ -1,39 +1,39 @@
-//! What somebody asks a host for before going there: some of its GPUs, or a place for one job more.
+//! Requests to reserve GPUs or a job slot on a host.
 
-/// "I would like some of these."
+/// A reservation request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
-    /// Drawn by whoever asks. The same again is the same wish.
+    /// A random id chosen by the client. Retries use the same id.
     pub request: u64,
-    /// What would do: a bit for each GPU in the order of the bus, or [`Claim::PLACE`].
+    /// The acceptable resources: one bit for each GPU in bus order, or [`Claim::PLACE`].
     pub fitting: u32,
-    /// How many of them. None: it is given back, or waited for no longer.
+    /// The number of resources to reserve. Zero releases the reservation or leaves the queue.
     pub count: u8,
-    /// Whoever asks waits for its turn, and asks again soon.
+    /// Whether the client wants a queue position and will keep polling.
     pub waits: bool,
 }
 
 impl Claim {
-    /// Room for one job more: whoever waits for a quiet host gets it alone.
+    /// A slot for one job, which gives an idle host to only one waiting client.
     pub const PLACE: u32 = 1 << 16;
 
-    /// All that can be asked for.
+    /// The mask of all resources.
     pub const ALL: u32 = Self::PLACE | (Self::PLACE - 1);
 
-    /// The same wish, given up.
+    /// Returns the request that cancels this one.
     #[must_use]
     pub fn given_up(self) -> Self {
         Self { count: 0, fitting: 0, waits: false, ..self }
     }
 }
 
-/// What a host says to a [`Claim`].
+/// A host's reply to a [`Claim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ClaimAnswer {
-    /// These, as bits of [`Claim::fitting`]: nobody else gets them until its figures show who computes there.
+    /// The reserved resources, as a subset of [`Claim::fitting`].
     Given(u32),
-    /// Not now: so many wait before.
+    /// The resources are busy. The value is the number of requests ahead in the queue.
     NotNow(u32),
-    /// It keeps none for this one: whoever comes takes what is free.
+    /// The host made no reservation; the client may use whatever is free.
     Open,
 }

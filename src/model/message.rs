@@ -1,4 +1,4 @@
-//! What two daemons say to each other, before it is bytes.
+//! Decoded gossip messages and their addressing.
 
 use std::net::SocketAddr;
 
@@ -8,155 +8,152 @@ use super::past::PastTalk;
 use super::record::Record;
 use super::time::{Age, Aged, Timestamp};
 
-/// "Of this host I hold this version."
+/// The version of a host's record that the sender holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Known {
     /// The host.
     pub id: NodeId,
-    /// The newest version held; [`Version::default`] for nothing at all.
+    /// The newest version held, or [`Version::default`] if there is none.
     pub version: Version,
 }
 
-/// How long a relay may hold what it was handed.
+/// How long a relay may delay records in order to batch them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// A third of an interval: ordinary reports.
     Routine,
-    /// A tenth of a second: cards, leaves, suspicions, refutations, early news.
+    /// A tenth of a second: metadata, departures, suspicions, refutations and significant changes.
     Urgent,
 }
 
-/// "Is this host alive? I have not heard it for `silence`."
+/// A request for a SWIM-style indirect probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Inquiry {
     /// Returned in the verdict.
     pub token: u32,
-    /// Whom it is about. The third host asks it where its own table says that it is.
+    /// The host to probe. The receiver takes the address from its own table.
     pub suspect: NodeId,
-    /// How long the asker has heard nothing from it. Nothing at all: the asker hears it, and it does not hear whoever is
-    /// asked. (Who asks about itself wants to be pinged.)
+    /// Time since the sender last heard from the suspect. Zero means that the sender hears the suspect, but the suspect
+    /// does not hear the receiver. A sender that names itself is requesting a ping.
     pub silence: Age,
 }
 
 /// The answer to an [`Inquiry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
-    /// Heard it myself, within the silence that was named.
+    /// The suspect was heard directly within [`Inquiry::silence`].
     Alive,
-    /// Asked it myself, and nothing came.
+    /// The suspect did not answer a direct probe.
     Silent,
 }
 
-/// Everything that travels sealed for a known session. Rules are those of [`crate::gossip`].
+/// A message between daemons, encrypted and authenticated for a known session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Rule 2, first hop: the origin's own news, to be told to the receiver's whole group.
+    /// Dissemination, first hop: the sender's own records, which the receiver forwards to its group.
     Handover {
-        /// How many bits of an id name a group, as the origin sees it (48: everybody is a group).
+        /// The length of the id prefix that defines a group. With 48, each host is its own group.
         bits: u8,
-        /// How long the relay may hold it.
+        /// How long the relay may delay the records.
         urgency: Urgency,
-        /// What to tell.
+        /// The records to forward.
         records: Vec<Aged<Record>>,
     },
-    /// Rule 2, second hop: kept, never forwarded.
+    /// Dissemination, second hop: records that are stored but not forwarded.
     Bundle {
-        /// What is told.
+        /// The relayed records.
         records: Vec<Aged<Record>>,
     },
     /// The answer to [`Message::Look`], [`Message::AskCards`] and [`Message::WantCards`]: kept, never
     /// forwarded.
     Found {
-        /// What was asked for.
+        /// The requested records.
         records: Vec<Aged<Record>>,
     },
-    /// Rule 3: "these are old here; send what is newer".
+    /// A request for newer versions of stale reports.
     Look {
-        /// Whose reports, and how new they are here.
+        /// The versions that the sender holds.
         known: Vec<Known>,
     },
-    /// Rule 4: a hash of all cards. Answered with [`Message::Buckets`] where it differs, and with
-    /// [`Message::Agree`] where it is the same and `confirm` asks for that.
+    /// Anti-entropy: a digest of all host metadata. The reply is [`Message::Buckets`] if the digests differ, or
+    /// [`Message::Agree`] if they match and `confirm` is set.
     CardHash {
-        /// Hash over all cards that count.
+        /// The digest.
         hash: u64,
-        /// An answer is wanted even when they agree (a newcomer counts agreements).
+        /// Requests a reply even if the digests match. A joining host counts these confirmations.
         confirm: bool,
     },
-    /// Rule 4: the cards here are the same as yours.
+    /// Anti-entropy: the digests match.
     Agree,
-    /// Rule 4: too many are asking; ask elsewhere.
+    /// Anti-entropy: the sender is overloaded; try another peer.
     Busy,
-    /// Rule 4: a hash per bucket of cards, [`Message::BUCKETS`] of them.
+    /// Anti-entropy: a digest for each of the [`Message::BUCKETS`] buckets of host metadata.
     Buckets {
         /// In bucket order.
         hashes: Vec<u32>,
     },
-    /// Rule 4: "of the hosts whose ids lie between these two (both included) I hold these cards; send what
-    /// is newer or missing". Complete in itself, so it is never split over two datagrams: who asks keeps it
-    /// within [`Message::ASKED_MAX`].
+    /// Anti-entropy: a request for newer or missing metadata in an inclusive id range. It cannot be split across
+    /// datagrams, so it lists at most [`Message::ASKED_MAX`] hosts.
     AskCards {
-        /// First id of the stretch.
+        /// The first id of the range.
         from: NodeId,
-        /// Last id of the stretch.
+        /// The last id of the range.
         to: NodeId,
-        /// The cards held there. [`Version::MAX`]: never mind that host.
+        /// The versions that the sender holds in the range. [`Version::MAX`] excludes a host.
         known: Vec<Known>,
     },
-    /// "Send me the cards of these hosts."
+    /// A request for the metadata of specific hosts.
     WantCards {
-        /// Whose cards.
+        /// The hosts.
         ids: Vec<NodeId>,
     },
-    /// Rule 5: a sign of life where nothing else was to be said.
+    /// A keep-alive, sent when there is no other traffic.
     Heartbeat,
-    /// Rule 5: "answer me".
+    /// A direct probe.
     Ping {
         /// Returned in the pong.
         token: u32,
     },
-    /// Rule 5: the answer to a ping.
+    /// The reply to a direct probe.
     Pong {
         /// From the ping.
         token: u32,
     },
-    /// Rule 5: a watcher asks a third host.
+    /// A request for an indirect probe.
     Inquire(Inquiry),
-    /// Rule 5: the third host's answer.
+    /// The reply to [`Message::Inquire`].
     Answer {
         /// From the inquiry.
         token: u32,
-        /// What it found.
+        /// The result of the probe.
         verdict: Verdict,
     },
-    /// Rule 6: "of you yourself I hold this version, and what you sent is older".
+    /// Informs the receiver that the sender holds a newer version of the receiver's record than the one it sent.
     YourVersion {
         /// The version held here of the receiver's reports (or its departure).
         version: Version,
     },
-    /// Somebody wants to go to the receiver: "keep these for him".
+    /// A request to reserve resources on the receiver.
     Claim(Claim),
-    /// The answer to that.
+    /// The reply to [`Message::Claim`].
     Claimed {
         /// From the claim.
         request: u64,
-        /// What is kept.
+        /// The outcome of the request.
         answer: ClaimAnswer,
     },
-    /// What is remembered of the last day.
+    /// History backfill.
     Past(PastTalk),
 }
 
 impl Message {
-    /// Buckets of cards: few enough that their hashes fit one datagram, many enough that one changed card
-    /// makes little to list (a 64th of the table).
+    /// The number of metadata buckets: all digests fit in one datagram, and one change affects a 64th of the table.
     pub const BUCKETS: usize = 64;
 
-    /// Most cards that one [`Message::AskCards`] lists: about 20 bytes each, so that it fits a datagram of
-    /// the smallest size.
+    /// The maximum number of entries in [`Message::AskCards`]. At about 20 bytes each, they fit the smallest datagram.
     pub const ASKED_MAX: usize = 40;
 
-    /// About how much memory it takes while it waits.
+    /// Estimates the memory that the message uses while queued, in bytes.
     #[must_use]
     pub fn memory(&self) -> usize {
         let of = |record: &Aged<Record>| {
@@ -167,7 +164,7 @@ impl Message {
         size_of::<Self>() + past + self.records().iter().map(of).sum::<usize>()
     }
 
-    /// What it tells about hosts, where that is what it is for.
+    /// Returns the records that the message carries, if any.
     #[must_use]
     pub fn records(&self) -> &[Aged<Record>] {
         match self {
@@ -191,7 +188,7 @@ impl Message {
         }
     }
 
-    /// The same, to be changed; `None` where it is for something else.
+    /// Returns the records for modification, or `None` if this type of message carries none.
     pub fn records_mut(&mut self) -> Option<&mut Vec<Aged<Record>>> {
         match self {
             Self::Handover { records, .. } | Self::Bundle { records } | Self::Found { records } => Some(records),
@@ -214,7 +211,7 @@ impl Message {
         }
     }
 
-    /// What it says has grown older since it was made, at `since`.
+    /// Adds the time between `since` and `now` to the age of each record.
     #[must_use]
     pub fn grown_older(mut self, now: Timestamp, since: Timestamp) -> Self {
         let waited = Age::at(now, since).as_hundredths();
@@ -224,8 +221,7 @@ impl Message {
         self
     }
 
-    /// Whether it answers a question. Answers leave from the port that was asked, all else from the port
-    /// above it.
+    /// Returns whether this is a reply. Replies are sent from the gossip port, other messages from the next port up.
     #[must_use]
     pub fn is_answer(&self) -> bool {
         match self {
@@ -253,42 +249,42 @@ impl Message {
     }
 }
 
-/// Who sent a datagram that opened.
+/// The sender of an authenticated datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
-    /// Where it came from.
+    /// The source address.
     pub address: SocketAddr,
-    /// The session that sealed it; answers are sealed for it.
+    /// The sender's session, for which replies are encrypted.
     pub session: SessionId,
-    /// The member whose session that is.
+    /// The member that owns the session, if known.
     pub member: Option<NodeId>,
 }
 
-/// Whom a message is for.
+/// The recipient of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// A host whose card is known: to the address, session and key on its card.
+    /// A known host. Its metadata provides the address, session and key.
     Member(NodeId),
-    /// A host whose card is not known: an answer to where its question came from.
+    /// An unknown host that sent a request.
     Stranger {
-        /// Where the question came from.
+        /// The source address of the request.
         address: SocketAddr,
-        /// The session that the question was sealed by.
+        /// The session that sent the request.
         session: SessionId,
     },
 }
 
-/// What sealing must know of a host whose card is known.
+/// What the encryption layer needs to know about a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Who.
+    /// The peer's id.
     pub id: NodeId,
-    /// Where its datagrams go.
+    /// The peer's gossip address.
     pub address: SocketAddr,
-    /// What they are sealed for.
+    /// The peer's current session.
     pub session: SessionId,
-    /// Which keys it holds.
+    /// The ids of the cluster keys that the peer holds.
     pub key_ids: Vec<u8>,
-    /// That of its session, where it has one.
+    /// The session's public key, if it has one.
     pub key: Option<PublicKey>,
 }

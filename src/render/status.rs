@@ -1,20 +1,19 @@
-//! The daemon itself, in words for an administrator on a bad day: what is wrong and what to do about it first, then
-//! the figures.
+//! The text of `peermon query --status`: problems and their fixes first, then the counters.
 
 use super::table::{Cell, Side, Tone, lines};
 use super::{Style, safe, units};
 use crate::model::{DaemonStatus, RejectCount, StateCounts};
 
-/// The two commands that close an open network, as whoever reads them has to type them.
+/// The commands that secure a network which has no cluster key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HowToClose {
-    /// Makes the key.
+    /// Generates the key.
     pub make_key: String,
-    /// Makes the daemon read it.
+    /// Reloads the daemon.
     pub read_key: String,
 }
 
-/// All of it. `explain` says what the name of a reason for refusing datagrams means.
+/// Renders the status. `explain` describes a rejection reason, given its name.
 #[must_use]
 pub fn status(
     status: &DaemonStatus,
@@ -26,10 +25,10 @@ pub fn status(
         &format!("{}:", status.name),
         &format!("peermon {}, process {}, up {}", safe(&status.software), status.pid, units::span(status.up_seconds)),
     )];
-    for trouble in troubles(status) {
+    for warning in warnings(status) {
         rows.push(vec![
-            Cell { text: trouble.name.to_owned(), tone: Tone::Alarm },
-            Cell::from(format!("{} {}", trouble.what, trouble.hint)),
+            Cell { text: warning.name.to_owned(), tone: Tone::Alarm },
+            Cell::from(format!("{} {}", warning.what, warning.hint)),
         ]);
     }
     rows.extend(network(status, how_to_close));
@@ -40,7 +39,7 @@ pub fn status(
     rows.push(row(
         "address",
         &format!(
-            "{address}, UDP ports {} and {}; tells its load every {} s",
+            "{address}, UDP ports {} and {}; reports every {} s",
             status.port,
             u32::from(status.port) + 1,
             f64::from(status.interval_hundredths) / 100.0
@@ -62,15 +61,14 @@ pub fn status(
                 "nothing dropped by the kernel",
                 "dropped by the kernel, because this daemon did not read in time (is the host short of CPU?)"
             ),
-            count(
-                status.send_errors,
-                "nothing that could not be sent",
-                "that could not be sent (routes? a firewall on this host?)"
-            )
+            count(status.send_errors, "no send errors", "send errors (check this host's routes and firewall)")
         ),
     ));
     if status.log_lines_dropped > 0 {
-        rows.push(row("log", &format!("{} lines dropped, because nobody took them in time", status.log_lines_dropped)));
+        rows.push(row(
+            "log",
+            &format!("{} lines dropped because the log output was blocked", status.log_lines_dropped),
+        ));
     }
     rows.extend(refused(&status.rejects, explain));
     lines(&rows, &[Side::Left, Side::Left], style)
@@ -83,81 +81,81 @@ struct StatusWarning {
     hint: &'static str,
 }
 
-fn troubles(status: &DaemonStatus) -> Vec<StatusWarning> {
-    let mut troubles = Vec::new();
+fn warnings(status: &DaemonStatus) -> Vec<StatusWarning> {
+    let mut warnings = Vec::new();
     if status.core_has_stopped() {
-        troubles.push(StatusWarning {
-            name: "STANDS STILL",
+        warnings.push(StatusWarning {
+            name: "STALLED",
             what: format!(
-                "its gossip has not moved for {}: others believe this host dead.",
+                "the gossip loop has not run for {}: peers consider this host dead.",
                 units::age(status.core_moved_hundredths)
             ),
-            hint: "Restart it.",
+            hint: "Restart the daemon.",
         });
     }
     for hanging in &status.hanging {
-        troubles.push(StatusWarning {
-            name: "HANGS",
+        warnings.push(StatusWarning {
+            name: "BLOCKED",
             what: format!("{}, for {}.", safe(&hanging.what), units::age(hanging.since_hundredths)),
-            hint: "What it would bring is unknown until then. Does what lies below answer (a file server, lxcfs, a terminal)?",
+            hint: "Some metrics may be missing. Check the file server, lxcfs or terminal involved.",
         });
     }
     if let Some(why) = &status.waits_for {
-        troubles.push(StatusWarning {
+        warnings.push(StatusWarning {
             name: "NO ADDRESS",
-            what: format!("others are told nothing yet: {}.", safe(why)),
-            hint: "It looks twice a second. Is the network up? --advertise or --interface, or [host] in peermon.toml, says which address it is.",
+            what: format!("this host is not advertised yet: {}.", safe(why)),
+            hint: "Check that the network is up, or set the address with --advertise, --interface or [host] in peermon.toml.",
         });
     }
     if let Some(family) = &status.silent_family {
-        troubles.push(StatusWarning {
+        warnings.push(StatusWarning {
             name: "NO ANSWER",
-            what: format!("nobody answers over {}, so others are told {}.", safe(family), status.address),
-            hint: "Does a router or a firewall keep it back?",
+            what: format!("no peer answers over {}, so this host advertises {}.", safe(family), status.address),
+            hint: "Check routes and firewalls.",
         });
     }
     if status.isolated && status.waits_for.is_none() {
-        troubles.push(StatusWarning {
+        warnings.push(StatusWarning {
             name: "ISOLATED",
-            what: format!("hears nobody ({}); what it offers grows old.", last_heard(status)),
-            hint: "Do firewalls let its UDP ports pass? Have the others the same key and network name? Is one of them in its machines.txt?",
+            what: format!("no contact with peers (last heard: {}); the host list is going stale.", last_heard(status)),
+            hint: "Check that the UDP ports are open, that the key and network name match, and that machines.txt lists a running host.",
         });
     }
     if status.twin {
-        troubles.push(StatusWarning {
-            name: "TWIN",
-            what: "another host with this host's address and port seems to be running.".to_owned(),
-            hint: "Was the machine cloned? Give one of the two another address.",
+        warnings.push(StatusWarning {
+            name: "DUPLICATE",
+            what: "another daemon appears to use this host's address and port.".to_owned(),
+            hint: "If the machine was cloned, give the clone its own address.",
         });
     }
     if status.lacking_first_key > 0 {
-        troubles.push(StatusWarning {
+        warnings.push(StatusWarning {
             name: "KEY MISSING",
-            what: format!("{} members lack the key that this host puts first.", status.lacking_first_key),
-            hint: "Copy its key file to them before an older key goes.",
+            what: format!("{} peers do not have this host's primary key.", status.lacking_first_key),
+            hint: "Copy the key file to them before you remove an older key.",
         });
     }
-    troubles
+    warnings
 }
 
 fn network(status: &DaemonStatus, how_to_close: &HowToClose) -> Vec<Vec<Cell>> {
     let name = safe(&status.network);
     if status.keyed {
-        return vec![row("network", &format!("{name}, closed by a key"))];
+        return vec![row("network", &format!("{name}, protected by a cluster key"))];
     }
     vec![
         vec![
             Cell::from("network".to_owned()),
             Cell {
                 text: format!(
-                    "{name}, OPEN: without a key whoever reaches UDP port {} can read it, join it and tell it lies. To close it:",
+                    "{name}, OPEN: anyone who can reach UDP port {} can join, read metrics and send false ones. To secure it:",
                     status.port
                 ),
                 tone: Tone::Caution,
             },
         ],
-        row("", &format!("  {}    once; copy the file to every host", how_to_close.make_key)),
-        row("", &format!("  {}    here, and likewise on every other host", how_to_close.read_key)),
+        row("", &format!("  {}    run once, then copy the file to every host", how_to_close.make_key)),
+        row("", &format!("  {}    reload the daemon; repeat on every host", how_to_close.read_key)),
     ]
 }
 
@@ -168,7 +166,7 @@ fn hosts(counts: StateCounts) -> String {
 
 fn last_heard(status: &DaemonStatus) -> String {
     let heard = |hundredths| format!("{} ago", units::age(hundredths));
-    status.last_heard_hundredths.map_or("never another host".to_owned(), heard)
+    status.last_heard_hundredths.map_or("never".to_owned(), heard)
 }
 
 fn refused(rejects: &[RejectCount], explain: impl Fn(&str) -> Option<&'static str>) -> Vec<Vec<Cell>> {

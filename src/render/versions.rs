@@ -1,4 +1,4 @@
-//! Who runs which version.
+//! The output of `peermon upgrade-check`: hosts grouped by version.
 
 use std::cmp::Reverse;
 
@@ -6,16 +6,16 @@ use super::fold::fold;
 use super::table::plain;
 use crate::model::HostView;
 
-/// A version, and the names of those who run it.
+/// A version and the hosts that run it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunningVersion {
-    /// As the hosts say it.
+    /// The version as the hosts report it.
     pub software: String,
-    /// In order.
+    /// Host names, sorted.
     pub hosts: Vec<String>,
 }
 
-/// The newest first.
+/// Groups hosts by version, newest first.
 #[must_use]
 pub fn by_version(hosts: &[&HostView]) -> Vec<RunningVersion> {
     let mut found: Vec<RunningVersion> = Vec::new();
@@ -31,7 +31,7 @@ pub fn by_version(hosts: &[&HostView]) -> Vec<RunningVersion> {
     found
 }
 
-/// As Semantic Versioning has it, near enough: numbers as numbers, and what comes before a release before it.
+/// A sort key that approximates Semantic Versioning: parts compare numerically, and pre-releases sort first.
 fn order(version: &str) -> (Vec<u64>, bool, Vec<(u64, String)>) {
     let (numbers, before) = version.split_once(['-', '~']).unwrap_or((version, ""));
     let number = |part: &str| part.parse().unwrap_or(0);

@@ -1,7 +1,7 @@
-//! The client protocol: one request and one reply a frame, over a Unix socket or loopback TCP.
+//! The client protocol: framed requests and replies over a Unix socket or loopback TCP.
 //!
-//! A frame is a length (4 bytes, big-endian) and so many bytes of body: `[version, kind, fields…]`. Whoever
-//! reads an array of fields ignores elements behind those that it knows, so that later versions can add some.
+//! A frame is a 4-byte big-endian length followed by the body, `[version, kind, fields…]`. Readers ignore unknown
+//! trailing fields, so later versions can append to any array of fields.
 
 use crate::facts::{AUTHOR_MAX, REASON_MAX};
 use crate::model::{
@@ -37,7 +37,7 @@ pub enum Request {
     Checkup,
     /// From who reads what the daemon cannot: facts of this host, as [`HostFacts`](crate::facts::HostFacts) has them, by number.
     Tell(Further),
-    /// This host takes no work from now on, or does again.
+    /// A request to stop sending new work to a host.
     Drain(Option<DrainOrder>),
     /// Somebody wants to go to that host. Asked again until an answer of that host is there.
     Claim(NodeId, Claim),
@@ -48,37 +48,37 @@ pub enum Request {
 /// Why a host takes no work.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainOrder {
-    /// Who says so.
+    /// The name of the user who drains the host.
     pub by: String,
-    /// Why.
+    /// The reason shown to other users.
     pub reason: String,
-    /// In seconds since 1970; for ever otherwise.
+    /// When the drain expires, in seconds since the Unix epoch. `None` means never.
     pub until: Option<u64>,
 }
 
-/// So many jobs for one host.
+/// Jobs that are about to start on one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placement {
-    /// Where they go.
+    /// The target host.
     pub id: NodeId,
-    /// How many.
+    /// The number of jobs.
     pub count: u32,
 }
 
-/// The whole table, as the daemon sees it; of `H`s where its rows are written already.
+/// A snapshot of all hosts known to a daemon. Clients use the default row type, [`HostView`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct HostTable<H = HostView> {
-    /// The daemon's own host.
+    /// The id of the daemon's own host.
     pub own: NodeId,
-    /// T of the daemon's own host, in hundredths of a second.
+    /// The daemon's report interval, in hundredths of a second.
     pub interval_hundredths: u32,
-    /// Hears nobody: what is offered follows the ages.
+    /// Whether the daemon has lost contact with all peers. Host states then depend only on the age of their reports.
     pub isolated: bool,
     /// Seconds since the daemon started.
     pub up_seconds: u64,
-    /// All hosts in order of ids, in every state.
+    /// All hosts, including unavailable ones, sorted by id.
     pub hosts: Vec<H>,
-    /// What hangs on the daemon's own host, the oldest first: figures that it reads may be unknown for that reason.
+    /// Blocked operations in the daemon, oldest first. They can cause missing metrics for its own host.
     pub hanging: Vec<Hanging>,
 }
 
@@ -103,23 +103,24 @@ pub enum Reply {
     Refused(String),
 }
 
-/// A [`Reply::Refused`] to [`Request::Drain`] that begins so: it is done, and a restart forgets it.
+/// If the refusal of a drain request starts with this text, the change took effect but could not be saved, and a
+/// restart will undo it. Released clients match the text, so it is part of the protocol.
 pub const NOT_REMEMBERED: &str = "it is so until the daemon ends, and not remembered";
 
-/// Why bytes are no request or reply.
+/// An error while decoding a request or reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// The length says nothing, or more than such a frame can hold. Text that is not ours (HTTP) looks so.
-    #[error("not the client protocol of peermon")]
+    /// The length is zero or over the limit. Other protocols, such as HTTP, cause this error.
+    #[error("not the peermon client protocol")]
     Length,
     /// Another version of the client protocol.
-    #[error("version {0} of the client protocol, where {CLIENT_VERSION} is spoken")]
+    #[error("unsupported client protocol version {0} (expected {CLIENT_VERSION})")]
     Version(u64),
     /// A kind of request or reply that this version does not know.
-    #[error("a kind of frame ({0}) of a newer version")]
+    #[error("unknown frame type {0} from a newer version")]
     UnknownKind(u64),
     /// Not canonical CBOR of the expected shape, or something is left over.
-    #[error("a malformed frame")]
+    #[error("malformed frame")]
     Malformed,
     /// A value is outside its range, or a list is longer than its limit.
     #[error("a value is out of range")]
@@ -386,7 +387,7 @@ mod tests {
         check_refused("83 01 02 82 82 46 000000000001 01 82 46 000000000001 01", OutOfRange); // one host twice
         check_refused("83 01 02 81 82 46 000000000001 1b 0000000100000000", OutOfRange);
         let version = FrameError::Version(2).to_string();
-        assert_eq!(version, "version 2 of the client protocol, where 1 is spoken");
+        assert_eq!(version, "unsupported client protocol version 2 (expected 1)");
     }
 
     #[test]

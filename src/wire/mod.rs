@@ -1,8 +1,7 @@
-//! Values to bytes and back, for datagrams and for the client protocol. Pure. docs/protocol.md is the same
-//! in words, byte by byte.
+//! Encoding and decoding of gossip datagrams and client frames. This module does no I/O.
 //!
-//! Both protocols are canonical CBOR (RFC 8949) without maps, tags and floats, read and written by `codec`; what a daemon
-//! tells of itself is an object that serde writes. `record` is what travels from host to host. `legacy` is what PeerMon 1.1's own clients read.
+//! Both protocols use canonical CBOR (RFC 8949) without maps, tags or floats, through `codec`. The exceptions are the
+//! status, checkup and history replies, which are maps written by serde. `legacy` is the format of PeerMon 1.1.
 
 mod claim;
 pub mod client;

@@ -51,7 +51,7 @@ fn what_answers_and_is_no_daemon_is_a_failed_check_and_wrong_usage_is_2() {
     assert_eq!(output.status.code(), Some(1));
     let (check, verdict, says) = &checks(&output)[0];
     assert_eq!((check.as_str(), verdict.as_str()), ("daemon", "FAIL"));
-    assert!(says.contains("speaks otherwise"), "{says}");
+    assert!(says.contains("invalid reply"), "{says}");
     let said: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&said["schema"], &said["self"], &said["ok"]), (&Value::from(1), &Value::Null, &Value::from(false)));
     assert_eq!(doctor(&["--jsn"]).status.code(), Some(2));

@@ -354,18 +354,19 @@ fn status_says_what_an_administrator_needs_on_a_bad_day() {
     let outcome = Outcome::from(place.peermon("query --status --socket").arg(daemon.socket()).output().unwrap());
     assert_eq!((outcome.code, &*outcome.stderr), (Some(0), ""));
     let key = place.home.path().join(".config/peermon/gossip.key");
-    let make_key = format!("              peermon keygen {}    once; copy the file to every host\n", key.display());
+    let make_key =
+        format!("              peermon keygen {}    run once, then copy the file to every host\n", key.display());
     for line in [
         &make_key,
         "node1:      peermon 2.0.0, process 4242, up 1 d 3 h\n",
-        "network     default, OPEN: without a key whoever reaches UDP port 1288 can read it, join it and tell it lies. To close it:\n",
-        "              kill -HUP 4242    here, and likewise on every other host\n",
-        "address     10.0.0.1, UDP ports 1288 and 1289; tells its load every 20 s\n",
+        "network     default, OPEN: anyone who can reach UDP port 1288 can join, read metrics and send false ones. To secure it:\n",
+        "              kill -HUP 4242    reload the daemon; repeat on every host\n",
+        "address     10.0.0.1, UDP ports 1288 and 1289; reports every 20 s\n",
         "hosts       9 fresh, 1 late, 0 suspect, 2 left, 3 dead\n",
         "last heard  1.2 s ago\n",
         "received    12345 datagrams, 5.0 MiB\n",
         "sent        23456 datagrams, 6.0 MiB\n",
-        "lost        nothing dropped by the kernel; nothing that could not be sent\n",
+        "lost        nothing dropped by the kernel; no send errors\n",
         "refused     nothing\n",
     ] {
         assert!(outcome.stdout.contains(line), "{line:?} is missing in\n{}", outcome.stdout);
@@ -391,16 +392,16 @@ fn status_says_what_an_administrator_needs_on_a_bad_day() {
     daemon.set(Answer::Status(Box::new(bad)));
     let outcome = ask(&daemon, "query --status");
     for part in [
-        "\nSTANDS STILL  its gossip has not moved for 61.0 s: others believe this host dead. Restart it.\n",
-        "\nHANGS         reading /proc/loadavg, for 35.2 s. What it would bring is unknown",
-        "\nlog           7 lines dropped, because nobody took them in time\n",
-        "\nISOLATED      hears nobody (never another host); what it offers grows old. Do firewalls let",
-        "\nTWIN          another host with this host's address and port seems to be running.",
-        "\nKEY MISSING   3 members lack the key that this host puts first.",
-        "\nnetwork       default, closed by a key\n",
-        "\nlost          5 dropped by the kernel, because this daemon did not read in time (is the host short of CPU?); 6 that",
-        "\nrefused       70 unknown_key, last from 10.0.0.9",
-        "\n              2 replay",
+        "\nSTALLED      the gossip loop has not run for 61.0 s: peers consider this host dead. Restart the daemon.\n",
+        "\nBLOCKED      reading /proc/loadavg, for 35.2 s. Some metrics may be missing",
+        "\nlog          7 lines dropped because the log output was blocked\n",
+        "\nISOLATED     no contact with peers (last heard: never); the host list is going stale. Check that",
+        "\nDUPLICATE    another daemon appears to use this host's address and port.",
+        "\nKEY MISSING  3 peers do not have this host's primary key.",
+        "\nnetwork      default, protected by a cluster key\n",
+        "\nlost         5 dropped by the kernel, because this daemon did not read in time (is the host short of CPU?); 6 send errors",
+        "\nrefused      70 unknown_key, last from 10.0.0.9",
+        "\n             2 replay",
     ] {
         assert!(outcome.stdout.contains(part), "{part:?} is missing in\n{}", outcome.stdout);
     }
@@ -426,7 +427,7 @@ fn status_is_json_too() {
     for arguments in ["query --status --json", "query --status --output json"] {
         assert_eq!(ask(&daemon, arguments).stdout, expected);
     }
-    check_failure(&Place::new().run("query --status --output csv"), 2, "--status is a table or JSON", "--json");
+    check_failure(&Place::new().run("query --status --output csv"), 2, "--status supports only", "--json");
 }
 
 #[test]
@@ -442,12 +443,12 @@ fn a_daemon_that_hears_nobody_is_warned_of() {
 fn an_answer_that_is_none_is_told_apart_in_words() {
     for (answer, code, what) in [
         (Answer::Silence, 3, "did not answer within 2 s"),
-        (Answer::Bytes(b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec()), 3, "speaks otherwise: not the client protocol"),
-        (Answer::Bytes(vec![0, 0, 0, 3, 0x82, 0x18, 0x63]), 3, "speaks otherwise"),
-        (Answer::Bytes(vec![0, 0, 1]), 3, "broke off"),
-        (Answer::Bytes(Vec::new()), 3, "broke off"),
-        (Answer::Always(Reply::Placed), 3, "answered another request"),
-        (Answer::Always(Reply::Refused("too many clients".to_owned())), 6, "the daemon refuses: too many clients"),
+        (Answer::Bytes(b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec()), 3, "not the peermon client protocol"),
+        (Answer::Bytes(vec![0, 0, 0, 3, 0x82, 0x18, 0x63]), 3, "invalid reply"),
+        (Answer::Bytes(vec![0, 0, 1]), 3, "lost the connection"),
+        (Answer::Bytes(Vec::new()), 3, "lost the connection"),
+        (Answer::Always(Reply::Placed), 3, "wrong type of reply"),
+        (Answer::Always(Reply::Refused("too many clients".to_owned())), 6, "refused the request: too many clients"),
     ] {
         let words = format!("{answer:?}");
         let outcome = ask(&FakeDaemon::answering(answer), "query");
@@ -486,7 +487,7 @@ fn health_is_ill_only_where_nobody_answers_or_the_gossip_stands_still() {
     check_health(Answer::Always(Reply::Refused("too many clients".to_owned())), true, "");
     check_health(Answer::Bytes(vec![0, 0, 0, 3, 0x82, 0x18, 0x63]), true, "");
     check_health(Answer::Silence, false, "did not answer within 2 s");
-    check_health(Answer::Bytes(Vec::new()), false, "broke off");
+    check_health(Answer::Bytes(Vec::new()), false, "lost the connection");
     let nobody = Place::new().run("query --health --socket /no/such.sock");
     check_failure(&nobody, 3, "peermon query: no daemon answers", "");
 }

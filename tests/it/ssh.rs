@@ -387,9 +387,9 @@ fn a_hostile_name_reaches_no_command_line_no_host_file_and_no_terminal() {
         let mut bytes = honest.clone();
         bytes[place..place + name.len()].copy_from_slice(name);
         let daemon = FakeDaemon::answering(Answer::Bytes(bytes));
-        check_failure(&smarter_ssh(&daemon, 22, &["--no-probe"]), 125, "speaks otherwise", "");
-        check_failure(&smarter_ssh(&daemon, 22, &["-i"]), 3, "speaks otherwise", "");
-        check_failure(&ask(&daemon, "mpigen -"), 3, "speaks otherwise", "");
+        check_failure(&smarter_ssh(&daemon, 22, &["--no-probe"]), 125, "invalid reply", "");
+        check_failure(&smarter_ssh(&daemon, 22, &["-i"]), 3, "invalid reply", "");
+        check_failure(&ask(&daemon, "mpigen -"), 3, "invalid reply", "");
     }
 }
 

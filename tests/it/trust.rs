@@ -90,7 +90,7 @@ fn a_stranger_at_the_socket_is_named_and_refused() {
     let socket = folder.join(format!("{port}.sock"));
     let _squatter = Squatter::at(STRANGER, &place, socket.to_str().unwrap());
     let outcome = query_as(CLIENT, &place, &executable, &format!("-p {port}"));
-    let what = format!("no daemon to be trusted answers (tried {} which belongs to user {STRANGER}", socket.display());
+    let what = format!("no trusted daemon answers (tried {} which belongs to user {STRANGER}", socket.display());
     check_failure(&outcome, 6, &what, "only root, user peermon and you are believed");
 }
 

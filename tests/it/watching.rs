@@ -75,7 +75,7 @@ fn watched_json_is_an_object_a_line_until_nobody_reads_any_more() {
     while !next().contains(r#""self":"b""#) {}
     drop(lines);
     let outcome = Outcome::from(child.wait_with_output().unwrap());
-    assert_eq!(outcome.stderr.matches("broke off").count(), 1, "{outcome:?}");
+    assert_eq!(outcome.stderr.matches("lost the connection").count(), 1, "{outcome:?}");
     assert_eq!(outcome.code, Some(0));
 }
 

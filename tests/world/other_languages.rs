@@ -200,10 +200,10 @@ fn the_client_in_c_reads_every_reply_from_the_page_alone() {
     };
     check(Answer::Table(Box::new(table(hosts))), &wanted, "");
     check(Answer::Always(Reply::Refused("not now".into())), "", "client: refused: not now\n");
-    check(Answer::Bytes(b"HTTP/1.1 400 Bad Request\r\n".to_vec()), "", "client: that is no daemon of peermon\n");
-    check(Answer::Bytes(vec![0, 0, 0, 2, 0x81]), "", "client: the daemon broke off\n");
-    check(Answer::Bytes(vec![0, 0, 0, 2, 0x9b, 0x01]), "", "client: the reply is no CBOR of peermon\n");
-    check(Answer::Bytes(vec![0, 0, 0, 3, 0x83, 0x02, 0x01]), "", "client: the daemon speaks another version\n");
+    check(Answer::Bytes(b"HTTP/1.1 400 Bad Request\r\n".to_vec()), "", "client: not a peermon daemon\n");
+    check(Answer::Bytes(vec![0, 0, 0, 2, 0x81]), "", "client: lost the connection to the daemon\n");
+    check(Answer::Bytes(vec![0, 0, 0, 2, 0x9b, 0x01]), "", "client: invalid CBOR in the reply\n");
+    check(Answer::Bytes(vec![0, 0, 0, 3, 0x83, 0x02, 0x01]), "", "client: unsupported protocol version\n");
 }
 
 #[test]

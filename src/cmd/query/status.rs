@@ -1,4 +1,4 @@
-//! `peermon query --status`: the daemon itself.
+//! `peermon query --status`: the daemon's health and counters.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use crate::render::status::HowToClose;
 use crate::render::{self, Style};
 use crate::session::Reject;
 
-/// How it is printed.
+/// The output format.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StatusFormat {
     Words(Style),
@@ -23,19 +23,21 @@ pub(crate) enum StatusFormat {
 }
 
 impl StatusFormat {
-    /// As it was asked for.
+    /// Selects the format from the command line.
     pub fn of(args: &QueryArgs, console: &Console) -> Result<Self, Failure> {
         match (args.json, args.output) {
             (true, _) | (false, Some(OutputFormat::Json)) => Ok(Self::Json),
             (false, Some(OutputFormat::Table) | None) => Ok(Self::Words(console.style())),
-            (false, Some(_)) => {
-                Err(Failure::new(Exit::Usage, "--status is a table or JSON", "leave --output out, or say --json"))
-            }
+            (false, Some(_)) => Err(Failure::new(
+                Exit::Usage,
+                "--status supports only table and JSON output",
+                "omit --output, or use --json",
+            )),
         }
     }
 }
 
-/// Asks for it and shows it.
+/// Fetches and renders the status.
 pub(crate) fn picture(settings: &LoadedSettings, daemon: &Daemon, form: StatusFormat) -> Result<Picture, Failure> {
     let (client, status, warnings) = settings.ask(daemon, Client::status)?;
     let text = match form {
@@ -49,7 +51,7 @@ pub(crate) fn picture(settings: &LoadedSettings, daemon: &Daemon, form: StatusFo
     Ok(Picture { text, explanation: String::new(), warnings, shortfall: None })
 }
 
-/// What closes the network of the daemon that answered: the host's own, or a private one.
+/// Builds the commands that add a cluster key, which differ between system and user daemons.
 fn how_to_close(daemon: &Candidate, pid: u32, environment: &Environment) -> HowToClose {
     let (realm, read_key) = match daemon {
         Candidate::Unix(path) if !path.starts_with("/run/peermon") => (Realm::User, format!("kill -HUP {pid}")),

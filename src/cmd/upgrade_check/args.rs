@@ -9,7 +9,7 @@ use crate::cmd::manual;
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-upgrade-check"))]
 pub struct UpgradeCheckArgs {
-    /// One object: versions, and who runs them
+    /// Print the versions and their hosts as JSON
     #[arg(long)]
     pub json: bool,
     /// Which daemon.

@@ -5,15 +5,20 @@ use crate::cmd::manual::{CLIENT_ENVIRONMENT, CLIENT_FILES, Page, Section};
 pub const UPGRADE_CHECK: Page = Page {
     name: "peermon-upgrade-check",
     description: &[
-        "Says which hosts run which version, the newest first. Exit code 0: all run the same one; 5: they do not. Versions with the same first number speak with each other, and hand on what \
-         they do not understand, so a lab is upgraded host by host, in any order, while it is in use.",
+        "Lists the peermon version of each host, newest first. Exits 0 if all listed hosts run the same version, otherwise 5. \
+         The listed versions work together, so you can upgrade the hosts one at a time, in any order.",
+        "A host that uses an incompatible gossip protocol cannot join the network and is not listed. If the local daemon \
+         has received traffic from such a host since it started, a warning gives the address of the last sender.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon upgrade-check", "who is to be upgraded"),
-                ("peermon upgrade-check --json | jq -r '.versions[1:][].hosts[]'", "their names, for a script"),
+                ("peermon upgrade-check", "show each host's version"),
+                (
+                    "peermon upgrade-check --json | jq -r '.versions[1:][].hosts[]'",
+                    "list the hosts that need an upgrade",
+                ),
             ],
         },
         CLIENT_ENVIRONMENT,

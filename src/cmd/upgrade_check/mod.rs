@@ -7,34 +7,31 @@ use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::facts::Traits;
-use crate::model::HostView;
+use crate::model::{HostView, RejectCount};
 use crate::render::fold::fold;
 use crate::render::versions;
-use crate::session::Reject;
 use args::UpgradeCheckArgs;
 
 /// Prints the versions, the newest first.
 pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> {
     let question = Question::of_all(&args.client, console)?;
     let mut answer = question.ask(console)?;
-    // Who is not heard now comes back with the version that it had.
+    // Include hosts that are down: they will return with the same version.
     let all: Vec<&HostView> = answer.table.hosts.iter().collect();
     let found = versions::by_version(&all);
     console.print(&if args.json { versions::json(&found) } else { versions::table(&found) })?;
 
-    let newer = [Reject::NewerVersion, Reject::NewerMessage].map(Reject::as_str);
-    let mut refused = answer.client.status().ok().into_iter().flat_map(|status| status.rejects);
-    let refused = refused.rfind(|reject| newer.contains(&&*reject.reason) && reject.count > 0);
-    if let Some(refused) = &refused {
-        let from = refused.last_sender.map_or(String::new(), |from| format!(", the last from {from}"));
-        console.warn(format_args!(
-            "{} datagrams seem to be of a version that this host does not speak{from}: if that is a host of yours, upgrade this one",
-            refused.count
-        ));
+    match answer.client.status() {
+        Ok(status) => {
+            for warning in status.rejects.iter().filter_map(version_warning) {
+                console.warn(format_args!("{warning}"));
+            }
+        }
+        Err(error) => console.warn(format_args!("cannot check for traffic from incompatible versions: {error}")),
     }
     let away: Vec<&str> = all.iter().filter(|host| !host.state.is_offered()).map(|host| host.name.as_str()).collect();
     if !away.is_empty() {
-        console.say(format_args!("not heard now, and shown with the version they had: {}", fold(away)));
+        console.say(format_args!("down, listed with their last known version: {}", fold(away)));
     }
     let old: usize = found.iter().skip(1).map(|version| version.hosts.len()).sum();
     if old == 0 {
@@ -42,10 +39,21 @@ pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> 
     }
     let silent = all.iter().filter(|host| !Traits::are_told_by(host)).count();
     let lack =
-        if silent > 0 { format!("; {silent} tell nothing of GPUs, people and free space yet") } else { String::new() };
+        if silent > 0 { format!("; {silent} do not report GPUs, users or free disk space") } else { String::new() };
     console.say(format_args!(
-        "{old} of {} hosts run an older version, and those shown here serve each other{lack}. Upgrade them in any order: nobody is missing meanwhile",
+        "{old} of {} hosts run an older version{lack}. These versions work together, so you can upgrade in any order",
         all.len()
     ));
     Ok(Exit::NotAll)
+}
+
+/// Describes rejected traffic if it came from another version of peermon.
+fn version_warning(reject: &RejectCount) -> Option<String> {
+    let (version, advice) = match reject.reason.as_str() {
+        "older_version" => ("an older", "that host cannot join until you upgrade and restart its daemon"),
+        "newer_version" | "newer_message" => ("a newer", "if that is one of your hosts, upgrade this one"),
+        _ => return None,
+    };
+    let sender = reject.last_sender.map_or(String::new(), |address| format!(" (last from {address})"));
+    Some(format!("ignored {} datagrams from {version} peermon{sender}; {advice}", reject.count))
 }

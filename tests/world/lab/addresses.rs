@@ -302,7 +302,7 @@ fn a_family_in_which_nobody_answers_gives_way_to_the_other_one_and_status_says_s
         let notices = |host: &&Host| host.status().unwrap().silent_family.as_deref() == Some("IPv4");
         let first = lab.hosts().iter().find(notices).expect("somebody moved first");
         let shown = String::from_utf8(first.run(&["query", "--status"]).stdout).unwrap();
-        assert!(shown.contains("NO ANSWER") && shown.contains("nobody answers over IPv4"), "{shown}");
+        assert!(shown.contains("NO ANSWER") && shown.contains("no peer answers over IPv4"), "{shown}");
         // And it stays so.
         lab.keeps(SECOND * 6, |lab| lab.all_offer(&[0, 1, 2]));
     });

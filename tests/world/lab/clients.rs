@@ -96,7 +96,7 @@ fn who_speaks_otherwise_is_refused_in_words_and_nothing_leaks() {
         let status = encode_request(&Request::Status);
         let mut trailing = status.clone();
         trailing.push(0);
-        let not_ours = "not the client protocol of peermon";
+        let not_ours = "not the peermon client protocol";
         let foreign: &[(&[u8], &str)] = &[
             (b"GET / HTTP/1.1\r\nHost: 127.0.0.1:1981\r\n\r\n", not_ours),
             (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", not_ours),
@@ -105,10 +105,10 @@ fn who_speaks_otherwise_is_refused_in_words_and_nothing_leaks() {
             (&long(4_097), not_ours),
             (&long(u32::MAX), not_ours),
             (&[0x9f; 4_000], not_ours),
-            (b"\0\0\0\x04\xff\xff\xff\xff", "a malformed frame"),
-            (&trailing, "a malformed frame"),
-            (b"\0\0\0\x03\x82\x01\x17", "a kind of frame (23) of a newer version"),
-            (b"\0\0\0\x03\x82\x02\x00", "version 2 of the client protocol, where 1 is spoken"),
+            (b"\0\0\0\x04\xff\xff\xff\xff", "malformed frame"),
+            (&trailing, "malformed frame"),
+            (b"\0\0\0\x03\x82\x01\x17", "unknown frame type 23 from a newer version"),
+            (b"\0\0\0\x03\x82\x02\x00", "unsupported client protocol version 2 (expected 1)"),
         ];
         for (said, wrong) in foreign {
             let answer = answer_to(&lab[0], said);
