@@ -34,6 +34,8 @@ pub mod model;
 #[doc(hidden)]
 pub mod os;
 #[doc(hidden)]
+pub mod parse;
+#[doc(hidden)]
 pub mod placement;
 #[doc(hidden)]
 pub mod render;

@@ -1,67 +1,53 @@
-//! Times of the day, as people type and read them.
+//! Reads and prints times in the local time zone.
 
-use std::time::Duration;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, Zoned};
 
 use super::exit::{Exit, Failure};
-use crate::facts::quantity;
-use crate::os::{clock, tool};
-use crate::render::one_line;
+use crate::os::clock;
+use crate::parse::{self, ValueError};
 
-/// `date` answers at once.
-const DATE_MAX: Duration = Duration::from_secs(2);
+/// The longest history that a daemon keeps, in seconds.
+const HISTORY_MAX: u64 = 24 * 3_600;
 
-const DAY: u64 = 86_400;
-
-/// `2h`, in seconds.
-fn span(text: &str) -> Option<u64> {
-    let seconds = quantity(text).filter(|seconds| *seconds >= 1.0)?;
-    (!text.ends_with(|char: char| char.is_ascii_digit())).then_some(seconds as u64)
+fn local(unix_seconds: u64) -> Option<Zoned> {
+    Some(Timestamp::from_second(unix_seconds.try_into().ok()?).ok()?.to_zoned(TimeZone::system()))
 }
 
-/// `18:00`, in seconds since 1970.
-fn time(text: &str) -> Option<u64> {
-    let is_time = text.len() <= 20
-        && text.contains(':')
-        && text.bytes().all(|byte| byte.is_ascii_digit() || b":- T".contains(&byte));
-    tool::ask("date", &["-d", Some(text).filter(|_| is_time)?, "+%s"], DATE_MAX)?.trim().parse().ok()
+fn now() -> Zoned {
+    local(clock::wall_seconds()).unwrap_or_default()
 }
 
-/// A time that is still to come, in seconds since 1970.
+fn invalid(error: ValueError) -> Failure {
+    Failure::new(Exit::Usage, error, "")
+}
+
+/// Parses a time in the future and returns it as Unix time.
 pub(crate) fn to_come(text: &str) -> Result<u64, Failure> {
-    let now = clock::wall_seconds();
-    match span(text).map(|seconds| now + seconds).or_else(|| time(text)) {
-        Some(at) if at > now => Ok(at),
-        Some(at) if at + DAY > now => Ok(at + DAY),
-        Some(_) | None => Err(no_time(text, "no time to come: 2h, 30m, 18:00")),
-    }
+    Ok(parse::time::future(text, &now()).map_err(invalid)?.as_second().unsigned_abs())
 }
 
-/// How many seconds ago that was.
+/// Parses a time within the history and returns how many seconds ago it was.
 pub(crate) fn gone(text: &str) -> Result<u64, Failure> {
-    let now = clock::wall_seconds();
-    match span(text).or_else(|| time(text).map(|at| if at > now { (now + DAY).saturating_sub(at) } else { now - at })) {
-        Some(ago) if ago <= DAY => Ok(ago),
-        Some(_) | None => Err(no_time(text, "no time of the last day: 2h, 30m, 03:10")),
+    let now = now();
+    let then = parse::time::past(text, &now).map_err(invalid)?;
+    match now.timestamp().as_second().abs_diff(then.as_second()) {
+        ago @ 0..=HISTORY_MAX => Ok(ago),
+        _ => Err(invalid(ValueError::about(text, "is too long ago: history covers at most 24 hours"))),
     }
 }
 
-fn no_time(text: &str, what: &str) -> Failure {
-    Failure::new(Exit::Usage, format_args!("'{}' is {what}", one_line(text)), "s, m and h stand behind a number")
+fn format(unix_seconds: u64, layout: &str) -> String {
+    local(unix_seconds).map_or_else(|| format!("@{unix_seconds}"), |at| at.strftime(layout).to_string())
 }
 
-/// As `date` has it here.
+/// Formats a Unix time as a local date and time.
 pub(crate) fn shown(at: u64) -> String {
-    let said = tool::ask("date", &["-d", &format!("@{at}"), "+%Y-%m-%dT%H:%M"], DATE_MAX);
-    said.map_or_else(|| format!("@{at}"), |said| said.trim().to_owned())
+    format(at, "%Y-%m-%dT%H:%M")
 }
 
-/// Says when something was, as a time of this place's day.
+/// Returns a function that formats "this many seconds ago" as the time that the local clock showed then.
 pub(crate) fn clock_here() -> impl Fn(u64) -> String {
-    let said = tool::ask("date", &["+%z"], DATE_MAX).unwrap_or_default();
-    let minutes = |text: &str| text.parse::<i64>().ok().map(|number| number / 100 * 60 + number % 100);
-    let (here, now) = (minutes(said.trim()).unwrap_or(0) * 60, clock::wall_seconds());
-    move |ago| {
-        let at = now.saturating_sub(ago).saturating_add_signed(here) % DAY;
-        format!("{:02}:{:02}:{:02}", at / 3_600, at / 60 % 60, at % 60)
-    }
+    let now = clock::wall_seconds();
+    move |ago| format(now.saturating_sub(ago), "%H:%M:%S")
 }

@@ -9,27 +9,16 @@ use std::time::Duration;
 use serde::Deserializer;
 use serde::de::{self, Visitor};
 
+pub use crate::parse::ValueError;
+use crate::parse::{self, duration, size};
 use crate::session::{DATAGRAM_DEFAULT, DATAGRAM_MAX, DATAGRAM_MIN};
-
-/// Why a text is not the value of a setting: a sentence for whoever typed it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct ValueError(String);
-
-impl ValueError {
-    /// `text` is not what is wanted.
-    pub(super) fn of(text: &str, wanted: &str) -> Self {
-        Self(format!("'{}' is not {wanted}", text.escape_debug()))
-    }
-
-    /// For the reason that another error gives.
-    pub(super) fn because(error: &impl std::error::Error) -> Self {
-        Self(error.to_string())
-    }
-}
 
 fn refuse<T>(text: &str, wanted: &str) -> Result<T, ValueError> {
     Err(ValueError::of(text, wanted))
+}
+
+fn seconds(text: &str) -> Result<f64, ValueError> {
+    duration::parse(text).map(|span| span.as_secs_f64())
 }
 
 /// A port, 1 to 65534: the daemon uses the one above its gossip port too.
@@ -76,7 +65,7 @@ impl FromStr for Port {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.parse() {
+        match text.trim().parse() {
             Ok(number @ 1..=65534) => Ok(Self(number)),
             Ok(_) | Err(_) => refuse(text, "a port (1 to 65534)"),
         }
@@ -108,10 +97,10 @@ impl FromStr for Interval {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.parse::<f64>() {
+        match parse::number(text).map_or_else(|| seconds(text), Ok) {
             Ok(seconds) if seconds <= 0.0 => Ok(Self::DEFAULT),
             Ok(seconds) if (0.2..=300.0).contains(&seconds) => Ok(Self(Duration::from_secs_f64(seconds))),
-            Ok(_) | Err(_) => refuse(text, "an interval in seconds (0.2 to 300; 0 or less: the default)"),
+            Ok(_) | Err(_) => refuse(text, "an interval between 0.2 and 300 seconds"),
         }
     }
 }
@@ -135,7 +124,7 @@ impl FromStr for MaxDatagram {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.parse() {
+        match size::bytes(text).map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)) {
             Ok(bytes @ DATAGRAM_MIN..=DATAGRAM_MAX) => Ok(Self(bytes)),
             Ok(_) | Err(_) => refuse(text, &format!("a datagram size in bytes ({DATAGRAM_MIN} to {DATAGRAM_MAX})")),
         }
@@ -193,7 +182,7 @@ impl FromStr for LogLevel {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.to_ascii_lowercase().as_str() {
+        match text.trim().to_ascii_lowercase().as_str() {
             "error" => Ok(Self::Error),
             "warn" | "warning" => Ok(Self::Warn),
             "info" => Ok(Self::Info),
@@ -211,8 +200,7 @@ impl FromStr for Seconds {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        let span = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-        span.map_or_else(|| refuse(text, "a number of seconds"), |span| Ok(Self(span)))
+        duration::parse(text).map(Self)
     }
 }
 
@@ -224,10 +212,7 @@ impl FromStr for WaitTime {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        let is_time = !text.ends_with(|unit: char| unit.is_ascii_alphabetic() && !"smhd".contains(unit));
-        let seconds = crate::facts::quantity(text).filter(|_| is_time && !text.ends_with('%'));
-        let span = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-        span.map_or_else(|| refuse(text, "a time (like 30s, 10m or 2h)"), |span| Ok(Self(span)))
+        duration::parse(text).map(Self)
     }
 }
 
@@ -239,7 +224,7 @@ impl FromStr for Delta {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.parse::<f64>() {
+        match text.trim().parse::<f64>() {
             Ok(number) if number.is_finite() && number >= 0.0 => Ok(Self(number)),
             Ok(_) | Err(_) => refuse(text, "a difference (a number, zero or more)"),
         }
@@ -255,25 +240,7 @@ impl FromStr for MemorySize {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        let wanted = "an amount of memory (like 512M or 2G)";
-        let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let unit = text[digits.len()..].to_ascii_uppercase();
-        let shift = match unit.strip_suffix("IB").or(unit.strip_suffix('B')).unwrap_or(&unit) {
-            "" => 0,
-            "K" => 10,
-            "M" => 20,
-            "G" => 30,
-            "T" => 40,
-            _ => return refuse(text, wanted),
-        };
-        match digits.trim_end().parse::<f64>() {
-            // A table of 10,000 hosts has less memory than 2^63 bytes.
-            Ok(number) if number >= 0.0 && number * f64::from(1u32 << 20) < 9e18 => {
-                let bytes = number * (1u64 << shift) as f64;
-                if bytes < 9e18 { Ok(Self(bytes as u64)) } else { refuse(text, wanted) }
-            }
-            Ok(_) | Err(_) => refuse(text, wanted),
-        }
+        size::bytes(text).map(Self)
     }
 }
 
@@ -285,7 +252,7 @@ impl FromStr for Count {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.parse() {
+        match text.trim().parse() {
             Ok(number @ 1..) => Ok(Self(number)),
             Ok(_) | Err(_) => refuse(text, "a whole number from 1 up"),
         }
@@ -305,7 +272,7 @@ impl FromStr for Daemons {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.parse() {
+        match text.trim().parse() {
             Ok(number @ 1..=Self::MAX) => Ok(Self(number)),
             Ok(_) | Err(_) => refuse(text, &format!("a number of daemons (1 to {})", Self::MAX)),
         }
@@ -354,8 +321,8 @@ impl FromStr for Ttl {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.parse() {
-            Ok(seconds @ 0..=Self::MAX) => Ok(Self(seconds)),
+        match seconds(text) {
+            Ok(seconds) if seconds.fract() == 0.0 && seconds <= f64::from(Self::MAX) => Ok(Self(seconds as u32)),
             Ok(_) | Err(_) => refuse(text, &format!("a time to live in seconds (0 to {})", Self::MAX)),
         }
     }
@@ -374,10 +341,10 @@ impl FromStr for Timeout {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.strip_suffix('s').unwrap_or(text).parse::<f64>() {
+        match seconds(text) {
             // What runs every minute is over by then.
             Ok(seconds) if (0.1..=60.0).contains(&seconds) => Ok(Self(Duration::from_secs_f64(seconds))),
-            Ok(_) | Err(_) => refuse(text, "a time to wait in seconds (0.1 to 60)"),
+            Ok(_) | Err(_) => refuse(text, "a timeout between 0.1 and 60 seconds"),
         }
     }
 }
@@ -482,7 +449,7 @@ mod tests {
         check_refused::<Count>(&["0", "-1", "1.5", "many"]);
         check_refused::<Seed>(&["-1", "x", ""]);
         check_refused::<Percent>(&["-1", "a%"]);
-        check_refused::<Ttl>(&["-1", "86401", "1h", ""]);
+        check_refused::<Ttl>(&["-1", "86401", "25h", "1.5", ""]);
         check_refused::<Timeout>(&["0", "-1", "61", "5m", "nan", "s"]);
     }
 }

@@ -26,5 +26,6 @@ pub mod services;
 pub mod shell;
 pub mod socket_owner;
 pub mod sockets;
+pub mod text_file;
 pub mod tool;
 pub mod udp;

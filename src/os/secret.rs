@@ -163,8 +163,12 @@ fn content(path: &Path, file: &File) -> Result<Zeroizing<String>, ContentError> 
     if bytes.len() as u64 > SECRET_FILE_MAX {
         return Err(ContentError::Secret(SecretError::TooLarge(path.into())));
     }
-    let text = String::from_utf8(std::mem::take(&mut *bytes));
-    text.map(Zeroizing::new).map_err(|_| ContentError::Secret(SecretError::NotText(path.into())))
+    let text = Zeroizing::new(crate::parse::text::decode(&bytes));
+    let is_binary = |(_, line): (usize, &str)| line.chars().any(|char| !char.is_whitespace() && char.is_control());
+    if crate::parse::text::content_lines(&text).any(is_binary) {
+        return Err(ContentError::Secret(SecretError::NotText(path.into())));
+    }
+    Ok(text)
 }
 
 #[cfg(test)]
