@@ -15,8 +15,8 @@ use super::nearest;
 use super::pools::Pools;
 use super::sense::{ConsoleWish, HistorySettings, Sense};
 use super::values::{
-    Count, Delta, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Percent, Port, Seconds, Ttl, parsed,
-    parsed_list,
+    Count, Delta, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Percent, Port, Seconds, Ttl, WaitTime,
+    parsed, parsed_list,
 };
 use crate::model::{HostName, Label};
 use crate::placement::HostPattern;
@@ -156,6 +156,9 @@ table! {
         names: Vec<NamePattern>,
         /// The same host again for the same user.
         sticky: bool,
+        /// Releases the GPU reservation of a login or of background processes after the GPUs have been idle this long.
+        #[serde(deserialize_with = "parsed")]
+        gpu_idle_timeout: WaitTime,
     }
 }
 
@@ -416,6 +419,7 @@ mod tests {
             tries = 3
             names = ["node*"]
             sticky = true
+            gpu_idle_timeout = "30m"
             [mpigen]
             format = "mpich"
             [dns]
