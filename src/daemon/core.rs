@@ -112,7 +112,7 @@ impl Core {
         let mut periodic = Periodic::new(clock::now(), self.settings.interval.get());
         loop {
             let went_wrong = self.wait(&periodic);
-            self.shared.note_move(self.talk.is_alone());
+            self.shared.note_move(self.is_cut_off());
             if went_wrong {
                 self.talk.receive_errors(&mut buffer);
             }
@@ -244,7 +244,7 @@ impl Core {
         if periodic.reload_due <= now && self.wanted.swap(false, Ordering::Relaxed) {
             periodic.reload_due = now.after(RELOAD_PAUSE);
             notify::reloading();
-            if !periodic.reload.begin(now, &self.source, &self.shared.board, &self.to_self) {
+            if !periodic.reload.begin(now, &self.source, &self.settings, &self.shared.board, &self.to_self) {
                 // Later, when the reading that has begun is over.
                 self.wanted.store(true, Ordering::Relaxed);
             }
@@ -278,6 +278,18 @@ impl Core {
         }
     }
 
+    /// Whether the seed names should be resolved frequently, because this host cannot reach its peers.
+    fn is_cut_off(&self) -> bool {
+        self.talk.is_alone() || self.place.is_lost()
+    }
+
+    /// Wakes the resolver. The shared flag is updated first: the resolver reads it to decide whether to retry within a
+    /// second or after five minutes.
+    fn resolve_seeds(&self) {
+        self.shared.note_move(self.is_cut_off());
+        let _ = self.resolver.send(ResolverRequest::Again);
+    }
+
     /// Tells others an address as soon as there is one that can be right, and a better one where there is one.
     fn look_where_it_is(&mut self, now: Timestamp, periodic: &mut Periodic) {
         let was_waiting = self.place.waits().is_some();
@@ -306,13 +318,13 @@ impl Core {
             }
             if is_elsewhere {
                 // Its network may have moved with it.
-                let _ = self.resolver.send(ResolverRequest::Again);
+                self.resolve_seeds();
             }
         }
         if self.place.is_lost() && !was_lost {
             // Its machines may have moved too, and their names with them.
             self.talk.note_arrival();
-            let _ = self.resolver.send(ResolverRequest::Again);
+            self.resolve_seeds();
         }
         self.talk.member.set_mute(waits.is_some());
         self.talk.member.avoid(now, self.place.silent());
@@ -321,7 +333,7 @@ impl Core {
         }
         let is_alone = waits.is_none() && self.talk.is_alone();
         if is_alone && !periodic.was_alone {
-            let _ = self.resolver.send(ResolverRequest::Again);
+            self.resolve_seeds();
         }
         periodic.was_alone = is_alone;
     }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use tracing::warn;
+
 use super::core::CoreCommand;
 use super::files::{read_keyring, read_machines, read_valid_ips};
 use super::stalls::Board;
@@ -45,16 +47,17 @@ impl Reload {
         &mut self,
         now: Timestamp,
         source: &DaemonSource,
+        running: &DaemonSettings,
         board: &Board,
         done: &WakingSender<CoreCommand>,
     ) -> bool {
         if *self != Self::Idle {
             return false;
         }
-        let (source, board, done) = (source.clone(), board.clone(), done.clone());
+        let (source, running, board, done) = (source.clone(), running.clone(), board.clone(), done.clone());
         let read = move || {
             // The daemon stops where nobody listens any more.
-            let _ = done.send(CoreCommand::FilesRead(read_again(&source, &board).map(Box::new)));
+            let _ = done.send(CoreCommand::FilesRead(read_again(&source, &running, &board).map(Box::new)));
         };
         let begun = thread::Builder::new().name("files".to_owned()).spawn(read).is_ok();
         if begun {
@@ -75,7 +78,34 @@ impl Reload {
     }
 }
 
-fn read_again(source: &DaemonSource, board: &Board) -> Result<FilesRead, String> {
+/// Returns `new` with the running values of the settings that need a restart, and logs those that differ.
+fn keep_startup_settings(running: &DaemonSettings, mut new: DaemonSettings) -> DaemonSettings {
+    fn keep<T: Clone + PartialEq>(key: &str, running: &T, new: &mut T) {
+        if running != new {
+            warn!("restart the daemon to apply the new value of {key}");
+            new.clone_from(running);
+        }
+    }
+    keep("log", &running.log, &mut new.log);
+    keep("[gossip] port", &running.port, &mut new.port);
+    keep("[gossip] interval", &running.interval, &mut new.interval);
+    keep("[gossip] network", &running.network, &mut new.network);
+    keep("[gossip] max_datagram", &running.max_datagram, &mut new.max_datagram);
+    keep("[gossip] authentic", &running.authentic, &mut new.authentic);
+    keep("[gossip] discovery", &running.discovery, &mut new.discovery);
+    keep("[host] collector", &running.collector, &mut new.collector);
+    keep("[host] advertise", &running.advertise, &mut new.advertise);
+    keep("[host] interface", &running.interface, &mut new.interface);
+    keep("[client] port", &running.client_port, &mut new.client_port);
+    keep("[client] tcp", &running.tcp, &mut new.tcp);
+    keep("[client] legacy_port", &running.legacy_port, &mut new.legacy_port);
+    keep("[sense] paths", &running.folders, &mut new.folders);
+    keep("[history] hours", &running.history_hours, &mut new.history_hours);
+    keep("[history] people", &running.history_has_people, &mut new.history_has_people);
+    new
+}
+
+fn read_again(source: &DaemonSource, running: &DaemonSettings, board: &Board) -> Result<FilesRead, String> {
     let reading = |path: &Path| {
         let reading = board.begin(&Arc::from(format!("reading {}", path.display())));
         fuse::go_first(path);
@@ -84,7 +114,7 @@ fn read_again(source: &DaemonSource, board: &Board) -> Result<FilesRead, String>
     let usual = DaemonPaths::of(source.realm, &source.environment).map(|paths| paths.settings).unwrap_or_default();
     let settings = {
         let _reading = reading(&usual);
-        source.read().map_err(|error| error.to_string())?
+        keep_startup_settings(running, source.read().map_err(|error| error.to_string())?)
     };
     let machines = {
         let _reading = reading(settings.machines.path());

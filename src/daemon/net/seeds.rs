@@ -18,8 +18,8 @@ use crate::model::HostName;
 use crate::os::sockets::Listen;
 use crate::os::{addresses, clock};
 
-/// A name that leads nowhere is looked up again after this, then after twice as long, and so on; and so is one that does, while
-/// this host hears nobody: machines move.
+/// Bounds of the retry interval while a name does not resolve or this host has no peers. The interval grows by a
+/// quarter each time, so a late DNS update is noticed within a quarter of its own delay, plus a second.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
@@ -159,7 +159,7 @@ pub(crate) fn resolve(
             (true, false) => REFRESH,
             (false, _) => Duration::MAX,
         };
-        retry = if in_haste { (retry * 2).min(RETRY_MAX) } else { RETRY_MIN };
+        retry = if in_haste { (retry + retry / 4).min(RETRY_MAX) } else { RETRY_MIN };
         let received = match pause {
             Duration::MAX => asks.recv().map_err(|_| RecvTimeoutError::Disconnected),
             pause => asks.recv_timeout(pause),

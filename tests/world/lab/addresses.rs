@@ -204,29 +204,39 @@ fn a_host_whose_names_lead_nowhere_yet_is_told_nowhere_until_they_do_or_somebody
 
 #[test]
 fn hosts_that_all_get_other_addresses_at_once_find_each_other_by_their_names() {
-    in_a_lab(|| {
-        let mut lab = Lab::new(4);
-        name_all(&mut lab);
-        for host in lab.hosts() {
-            host.write_config("machines.txt", "host-1\nhost-2\n");
-        }
-        lab.settle();
-        let other = |place: usize| format!("10.88.0.{}", place + 1);
-        let names: String = (0..4).map(|place| format!("{} host-{}\n", other(place), place + 1)).collect();
-        for (place, host) in lab.hosts().iter().enumerate() {
-            host.network.ip(&format!("address flush dev eth0\naddress add {}/16 dev eth0\n", other(place)));
-        }
-        for host in lab.hosts() {
-            fs::write(host.folder.join("etc/hosts"), &names).unwrap();
-        }
-        lab.expect("they know each other there", SECOND, Instant::now(), |lab| {
-            lab.each(|host| {
-                let rows = host.table().map_err(|error| error.to_string())?.hosts;
-                let there = rows.iter().filter(|row| row.is_offered() && row.address.to_string().starts_with("10.88."));
-                let count = there.count();
-                if count == 4 { Ok(()) } else { Err(format!("offers {count} of them")) }
-            })
-        });
+    in_a_lab(|| check_renumbering(Duration::ZERO, Duration::ZERO));
+}
+
+#[test]
+fn renumbered_hosts_retry_names_that_change_late() {
+    // By then the resolver has stopped retrying, and its first lookup after the move finds the old addresses.
+    in_a_lab(|| check_renumbering(12 * SECOND, 3 * SECOND));
+}
+
+fn check_renumbering(uptime: Duration, name_delay: Duration) {
+    let mut lab = Lab::new(4);
+    name_all(&mut lab);
+    for host in lab.hosts() {
+        host.write_config("machines.txt", "host-1\nhost-2\n");
+    }
+    lab.settle();
+    thread::sleep(uptime);
+    let other = |place: usize| format!("10.88.0.{}", place + 1);
+    let names: String = (0..4).map(|place| format!("{} host-{}\n", other(place), place + 1)).collect();
+    for (place, host) in lab.hosts().iter().enumerate() {
+        host.network.ip(&format!("address flush dev eth0\naddress add {}/16 dev eth0\n", other(place)));
+    }
+    thread::sleep(name_delay);
+    for host in lab.hosts() {
+        fs::write(host.folder.join("etc/hosts"), &names).unwrap();
+    }
+    lab.expect("they know each other there", SECOND, Instant::now(), |lab| {
+        lab.each(|host| {
+            let rows = host.table().map_err(|error| error.to_string())?.hosts;
+            let there = rows.iter().filter(|row| row.is_offered() && row.address.to_string().starts_with("10.88."));
+            let count = there.count();
+            if count == 4 { Ok(()) } else { Err(format!("offers {count} of them")) }
+        })
     });
 }
 
