@@ -5,11 +5,15 @@
 
 use super::FACTS;
 use super::fact::{Bytes, Kind};
+use crate::codec::limits::REPORT_MAX;
 use crate::codec::{Fault, Reader, Writer};
 use crate::model::{Body, Further, Label, Statement};
 
 /// A fact's number and the length of its bytes take no more.
 const FURTHER_HEAD_MAX: usize = 5;
+
+/// Upper bound on the size of a report without its body: host id, hash-chain link, sequence number and flags.
+const REPORT_HEAD_MAX: usize = 64;
 
 /// How busy a host said it was. `None` is "could not be read", never zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -62,7 +66,14 @@ impl HostFacts {
     /// For the report.
     #[must_use]
     pub fn quick(&self) -> Body {
-        self.write(Kind::Quick, &self.more_quick)
+        let body = self.write(Kind::Quick, &self.more_quick);
+        if REPORT_HEAD_MAX + body.0.len() <= REPORT_MAX {
+            return body;
+        }
+        // An oversized report would not be sent at all. The spelling of custom numbers is expendable.
+        let mut essential = self.more_quick.clone();
+        essential.remove(super::own::PRINTED.number);
+        self.write(Kind::Quick, &essential)
     }
 
     /// For the card.

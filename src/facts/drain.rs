@@ -1,93 +1,157 @@
-//! That a host takes no work because somebody says so, and why: on its card. Every version leaves it out, since its reports say "not offered".
+//! A host's drain: who requested it, why, since when and until when.
 //!
-//! Since when is told as the age that the host had then, so that no two clocks need to agree.
+//! The start is sent relative to the host's boot, so clocks need not agree. Older peers discard a drain whose reason is
+//! not ASCII, so the original text travels in a second fact, which they relay without reading.
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Unit, Value, number, text};
-use crate::model::HostView;
+use crate::model::{Further, HostView};
 
+/// Layout: uptime at the start (4 bytes), length of the author (1), author, reason in ASCII.
 const NUMBER: u32 = 26;
 
-/// Letters of a reason, and of who gave it.
+/// Layout: seconds drained before the boot (4 bytes), expiry or zero (4), reason in UTF-8 unless it is ASCII.
+const DETAILS_NUMBER: u32 = 41;
+
+/// Maximum length of a reason in characters.
 pub const REASON_MAX: usize = 64;
-/// Longer names are cut.
+
+/// Maximum length of a reason in bytes: all host metadata must fit in one record.
+const REASON_BYTES_MAX: usize = 128;
+
+/// Longer user names are truncated.
 pub const AUTHOR_MAX: usize = 16;
 
 pub(super) const FACT: Fact = Fact::further(
     NUMBER,
     Kind::Slow,
     &[
-        Field::new("drained", "DRAINED", "whether somebody said that it takes no work", Unit::Flag, |host| {
+        Field::new("drained", "DRAINED", "whether the host is drained and gets no new work", Unit::Flag, |host| {
             Value::Flag(of(host).is_some())
         }),
-        Field::new("drain_reason", "REASON", "why", Unit::Text, |host| {
+        Field::new("drain_reason", "REASON", "why the host was drained", Unit::Text, |host| {
             text(of(host).map(|drain| drain.reason).unwrap_or_default())
         }),
-        Field::new("drained_by", "USER", "who said so", Unit::Text, |host| {
+        Field::new("drained_by", "USER", "user, file or check that drained the host", Unit::Text, |host| {
             text(of(host).map(|drain| drain.by).unwrap_or_default())
         }),
-        Field::new("drained_seconds", "SINCE", "for how long", Unit::Span, |host| {
+        Field::new("drained_seconds", "SINCE", "time since the host was drained", Unit::Span, |host| {
             number(of(host).and_then(|drain| drain.lasts(host)))
         })
         .may_be_unknown(),
     ],
     |bytes| read(bytes).is_some(),
-    // The second in which it began may be read a little otherwise each time.
-    |told, now| words(told.more_slow.get(NUMBER)) != words(now.more_slow.get(NUMBER)),
+    |before, now| without_start(before, NUMBER) != without_start(now, NUMBER),
 );
 
-fn words(bytes: Option<&[u8]>) -> Option<&[u8]> {
-    bytes.and_then(|bytes| bytes.get(4..))
+pub(super) const DETAILS: Fact = Fact::further(
+    DETAILS_NUMBER,
+    Kind::Slow,
+    &[Field::new("drained_until", "UNTIL", "when the drain expires, in Unix seconds", Unit::Count, |host| {
+        number(of(host).and_then(|drain| drain.until))
+    })
+    .may_be_unknown()],
+    |bytes| read_details(bytes).is_some(),
+    |before, now| without_start(before, DETAILS_NUMBER) != without_start(now, DETAILS_NUMBER),
+);
+
+/// The start is derived from two clocks and can jitter by a second, which must not trigger a broadcast.
+fn without_start(facts: &HostFacts, number: u32) -> Option<&[u8]> {
+    facts.more_slow.get(number)?.get(4..)
 }
 
-/// What somebody said.
+/// A drain as peers see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drain {
-    /// A login name, or the file that says it.
+    /// A login name, or the file that causes the drain.
     pub by: String,
-    /// Why.
+    /// Why the host is drained.
     pub reason: String,
-    /// Seconds between the start of the host and that.
-    pub began: u32,
+    /// Start in seconds after the host's boot; negative if the host has rebooted since.
+    pub began: i64,
+    /// Expiry in Unix seconds.
+    pub until: Option<u64>,
 }
 
-/// Printable, and no longer than `max`.
+/// The reason as it is published: trimmed, truncated, and without characters that control a terminal or reorder text.
+#[must_use]
+pub fn clean_reason(reason: &str) -> String {
+    let is_layout =
+        |char| matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let printable = reason.trim().chars().filter(|char| !char.is_control() && !is_layout(*char));
+    let mut clean: String = printable.take(REASON_MAX).collect();
+    while clean.len() > REASON_BYTES_MAX {
+        clean.pop();
+    }
+    clean.trim().to_owned()
+}
+
+/// At most `max` printable ASCII characters of `text`.
 fn plain(text: &str, max: usize) -> String {
     text.chars().filter(|char| *char == ' ' || char.is_ascii_graphic()).take(max).collect::<String>().trim().to_owned()
 }
 
+fn clamped(seconds: impl Into<i128>) -> u32 {
+    u32::try_from(seconds.into().max(0)).unwrap_or(u32::MAX)
+}
+
 impl Drain {
-    /// By `by`, for `seconds` until now, on a host that has been up for `uptime`.
+    /// A drain without expiry that began `seconds` ago on a host that has been up for `uptime`.
     #[must_use]
     pub fn new(by: &str, reason: &str, seconds: u64, uptime: Option<u64>) -> Self {
-        let began = uptime.unwrap_or(0).saturating_sub(seconds);
-        Self {
-            by: plain(by, AUTHOR_MAX),
-            reason: plain(reason, REASON_MAX),
-            began: u32::try_from(began).unwrap_or(u32::MAX),
+        let began = uptime.map_or(0, |uptime| i64::from(clamped(uptime)) - i64::from(clamped(seconds)));
+        Self { by: plain(by, AUTHOR_MAX), reason: clean_reason(reason), began, until: None }
+    }
+
+    /// Adds the drain to this host's facts, replacing any other, and marks the host unavailable.
+    pub fn tell(&self, facts: &mut HostFacts) {
+        let ascii = self.reason.replace(|char: char| !char.is_ascii(), "?");
+        let len = [self.by.len() as u8];
+        let bytes = [&clamped(self.began).to_be_bytes()[..], &len, self.by.as_bytes(), ascii.as_bytes()].concat();
+        facts.more_slow.put(NUMBER, &bytes);
+        facts.not_offered = true;
+
+        let original = if self.reason.is_ascii() { "" } else { &self.reason };
+        let (before_boot, until) = (clamped(-self.began), clamped(self.until.unwrap_or(0)));
+        let details = [&before_boot.to_be_bytes()[..], &until.to_be_bytes(), original.as_bytes()].concat();
+        if details.iter().all(|byte| *byte == 0) {
+            facts.more_slow.remove(DETAILS_NUMBER);
+        } else {
+            facts.more_slow.put(DETAILS_NUMBER, &details);
         }
     }
 
-    /// This host says so, and takes no work.
-    pub fn tell(&self, facts: &mut HostFacts) {
-        let len = [self.by.len() as u8];
-        let bytes = [&self.began.to_be_bytes()[..], &len, self.by.as_bytes(), self.reason.as_bytes()].concat();
-        facts.more_slow.put(NUMBER, &bytes);
-        facts.not_offered = true;
-    }
-
-    /// Since when, as of now.
+    /// Seconds since `host` was drained.
     #[must_use]
     pub fn lasts(&self, host: &HostView) -> Option<u64> {
-        host.uptime_seconds?.checked_sub(self.began.into())
+        host.uptime_seconds?.checked_add_signed(-self.began)
     }
 }
 
-/// Why `host` takes no work; `None`: nobody said so.
+/// The drain of `host`, if it is drained.
 #[must_use]
 pub fn of(host: &HostView) -> Option<Drain> {
-    host.further.get(NUMBER).and_then(read)
+    read_with_details(&host.further)
+}
+
+fn read_with_details(facts: &Further) -> Option<Drain> {
+    let mut drain = read(facts.get(NUMBER)?)?;
+    if let Some((before_boot, until, reason)) = facts.get(DETAILS_NUMBER).and_then(read_details) {
+        drain.began -= i64::from(before_boot);
+        drain.until = (until > 0).then_some(until.into());
+        if !reason.is_empty() {
+            reason.clone_into(&mut drain.reason);
+        }
+    }
+    Some(drain)
+}
+
+fn read_details(bytes: &[u8]) -> Option<(u32, u32, &str)> {
+    let (before_boot, rest) = bytes.split_first_chunk()?;
+    let (until, reason) = rest.split_first_chunk()?;
+    let reason = str::from_utf8(reason).ok().filter(|reason| clean_reason(reason) == *reason)?;
+    Some((u32::from_be_bytes(*before_boot), u32::from_be_bytes(*until), reason))
 }
 
 fn read(bytes: &[u8]) -> Option<Drain> {
@@ -97,13 +161,28 @@ fn read(bytes: &[u8]) -> Option<Drain> {
         let text = str::from_utf8(bytes).ok()?;
         (plain(text, max) == text).then(|| text.to_owned())
     };
-    let began = u32::from_be_bytes([*a, *b, *c, *d]);
-    Some(Drain { by: text(by, AUTHOR_MAX)?, reason: text(reason, REASON_MAX)?, began })
+    let began = u32::from_be_bytes([*a, *b, *c, *d]).into();
+    Some(Drain { by: text(by, AUTHOR_MAX)?, reason: text(reason, REASON_MAX)?, began, until: None })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn details_round_trip_and_old_peers_read_ascii() {
+        let drain = Drain { until: Some(1_800_000_000), ..Drain::new("ada", "Lüfter 故障", 500, Some(20)) };
+        assert_eq!((drain.reason.as_str(), drain.began), ("Lüfter 故障", -480));
+        let mut facts = HostFacts::default();
+        drain.tell(&mut facts);
+        assert_eq!(read_with_details(&facts.more_slow), Some(drain));
+        assert_eq!(facts.more_slow.get(NUMBER).unwrap(), b"\0\0\0\0\x03adaL?fter ??");
+        let next = Drain::new("bob", "disk", 0, Some(20));
+        next.tell(&mut facts);
+        assert_eq!(read_with_details(&facts.more_slow), Some(next));
+        assert_eq!(clean_reason(&"故".repeat(99)), "故".repeat(42));
+        assert_eq!(read_details(b"\0\0\0\0\0\0\0\0a\x1b"), None);
+    }
 
     #[test]
     fn what_is_said_is_heard_without_what_a_terminal_would_obey() {

@@ -23,6 +23,7 @@ mod memory_total;
 pub mod memory_used;
 mod own;
 mod people;
+pub mod physical_cores;
 mod pressure;
 pub mod recent_load;
 mod sent;
@@ -35,12 +36,15 @@ mod view;
 
 pub use body::{HostFacts, Load};
 pub use checks::{CheckLevel, CheckResult, may_drain};
-pub use drain::{AUTHOR_MAX, Drain, REASON_MAX, of as drain_of};
+pub use drain::{AUTHOR_MAX, Drain, REASON_MAX, clean_reason, of as drain_of};
 pub use fact::{FURTHER, Fact, Kind};
 pub use fields::{FIELDS, Field, Unit, UnknownField, Value, help};
 pub use gpu_wish::{GpuWish, GpuWishError};
 pub use gpus::{GPUS_MAX, Gpu, GpuMaker, GpuTrouble, Gpus};
-pub use own::{OwnFact, OwnFactError, OwnValue, of as own_of, quantity, tell_own};
+pub use own::{
+    OwnFact, OwnFactError, OwnValue, error_of as own_error_of, of as own_of, quantity, tell_own, tell_own_error,
+    text_of as own_text_of,
+};
 pub use people::{ConsolePolicy, Presence};
 pub use pressure::Pressure;
 pub use sent::{SENT_JOBS_MAX, SENT_MAX, SentJobs};
@@ -72,6 +76,10 @@ pub const FACTS: &[Fact] = &[
     drain::FACT,
     sent::FACT,
     checks::FACT,
+    physical_cores::FACT,
+    drain::DETAILS,
+    own::PRINTED,
+    own::ERROR,
     #[cfg(feature = "test-fact")]
     memory_used::FACT,
 ];
@@ -90,7 +98,7 @@ pub enum Teller {
 pub fn kind_of_told(teller: Teller, number: u32) -> Option<Kind> {
     let theirs: &[Fact] = match teller {
         Teller::Sensor => &[gpus::FACT, gpus::CARD],
-        Teller::Programs => &[own::FACT, own::CARD, checks::FACT],
+        Teller::Programs => &[own::FACT, own::CARD, own::PRINTED, own::ERROR, checks::FACT],
     };
     theirs.iter().find(|fact| fact.number == number).map(|fact| fact.kind)
 }

@@ -1,5 +1,5 @@
-//! Facts of one's own: what programs in `facts.d` print, as LSF's ELIM and Ansible's local facts do. Names and texts stand on the card, numbers in
-//! the reports.
+//! Custom facts, printed by the programs in `facts.d`. Keys and text values travel in the host metadata, numbers in
+//! each report.
 
 use std::str::FromStr;
 
@@ -12,6 +12,11 @@ use crate::model::HostView;
 
 const NUMBER: u32 = 20;
 const NAMES: u32 = 25;
+const PRINTED_NUMBER: u32 = 42;
+const ERROR_NUMBER: u32 = 43;
+
+/// Maximum length of a published error. The log has the full text.
+const ERROR_MAX: usize = 80;
 
 /// Facts of a host.
 pub const OWN_FACTS_MAX: usize = 8;
@@ -35,7 +40,9 @@ const UNKNOWN: u8 = 0xff;
 pub(super) const FACT: Fact = Fact::further(
     NUMBER,
     Kind::Quick,
-    &[Field::new("facts", "FACTS", "what programs in facts.d say of it", Unit::Facts, |host| Value::Facts(of(host)))],
+    &[Field::new("facts", "FACTS", "custom values from the programs in facts.d", Unit::Facts, |host| {
+        Value::Facts(of(host))
+    })],
     |bytes| read_numbers(bytes).is_some(),
     |_, _| false,
 );
@@ -46,6 +53,31 @@ pub(super) const CARD: Fact = Fact::further(
     &[],
     |bytes| read_names(bytes).is_some(),
     |told, now| told.more_slow.get(NAMES) != now.more_slow.get(NAMES),
+);
+
+/// The original spelling of each number (`12.10`, `20G`), one per line. A line is empty if the number prints the same.
+pub(super) const PRINTED: Fact = Fact::further(
+    PRINTED_NUMBER,
+    Kind::Quick,
+    &[Field::new("facts_text", "FACTS", "the values of facts as text, exactly as printed", Unit::Facts, |host| {
+        Value::Facts(text_of(host))
+    })],
+    |bytes| read_printed(bytes).is_some(),
+    |_, _| false,
+);
+
+pub(super) const ERROR: Fact = Fact::further(
+    ERROR_NUMBER,
+    Kind::Slow,
+    &[Field::new(
+        "facts_error",
+        "FACTS-ERROR",
+        "first problem with a program in facts.d, or empty",
+        Unit::Text,
+        |host| Value::Text(error_of(host).unwrap_or_default()),
+    )],
+    |bytes| read_error(bytes).is_some(),
+    |before, now| before.more_slow.get(ERROR_NUMBER) != now.more_slow.get(ERROR_NUMBER),
 );
 
 /// What one of them says.
@@ -65,16 +97,18 @@ pub struct OwnFact {
     pub key: String,
     /// `None`: it is not known any more.
     pub value: Option<OwnValue>,
+    /// The value as the program printed it.
+    pub printed: String,
 }
 
 /// Why a line is no fact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OwnFactError {
     /// There is no `=`, or the name is none.
-    #[error("a fact is KEY=VALUE, with a key of 1 to {KEY_MAX} of a-z, 0-9 and _")]
+    #[error("expected KEY=VALUE with a key of 1-{KEY_MAX} characters [a-z0-9_]")]
     Key,
     /// It is too long, or a terminal would obey it.
-    #[error("a value is at most {TEXT_MAX} printable letters")]
+    #[error("the value must be at most {TEXT_MAX} printable ASCII characters")]
     Value,
 }
 
@@ -87,11 +121,14 @@ impl FromStr for OwnFact {
         if !is_key(key) {
             return Err(OwnFactError::Key);
         }
-        if !is_text(value) {
+        // Quotes mark a value as text even if it looks like a number.
+        let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+        let printed = unquoted.unwrap_or(value).to_owned();
+        if !is_text(&printed) {
             return Err(OwnFactError::Value);
         }
-        let value = quantity(value).map_or_else(|| OwnValue::Text(value.to_owned()), OwnValue::Number);
-        Ok(Self { key: key.to_owned(), value: Some(value) })
+        let value = quantity(value).map_or_else(|| OwnValue::Text(printed.clone()), OwnValue::Number);
+        Ok(Self { key: key.to_owned(), value: Some(value), printed })
     }
 }
 
@@ -101,7 +138,11 @@ fn is_key(key: &str) -> bool {
 }
 
 fn is_text(text: &str) -> bool {
-    text.len() <= TEXT_MAX && text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
+    text.len() <= TEXT_MAX && text.bytes().all(is_printable)
+}
+
+fn is_printable(byte: u8) -> bool {
+    byte == b' ' || byte.is_ascii_graphic()
 }
 
 /// A number with its unit: K M G T as of memory, % as it stands, s m h d as seconds.
@@ -123,10 +164,10 @@ pub fn quantity(text: &str) -> Option<f64> {
     digits.parse::<f64>().ok().map(|number| number * times as f64).filter(|number| number.is_finite())
 }
 
-/// This host says so: at most 8, each key once.
-pub fn tell_own(own: &[OwnFact], facts: &mut HostFacts) {
-    let (mut names, mut numbers) = (Vec::new(), Vec::new());
-    for OwnFact { key, value } in own.iter().take(OWN_FACTS_MAX) {
+/// Adds as many of `own` as fit to this host's facts, in order, and returns how many that is.
+pub fn tell_own(own: &[OwnFact], facts: &mut HostFacts) -> usize {
+    let (mut names, mut numbers, mut spellings, mut count) = (Vec::new(), Vec::new(), Vec::new(), 0);
+    for OwnFact { key, value, printed } in own.iter().take(OWN_FACTS_MAX) {
         let (len, text, number) = match value {
             Some(OwnValue::Text(text)) => (text.len() as u8, text.as_str(), None),
             Some(OwnValue::Number(number)) => (IS_NUMBER, "", Some(short(*number))),
@@ -139,7 +180,13 @@ pub fn tell_own(own: &[OwnFact], facts: &mut HostFacts) {
         names.extend(key.bytes());
         names.push(len);
         names.extend(text.bytes());
-        numbers.extend(number.into_iter().flatten());
+        if let Some(bytes) = number {
+            let received = read_numbers(&bytes).and_then(|mut numbers| numbers.pop()?);
+            let differs = received.is_some_and(|number| number.to_string() != *printed);
+            spellings.push(if differs { printed.as_str() } else { "" });
+            numbers.extend(bytes);
+        }
+        count += 1;
     }
     if !names.is_empty() {
         facts.more_slow.put(NAMES, &names);
@@ -147,6 +194,41 @@ pub fn tell_own(own: &[OwnFact], facts: &mut HostFacts) {
     if !numbers.is_empty() {
         facts.more_quick.put(NUMBER, &numbers);
     }
+    if spellings.iter().any(|spelling| !spelling.is_empty()) {
+        facts.more_quick.put(PRINTED_NUMBER, spellings.join("\n").trim_end().as_bytes());
+    }
+    count
+}
+
+/// Publishes a problem with `facts.d`. An empty text means that there is none.
+pub fn tell_own_error(error: &str, facts: &mut HostFacts) {
+    let bytes: Vec<u8> = error.bytes().filter(|byte| is_printable(*byte)).take(ERROR_MAX).collect();
+    facts.more_slow.put(ERROR_NUMBER, &bytes);
+}
+
+/// The first problem with the programs in `facts.d` on `host`.
+#[must_use]
+pub fn error_of(host: &HostView) -> Option<String> {
+    host.further.get(ERROR_NUMBER).and_then(read_error).filter(|error| !error.is_empty()).map(str::to_owned)
+}
+
+fn read_error(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|error| error.len() <= ERROR_MAX && error.bytes().all(is_printable))
+}
+
+fn read_printed(bytes: &[u8]) -> Option<&str> {
+    str::from_utf8(bytes).ok().filter(|text| text.split('\n').all(is_text))
+}
+
+/// The shortest decimal with the same encoding as `number`: 22.04 rather than 22.040000021457672.
+fn shortest_decimal(number: f64) -> f64 {
+    /// The encoding keeps 29 significant bits, which ten decimal digits always identify.
+    const DIGITS_MAX: usize = 10;
+    if number.fract() == 0.0 {
+        return number;
+    }
+    let mut rounded = (0..DIGITS_MAX).filter_map(|digits| format!("{number:.digits$e}").parse::<f64>().ok());
+    rounded.find(|rounded| short(*rounded) == short(number)).unwrap_or(number)
 }
 
 /// Its length, and the first bytes of a double.
@@ -158,18 +240,30 @@ fn short(number: f64) -> Vec<u8> {
     [&[len as u8], &bytes[..len]].concat()
 }
 
-/// What `host` says, by key.
+/// The custom facts of `host`, with units converted to bytes or seconds.
 #[must_use]
 pub fn of(host: &HostView) -> Vec<(String, Option<OwnValue>)> {
+    values(host, |number, printed| OwnValue::Number(printed.and_then(quantity).unwrap_or(number)))
+}
+
+/// The custom facts of `host`, each as the text that its program printed.
+#[must_use]
+pub fn text_of(host: &HostView) -> Vec<(String, Option<OwnValue>)> {
+    values(host, |number, printed| OwnValue::Text(printed.map_or_else(|| number.to_string(), str::to_owned)))
+}
+
+fn values(host: &HostView, convert: fn(f64, Option<&str>) -> OwnValue) -> Vec<(String, Option<OwnValue>)> {
     let names = host.further.get(NAMES).and_then(read_names).unwrap_or_default();
-    let numbers = host.further.get(NUMBER).and_then(read_numbers).unwrap_or_default();
-    let mut numbers = numbers.into_iter();
-    let value = |text: Option<&str>| match text {
+    let mut numbers = host.further.get(NUMBER).and_then(read_numbers).unwrap_or_default().into_iter();
+    let mut spellings = host.further.get(PRINTED_NUMBER).and_then(read_printed).unwrap_or_default().split('\n');
+    let mut value = |text: Option<&str>| match text {
         Some(text) => Some(OwnValue::Text(text.to_owned())),
-        None => numbers.next().flatten().map(OwnValue::Number),
+        None => {
+            let printed = spellings.next().filter(|printed| !printed.is_empty());
+            numbers.next().flatten().map(|number| convert(number, printed))
+        }
     };
-    let (keys, texts): (Vec<&str>, Vec<Option<&str>>) = names.into_iter().unzip();
-    keys.into_iter().map(str::to_owned).zip(texts.into_iter().map(value)).collect()
+    names.into_iter().map(|(key, text)| (key.to_owned(), value(text))).collect()
 }
 
 /// Each name, and its text where it is one.
@@ -202,7 +296,7 @@ fn read_numbers(mut rest: &[u8]) -> Option<Vec<Option<f64>>> {
         let (bytes, next) = after.split_at_checked(usize::from(*len))?;
         let mut whole = [0; 8];
         whole.get_mut(..bytes.len())?.copy_from_slice(bytes);
-        numbers.push(Some(f64::from_be_bytes(whole)).filter(|number| number.is_finite()));
+        numbers.push(Some(f64::from_be_bytes(whole)).filter(|number| number.is_finite()).map(shortest_decimal));
         rest = next;
     }
     (numbers.len() <= OWN_FACTS_MAX).then_some(numbers)
@@ -214,6 +308,15 @@ mod tests {
 
     fn fact(line: &str) -> OwnFact {
         line.parse().unwrap_or_else(|error| panic!("{line}: {error}"))
+    }
+
+    #[test]
+    fn long_spellings_never_overflow_a_report() {
+        let own: Vec<OwnFact> = (0..8).map(|key| fact(&format!("a{key}=0.1234567890123456789012"))).collect();
+        let mut facts = HostFacts::default();
+        assert_eq!(tell_own(&own, &mut facts), 8);
+        let (received, _) = HostFacts::heard(Some(&facts.quick()), &facts.slow());
+        assert_eq!(received.more_quick.iter().map(|(number, _)| number).collect::<Vec<_>>(), [NUMBER]);
     }
 
     #[test]
@@ -241,7 +344,7 @@ mod tests {
     #[test]
     fn what_is_told_is_heard_and_eight_numbers_take_64_bytes_of_a_report_at_most() {
         let mut own = vec![fact("licenses=12"), fact("where=B12"), fact("exact=1234567")];
-        own.push(OwnFact { key: "gone".to_owned(), value: None });
+        own.push(OwnFact { value: None, ..fact("gone=1") });
         let mut facts = HostFacts::default();
         tell_own(&own, &mut facts);
         assert_eq!(

@@ -28,6 +28,14 @@ pub fn of(host: &HostView) -> Option<u32> {
     host.further.get(NUMBER).and_then(short::read)
 }
 
+/// Explains a load average that running tasks do not account for. Linux also counts tasks in uninterruptible sleep.
+#[must_use]
+pub fn explanation(host: &HostView) -> Option<&'static str> {
+    let (load, running) = (host.load1_hundredths?, of(host)?);
+    (running <= load / 4 && is_another_job(load, running, host.cores))
+        .then_some("few tasks are running: the load comes from blocked tasks (state D) or from jobs that just ended")
+}
+
 /// This host says so.
 pub fn tell(facts: &mut HostFacts, hundredths: u32) {
     short::write(hundredths, |bytes| facts.more_quick.put(NUMBER, bytes));

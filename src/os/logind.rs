@@ -53,9 +53,9 @@ fn property(name: &str) -> String {
 fn ends_with_login(user: &str, logind: impl Fn(&str) -> String) -> bool {
     let names = |list: &str| list.contains(&format!("\"{user}\""));
     let only = || Some(logind("KillOnlyUsers")).filter(|only| !only.is_empty() && only != "as 0");
-    logind("KillUserProcesses") == "b true"
-        && !names(&logind("KillExcludeUsers"))
-        && only().is_none_or(|only| names(&only))
+    // Both lists override KillUserProcesses, and the exclusions come first (logind.conf(5)).
+    !names(&logind("KillExcludeUsers"))
+        && only().map_or_else(|| logind("KillUserProcesses") == "b true", |only| names(&only))
 }
 
 #[cfg(test)]
@@ -71,6 +71,8 @@ mod tests {
             ("b true", "as 0", "as 1 \"ada\"", true),
             ("b true", "as 0", "as 1 \"bob\"", false),
             ("b false", "as 0", "as 0", false),
+            ("b false", "as 0", "as 1 \"ada\"", true),
+            ("b false", "as 1 \"ada\"", "as 1 \"ada\"", false),
             ("", "", "", false),
         ] {
             let logind = |property: &str| match property {

@@ -1,7 +1,7 @@
 //! How many processes go to each of the chosen hosts: `mpigen`'s `-n`, `-s`, `-q`, `-x`.
 
 use super::rank::Ranked;
-use crate::facts::Gpus;
+use crate::facts::{Gpus, physical_cores};
 use crate::model::HostView;
 
 /// What is asked for.
@@ -24,6 +24,8 @@ pub enum Slots {
     Each(u32),
     /// As many as it has processors that count (`-q`).
     PerCpu,
+    /// One per physical core (`-s cores`), or per CPU if the host does not report its topology.
+    PerCore,
     /// As many as it has free GPUs (`-s gpus`).
     PerFreeGpu,
 }
@@ -59,12 +61,14 @@ pub struct Shares<'a> {
 /// Takes the best of `ranked` until there is what is `wanted`.
 #[must_use]
 pub fn share<'a>(ranked: &[Ranked<'a>], wanted: Wanted, slots: Slots) -> Shares<'a> {
+    let physical = |ranked: &Ranked<'a>| physical_cores::of(ranked.host).unwrap_or(ranked.cores).min(ranked.cores);
     let of = |ranked: &Ranked<'a>| Share {
         host: ranked.host,
         slots: match slots {
             Slots::Unsaid => None,
             Slots::Each(slots) => Some(slots),
             Slots::PerCpu => Some(ranked.cores),
+            Slots::PerCore => Some(physical(ranked)),
             Slots::PerFreeGpu => Gpus::of(ranked.host).and_then(|gpus| gpus.free()).map(|free| free as u32),
         },
         cores: ranked.cores,
@@ -82,7 +86,7 @@ pub fn share<'a>(ranked: &[Ranked<'a>], wanted: Wanted, slots: Slots) -> Shares<
     let mut shares = Vec::new();
     for ranked in ranked {
         // Zero processors help nobody.
-        let cores = ranked.cores;
+        let cores = if slots == Slots::PerCore { physical(ranked) } else { ranked.cores };
         if missing == 0 {
             break;
         }

@@ -12,10 +12,23 @@ use crate::model::HostView;
 /// What the names of variables begin with, so that they are nobody else's.
 const PREFIX: &str = "peermon_";
 
-/// All hosts in their groups, with what each says of itself.
+/// Groups that are listed even when empty, so that a playbook can always refer to them.
+const FIXED_GROUPS: [&str; 9] =
+    ["offered", "drained", "gpu", "gpu_free", "state_fresh", "state_late", "state_suspect", "state_left", "state_dead"];
+
+/// Ansible's JSON decoder takes keys with this prefix for type tags, and can reject the whole inventory over one.
+const RESERVED_PREFIX: &str = "__ansible";
+
+/// Whether `host` has a label, fact or path name that the inventory must omit.
+#[must_use]
+pub fn has_reserved_keys(host: &HostView) -> bool {
+    node(host).values().filter_map(Value::as_object).flat_map(Map::keys).any(|key| key.starts_with(RESERVED_PREFIX))
+}
+
+/// All hosts with their groups and variables.
 #[must_use]
 pub fn list(hosts: &[HostView]) -> String {
-    let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let mut groups: BTreeMap<String, Vec<&str>> = FIXED_GROUPS.map(|name| (name.to_owned(), Vec::new())).into();
     let mut sorted: Vec<&HostView> = hosts.iter().collect();
     sorted.sort_by_key(|host| &host.name);
     for host in sorted {
@@ -46,7 +59,11 @@ fn as_written(value: Value) -> Value {
     match value {
         Value::String(text) => json!({ "__ansible_unsafe": text }),
         Value::Array(values) => values.into_iter().map(as_written).collect(),
-        Value::Object(members) => members.into_iter().map(|(name, value)| (name, as_written(value))).collect(),
+        Value::Object(members) => members
+            .into_iter()
+            .filter(|(name, _)| !name.starts_with(RESERVED_PREFIX))
+            .map(|(name, value)| (name, as_written(value)))
+            .collect(),
         value => value,
     }
 }

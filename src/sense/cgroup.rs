@@ -3,6 +3,7 @@
 //! Limits of the daemon's own service never count, for they say nothing about other processes of the host. A
 //! limit that is absent or unreadable is no limit (docs/faults.md, 22).
 
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use procfs::process::MountInfo;
@@ -90,9 +91,13 @@ impl Hierarchy {
         })
     }
 
-    /// The groups whose limits count: the root, and for a private daemon the slices of users and of this user.
+    /// The groups whose limits count: the root, `user.slice` (where every login lands), and for a private daemon its
+    /// user's slice.
     fn groups(self, slice: Slice) -> Vec<(CgroupVersion, PathBuf)> {
         let mut groups = vec![self.mount_point.clone()];
+        if slice == Slice::Host {
+            groups.push(self.mount_point.join("user.slice"));
+        }
         let mut parts = self.own.split('/').skip(1);
         if let (Slice::User, Some(users @ "user.slice"), Some(user)) = (slice, parts.next(), parts.next()) {
             let users = self.mount_point.join(users);
@@ -110,7 +115,8 @@ fn version_2(group: &Path) -> Limits {
         let (quota, period) = text.trim().split_once(' ')?;
         whole_cores(quota.parse().ok()?, period.parse().ok()?)
     });
-    let memory = read_number(&group.join("memory.max"));
+    // Above memory.high the kernel throttles a job so hard that the memory is of no use.
+    let memory = ["memory.max", "memory.high"].iter().filter_map(|file| read_number(&group.join(file))).min();
     Limits { cores: quota, memory_kib: memory.map(|bytes| bytes >> 10), memory_available_kib: None }
         .and(processors(group, "cpuset.cpus.effective"))
         .and(available(group, memory, "memory.current", &["inactive_file ", "active_file ", "slab_reclaimable "]))
@@ -155,11 +161,17 @@ fn available(group: &Path, limit: Option<u64>, usage: &str, caches: &[&str]) -> 
 
 /// How many processors a list like `0-3,7` names. `None`: none, or no such list.
 pub(super) fn count_processors(list: &str) -> Option<u32> {
-    let count = |part: &str| -> Option<u32> {
+    let add = |sum: u32, range: &RangeInclusive<u32>| sum.checked_add(range.end() - range.start())?.checked_add(1);
+    processor_ranges(list)?.iter().try_fold(0, add)
+}
+
+/// Parses a CPU list like `0-3,7`.
+pub(super) fn processor_ranges(list: &str) -> Option<Vec<RangeInclusive<u32>>> {
+    let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        last.parse::<u32>().ok()?.checked_sub(first.parse().ok()?)?.checked_add(1)
+        Some(first.parse::<u32>().ok()?..=last.parse().ok()?).filter(|range| !range.is_empty())
     };
-    list.trim().split(',').try_fold(0u32, |sum, part| sum.checked_add(count(part)?)).filter(|sum| *sum > 0)
+    list.trim().split(',').map(range).collect()
 }
 
 #[cfg(test)]
@@ -244,6 +256,18 @@ mod tests {
         let expected = Limits { memory_kib: Some(1024), ..Limits::default() };
         check_limits(own, &[TWO], Slice::User, &files, expected);
         check_limits(own, &[TWO], Slice::Host, &files, Limits::default());
+    }
+
+    #[test]
+    fn login_limits_count_for_the_system_daemon() {
+        let files = [
+            ("cgroup/user.slice/memory.max", "10240"),
+            ("cgroup/user.slice/memory.high", "6144"),
+            ("cgroup/user.slice/memory.current", "1024"),
+            ("cgroup/user.slice/cpu.max", "400000 100000"),
+        ];
+        let expected = Limits { cores: Some(4), memory_kib: Some(6), memory_available_kib: Some(5) };
+        check_limits("0::/system.slice/peermon.service\n", &[TWO], Slice::Host, &files, expected);
     }
 
     #[test]

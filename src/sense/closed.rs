@@ -3,9 +3,9 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use super::machine::{ThisMachine, read};
+use super::machine::ThisMachine;
 use crate::facts::Drain;
-use crate::os::clock;
+use crate::os::{clock, text_file};
 
 /// What a file says, and for how many seconds it has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ impl Closed {
         ];
         files.into_iter().find_map(|(file, path)| {
             let since = u64::try_from(fs::metadata(&path).ok()?.mtime()).unwrap_or(0);
-            let text = read(&path).unwrap_or_default();
+            let text = text_file::read(&path).unwrap_or_default();
             let reason = text.lines().find(|line| !line.trim().is_empty()).unwrap_or("closed").to_owned();
             Some(Self { file, reason, seconds: clock::wall_seconds().saturating_sub(since) })
         })

@@ -14,7 +14,7 @@ use super::condition::Condition;
 use super::machine::{ThisMachine, read};
 use super::people::People;
 use super::procfs::{self, Memory};
-use super::{pressure, run_queue};
+use super::{pressure, run_queue, topology};
 use crate::facts::{Pressure, TMP};
 use crate::os::fuse;
 
@@ -33,6 +33,8 @@ pub enum Figure {
     Memory,
     /// Processors.
     Cores,
+    /// Physical cores.
+    Topology,
     /// Since when the host runs.
     Uptime,
     /// What a container allows.
@@ -58,6 +60,8 @@ pub enum FigureValue {
     Memory(Memory),
     /// As many as are listed and allowed.
     Cores(Option<u32>),
+    /// The number of physical cores.
+    Topology(Option<u32>),
     /// Seconds.
     Uptime(Option<u64>),
     /// `None`: not read, so that nothing is known of what they limit.
@@ -79,7 +83,7 @@ impl Figure {
     #[must_use]
     pub fn all(machine: &ThisMachine, folders: impl IntoIterator<Item = (Arc<str>, PathBuf)>) -> Vec<Self> {
         let always = [Self::Memory, Self::Cores, Self::Uptime, Self::Limits];
-        let more = [Self::Pressure, Self::People, Self::Closed, Self::Condition];
+        let more = [Self::Pressure, Self::People, Self::Closed, Self::Condition, Self::Topology];
         let tmp = machine.is_real.then(|| Self::Free(TMP.into(), "/tmp".into()));
         let folders = folders.into_iter().map(|(name, path)| Self::Free(name, path));
         // The load is the last: whoever woke this reader sleeps again by then, and is no task that runs.
@@ -92,7 +96,7 @@ impl Figure {
         match self {
             Self::Load | Self::Memory | Self::Cores | Self::Uptime | Self::Limits => Duration::ZERO,
             Self::Pressure | Self::People | Self::Closed => PAUSE,
-            Self::Condition | Self::Free(..) => LONG_PAUSE,
+            Self::Condition | Self::Topology | Self::Free(..) => LONG_PAUSE,
         }
     }
 
@@ -102,7 +106,13 @@ impl Figure {
             Self::Memory => Some("meminfo"),
             Self::Cores => Some("cpuinfo"),
             Self::Uptime => Some("uptime"),
-            Self::Limits | Self::Pressure | Self::People | Self::Closed | Self::Condition | Self::Free(..) => None,
+            Self::Limits
+            | Self::Pressure
+            | Self::People
+            | Self::Closed
+            | Self::Condition
+            | Self::Topology
+            | Self::Free(..) => None,
         }
     }
 
@@ -115,6 +125,7 @@ impl Figure {
             }
             Self::Limits => return "the limits of control groups".to_owned(),
             Self::Pressure => machine.proc.join("pressure"),
+            Self::Topology => machine.sys.join("devices/system/cpu"),
             Self::People => machine.run.join("systemd/sessions"),
             Self::Closed => machine.etc.join("nologin"),
             Self::Condition => machine.run.join("reboot-required"),
@@ -135,10 +146,9 @@ impl Figure {
                 let text = read(&proc.join("loadavg")).unwrap_or_default();
                 FigureValue::Load(procfs::load1(&text), run_queue::running(&text))
             }
-            Self::Memory => {
-                FigureValue::Memory(read(&proc.join("meminfo")).map(|text| Memory::parse(&text)).unwrap_or_default())
-            }
+            Self::Memory => FigureValue::Memory(Memory::measure(proc)),
             Self::Cores => FigureValue::Cores(procfs::cores(proc)),
+            Self::Topology => FigureValue::Topology(topology::physical_cores(machine)),
             Self::Uptime => FigureValue::Uptime(procfs::uptime(proc)),
             Self::Limits => FigureValue::Limits(Some(cgroup::limits(proc, machine.slice))),
             Self::Pressure => FigureValue::Pressure(pressure::measure(proc)),

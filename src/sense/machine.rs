@@ -14,7 +14,7 @@ const FILE_MAX: u64 = 4 << 20;
 /// Whose limits count beside the container's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slice {
-    /// Nobody's: a process of the host may use all of it.
+    /// The limits that all logins share (`user.slice`).
     Host,
     /// The user's, in which a private daemon and its clients live.
     User,

@@ -19,6 +19,7 @@ mod reading;
 mod run_queue;
 #[cfg(test)]
 mod tests;
+mod topology;
 mod utmp;
 
 pub use figure::{Figure, FigureValue};

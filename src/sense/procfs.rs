@@ -27,9 +27,29 @@ pub(super) fn cores(root: &Path) -> Option<u32> {
     let listed = read(&root.join("cpuinfo"))
         .and_then(|text| count(text.lines().filter(|line| line.starts_with("processor")).count()))
         .or_else(|| count(read(&root.join("stat"))?.lines().filter(|line| is_processor(line)).count()))?;
-    let status = read(&root.join("1/status")).unwrap_or_default();
-    let allowed = status.lines().find_map(|line| cgroup::count_processors(line.strip_prefix("Cpus_allowed_list:")?));
+    let allowed = allowed_processors(root).and_then(|list| cgroup::count_processors(&list));
     Some(listed.min(allowed.unwrap_or(listed)))
+}
+
+/// The CPU affinity of init, as a list like `0-3,7`. If `ProtectProc` or `hidepid` hides init, the daemon's own
+/// affinity stands in for it, because it is inherited.
+pub(super) fn allowed_processors(root: &Path) -> Option<String> {
+    let status = read(&root.join("1/status")).or_else(|| read(&root.join("self/status")))?;
+    status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).map(str::to_owned)
+}
+
+/// The part of the ZFS cache (ARC) that is released under memory pressure. `MemAvailable` does not include it.
+fn reclaimable_arc_kib(root: &Path, total_kib: u64) -> Option<u64> {
+    let text = read(&root.join("spl/kstat/zfs/arcstats"))?;
+    let kib = |name: &str| {
+        let line = text.lines().find(|line| line.split_whitespace().next() == Some(name))?;
+        Some(line.split_whitespace().nth(2)?.parse::<u64>().ok()? >> 10)
+    };
+    // Under lxcfs, meminfo describes the container while arcstats still describes the whole machine.
+    if kib("memory_all_bytes").is_some_and(|machine| total_kib < machine - machine / 100) {
+        return None;
+    }
+    kib("size")?.checked_sub(kib("c_min")?)
 }
 
 /// `cpu0 …`, not the sum in `cpu …`.
@@ -48,6 +68,12 @@ pub struct Memory {
 }
 
 impl Memory {
+    pub(super) fn measure(root: &Path) -> Self {
+        let memory = read(&root.join("meminfo")).map(|text| Self::parse(&text)).unwrap_or_default();
+        let cache = memory.total_kib.and_then(|total| reclaimable_arc_kib(root, total)).unwrap_or(0);
+        Self { available_kib: memory.available_kib.map(|kib| kib.saturating_add(cache)), ..memory }
+    }
+
     pub(super) fn parse(text: &str) -> Self {
         let field = |name: &str| -> Option<u64> {
             let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;

@@ -19,6 +19,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
 use crate::facts::{OwnFact, OwnFactError};
+use crate::parse::duration;
 
 /// A program that takes longer is ended, and all that it started.
 const TIME_MAX: Duration = Duration::from_secs(5);
@@ -36,44 +37,66 @@ const HEAD_MAX: u64 = 512;
 /// Files that are looked at.
 const PROGRAMS_MAX: usize = 64;
 
+/// Endings of the copies that editors and package managers leave behind.
+const BACKUP_SUFFIXES: [&str; 10] =
+    ["~", ".bak", ".orig", ".swp", ".rpmnew", ".rpmsave", ".rpmorig", ".pacnew", ".pacsave", ".apk-new"];
+
 /// Bits of a file's mode: others may write it; somebody may run it.
 const WRITABLE: u32 = 0o022;
 const RUNNABLE: u32 = 0o111;
 
-/// Why a program says nothing.
+/// A problem with a program or its output.
 #[derive(Debug, thiserror::Error)]
 pub enum ProgramError {
-    /// Somebody else could have written it.
-    #[error("{} may be written by others than its owner and root: it does not run (chown root, chmod go-w)", .0.display())]
+    /// Another user could have modified the program.
+    #[error("not run because other users can write to {} (chown root, chmod go-w)", .0.display())]
     Writable(PathBuf),
-    /// It cannot be opened or started.
-    #[error("it does not start: {0}")]
+    /// The program cannot be opened or started.
+    #[error("cannot start: {0}")]
     Start(#[from] io::Error),
-    /// It took too long.
-    #[error("it took longer than {} s, and was ended", TIME_MAX.as_secs())]
+    /// The program timed out.
+    #[error("timed out after {} s", TIME_MAX.as_secs())]
     TooSlow,
-    /// It failed.
-    #[error("it failed ({0})")]
+    /// The program exited with an error.
+    #[error("failed ({0})")]
     Failed(ExitStatus),
-    /// A line is no fact.
-    #[error("'{0}': {1}")]
-    Line(String, OwnFactError),
+    /// The output line with this number is invalid.
+    #[error("line {0}: {1}")]
+    Line(usize, OwnFactError),
 }
 
-/// One that may run.
+/// A program that has passed the ownership check.
 #[derive(Debug)]
 pub struct FactProgram {
     file: OwnedFd,
-    /// How often.
+    /// Time between runs.
     pub pause: Duration,
+    /// Set if the `# every:` line is invalid and the default interval applies.
+    pub warning: Option<String>,
 }
 
-/// The files of `folder` that can be run, by name.
+/// The result of a successful run.
+#[derive(Debug, Default)]
+pub struct ProgramOutput {
+    /// The valid lines.
+    pub facts: Vec<OwnFact>,
+    /// One error for each invalid line.
+    pub errors: Vec<ProgramError>,
+}
+
+fn is_backup(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.starts_with('#')
+        || [".dpkg-", ".ucf-"].iter().any(|part| name.contains(part))
+        || BACKUP_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
+}
+
+/// The executable files in `folder`, sorted by name, without backup copies.
 #[must_use]
 pub fn list(folder: &Path) -> Vec<PathBuf> {
     let there = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let is_one = |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & RUNNABLE != 0);
-    let mut files: Vec<PathBuf> = there.filter(is_one).collect();
+    let mut files: Vec<PathBuf> = there.filter(is_one).filter(|path| !is_backup(path)).collect();
     files.sort_unstable();
     files.truncate(PROGRAMS_MAX);
     files
@@ -94,17 +117,25 @@ impl FactProgram {
             return Err(ProgramError::Writable(path));
         }
         let pause = pause_of(&file);
-        Ok(Self { file: file.into(), pause })
+        let warning = pause.is_none().then(|| format!("invalid '# every:' line; running every {} s", PAUSE.as_secs()));
+        Ok(Self { file: file.into(), pause: pause.unwrap_or(PAUSE), warning })
     }
 
     /// Runs it, and reads the facts that it prints.
-    pub fn run(&self) -> Result<Vec<OwnFact>, ProgramError> {
+    pub fn run(&self) -> Result<ProgramOutput, ProgramError> {
         let (status, text) = self.run_whole()?;
         if !status.success() {
             return Err(ProgramError::Failed(status));
         }
-        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-        lines.map(|line| line.parse().map_err(|why| ProgramError::Line(line.escape_debug().to_string(), why))).collect()
+        let mut output = ProgramOutput::default();
+        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
+        for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+            match line.parse() {
+                Ok(fact) => output.facts.push(fact),
+                Err(error) => output.errors.push(ProgramError::Line(number, error)),
+            }
+        }
+        Ok(output)
     }
 
     /// Runs it: how it ended, and what it printed.
@@ -153,7 +184,8 @@ fn read_within(child: &mut Child, span: Duration) -> Option<String> {
 /// How often it is looked whether a program has ended.
 const WAIT_PAUSE: Duration = Duration::from_millis(20);
 
-fn pause_of(file: &File) -> Duration {
+/// The interval that the program asks for, or the default. `None` if its `# every:` line is invalid.
+fn pause_of(file: &File) -> Option<Duration> {
     let mut head = Vec::new();
     // By its own place in the file: whoever runs it begins at the start.
     let _ = file.try_clone().and_then(|mut file| {
@@ -161,7 +193,6 @@ fn pause_of(file: &File) -> Duration {
         io::Seek::rewind(&mut file)
     });
     let head = String::from_utf8_lossy(&head).into_owned();
-    let said =
-        head.lines().find_map(|line| line.strip_prefix("# every:")?.trim().strip_suffix('s')?.trim().parse().ok());
-    said.map_or(PAUSE, |seconds| Duration::from_secs(seconds).max(PAUSE_MIN))
+    let Some(text) = head.lines().find_map(|line| line.strip_prefix("# every:")) else { return Some(PAUSE) };
+    Some(duration::parse(text).ok()?.max(PAUSE_MIN))
 }

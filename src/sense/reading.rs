@@ -12,7 +12,7 @@ use super::machine::{Slice, ThisMachine};
 use super::people::People;
 use super::procfs::{Memory, within};
 use super::run_queue::RunQueue;
-use crate::facts::{HostFacts, Load, Presence, Pressure, Space, Traits, recent_load};
+use crate::facts::{HostFacts, Load, Presence, Pressure, Space, Traits, physical_cores, recent_load};
 use crate::model::Timestamp;
 use crate::os::clock;
 
@@ -23,6 +23,7 @@ pub struct Reading {
     queue: RunQueue,
     memory: Memory,
     cores: Option<u32>,
+    physical_cores: Option<u32>,
     uptime: Option<u64>,
     limits: Option<Limits>,
     pressure: Option<Pressure>,
@@ -44,6 +45,7 @@ impl Reading {
             }
             FigureValue::Memory(memory) => self.memory = memory,
             FigureValue::Cores(cores) => self.cores = cores,
+            FigureValue::Topology(cores) => self.physical_cores = cores,
             FigureValue::Uptime(uptime) => self.uptime = uptime,
             FigureValue::Limits(limits) => self.limits = limits,
             FigureValue::Pressure(pressure) => self.pressure = pressure,
@@ -66,6 +68,7 @@ impl Reading {
             Figure::Load => (self.load, self.queue) = (None, RunQueue::default()),
             Figure::Memory => self.memory = Memory::default(),
             Figure::Cores => self.cores = None,
+            Figure::Topology => self.physical_cores = None,
             Figure::Uptime => self.uptime = None,
             Figure::Limits => self.limits = None,
             Figure::Pressure => self.pressure = None,
@@ -97,6 +100,7 @@ impl Reading {
             ..HostFacts::default()
         };
         self.queue.mean(now).into_iter().for_each(|hundredths| recent_load::tell(&mut facts, hundredths));
+        self.physical_cores.into_iter().for_each(|cores| physical_cores::tell(&mut facts, cores));
         self.pressure.into_iter().for_each(|pressure| pressure.tell(&mut facts));
         if let Some(people) = &self.people {
             let users = u32::try_from(people.names.len()).unwrap_or(u32::MAX);

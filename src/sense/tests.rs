@@ -118,6 +118,26 @@ fn cores_are_counted_where_cpuinfo_is_odd_and_only_those_that_the_first_process_
     check_sample(&[("cpuinfo", two), ("1/status", "Cpus_allowed_list:\tx\n")], cores_of(2));
 }
 
+#[test]
+fn own_affinity_counts_only_if_init_is_hidden() {
+    let (two, own) = (("cpuinfo", "processor : 0\nprocessor : 1\n"), ("self/status", "Cpus_allowed_list:\t1\n"));
+    check_sample(&[two, own], cores_of(1));
+    check_sample(&[two, own, ("1/status", "Cpus_allowed_list:\t0-1\n")], cores_of(2));
+}
+
+#[test]
+fn reclaimable_zfs_cache_is_available() {
+    let arc =
+        format!("c 4 1\nc_min 4 {}\nsize 4 {}\nmemory_all_bytes 4 {}\n", 4_u64 << 30, 100_u64 << 30, 128_u64 << 30);
+    // The second host is a container on the first.
+    for (total_gib, available_gib) in [(128_u32, 105), (16, 9)] {
+        let meminfo = format!("MemTotal: {} kB\nMemAvailable: {} kB\n", total_gib << 20, 9 << 20);
+        let load = Load { load1_hundredths: None, memory_available_mib: Some(available_gib << 10) };
+        let expected = HostFacts { load, memory_total_mib: Some(total_gib << 10), ..HostFacts::default() };
+        check_sample(&[("meminfo", &meminfo), ("spl/kstat/zfs/arcstats", &arc)], expected);
+    }
+}
+
 proptest! {
     #[test]
     fn no_content_of_proc_makes_a_daemon_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {

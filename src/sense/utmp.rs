@@ -6,8 +6,8 @@ use std::path::Path;
 
 use super::people::Login;
 
-/// Bytes of an entry: longer where the C library never had 32-bit times.
-const ENTRY: usize = if cfg!(any(target_arch = "aarch64", target_arch = "riscv64")) { 400 } else { 384 };
+/// Size of `struct utmp`. It is larger on the architectures where glibc gives it 64-bit times.
+const ENTRY: usize = if cfg!(any(target_arch = "aarch64", target_arch = "s390x")) { 400 } else { 384 };
 
 /// Most that is read: ten thousand entries.
 const BYTES_MAX: u64 = 4_000_000;

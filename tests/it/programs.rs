@@ -23,7 +23,7 @@ fn write(folder: &Path, name: &str, text: &str) -> PathBuf {
 }
 
 fn run(path: &Path) -> Result<Vec<OwnFact>, ProgramError> {
-    FactProgram::open(path, geteuid().as_raw())?.run()
+    FactProgram::open(path, geteuid().as_raw())?.run().map(|output| output.facts)
 }
 
 #[test]
@@ -81,8 +81,9 @@ fn a_program_that_hangs_ends_after_five_seconds_with_all_that_it_started() {
 fn what_fails_or_says_no_facts_is_an_error_and_says_which_line() {
     let folder = folder();
     assert!(matches!(run(&write(folder.path(), "a", "echo a=1; exit 3")), Err(ProgramError::Failed(_))));
-    let said = run(&write(folder.path(), "b", "echo 'Hello world'")).unwrap_err().to_string();
-    assert!(said.starts_with("'Hello world': a fact is KEY=VALUE"), "{said}");
+    let mixed = write(folder.path(), "b", "echo a=1; echo 'Hello world'; echo b=2");
+    let output = FactProgram::open(&mixed, geteuid().as_raw()).unwrap().run().unwrap();
+    assert!(output.facts.len() == 2 && matches!(output.errors[..], [ProgramError::Line(2, _)]), "{output:?}");
     assert!(run(&write(folder.path(), "c", "yes a=1")).is_err(), "it prints for ever");
 }
 
@@ -96,4 +97,21 @@ fn only_files_that_can_be_run_are_programs_and_they_say_how_often() {
     assert_eq!(list(folder.path()), [too_often.clone(), often.clone(), usual.clone()]);
     let pause = |path: &Path| FactProgram::open(path, geteuid().as_raw()).unwrap().pause.as_secs();
     assert_eq!([&often, &too_often, &usual].map(|path| pause(path)), [10, 5, 60]);
+}
+
+#[test]
+fn backup_copies_do_not_run() {
+    let folder = folder();
+    let paths = ["a.sh", "a.sh~", "a.dpkg-old", "a.rpmsave", "#a#"].map(|name| write(folder.path(), name, ""));
+    assert_eq!(list(folder.path()), paths[..1]);
+}
+
+#[test]
+fn interval_takes_units_and_warns_if_invalid() {
+    let folder = folder();
+    for (text, seconds, warns) in [("10m", 600, false), ("2H", 7_200, false), ("often", 60, true)] {
+        let path = write(folder.path(), "a", &format!("# every: {text}"));
+        let program = FactProgram::open(&path, geteuid().as_raw()).unwrap();
+        assert_eq!((program.pause.as_secs(), program.warning.is_some()), (seconds, warns), "{text}");
+    }
 }

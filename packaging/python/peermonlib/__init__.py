@@ -128,6 +128,10 @@ class Node(Mapping[str, Any]):
     drained_seconds: Optional[int]
     check: str
     failing: bool
+    physical_cores: Optional[int]
+    drained_until: Optional[int]
+    facts_text: Dict[str, Any]
+    facts_error: str
 
     def __init__(self, row: Mapping[str, Any], interval_seconds: float = 20.0, score: int = 0) -> None:
         self._row = dict(row)

@@ -13,6 +13,9 @@ use args::InventoryArgs;
 pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
     let question = Question::of_all(&args.client, console)?;
     let hosts = question.ask(console)?.table.hosts;
+    for host in hosts.iter().filter(|host| inventory::has_reserved_keys(host)) {
+        console.warn(format_args!("{}: omitting keys that start with __ansible, which Ansible reserves", host.name));
+    }
     let text = match &args.host {
         Some(name) => inventory::host(hosts.iter().find(|host| host.name.as_str() == name)),
         None => inventory::list(&hosts),

@@ -14,17 +14,25 @@ use crate::render::hostfile::HostfileFormat;
 /// `--slots`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlotsArg {
-    /// So many.
+    /// A fixed number.
     Each(Count),
+    /// One for each physical core.
+    Cores,
     /// One for each free GPU.
     Gpus,
 }
 
 impl FromStr for SlotsArg {
-    type Err = ValueError;
+    type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, ValueError> {
-        if text == "gpus" { Ok(Self::Gpus) } else { text.parse().map(Self::Each) }
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.trim().to_ascii_lowercase().as_str() {
+            "cores" => Ok(Self::Cores),
+            "gpus" => Ok(Self::Gpus),
+            _ => {
+                text.parse().map(Self::Each).map_err(|error: ValueError| format!("{error} (or use 'cores' or 'gpus')"))
+            }
+        }
     }
 }
 
@@ -32,40 +40,40 @@ impl FromStr for SlotsArg {
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-mpigen"))]
 pub struct MpigenArgs {
-    /// Where the host file goes; `-` is stdout
+    /// Write the host file here (- for stdout)
     #[arg(value_name = "HOSTFILE", required_unless_present = "info")]
     pub hostfile: Option<PathBuf>,
-    /// How many hosts [default: 1]; with -x: how many CPUs
+    /// Choose N hosts, or with -x enough hosts for N slots [default: 1]
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
-    /// Print what the file would hold, and write none
+    /// Print the host file instead of writing it
     #[arg(short, long)]
     pub info: bool,
     /// Show the chosen hosts as a table
     #[arg(short, long)]
     pub verbose: bool,
-    /// Addresses instead of names
+    /// Write IP addresses instead of names
     #[arg(short = 'I', long = "ip", visible_alias = "IP")]
     pub ip: bool,
-    /// So many slots with each host; `gpus`: as many as it has free GPUs
-    #[arg(short, long, value_name = "SLOTS|gpus", allow_hyphen_values = true)]
+    /// Give each host N slots, one per physical core, or one per free GPU
+    #[arg(short, long, value_name = "N|cores|gpus", allow_hyphen_values = true)]
     pub slots: Option<SlotsArg>,
-    /// As many slots with each host as it has CPUs
+    /// Give each host one slot per CPU, counting hardware threads
     #[arg(short, long, conflicts_with = "slots")]
     pub quantify: bool,
-    /// -n counts CPUs; the last host may have more than are missing
+    /// Make -n count slots instead of hosts (needs -q or -s cores)
     #[arg(short = 'x', long)]
     pub cpus: bool,
-    /// With -x: the last host gets only the slots that are missing
+    /// Reduce the last host's slots so that the total is exactly N (needs -x)
     #[arg(long, requires = "cpus")]
     pub exact: bool,
-    /// Whose host file [default: openmpi]
+    /// Write the format of this launcher [default: openmpi]
     #[arg(long, value_parser = format_parser())]
     pub format: Option<HostfileFormat>,
-    /// Don't tell the daemon that a job starts there
-    #[arg(long)]
+    /// Do not count the job as pending load on the chosen hosts
+    #[arg(long, hide_short_help = true)]
     pub no_pending: bool,
-    /// Wait until there are so many hosts, no longer than TIME (like 10m)
+    /// Wait until enough hosts are available, for at most TIME (such as 10m)
     #[arg(long, value_name = "TIME", num_args = 0..=1, conflicts_with = "info")]
     pub wait: Option<Option<WaitTime>>,
     /// Which hosts.

@@ -18,6 +18,7 @@ use crate::cli::reserve::Turns;
 use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
 use crate::config::values::{Count, WaitTime};
+use crate::facts::physical_cores;
 use crate::model::HostView;
 use crate::os::addresses::is_here;
 use crate::os::{new_file, resolver};
@@ -77,6 +78,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         console.explain(&table::hosts(&rows, &fields, render::Style::Plain));
     }
     let texts = spelled(&rows, &known, format, naming, args, console)?;
+    warn_about_threads(&shares, slots, format, console);
     let text = hostfile::lines(&shares, &texts, format);
     let path = args.hostfile.as_deref().unwrap_or(Path::new("-"));
     if args.info || path == Path::new("-") || new_file::is_stdout(path) {
@@ -91,6 +93,29 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         place(&mut client, shares.iter().map(|share| (share.host, share.jobs())));
     }
     Ok(Exit::Done)
+}
+
+/// Warns if the slots count hardware threads although the launcher or the user expects cores.
+fn warn_about_threads(shares: &[Share<'_>], slots: Slots, format: HostfileFormat, console: &Console) {
+    let names = |is_affected: fn(&Share<'_>) -> bool| {
+        let hosts: Vec<&HostView> = shares.iter().filter(|share| is_affected(share)).map(|share| share.host).collect();
+        (!hosts.is_empty()).then(|| some(&hosts))
+    };
+    if slots == Slots::PerCpu
+        && format == HostfileFormat::OpenMpi
+        && let Some(names) = names(|share| physical_cores::of(share.host).is_some_and(|cores| cores < share.jobs()))
+    {
+        console.warn(format_args!(
+            "-q counts hardware threads on {names}, but Open MPI binds to cores; use -s cores, or mpirun --use-hwthread-cpus"
+        ));
+    }
+    if slots == Slots::PerCore
+        && let Some(names) = names(|share| physical_cores::of(share.host).is_none())
+    {
+        console.warn(format_args!(
+            "physical cores are unknown on {names} (older peermon?); counting hardware threads there"
+        ));
+    }
 }
 
 fn format(args: &MpigenArgs, settings: &LoadedSettings) -> Result<HostfileFormat, Failure> {
@@ -108,6 +133,7 @@ fn format(args: &MpigenArgs, settings: &LoadedSettings) -> Result<HostfileFormat
 fn slots(args: &MpigenArgs) -> Result<Slots, Failure> {
     match args.slots {
         Some(SlotsArg::Gpus) => Ok(Slots::PerFreeGpu),
+        Some(SlotsArg::Cores) => Ok(Slots::PerCore),
         Some(SlotsArg::Each(Count(slots))) if slots > SLOTS_MAX => {
             let what = format!("--slots: '{slots}' is more than {SLOTS_MAX}");
             Err(Failure::new(Exit::Usage, what, "-q gives each host as many as it has CPUs"))
@@ -122,7 +148,7 @@ fn wanted(args: &MpigenArgs) -> Result<Wanted, Failure> {
     let count = args.num.map(|Count(count)| count);
     match (args.cpus, count) {
         (false, count) => Ok(Wanted::Hosts(count.unwrap_or(1) as usize)),
-        (true, Some(count)) if args.quantify => {
+        (true, Some(count)) if args.quantify || args.slots == Some(SlotsArg::Cores) => {
             Ok(if args.exact { Wanted::CpusExactly(count) } else { Wanted::Cpus(count) })
         }
         (true, _) => {

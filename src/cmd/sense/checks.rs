@@ -36,6 +36,8 @@ struct HostCheck {
     /// What it has found, so many times in a row.
     found: Option<(CheckLevel, String)>,
     times: u32,
+    /// The last problem that was logged, so that it is not repeated on every run.
+    logged: Option<String>,
 }
 
 /// All checks of this machine.
@@ -64,7 +66,7 @@ impl Checks {
         self.checks.retain(|check| sources.contains(&check.source));
         for source in sources {
             if self.checks.iter().all(|check| check.source != source) {
-                self.checks.push(HostCheck { source, due: Timestamp::default(), found: None, times: 0 });
+                self.checks.push(HostCheck { source, due: Timestamp::default(), found: None, times: 0, logged: None });
             }
         }
         for check in self.checks.iter_mut().filter(|check| check.due <= clock::now()) {
@@ -93,33 +95,39 @@ impl CheckSource {
 
 impl HostCheck {
     fn run(&mut self, machine: &ThisMachine, speaker: &Speaker) {
+        let mut warning = None;
         let (found, pause) = match &self.source {
             CheckSource::BuiltIn(check, wish) => {
                 let level = if *wish == CheckWish::Drain { CheckLevel::Failing } else { CheckLevel::Warning };
                 let outcome = if *check == BuiltInCheck::Gpu { speaker.hung_driver() } else { check.run(machine) };
                 (outcome.map(|wrong| wrong.map(|wrong| (level, wrong))), PAUSE)
             }
-            CheckSource::Program(path) => run_program(path),
+            CheckSource::Program(path) => run_program(path, &mut warning),
         };
         self.due = clock::now().after(pause);
         match found {
             // What is not known changes nothing: a check that hangs says nothing of its machine.
-            Err(why) => super::say(format_args!("{}: {why}", self.source.name())),
+            Err(why) => warning = Some(why),
             Ok(found) => {
                 let is_same = self.found.as_ref().map(|(level, _)| level) == found.as_ref().map(|(level, _)| level);
                 self.times = if is_same { self.times.saturating_add(1) } else { 1 };
                 self.found = found;
             }
         }
+        if let Some(problem) = warning.as_ref().filter(|_| warning != self.logged) {
+            super::say(format_args!("check {}: {problem}", self.source.name()));
+        }
+        self.logged = warning;
     }
 }
 
 /// What a program finds, and when it is run again.
-fn run_program(path: &Path) -> (Result<Option<(CheckLevel, String)>, String>, Duration) {
+fn run_program(path: &Path, warning: &mut Option<String>) -> (Result<Option<(CheckLevel, String)>, String>, Duration) {
     let program = match FactProgram::open(path, privileges::own_uid()) {
         Ok(program) => program,
         Err(why) => return (Err(why.to_string()), Duration::from_secs(60)),
     };
+    warning.clone_from(&program.warning);
     let found = program.run_whole().and_then(|(status, text)| {
         let said = text.lines().next().unwrap_or_default().trim().to_owned();
         match status.code() {

@@ -1,4 +1,4 @@
-//! Runs the programs in `facts.d`, each at its pace and one at a time, and tells the daemon what they print.
+//! Runs the programs in `facts.d`, one at a time and each at its own interval, and sends their output to the daemon.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,86 +7,105 @@ use std::time::Duration;
 
 use super::Speaker;
 use super::checks::Checks;
-use crate::facts::{HostFacts, OwnFact, tell_own};
+use crate::facts::{HostFacts, OwnFact, tell_own, tell_own_error};
 use crate::model::Timestamp;
 use crate::os::{clock, privileges};
 use crate::sense::ThisMachine;
 use crate::sense::programs::{FactProgram, ProgramError, list};
 
-/// How often it is looked whether there are others, and the daemon is told again what it would forget.
-const LOOK_PAUSE: Duration = Duration::from_secs(60);
+/// How often the directory is rescanned and the facts are resent, so that they do not expire in the daemon.
+const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// After so many failures in a row what a program said is not known any more.
+/// After this many consecutive failures a program's facts become unknown.
 const FAILURES_MAX: u32 = 3;
 
-/// One of them.
+/// Problems kept per program, so that one that prints prose cannot flood the log.
+const PROBLEMS_MAX: usize = 8;
+
 #[derive(Debug, Default)]
-struct Runs {
+struct ProgramState {
     due: Timestamp,
     failures: u32,
-    said: Vec<OwnFact>,
-    /// What was last wrong with it, said once.
-    told: String,
+    facts: Vec<OwnFact>,
+    /// What went wrong in the last run.
+    problems: Vec<String>,
 }
 
-/// Runs until it is ended. `once`: each of them once.
+/// Runs until the process is stopped, or for a single pass if `once` is set.
 pub(super) fn run(folder: &Path, mut checks: Checks, machine: &ThisMachine, speaker: &Speaker, once: bool) {
-    let mut programs: BTreeMap<PathBuf, Runs> = BTreeMap::new();
+    let mut programs: BTreeMap<PathBuf, ProgramState> = BTreeMap::new();
+    let mut logged = Vec::new();
     loop {
         let found = list(folder);
         programs.retain(|path, _| found.contains(path));
         for path in found {
-            let runs = programs.entry(path.clone()).or_default();
-            if runs.due <= clock::now() {
-                runs.next(&path);
+            let state = programs.entry(path.clone()).or_default();
+            if state.due <= clock::now() {
+                state.run(&path);
             }
         }
         let next_check = checks.run(machine, speaker);
-        let mut facts = facts_of(programs.values());
+        let (mut facts, problems) = merge(&programs);
+        for problem in problems.iter().filter(|problem| !logged.contains(*problem)) {
+            super::say(format_args!("{}/{problem}", folder.display()));
+        }
+        logged = problems;
+        if programs.is_empty() && checks.is_empty() {
+            return;
+        }
+        // Sent even when empty, so that there is always a message that clears earlier errors and failed checks.
+        tell_own_error(logged.first().map_or("", String::as_str), &mut facts);
         checks.worst().iter().for_each(|found| found.tell(&mut facts));
         speaker.tell(&facts);
-        if once || programs.is_empty() && checks.is_empty() {
+        if once {
             return;
         }
         let now = clock::now();
-        let next = programs.values().map(|runs| runs.due).chain(next_check).min().map(|due| due.since(now));
-        thread::sleep(next.unwrap_or(LOOK_PAUSE).min(LOOK_PAUSE));
+        let next = programs.values().map(|state| state.due).chain(next_check).min().map(|due| due.since(now));
+        thread::sleep(next.unwrap_or(SCAN_INTERVAL).min(SCAN_INTERVAL));
     }
 }
 
-impl Runs {
-    fn next(&mut self, path: &Path) {
+impl ProgramState {
+    fn run(&mut self, path: &Path) {
         let program = FactProgram::open(path, privileges::own_uid());
-        let pause = program.as_ref().map_or(LOOK_PAUSE, |program| program.pause);
-        let wrong = match program.and_then(|program| program.run()) {
-            Ok(said) => {
-                (self.said, self.failures) = (said, 0);
-                String::new()
+        let (pause, warning) =
+            program.as_ref().map_or((SCAN_INTERVAL, None), |program| (program.pause, program.warning.clone()));
+        let errors = match program.and_then(|program| program.run()) {
+            Ok(output) => {
+                (self.facts, self.failures) = (output.facts, 0);
+                output.errors
             }
-            Err(why) => {
+            Err(error) => {
                 self.failures += 1;
-                if self.failures >= FAILURES_MAX || matches!(why, ProgramError::Writable(_)) {
-                    self.said.iter_mut().for_each(|fact| fact.value = None);
+                if self.failures >= FAILURES_MAX || matches!(error, ProgramError::Writable(_)) {
+                    self.facts.iter_mut().for_each(|fact| fact.value = None);
                 }
-                why.to_string()
+                vec![error]
             }
         };
-        if !wrong.is_empty() && wrong != self.told {
-            super::say(format_args!("{}: {wrong}", path.display()));
-        }
-        (self.told, self.due) = (wrong, clock::now().after(pause));
+        self.problems = errors.iter().take(PROBLEMS_MAX).map(ToString::to_string).chain(warning).collect();
+        self.due = clock::now().after(pause);
     }
 }
 
-/// Each key once, the first program's: files are in order of their names.
-fn facts_of<'a>(programs: impl Iterator<Item = &'a Runs>) -> HostFacts {
-    let mut own: Vec<OwnFact> = Vec::new();
-    for fact in programs.flat_map(|runs| &runs.said) {
-        if own.iter().all(|known| known.key != fact.key) {
-            own.push(fact.clone());
+/// Combines the facts and the problems of all programs. If a key repeats, the first program by name wins.
+fn merge(programs: &BTreeMap<PathBuf, ProgramState>) -> (HostFacts, Vec<String>) {
+    let (mut own, mut sources, mut problems) = (Vec::<OwnFact>::new(), Vec::new(), Vec::new());
+    for (path, state) in programs {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        problems.extend(state.problems.iter().map(|problem| format!("{name}: {problem}")));
+        for fact in &state.facts {
+            if own.iter().all(|known| known.key != fact.key) {
+                own.push(fact.clone());
+                sources.push(name.clone());
+            }
         }
     }
     let mut facts = HostFacts::default();
-    tell_own(&own, &mut facts);
-    facts
+    let published = tell_own(&own, &mut facts);
+    for (fact, name) in own.iter().zip(sources).skip(published).take(PROBLEMS_MAX) {
+        problems.push(format!("{name}: '{}' is dropped: only the first {published} facts fit", fact.key));
+    }
+    (facts, problems)
 }

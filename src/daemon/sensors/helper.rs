@@ -1,5 +1,6 @@
 //! Helpers of a private daemon: what reads GPUs, and what runs programs, is a process of its own. Beside the machine's daemon they have units.
 
+use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -35,10 +36,15 @@ pub(crate) fn start(socket: &Path, helper: Helper) -> io::Result<()> {
         Helper::Programs(folder) => command.arg("--programs").arg(folder),
     };
     let mut process =
-        command.env(ENDS_WITH_STDIN, "1").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        command.env(ENDS_WITH_STDIN, "1").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
     thread::Builder::new().name("helper".to_owned()).spawn(move || {
         // Held open as long as this process runs.
         let held = process.stdin.take();
+        if let Some(stderr) = process.stderr.take() {
+            for line in BufReader::new(stderr).split(b'\n').map_while(Result::ok) {
+                warn!("{}", String::from_utf8_lossy(&line));
+            }
+        }
         match process.wait() {
             Ok(status) if status.success() => {}
             Ok(status) => warn!("peermon sense ended ({status}): what it read is not known any more ({helper:?})"),
