@@ -25,8 +25,8 @@ use super::sensors::helper::{self, CHECKS_FOLDER, Helper, PROGRAMS_FOLDER};
 use super::shared::Shared;
 use super::stalls::Board;
 use super::startup::{Listeners, Resources, StartError};
-use super::store::drain;
 use super::store::history::Remembered;
+use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
 use super::{Start, system};
 use crate::authentic::SessionKeys;
@@ -100,6 +100,9 @@ impl Threads {
         let machine = ThisMachine::at(&proc_root, slice);
         let figures = Figure::all(&machine, settings.folders.clone());
         let drained = drained_at(&source, &settings);
+        if let (Realm::User, Some(folder)) = (settings.realm, &source.environment.host_state_folder) {
+            rename::adopt_previous_state(folder, settings.client_port.get());
+        }
         let sensors =
             Sensors::start(machine.clone(), figures, board, Arc::clone(&waker)).map_err(system("start a thread"))?;
         let (resolver, lists) = channel::unbounded();

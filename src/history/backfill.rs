@@ -20,9 +20,12 @@ const PIECE_MAX: usize = 900;
 /// Pieces for all who ask, from one look to the next: below 1.5 kB/s, whoever comes.
 const PIECES_MAX: usize = 8;
 
-/// Looks that a neighbour may let pass without an answer, and neighbours that are asked.
+/// Unanswered requests after which a peer counts as silent, and silent peers after which backfill stops.
 const SILENCE_MAX: u8 = 3;
 const NEIGHBOURS_MAX: u8 = 5;
+
+/// Complete answers after which backfill stops. A gap that is still open then was probably a cluster-wide outage.
+const ANSWERS_MAX: usize = 32;
 
 /// Absences of the last day that others have told of. Whoever is away more often has gaps.
 const HEARSAY_MAX: usize = 16;
@@ -46,8 +49,12 @@ pub(super) struct Absence {
     has_told: bool,
     /// Whether it has ever told such a thing.
     is_of_use: bool,
+    /// Whether the current peer has sent its last piece.
+    is_finished: bool,
     silence: u8,
     given_up: u8,
+    /// Peers that have sent all they have.
+    answers: usize,
 }
 
 /// Steps of which somebody else told.
@@ -101,8 +108,10 @@ impl Absence {
             next: FIRST,
             has_told: false,
             is_of_use: false,
+            is_finished: false,
             silence: 0,
             given_up: 0,
+            answers: 0,
         })
     }
 }
@@ -119,7 +128,7 @@ impl History {
         let living = living();
         let first = living.first()?;
         absence.silence = if std::mem::take(&mut absence.has_told) { 0 } else { absence.silence + 1 };
-        if absence.of.is_none() || absence.silence > SILENCE_MAX {
+        if absence.of.is_none() || absence.is_finished || absence.silence > SILENCE_MAX {
             // The next one on the ring: after a night without power not all ask the same.
             let before = absence.of.unwrap_or(own);
             let next = living.iter().find(|id| **id > before).unwrap_or(first);
@@ -128,11 +137,13 @@ impl History {
                 next: FIRST,
                 silence: 0,
                 is_of_use: false,
+                is_finished: false,
                 given_up: absence.given_up + 1,
                 ..absence
             };
         }
-        self.absence = Some(absence).filter(|absence| absence.given_up <= NEIGHBOURS_MAX);
+        self.absence = Some(absence)
+            .filter(|absence| absence.given_up <= NEIGHBOURS_MAX && absence.answers < living.len().min(ANSWERS_MAX));
         self.absence?;
         let mut out = Writer::default();
         out.array(3);
@@ -243,7 +254,9 @@ impl History {
     }
 
     fn take(&mut self, now: Timestamp, by: NodeId, piece: &[u8]) -> Result<(), Fault> {
-        let Some(absence) = self.absence.filter(|absence| absence.of == Some(by)) else { return Ok(()) };
+        let Some(absence) = self.absence.filter(|absence| absence.of == Some(by) && !absence.is_finished) else {
+            return Ok(());
+        };
         let Some(teller) = self.hosts.get(&by).map(|ring| ring.name.clone()) else { return Ok(()) };
         let mut reader = Reader::new(piece);
         reader.array_of(4)?;
@@ -267,13 +280,34 @@ impl History {
         }
         let (is_over, is_of_use) = (is_last || next <= position, absence.is_of_use || has_told);
         let has_told = absence.has_told || has_told;
-        self.absence = match is_over {
-            true if is_of_use => None,
-            // One that knows nothing, as a newcomer does: the next one is asked.
-            true => Some(Absence { has_told: false, silence: SILENCE_MAX, ..absence }),
-            false => Some(Absence { next, has_told, is_of_use, ..absence }),
+        self.absence = if is_over {
+            let remaining = if is_of_use { self.uncovered(absence) } else { Some(absence) };
+            // Move on to the next peer without counting this one as silent.
+            remaining.map(|remaining| Absence {
+                is_finished: true,
+                given_up: absence.given_up.saturating_sub(1),
+                answers: absence.answers + 1,
+                ..remaining
+            })
+        } else {
+            Some(Absence { next, has_told, is_of_use, ..absence })
         };
         Ok(())
+    }
+
+    /// Narrows `absence` to the cells for which no host has data. One cell at either end does not count, because the
+    /// cell boundaries of two daemons differ.
+    fn uncovered(&self, absence: Absence) -> Option<Absence> {
+        const STEPS: u64 = CELL as u64;
+        let oldest = (self.step / STEPS + 1).saturating_sub(self.cells as u64);
+        let cells = absence.from.div_ceil(STEPS).max(oldest) + 1..(absence.to / STEPS).saturating_sub(1);
+        let is_empty = |cell: &u64| {
+            let mut columns = self.hosts.values().flat_map(|ring| ring.columns.iter().flatten());
+            columns.all(|column| column.cells.get(place(*cell, self.cells)).is_none_or(|(mean, _)| *mean == GAP))
+        };
+        let (first, last) = (cells.clone().find(is_empty)?, cells.rev().find(is_empty)?);
+        Absence::between((first - 1) * STEPS, (last + 2) * STEPS, &self.hearsay)
+            .map(|remaining| Absence { of: absence.of, ..remaining })
     }
 
     /// Puts cells where nothing is known. The first step of the first one; `None`: none of them was missing.

@@ -21,6 +21,7 @@ use crate::model::{
 };
 use backfill::{Absence, Hearsay};
 pub use metric::PastFigure;
+pub use persistence::RestoreError;
 use ring::{HostRing, RING_BYTES_MAX};
 
 /// From one look to the next.
@@ -263,7 +264,9 @@ impl History {
                 let mut rings: Vec<&HostRing> = self.hosts.values().filter(|ring| ring.name == *name).collect();
                 rings.sort_by_key(|ring| std::cmp::Reverse(ring.heard));
                 past.hosts = rings.into_iter().map(|ring| ring.tell(self.step, self.cells, ended)).collect();
-                events.retain(|event| event.name == *name);
+                // Events from before a rename carry the old name.
+                let is_renamed = |id: &NodeId| self.hosts.get(id).is_some_and(|ring| ring.name == *name);
+                events.retain(|event| event.name == *name || is_renamed(&event.host));
             }
             PastQuestion::Then(ago) => {
                 let then = now.before(Duration::from_secs((*ago).into())).since(self.began).as_secs() / STEP.as_secs();

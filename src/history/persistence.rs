@@ -6,13 +6,31 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::backfill::{Absence, Hearsay};
-use super::ring::{FigureRing, HostRing};
+use super::metric::GAP;
+use super::ring::{FigureRing, HostRing, place};
 use super::{CELL, History, PastCondition, PastEvent, PastFigure, RECENT, STEP};
 use crate::codec::{Reader, Writer};
 use crate::model::{NodeId, Timestamp};
 
-/// Of this form; another one is read as nothing.
+/// Version of the file format.
 const FORM: u8 = 2;
+
+/// Why saved history cannot be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RestoreError {
+    /// The data is truncated or invalid.
+    #[error("the file is damaged")]
+    Damaged,
+    /// Another version of peermon wrote the data.
+    #[error("the file has format {0}, but this version of peermon reads format {FORM}")]
+    Format(u64),
+}
+
+/// The part that every format has.
+#[derive(Deserialize)]
+struct Header {
+    form: u64,
+}
 
 #[derive(Serialize, Deserialize)]
 struct SavedPast {
@@ -88,19 +106,26 @@ impl History {
         out.into_bytes()
     }
 
-    /// What was saved so long ago; the time since is a gap. `None`: it cannot be read, or is older than what is kept.
-    #[must_use]
-    pub fn restored(mut self, now: Timestamp, bytes: &[u8], ago: Duration) -> Option<Self> {
-        let saved: SavedPast = Reader::new(bytes).object().ok()?;
-        let is_ours =
-            saved.form == FORM && saved.cells == self.cells && ago < STEP * u32::try_from(self.cells * CELL).ok()?;
-        if !is_ours || saved.step > u64::from(u32::MAX) {
-            return None;
+    /// Restores history that was saved `ago`, keeping what fits the current retention. The time since is a gap.
+    pub fn restored(self, now: Timestamp, bytes: &[u8], ago: Duration) -> Result<Self, RestoreError> {
+        let Header { form } = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
+        if form != u64::from(FORM) {
+            return Err(RestoreError::Format(form));
         }
+        let saved: SavedPast = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
+        if ago.as_secs() >= STEP.as_secs() * (self.cells * CELL) as u64 {
+            return Ok(self);
+        }
+        self.with_saved(now, saved, ago).ok_or(RestoreError::Damaged)
+    }
+
+    /// Returns `None` if `saved` is inconsistent.
+    fn with_saved(mut self, now: Timestamp, saved: SavedPast, ago: Duration) -> Option<Self> {
         let column = |SavedColumn(bytes): SavedColumn| {
             let (recent, cells) = bytes.split_at_checked(RECENT)?;
             let cells: Box<[(u8, u8)]> = cells.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
             let fits = cells.is_empty() || cells.len() == saved.cells;
+            let cells = resized(&cells, saved.step, self.cells);
             fits.then(|| Some(Box::new(FigureRing { recent: recent.try_into().ok()?, cells })))?
         };
         let host = |host: SavedHost| {
@@ -108,7 +133,9 @@ impl History {
             ring.heard = host.heard.clamp(ring.since, saved.step);
             let columns = ring.columns.iter_mut().zip(host.columns).zip(PastFigure::ALL);
             for ((place, saved), _) in columns.filter(|(_, figure)| self.has_people || *figure != PastFigure::Users) {
-                *place = saved.and_then(column);
+                if let Some(saved) = saved {
+                    *place = Some(column(saved)?);
+                }
             }
             Some((NodeId::from_bytes(host.id), ring))
         };
@@ -122,8 +149,8 @@ impl History {
                 now: event.now,
             })
         };
-        self.hosts = saved.hosts.into_iter().take(super::HOSTS_MAX).filter_map(host).collect::<BTreeMap<_, _>>();
-        self.events = saved.events.into_iter().take(super::EVENTS_MAX).filter_map(event).collect();
+        self.hosts = saved.hosts.into_iter().take(super::HOSTS_MAX).map(host).collect::<Option<BTreeMap<_, _>>>()?;
+        self.events = saved.events.into_iter().take(super::EVENTS_MAX).map(event).collect::<Option<_>>()?;
         (self.step, self.first, self.hearsay) = (saved.step, saved.first, saved.hearsay);
         self.began = now.before(ago + STEP * u32::try_from(saved.step).ok()?);
         // Who is there in the first looks has been there before.
@@ -132,4 +159,16 @@ impl History {
         self.absence = Absence::between(saved.absent_from.unwrap_or(saved.step + 1), again, &self.hearsay);
         Some(self)
     }
+}
+
+/// Copies the newest cells that were complete at `step` into a ring of `len` cells.
+fn resized(old: &[(u8, u8)], step: u64, len: usize) -> Box<[(u8, u8)]> {
+    if old.is_empty() {
+        return Box::default();
+    }
+    let mut new = vec![(GAP, GAP); len];
+    for cell in (0..step / CELL as u64).rev().take(len.min(old.len())) {
+        new[place(cell, len)] = old[place(cell, old.len())];
+    }
+    new.into()
 }

@@ -122,11 +122,62 @@ fn who_is_started_again_has_the_past_and_a_gap() {
     let events = later.tell(start, &PastQuestion::Events).events;
     let events: Vec<&str> = events.iter().map(|event| event.what.as_str()).collect();
     assert_eq!(events, ["dead", "back"], "c may have been there for long");
-    // Too old, of other settings, cut off or nonsense.
-    assert!(new().restored(start, &history.save(), Duration::from_secs(90_000)).is_none());
-    assert!(History::new(start, 12, false).restored(start, &history.save(), Duration::ZERO).is_none());
-    assert!(new().restored(start, &history.save()[..900], Duration::ZERO).is_none());
-    assert!(new().restored(start, b"nonsense", Duration::ZERO).is_none());
+    assert!(new().restored(start, &history.save(), Duration::from_secs(90_000)).unwrap().hosts.is_empty());
+    let error = |bytes: &[u8]| new().restored(start, bytes, Duration::ZERO).unwrap_err();
+    assert_eq!(error(&history.save()[..900]), RestoreError::Damaged);
+    assert_eq!(error(b"nonsense"), RestoreError::Damaged);
+    assert_eq!(error(b"\xa1\x64form\x03"), RestoreError::Format(3));
+}
+
+#[test]
+fn changed_retention_keeps_what_fits() {
+    let mut history = History::new(BEGIN, 2, false);
+    let mut now = BEGIN;
+    for cell in 0..31 {
+        now = look(&mut history, cell * 60..=cell * 60 + 59, &[host("a", f64::from(cell) / 10.0)]);
+    }
+    let day = |history: &History| -> Vec<u16> {
+        of(history, now, "a").day.figures[0].mean.iter().flatten().copied().collect()
+    };
+    let restored = |hours| History::new(now, hours, false).restored(now, &history.save(), Duration::ZERO).unwrap();
+    assert_eq!(day(&restored(1)), day(&history)[12..]);
+    assert!(day(&restored(24)).ends_with(&day(&history)));
+}
+
+#[test]
+fn events_survive_a_rename() {
+    let mut history = History::new(BEGIN, 24, false);
+    look(&mut history, 10..=20, &[host("a", 0.5)]);
+    let name: HostName = "a.example.edu".parse().unwrap();
+    let now = look(&mut history, 21..=22, &[HostView { name: name.clone(), ..host("a", 0.5) }]);
+    assert_eq!(history.tell(now, &PastQuestion::Host(name)).events[0].what, "joined");
+}
+
+#[test]
+fn backfill_continues_until_the_gap_is_covered() {
+    let mut hosts = ["a", "b", "c", "d", "e", "f", "g", "h", "i"].map(|name| host(name, 0.5));
+    hosts.sort_by_key(|host| host.id);
+    // Seven peers have the last ten minutes; the eighth has the whole hour, so the ninth is not needed.
+    let mut peers = [600, 600, 600, 600, 600, 600, 600, 0, 0].map(|first| {
+        let mut peer = History::new(BEGIN.after(STEP * first), 1, false);
+        look(&mut peer, first..=720, &hosts);
+        peer
+    });
+    let (mut history, own) = (History::new(BEGIN.after(STEP * 720), 1, false), NodeId::from_bytes([0; 6]));
+    let mut asked = Vec::new();
+    for step in 720..=770 {
+        let now = look(&mut history, step..=step, &hosts);
+        let Some((to, request)) = history.ask(now, own, || hosts.iter().map(|host| host.id).collect()) else {
+            continue;
+        };
+        let peer = hosts.iter().position(|host| host.id == to).unwrap();
+        asked.push(peer);
+        for piece in peers[peer].hear(now, own, &request, &mut 0) {
+            history.hear(now, to, &piece, &mut 0);
+        }
+    }
+    assert_eq!(asked, [0, 1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(of(&history, BEGIN.after(STEP * 770), "a").day.figures[0].mean, [Some(49); 12]);
 }
 
 #[test]
@@ -349,6 +400,44 @@ proptest! {
             history.hear(now, liar, &PastTalk::Asked(piece.into()), &mut 0);
         }
         prop_assert!(history.hosts.len() == 2 && history.events.is_empty() && history.hearsay.is_empty());
+    }
+
+    #[test]
+    fn arbitrary_columns_never_change_local_samples(
+        columns in proptest::collection::vec(
+            (any::<bool>(), 0_u8..4, any::<u32>(), 0_u8..4, prop_oneof![0_u32..9_000, any::<u32>()], any::<Vec<u8>>()),
+            0..9,
+        ),
+    ) {
+        let (mut history, now, liar) = beside_a_liar();
+        let before = of(&history, now, "a").recent.figures;
+        let mut out = crate::codec::Writer::default();
+        let first_position = |out: &mut crate::codec::Writer| {
+            out.array(2);
+            out.id(NodeId::from_bytes([0; 6]));
+            out.uint(0_u8);
+        };
+        out.array(4);
+        first_position(&mut out);
+        out.bool(true);
+        first_position(&mut out);
+        out.array(columns.len() + 1);
+        // One valid column proves that the piece gets past the header.
+        let valid = (true, 0, 0, 0, 600, vec![9, 9]);
+        for (is_known, gone, heard, metric, ended, cells) in [valid].into_iter().chain(columns) {
+            out.array(7);
+            out.id(if is_known { liar } else { NodeId::from_bytes([heard as u8; 6]) });
+            out.text("x");
+            for number in [gone.into(), heard, metric.into(), ended] {
+                out.uint(number);
+            }
+            out.bytes(&cells);
+        }
+        history.hear(now, liar, &PastTalk::Told(out.into_bytes().into()), &mut 0);
+        prop_assert!(history.hearsay.len() == 1 && history.hosts.len() <= 4);
+        for (old, new) in before.iter().zip(of(&history, now, "a").recent.figures) {
+            prop_assert!(old.mean.iter().flatten().eq(new.mean.iter().flatten()));
+        }
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod generated_files;
 mod gpus;
 mod host_file;
 mod host_names;
+mod host_state;
 mod install_page;
 mod inviting;
 mod joining;

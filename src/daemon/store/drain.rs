@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
 use crate::facts::{Drain, HostFacts};
 use crate::os::{clock, new_file};
@@ -36,30 +38,50 @@ impl Drained {
         let now = clock::wall_seconds();
         if self.until.is_none_or(|until| now < until) {
             let seconds = now.saturating_sub(self.since);
-            Drain::new(&self.by, &self.reason, seconds, facts.uptime_seconds).tell(facts);
+            Drain { until: self.until, ..Drain::new(&self.by, &self.reason, seconds, facts.uptime_seconds) }
+                .tell(facts);
         }
     }
 }
 
-/// What the file says; nothing where it says nothing that can be read.
+/// Reads the saved drain. An unreadable file still shows that the host was drained, so it counts as a drain.
 pub(crate) fn read(path: &Path) -> Option<Drained> {
-    serde_json::from_slice(&fs::read(path).ok()?).ok()
+    load(path).unwrap_or_else(|error| {
+        warn!("cannot read {}: {error}; this host stays drained until you run 'peermon undrain'", path.display());
+        let modified = fs::metadata(path).ok().and_then(|file| u64::try_from(file.mtime()).ok());
+        let since = modified.unwrap_or_else(clock::wall_seconds);
+        Some(Drained {
+            by: "peermon".to_owned(),
+            reason: "the drain file is unreadable".to_owned(),
+            since,
+            until: None,
+        })
+    })
 }
 
-/// Writes it whole, or takes the file away.
+fn load(path: &Path) -> io::Result<Option<Drained>> {
+    Ok(super::read(path)?.map(|bytes| serde_json::from_slice(&bytes)).transpose()?)
+}
+
+/// Saves the drain atomically, or removes the file if there is none.
 pub(crate) fn write(path: &Path, drained: Option<&Drained>) -> io::Result<()> {
     let text = drained.map(|drained| serde_json::to_string(drained).expect("texts and numbers"));
-    let (path, (sender, written)): (PathBuf, _) = (path.to_owned(), mpsc::channel());
-    let write = move || {
-        let wrote = match text {
-            Some(text) => new_file::make_folder_of(&path).and_then(|()| new_file::replace(&path, text)),
-            None => fs::remove_file(&path).or_else(|error| match error.kind() {
-                io::ErrorKind::NotFound => Ok(()),
-                _ => Err(error),
-            }),
-        };
-        let _ = sender.send(wrote);
-    };
-    thread::Builder::new().name("drain".to_owned()).spawn(write)?;
-    written.recv_timeout(WRITING_MAX).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    let (target, (sender, written)) = (path.to_owned(), mpsc::channel());
+    thread::Builder::new().name("drain".to_owned()).spawn(move || drop(sender.send(replace(&target, text))))?;
+    let result = written.recv_timeout(WRITING_MAX).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    result.inspect_err(|error| warn!("cannot save the drain state to {}: {error}", path.display()))
+}
+
+fn replace(path: &Path, text: Option<String>) -> io::Result<()> {
+    // An unreadable file stays in place until now, so that it keeps the host drained across restarts.
+    if load(path).is_err() {
+        super::set_aside(path)?;
+    }
+    match text {
+        Some(text) => new_file::make_folder_of(path).and_then(|()| new_file::replace(path, text)),
+        None => fs::remove_file(path).or_else(|error| match error.kind() {
+            io::ErrorKind::NotFound => Ok(()),
+            _ => Err(error),
+        }),
+    }
 }

@@ -1,6 +1,7 @@
 //! The last day of all hosts, in memory and in a file: whoever starts the daemon again loses nothing of it.
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::thread;
@@ -8,8 +9,9 @@ use std::time::Duration;
 
 use crossbeam::channel::Receiver;
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
-use crate::history::History;
+use crate::history::{History, RestoreError};
 use crate::model::{HostView, LabPast, NodeId, PastQuestion, PastTalk, Timestamp};
 use crate::os::{clock, new_file};
 
@@ -19,21 +21,22 @@ const SAVED_EACH: Duration = Duration::from_secs(3_600);
 /// A disk that takes longer at the end hangs.
 const WRITING_MAX: Duration = Duration::from_millis(250);
 
-/// Larger than any that this program writes.
-const FILE_MAX: u64 = 32 << 20;
-
 /// What stands in the file. The boot clock begins anew with the machine, so the wall clock says how long ago it was.
 #[derive(Serialize, Deserialize)]
 struct SavedFile {
     wall_seconds: u64,
     #[serde(with = "serde_bytes")]
     past: Vec<u8>,
+    /// Distinguishes a renamed host from another host that shares the home directory.
+    #[serde(default)]
+    machine_id: Option<String>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Remembered {
     history: History,
-    path: PathBuf,
+    /// `None` if saving would overwrite an unreadable file that could not be moved.
+    path: Option<PathBuf>,
     saved: Timestamp,
     /// What others say of the last day.
     heard: Receiver<(NodeId, PastTalk)>,
@@ -49,11 +52,16 @@ impl Remembered {
         heard: Receiver<(NodeId, PastTalk)>,
     ) -> Self {
         let new = || History::new(now, hours, has_people);
-        let history = read(&path).and_then(|file| {
-            let ago = clock::wall_seconds().checked_sub(file.wall_seconds)?;
-            new().restored(now, &file.past, Duration::from_secs(ago))
-        });
-        Self { history: history.unwrap_or_else(new), path, saved: now, heard }
+        let (history, may_save) = match restore(now, &path, new()) {
+            Ok(history) => (history, true),
+            Err(error) => {
+                warn!("cannot restore history from {}: {error}", path.display());
+                let moved = super::set_aside(&path)
+                    .inspect_err(|error| warn!("history will not be saved: cannot move {}: {error}", path.display()));
+                (new(), moved.is_ok())
+            }
+        };
+        Self { history, path: may_save.then_some(path), saved: now, heard }
     }
 
     pub fn due(&self) -> Timestamp {
@@ -89,26 +97,58 @@ impl Remembered {
 
     /// The daemon ends.
     pub fn end(&self) {
-        let _ = self.write().recv_timeout(WRITING_MAX);
+        if self.write().recv_timeout(WRITING_MAX) == Err(mpsc::RecvTimeoutError::Timeout) {
+            warn!("saving history timed out; up to an hour of it may be lost");
+        }
     }
 
     /// Writes in a thread of its own: a disk may hang, or be full, and nobody waits for the past.
     fn write(&self) -> mpsc::Receiver<()> {
-        let (path, (sender, written)) = (self.path.clone(), mpsc::channel());
-        let file = SavedFile { wall_seconds: clock::wall_seconds(), past: self.history.save() };
+        let (sender, written) = mpsc::channel();
+        let Some(path) = self.path.clone() else { return written };
+        let (wall_seconds, past) = (clock::wall_seconds(), self.history.save());
         let write = move || {
-            let mut bytes = Vec::new();
-            if ciborium::into_writer(&file, &mut bytes).is_ok() {
-                let _ = new_file::make_folder_of(&path).and_then(|()| new_file::pass(&path, bytes));
+            if let Err(error) = save(&path, &SavedFile { wall_seconds, past, machine_id: machine_id() }) {
+                warn!("cannot save history to {}: {error}", path.display());
             }
             let _ = sender.send(());
         };
-        let _ = thread::Builder::new().name("history".to_owned()).spawn(write);
+        if let Err(error) = thread::Builder::new().name("history".to_owned()).spawn(write) {
+            warn!("cannot save history: {error}");
+        }
         written
     }
 }
 
-fn read(path: &Path) -> Option<SavedFile> {
-    let is_ours = fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() <= FILE_MAX);
-    is_ours.then(|| ciborium::from_reader(&*fs::read(path).ok()?).ok())?
+fn save(path: &Path, file: &SavedFile) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    ciborium::into_writer(file, &mut bytes).map_err(io::Error::other)?;
+    new_file::make_folder_of(path)?;
+    new_file::pass(path, bytes)
+}
+
+fn load(path: &Path) -> io::Result<Option<SavedFile>> {
+    let file = super::read(path)?.map(|bytes| ciborium::from_reader(&*bytes));
+    file.transpose().map_err(|_| io::Error::other(RestoreError::Damaged))
+}
+
+fn restore(now: Timestamp, path: &Path, empty: History) -> io::Result<History> {
+    let Some(file) = load(path)? else { return Ok(empty) };
+    let wall = clock::wall_seconds();
+    if wall < file.wall_seconds {
+        let behind = file.wall_seconds - wall;
+        warn!("the clock is {behind} s behind {}; treating that history as just saved", path.display());
+    }
+    empty
+        .restored(now, &file.past, Duration::from_secs(wall.saturating_sub(file.wall_seconds)))
+        .map_err(io::Error::other)
+}
+
+fn machine_id() -> Option<String> {
+    fs::read_to_string("/etc/machine-id").ok()
+}
+
+/// Whether the history file at `path` is known to come from another machine.
+pub(super) fn is_foreign(path: &Path) -> bool {
+    load(path).ok().flatten().is_some_and(|file| file.machine_id.is_some() && file.machine_id != machine_id())
 }

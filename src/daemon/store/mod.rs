@@ -2,3 +2,40 @@
 
 pub(super) mod drain;
 pub(super) mod history;
+pub(super) mod rename;
+
+use std::path::Path;
+use std::{fs, io};
+
+use tracing::warn;
+
+/// Larger than any state file that the daemon writes.
+const FILE_MAX: u64 = 32 << 20;
+
+/// Reads a state file. An error means that the file exists but is unusable.
+fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
+    if let Err(error) = fs::symlink_metadata(path) {
+        if error.kind() != io::ErrorKind::NotFound {
+            warn!("cannot check for saved state in {}: {error}", path.display());
+        }
+        return Ok(None);
+    }
+    let file = fs::metadata(path)?;
+    if !file.is_file() || file.len() > FILE_MAX {
+        return Err(io::Error::other(format!("not a regular file of at most {} MiB", FILE_MAX >> 20)));
+    }
+    fs::read(path).map(Some)
+}
+
+/// Renames an unusable file to `NAME.unreadable.N`, with the first free N.
+fn set_aside(path: &Path) -> io::Result<()> {
+    let mut names = (1..u32::MAX).map(|number| {
+        let mut name = path.as_os_str().to_owned();
+        name.push(format!(".unreadable.{number}"));
+        name
+    });
+    let free = names.find(|name| fs::symlink_metadata(name).is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
+    fs::rename(path, &free)?;
+    warn!("kept the unreadable file as {}", Path::new(&free).display());
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! Moves a private daemon's state when the host name gains or loses its domain.
+//!
+//! The state is stored in a directory named after the host, because many hosts can share one home directory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use tracing::{info, warn};
+
+use super::history;
+use crate::os::new_file;
+
+/// If `folder` has no state for `client_port`, moves it there from the directory of this host's previous name.
+pub(crate) fn adopt_previous_state(folder: &Path, client_port: u16) {
+    let (history, drain) = (format!("{client_port}.history"), format!("{client_port}.drained"));
+    let has_state = |folder: &Path| folder.join(&history).exists() || folder.join(&drain).exists();
+    if has_state(folder) {
+        return;
+    }
+    let Some(Ok(siblings)) = folder.parent().map(fs::read_dir) else { return };
+    let candidates: Vec<PathBuf> = siblings
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|other| adds_domain(folder, other) || adds_domain(other, folder))
+        .filter(|other| has_state(other) && !history::is_foreign(&other.join(&history)))
+        .collect();
+    let previous = match &candidates[..] {
+        [] => return,
+        [previous] => previous,
+        _ => return warn!("not restoring history or drain: cannot tell which of {candidates:?} belongs to this host"),
+    };
+    for name in [&drain, &history].into_iter().filter(|name| previous.join(name).exists()) {
+        let (from, to) = (previous.join(name), folder.join(name));
+        match new_file::make_folder_of(&to).and_then(|()| fs::rename(&from, &to)) {
+            Ok(()) => info!("the host name changed: moved {} to {}", from.display(), to.display()),
+            Err(error) => warn!("cannot move {} to {}: {error}", from.display(), to.display()),
+        }
+    }
+}
+
+/// Whether the name of `long` is the name of `short` followed by a domain.
+fn adds_domain(short: &Path, long: &Path) -> bool {
+    let parts = long.file_name().and_then(|name| name.to_str()?.split_once('.'));
+    parts.is_some_and(|(host, _)| short.file_name().is_some_and(|name| name == host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn state_follows_only_the_same_host() {
+        for (old, new, moves) in
+            [("n1", "n1.a.edu", true), ("n1.a.edu", "n1", true), ("n1.a.edu", "n1.b.edu", false), ("n1", "n10", false)]
+        {
+            let root = tempfile::tempdir().unwrap();
+            let (old, new) = (root.path().join(old), root.path().join(new));
+            fs::create_dir(&old).unwrap();
+            let files = ["9.history", "9.drained"];
+            files.iter().for_each(|file| fs::write(old.join(file), "x").unwrap());
+            adopt_previous_state(&new, 9);
+            for file in files {
+                assert_eq!((new.join(file).exists(), old.join(file).exists()), (moves, !moves), "{new:?}");
+            }
+        }
+    }
+}

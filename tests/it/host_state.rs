@@ -1,0 +1,262 @@
+//! Stored state, custom facts and CPU topology, with a real daemon on loopback.
+
+use std::fs::{self, File, Permissions};
+use std::net::UdpSocket;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::command::{Outcome, binary};
+
+/// A host with two cores of two threads each, booted 100 seconds ago.
+struct Host {
+    home: TempDir,
+    /// Separate from `home`, whose path may be too long for a socket.
+    runtime: TempDir,
+    daemon: Option<Child>,
+}
+
+impl Host {
+    fn new() -> Self {
+        let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let host = Self { home, runtime: tempfile::tempdir().unwrap(), daemon: None };
+        host.write("proc/loadavg", "0.00 0.00 0.00 1/100 7\n");
+        host.write("proc/uptime", "100.00 100.00\n");
+        host.write("proc/meminfo", "MemTotal: 8388608 kB\nMemAvailable: 4194304 kB\n");
+        host.write("proc/cpuinfo", &"processor : 0\n".repeat(4));
+        for (cpu, siblings) in ["0,2", "1,3", "0,2", "1,3"].into_iter().enumerate() {
+            host.write(&format!("proc/sysfs/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list"), siblings);
+        }
+        host
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        let path = self.home.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, text).unwrap();
+        for path in path.ancestors().take_while(|path| path.starts_with(self.home.path())) {
+            fs::set_permissions(path, Permissions::from_mode(0o700)).unwrap();
+        }
+    }
+
+    /// The path of a state file.
+    fn state(&self, extension: &str) -> PathBuf {
+        let folder = match peermon::config::Environment::of_process().host_state_folder {
+            Some(own) => self.home.path().join(".local/state/peermon").join(own.file_name().unwrap()),
+            None => self.runtime.path().join("peermon"),
+        };
+        let path = folder.join(format!("9.{extension}"));
+        peermon::os::new_file::make_folder_of(&path).unwrap();
+        path
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(binary());
+        command.args(words.split(' ')).env_clear().current_dir(&self.home);
+        command.env("HOME", self.home.path()).env("XDG_RUNTIME_DIR", self.runtime.path());
+        command
+    }
+
+    fn run(&self, words: &str) -> Outcome {
+        self.command(words).arg("--socket").arg(self.runtime.path().join("peermon/9.sock")).output().unwrap().into()
+    }
+
+    fn restart(&mut self) {
+        self.stop();
+        let port = loop {
+            let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+            if port < 65_534 && UdpSocket::bind(("127.0.0.1", port + 1)).is_ok() {
+                break port;
+            }
+        };
+        let words = format!("daemon -u --no-tcp -n 1 --advertise 127.0.0.1 -l 9 --name n1 --proc-root proc -p {port}");
+        let log = File::create(self.home.path().join("log")).unwrap();
+        self.daemon = Some(self.command(&words).stderr(log).spawn().unwrap());
+        self.wait_for("cores", json!(4));
+    }
+
+    fn signal(&self, signal: Signal) {
+        if let Some(daemon) = &self.daemon {
+            kill(Pid::from_raw(daemon.id().try_into().unwrap()), signal).unwrap();
+        }
+    }
+
+    fn stop(&mut self) {
+        self.signal(Signal::SIGTERM);
+        if let Some(mut daemon) = self.daemon.take() {
+            daemon.wait().unwrap();
+        }
+    }
+
+    fn json(&self, words: &str) -> Value {
+        serde_json::from_str(&self.run(words).stdout).unwrap_or_default()
+    }
+
+    fn row(&self) -> Value {
+        self.json("query --all --json")["nodes"][0].clone()
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.home.path().join("log")).unwrap()
+    }
+
+    #[track_caller]
+    fn wait(&self, is_done: impl Fn() -> bool) {
+        let start = Instant::now();
+        while !is_done() {
+            assert!(start.elapsed() < Duration::from_secs(40), "{}\n{}", self.row(), self.log());
+            thread::sleep(Duration::from_millis(100));
+        }
+    }
+
+    #[track_caller]
+    fn wait_for(&self, field: &str, value: Value) {
+        self.wait(|| self.row()[field] == value);
+    }
+
+    #[track_caller]
+    fn wait_for_log(&self, text: &str) {
+        self.wait(|| self.log().contains(text));
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+#[test]
+fn damaged_drain_file_keeps_the_host_drained() {
+    let (mut host, cut) = (Host::new(), r#"{"by":"root","reason":"new disk","since":1,"until":"#);
+    fs::write(host.state("drained"), cut).unwrap();
+    for _ in 0..2 {
+        host.restart();
+        assert_eq!(host.row()["drained"], true);
+        host.wait_for_log("stays drained");
+    }
+    assert_eq!(host.run("undrain").code, Some(0));
+    host.wait_for("drained", json!(false));
+    assert_eq!(fs::read_to_string(host.state("drained.unreadable.1")).unwrap(), cut);
+}
+
+#[test]
+fn drain_keeps_its_age_expiry_and_text() {
+    let (mut host, now) = (Host::new(), peermon::os::clock::wall_seconds());
+    let saved = json!({ "by": "ada", "reason": "disk", "since": now - 5_000, "until": now + 900 });
+    fs::write(host.state("drained"), saved.to_string()).unwrap();
+    host.restart();
+    let row = host.row();
+    assert!((5_000..5_100).contains(&row["drained_seconds"].as_u64().unwrap()), "{row}");
+    assert_eq!(row["drained_until"], now + 900);
+    assert_eq!(host.run("drain Lüfter故障").code, Some(0));
+    host.wait_for("drain_reason", json!("Lüfter故障"));
+}
+
+#[test]
+fn damaged_history_is_set_aside() {
+    let mut host = Host::new();
+    fs::write(host.state("history.unreadable.1"), "earlier").unwrap();
+    fs::write(host.state("history"), "cut").unwrap();
+    host.restart();
+    host.wait_for_log("damaged");
+    host.stop();
+    let kept = [1, 2].map(|number| fs::read_to_string(host.state(&format!("history.unreadable.{number}"))).unwrap());
+    assert_eq!(kept, ["earlier", "cut"]);
+}
+
+#[test]
+fn failed_history_save_is_logged() {
+    let mut host = Host::new();
+    host.restart();
+    fs::create_dir(host.state("history")).unwrap();
+    host.stop();
+    host.wait_for_log("cannot save history");
+}
+
+#[test]
+fn history_survives_a_clock_that_is_behind() {
+    let (mut host, start) = (Host::new(), peermon::model::Timestamp::ZERO);
+    let mut history = peermon::history::History::new(start, 12, false);
+    history.note(start, [crate::rows::busy("old", 1.0, 4, 8)].into_iter());
+    let file = ciborium::Value::Map(vec![
+        ("wall_seconds".into(), (peermon::os::clock::wall_seconds() + 300).into()),
+        ("past".into(), history.save().into()),
+    ]);
+    ciborium::into_writer(&file, File::create(host.state("history")).unwrap()).unwrap();
+    host.restart();
+    assert_eq!(host.json("history old --json")["hosts"][0]["name"], "old");
+    host.wait_for_log("behind");
+}
+
+#[test]
+fn reload_names_settings_that_need_a_restart() {
+    let mut host = Host::new();
+    host.restart();
+    host.write(".config/peermon/peermon.toml", "[host]\ncollector = true\ncores = 1\n");
+    host.signal(Signal::SIGHUP);
+    host.wait_for_log("[host] collector");
+    host.wait_for("physical_cores", json!(1));
+}
+
+#[test]
+fn custom_facts_keep_good_lines_and_their_spelling() {
+    let mut host = Host::new();
+    let script = "#!/bin/sh\nprintf '%s\\n' os=22.04 MATLAB=3 cuda=12.10 room=3d 'desk=\"B12\"' id=123456789012\n";
+    host.write(".config/peermon/facts.d/site", script);
+    host.restart();
+    host.wait_for(
+        "facts_text",
+        json!({ "os": "22.04", "cuda": "12.10", "room": "3d", "desk": "B12", "id": "123456789012" }),
+    );
+    assert_eq!(
+        host.row()["facts"],
+        json!({ "os": 22.04, "cuda": 12.1, "room": 259_200.0, "desk": "B12", "id": 123_456_789_012.0 })
+    );
+    assert_eq!(host.run("query --where fact.os<=22.04").code, Some(0));
+    host.wait_for_log("facts.d/site: line 2");
+    assert!(host.run("doctor").stdout.contains("site: line 2"));
+}
+
+#[test]
+fn ninth_fact_is_reported() {
+    let mut host = Host::new();
+    host.write(".config/peermon/facts.d/many", "#!/bin/sh\nprintf 'k%s=1\\n' 1 2 3 4 5 6 7 8 9\n");
+    host.restart();
+    host.wait_for_log("many: 'k9' is dropped");
+    host.wait(|| host.row()["facts"]["k8"] == 1.0);
+}
+
+#[test]
+fn slots_count_cores_or_warn_about_threads() {
+    let mut host = Host::new();
+    host.restart();
+    for (options, slots, warns) in [
+        ("-s cores", "slots=2", false),
+        ("-s cores -x -n 1", "slots=2", false),
+        ("-q", "slots=4", true),
+        ("-q --format mpich", ":4", false),
+    ] {
+        let outcome = host.run(&format!("mpigen -I {options} -"));
+        assert!(outcome.stdout.trim_end().ends_with(slots), "{outcome:?}");
+        assert_eq!(outcome.stderr.contains("hardware threads"), warns, "{outcome:?}");
+    }
+}
+
+#[test]
+fn inventory_has_empty_groups_and_no_reserved_keys() {
+    let mut host = Host::new();
+    host.write(".config/peermon/peermon.toml", "[host]\nlabels = ['__ansible_unsafe=x', 'rack=3']\n");
+    host.restart();
+    let inventory = host.json("inventory");
+    assert_eq!(inventory["drained"]["hosts"], json!([]));
+    assert_eq!(inventory["_meta"]["hostvars"]["n1"]["peermon_labels"], json!({ "rack": { "__ansible_unsafe": "3" } }));
+    assert!(host.run("inventory").stderr.contains("__ansible"));
+}
