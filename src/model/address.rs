@@ -1,10 +1,10 @@
-//! Which addresses can mean a host to others, and of which family they are.
+//! Classification of IP addresses.
 
 use std::fmt;
 use std::net::IpAddr;
 
-/// Whether a host may tell others that it is at `address`. Loopback is whoever asks, link-local addresses mean another
-/// machine on each wire, and what means many or nobody is no host's.
+/// Returns whether `address` can identify a host to other machines. Loopback, link-local, multicast, broadcast and
+/// unspecified addresses cannot.
 #[must_use]
 pub fn can_be_told(address: IpAddr) -> bool {
     match address.to_canonical() {
@@ -41,7 +41,7 @@ impl fmt::Display for Family {
 }
 
 impl Family {
-    /// As people call it.
+    /// Returns `IPv4` or `IPv6`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -50,7 +50,7 @@ impl Family {
         }
     }
 
-    /// Of an address.
+    /// Returns the family of `address`. An IPv4-mapped address counts as IPv4.
     #[must_use]
     pub fn of(address: IpAddr) -> Self {
         if address.to_canonical().is_ipv4() { Self::V4 } else { Self::V6 }

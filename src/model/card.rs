@@ -1,4 +1,4 @@
-//! Who a host is: everything about it that seldom changes.
+//! Host metadata: the properties that rarely change.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -9,45 +9,45 @@ use super::node::{HostName, NodeId, PublicKey, SessionId, Version};
 use super::record::{Body, HashLink, Signature};
 use super::time::Age;
 
-/// Most addresses on one card: enough for a few interfaces in both families within a card's bytes.
+/// The maximum number of secondary addresses in a [`Card`], enough for a few dual-stack interfaces.
 pub const NETWORK_ADDRESSES_MAX: usize = 8;
 
-/// Most labels on one card, so that they leave room for other facts.
+/// The maximum number of labels in a [`Card`], which leaves room for other metadata.
 pub const LABELS_MAX: usize = 8;
 
 /// Longest key and longest value of a label, in bytes.
 const LABEL_PART_MAX: usize = 32;
 
-/// `KEY=VALUE`, as `--label` takes it: a key of letters, digits, `_`, `.`, `-`; a value of printable ASCII
-/// without `=`, `,` and spaces; each at most 32 characters.
+/// A `KEY=VALUE` label, as set with `--label`. Each part has at most 32 characters, from a set that is safe in tables
+/// and shells.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Label {
     key: Box<str>,
     value: Box<str>,
 }
 
-/// Why a text is not a label.
+/// An error while parsing a [`Label`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LabelError {
-    /// No `=`, or nothing before it.
+    /// The `=` or the key is missing.
     #[error("a label is KEY=VALUE")]
     Form,
     /// A part is too long.
     #[error("a label's key and value have at most {LABEL_PART_MAX} characters each")]
     TooLong,
-    /// A character that could be mistaken in a table, a shell or a terminal.
+    /// The label contains a character that is not allowed.
     #[error("a label has only letters, digits and -_./:+@% in it")]
     Character,
 }
 
 impl Label {
-    /// What stands before the `=`.
+    /// Returns the key.
     #[must_use]
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// What stands after the `=`.
+    /// Returns the value.
     #[must_use]
     pub fn value(&self) -> &str {
         &self.value
@@ -79,80 +79,80 @@ impl fmt::Display for Label {
     }
 }
 
-/// Where a host is reached, and what its id is made from.
+/// A host's gossip address, from which its id is derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Endpoint {
     /// The address that it advertises.
     pub address: IpAddr,
     /// The UDP port that it listens on.
     pub port: u16,
-    /// Raised when ids collide.
+    /// Incremented to resolve an id collision.
     pub salt: u32,
 }
 
 impl Endpoint {
-    /// The id of the host there.
+    /// Derives the host's id.
     #[must_use]
     pub fn id(&self) -> NodeId {
         NodeId::derive(self.address, self.port, self.salt)
     }
 
-    /// Where datagrams go.
+    /// Returns the UDP socket address.
     #[must_use]
     pub fn socket(&self) -> SocketAddr {
         SocketAddr::new(self.address, self.port)
     }
 }
 
-/// Who a host is. Its version shares the incarnation with the host's reports; its sequence counts cards.
+/// A host's metadata record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Card {
     /// Equal to [`Endpoint::id`] of `endpoint`; checked on receipt.
     pub id: NodeId,
-    /// Incarnation as in the reports; sequence of its own.
+    /// The incarnation is shared with the host's reports; the sequence counts metadata changes.
     pub version: Version,
-    /// What people call it.
+    /// The host name.
     pub name: HostName,
-    /// Where it is reached.
+    /// The gossip address.
     pub endpoint: Endpoint,
     /// Its other addresses, at most [`NETWORK_ADDRESSES_MAX`], sorted, without the advertised one.
     pub more_addresses: Vec<IpAddr>,
-    /// The session to seal for.
+    /// The session for which peers encrypt their messages.
     pub session: SessionId,
-    /// First byte of the hash of each key that it holds, in its order; at most four.
+    /// The first hash byte of each of the host's cluster keys, primary key first. At most four.
     pub key_ids: Vec<u8>,
-    /// T: how often it tells its load. 0.2 to 300 s.
+    /// The report interval, from 0.2 to 300 s.
     pub interval: Age,
-    /// Uses the data, offers no resources.
+    /// Whether the host only collects metrics and accepts no work.
     pub collector: bool,
-    /// Where the host proves what it says.
+    /// The proof of origin, if the host signs its records.
     pub signed: Option<Box<Signed>>,
-    /// Its slow facts.
+    /// Encoded metrics that rarely change.
     pub slow: Body,
 }
 
-/// What shows that a card is its owner's.
+/// The proof that a [`Card`] comes from the host it describes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Signed {
-    /// That of its session.
+    /// The session's public key.
     pub key: PublicKey,
-    /// The chain whose links its reports show begins with the report of this sequence,
+    /// The sequence number of the report at which the hash chain starts.
     pub base: u32,
-    /// and with this link.
+    /// The first link of the hash chain.
     pub anchor: HashLink,
-    /// Over all of the card but this and its age.
+    /// The signature over the card, excluding this field and the age.
     pub signature: Signature,
 }
 
 impl Card {
-    /// Bytes of all that has no fixed length.
+    /// Returns the total size of the variable-length fields.
     #[must_use]
     pub(super) fn texts_bytes(&self) -> usize {
         let signed = self.signed.as_ref().map_or(0, |_| size_of::<Signed>() + 2);
         self.name.as_str().len() + signed + self.slow.0.len() + 17 * self.more_addresses.len()
     }
 
-    /// T as a span.
+    /// Returns the report interval.
     #[must_use]
     pub fn interval(&self) -> Duration {
         self.interval.as_duration()

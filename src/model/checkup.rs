@@ -1,4 +1,4 @@
-//! What a daemon tells `peermon doctor`: what it stands on, and what came of looking for others just now.
+//! The diagnostics that a daemon provides to `peermon doctor`.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -7,41 +7,41 @@ use serde::{Deserialize, Serialize};
 use super::node::{HostName, NodeId};
 use super::told;
 
-/// What a daemon tells `peermon doctor`. One more member needs `#[serde(default)]`, as in `DaemonStatus`.
+/// A daemon's configuration and the results of its connectivity test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkup {
-    /// A private network (`-u`).
+    /// Whether the daemon runs with `--user`.
     pub private: bool,
-    /// The settings file that it reads.
+    /// The configuration file.
     pub settings: FileInUse,
-    /// A few peers to start from.
+    /// The list of seed hosts.
     pub machines: FileInUse,
     /// Accepted address prefixes.
     pub valid_ips: FileInUse,
-    /// The network's key.
+    /// The cluster key file.
     pub key: FileInUse,
-    /// Where it reads this host's figures: the bytes of a path.
+    /// The path from which metrics are read, normally `/proc`.
     #[serde(with = "serde_bytes")]
     pub proc_root: Box<[u8]>,
-    /// The only address at which it listens, a loopback address that was asked for; `None`: all of this host's.
+    /// The loopback address to which the daemon is bound, or `None` if it listens on all addresses.
     #[serde(with = "told::maybe_text")]
     pub bound: Option<IpAddr>,
-    /// The intervals of all living hosts, each once, in ascending order.
+    /// The distinct report intervals of live hosts, in ascending order.
     pub intervals: Vec<IntervalInUse>,
-    /// Hundredths of a second since the examination began of which the rest tells.
+    /// Time since the connectivity test started, in hundredths of a second.
     #[serde(rename = "examined_seconds", with = "told::seconds")]
     pub examined_hundredths: u64,
-    /// Nothing more will come of it.
+    /// Whether the test has finished.
     pub is_over: bool,
-    /// Peers that were asked whether they reach this host.
+    /// The result for each peer tested.
     pub peers: Vec<PeerFinding>,
-    /// The lines of the machines file.
+    /// The result for each seed host.
     pub seeds: Vec<SeedFinding>,
-    /// What its administrator says of this host, so that the daemon does not look.
+    /// Which host properties are configured rather than detected.
     pub given: Given,
 }
 
-/// What was given, and is not as this host has it.
+/// Which host properties are configured rather than detected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the names are those of the settings")]
 pub struct Given {
@@ -50,39 +50,39 @@ pub struct Given {
     pub memory: bool,
 }
 
-/// A file that a daemon reads, where it is there.
+/// A file that the daemon reads if it exists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileInUse {
     /// The bytes of its path.
     #[serde(with = "serde_bytes")]
     pub path: Box<[u8]>,
-    /// Somebody said that it lies there, so it must be there.
+    /// Whether the path was set explicitly, which makes the file required.
     pub named: bool,
 }
 
-/// How many hosts tell their load at this interval.
+/// A report interval and the hosts that use it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IntervalInUse {
-    /// T in hundredths of a second.
+    /// The interval, in hundredths of a second.
     #[serde(rename = "seconds", with = "told::seconds")]
     pub hundredths: u32,
-    /// How many hosts.
+    /// The number of hosts that use it.
     pub hosts: u32,
-    /// One of them.
+    /// The name of one such host.
     #[serde(with = "told::text")]
     pub example: HostName,
 }
 
-/// What came of asking one peer whether it reaches this host.
+/// The result of testing whether a peer can reach this host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerFinding {
-    /// Its name.
+    /// The peer's name.
     #[serde(with = "told::text")]
     pub name: HostName,
-    /// Where it was asked.
+    /// The address that was contacted.
     #[serde(with = "told::text")]
     pub address: IpAddr,
-    /// What came of it.
+    /// The result.
     pub reach: Reach,
 }
 
@@ -90,51 +90,51 @@ pub struct PeerFinding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reach {
-    /// What it sent without being asked has arrived.
+    /// Unsolicited datagrams from the peer arrive.
     Reaches,
-    /// Its answers arrive, and what it sends without being asked does not.
+    /// Only replies arrive, which suggests a stateful firewall.
     OnlyAnswers,
-    /// Nothing of it has arrived (yet).
+    /// Nothing has arrived so far.
     Silent,
 }
 
-/// What is known of a line of the machines file.
+/// The result of contacting a seed host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeedFinding {
-    /// As it stands there, with its port.
+    /// The entry in the machines file, including the port.
     #[serde(deserialize_with = "told::plain")]
     pub machine: String,
-    /// What came of it: the best of its addresses.
+    /// The best result among the seed's addresses.
     pub state: SeedState,
 }
 
-/// What came of saying hello to a seed.
+/// The outcome of a handshake with a seed host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SeedState {
-    /// It answers.
+    /// The seed replied.
     Answers,
-    /// It is this host itself.
+    /// The seed is the local host.
     Own,
-    /// It has not been said hello to: it is one of very many.
+    /// The seed was skipped because the list is long.
     NotAsked,
-    /// Nobody listens at its port.
+    /// The seed's port is closed.
     Refuses,
-    /// Nothing came back (yet).
+    /// No reply has arrived so far.
     Silent,
-    /// Its name does not resolve (yet).
+    /// The name has not been resolved so far.
     Unresolved,
 }
 
-/// What the state machine found out when it last looked for others.
+/// The gossip layer's results of the latest connectivity test.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Examination {
-    /// Hundredths of a second since it began.
+    /// Time since the test started, in hundredths of a second.
     pub age_hundredths: u64,
-    /// Nothing more will come of it.
+    /// Whether the test has finished.
     pub is_over: bool,
-    /// Peers that were asked whether they reach this host.
+    /// The result for each peer tested.
     pub peers: Vec<(NodeId, Reach)>,
-    /// Seeds that were said hello to.
+    /// The result for each seed contacted.
     pub seeds: Vec<(SocketAddr, SeedState)>,
 }

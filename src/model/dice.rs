@@ -1,5 +1,4 @@
-//! Randomness of the pure core: one generator, seeded by the shell, whose values stay the same across
-//! library versions, so that a run can be replayed from its seed.
+//! Seeded randomness. The sequence is stable across library versions, so a run can be replayed from its seed.
 
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ impl Dice {
         dice
     }
 
-    /// Any number.
+    /// Returns a random number.
     pub fn number(&mut self) -> u64 {
         self.0.next_u64()
     }
@@ -32,12 +31,12 @@ impl Dice {
         usize::try_from(product >> 64).unwrap_or(0)
     }
 
-    /// One of `items`.
+    /// Chooses one of `items` at random.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         items.get(self.below(items.len()))
     }
 
-    /// Any order (Fisher and Yates).
+    /// Shuffles `items` (Fisher-Yates).
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.below(last + 1));
@@ -52,7 +51,7 @@ impl Dice {
         Duration::from_micros(micros - reach + draw)
     }
 
-    /// Anywhere in `span`.
+    /// Returns a random duration shorter than `span`.
     pub fn within(&mut self, span: Duration) -> Duration {
         Duration::from_micros(self.below(usize::try_from(span.as_micros()).unwrap_or(usize::MAX)) as u64)
     }

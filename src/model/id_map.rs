@@ -1,18 +1,17 @@
-//! A map with an entry for each host of a network.
+//! A compact ordered map keyed by host id.
 //!
-//! Ids are hashes, so an id says about where it stands among the others (interpolation search): a lookup touches two or three lines of
-//! memory, where a B-tree of 10,000 touches ten, and leaves a third of its nodes empty besides. Each report that comes is looked up.
+//! Every incoming report needs a lookup. Ids are uniform hashes, so interpolation search touches two or three cache
+//! lines. A B-tree of 10,000 hosts touches ten, and leaves a third of its nodes' space unused.
 
 use super::node::NodeId;
 
-/// Room is added by this part of what there is: doubling would leave megabytes unused in the largest tables.
+/// Capacity grows by an eighth, because doubling would waste megabytes in the largest tables.
 const GROWTH_DIVISOR: usize = 8;
 
-/// Values by id, in the order of ids. Whatever ids somebody chooses, a lookup takes logarithmic time, and an insertion moves only the
-/// index: 12 bytes a host.
+/// Lookups take logarithmic time even for adversarial ids. An insertion moves only the index, 12 bytes per host.
 #[derive(Clone, Debug)]
 pub(crate) struct IdMap<V> {
-    /// Sorted: each id, and which of the slots is its own.
+    /// Each id and its slot number, sorted by id.
     index: Vec<(NodeId, u32)>,
     slots: Vec<Option<V>>,
     vacant: Vec<u32>,
@@ -52,7 +51,7 @@ impl<V> IdMap<V> {
         self.iter_from(NodeId::from_bytes([0; 6]))
     }
 
-    /// The same, without those before `first`.
+    /// Iterates in id order, starting at `first`.
     pub fn iter_from(&self, first: NodeId) -> impl Iterator<Item = (NodeId, &V)> {
         let (Ok(place) | Err(place)) = self.search(first);
         self.index[place..].iter().filter_map(|(id, slot)| Some((*id, self.slots[*slot as usize].as_ref()?)))

@@ -1,8 +1,11 @@
-//! The words everybody uses: values of the domain, valid once built.
+//! Data types shared by the client and the daemon.
 //!
-//! Nothing here knows sockets, clocks or how bytes look on the wire. A [`HostName`] is safe to hand to
-//! `ssh`; a [`Report`] or [`Card`] carries what its host says as bytes, so that relaying it loses nothing. Times inside a process are [`Timestamp`]s of one clock; between hosts only [`Age`]s
-//! travel, so no two clocks are ever compared.
+//! Client programs mainly use [`HostView`], [`DaemonStatus`], [`Checkup`] and [`LabPast`]. Most other types belong to
+//! the gossip protocol. This module does no I/O.
+//!
+//! Values are validated on construction: a [`HostName`], for example, is safe to pass to `ssh`. A [`Report`] or
+//! [`Card`] keeps its metrics as opaque bytes, so relays preserve fields that they do not know. [`Timestamp`]s are
+//! local to a host. Hosts exchange only [`Age`]s, so their clocks need not agree.
 
 mod address;
 mod card;

@@ -1,4 +1,4 @@
-//! Who a host is: its id, its name, the session in which it seals, and the version of what it says.
+//! Host ids, host names, session ids and record versions.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -8,10 +8,10 @@ use std::str::FromStr;
 
 use sha2::{Digest, Sha256};
 
-/// A host's place on the ring: 6 bytes of the hash of its advertised address, port and salt.
+/// A host's id and position on the ring: 48 bits of the hash of its advertised address, port and salt.
 ///
-/// Everybody can check it from the card, so nobody can choose where in the ring, and in which group, it
-/// sits. 48 bits: among 10,000 hosts the chance of any two with one id is 2 in 10^7, and a salt fixes it.
+/// Peers verify the id against the host's metadata. Among 10,000 hosts the probability of a collision is 2 in 10^7;
+/// changing the salt resolves one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct NodeId([u8; 6]);
 
@@ -33,20 +33,20 @@ impl NodeId {
         Self(id)
     }
 
-    /// From its bytes.
+    /// Creates an id from its bytes.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 6]) -> Self {
         Self(bytes)
     }
 
-    /// From the last 48 bits of a number.
+    /// Creates an id from the low 48 bits of `number`.
     #[must_use]
     pub const fn from_u64(number: u64) -> Self {
         let [_, _, bytes @ ..] = number.to_be_bytes();
         Self(bytes)
     }
 
-    /// Its bytes.
+    /// Returns the id's bytes.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 6] {
         &self.0
@@ -60,7 +60,7 @@ impl NodeId {
     }
 }
 
-/// The order of its bytes, without the call of `memcmp` that a build for size makes of that.
+/// Orders by bytes, without the `memcmp` call that a size-optimised build would generate.
 impl Ord for NodeId {
     fn cmp(&self, other: &Self) -> Ordering {
         self.as_u64().cmp(&other.as_u64())
@@ -88,16 +88,15 @@ impl fmt::Debug for NodeId {
 /// The public key (Ed25519, RFC 8032) of a session.
 pub type PublicKey = [u8; 32];
 
-/// One life of a host's sealing, never zero. What was sealed for one session opens in no other. Zero stands for "a receiver whose
-/// session the sender does not know".
+/// The non-zero id of an encryption session. A message encrypted for one session cannot be decrypted in another. On the
+/// wire, zero means that the receiver's session is unknown.
 ///
-/// Where a host proves what it says, a session is a hash of its public key, and so nobody else can speak in it; the first bit
-/// says that it is one. Else it is drawn from the system's entropy.
+/// If the host signs its records, the id is a hash of its public key with the top bit set. Otherwise it is random.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(NonZeroU64);
 
 impl SessionId {
-    /// `None` for zero.
+    /// Creates a session id, or returns `None` for zero.
     #[must_use]
     pub const fn new(number: u64) -> Option<Self> {
         match NonZeroU64::new(number) {
@@ -109,7 +108,7 @@ impl SessionId {
     /// The first bit of a session that has a key.
     const HAS_KEY: u64 = 1 << 63;
 
-    /// From fresh entropy, without a key. Zero, which comes once in 2^63 draws, becomes one.
+    /// Creates the id of a session without a key from random bits. Zero is mapped to one.
     #[must_use]
     pub const fn from_entropy(entropy: u64) -> Self {
         match NonZeroU64::new(entropy & !Self::HAS_KEY) {
@@ -118,7 +117,7 @@ impl SessionId {
         }
     }
 
-    /// That of a public key.
+    /// Derives the id from a public key.
     #[must_use]
     pub fn of_key(key: &PublicKey) -> Self {
         let digest = Sha256::new().chain_update(b"peermon session 1").chain_update(key).finalize();
@@ -127,13 +126,13 @@ impl SessionId {
         Self(NonZeroU64::new(number | Self::HAS_KEY).unwrap_or(NonZeroU64::MAX))
     }
 
-    /// Whether it is that of a key.
+    /// Returns whether the id was derived from a public key.
     #[must_use]
     pub const fn has_key(self) -> bool {
         self.0.get() & Self::HAS_KEY != 0
     }
 
-    /// The number, as in a datagram's header.
+    /// Returns the value used in datagram headers.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0.get()
@@ -146,21 +145,21 @@ impl fmt::Debug for SessionId {
     }
 }
 
-/// Which of two records of one host is newer. Only the host itself raises it.
+/// The version of a host's record. Only that host increments it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Version {
-    /// The host's life. Begins as its wall clock in seconds (a hint only: who hears of itself with a
-    /// higher one goes above it).
+    /// Starts at the host's Unix time in seconds. A host that sees a higher incarnation of itself moves above it, so
+    /// the clock need not be correct.
     pub incarnation: u64,
-    /// Counts within a life.
+    /// A counter within the incarnation.
     pub sequence: u32,
 }
 
 impl Version {
-    /// No version is above this one.
+    /// The highest version.
     pub const MAX: Self = Self { incarnation: u64::MAX, sequence: u32::MAX };
 
-    /// The version after this one; `None` where there is none above.
+    /// Returns the next version, or `None` on overflow.
     #[must_use]
     pub fn next(self) -> Option<Self> {
         match self.sequence.checked_add(1) {
@@ -169,7 +168,7 @@ impl Version {
         }
     }
 
-    /// The first version of the next life; `None` where there is none above.
+    /// Returns the first version of the next incarnation, or `None` on overflow.
     #[must_use]
     pub fn next_life(self) -> Option<Self> {
         Some(Self { incarnation: self.incarnation.checked_add(1)?, sequence: 1 })
@@ -184,10 +183,10 @@ pub const HOST_NAME_MAX: usize = 253;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostName(Box<str>);
 
-/// Why a text is not a host name.
+/// An error while parsing a [`HostName`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostNameError {
-    /// Nothing at all.
+    /// The name is empty.
     #[error("a host name cannot be empty")]
     Empty,
     /// More than [`HOST_NAME_MAX`] bytes.
@@ -196,7 +195,7 @@ pub enum HostNameError {
     /// Something other than letters, digits, `-`, `_` and `.`.
     #[error("a host name has only letters, digits, '-', '_' and '.'")]
     Character,
-    /// More dots at its end than one.
+    /// The name ends in more than one dot.
     #[error("a host name does not end in two dots")]
     Dots,
     /// Begins with `-` or `.`.
@@ -205,7 +204,7 @@ pub enum HostNameError {
 }
 
 impl HostName {
-    /// As people type it: a name may end in a dot, as in a zone file, which is no part of it.
+    /// Parses user input, removing one trailing dot if present.
     pub fn typed(text: &str) -> Result<Self, HostNameError> {
         match text.strip_suffix('.') {
             Some(name) if name.ends_with('.') => Err(HostNameError::Dots),
@@ -220,7 +219,7 @@ impl HostName {
         &self.0
     }
 
-    /// What stands before the first dot.
+    /// Returns the part before the first dot.
     #[must_use]
     pub fn short(&self) -> &str {
         self.0.split('.').next().unwrap_or(&self.0)

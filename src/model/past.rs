@@ -1,32 +1,32 @@
-//! What a daemon remembers of the last day, as it tells it.
+//! History queries and their results.
 
 use serde::{Deserialize, Serialize};
 
 use super::node::HostName;
 use super::told;
 
-/// What somebody wants to know of the past.
+/// A history query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PastQuestion {
-    /// All of one host.
+    /// The full history of one host.
     Host(HostName),
-    /// All hosts, so many seconds ago.
+    /// All hosts as they were this many seconds ago.
     Then(u32),
-    /// Who came and went.
+    /// The state changes of all hosts.
     Events,
 }
 
-/// What two daemons say to each other about hours in which one of them was not there, in the form of [`crate::history`].
+/// An encoded backfill message, with which a daemon fills a gap in its history from a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PastTalk {
-    /// "What do you remember of them?"
+    /// A request for the missing period.
     Asked(Box<[u8]>),
-    /// A piece of it.
+    /// One part of the reply.
     Told(Box<[u8]>),
 }
 
 impl PastTalk {
-    /// What is said.
+    /// Returns the payload.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         match self {
@@ -35,84 +35,84 @@ impl PastTalk {
     }
 }
 
-/// What is remembered of it. One more member needs `#[serde(default)]`, as in `DaemonStatus`.
+/// The result of a history query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabPast {
-    /// For how long this daemon has been remembering.
+    /// How far back the history reaches, in seconds.
     pub since_seconds: u64,
-    /// Hosts for which there was no room.
+    /// The number of hosts not recorded because of the memory limit.
     pub without: u32,
-    /// Those that were asked for.
+    /// The history of the requested hosts.
     pub hosts: Vec<HostPast>,
-    /// Of those, or of all: the oldest first.
+    /// The matching events, oldest first.
     pub events: Vec<LabEvent>,
-    /// Hours in which this daemon was not there, and who told it of them.
+    /// The periods that were backfilled from peers.
     #[serde(default)]
     pub heard_from: Vec<PastHearsay>,
 }
 
-/// What another daemon told of hours in which this one was not there.
+/// A period of history that was backfilled from a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastHearsay {
-    /// Who told it.
+    /// The peer that supplied it.
     #[serde(with = "told::text")]
     pub name: HostName,
-    /// How long ago they began.
+    /// The start of the period, in seconds before now.
     pub from_seconds: u64,
-    /// How long ago they ended.
+    /// The end of the period, in seconds before now.
     pub until_seconds: u64,
 }
 
-/// Of one host.
+/// The history of one host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostPast {
-    /// Its name.
+    /// The host name.
     #[serde(with = "told::text")]
     pub name: HostName,
-    /// How it was at the end of that time: `up`, `drained`, `suspected`, `left` or `dead`.
+    /// The state at the end of the period: `up`, `drained`, `suspected`, `left` or `dead`.
     #[serde(deserialize_with = "told::plain")]
     pub state: String,
-    /// The last minutes, or the moment that was asked for.
+    /// The last ten minutes at full resolution, or the requested point in time.
     pub recent: PastSpan,
-    /// The last hours: means and greatest values.
+    /// The whole retention period, downsampled to means and maxima.
     pub day: PastSpan,
 }
 
-/// Figures in equal steps.
+/// A set of evenly spaced time series.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastSpan {
-    /// From one to the next.
+    /// The time between samples.
     pub step_seconds: u32,
-    /// How long ago the last one is.
+    /// The age of the last sample.
     pub ended_seconds: u64,
-    /// Each figure.
+    /// One series for each metric.
     pub figures: Vec<PastSeries>,
 }
 
-/// One figure: the oldest value first, null where nothing was heard.
+/// The samples of one metric, oldest first. `None` marks a gap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastSeries {
-    /// `load_percent` (of the cores), `memory_used_percent`, `gpus_busy_percent`, `users`.
+    /// The metric: `load_percent` (load relative to cores), `memory_used_percent`, `gpus_busy_percent` or `users`.
     #[serde(deserialize_with = "told::plain")]
     pub figure: String,
-    /// Means.
+    /// The mean of each step.
     pub mean: Vec<Option<u16>>,
-    /// Greatest values; none where each step is one value.
+    /// The maximum of each step. Empty if each step is a single sample.
     pub max: Vec<Option<u16>>,
 }
 
-/// Something that happened to a host.
+/// A change in a host's state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabEvent {
-    /// How long ago.
+    /// The age of the event.
     pub ago_seconds: u64,
-    /// Whose.
+    /// The host name.
     #[serde(with = "told::text")]
     pub name: HostName,
     /// `joined`, `back`, `suspected`, `left`, `dead`, `drained` or `undrained`.
     #[serde(deserialize_with = "told::plain")]
     pub what: String,
-    /// Why, where somebody said so.
+    /// The reason, or an empty string if none was given.
     #[serde(deserialize_with = "told::plain")]
     pub reason: String,
 }

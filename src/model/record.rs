@@ -1,29 +1,27 @@
-//! What hosts say: bodies, and the records that carry them from host to host.
+//! The records that gossip distributes.
 
 use std::sync::Arc;
 
 use super::card::Card;
 use super::node::{NodeId, Version};
 
-/// What a host says in a record, or what newer versions add to one: canonical CBOR items, one behind the other, up to the
-/// record's end; empty bytes where there is nothing. Who relays it never looks inside, so newer hosts lose nothing through
-/// older ones.
+/// A record's payload: zero or more canonical CBOR items. Relays treat it as opaque, so older hosts forward the fields
+/// of newer ones intact.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Body(pub Arc<[u8]>);
 
-/// Facts beyond those that every host has, as their hosts said them: bytes by number, ascending. Numbers that this version does
-/// not know are among them.
+/// A host's optional metrics, encoded and sorted by metric number. Numbers unknown to this version are preserved.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Further(Vec<(u32, Box<[u8]>)>);
 
 impl Further {
-    /// What is said under that number.
+    /// Returns the encoded value of a metric.
     #[must_use]
     pub fn get(&self, number: u32) -> Option<&[u8]> {
         self.0.binary_search_by_key(&number, |(number, _)| *number).ok().map(|place| &*self.0[place].1)
     }
 
-    /// Says `bytes` under that number, whatever was said before.
+    /// Inserts or replaces a metric.
     pub fn put(&mut self, number: u32, bytes: &[u8]) {
         match self.0.binary_search_by_key(&number, |(number, _)| *number) {
             Ok(place) => self.0[place].1 = bytes.into(),
@@ -31,90 +29,92 @@ impl Further {
         }
     }
 
-    /// Says nothing under that number.
+    /// Removes a metric.
     pub fn remove(&mut self, number: u32) {
         self.0.retain(|(known, _)| *known != number);
     }
 
-    /// All of them, ascending.
+    /// Iterates in ascending order of number.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (u32, &[u8])> {
         self.0.iter().map(|(number, bytes)| (*number, &**bytes))
     }
 }
 
-/// What a host says of itself after a reading. The gossip hands it on and never looks inside: whoever publishes says what is
-/// news.
+/// A sample of the local host, ready to publish. Gossip does not interpret it, so the publisher marks what changed.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Statement {
-    /// For the report.
+    /// The payload of the [`Report`].
     pub quick: Body,
-    /// For the card.
+    /// The payload of the [`Card`].
     pub slow: Body,
-    /// Nobody may send work there.
+    /// Whether the host refuses new work.
     pub not_offered: bool,
-    /// Others should hear of the report at once.
+    /// Whether to send the report immediately.
     pub is_urgent: bool,
-    /// The card that was told says something else.
+    /// Whether the published metadata must be replaced.
     pub outdates_card: bool,
 }
 
-/// A link of a chain of hashes: who knows it knows all before it, and none behind it.
+/// A link in a one-way hash chain. Earlier links can be computed from it, but later ones cannot.
 pub type HashLink = [u8; 7];
 
 /// A signature (Ed25519, RFC 8032).
 pub type Signature = [u8; 64];
 
-/// What shows that a report is its owner's: a link of the chain that its card anchors, and a code over what the report says,
-/// under the next link. It belongs to one life, so such a report says only its sequence: the incarnation of its version is zero
-/// until somebody who has the card fills it in.
+/// A report's proof of origin: a link of the hash chain anchored in the host's [`Card`], and a MAC keyed with the next
+/// link.
+///
+/// A chain belongs to one incarnation, so such a report carries only its sequence number. Its incarnation is zero until
+/// the receiver fills it in from the card.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChainLink {
-    /// The link.
+    /// The disclosed link.
     pub link: HashLink,
-    /// The code.
+    /// The truncated message authentication code.
     pub mac: [u8; 2],
 }
 
-/// How busy a host is: small, and new every interval.
+/// A host's current metrics, published once per interval.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Report {
-    /// Whose it is.
+    /// The reporting host.
     pub id: NodeId,
-    /// Raised by the owner alone, once per report.
+    /// Incremented by the host for each report.
     pub version: Version,
-    /// Sequence of the card that belongs to it; the incarnation is the same.
+    /// The sequence number of the matching [`Card`] in the same incarnation.
     pub card: u32,
-    /// Nobody may send work there, whatever else it says: known to versions that do not know why.
+    /// Whether the host refuses new work. It is outside the payload, so that versions which cannot decode the reason
+    /// still obey it.
     pub not_offered: bool,
-    /// Where the host proves its reports.
+    /// The proof of origin, if the host authenticates its reports.
     pub link: Option<ChainLink>,
-    /// Its quick facts.
+    /// Encoded metrics that change often.
     pub quick: Body,
 }
 
-/// A host said that it leaves. Its version is above all that it said before.
+/// A host's announcement that it is leaving the network.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Departure {
-    /// Who left.
+    /// The departing host.
     pub id: NodeId,
-    /// Above every report of that life.
+    /// Higher than that of every report in the incarnation.
     pub version: Version,
-    /// The last link of the chain that its card anchors, which nobody else knows before.
+    /// The last link of the host's hash chain, which is secret until now and so proves the origin.
     pub end: Option<HashLink>,
     /// Fields of newer versions.
     pub tail: Body,
 }
 
-/// A watcher believes that a host has crashed. Covers every record of the suspect made before it.
+/// A peer's report that a host appears to have crashed. It overrides the suspect's earlier records.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Suspicion {
-    /// Who is suspected.
+    /// The suspected host.
     pub id: NodeId,
     /// The newest version of the suspect that the accuser held.
     pub version: Version,
-    /// Who says so.
+    /// The accusing host.
     pub by: NodeId,
-    /// Its signature, where it proves what it says.
+    /// The accuser's signature, if it signs its records.
     pub signature: Option<Box<Signature>>,
     /// Fields of newer versions.
     pub tail: Body,
@@ -125,26 +125,26 @@ pub struct Suspicion {
 pub struct UnknownRecord {
     /// The kind's number on the wire.
     pub kind: u32,
-    /// Whose it is.
+    /// The originating host.
     pub id: NodeId,
-    /// Raised by the owner alone.
+    /// Incremented only by that host.
     pub version: Version,
-    /// All the rest, as it came.
+    /// The remaining bytes, unchanged.
     pub body: Body,
 }
 
-/// One thing that one host said, as it is handed from host to host.
+/// A unit of gossip about one host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Record {
-    /// How busy a host is.
+    /// Current metrics.
     Report(Report),
-    /// Who a host is.
+    /// Host metadata.
     Card(Box<Card>),
     /// A host that left.
     Departure(Departure),
     /// A host that is believed to have crashed.
     Suspicion(Suspicion),
-    /// Something that a newer version says.
+    /// A record type from a newer version.
     Unknown(UnknownRecord),
 }
 
@@ -175,7 +175,7 @@ impl Record {
         }
     }
 
-    /// Its version (a suspicion's: the newest of the suspect that its accuser held).
+    /// Returns the record's version. For a suspicion, this is the suspect's newest version known to the accuser.
     #[must_use]
     pub fn version(&self) -> Version {
         match self {
@@ -187,10 +187,10 @@ impl Record {
         }
     }
 
-    /// About how many bytes of a datagram it takes: a little more than it does.
+    /// Returns a slight overestimate of the encoded size.
     #[must_use]
     pub fn wire_bytes(&self) -> usize {
-        /// Of a report, a departure and a suspicion, and of a card but for its texts.
+        /// The size of a record's fixed-length fields.
         const SMALL: usize = 40;
         const CARD: usize = 80;
         match self {

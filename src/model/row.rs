@@ -1,4 +1,4 @@
-//! The table as others may keep it: with times instead of ages, so that it stays true while nothing changes.
+//! Snapshots of the host table. They store timestamps rather than ages, so they stay valid as time passes.
 
 use std::sync::Arc;
 
@@ -7,19 +7,19 @@ use super::record::Body;
 use super::time::Timestamp;
 use super::view::HostState;
 
-/// One host. What it says about itself is shared with the state machine, so a row is a few words, however much that is.
+/// One host in a snapshot. It shares its data with the gossip state and is cheap to clone.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
-    /// Who it is.
+    /// The host's metadata.
     pub card: Arc<Card>,
-    /// How much to believe it.
+    /// The host's liveness.
     pub state: HostState,
-    /// What its report says; not known where the last one is of another life.
+    /// The metrics of the latest report, or `None` if that report is from another incarnation.
     pub quick: Option<Body>,
-    /// Its report says that nobody may send work there.
+    /// Whether the host refuses new work.
     pub not_offered: bool,
-    /// When it measured itself.
+    /// When the metrics were sampled.
     pub measured: Timestamp,
-    /// When the card was made.
+    /// When the metadata was created.
     pub introduced: Timestamp,
 }

@@ -1,10 +1,9 @@
-//! Points in time of one process, and ages, which are all that hosts tell each other about time.
+//! Local timestamps, and the ages that hosts exchange in their place.
 
 use std::time::Duration;
 
-/// A point on this process's one clock, in microseconds. The clock counts suspend (`CLOCK_BOOTTIME`), so
-/// a laptop that slept for a week knows that its table is a week old. Negative before boot: a record may
-/// have been made before this machine started.
+/// A time on `CLOCK_BOOTTIME`, in microseconds. That clock includes suspend, so records age while a laptop sleeps. The
+/// value is negative for records created before this machine booted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Timestamp(i64);
 
@@ -12,7 +11,7 @@ impl Timestamp {
     /// The origin of the clock.
     pub const ZERO: Self = Self(0);
 
-    /// From microseconds since the clock's origin.
+    /// Creates a timestamp from microseconds since the clock's origin.
     #[must_use]
     pub const fn from_micros(micros: i64) -> Self {
         Self(micros)
@@ -24,19 +23,19 @@ impl Timestamp {
         self.0
     }
 
-    /// The point `span` later.
+    /// Adds `span`, saturating on overflow.
     #[must_use]
     pub fn after(self, span: Duration) -> Self {
         Self(self.0.saturating_add(micros(span)))
     }
 
-    /// The point `span` earlier.
+    /// Subtracts `span`, saturating on overflow.
     #[must_use]
     pub fn before(self, span: Duration) -> Self {
         Self(self.0.saturating_sub(micros(span)))
     }
 
-    /// Time from `earlier` to this point; zero where `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
@@ -47,53 +46,53 @@ fn micros(span: Duration) -> i64 {
     i64::try_from(span.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// How long ago something was, in hundredths of a second: the only way in which hosts speak of time.
+/// Elapsed time in hundredths of a second, as sent between hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Age(u32);
 
 impl Age {
-    /// From the number on the wire.
+    /// Creates an age from hundredths of a second.
     #[must_use]
     pub const fn from_hundredths(hundredths: u32) -> Self {
         Self(hundredths)
     }
 
-    /// The number on the wire.
+    /// Returns the age in hundredths of a second.
     #[must_use]
     pub const fn as_hundredths(self) -> u32 {
         self.0
     }
 
-    /// Rounded up, so that no hop makes a record younger; saturates after 497 days.
+    /// Converts a duration, rounding up so that relaying never makes a record younger. Saturates at 497 days.
     #[must_use]
     pub fn from_duration(span: Duration) -> Self {
         Self(u32::try_from(span.as_micros().div_ceil(10_000)).unwrap_or(u32::MAX))
     }
 
-    /// As a span.
+    /// Converts the age to a duration.
     #[must_use]
     pub fn as_duration(self) -> Duration {
         Duration::from_millis(u64::from(self.0) * 10)
     }
 
-    /// The age at `now` of what was made at `made`.
+    /// Returns the time between `made` and `now`.
     #[must_use]
     pub fn at(now: Timestamp, made: Timestamp) -> Self {
         Self::from_duration(now.since(made))
     }
 }
 
-/// A value and how long ago it was made, as it travels.
+/// A value and its age at the time of sending.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Aged<T> {
     /// Time since `value` was made, when the datagram was built.
     pub age: Age,
-    /// What was made then.
+    /// The value.
     pub value: T,
 }
 
 impl<T> Aged<T> {
-    /// `value`, made at `made`, as told at `now`.
+    /// Pairs `value`, created at `made`, with its age at `now`.
     pub fn at(now: Timestamp, made: Timestamp, value: T) -> Self {
         Self { age: Age::at(now, made), value }
     }

@@ -1,4 +1,4 @@
-//! How serde writes what a daemon tells of itself: with the same names and units in the client protocol and in JSON.
+//! Serde adapters that give the client protocol and the JSON output the same units and formats.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -6,10 +6,10 @@ use std::str::FromStr;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-/// Longest span that is told, in hundredths of a second: up to here each comes back from seconds as it was. 350,000 years.
+/// The longest duration, in hundredths of a second, that survives conversion to floating-point seconds: 350,000 years.
 const SPAN_MAX: f64 = (1_u64 << 50) as f64;
 
-/// Hundredths of a second, told in seconds.
+/// Serialises hundredths of a second as seconds.
 pub(super) mod seconds {
     use super::{Deserialize, Deserializer, Error, SPAN_MAX};
     use serde::Serializer;
@@ -24,7 +24,7 @@ pub(super) mod seconds {
     }
 }
 
-/// The same, or null where there is none.
+/// Like `seconds`, with null for `None`.
 pub(super) mod maybe_seconds {
     use super::{Deserialize, Deserializer, seconds};
     use serde::{Serialize, Serializer};
@@ -41,7 +41,7 @@ pub(super) mod maybe_seconds {
     }
 }
 
-/// A name or an address, told as people write it.
+/// Serialises a name or an address as a string.
 pub(super) mod text {
     use super::{Deserializer, Display, FromStr, parsed};
     use serde::Serializer;
@@ -55,7 +55,7 @@ pub(super) mod text {
     }
 }
 
-/// The same, or null where there is none.
+/// Like `text`, with null for `None`.
 pub(super) mod maybe_text {
     use super::{Deserialize, Deserializer, Display, FromStr, text};
     use serde::{Serialize, Serializer};
@@ -84,7 +84,7 @@ pub(super) fn plain<'de, T: From<String>, D: Deserializer<'de>>(deserializer: D)
     Ok(plainly(&String::deserialize(deserializer)?).into())
 }
 
-/// The same, or null where there is none.
+/// Like `plain`, with null for `None`.
 pub(super) fn maybe_plain<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     Ok(Option::<String>::deserialize(deserializer)?.map(|text| plainly(&text)))
 }

@@ -1,4 +1,4 @@
-//! What a daemon tells its clients.
+//! The host table rows and daemon status that clients receive.
 
 use std::net::IpAddr;
 
@@ -9,24 +9,23 @@ use super::node::{HostName, NodeId};
 use super::record::Further;
 use super::told;
 
-/// How much a host's record is to be believed. Ages are compared with T, the larger of the host's own
-/// interval and the median of all living hosts'.
+/// A host's liveness. T is the host's report interval or the median interval of all live hosts, whichever is longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HostState {
-    /// Age up to max(2 T, 1 s).
+    /// The last report is at most max(2 T, 1 s) old.
     Fresh,
-    /// Age up to max(6 T, 3 s): offered after its equals.
+    /// The last report is at most max(6 T, 3 s) old. The host is available, but ranks below equivalent fresh hosts.
     Late,
-    /// A watcher's suspicion covers its newest version.
+    /// A peer suspects a crash, and the host has not refuted it.
     Suspect,
-    /// It said that it leaves.
+    /// The daemon announced its shutdown.
     Left,
-    /// Older than all that.
+    /// The last report has expired.
     Dead,
 }
 
 impl HostState {
-    /// As in tables and JSON.
+    /// Returns the name used in JSON and CSV.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -38,7 +37,7 @@ impl HostState {
         }
     }
 
-    /// Whether a host in this state may be offered at all.
+    /// Returns whether a host in this state can receive work.
     #[must_use]
     pub fn is_offered(self) -> bool {
         match self {
@@ -48,49 +47,50 @@ impl HostState {
     }
 }
 
-/// One host, as a client sees it. What is unknown is `None`.
+/// A host and its metrics. Unknown values are `None`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HostView {
-    /// Its place on the ring.
+    /// The host's id in the network.
     pub id: NodeId,
-    /// What people call it.
+    /// The host name.
     pub name: HostName,
-    /// The address that it advertises.
+    /// The advertised address.
     pub address: IpAddr,
-    /// All its addresses, the advertised one first.
+    /// All addresses, starting with the advertised one.
     pub addresses: Vec<IpAddr>,
-    /// Its gossip port.
+    /// The UDP gossip port.
     pub port: u16,
-    /// How much to believe it.
+    /// The host's liveness.
     pub state: HostState,
-    /// Time since it measured itself, in hundredths of a second.
+    /// The age of the metrics, in hundredths of a second.
     pub age_hundredths: u64,
-    /// 1-minute load as it said it, in hundredths.
+    /// The 1-minute load average, multiplied by 100.
     pub load1_hundredths: Option<u32>,
-    /// Jobs that this daemon's clients have sent there and that its load does not show yet, in hundredths.
+    /// Recently placed jobs that do not show in the load yet, multiplied by 100.
     pub pending_hundredths: u32,
-    /// Processors that a process there can use.
+    /// The number of usable logical CPUs.
     pub cores: Option<u32>,
     /// Available memory in MiB.
     pub memory_available_mib: Option<u32>,
-    /// All memory in MiB.
+    /// Total memory in MiB.
     pub memory_total_mib: Option<u32>,
-    /// Seconds since it started, as of now.
+    /// The host's current uptime in seconds.
     pub uptime_seconds: Option<u64>,
-    /// Uses the data, offers no resources: never a target.
+    /// Whether the host only collects metrics. A collector is never chosen for work.
     pub collector: bool,
-    /// What its administrator said of it.
+    /// The labels set by the administrator.
     pub labels: Vec<Label>,
-    /// Version of peermon that runs there.
+    /// The host's peermon version.
     pub software: Box<str>,
-    /// It says that nobody may send work there, for whatever reason.
+    /// Whether the host refuses new work, for example because it is drained.
     pub not_offered: bool,
-    /// What else it says of itself.
+    /// Additional metrics, in encoded form.
     pub further: Further,
 }
 
 impl HostView {
-    /// Whether any tool may send work there: its state, its own word, no collector, and load and cores known.
+    /// Returns whether the host is available: it is alive, accepts work, is not a collector, and reports its load and
+    /// cores.
     #[must_use]
     pub fn is_offered(&self) -> bool {
         let is_willing = !self.collector && !self.not_offered;
@@ -98,7 +98,7 @@ impl HostView {
     }
 }
 
-/// How many hosts are in each state, this one included.
+/// The number of hosts in each state, including the local host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the names are those of HostState")]
 pub struct StateCounts {
@@ -109,32 +109,33 @@ pub struct StateCounts {
     pub dead: u32,
 }
 
-/// Datagrams refused for one reason.
+/// A counter of the datagrams rejected for one reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RejectCount {
     /// The reason's name, as in `--status`.
     #[serde(deserialize_with = "told::plain")]
     pub reason: String,
-    /// How many since the daemon started.
+    /// The number rejected since the daemon started.
     pub count: u64,
-    /// Who sent the last of them.
+    /// The source of the most recent one.
     #[serde(with = "told::maybe_text")]
     pub last_sender: Option<IpAddr>,
 }
 
-/// Something that a daemon waits for and that should have been over at once: a read or a write that hangs.
+/// A read or write in the daemon that is blocked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hanging {
-    /// What hangs, as `reading /proc/loadavg`.
+    /// The operation, such as `reading /proc/loadavg`.
     #[serde(deserialize_with = "told::plain")]
     pub what: String,
-    /// Hundredths of a second since it began.
+    /// How long it has been blocked, in hundredths of a second.
     #[serde(rename = "seconds", with = "told::seconds")]
     pub since_hundredths: u64,
 }
 
-/// What `peermon query --status` shows: the daemon itself. Its members are those of `--json`, in the client protocol too. One
-/// that is added needs `#[serde(default)]`: a daemon that still runs may not have it.
+/// A daemon's health and counters, as shown by `peermon query --status`.
+///
+/// The serialised names are shared by the JSON output and the client protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DaemonStatus {
     /// This host's name.
@@ -151,65 +152,63 @@ pub struct DaemonStatus {
     /// The network's name.
     #[serde(deserialize_with = "told::plain")]
     pub network: String,
-    /// Whether a key closes the network.
+    /// Whether the network uses a cluster key.
     pub keyed: bool,
-    /// T in hundredths of a second.
+    /// The report interval, in hundredths of a second.
     #[serde(rename = "interval_seconds", with = "told::seconds")]
     pub interval_hundredths: u32,
-    /// The address that others are told; 0.0.0.0: none yet.
+    /// The advertised address, or 0.0.0.0 if there is none yet.
     #[serde(with = "told::text")]
     pub address: IpAddr,
     /// The gossip port.
     pub port: u16,
-    /// Hosts by state, collectors and this one included.
+    /// Host counts by state, including collectors and the local host.
     pub hosts: StateCounts,
-    /// Hundredths of a second since a member was last heard; `None`: never.
+    /// Time since the last message from a peer, in hundredths of a second, or `None` if there has been none.
     #[serde(rename = "last_heard_seconds", with = "told::maybe_seconds")]
     pub last_heard_hundredths: Option<u64>,
-    /// Hears nobody: what it offers follows the ages.
+    /// Whether the daemon has lost contact with all peers.
     pub isolated: bool,
-    /// Another host with this host's id seems to be running (a cloned machine).
+    /// Whether another daemon appears to use this host's id, as a cloned machine would.
     pub twin: bool,
-    /// Members whose card lacks the key that this host puts first.
+    /// The number of peers that do not have this host's primary key.
     #[serde(rename = "members_lacking_first_key")]
     pub lacking_first_key: u32,
-    /// Datagrams and bytes of UDP payload since start.
+    /// Datagrams received since the daemon started.
     pub datagrams_in: u64,
-    #[allow(missing_docs, reason = "as above")]
+    /// Datagrams sent since the daemon started.
     pub datagrams_out: u64,
-    #[allow(missing_docs, reason = "as above")]
+    /// UDP payload bytes received since the daemon started.
     pub bytes_in: u64,
-    #[allow(missing_docs, reason = "as above")]
+    /// UDP payload bytes sent since the daemon started.
     pub bytes_out: u64,
     /// Datagrams that the kernel dropped because the socket was full.
     pub kernel_drops: u64,
-    /// Datagrams that the kernel would not send.
+    /// Datagrams that could not be sent.
     pub send_errors: u64,
     /// Refused datagrams by reason, most frequent first.
     pub rejects: Vec<RejectCount>,
-    /// Hundredths of a second since the gossip last moved: it looks at its timers each second at least. Whoever answers and
-    /// has a gossip that stands still is half alive.
+    /// Time since the gossip loop last ran, in hundredths of a second. It normally runs at least once a second.
     #[serde(rename = "core_moved_seconds", with = "told::seconds")]
     pub core_moved_hundredths: u64,
-    /// What hangs now, the oldest first.
+    /// Blocked operations, oldest first.
     pub hanging: Vec<Hanging>,
-    /// Lines of the log that nobody took in time.
+    /// Log lines dropped because the log output was blocked.
     pub log_lines_dropped: u64,
-    /// Why others are told nothing yet: this host has no address that could be right.
+    /// The reason why the host has no address to advertise, if it has none.
     #[serde(deserialize_with = "told::maybe_plain")]
     pub waits_for: Option<String>,
-    /// `IPv4` or `IPv6`: it brings no answer, and so another address of this host is told.
+    /// `IPv4` or `IPv6`, if no peer answers over that family and the host therefore advertises another address.
     #[serde(deserialize_with = "told::maybe_plain")]
     pub silent_family: Option<String>,
 }
 
-/// This many intervals without a move, and [`STILL_MIN_HUNDREDTHS`] at least, and a gossip stands still: it looks at its
-/// timers each second.
+/// The gossip loop counts as stalled after this many intervals, but no sooner than [`STILL_MIN_HUNDREDTHS`].
 const STILL_INTERVALS: u64 = 3;
 const STILL_MIN_HUNDREDTHS: u64 = 500;
 
 impl DaemonStatus {
-    /// Whether its gossip stands still, though it answers: no health check may call that well.
+    /// Returns whether the gossip loop has stalled. Such a daemon still answers clients, but must be restarted.
     #[must_use]
     pub fn core_has_stopped(&self) -> bool {
         let most = (STILL_INTERVALS * u64::from(self.interval_hundredths)).max(STILL_MIN_HUNDREDTHS);
