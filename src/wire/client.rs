@@ -194,11 +194,18 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::Past(PastQuestion::Host(name)) => frame(1, request::PAST_OF_HOST, |out| out.text(name.as_str())),
         Request::Past(PastQuestion::Then(ago)) => frame(1, request::PAST_OF_ALL, |out| out.uint(*ago)),
         Request::Past(PastQuestion::Events) => frame(0, request::EVENTS, |_| {}),
-        Request::Drain(Some(order)) => frame(3, request::DRAIN, |out| {
-            out.plain_text(&order.by, AUTHOR_MAX);
-            out.plain_text(&order.reason, REASON_MAX);
-            out.uint(order.until.unwrap_or(0));
-        }),
+        Request::Drain(Some(order)) => {
+            // The second field must be ASCII. Any other reason is repeated in a fourth, which older daemons skip.
+            let reason: String = order.reason.chars().take(REASON_MAX).collect();
+            frame(if reason.is_ascii() { 3 } else { 4 }, request::DRAIN, |out| {
+                out.plain_text(&order.by, AUTHOR_MAX);
+                out.plain_text(&reason, REASON_MAX);
+                out.uint(order.until.unwrap_or(0));
+                if !reason.is_ascii() {
+                    out.text(&reason);
+                }
+            })
+        }
         Request::Place(placements) => frame(1, request::PLACE, |out| {
             let placements = &placements[..placements.len().min(PLACEMENTS_MAX)];
             out.array(placements.len());
@@ -227,10 +234,7 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         request::PAST_OF_HOST => fields.read(1, |reader| Ok(Request::Past(PastQuestion::Host(reader.name()?)))),
         request::PAST_OF_ALL => fields.read(1, |reader| Ok(Request::Past(PastQuestion::Then(reader.uint()?)))),
         request::EVENTS => fields.read(0, |_| Ok(Request::Past(PastQuestion::Events))),
-        request::DRAIN => fields.read(3, |reader| {
-            let (by, reason) = (reader.plain_text(AUTHOR_MAX)?.to_owned(), reader.plain_text(REASON_MAX)?.to_owned());
-            Ok(Request::Drain(Some(DrainOrder { by, reason, until: Some(reader.uint()?).filter(|until| *until > 0) })))
-        }),
+        request::DRAIN => fields.read(3, |reader| Ok(Request::Drain(Some(read_drain(reader)?)))),
         request::PLACE => fields.read(1, |reader| Ok(Request::Place(read_placements(reader)?))),
         kind => Err(FrameError::UnknownKind(kind)),
     }
@@ -336,6 +340,17 @@ fn open_body(body: &[u8]) -> Result<(u64, Fields<'_>), FrameError> {
     Ok((reader.uint()?, Fields { reader, count }))
 }
 
+fn read_drain(reader: &mut Reader<'_>) -> Result<DrainOrder, Fault> {
+    let by = reader.plain_text(AUTHOR_MAX)?.to_owned();
+    let ascii = reader.plain_text(REASON_MAX)?.to_owned();
+    let until = Some(reader.uint()?).filter(|until| *until > 0);
+    // Peek at the optional fourth field. It counts only if the ASCII reason was derived from it.
+    let masked = |char: char| if char == ' ' || char.is_ascii_graphic() { char } else { '?' };
+    let unicode =
+        reader.clone().text().ok().filter(|text| !text.is_ascii() && text.chars().map(masked).eq(ascii.chars()));
+    Ok(DrainOrder { by, reason: unicode.map_or(ascii, str::to_owned), until })
+}
+
 fn read_placements(reader: &mut Reader<'_>) -> Result<Vec<Placement>, Fault> {
     let read = |reader: &mut Reader<'_>| Ok(Placement { id: reader.id()?, count: reader.uint()? });
     let placements = reader.list(PLACEMENTS_MAX, |reader| reader.row(2, read))?;
@@ -388,6 +403,18 @@ mod tests {
         check_refused("83 01 02 81 82 46 000000000001 1b 0000000100000000", OutOfRange);
         let version = FrameError::Version(2).to_string();
         assert_eq!(version, "unsupported client protocol version 2 (expected 1)");
+    }
+
+    #[test]
+    fn drain_reason_keeps_unicode() {
+        let drain =
+            |reason: &str| Request::Drain(Some(DrainOrder { by: "a".into(), reason: reason.into(), until: None }));
+        let body = hex("86 01 05 6161 624c3f 00 634cc3bc");
+        assert_eq!(encode_request(&drain("Lü"))[FRAME_HEADER_LEN..], body);
+        assert_eq!(decode_request(&body), Ok(drain("Lü")));
+        assert_eq!(decode_request(&hex("86 01 05 6161 624c3f 00 6358c3bc")), Ok(drain("L?")));
+        let long = encode_request(&drain(&"ü".repeat(5_000)));
+        assert_eq!(decode_request(&long[FRAME_HEADER_LEN..]), Ok(drain(&"ü".repeat(REASON_MAX))));
     }
 
     #[test]
