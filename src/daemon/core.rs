@@ -250,11 +250,11 @@ impl Core {
             }
         }
         if periodic.reload.is_late(now) {
-            error!("HUP changes nothing yet: what it reads hangs (peermon query --status says which file)");
+            error!("reload is blocked reading a file; peermon query --status shows which");
             notify::ready();
         }
         if periodic.jumps.has_jumped() {
-            info!("the wall clock jumped: was this machine resumed or restored? This host joins anew");
+            info!("the wall clock jumped, possibly after a suspend or restore; rejoining the network");
             self.talk.act(Input::ClockJumped { wall_seconds: clock::wall_seconds() });
         }
         if std::mem::take(&mut self.talk.wants_look) || periodic.addresses_due <= now {
@@ -305,7 +305,7 @@ impl Core {
             self.talk.act(Input::Moved(identity));
             if waits.is_none() && (is_elsewhere || was_waiting) {
                 match self.place.silent() {
-                    Some(family) => info!("this host's address is now {address}: {family} brings no answer"),
+                    Some(family) => info!("this host's address is now {address}: no replies over {family}"),
                     None => info!("this host's address is now {address}"),
                 }
                 if !self.place.follows_interfaces() {
@@ -356,7 +356,7 @@ impl Core {
         self.on_the_way.add_to(now, &mut read);
         let left_out = read.fit_card(self.place.room_on_card());
         if std::mem::replace(&mut self.left_out, left_out) < left_out {
-            warn!("{left_out} of the facts about this host do not fit its card: fewer or shorter labels make room");
+            warn!("host metadata is too large, so {left_out} facts are omitted; use fewer or shorter labels");
         }
         read
     }
@@ -379,8 +379,8 @@ impl Core {
     fn end_reload(&mut self, periodic: &mut Periodic, read: Result<Box<FilesRead>, String>) {
         periodic.reload = Reload::Idle;
         match read.and_then(|read| self.use_files(*read)) {
-            Ok(()) => info!("read again: machines, accepted addresses, key, labels and name"),
-            Err(why) => error!("HUP changes nothing: {why}"),
+            Ok(()) => info!("reloaded: seed hosts, allowed addresses, key, labels and name"),
+            Err(why) => error!("reload failed, keeping the current configuration: {why}"),
         }
         notify::ready();
     }
@@ -389,7 +389,7 @@ impl Core {
         let FilesRead { settings, machines, valid, keyring } = read;
         if !keyring.is_keyed() && self.talk.member.session().is_keyed() {
             let key = settings.key.path().display();
-            return Err(format!("{key} is gone, and a key closes this network; a restart without it opens it"));
+            return Err(format!("the key file {key} is missing; to run without a key, restart the daemon"));
         }
         self.place.set_labels(settings.labels.clone(), keyring.key_ids()).map_err(|error| error.to_string())?;
         self.place.set_valid(valid.clone());
@@ -402,7 +402,7 @@ impl Core {
         self.files = Arc::new(Files::of(&self.source, &settings));
         let lacking = self.talk.member.node().summary(clock::now()).lacking_first_key;
         if lacking > 0 {
-            info!("{lacking} hosts do not hold this host's first key (yet)");
+            info!("{lacking} hosts do not have this host's first key yet");
         }
         self.settings = settings;
         self.follow_name();

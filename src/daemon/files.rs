@@ -45,7 +45,7 @@ pub enum FilesError {
         error: KeyError,
     },
     /// `require_key` is set.
-    #[error("there is no key, and require_key is set (tried {})", .0.display())]
+    #[error("require_key is set, but {} does not exist", .0.display())]
     KeyRequired(PathBuf),
 }
 
@@ -98,7 +98,7 @@ pub(super) fn read_machines(settings: &DaemonSettings) -> Result<Vec<Machine>, F
         Some(machines) => Ok(machines),
         None => {
             let path = settings.machines.path();
-            warn!("there is no {}: this host waits until another one says hello", path.display());
+            warn!("no seed hosts: {} does not exist; waiting for a peer to contact this host", path.display());
             Ok(Vec::new())
         }
     }

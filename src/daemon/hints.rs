@@ -10,13 +10,13 @@ pub(crate) fn settings_hint(error: &DaemonSettingsError) -> String {
     match error {
         DaemonSettingsError::NoConfigFolder => "HOME=/home/you peermon daemon -u".to_owned(),
         DaemonSettingsError::File(FileError::Unreadable { path, .. }) => {
-            format!("ls -l {0}; df {0}: may it be read, and does what it lies on answer?", shell::path(path))
+            format!("check its permissions (ls -l {0}) and its file system (df {0})", shell::path(path))
         }
         DaemonSettingsError::File(FileError::Wrong(_)) | DaemonSettingsError::UnknownKeys(_) => {
             "fix that line; man peermon-daemon lists the keys".to_owned()
         }
         DaemonSettingsError::Variable { name, .. } => format!("unset {name}, or give it another value"),
-        DaemonSettingsError::TooManyLabels(_) => "leave some out".to_owned(),
+        DaemonSettingsError::TooManyLabels(_) => "remove some labels".to_owned(),
     }
 }
 
@@ -24,10 +24,12 @@ pub(crate) fn settings_hint(error: &DaemonSettingsError) -> String {
 pub(crate) fn files_hint(error: &FilesError) -> String {
     match error {
         FilesError::Machines { .. } => {
-            "a machines file has one IP:PORT or name a line; -f FILE names another one".to_owned()
+            "create the file with one name or IP:PORT per line, or choose another with -f FILE".to_owned()
         }
-        FilesError::ValidIps(_) => "a line is a prefix like 130.58.68, or CIDR like 10.0.0.0/8".to_owned(),
-        FilesError::Secret(secret) => secret.hint().unwrap_or_else(|| "--key-file FILE names another one".to_owned()),
+        FilesError::ValidIps(_) => "write one prefix (130.58.68) or CIDR block (10.0.0.0/8) per line".to_owned(),
+        FilesError::Secret(secret) => {
+            secret.hint().unwrap_or_else(|| "choose another file with --key-file FILE".to_owned())
+        }
         FilesError::NoKeyFile(path) | FilesError::KeyRequired(path) => format!("peermon keygen {}", shell::path(path)),
         FilesError::Key { error, .. } => error.hint().to_owned(),
     }

@@ -5,7 +5,7 @@
 //! `sensors` read figures, `reload` reads files, `seeds` waits for the name service, `log_queue` writes. `clients` answers
 //! from snapshots of the core and takes no lock that the core takes. Nothing that a peer or a client says ends a daemon; a
 //! panic ends the whole process, so that it is never half alive.
-#![allow(clippy::disallowed_methods, reason = "the shell: here the threads are started")]
+#![allow(clippy::disallowed_methods, reason = "I/O layer: starts threads")]
 
 mod clients;
 mod core;
@@ -95,7 +95,7 @@ fn run_with(start: Start, log: &Log, board: Board) -> Result<(), StartError> {
     let (interval, key) = (start.settings.interval.get(), start.settings.key.path().to_owned());
     let name = resources.name.clone();
     let place = match resources.place.waits() {
-        Some(why) => format!("which tells others nothing before it has an address ({why})"),
+        Some(why) => format!("waiting for an address ({why})"),
         None => format!("at {}", resources.place.identity().endpoint.socket()),
     };
     resources.place.warn_of_refusal(&start.settings.valid_ips);
@@ -105,7 +105,7 @@ fn run_with(start: Start, log: &Log, board: Board) -> Result<(), StartError> {
         "started: {name} {place}, network {}, interval {} s, {}",
         network.as_str(),
         interval.as_secs_f64(),
-        if keyed { "closed by a key" } else { "open" },
+        if keyed { "encrypted" } else { "open" },
     );
     if !keyed {
         warn_of_an_open_network(&key);
@@ -143,15 +143,15 @@ fn wait_for_the_end(signals: &mut Signals, threads: &Threads) {
 fn warn_of_an_open_network(key: &Path) {
     let key = shell::path(key);
     warn!(
-        "this network is open: whoever can send datagrams here can join it and say anything. \
-         To close it: peermon keygen {key}, copy that file to every host, then restart or HUP each daemon"
+        "this network is open: anyone who can reach its UDP port can join and send false data. \
+         To secure it, run peermon keygen {key}, copy that file to every host, and reload each daemon"
     );
 }
 
 /// A daemon without one of its threads would look alive and not be it.
 fn end_the_process_on_panic(log: Log) {
     panic::set_hook(Box::new(move |panic| {
-        error!("a bug: {panic}");
+        error!("internal error: {panic}");
         log.finish();
         process::abort();
     }));

@@ -32,10 +32,10 @@ const FILES_WANTED: u64 = 2_048;
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// Root without `-u`, and nobody to become.
-    #[error("there is no user {}, as whom the host's own daemon runs", privileges::USER)]
+    #[error("the system daemon runs as user {}, which does not exist", privileges::USER)]
     NoUser,
     /// Neither root nor `peermon`, without `-u`.
-    #[error("only root or user {} may start the host's own daemon", privileges::USER)]
+    #[error("only root or user {} may start the system daemon", privileges::USER)]
     NotRoot,
     /// Root's privileges could not be given up.
     #[error(transparent)]
@@ -112,7 +112,10 @@ impl Resources {
         let sockets = GossipSockets::bind(address::listen(settings), settings.port.get())?;
         let refused = sockets.refused_options();
         if !refused.is_empty() {
-            info!("this kernel refuses {}: ages and refused ports are known less exactly", refused.join(", "));
+            info!(
+                "this kernel does not support {}; report ages and detection of closed ports are less precise",
+                refused.join(", ")
+            );
         }
         let tcp = if settings.tcp { Some(listen_tcp(settings.client_port)?) } else { None };
         let legacy = settings.legacy_port.map(listen_tcp).transpose()?;
@@ -171,7 +174,7 @@ impl Listeners {
             Ok(socket) => Some(socket),
             Err(ClaimError::Io { path, error }) if tcp.is_some() => {
                 let port = start.settings.client_port;
-                warn!("no client socket (cannot make {}: {error}): clients use 127.0.0.1:{port}", path.display());
+                warn!("no client socket (cannot create {}: {error}): clients use 127.0.0.1:{port}", path.display());
                 None
             }
             Err(error) => return Err(error.into()),
@@ -180,10 +183,10 @@ impl Listeners {
         let mut pid = None;
         if let (true, Some(socket)) = (start.detached, &unix) {
             runtime::keep_fresh(socket.path());
-            pid = PidFile::beside(socket).inspect_err(|error| warn!("no pid file: {error}")).ok();
+            pid = PidFile::beside(socket).inspect_err(|error| warn!("cannot write the pid file: {error}")).ok();
             let path = socket.path().with_extension("log");
             if let Err(error) = log.turn_to(&path) {
-                warn!("no log file {}: {error}", path.display());
+                warn!("cannot open the log file {}: {error}", path.display());
             }
         }
         Ok(Self { unix, admins, tcp, legacy: None, _pid: pid })

@@ -84,7 +84,7 @@ impl Threads {
         let (past_heard, past) = channel::bounded(PAST_TALKS_MAX);
         let mut talk = Talk::new(now, member, sockets, past_heard);
         talk.member.set_mute(place.waits().is_some());
-        let waker = Arc::new(Waker::new().map_err(system("wake a thread"))?);
+        let waker = Arc::new(Waker::new().map_err(system("create an eventfd"))?);
         let (sender, to_do) = channel::unbounded();
         let commands = WakingSender { sender, waker: Arc::clone(&waker) };
         let shared = Arc::new(Shared::new(board.clone(), log));
@@ -134,7 +134,7 @@ impl Threads {
         };
         let window =
             SnapshotReader::new(WakingSender { sender: asked, waker }, views, core.snapshot(SnapshotRequest::Look));
-        let stop = Arc::new(Waker::new().map_err(system("wake a thread"))?);
+        let stop = Arc::new(Waker::new().map_err(system("create an eventfd"))?);
         let tidied = {
             let port = settings.port.get();
             let hours = settings.history_hours;

@@ -18,12 +18,16 @@ pub(super) const FACT: Fact = Fact::further(
     NUMBER,
     Kind::Slow,
     &[
-        Field::new("check", "CHECK", "what a check has found; empty where all is well", Unit::Text, |host| {
+        Field::new("check", "CHECK", "message of the worst health check; empty if all pass", Unit::Text, |host| {
             text(CheckResult::of(host).map(|found| found.reason).unwrap_or_default())
         }),
-        Field::new("failing", "FAILING", "whether that is a failure, and no warning", Unit::Flag, |host| {
-            Value::Flag(CheckResult::of(host).is_some_and(|found| found.level != CheckLevel::Warning))
-        }),
+        Field::new(
+            "failing",
+            "FAILING",
+            "whether a health check is failing (warnings do not count)",
+            Unit::Flag,
+            |host| Value::Flag(CheckResult::of(host).is_some_and(|found| found.level != CheckLevel::Warning)),
+        ),
     ],
     |bytes| read(bytes).is_some(),
     |told, now| told.more_slow.get(NUMBER) != now.more_slow.get(NUMBER),

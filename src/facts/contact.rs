@@ -9,22 +9,23 @@ pub(super) const FACT: Fact = Fact::head(FIELDS);
 const FIELDS: &[Field] = &[
     Field::NAME,
     Field::ADDRESS,
-    Field::new("addresses", "ADDRESSES", "all its addresses, that one first", Unit::Texts, |host| {
+    Field::new("addresses", "ADDRESSES", "all IP addresses, the advertised one first", Unit::Texts, |host| {
         Value::Texts(host.addresses.iter().map(ToString::to_string).collect())
     }),
-    Field::new("port", "PORT", "its gossip port", Unit::Count, |host| Value::Number(host.port.into())),
+    Field::new("port", "PORT", "UDP port for gossip", Unit::Count, |host| Value::Number(host.port.into())),
     Field::new("state", "STATE", "fresh, late, suspect, left or dead", Unit::State, |host| text(host.state.as_str()))
         .usual(),
-    Field::new("age_seconds", "AGE", "how long ago it measured itself", Unit::Age, |host| {
-        Value::Number(host.age_hundredths)
-    })
-    .usual(),
+    Field::new("age_seconds", "AGE", "age of the latest metrics", Unit::Age, |host| Value::Number(host.age_hundredths))
+        .usual(),
 ];
 
 /// Between the figures and the labels.
 pub(super) const COLLECTOR: Fact = Fact::head(COLLECTOR_FIELD);
 
-const COLLECTOR_FIELD: &[Field] =
-    &[Field::new("collector", "COLLECTOR", "whether it only uses the data, and offers nothing", Unit::Flag, |host| {
-        Value::Flag(host.collector)
-    })];
+const COLLECTOR_FIELD: &[Field] = &[Field::new(
+    "collector",
+    "COLLECTOR",
+    "whether the host only collects data and is never chosen for work",
+    Unit::Flag,
+    |host| Value::Flag(host.collector),
+)];

@@ -7,7 +7,7 @@ pub(super) const FACT: Fact = Fact {
     number: 0,
     kind: Kind::Slow,
     fields: &[
-        Field::new("cores", "CORES", "processors that a process there can use", Unit::Count, |host| number(host.cores))
+        Field::new("cores", "CORES", "usable CPUs, counting hardware threads", Unit::Count, |host| number(host.cores))
             .may_be_unknown()
             .usual(),
         Field::new("load_per_core", "LOAD/CORE", "load1 / cores", Unit::JobsPerCore, |host| {

@@ -155,12 +155,11 @@ pub(super) fn bytes(mib: u32) -> u64 {
 
 impl Field {
     /// Comes first.
-    pub const NAME: Self =
-        Self::new("name", "NAME", "what people call the host", Unit::Text, |host| text(&host.name)).usual();
+    pub const NAME: Self = Self::new("name", "NAME", "host name", Unit::Text, |host| text(&host.name)).usual();
 
     /// Stands for the name where addresses are wished.
     pub const ADDRESS: Self =
-        Self::new("address", "ADDRESS", "the address that it tells others", Unit::Text, |host| text(host.address));
+        Self::new("address", "ADDRESS", "advertised IP address", Unit::Text, |host| text(host.address));
 
     pub(super) const fn new(
         name: &'static str,

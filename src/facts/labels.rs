@@ -8,7 +8,7 @@ use crate::model::LABELS_MAX;
 pub(super) const FACT: Fact = Fact {
     number: 3,
     kind: Kind::Slow,
-    fields: &[Field::new("labels", "LABELS", "what its administrator says of it", Unit::Labels, |host| {
+    fields: &[Field::new("labels", "LABELS", "KEY=VALUE labels from the host's settings", Unit::Labels, |host| {
         Value::Labels(&host.labels)
     })],
     bytes: Bytes::Item {

@@ -13,19 +13,13 @@ pub(super) const FACT: Fact = Fact {
     number: 0,
     kind: Kind::Quick,
     fields: &[
-        Field::new("load1", "LOAD", "its 1-minute load average, as it said it", Unit::Jobs, |host| {
-            number(host.load1_hundredths)
+        Field::new("load1", "LOAD", "1-minute load average", Unit::Jobs, |host| number(host.load1_hundredths))
+            .may_be_unknown()
+            .called("load")
+            .usual(),
+        Field::new("pending", "PENDING", "recently placed jobs that the load does not show yet", Unit::Jobs, |host| {
+            Value::Number(host.pending_hundredths.into())
         })
-        .may_be_unknown()
-        .called("load")
-        .usual(),
-        Field::new(
-            "pending",
-            "PENDING",
-            "jobs sent there from here that its load does not show yet",
-            Unit::Jobs,
-            |host| Value::Number(host.pending_hundredths.into()),
-        )
         .usual(),
     ],
     bytes: Bytes::Item {

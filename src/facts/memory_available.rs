@@ -9,7 +9,7 @@ pub(super) const FACT: Fact = Fact {
     fields: &[Field::new(
         "memory_available_bytes",
         "FREE",
-        "memory that the kernel there calls available",
+        "memory available to new jobs, including reclaimable caches",
         Unit::Bytes,
         |host| number(host.memory_available_mib.map(bytes)),
     )

@@ -6,7 +6,7 @@ use super::fields::{Field, Unit, bytes, number};
 pub(super) const FACT: Fact = Fact {
     number: 1,
     kind: Kind::Slow,
-    fields: &[Field::new("memory_total_bytes", "MEMORY", "all memory there", Unit::Bytes, |host| {
+    fields: &[Field::new("memory_total_bytes", "MEMORY", "total usable memory", Unit::Bytes, |host| {
         number(host.memory_total_mib.map(bytes))
     })
     .may_be_unknown()

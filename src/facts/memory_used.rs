@@ -9,7 +9,7 @@ const NUMBER: u32 = u32::MAX;
 
 pub(super) const FACT: Fact = Fact::further(NUMBER, Kind::Quick, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
 
-const FIELDS: &[Field] = &[Field::new("memory_used_percent", "USED", "memory in use there", Unit::Count, |host| {
+const FIELDS: &[Field] = &[Field::new("memory_used_percent", "USED", "share of memory in use", Unit::Count, |host| {
     number(host.further.get(NUMBER).and_then(read))
 })
 .may_be_unknown()];

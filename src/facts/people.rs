@@ -22,12 +22,12 @@ pub(super) const FACT: Fact = Fact::further(
     NUMBER,
     Kind::Quick,
     &[
-        Field::new("users", "USERS", "people who are logged in there", Unit::Count, |host| {
+        Field::new("users", "USERS", "number of logged-in users", Unit::Count, |host| {
             number(Presence::of(host).map(|there| there.users))
         })
         .may_be_unknown()
         .occasional(),
-        Field::new("console", "CONSOLE", "whether somebody sits there", Unit::Flag, |host| {
+        Field::new("console", "CONSOLE", "whether a user is at the console", Unit::Flag, |host| {
             Presence::of(host).map_or(Value::Unknown, |there| Value::Flag(there.console))
         })
         .may_be_unknown(),
@@ -40,7 +40,7 @@ pub(super) const FACT: Fact = Fact::further(
 pub(super) const WHO: Fact = Fact::further(
     NAMES,
     Kind::Slow,
-    &[Field::new("user_names", "WHO", "who is logged in there, where the host tells it", Unit::Texts, |host| {
+    &[Field::new("user_names", "WHO", "names of logged-in users, if the host shares them", Unit::Texts, |host| {
         Value::Texts(host.further.get(NAMES).and_then(names).unwrap_or_default())
     })],
     |bytes| names(bytes).is_some(),

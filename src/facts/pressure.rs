@@ -19,7 +19,7 @@ const FIELDS: &[Field] = &[
     Field::new(
         "pressure_cpu_percent",
         "CPU%",
-        "part of the last 10 s in which some task waited for a processor; below 5 is 0",
+        "share of the last 10 s in which some task waited for a CPU; 0 if below 5",
         Unit::Count,
         |host| number(Pressure::of(host).map(|pressure| pressure.cpu)),
     )
@@ -27,14 +27,18 @@ const FIELDS: &[Field] = &[
     Field::new(
         "pressure_memory_percent",
         "MEM%",
-        "part of it in which all tasks waited for memory",
+        "share of the last 10 s in which all tasks waited for memory",
         Unit::Count,
         |host| number(Pressure::of(host).map(|pressure| pressure.memory)),
     )
     .may_be_unknown(),
-    Field::new("pressure_io_percent", "IO%", "part of it in which all tasks waited for disks", Unit::Count, |host| {
-        number(Pressure::of(host).map(|pressure| pressure.io))
-    })
+    Field::new(
+        "pressure_io_percent",
+        "IO%",
+        "share of the last 10 s in which all tasks waited for I/O",
+        Unit::Count,
+        |host| number(Pressure::of(host).map(|pressure| pressure.io)),
+    )
     .may_be_unknown(),
 ];
 

@@ -13,14 +13,11 @@ const NUMBER: u32 = 16;
 
 pub(super) const FACT: Fact = Fact::further(NUMBER, Kind::Quick, FIELDS, |bytes| short::read(bytes).is_some(), is_news);
 
-const FIELDS: &[Field] = &[Field::new(
-    "recent_load",
-    "RECENT",
-    "tasks that ran or waited for a processor, mean of the last 10 s",
-    Unit::Jobs,
-    |host| number(of(host)),
-)
-.may_be_unknown()];
+const FIELDS: &[Field] =
+    &[Field::new("recent_load", "RECENT", "runnable tasks, averaged over the last 10 s", Unit::Jobs, |host| {
+        number(of(host))
+    })
+    .may_be_unknown()];
 
 /// What `host` says.
 #[must_use]

@@ -6,9 +6,7 @@ use super::fields::{Field, Unit, text};
 pub(super) const FACT: Fact = Fact {
     number: 4,
     kind: Kind::Slow,
-    fields: &[Field::new("version", "VERSION", "the version of peermon there", Unit::Text, |host| {
-        text(&host.software)
-    })],
+    fields: &[Field::new("version", "VERSION", "peermon version", Unit::Text, |host| text(&host.software))],
     bytes: Bytes::Item {
         write: |out, facts| out.text(&facts.software),
         read: |body, facts| body.software().map(|software| facts.software = software),

@@ -20,15 +20,15 @@ pub const FOLDER_NAME_MAX: usize = 12;
 pub(super) const FACT: Fact = Fact::further(NUMBER, Kind::Slow, FIELDS, |bytes| read(bytes).is_some(), is_news);
 
 const FIELDS: &[Field] = &[
-    Field::new("swap_used_bytes", "SWAPPED", "memory that it has swapped out", Unit::Bytes, |host| {
+    Field::new("swap_used_bytes", "SWAPPED", "swap space in use", Unit::Bytes, |host| {
         number(of(host).and_then(|space| space.swap_used))
     })
     .may_be_unknown(),
-    Field::new("tmp_free_bytes", "TMP", "free space in its /tmp, rounded down by up to a sixth", Unit::Bytes, |host| {
+    Field::new("tmp_free_bytes", "TMP", "free space in /tmp, rounded down by up to a sixth", Unit::Bytes, |host| {
         number(of(host).and_then(|space| space.free.first().and_then(|(_, free)| *free)))
     })
     .may_be_unknown(),
-    Field::new("free", "FREE", "free space in folders that its settings name", Unit::Amounts, |host| {
+    Field::new("free", "FREE", "free space in the directories configured as sense.paths", Unit::Amounts, |host| {
         let folders = of(host).map(|space| space.free).unwrap_or_default();
         Value::Amounts(folders.into_iter().skip(1).map(|(name, free)| (name.to_owned(), free)).collect())
     }),

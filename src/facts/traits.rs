@@ -17,13 +17,17 @@ pub(super) const FACT: Fact = Fact::further(
 );
 
 const FIELDS: &[Field] = &[
-    Field::new("reboot_required", "REBOOT", "whether it waits to be started again", Unit::Flag, |host| {
+    Field::new("reboot_required", "REBOOT", "whether the host needs a reboot", Unit::Flag, |host| {
         flag(Traits::of(host).needs_reboot)
     })
     .may_be_unknown(),
-    Field::new("throttled", "HOT", "whether heat slowed it down in the last 5 minutes", Unit::Flag, |host| {
-        flag(Traits::of(host).is_throttled)
-    })
+    Field::new(
+        "throttled",
+        "HOT",
+        "whether the CPU was thermally throttled in the last 5 minutes",
+        Unit::Flag,
+        |host| flag(Traits::of(host).is_throttled),
+    )
     .may_be_unknown(),
 ];
 

@@ -6,11 +6,9 @@ use super::fields::{Field, Unit, number};
 pub(super) const FACT: Fact = Fact {
     number: 2,
     kind: Kind::Slow,
-    fields: &[Field::new("uptime_seconds", "UP", "how long ago it started", Unit::Span, |host| {
-        number(host.uptime_seconds)
-    })
-    .may_be_unknown()
-    .usual()],
+    fields: &[Field::new("uptime_seconds", "UP", "time since boot", Unit::Span, |host| number(host.uptime_seconds))
+        .may_be_unknown()
+        .usual()],
     bytes: Bytes::Item {
         // 136 years: more is odd, and would be the end of counting for who adds the time since then.
         write: |out, facts| out.optional(facts.uptime_seconds.and_then(|seconds| u32::try_from(seconds).ok())),

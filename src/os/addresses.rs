@@ -70,19 +70,19 @@ pub enum AdvertiseError {
     #[error("no interface has the address {0}")]
     NoSuchAddress(IpAddr),
     /// `--interface`
-    #[error("there is no interface '{0}' that is up")]
+    #[error("interface '{0}' does not exist or is down")]
     NoSuchInterface(String),
     /// `--interface`
-    #[error("interface '{0}' has no address that others could use")]
+    #[error("interface '{0}' has no address that peers can reach")]
     NoAddress(String),
     /// Only loopback, link-local addresses and those of bridges within this host.
-    #[error("no interface has an address that others could use")]
+    #[error("no interface has an address that peers can reach")]
     NoNetwork,
     /// There is a network, but not theirs.
-    #[error("no interface leads to a machine of the machines file, like {0}")]
+    #[error("no route to any seed host, such as {0}")]
     NoWay(SocketAddr),
     /// Which of several networks is theirs is not known yet.
-    #[error("no name in the machines file leads to an address yet")]
+    #[error("no name in the machines file resolves yet")]
     Unresolved,
 }
 

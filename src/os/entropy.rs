@@ -5,7 +5,7 @@ use rand::rngs::SysRng;
 use rand::{CryptoRng, TryRng};
 
 /// Every Linux since 3.17 has it.
-const KERNEL: &str = "a kernel without getrandom(2) runs no peermon";
+const KERNEL: &str = "peermon requires getrandom(2)";
 
 /// 64 bits of the system's entropy. Waits only in the first moments after boot.
 #[must_use]

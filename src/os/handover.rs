@@ -59,7 +59,7 @@ pub fn keep(listener: OwnedFd) -> io::Result<()> {
 pub fn take(name: &str, into: BorrowedFd<'_>) -> io::Result<()> {
     let keeper = UnixStream::connect_addr(&address(name)?)?;
     if !is_ours(&keeper)? {
-        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "somebody else listens there"));
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the socket belongs to another user"));
     }
     send(into, receive(keeper.as_fd())?)
 }

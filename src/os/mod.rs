@@ -1,5 +1,5 @@
 //! The only code that asks the kernel: /proc, clock, entropy, privileges, addresses, sockets.
-#![allow(clippy::disallowed_methods, reason = "the shell: here the clock, entropy and the kernel are asked")]
+#![allow(clippy::disallowed_methods, reason = "I/O layer: clocks, entropy and system calls")]
 
 pub mod addresses;
 pub mod clock;

@@ -126,20 +126,20 @@ fn check(uid: Uid, gid: Gid, allowed: &[Gid]) -> Result<(), DropError> {
     let groups = getresgid().map_err(|errno| DropError::Refused { step: "getresgid", errno })?;
     let supplementary = getgroups().map_err(|errno| DropError::Refused { step: "getgroups", errno })?;
     if [users.real, users.effective, users.saved] != [uid; 3] {
-        return Err(DropError::NotWhole("a user of before is left"));
+        return Err(DropError::NotWhole("a previous user id remains"));
     }
     if [groups.real, groups.effective, groups.saved] != [gid; 3]
         || supplementary.iter().any(|group| !allowed.contains(group))
     {
-        return Err(DropError::NotWhole("a group of before is left"));
+        return Err(DropError::NotWhole("a previous group id remains"));
     }
     if !uid.is_root() && setuid(Uid::from_raw(0)).is_ok() {
-        return Err(DropError::NotWhole("could become root again"));
+        return Err(DropError::NotWhole("root privileges can be regained"));
     }
     let status = procfs::process::Process::myself().and_then(|process| process.status());
     match status {
         Ok(status) if status.capprm | status.capeff | status.capamb.unwrap_or(0) != 0 => {
-            Err(DropError::NotWhole("capabilities are left"))
+            Err(DropError::NotWhole("capabilities remain"))
         }
         // Without /proc the checks above must do.
         Ok(_) | Err(_) => Ok(()),

@@ -49,7 +49,7 @@ pub enum ClaimError {
         why: &'static str,
     },
     /// The kernel refused.
-    #[error("cannot make {}: {error}", .path.display())]
+    #[error("cannot create {}: {error}", .path.display())]
     Io {
         /// What was to be made.
         path: PathBuf,
@@ -81,10 +81,10 @@ pub fn make_folder(folder: &Path, access: Access, owner: Option<Account>) -> Res
     let wrong = |why| Err(ClaimError::Folder { folder: folder.into(), why });
     let trusted = owner.map_or(own_uid(), |owner| owner.uid);
     if !metadata.is_dir() {
-        return wrong("is not a folder");
+        return wrong("is not a directory");
     }
     if metadata.uid() != trusted && metadata.uid() != 0 {
-        return wrong("belongs to somebody else");
+        return wrong("belongs to another user");
     }
     if metadata.mode() & 0o777 & !mode != 0 {
         return wrong("is open to others");

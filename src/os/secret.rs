@@ -88,15 +88,15 @@ impl SecretError {
                 Some(format!("chmod {wanted:o} {0} && chown {user} {0}", shell::path(path)))
             }
             Self::Owner { path, user, is_key: true, .. } => Some(format!("chown {user} {}", shell::path(path))),
-            Self::Link(path) => Some(format!("give the file itself instead of {}", shell::path(path))),
+            Self::Link(path) => Some(format!("specify the link's target instead of {}", shell::path(path))),
             Self::NotAFile(_) | Self::TooLarge(_) | Self::NotText(_) => {
-                Some("peermon keygen FILE makes a key file".to_owned())
+                Some("create a key file with peermon keygen FILE".to_owned())
             }
             Self::Unreadable { path, user, owner: Some(owner), .. } if owner == user => {
                 Some(format!("chmod 600 {}", shell::path(path)))
             }
             Self::Unreadable { path, user, owner: Some(_), .. } => {
-                Some(format!("it must be readable for the daemon's user: chown {user} {}", shell::path(path)))
+                Some(format!("make it readable by the daemon's user: chown {user} {}", shell::path(path)))
             }
             Self::Unreadable { .. } => None,
         }

@@ -69,19 +69,19 @@ impl BuiltInCheck {
             Self::ReadOnly => {
                 read_only_root(&read(&machine.proc.join("self/mountinfo")).ok_or("cannot read mountinfo")?)
             }
-            Self::Gpu => Err("the daemon knows it".to_owned()),
-            Self::Swap => thrashes(&read(&machine.proc.join("pressure/memory")).ok_or("the kernel tells no pressure")?),
+            Self::Gpu => Err("the GPU check needs a running daemon".to_owned()),
+            Self::Swap => thrashes(
+                &read(&machine.proc.join("pressure/memory")).ok_or("the kernel does not report memory pressure")?,
+            ),
             Self::Clock => {
                 let said = tool::ask("timedatectl", &["show", "-p", "NTPSynchronized", "--value"], ANSWER_MAX);
                 match said.as_deref().map(str::trim) {
                     Some("yes") => Ok(None),
-                    Some("no") => Ok(Some("no time server sets it".to_owned())),
-                    _ => Err("nobody tells whether the clock is set".to_owned()),
+                    Some("no") => Ok(Some("not synchronised with a time server".to_owned())),
+                    _ => Err("cannot get the synchronisation status from timedatectl".to_owned()),
                 }
             }
-            Self::Reboot => {
-                Ok(machine.run.join("reboot-required").exists().then(|| "it waits for a new start".to_owned()))
-            }
+            Self::Reboot => Ok(machine.run.join("reboot-required").exists().then(|| "a reboot is required".to_owned())),
         }
     }
 }
@@ -93,11 +93,11 @@ fn greets(at: SocketAddr) -> CheckOutcome {
     let Ok(mut stream) = TcpStream::connect_timeout(&at, ANSWER_MAX) else { return wrong("refuses") };
     let mut greeting = [0; 4];
     let read = stream.set_read_timeout(Some(ANSWER_MAX)).and_then(|()| stream.read_exact(&mut greeting));
-    if read.is_ok() && greeting == *b"SSH-" { Ok(None) } else { wrong("does not greet at") }
+    if read.is_ok() && greeting == *b"SSH-" { Ok(None) } else { wrong("sends no SSH banner on") }
 }
 
 fn volume(path: &str) -> Result<Statvfs, String> {
-    statvfs(Path::new(path)).map_err(|errno| format!("{path} does not say: {errno}"))
+    statvfs(Path::new(path)).map_err(|errno| format!("cannot read the free space of {path}: {errno}"))
 }
 
 /// Reads the superblock options. The mount's own flags, and so `statvfs`, always report read-only under systemd's
@@ -123,8 +123,8 @@ fn full(paths: &[&str]) -> CheckOutcome {
 fn thrashes(pressure: &str) -> CheckOutcome {
     let full =
         pressure.lines().find_map(|line| line.strip_prefix("full avg10=")?.split(' ').next()?.parse::<f64>().ok());
-    let full = full.ok_or("the kernel tells no pressure")?;
-    Ok((full >= THRASHES_AT).then(|| format!("all wait for memory {full:.0} % of the time")))
+    let full = full.ok_or("the kernel does not report memory pressure")?;
+    Ok((full >= THRASHES_AT).then(|| format!("all tasks stalled on memory {full:.0} % of the time")))
 }
 
 #[cfg(test)]
@@ -157,7 +157,7 @@ mod tests {
             }
         });
         assert_eq!(greets(at), Ok(None));
-        assert_eq!(greets(at), Ok(Some(format!("does not greet at port {}", at.port()))));
+        assert_eq!(greets(at), Ok(Some(format!("sends no SSH banner on port {}", at.port()))));
         greeted.join().unwrap();
         assert_eq!(greets(at), Ok(Some(format!("refuses port {}", at.port()))));
     }
@@ -167,7 +167,7 @@ mod tests {
         let pressure =
             |full: &str| format!("some avg10=99.00 avg60=0 avg300=0 total=1\nfull avg10={full} avg60=0 total=1\n");
         assert_eq!(thrashes(&pressure("3.10")), Ok(None));
-        assert_eq!(thrashes(&pressure("41.70")), Ok(Some("all wait for memory 42 % of the time".to_owned())));
+        assert_eq!(thrashes(&pressure("41.70")), Ok(Some("all tasks stalled on memory 42 % of the time".to_owned())));
         assert!(thrashes("").is_err());
         assert_eq!(full(&["/proc"]), Ok(None), "a file system without blocks is not full");
     }

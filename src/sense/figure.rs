@@ -123,7 +123,7 @@ impl Figure {
             Self::Load | Self::Memory | Self::Cores | Self::Uptime => {
                 machine.proc.join(self.file().unwrap_or_default())
             }
-            Self::Limits => return "the limits of control groups".to_owned(),
+            Self::Limits => return "cgroup limits".to_owned(),
             Self::Pressure => machine.proc.join("pressure"),
             Self::Topology => machine.sys.join("devices/system/cpu"),
             Self::People => machine.run.join("systemd/sessions"),

@@ -106,14 +106,14 @@ fn in_a_folder_of_its_own(mounts: &str) -> Option<(Outcome, String)> {
 fn on_a_full_disk_the_old_file_stays_and_the_error_says_so() {
     let fill = "dd if=/dev/zero of=folder/full bs=1k 2>/dev/null || true";
     let Some((outcome, after)) = in_a_folder_of_its_own(fill) else { return };
-    check_failure(&outcome, 1, "cannot write folder/hosts (No space left on device", "the old file is as it was");
+    check_failure(&outcome, 1, "cannot write folder/hosts (No space left on device", "the old file is unchanged");
     assert_eq!(after, OLD);
 }
 
 #[test]
 fn in_a_read_only_folder_the_old_file_stays_and_the_error_says_so() {
     let Some((outcome, after)) = in_a_folder_of_its_own("mount -o remount,ro folder") else { return };
-    check_failure(&outcome, 1, "cannot write folder/hosts (Read-only file system", "name a file where you may write");
+    check_failure(&outcome, 1, "cannot write folder/hosts (Read-only file system", "choose a writable location");
     assert_eq!(after, OLD);
 }
 
@@ -125,7 +125,7 @@ fn where_others_may_not_write_the_old_file_stays_and_the_error_says_so() {
     let nobody = "chmod 755 folder; chmod 644 folder/hosts; \
                   set -- setpriv --reuid 65534 --regid 65534 --clear-groups --no-new-privs -- \"$@\"";
     let Some((outcome, after)) = in_a_folder_of_its_own(nobody) else { return };
-    check_failure(&outcome, 1, "cannot write folder/hosts (Permission denied", "name a file where you may write");
+    check_failure(&outcome, 1, "cannot write folder/hosts (Permission denied", "choose a writable location");
     assert_eq!(after, OLD);
 }
 
@@ -145,7 +145,7 @@ fn in_a_folder_for_all_a_link_of_somebody_else_is_not_followed() {
         command.arg(daemon.socket()).output().unwrap().into()
     };
     lchown(&link, Some(65534), Some(65534)).unwrap();
-    check_failure(&write(), 1, "cannot write shared/hosts (", "name a file where you may write");
+    check_failure(&write(), 1, "cannot write shared/hosts (", "choose a writable location");
     assert_eq!(fs::read_to_string(&precious).unwrap(), OLD);
     // One's own is.
     lchown(&link, Some(0), Some(0)).unwrap();

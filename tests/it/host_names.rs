@@ -236,5 +236,5 @@ fn hosts_that_a_launcher_would_take_for_one_are_named() {
     let address = "10.0.2.15".parse().unwrap();
     let twins = ["a", "b"].map(|name| HostView { address, addresses: vec![address], ..busy(name, 0.0, 4, 8) });
     let outcome = ask(&FakeDaemon::knowing(twins.to_vec()), "mpigen -n 2 --seed 1 -");
-    assert!(outcome.stderr.contains("stand as 10.0.2.15, one host to a launcher"), "{outcome:?}");
+    assert!(outcome.stderr.contains("are all written as 10.0.2.15"), "{outcome:?}");
 }

@@ -268,7 +268,7 @@ watcher             collector   1.5 s   0.00     0.00      4  512 MiB  8.0 GiB  
 fn fields_are_listed_and_a_misspelt_one_is_recognised() {
     let help = Place::new().run("query --fields help");
     assert_eq!((help.stdout.lines().count(), help.code), (FIELDS.len(), Some(0)), "{help:?}");
-    assert!(help.stdout.contains("age_seconds             how long ago it measured itself\n"), "{help:?}");
+    assert!(help.stdout.contains("age_seconds             age of the latest metrics\n"), "{help:?}");
     check_failure(
         &Place::new().run("query --fields nmae"),
         2,

@@ -13,67 +13,67 @@ use std::path::PathBuf;
 #[command(version, display_name = "peermon", disable_version_flag = true)]
 #[command(after_long_help = manual::examples("peermon-daemon"))]
 pub struct DaemonArgs {
-    /// UDP port to listen on; unsolicited datagrams leave from PORT+1 [default: 1288]
+    /// Listen for gossip on this UDP port; PORT+1 is used too [default: 1288]
     #[arg(short, long, value_name = "PORT", allow_hyphen_values = true)]
     pub port: Option<Port>,
-    /// Use the data, offer no resources: never a target of any tool
+    /// Collect data only; never offer this host for work
     #[arg(short = 'c', long)]
     pub collector: bool,
-    /// A few peers to start from, one a line [default: /etc/peermon/machines.txt]
+    /// Read seed hosts from FILE [default: /etc/peermon/machines.txt]
     #[arg(short = 'f', long, value_name = "FILE")]
     pub machines: Option<PathBuf>,
-    /// Accepted address prefixes, one a line [default: /etc/peermon/valid_ips.txt]
+    /// Read allowed address prefixes from FILE [default: /etc/peermon/valid_ips.txt]
     #[arg(short = 'i', long, value_name = "FILE")]
     pub valid_ips: Option<PathBuf>,
-    /// Client interface: names the network on this host [default: 1981]
+    /// Serve local clients on this port, which also names the socket [default: 1981]
     #[arg(short = 'l', long, value_name = "PORT", allow_hyphen_values = true)]
     pub client_port: Option<Port>,
-    /// Don't look for the network in DNS where no machines are listed
-    #[arg(long)]
+    /// Do not search DNS for peers when no seed hosts are listed
+    #[arg(long, hide_short_help = true)]
     pub no_discovery: bool,
     /// Serve clients through the Unix socket only
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub no_tcp: bool,
-    /// Serve the clients of PeerMon 1.1 at this port of 127.0.0.1, as it did
-    #[arg(long, value_name = "PORT", allow_hyphen_values = true)]
+    /// Serve PeerMon 1.1 clients on this port of 127.0.0.1
+    #[arg(long, value_name = "PORT", allow_hyphen_values = true, hide_short_help = true)]
     pub legacy_clients: Option<Port>,
-    /// Seconds between two reports of this host, 0.2 to 300; 0 or less means the default [default: 20]
+    /// Report metrics every SECS seconds, 0.2 to 300; 0 or less selects the default [default: 20]
     #[arg(short = 'n', long, value_name = "SECS", allow_hyphen_values = true)]
     pub interval: Option<Interval>,
-    /// Run as whoever starts it: a private network, with the files of your own config folder
+    /// Run a private network as the current user, configured in ~/.config/peermon
     #[arg(short = 'u', long)]
     pub user: bool,
-    /// The address at which others reach this host
+    /// Advertise this address to peers
     #[arg(long, value_name = "IP", conflicts_with = "interface")]
     pub advertise: Option<IpAddr>,
-    /// The interface whose address others are told
-    #[arg(long, value_name = "IF")]
+    /// Advertise the address of this interface
+    #[arg(long, value_name = "IF", hide_short_help = true)]
     pub interface: Option<String>,
-    /// This host's name [default: the host name]
-    #[arg(long, value_name = "NAME")]
+    /// Advertise this name [default: the host name]
+    #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub name: Option<HostName>,
-    /// Something to say of this host; may be given several times
+    /// Attach a label to this host (repeatable)
     #[arg(long = "label", value_name = "K=V")]
     pub labels: Vec<Label>,
-    /// The network's key [default: /etc/peermon/gossip.key, where it exists]
+    /// Read the cluster key from FILE [default: /etc/peermon/gossip.key, if it exists]
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
-    /// The network's name; networks of different names never mix [default: default]
-    #[arg(long, value_name = "NAME")]
+    /// Join the network with this name and ignore all others [default: default]
+    #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub network: Option<NetworkName>,
-    /// Largest UDP payload, 1000 to 1400 [default: 1200]
-    #[arg(long, value_name = "BYTES", allow_hyphen_values = true)]
+    /// Limit UDP payloads to this size, 1000 to 1400 [default: 1200]
+    #[arg(long, value_name = "BYTES", allow_hyphen_values = true, hide_short_help = true)]
     pub max_datagram: Option<MaxDatagram>,
-    /// Start in the background; return when the daemon answers
+    /// Start in the background and return when the daemon is ready
     #[arg(long)]
     pub detach: bool,
-    /// Read all settings and files as a daemon would, say what is wrong with them, and start none
+    /// Check the configuration and exit
     #[arg(long, conflicts_with = "detach")]
     pub check: bool,
-    /// Where this host's figures are read
-    #[arg(long, value_name = "DIR", default_value = "/proc")]
+    /// Read this host's metrics from DIR
+    #[arg(long, value_name = "DIR", default_value = "/proc", hide_short_help = true)]
     pub proc_root: PathBuf,
-    /// How much to log: error, warn, info, debug [default: info]
+    /// Set the log level: error, warn, info or debug [default: info]
     #[arg(long, value_name = "LEVEL")]
     pub log: Option<LogLevel>,
     /// Print the version

@@ -46,7 +46,7 @@ pub(crate) fn run(source: &DaemonSource, client_port: Port) -> Result<Exit, Fail
         Failure::new(
             Exit::Failed,
             format!("cannot start in the background: {error}"),
-            "peermon daemon without --detach",
+            "run peermon daemon without --detach",
         )
     };
     let typed = env::args_os().skip(1).filter(|argument| argument != "--detach");
@@ -81,8 +81,8 @@ pub(crate) fn run(source: &DaemonSource, client_port: Port) -> Result<Exit, Fail
         }
         if patience.elapsed() > ANSWER_MAX {
             let what =
-                format!("the daemon (process {}) does not answer within {} s", daemon.id(), ANSWER_MAX.as_secs());
-            return Err(Failure::new(Exit::NoDaemon, what, "peermon query --status asks it again"));
+                format!("the daemon (process {}) did not respond within {} s", daemon.id(), ANSWER_MAX.as_secs());
+            return Err(Failure::new(Exit::NoDaemon, what, "check it again with peermon query --status"));
         }
         thread::sleep(ASK_PAUSE);
     }

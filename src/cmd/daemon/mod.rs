@@ -115,16 +115,16 @@ fn start_failure(error: StartError) -> Failure {
             let make = format!("adduser --system --group {}", privileges::USER);
             (Exit::Usage, format!("{make}; or peermon daemon -u for a private network"))
         }
-        StartError::NotRoot => (Exit::Usage, "peermon daemon -u runs a private network of your own".to_owned()),
-        StartError::Name { .. } => (Exit::Usage, "--name NAME says how others should call this host".to_owned()),
+        StartError::NotRoot => (Exit::Usage, "use peermon daemon -u to run a private network as yourself".to_owned()),
+        StartError::Name { .. } => (Exit::Usage, "set a valid host name with --name NAME".to_owned()),
         StartError::Bind(bind) if bind.is_taken() => (
             Exit::Usage,
-            "does a daemon run already? peermon query --status; else choose another one with -p".to_owned(),
+            "check whether a daemon has the port (peermon query --status), or choose another one with -p".to_owned(),
         ),
         StartError::Bind(_) => (Exit::Usage, "choose another port with -p".to_owned()),
         StartError::ClientPort { .. } => (
             Exit::Usage,
-            "does a daemon run already? peermon query --status; else choose another one with -l or --legacy-clients"
+            "check whether a daemon has the port (peermon query --status), or choose another one with -l or --legacy-clients"
                 .to_owned(),
         ),
         StartError::Claim(daemon_claim) => claim_hint(daemon_claim),
@@ -132,13 +132,13 @@ fn start_failure(error: StartError) -> Failure {
             (Exit::Usage, "give fewer or shorter labels, or a shorter --name".to_owned())
         }
         StartError::Place(PlaceError::Advertise(_)) => {
-            (Exit::Usage, "ip address lists the interfaces and their addresses".to_owned())
+            (Exit::Usage, "run ip address to list the interfaces and their addresses".to_owned())
         }
         StartError::Files(files) => (Exit::Usage, files_hint(files)),
         StartError::Drop(_) => {
-            (Exit::Failed, "a daemon that cannot give up root does not run; see capabilities(7)".to_owned())
+            (Exit::Failed, "grant CAP_SETUID and CAP_SETGID (see capabilities(7)), or start the daemon as user peermon".to_owned())
         }
-        StartError::System { .. } => (Exit::Failed, "is a limit reached? ulimit -a".to_owned()),
+        StartError::System { .. } => (Exit::Failed, "check the resource limits with ulimit -a".to_owned()),
     };
     Failure::new(exit, error, hint)
 }
@@ -147,11 +147,11 @@ fn claim_hint(error: &crate::os::runtime::ClaimError) -> (Exit, String) {
     use crate::os::runtime::ClaimError;
     match error {
         ClaimError::Taken(_) => {
-            (Exit::Usage, "peermon query --status asks it; -l PORT names another network".to_owned())
+            (Exit::Usage, "inspect it with peermon query --status, or start a second network with -l PORT".to_owned())
         }
         ClaimError::Folder { folder, .. } => {
-            (Exit::Usage, format!("look whose it is (ls -ld {}), and remove it if you may", shell::path(folder)))
+            (Exit::Usage, format!("check its owner (ls -ld {}) and remove it if you can", shell::path(folder)))
         }
-        ClaimError::Io { .. } => (Exit::Failed, "without --no-tcp clients can use TCP instead".to_owned()),
+        ClaimError::Io { .. } => (Exit::Failed, "omit --no-tcp so that clients can use TCP instead".to_owned()),
     }
 }

@@ -9,10 +9,10 @@ use crate::cmd::manual;
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-inventory"))]
 pub struct InventoryArgs {
-    /// All hosts in groups, with their variables: what is printed without an option too
+    /// Print all groups, hosts and variables (the default)
     #[arg(long)]
     pub list: bool,
-    /// The variables of one host
+    /// Print the variables of one host
     #[arg(long, value_name = "NAME", conflicts_with = "list")]
     pub host: Option<String>,
     /// Which daemon.

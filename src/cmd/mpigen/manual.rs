@@ -1,43 +1,55 @@
 //! Manual text of `peermon mpigen`.
 
-use crate::cmd::manual::{Page, Section};
+use crate::cmd::manual::{CLIENT_ENVIRONMENT, CLIENT_FILES, EXIT_STATUS, Page, Section};
 
 pub const MPIGEN: Page = Page {
     name: "peermon-mpigen",
     description: &[
-        "Chooses first and writes then: HOSTFILE is the old file or the new one, never a part of it, and stays as it was where anything \
-         fails. Its permissions are kept, and a symbolic link's target is replaced. - is stdout.",
-        "Without -s and -q a line is a name alone, as PeerMon 1.1 wrote it; Open MPI then takes as many slots as the host has processor \
-         cores.",
-        "-q gives a host as many slots as it has processors that count: 8 times the median of all at most, since a host may lie. -s says \
-         another number.",
-        "What was written is counted on the hosts for a minute, so that the next job goes elsewhere: the slots, or the host's cores \
-         where a line has no number.",
+        "Asks the local peermon daemon for the least loaded hosts and writes them to HOSTFILE, best first. autoMPIgen and \
+         peermon mpigen are the same command. If too few hosts are available, it warns and writes those; use --strict \
+         to fail or --wait to wait.",
+        "Without -s or -q, each line is only a host name, and Open MPI uses one slot per physical core. -s cores writes \
+         that number explicitly. -q counts hardware threads instead, so on hyperthreaded hosts it needs mpirun \
+         --use-hwthread-cpus. Both are capped at 8 times the median CPU count of all hosts, in case a host misreports.",
+        "A host whose name does not resolve to it is written as an IP address. -v shows which hosts and why.",
+        "HOSTFILE is replaced atomically and is unchanged after an error. It keeps its permissions. If it is a symbolic \
+         link, the target is replaced. Use - for stdout.",
+        "The slots count as pending load for about a minute, so that the next job prefers other hosts. A line without \
+         slots counts as all CPUs of its host.",
     ],
-    sections: &[Section {
-        title: "EXAMPLES",
-        items: &[
-            ("autoMPIgen -n 20 -q hosts && mpirun --hostfile hosts ./a.out", "the twenty best hosts, all their cores"),
-            ("autoMPIgen -n 64 -q -x --exact hosts", "as many of the best hosts as have 64 cores"),
-            ("autoMPIgen -n 20 -I -s 4 hosts", "addresses, four slots each"),
-            ("SLURM_HOSTFILE=h autoMPIgen -n 4 -q --format slurm h", "for srun --distribution=arbitrary"),
-            ("autoMPIgen -n 4 -s gpus --format deepspeed hosts", "four hosts with free GPUs, as many slots each"),
-            (
-                "torchrun $(autoMPIgen -n 2 -s gpus --format torchrun -) train.py",
-                "the options that all hosts have in common",
-            ),
-            (
-                "autoMPIgen -n 8 -q --format parallel h && parallel --sshloginfile h ...",
-                "for GNU parallel; dask and ray are there too",
-            ),
-        ],
-    }],
+    sections: &[
+        Section {
+            title: "EXAMPLES",
+            items: &[
+                (
+                    "autoMPIgen -n 20 -s cores hosts && mpirun --hostfile hosts ./a.out",
+                    "Run one rank per core on the 20 best hosts",
+                ),
+                ("autoMPIgen -n 64 -s cores -x --exact hosts", "Choose enough hosts for exactly 64 ranks"),
+                ("autoMPIgen -n 20 -I -s 4 hosts", "Write addresses, with four slots each"),
+                (
+                    "autoMPIgen -n 4 -q --format slurm h",
+                    "Write a file for SLURM_HOSTFILE=h srun --distribution=arbitrary",
+                ),
+                (
+                    "autoMPIgen -n 4 -s gpus --format deepspeed hosts",
+                    "Choose four GPU hosts, with one slot per free GPU",
+                ),
+                (
+                    "torchrun $(autoMPIgen -n 2 -s gpus --format torchrun -) train.py",
+                    "Generate the torchrun options that all hosts share",
+                ),
+                (
+                    "autoMPIgen -n 8 -q --format parallel h && parallel --sshloginfile h ...",
+                    "Run GNU parallel on eight hosts",
+                ),
+            ],
+        },
+        EXIT_STATUS,
+        CLIENT_ENVIRONMENT,
+        CLIENT_FILES,
+    ],
     see_also: &["peermon-query(1)", "mpirun(1)"],
 };
 
-pub const AUTO_MPIGEN: Page = Page {
-    name: "autoMPIgen",
-    description: &["Another name of peermon-mpigen(1), which says more."],
-    sections: &[],
-    see_also: &["peermon-mpigen(1)", "peermon-query(1)"],
-};
+pub const AUTO_MPIGEN: Page = Page { name: "autoMPIgen", ..MPIGEN };

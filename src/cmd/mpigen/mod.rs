@@ -136,7 +136,7 @@ fn slots(args: &MpigenArgs) -> Result<Slots, Failure> {
         Some(SlotsArg::Cores) => Ok(Slots::PerCore),
         Some(SlotsArg::Each(Count(slots))) if slots > SLOTS_MAX => {
             let what = format!("--slots: '{slots}' is more than {SLOTS_MAX}");
-            Err(Failure::new(Exit::Usage, what, "-q gives each host as many as it has CPUs"))
+            Err(Failure::new(Exit::Usage, what, "use -q for one slot per CPU"))
         }
         Some(SlotsArg::Each(Count(slots))) => Ok(Slots::Each(slots)),
         None if args.quantify => Ok(Slots::PerCpu),
@@ -152,8 +152,8 @@ fn wanted(args: &MpigenArgs) -> Result<Wanted, Failure> {
             Ok(if args.exact { Wanted::CpusExactly(count) } else { Wanted::Cpus(count) })
         }
         (true, _) => {
-            let what = "-x lets -n count CPUs, so it goes with both -n and -q";
-            Err(Failure::new(Exit::Usage, what, "as in autoMPIgen -n 16 -q -x hosts: hosts with 16 CPUs together"))
+            let what = "-x requires -n and either -q or -s cores";
+            Err(Failure::new(Exit::Usage, what, "for 16 CPUs in total, run autoMPIgen -n 16 -q -x hosts"))
         }
     }
 }
@@ -191,29 +191,30 @@ fn spelled(
         let names = some(hosts);
         match (format, doubt) {
             (HostfileFormat::Slurm, _) => console.warn(format_args!(
-                "is {names} the right NodeName in slurm.conf (scontrol show nodes)? {doubt}; --exclude leaves hosts out"
+                "check that {names} matches a NodeName in slurm.conf (scontrol show nodes), or use --exclude: {doubt}"
             )),
             (_, NameDoubt::NoAnswer) => {
-                console.warn(format_args!("{doubt} within {} ms: by address stand {names}", PATIENCE.as_millis()));
+                console.warn(format_args!("{doubt} within {} ms: using addresses for {names}", PATIENCE.as_millis()));
             }
-            _ if args.verbose => console.say(format_args!("by address: {names} ({doubt})")),
+            _ if args.verbose => console.say(format_args!("using addresses for {names} ({doubt})")),
             _ => {}
         }
     }
     if format == HostfileFormat::Slurm && naming == Naming::Addresses {
-        console.warn("Slurm takes names of nodes and no addresses: leave -I out");
+        console.warn("Slurm needs node names, not addresses; omit -I");
     }
     if format == HostfileFormat::OpenMpi
         && let Some(address) = meant.keys().find(|text| text.contains(':'))
     {
         console.warn(format_args!(
-            "Open MPI 4 starts nothing by IPv6 addresses like {address}, except as mpirun --mca regx naive"
+            "Open MPI 4 cannot launch on IPv6 addresses like {address} unless you run mpirun --mca regx naive"
         ));
     }
     for (text, hosts) in meant.iter().filter(|(_, hosts)| hosts.len() > 1) {
         let names = some(hosts);
-        console
-            .warn(format_args!("{names} stand as {text}, one host to a launcher: leave all but one out (--exclude)"));
+        console.warn(format_args!(
+            "{names} are all written as {text}, which a launcher treats as one host; --exclude all but one"
+        ));
     }
     Ok(spellings.into_iter().filter_map(|spelling| spelling.text).collect())
 }
@@ -229,11 +230,11 @@ fn surroundings(hosts: &[&HostView], format: HostfileFormat) -> Surroundings {
 fn cannot_be_held(hosts: &[&HostView], format: HostfileFormat, doubt: Option<NameDoubt>) -> Failure {
     let what = format!("{format} host files cannot hold the IPv6 address of {}", some(hosts));
     match doubt {
-        None => Failure::new(Exit::Usage, what, "leave -I out, or choose another --format"),
+        None => Failure::new(Exit::Usage, what, "omit -I, or choose another --format"),
         Some(doubt) => Failure::new(
             Exit::Usage,
             format_args!("{what}, and {doubt}"),
-            "let such names lead to their hosts (/etc/hosts, DNS), leave them out (--exclude), or choose another --format",
+            "add these names to DNS or /etc/hosts, --exclude the hosts, or choose another --format",
         ),
     }
 }
@@ -251,21 +252,21 @@ fn too_few(shares: &[Share<'_>], missing: u32, wanted: Wanted) -> Option<Failure
         Wanted::Hosts(count) => (shares.len() as u64, count as u64, "hosts"),
         Wanted::Cpus(count) | Wanted::CpusExactly(count) => (u64::from(count - missing), u64::from(count), "CPUs"),
     };
-    let said = format!("only {have} of {of} {what} are there");
-    (missing > 0).then(|| Failure::new(Exit::NotAll, said, "without --strict what there is is written"))
+    let said = format!("only {have} of {of} {what} are available");
+    (missing > 0).then(|| Failure::new(Exit::NotAll, said, "omit --strict to write the available hosts"))
 }
 
 fn not_written(path: &Path, error: &io::Error) -> Failure {
     let hint = match error.kind() {
-        io::ErrorKind::IsADirectory => "name a file in it",
-        io::ErrorKind::NotFound => "make that folder first (mkdir -p)",
+        io::ErrorKind::IsADirectory => "specify a file, not a directory",
+        io::ErrorKind::NotFound => "create the directory first (mkdir -p)",
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-            "name a file where you may write; - is stdout"
+            "choose a writable location, or - for stdout"
         }
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-            "make room, or name a file elsewhere; the old file is as it was"
+            "free some space or choose another location; the old file is unchanged"
         }
-        _ => "name a file elsewhere; - is stdout",
+        _ => "choose another location, or - for stdout",
     };
     Failure::new(Exit::Failed, format_args!("cannot write {} ({error})", path.display()), hint)
 }

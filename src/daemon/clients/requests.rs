@@ -145,7 +145,7 @@ impl Answers {
             Request::Claim(host, claim) => self.claim(now, client.user, host, claim),
             Request::Past(question) => match &self.past {
                 Some(past) => Reply::Past(Box::new(past.tell(now, &question))),
-                None => Reply::Refused("it remembers nothing: [history] hours = 0 in its settings".to_owned()),
+                None => Reply::Refused("history is disabled ([history] hours = 0)".to_owned()),
             },
             Request::Checkup => match self.checkup() {
                 Ok(checkup) => Reply::Checkup(Box::new(checkup)),
@@ -165,10 +165,10 @@ impl Answers {
     pub fn not_for(&self, user: User) -> SharedReply {
         let whose = self.facts.private_to.map_or_else(String::new, |User(uid)| format!(" of user {uid}"));
         let who = match user {
-            User::UNKNOWN => "for one whom the kernel does not tell".to_owned(),
-            User(uid) => format!("for user {uid}"),
+            User::UNKNOWN => "an unidentified user".to_owned(),
+            User(uid) => format!("user {uid}"),
         };
-        encode_reply(&Reply::Refused(format!("it is a private daemon{whose}, and not {who}"))).into()
+        encode_reply(&Reply::Refused(format!("the private daemon{whose} does not serve {who}"))).into()
     }
 
     /// What somebody is told who speaks otherwise.
@@ -264,7 +264,7 @@ impl Answers {
         let may_say =
             [self.facts.own, User(0)].contains(&user) || programs.is_some() && self.facts.programs == Some(user);
         if !may_say {
-            return Reply::Refused("only this host's own sensors can tell its daemon of it".to_owned());
+            return Reply::Refused("only this host's own sensors may submit metrics".to_owned());
         }
         // Nothing is said of nothing: whose it would be is not known.
         if facts.iter().len() > 0 {
@@ -278,7 +278,7 @@ impl Answers {
     fn drain(&self, client: ClientProcess, is_admin: bool, order: Option<DrainOrder>) -> Reply {
         if !is_admin && (![self.facts.own, User(0)].contains(&client.user) || !client.is_seen()) {
             return Reply::Refused(
-                "only root, the daemon's own user and group peermon-admin say whether this host takes work".to_owned(),
+                "only root, the daemon's own user and group peermon-admin may drain or undrain this host".to_owned(),
             );
         }
         let drained = order.map(Drained::new);

@@ -86,7 +86,7 @@ impl Snapshot {
 
 /// The core stands still, and somebody waits for it already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this daemon is too busy for that: try again in a moment")]
+#[error("the daemon is too busy; try again in a moment")]
 pub(crate) struct TooBusy;
 
 /// Through which the clients' thread sees the core.

@@ -133,17 +133,18 @@ pub(super) fn tell(event: &Event, may_tell: impl FnOnce(usize) -> bool) {
     let line = match event {
         Event::Joined { name, address } => format!("joined: {name} ({address})"),
         Event::Left { name, address } => format!("left: {name} ({address})"),
-        Event::Suspected { name, address, by } => format!("suspected: {name} ({address}), silent to its watcher {by}"),
-        Event::Recovered { name, address } => format!("recovered: {name} ({address}) was suspected and lives"),
-        Event::Lost { name, address } => format!("lost: {name} ({address}), not heard of for six intervals"),
-        Event::Isolated => {
-            return warn!("isolated: nothing heard from anybody for 10 s; the table ages until somebody is heard");
+        Event::Suspected { name, address, by } => {
+            format!("suspected: {name} ({address}), missed heartbeats reported by {by}")
         }
-        Event::Reconnected => return info!("reconnected: others are heard again"),
+        Event::Recovered { name, address } => format!("recovered: {name} ({address}) is responding again"),
+        Event::Lost { name, address } => format!("lost: {name} ({address}), no report for six intervals"),
+        Event::Isolated => {
+            return warn!("isolated: no contact with any peer for 10 s; host data is becoming stale");
+        }
+        Event::Reconnected => return info!("reconnected: peers are reachable again"),
         Event::Twin => {
             return warn!(
-                "twin: another daemon speaks with this host's address and port; was this machine cloned? \
-                 hint: give one of them another address"
+                "duplicate address: another daemon uses this host's address and port, possibly a clone; give one of them another address"
             );
         }
     };
@@ -155,7 +156,7 @@ pub(super) fn tell(event: &Event, may_tell: impl FnOnce(usize) -> bool) {
 /// Says how much was left out in the last minute.
 pub(super) fn tell_left_out(lines: u64) {
     if lines > 0 {
-        info!("and {lines} more such lines about other hosts in the last minute; `peermon query` shows them all");
+        info!("suppressed {lines} more host events in the last minute; see peermon events");
     }
 }
 
@@ -178,7 +179,7 @@ impl RejectSummary {
             }
         }
         if !parts.is_empty() {
-            info!("refused datagrams since the last such line: {}", parts.join(", "));
+            info!("rejected datagrams in the last minute: {}", parts.join(", "));
         }
         self.before = rejects;
     }

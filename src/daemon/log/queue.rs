@@ -154,7 +154,7 @@ fn write_for_ever(shared: &LogQueueState, board: &Board) {
         }
         // Behind all that waits: there they would stand.
         if dropped > 0 {
-            warn!("{dropped} lines of this log are missing here: nobody took them in time");
+            warn!("{dropped} log lines were dropped because the output was blocked");
         }
     }
 }

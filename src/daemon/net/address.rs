@@ -159,7 +159,7 @@ impl Location {
     /// Whoever said where the address comes from is told where that brings none.
     pub fn warn_of_no_address(&self) {
         if let Some(why) = self.waits().filter(|_| self.wish != Wish::Any) {
-            warn!("others are told nothing before this host has an address: {why}");
+            warn!("waiting for an address before joining the network: {why}");
         }
     }
 
@@ -179,7 +179,7 @@ impl Location {
         if self.waits().is_none() && !self.valid.accepts(address) {
             let file = valid_ips.path().display();
             warn!(
-                "this host's own address {address} is not in {file}: hosts with the same file refuse it. \
+                "this host's own address {address} is not in {file}, so peers with the same file will reject it. \
                  hint: add the line {address}, or give another address with --advertise or --interface"
             );
         }

@@ -149,7 +149,7 @@ pub(crate) fn resolve(
         }
         let missing = lines.iter().any(|line| line.addresses.is_empty());
         if missing && !was_missing {
-            info!("some names in the machines file do not resolve yet; they are tried again");
+            info!("some names in the machines file do not resolve yet; retrying");
         }
         was_missing = missing;
         let names = finds_itself || machines.iter().any(|machine| matches!(machine, Machine::Name(..)));

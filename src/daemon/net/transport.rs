@@ -111,7 +111,7 @@ impl Talk {
                         self.wants_look |= self.witness.replace(from).is_none();
                     }
                     (Receipt::Ours, false) => self.heard[place_of(Family::of(from.ip()))] = Some(now),
-                    (Receipt::Refused(reason), _) => debug!("refused a datagram from {from}: {reason:?}"),
+                    (Receipt::Refused(reason), _) => debug!("rejected a datagram from {from}: {reason:?}"),
                     (Receipt::Hello, false) => {}
                 }
                 self.carry_out();

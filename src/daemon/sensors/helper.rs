@@ -47,8 +47,8 @@ pub(crate) fn start(socket: &Path, helper: Helper) -> io::Result<()> {
         }
         match process.wait() {
             Ok(status) if status.success() => {}
-            Ok(status) => warn!("peermon sense ended ({status}): what it read is not known any more ({helper:?})"),
-            Err(error) => warn!("peermon sense cannot be waited for: {error}"),
+            Ok(status) => warn!("peermon sense exited ({status}); its metrics are no longer updated ({helper:?})"),
+            Err(error) => warn!("cannot wait for peermon sense: {error}"),
         }
         drop(held);
     })?;

@@ -332,7 +332,7 @@ fn a_log_into_a_full_pipe_holds_up_nothing_and_what_is_dropped_is_counted_and_sa
         send_nonsense(&lab, 6_000);
         let mut said = Vec::new();
         let began = Instant::now();
-        while !String::from_utf8_lossy(&said).contains("lines of this log are missing here") {
+        while !String::from_utf8_lossy(&said).contains("log lines were dropped") {
             assert!(began.elapsed() < SECOND * 10, "{} bytes", said.len());
             let mut piece = [0; 65_536];
             let length = reader.read(&mut piece).unwrap();

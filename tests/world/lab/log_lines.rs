@@ -83,9 +83,9 @@ fn however_much_is_refused_the_log_sums_it_up_in_one_line_a_minute() {
         let lines: Vec<&str> = log.lines().skip(before).collect();
         assert_eq!(lines.len(), 1, "{sent} datagrams: {lines:?}");
         let [line] = lines[..] else { unreachable!() };
-        assert!(line.contains(" INFO refused datagrams since the last such line: "), "{line}");
+        assert!(line.contains(" INFO rejected datagrams in the last minute: "), "{line}");
         assert!(line.contains(" not_ours (last from 10.77.0.2)"), "{line}");
-        let (_, counted) = line.split_once("line: ").unwrap();
+        let (_, counted) = line.split_once("minute: ").unwrap();
         let counted: u32 = counted.split(' ').next().unwrap().parse().unwrap();
         assert!((1_000..=sent).contains(&counted), "{counted} of {sent}");
         assert!(lab[0].status().unwrap().rejects[0].count >= u64::from(counted));

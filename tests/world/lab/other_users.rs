@@ -109,7 +109,7 @@ fn a_private_daemon_serves_nobody_elses_clients_over_tcp() {
         let output = asks(STRANGER);
         let said = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(6), "{said}");
-        let why = format!("it is a private daemon of user {LIAR}, and not for user {STRANGER}");
+        let why = format!("the private daemon of user {LIAR} does not serve user {STRANGER}");
         assert!(said.contains(&why) && output.stdout.is_empty(), "{said}");
     });
 }

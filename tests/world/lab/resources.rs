@@ -132,7 +132,7 @@ fn a_kernel_that_refuses_every_option_of_sockets_ends_no_daemon() {
             let started = lab.start();
             lab.expect("everybody knows everybody", SECOND * 5, started, |lab| lab.all_offer(&[0, 1, 2]));
             let log = lab[0].log();
-            assert_eq!(log.lines().filter(|line| line.contains("this kernel refuses ")).count(), 1, "{log}");
+            assert_eq!(log.lines().filter(|line| line.contains("this kernel does not support ")).count(), 1, "{log}");
             ends_on_term(&mut lab[0], refused);
         }
     });
@@ -169,7 +169,7 @@ fn five_thousand_signals_a_second_hold_up_nothing_and_term_ends_it() {
             assert!(sent >= 15_000, "{sent}");
         });
         let log = lab[0].log();
-        let read = log.lines().filter(|line| line.contains("read again")).count();
+        let read = log.lines().filter(|line| line.contains("reloaded")).count();
         assert!((1..=6).contains(&read), "read {read} times, once a second at most:\n{log}");
         assert!(!log.contains("ERROR"), "{log}");
         ends_on_term(&mut lab[0], "signals");

@@ -66,12 +66,12 @@ fn a_daemon_that_gave_up_root_reads_the_key_that_root_lends_on_hup_and_keeps_the
         for (turn, keys) in [key(1), key(1) + &key(2)].into_iter().enumerate() {
             lend(&file, &keys, 0o640);
             lab[0].daemon().signal(Signal::SIGHUP);
-            says(&mut lab, "read again: ", turn + 1);
+            says(&mut lab, "reloaded: ", turn + 1);
         }
         // Root keeps it for itself: one line, and nothing changes.
         lend(&file, &key(3), 0o600);
         lab[0].daemon().signal(Signal::SIGHUP);
-        says(&mut lab, "HUP changes nothing: ", 1);
+        says(&mut lab, "reload failed", 1);
         let log = lab[0].log();
         assert_eq!(log.lines().filter(|line| line.contains("ERROR")).count(), 1, "{log}");
         assert!(log.contains("Permission denied"), "{log}");
@@ -139,12 +139,12 @@ fn a_key_that_a_daemon_no_longer_uses_is_nowhere_in_its_memory() {
         let says = |lab: &mut Lab, what: &str| {
             lab.expect(what, SECOND * 5, Instant::now(), |lab| lab[0].has_logged(what));
         };
-        says(&mut lab, "closed by a key");
+        says(&mut lab, ", encrypted");
         let pid = lab[0].daemon().pid();
         assert!(!has_in_memory(pid, &[digits.as_bytes()]), "the text of its file");
         lab[0].write_secret("gossip.key", &key(2));
         lab[0].daemon().signal(Signal::SIGHUP);
-        says(&mut lab, "read again: ");
+        says(&mut lab, "reloaded: ");
         thread::sleep(SECOND);
         assert!(!has_in_memory(pid, &[digits.as_bytes(), &bytes]), "the key itself");
     });
