@@ -1,4 +1,5 @@
-# A tag makes a release: all tests, then what packaging/release publishes, attached to it.
+# Tests a version tag, builds and signs its packages, and attaches them to a release.
+# docs/internals/releasing.md describes the secret and the variable that this needs.
 name: release
 on:
   push:
@@ -6,23 +7,39 @@ on:
 permissions:
   contents: write
 jobs:
-  release:
+  settings:
     runs-on: ubuntu-24.04
-    # Tests install Debian's packages, and make networks, mounts and users of their own.
+    steps:
+      - name: Require a signing key and a maintainer
+        run: |
+          : "${KEY:?set the repository secret PEERMON_SIGNING_KEY}" "${MAINTAINER:?set the repository variable PEERMON_MAINTAINER}"
+        env:
+          KEY: ${{ secrets.PEERMON_SIGNING_KEY }}
+          MAINTAINER: ${{ vars.PEERMON_MAINTAINER }}
+  release:
+    needs: settings
+    runs-on: ubuntu-24.04
+    # The tests install Debian packages and create namespaces, mounts and users.
     container:
       image: debian:bookworm
-      options: --privileged
-    # The tests take an hour, and each of four programs is built twice.
-    timeout-minutes: 350
+      options: --privileged --init
+    timeout-minutes: 180
     steps:
-      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates curl gcc gh git libc6-dev openssh-client python3-pip
-      - run: curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y && echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git gh
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/setup
       - run: .ci/run
+      - run: PATH=$PWD/target/tools/crates/bin:$PATH cargo deny --locked check advisories
+      - run: .ci/release
+      - run: umask 077 && printf '%s\n' "$KEY" >/run/signing-key
+        env:
+          KEY: ${{ secrets.PEERMON_SIGNING_KEY }}
       - run: packaging/release "${GITHUB_REF_NAME#v}" target/release-folder
+        env:
+          PEERMON_SIGNING_KEY: /run/signing-key
+          PEERMON_MAINTAINER: ${{ vars.PEERMON_MAINTAINER }}
       - run: gh release create "$GITHUB_REF_NAME" --verify-tag ${{ contains(github.ref_name, '-rc.') && '--prerelease' || '' }} --notes-file target/release-folder/NOTES.md target/release-folder/*
         env:
           GH_TOKEN: ${{ github.token }}

@@ -1,0 +1,50 @@
+# shellcheck shell=bash disable=SC2154 # stages.sh sets $target, $stages and $filters
+# The stages that tests/run and .ci/run share.
+
+# One optimised library serves both the simulated fleets and the program that the system tests run.
+optimised_tests() {
+    cargo test --locked --profile optimised --test fleets "$@"
+}
+
+stage_build() {
+    optimised_tests --no-run
+    cargo test --locked --no-run --test world
+}
+
+stage_fleets() {
+    renice -n 19 -p $BASHPID >/dev/null
+    optimised_tests -- "${filters[@]}"
+}
+
+use_program() {
+    [ -n "${PEERMON_BINARY:-}" ] || optimised_tests --no-run
+    PEERMON_BINARY=$(realpath -e "${PEERMON_BINARY:-$target/optimised/peermon}")
+    export PEERMON_BINARY
+}
+
+stage_system() {
+    use_program
+    nextest system --test world
+}
+
+stage_timing() {
+    use_program
+    nextest timing --test world
+}
+
+# Runs $stages in order. Fleets only compute and system tests mostly wait, so those two overlap.
+run_stages() {
+    local name
+    for name in "${stages[@]}"; do
+        if [ "$name" = build ] && [ ${#filters[@]} -gt 0 ]; then
+            # Each stage builds what it needs, and a passing build must not hide a filter that matches nothing.
+            continue
+        elif [ "$name" = fleets ] && [[ ${stages[*]} == *"fleets system"* ]]; then
+            # Background jobs ignore Ctrl-C unless the signal is reset.
+            (trap - INT && run_stage fleets) &
+        else
+            run_stage "$name"
+            wait
+        fi
+    done
+}

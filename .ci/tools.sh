@@ -1,0 +1,96 @@
+# shellcheck shell=bash disable=SC2154 # stages.sh sets $target
+# Installs what the checks need: Debian packages on the system (as root only), everything else in target/tools.
+
+tools=$target/tools
+# Debian keeps ip and nft in sbin, which is not in an ordinary user's PATH.
+PATH=$PATH:/usr/sbin:/sbin
+
+# COMMAND:PACKAGE for each program that a test runs.
+readonly TOOLS="ip:iproute2 nft:nftables unshare:util-linux nsenter:util-linux setpriv:util-linux script:bsdutils
+    hostname:hostname mount:mount dash:dash shellcheck:shellcheck strace:strace rsync:rsync
+    ssh:openssh-client scp:openssh-client sshd:openssh-server
+    mpirun:openmpi-bin mpiexec.hydra:mpich nodeset:clustershell scontrol:slurm-client parallel:parallel tcsh:tcsh fish:fish zsh:zsh tmux:tmux
+    named:bind9 rndc:bind9 tsig-keygen:bind9 knotd:knot pdns_server:pdns-backend-sqlite3 dig:bind9-dnsutils nsupdate:bind9-dnsutils
+    cc:gcc python3:python3 systemd-analyze:systemd systemd-nspawn:systemd-container dbus-daemon:dbus lintian:lintian rpmbuild:rpm
+    haproxy:haproxy nginx:nginx-light prometheus:prometheus chromium:chromium chromedriver:chromium-driver ansible:ansible-core
+    git:git curl:curl node:nodejs npm:npm update-rc.d:init-system-helpers adduser:adduser
+    debootstrap:debootstrap busybox:busybox-static qemu-aarch64-static:qemu-user-static"
+
+missing_packages() {
+    local tool module
+    for tool in $TOOLS; do
+        command -v "${tool%%:*}" >/dev/null || echo "${tool##*:}"
+    done | sort -u
+    # Debian's default busybox is dynamically linked.
+    ! ldd /bin/busybox >/dev/null 2>&1 || echo busybox-static
+    [ -e /usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1 ] || echo libc6-arm64-cross
+    [ -n "$(find /usr/lib /lib/ -maxdepth 3 -name pam_systemd.so -print -quit 2>/dev/null)" ] || echo libpam-systemd
+    python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv
+    for module in paramiko invoke asyncssh; do
+        /usr/bin/python3 -c "import importlib.util as u; exit(not u.find_spec('$module'))" 2>/dev/null || echo "python3-$module"
+    done
+}
+
+# apt_install PACKAGE...: installs packages without starting their services.
+apt_install() (
+    policy=/usr/sbin/policy-rc.d
+    if [ ! -e $policy ]; then
+        trap 'rm -f $policy' EXIT
+        printf '#!/bin/sh\nexit 101\n' >$policy && chmod 755 $policy
+    fi
+    apt-get -qq update
+    DEBIAN_FRONTEND=noninteractive apt-get -qq -y --no-install-recommends install "$@" </dev/null
+)
+
+install_packages() {
+    local missing
+    mapfile -t missing < <(missing_packages)
+    if [ ${#missing[@]} -gt 0 ] && [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
+        echo "installing ${missing[*]}"
+        apt_install "${missing[@]}"
+        mapfile -t missing < <(missing_packages)
+    fi
+    if [ ${#missing[@]} -gt 0 ]; then
+        echo "warning: some tests cannot run; as root, run: apt-get install ${missing[*]}" >&2
+    fi
+}
+
+# use_conda NAME PACKAGE...: puts conda-forge packages first in PATH. Fails without micromamba.
+# Their dependencies are left out: the system's C compiler and libraries serve instead.
+use_conda() {
+    local prefix=$tools/$1
+    shift
+    if [ ! -e "$prefix/installed" ]; then
+        command -v micromamba >/dev/null || return 1
+        rm -rf "$prefix"
+        micromamba create --quiet --yes --no-deps --prefix "$prefix" --channel conda-forge "$@" || return 1
+        touch "$prefix/installed"
+    fi
+    PATH=$prefix/bin:$PATH
+}
+
+# use_cargo_tool CRATE VERSION: an installed copy that is new enough, else conda-forge's build, else a build of the crate.
+use_cargo_tool() {
+    local found
+    PATH=$tools/crates/bin:$PATH
+    if found=$("$1" --version 2>/dev/null | awk 'NR == 1 { print $2 }') && printf '%s\n' "$2" "$found" | sort -CV; then
+        return
+    fi
+    use_conda "$1-$2" "$1=$2" || cargo install --quiet --locked --root "$tools/crates" "$1@$2"
+}
+
+# use_python_tools REQUIREMENT...: puts a virtual environment with these packages first in PATH.
+use_python_tools() {
+    [ -x "$tools/python/bin/pip" ] || python3 -m venv "$tools/python"
+    "$tools/python/bin/pip" install --quiet --disable-pip-version-check --no-compile "$@"
+    PATH=$tools/python/bin:$PATH
+}
+
+# nextest PROFILE ARGUMENT...: runs the tests that PROFILE selects in .config/nextest.toml.
+nextest() {
+    use_cargo_tool cargo-nextest 0.9.132
+    # A filter may match in another stage only; `finish` fails if it matched nowhere.
+    local if_empty=fail
+    [ ${#filters[@]} = 0 ] || if_empty=pass
+    cargo-nextest nextest run --locked --no-tests $if_empty --profile "$@" -- "${filters[@]}"
+}
