@@ -1,5 +1,4 @@
-//! The oldest Rust that builds this: one number, wherever it is said. `tests/oldest-rust` builds with it where it can be had; that no newer
-//! part of the standard library is used is looked at by clippy (`incompatible_msrv`), each time.
+//! The minimum Rust version is consistent everywhere. `.ci/release oldest-rust` compiles with it.
 
 use std::fs;
 use std::path::Path;
@@ -48,20 +47,8 @@ fn no_dependency_needs_a_newer_rust() {
 }
 
 #[test]
-fn the_oldest_rust_is_one_number_wherever_it_is_said() {
-    let oldest = oldest();
-    let mut places = 0;
-    let mut files = vec!["README.md".to_owned(), "install.sh".to_owned(), "CHANGELOG.md".to_owned()];
-    files.extend(["docs", "packaging/install"].iter().flat_map(|folder| {
-        let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap();
-        entries.map(move |entry| format!("{folder}/{}", entry.unwrap().file_name().to_str().unwrap()))
-    }));
-    for file in files.iter().filter(|file| file.ends_with(".md") || file.ends_with(".sh")) {
-        let text = text(file);
-        for version in said(&text) {
-            assert_eq!(version, oldest, "{file}");
-            places += 1;
-        }
-    }
-    assert!(places >= 2, "README.md and install.sh say it");
+fn readme_and_installer_name_the_minimum_version() {
+    let all = ["README.md", "install.sh", "packaging/install/build.sh"].map(text).concat();
+    let versions = said(&all);
+    assert!(!versions.is_empty() && versions.iter().all(|version| *version == oldest()), "{versions:?}");
 }

@@ -1,4 +1,4 @@
-//! The pages for administrators: docs/admin.md, docs/migration.md, docs/RELEASING.md. Blocks ```` ```sh ```` are typed one after another on a machine
+//! The pages for administrators: docs/admin.md, docs/migration.md, docs/internals/releasing.md. Blocks ```` ```sh ```` are typed one after another on a machine
 //! of the page's own, where peermon is not installed yet; ```` ```sh not run ```` needs more than one machine, or a release.
 
 use std::fs;
@@ -64,5 +64,5 @@ fn what_the_page_on_releases_says_can_be_typed() {
             return crate::skip::because(&format!("no {tool} here"));
         }
     }
-    check_page("RELEASING.md");
+    check_page("internals/releasing.md");
 }

@@ -31,7 +31,7 @@ fn build_for(source: &Path, what: &str, target: &str) -> Option<(TempDir, PathBu
     command.arg(what).env("CARGO_TARGET_DIR", folder.path()).env("PEERMON_BINARY", binary());
     command.env("CARGO_BUILD_TARGET", target);
     let Outcome { stdout, stderr, code } = command.output().unwrap().into();
-    if code != Some(0) && stderr.contains("is needed for that") {
+    if code != Some(0) && stderr.contains("is not installed") {
         skip::because(stderr.lines().next().unwrap_or_default());
         return None;
     }
@@ -98,14 +98,13 @@ fn the_deb_is_for_this_machine_and_has_files_where_debian_has_them() {
     assert_eq!(conffiles.lines().collect::<Vec<_>>(), expected);
 }
 
-/// As `cargo publish --dry-run` does it, but for asking the registry.
+/// The `crate` stage of .ci/release builds it.
 #[test]
-fn the_crate_has_the_program_and_its_pages_and_nothing_else_and_builds() {
+fn the_crate_has_the_program_and_its_pages_and_nothing_else() {
     let cargo = |arguments: &[&str]| -> Outcome {
-        let target = binary().ancestors().nth(2).unwrap().to_owned();
         let mut command = Command::new("cargo");
         command.current_dir(PROJECT).args(arguments).args(["--locked", "--offline", "--allow-dirty"]);
-        command.env("CARGO_TARGET_DIR", target).output().unwrap().into()
+        command.output().unwrap().into()
     };
     let listed = cargo(&["package", "--list"]);
     let top: BTreeSet<&str> = listed.stdout.lines().filter_map(|file| file.split('/').next()).collect();
@@ -125,8 +124,6 @@ fn the_crate_has_the_program_and_its_pages_and_nothing_else_and_builds() {
         "src",
     ];
     assert_eq!(top, expected.into(), "{}", listed.stderr);
-    let built = cargo(&["package"]);
-    assert!(built.code == Some(0) && built.stderr.contains("Verifying"), "{}", built.stderr);
 }
 
 #[test]

@@ -1,49 +1,29 @@
-//! Portable builds, in the Linuxes that they are for. They are built quickly here, without what makes them small.
+//! The shipped programs, run on the systems that they are built for. `.ci/release` builds them first.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::path::PathBuf;
+use std::{env, fs};
 
-use crate::command::Outcome;
-use crate::guest::{Guest, kept};
+use crate::guest::Guest;
 use crate::install_machine::check_contains;
 use crate::machine::Machine;
 use crate::skip;
 
-/// Instead of the optimiser of the whole program, which takes ten minutes each.
-const QUICK: [(&str, &str); 3] = [
-    ("CARGO_PROFILE_DIST_LTO", "off"),
-    ("CARGO_PROFILE_DIST_OPT_LEVEL", "0"),
-    ("CARGO_PROFILE_DIST_CODEGEN_UNITS", "16"),
-];
+pub const GLIBC: &str = "x86_64-unknown-linux-gnu";
+pub const MUSL: &str = "x86_64-unknown-linux-musl";
 
-/// `packaging/build WHAT` for the machines of `triple`, with this program or with a new one.
-pub fn build(what: &str, triple: &str, program: Option<&Path>) -> PathBuf {
-    // One after another: they share a folder.
-    static TURN: Mutex<()> = Mutex::new(());
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/build"));
-    command.arg(what).envs(QUICK).env("CARGO_BUILD_TARGET", triple).env("CARGO_TARGET_DIR", kept().join("portable"));
-    command.env("PEERMON_BINARY", program.unwrap_or(Path::new("")));
-    let Outcome { stdout, stderr, code } = command.output().unwrap().into();
-    assert_eq!(code, Some(0), "{stderr}");
-    PathBuf::from(stdout.trim_end())
-}
-
-/// The four of them.
-pub static GLIBC: LazyLock<PathBuf> = LazyLock::new(|| build("portable", "x86_64-unknown-linux-gnu", None));
-pub static MUSL: LazyLock<PathBuf> = LazyLock::new(|| build("portable", "x86_64-unknown-linux-musl", None));
-static ARM_GLIBC: LazyLock<PathBuf> = LazyLock::new(|| build("portable", "aarch64-unknown-linux-gnu", None));
-static ARM_MUSL: LazyLock<PathBuf> = LazyLock::new(|| build("portable", "aarch64-unknown-linux-musl", None));
-
-/// Whether the calling test is skipped, since those for x86_64 do not run here.
-pub fn is_elsewhere() -> bool {
-    let is_elsewhere = !cfg!(target_arch = "x86_64");
-    if is_elsewhere {
-        skip::because("this is no x86_64");
+/// The shipped program for `triple`. `None` means that the test is skipped.
+pub fn program(triple: &str) -> Option<PathBuf> {
+    if !cfg!(target_arch = "x86_64") {
+        skip::because("needs an x86_64 machine");
+        return None;
     }
-    is_elsewhere
+    let name = format!("peermon-{}-{}", env!("CARGO_PKG_VERSION"), triple.replace("-unknown", ""));
+    let directory = env::var_os("PEERMON_TESTS_PORTABLE").map(PathBuf::from);
+    let program = directory.map(|directory| directory.join(name)).filter(|program| program.is_file());
+    if program.is_none() {
+        skip::because(&format!(".ci/release has not built the program for {triple}"));
+    }
+    program
 }
 
 /// What somebody tries first, each with the program that is there. What `peermon doctor` says.
@@ -65,14 +45,12 @@ fn check_first_steps(guest: &Guest) -> String {
 
 #[test]
 fn the_glibc_build_runs_in_debian_11() {
-    if is_elsewhere() {
-        return;
-    }
+    let Some(program) = program(GLIBC) else { return };
     let Some(guest) = Guest::debian_11() else { return };
-    guest.bring(&GLIBC, "/usr/bin/peermon");
+    guest.bring(&program, "/usr/bin/peermon");
     assert!(!check_first_steps(&guest).contains("musl"));
     // Debian 11 has 2.31; older ones are promised.
-    let program = fs::read(&*GLIBC).unwrap();
+    let program = fs::read(program).unwrap();
     let newer = (18..60)
         .map(|minor| format!("GLIBC_2.{minor}\0"))
         .find(|version| program.windows(version.len()).any(|bytes| bytes == version.as_bytes()));
@@ -81,17 +59,16 @@ fn the_glibc_build_runs_in_debian_11() {
 
 #[test]
 fn the_musl_build_runs_where_there_is_nothing_but_busybox_and_says_what_it_lacks() {
-    if is_elsewhere() {
-        return;
-    }
+    let Some(program) = program(MUSL) else { return };
     let Some(guest) = Guest::busybox() else { return };
-    guest.bring(&MUSL, "/usr/bin/peermon");
+    guest.bring(&program, "/usr/bin/peermon");
     check_contains(&check_first_steps(&guest), &["c-library", "built with musl"]);
 }
 
 /// A daemon and a client, each in qemu. A demo starts its daemons itself, which takes a kernel that knows such programs.
 #[track_caller]
-fn check_arm(program: &Path) {
+fn check_arm(triple: &str) {
+    let Some(program) = program(triple) else { return };
     if skip::without(&["/usr/bin/qemu-aarch64-static", "/usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1"]) {
         return;
     }
@@ -109,10 +86,10 @@ fn check_arm(program: &Path) {
 
 #[test]
 fn the_glibc_build_for_aarch64_runs_in_qemu() {
-    check_arm(&ARM_GLIBC);
+    check_arm("aarch64-unknown-linux-gnu");
 }
 
 #[test]
 fn the_musl_build_for_aarch64_runs_in_qemu() {
-    check_arm(&ARM_MUSL);
+    check_arm("aarch64-unknown-linux-musl");
 }

@@ -6,8 +6,9 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::command::{Outcome, binary};
+use crate::command::Outcome;
 use crate::machine::Machine;
+use crate::portable::{self, GLIBC};
 use crate::skip;
 
 /// The project as it would be for a release.
@@ -39,7 +40,7 @@ impl ReleaseSource {
             .current_dir(self.folder.path())
             .envs(git.into_iter().flatten())
             .env("CARGO_TARGET_DIR", self.folder.path().join("target"))
-            .env("PEERMON_BINARY", binary())
+            .env_remove("PEERMON_BINARY")
             .output()
             .unwrap()
             .into()
@@ -52,7 +53,7 @@ impl ReleaseSource {
         outcome.stdout
     }
 
-    /// As docs/RELEASING.md has it; the tests have passed.
+    /// As docs/internals/releasing.md has it; the tests have passed.
     fn bump(&self, version: &str) {
         let python = version.replace("-rc.", "rc");
         self.said(&format!(
@@ -68,7 +69,7 @@ impl ReleaseSource {
     }
 
     fn note_passed(&self) {
-        self.said("git -C source rev-parse HEAD >target/ci-passed");
+        self.said("git -C source rev-parse HEAD | tee target/ci-passed >target/release-passed");
     }
 }
 
@@ -80,30 +81,42 @@ fn a_release_is_refused_until_all_places_agree_and_the_tests_have_passed() {
         assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(1), ""), "{outcome:?}");
         outcome.stderr.lines().next().unwrap_or_default().to_owned()
     };
-    assert_eq!(refusal("2"), "packaging/release: '2' is no version of a release");
-    assert!(refusal("9.0.0").contains("Cargo.toml says"), "{}", refusal("9.0.0"));
+    assert_eq!(refusal("2"), "packaging/release: invalid release version '2'");
+    assert!(refusal("9.0.0").contains("Cargo.toml has version"), "{}", refusal("9.0.0"));
     source.bump("9.0.0");
-    assert!(refusal("9.0.0").contains("the tests have not passed on this commit"));
+    assert!(refusal("9.0.0").contains(".ci/run has not passed"));
+    source.said("git -C source rev-parse HEAD >target/ci-passed");
+    assert!(refusal("9.0.0").contains(".ci/release has not passed"));
     source.note_passed();
     source.said("echo more >>source/README.md");
-    assert!(refusal("9.0.0").contains("changes that no commit has"));
+    assert!(refusal("9.0.0").contains("uncommitted changes"));
     source.said("cd source && git checkout --quiet README.md && sed -i 's/^version.*/version = \"8\"/' packaging/python/pyproject.toml");
-    assert!(refusal("9.0.0").contains("pyproject.toml says '8', not '9.0.0'"));
+    assert!(refusal("9.0.0").contains("pyproject.toml has version '8', not '9.0.0'"));
 }
 
 #[test]
 fn a_release_is_made_checked_installed_upgraded_and_taken_back() {
+    let Some(program) = portable::program(GLIBC) else { return };
     let Some(source) = ReleaseSource::new() else { return };
     let Some(machine) = Machine::of_an_administrator("ada") else { return };
     source.said("ssh-keygen -q -t ed25519 -N '' -f key && printf 'me %s\\n' \"$(cat key.pub)\" >signers");
     source.bump("9.0.0-rc.1");
     source.note_passed();
-    let folder = source.said("PEERMON_SIGNING_KEY=\"$PWD/key\" source/packaging/release 9.0.0-rc.1");
+    // Only the x86_64 package is installed here, so the other three programs are placeholders.
+    source.said("mkdir programs && touch programs/peermon-9.0.0-rc.1-x86_64-linux-musl programs/peermon-9.0.0-rc.1-aarch64-linux-musl");
+    for architecture in ["x86_64", "aarch64"] {
+        fs::copy(&program, source.folder.path().join(format!("programs/peermon-9.0.0-rc.1-{architecture}-linux-gnu")))
+            .unwrap();
+    }
+    let folder =
+        source.said("PEERMON_PROGRAMS=programs PEERMON_SIGNING_KEY=\"$PWD/key\" source/packaging/release 9.0.0-rc.1");
     let folder = folder.trim_end();
     source.said(&format!(
         "ssh-keygen -Y verify -f signers -I me -n file -s '{folder}/SHA256SUMS.sig' <'{folder}/SHA256SUMS'
          cd '{folder}' && sha256sum --check --quiet SHA256SUMS"
     ));
+    let sums = fs::read_to_string(Path::new(folder).join("SHA256SUMS")).unwrap();
+    assert!(sums.contains("peermon_9.0.0.rc.1_amd64.deb") && !sums.contains('~'), "GitHub renames a ~: {sums}");
     let notes = fs::read_to_string(Path::new(folder).join("NOTES.md")).unwrap();
     assert_eq!(notes, "## 9.0.0-rc.1 (2027-01-01)\n\nNew.\n\n");
     let named = |end: &str| {
@@ -115,7 +128,8 @@ fn a_release_is_made_checked_installed_upgraded_and_taken_back() {
     let own = format!("_{}.deb", source.said("dpkg --print-architecture").trim());
     fs::copy(&named(&own)[0], machine.path("/mnt/first.deb")).unwrap();
     source.bump("9.0.0-rc.2");
-    fs::copy(source.said("source/packaging/build deb").trim_end(), machine.path("/mnt/second.deb")).unwrap();
+    let second = source.said(&format!("PEERMON_BINARY='{}' source/packaging/build deb", program.display()));
+    fs::copy(second.trim_end(), machine.path("/mnt/second.deb")).unwrap();
     machine.said(
         "rm -f /usr/sbin/policy-rc.d; printf '#!/bin/sh\necho N 2\n' >/usr/sbin/runlevel; chmod 755 /usr/sbin/runlevel",
     );

@@ -4,7 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
+
+use tempfile::TempDir;
 
 use crate::command::Outcome;
 use crate::guest::{Guest, kept};
@@ -15,13 +16,15 @@ use crate::skip;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// What `packaging/build` makes of the program that was built already.
-static WHEEL: LazyLock<PathBuf> = LazyLock::new(|| build("wheel"));
-static DEB: LazyLock<PathBuf> = LazyLock::new(|| build("deb"));
-static ARCHIVE: LazyLock<PathBuf> = LazyLock::new(|| build("archive"));
-
-fn build(what: &str) -> PathBuf {
-    portable::build(what, "x86_64-unknown-linux-gnu", Some(&GLIBC))
+/// Packages the shipped program for `triple`. The file lasts as long as the directory.
+fn build(what: &str, triple: &str) -> Option<(TempDir, PathBuf)> {
+    let program = portable::program(triple)?;
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/build"));
+    command.arg(what).env("CARGO_BUILD_TARGET", triple).env("CARGO_TARGET_DIR", directory.path());
+    let Outcome { stdout, stderr, code } = command.env("PEERMON_BINARY", program).output().unwrap().into();
+    assert_eq!(code, Some(0), "{stderr}");
+    Some((directory, stdout.trim_end().into()))
 }
 
 /// Runs a command, and returns what it prints.
@@ -41,16 +44,19 @@ fn python_in(folder: &Path) -> PathBuf {
 
 #[test]
 fn pip_installs_the_program_by_all_its_names_with_its_library_and_pages() {
-    if portable::is_elsewhere() {
-        return;
-    }
+    let Some((_directory, wheel)) = build("wheel", GLIBC) else { return };
     let folder = tempfile::tempdir().unwrap();
     let bin = python_in(folder.path());
-    said(bin.join("pip"), &["install", "--quiet", "--no-index", WHEEL.to_str().unwrap()]);
+    said(bin.join("pip"), &["install", "--quiet", "--no-index", wheel.to_str().unwrap()]);
     assert_eq!(said(bin.join("peermon"), &["--version"]), format!("peermon {VERSION}\n"));
     assert_eq!(said(bin.join("peermon"), &["completions", "bash"]).matches("\ncomplete ").count(), 3);
-    for (name, about) in [("smarterSSH", "Log in to the best host"), ("autoMPIgen", "Write an MPI host file")] {
-        check_contains(&said(bin.join(name), &["--help"]), &[about]);
+    for (name, command) in [("smarterSSH", "ssh"), ("autoMPIgen", "mpigen")] {
+        let help = said(bin.join("peermon"), &[command, "--help"]);
+        assert_eq!(said(bin.join(name), &["--help"]), help);
+        // A link to the launcher alone, with no peermon next to it.
+        let link = folder.path().join(name);
+        std::os::unix::fs::symlink(bin.join(name), &link).unwrap();
+        assert_eq!(said(link, &["--help"]), help);
     }
     // Also where nobody has activated that environment.
     let program = said(bin.join("python"), &["-c", "import peermonlib; print(peermonlib._program(), end='')"]);
@@ -65,47 +71,48 @@ const AUDITWHEEL: &str = "auditwheel==6.8.2";
 
 #[test]
 fn wheels_are_for_the_systems_that_they_name() {
-    if portable::is_elsewhere() {
-        return;
-    }
+    let Some((_directory, wheel)) = build("wheel", GLIBC) else { return };
     let tools = kept().join("auditwheel");
     if !tools.join("bin/auditwheel").exists() {
         said(python_in(&tools).join("pip"), &["install", "--quiet", AUDITWHEEL]);
     }
-    assert!(WHEEL.to_str().unwrap().ends_with("-py3-none-manylinux2014_x86_64.whl"), "{}", WHEEL.display());
-    let shown = said(tools.join("bin/auditwheel"), &["show", WHEEL.to_str().unwrap()]);
+    assert!(wheel.to_str().unwrap().ends_with("-py3-none-manylinux2014_x86_64.whl"), "{}", wheel.display());
+    let shown = said(tools.join("bin/auditwheel"), &["show", wheel.to_str().unwrap()]);
     check_contains(&shown.replace('\n', " "), &["manylinux_2_17_x86_64"]);
-    let musl = portable::build("wheel", "x86_64-unknown-linux-musl", Some(&MUSL));
+}
+
+#[test]
+fn musl_wheel_has_a_musl_tag() {
+    let Some((_directory, musl)) = build("wheel", MUSL) else { return };
     assert!(musl.to_str().unwrap().ends_with("-py3-none-musllinux_1_1_x86_64.whl"), "{}", musl.display());
 }
 
 #[test]
 fn the_package_of_the_portable_build_is_for_debian_11_and_for_this_one() {
-    if portable::is_elsewhere() || skip::without(&["/usr/bin/dpkg-deb"]) {
+    if skip::without(&["/usr/bin/dpkg-deb"]) {
         return;
     }
+    let Some((_directory, deb)) = build("deb", GLIBC) else { return };
     let Some(guest) = Guest::debian_11() else { return };
-    guest.bring(&DEB, "/root/peermon.deb");
+    guest.bring(&deb, "/root/peermon.deb");
     guest.said("dpkg --install /root/peermon.deb 2>&1");
     assert_eq!(guest.said("peermon --version"), format!("peermon {VERSION}\n"));
     assert_eq!(guest.said("stat -c %U:%G:%a /etc/peermon/gossip.key"), "root:peermon:640\n");
     let Some(machine) = Machine::of_an_administrator("ada") else { return };
-    fs::copy(&*DEB, machine.path("/mnt/peermon.deb")).unwrap();
+    fs::copy(&deb, machine.path("/mnt/peermon.deb")).unwrap();
     machine.said("dpkg --no-triggers --install /mnt/peermon.deb 2>&1");
     assert_eq!(machine.said("peermon --version"), format!("peermon {VERSION}\n"));
 }
 
 #[test]
 fn the_archive_runs_from_where_it_lies_and_installs_itself_without_rust() {
-    if portable::is_elsewhere() {
-        return;
-    }
+    let Some((_directory, archive)) = build("archive", GLIBC) else { return };
     let Some(machine) = Machine::of_an_administrator("ada") else { return };
-    fs::copy(&*ARCHIVE, machine.path("/mnt/peermon.tar.gz")).unwrap();
+    fs::copy(&archive, machine.path("/mnt/peermon.tar.gz")).unwrap();
     machine.said("rm /mnt/peermon && mkdir /mnt/new && tar -C /mnt/new -xzf /mnt/peermon.tar.gz");
     let folder = format!("/mnt/new/peermon-{VERSION}-x86_64-linux-gnu");
     assert_eq!(machine.said(&format!("{folder}/bin/peermon --version")), format!("peermon {VERSION}\n"));
-    check_contains(&machine.said(&format!("{folder}/bin/smarterSSH --help")), &["Log in to the best host"]);
+    check_contains(&machine.said(&format!("{folder}/bin/smarterSSH --help")), &["Usage: smarterSSH"]);
     for file in ["INSTALL", "completions/_peermon", "packaging/man/peermon.1", "docs/admin.md"] {
         assert!(machine.path(&folder).join(file).is_file(), "{file}");
     }
@@ -146,9 +153,11 @@ fn check_role(file: &Path) {
 
 #[test]
 fn ansibles_role_installs_the_package_or_the_archive_with_key_and_machines_and_changes_nothing_twice() {
-    if portable::is_elsewhere() || skip::without(&["/usr/bin/ansible-playbook", "/usr/bin/dpkg-deb"]) {
+    if skip::without(&["/usr/bin/ansible-playbook", "/usr/bin/dpkg-deb"]) {
         return;
     }
-    check_role(&DEB);
-    check_role(&ARCHIVE);
+    let Some((_directory, deb)) = build("deb", GLIBC) else { return };
+    let Some((_directory, archive)) = build("archive", GLIBC) else { return };
+    check_role(&deb);
+    check_role(&archive);
 }

@@ -6,14 +6,23 @@ use super::village::{Homes, Village};
 use crate::portable::{self, GLIBC, MUSL};
 
 #[test]
-fn hosts_with_an_older_c_library_or_another_get_a_portable_build_and_for_others_it_is_said_which_to_build() {
-    if portable::is_elsewhere() {
-        return;
-    }
+fn old_glibc_host_gets_the_portable_build() {
+    check_deployment(GLIBC, &[("getconf", "echo glibc 2.17")]);
+}
+
+#[test]
+fn musl_host_gets_the_static_build() {
+    check_deployment(MUSL, &[("getconf", "exit 1"), ("ldd", "echo \"musl libc (x86_64)\" >&2; exit 1")]);
+}
+
+/// node1 is like the desk, node2 and node3 need the program for `triple`, and there is no program for node4.
+fn check_deployment(triple: &str, stand_ins: &[(&str, &str)]) {
+    let Some(portable) = portable::program(triple) else { return };
     let Some(village) = Village::new(4, Homes::Separate) else { return };
-    for program in [&*GLIBC, &*MUSL] {
-        fs::copy(program, village.desk.path("/mnt").join(program.file_name().unwrap())).unwrap();
-    }
+    fs::copy(&portable, village.desk.path("/mnt").join(portable.file_name().unwrap())).unwrap();
+    // The desk needs a native build: a portable one would send itself.
+    fs::copy(env!("CARGO_BIN_EXE_peermon"), village.desk.path("/mnt/peermon")).unwrap();
+    village.desk.said("strip /mnt/peermon");
     let answers = |host: usize, program: &str, lines: &str| {
         let file = format!("/tmp/{program}");
         village.did_on(
@@ -23,9 +32,10 @@ fn hosts_with_an_older_c_library_or_another_get_a_portable_build_and_for_others_
             ),
         );
     };
-    answers(2, "getconf", "echo glibc 2.17");
-    answers(3, "getconf", "exit 1");
-    answers(3, "ldd", "echo \"musl libc (x86_64)\" >&2; exit 1");
+    for (program, lines) in stand_ins {
+        answers(2, program, lines);
+        answers(3, program, lines);
+    }
     answers(4, "uname", "echo Linux aarch64");
     let up = village.types("ada", "peermon net up node1 node2 node3 node4");
     assert_eq!(up.code, Some(5), "{up:?}");
@@ -35,7 +45,7 @@ fn hosts_with_an_older_c_library_or_another_get_a_portable_build_and_for_others_
         "{}",
         up.stderr
     );
-    let got = [(1, village.desk.path("/mnt/peermon")), (2, GLIBC.clone()), (3, MUSL.clone())];
+    let got = [(1, village.desk.path("/mnt/peermon")), (2, portable.clone()), (3, portable)];
     for (host, program) in got {
         let there = village.did_on(host, "sha256sum </home/ada/.local/share/peermon/net/bin/peermon");
         let sent = village.desk.said(&format!("sha256sum </mnt/{}", program.file_name().unwrap().to_str().unwrap()));
