@@ -16,6 +16,7 @@ mod crashes;
 mod dice;
 mod faults;
 mod forged;
+mod fuzz;
 mod invented;
 mod joining;
 mod mixed;
