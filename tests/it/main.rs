@@ -6,10 +6,12 @@
     reason = "tests stand outside: they start daemons, wait for them, and say what they skipped"
 )]
 
+mod ci_stages;
 mod client;
 mod command_line;
 mod completion_files;
 mod doctor;
+mod end_to_end;
 mod feeds;
 mod first_network;
 mod fuzz;

@@ -334,7 +334,7 @@ fn a_pipe_is_written_straight() {
 fn what_the_shell_has_opened_is_written_straight() {
     let place = Place::new();
     let daemon = FakeDaemon::knowing(lab());
-    let mpigen = format!("{} mpigen --socket {}", binary().display(), daemon.socket().display());
+    let mpigen = format!("{} mpigen -I --socket {}", binary().display(), daemon.socket().display());
     let line = by_address("node1\n");
     for (script, expected) in [
         ("MPIGEN /dev/stdout", line.clone()),
@@ -342,8 +342,8 @@ fn what_the_shell_has_opened_is_written_straight() {
         ("MPIGEN /dev/fd/1 | cat", line.clone()),
         ("MPIGEN >(cat >seen); for try in {1..500}; do [ -s seen ] && break; sleep 0.01; done; cat seen", line.clone()),
         ("MPIGEN /dev/fd/3 3>seen; cat seen", line.clone()),
-        // Warnings go there too: of a name service that is slow today.
-        ("MPIGEN /dev/stderr 2>&1 | grep -v ^peermon", line.clone()),
+        // With -I no name is resolved, so a slow resolver adds no warning.
+        ("MPIGEN /dev/stderr 2>&1", line.clone()),
         ("{ echo before; MPIGEN /dev/stdout; echo after; } >seen; cat seen", format!("before\n{line}after\n")),
         ("ln -s /dev/stdout link; MPIGEN link >seen; cat seen; readlink link", format!("{line}/dev/stdout\n")),
         ("script -qec 'MPIGEN /dev/stdout' /dev/null </dev/null | tr -d '\\r'", line.clone()),

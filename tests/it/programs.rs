@@ -8,12 +8,8 @@ use std::time::{Duration, Instant};
 use nix::unistd::geteuid;
 use peermon::facts::{OwnFact, OwnValue};
 use peermon::sense::programs::{FactProgram, ProgramError, list};
-use tempfile::TempDir;
 
-/// Where nobody else can write: not in /tmp.
-fn folder() -> TempDir {
-    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
-}
+use crate::support::trusted;
 
 fn write(folder: &Path, name: &str, text: &str) -> PathBuf {
     let path = folder.join(name);
@@ -28,7 +24,7 @@ fn run(path: &Path) -> Result<Vec<OwnFact>, ProgramError> {
 
 #[test]
 fn what_a_program_prints_is_known_and_nothing_of_ours_reaches_it() {
-    let folder = folder();
+    let Some(folder) = trusted::directory() else { return };
     let path = write(
         folder.path(),
         "a",
@@ -44,7 +40,7 @@ fn what_a_program_prints_is_known_and_nothing_of_ours_reaches_it() {
 
 #[test]
 fn a_program_that_others_could_have_written_does_not_run() {
-    let folder = folder();
+    let Some(folder) = trusted::directory() else { return };
     let ran = folder.path().join("ran");
     let path = write(folder.path(), "a", &format!("touch {}; echo a=1", ran.display()));
     for (changed, mode) in [(&path, 0o757), (&path, 0o775), (&folder.path().to_owned(), 0o777)] {
@@ -67,7 +63,7 @@ fn a_program_that_others_could_have_written_does_not_run() {
 
 #[test]
 fn a_program_that_hangs_ends_after_five_seconds_with_all_that_it_started() {
-    let folder = folder();
+    let Some(folder) = trusted::directory() else { return };
     let alive = folder.path().join("alive");
     let path = write(folder.path(), "a", &format!("(sleep 7; touch {}) & sleep 60", alive.display()));
     let begin = Instant::now();
@@ -79,7 +75,7 @@ fn a_program_that_hangs_ends_after_five_seconds_with_all_that_it_started() {
 
 #[test]
 fn what_fails_or_says_no_facts_is_an_error_and_says_which_line() {
-    let folder = folder();
+    let Some(folder) = trusted::directory() else { return };
     assert!(matches!(run(&write(folder.path(), "a", "echo a=1; exit 3")), Err(ProgramError::Failed(_))));
     let mixed = write(folder.path(), "b", "echo a=1; echo 'Hello world'; echo b=2");
     let output = FactProgram::open(&mixed, geteuid().as_raw()).unwrap().run().unwrap();
@@ -89,7 +85,7 @@ fn what_fails_or_says_no_facts_is_an_error_and_says_which_line() {
 
 #[test]
 fn only_files_that_can_be_run_are_programs_and_they_say_how_often() {
-    let folder = folder();
+    let Some(folder) = trusted::directory() else { return };
     fs::write(folder.path().join("README"), "nothing").unwrap();
     let often = write(folder.path(), "b", "# every: 10s\necho a=1");
     let too_often = write(folder.path(), "a", "# every: 1s\necho a=1");
@@ -101,14 +97,14 @@ fn only_files_that_can_be_run_are_programs_and_they_say_how_often() {
 
 #[test]
 fn backup_copies_do_not_run() {
-    let folder = folder();
+    let Some(folder) = trusted::directory() else { return };
     let paths = ["a.sh", "a.sh~", "a.dpkg-old", "a.rpmsave", "#a#"].map(|name| write(folder.path(), name, ""));
     assert_eq!(list(folder.path()), paths[..1]);
 }
 
 #[test]
 fn interval_takes_units_and_warns_if_invalid() {
-    let folder = folder();
+    let Some(folder) = trusted::directory() else { return };
     for (text, seconds, warns) in [("10m", 600, false), ("2H", 7_200, false), ("often", 60, true)] {
         let path = write(folder.path(), "a", &format!("# every: {text}"));
         let program = FactProgram::open(&path, geteuid().as_raw()).unwrap();

@@ -8,3 +8,4 @@ pub mod nvml;
 pub mod python;
 pub mod rows;
 pub mod skip;
+pub mod trusted;

@@ -7,8 +7,10 @@ use std::thread;
 /// Set to 1 where every test must run, as in CI: there a skip is a failure.
 const REQUIRED: &str = "PEERMON_TESTS_REQUIRED";
 
-/// Says that the calling test is skipped, on the real stderr (the test runner holds back what `eprintln` writes), in the form
-/// that tests/run counts.
+/// Names the file in which .ci/stages.sh counts skipped tests.
+const LOG: &str = "PEERMON_TESTS_SKIP_LOG";
+
+/// Reports the calling test as skipped. Writes to the real stderr, because the test runner captures `eprintln`.
 ///
 /// # Panics
 /// Where `PEERMON_TESTS_REQUIRED=1` is set.
@@ -18,6 +20,10 @@ pub fn because(reason: &str) {
     // One write, so that lines of tests that run side by side don't mix.
     let line = format!("\nskipped: {name}: {reason}\n");
     std::io::stderr().write_all(line.as_bytes()).expect("stderr takes a line");
+    if let Some(path) = std::env::var_os(LOG) {
+        let mut log = std::fs::File::options().append(true).open(path).expect("the skip log opens");
+        log.write_all(format!("{name}: {}\n", reason.replace('\n', " ")).as_bytes()).expect("the skip log is writable");
+    }
 }
 
 /// Whether the calling test is skipped since only root does this: `if skip::without_root("boots a container") { return; }`.
@@ -66,6 +72,7 @@ mod tests {
         Command::new(std::env::current_exe().unwrap())
             .args(["--exact", NAME])
             .env(PROBE, "1")
+            .env_remove(super::LOG)
             .env(super::REQUIRED, required)
             .output()
             .unwrap()

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
+
+use nix::fcntl::{Flock, FlockArg};
 
 use crate::command::Outcome;
 use crate::machine::Machine;
@@ -25,20 +26,17 @@ pub struct Guest {
 impl Guest {
     /// Debian 11: glibc 2.31. `None`: the test is skipped.
     pub fn debian_11() -> Option<Self> {
-        static FILES: LazyLock<Option<PathBuf>> = LazyLock::new(|| debian("bullseye"));
         if skip::without_root("enters another Linux") || skip::without(&["/usr/sbin/debootstrap"]) {
             return None;
         }
-        let Some(files) = FILES.as_deref() else {
+        let Some(files) = debian("bullseye") else {
             skip::because("debootstrap brings no Debian here");
             return None;
         };
-        let files = files.to_str().unwrap();
-        // As a machine that has been started.
-        let changeable = format!(
-            "mkdir -p /mnt/upper /mnt/work {ROOT} && mount -t overlay -o 'lowerdir={files},upperdir=/mnt/upper,workdir=/mnt/work' overlay {ROOT}"
-        );
-        Self::with(&changeable)
+        // Copied from outside, because the machine's own /tmp, /run or /mnt may hide the target directory.
+        let machine = Machine::new("ada")?;
+        assert!(Command::new("cp").arg("-a").arg(files).arg(machine.path(ROOT)).status().unwrap().success());
+        Some(Self::with(machine, ""))
     }
 
     /// No C library at all, and busybox for whatever there has to be.
@@ -51,17 +49,16 @@ impl Guest {
              cp /usr/bin/busybox {ROOT}/bin/ && chroot {ROOT} /bin/busybox --install -s /bin
              echo 'root:x:0:0::/root:/bin/sh' >{ROOT}/etc/passwd; echo 'root:x:0:' >{ROOT}/etc/group"
         );
-        Self::with(&lines)
+        Some(Self::with(Machine::new("ada")?, &lines))
     }
 
-    fn with(files: &str) -> Option<Self> {
-        let machine = Machine::new("ada")?;
+    fn with(machine: Machine, files: &str) -> Self {
         machine.said(&format!(
             "set -e\n{files}
              mount --rbind /dev {ROOT}/dev && mount --bind /proc {ROOT}/proc
              mount -t tmpfs tmpfs {ROOT}/tmp && mount -t tmpfs tmpfs {ROOT}/run"
         ));
-        Some(Self { machine })
+        Self { machine }
     }
 
     /// Puts a program there, by this name.
@@ -86,6 +83,8 @@ impl Guest {
 
 /// The files of a Debian, made once.
 fn debian(suite: &str) -> Option<PathBuf> {
+    let _lock =
+        Flock::lock(fs::File::create(kept().join("debootstrap.lock")).unwrap(), FlockArg::LockExclusive).unwrap();
     let (files, new) = (kept().join(suite), kept().join(format!("{suite}.{}", std::process::id())));
     // Older ones move to the second, sooner or later.
     for mirror in ["http://deb.debian.org/debian", "http://archive.debian.org/debian"] {

@@ -34,6 +34,7 @@ const DEMO_MAX: Duration = Duration::from_secs(60);
 /// What makes the machine: its name, this project and the executable are given.
 const SET_UP: &str = r#"
 set -e
+umask 022
 hostname "$1"
 ip link set lo up
 # A network with nobody in it: a daemon tells nothing, and offers not even itself, before its host has an address.
@@ -41,17 +42,20 @@ ip link add lan0 type veth peer name lan1
 ip link set lan1 up
 ip link set lan0 up
 ip address add 10.9.8.7/24 dev lan0
+# Opened first, because the source tree may be below /mnt.
+cd "$2"
+exec 3<"$3"
 mount -t tmpfs tmpfs /mnt
 for folder in $4; do
     mkdir -p "/mnt/own$folder/upper" "/mnt/own$folder/work"
     mount -t overlay -o "lowerdir=$folder,upperdir=/mnt/own$folder/upper,workdir=/mnt/own$folder/work" overlay "$folder"
 done
 mkdir "/mnt/home of ada" "/mnt/the source" /mnt/stand-ins
-cd "$2"
 for part in install.sh packaging completions docs Cargo.toml *.md LICENSE-* THIRD-PARTY-NOTICES; do
     [ ! -e "$part" ] || cp -R "$part" "/mnt/the source/"
 done
-cp "$3" /mnt/peermon
+cat <&3 >/mnt/peermon
+chmod 755 /mnt/peermon
 mount -t tmpfs -o mode=1777 tmpfs /tmp
 mount -t tmpfs tmpfs /run
 echo ready

@@ -83,7 +83,7 @@ c = types.SimpleNamespace(JupyterHub=types.SimpleNamespace())
 fn the_spawner_of_jupyterhub_chooses_a_host_that_is_offered() {
     let Some(lab) = Lab::new() else { return };
     let block = recipes().into_iter().find(|block| block.kind == "python").unwrap().lines.join("\n");
-    let library = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/python");
+    let library = Path::new(crate::machine::SOURCE).join("packaging/python");
     let chosen = lab.said(&format!(
         "/usr/bin/python3 - '{}' <<'END'\n{HUB}{block}\nprint(c.JupyterHub.spawner_class().choose_remote_host())\nEND",
         library.display()

@@ -21,9 +21,8 @@ struct Workstation {
 }
 
 impl Workstation {
-    fn start() -> Self {
-        // Nobody else can write there, as programs in facts.d want it.
-        let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    fn start() -> Option<Self> {
+        let folder = crate::support::trusted::directory()?;
         let at = |name: &str| folder.path().join(name);
         for made in ["proc/driver/nvidia", "config/peermon/facts.d", "run"] {
             fs::create_dir_all(at(made)).unwrap();
@@ -34,7 +33,7 @@ impl Workstation {
         fs::write(&program, "#!/bin/sh\necho licences=12\n").unwrap();
         fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
         let daemon = Self::spawn(&folder);
-        Self { folder, daemon }
+        Some(Self { folder, daemon })
     }
 
     fn spawn(folder: &TempDir) -> Child {
@@ -108,7 +107,7 @@ fn free_port() -> u16 {
 
 #[test]
 fn a_driver_that_hangs_is_said_and_holds_up_nobody_and_all_ends_with_the_daemon() {
-    let mut machine = Workstation::start();
+    let Some(mut machine) = Workstation::start() else { return };
     machine.wait_until("all is told", Duration::from_secs(20), |told| {
         told["gpus_free"] == 1 && told["gpu_model"] == "A100" && told["facts"]["licences"] == 12.0
     });
@@ -132,7 +131,7 @@ fn a_driver_that_hangs_is_said_and_holds_up_nobody_and_all_ends_with_the_daemon(
 
 #[test]
 fn a_drained_host_stays_so_when_its_daemon_is_started_again_until_somebody_undoes_it() {
-    let mut machine = Workstation::start();
+    let Some(mut machine) = Workstation::start() else { return };
     let says = |told: &Value, reason: &str| told["drained"] == !reason.is_empty() && told["drain_reason"] == reason;
     let soon = Duration::from_secs(20);
     machine.wait_until("it runs", soon, |told| says(told, ""));
@@ -153,7 +152,7 @@ fn a_drained_host_stays_so_when_its_daemon_is_started_again_until_somebody_undoe
 
 #[test]
 fn silence_of_a_check_is_no_failure_and_three_failures_in_a_row_drain_a_host() {
-    let machine = Workstation::start();
+    let Some(machine) = Workstation::start() else { return };
     let at = |name: &str| machine.folder.path().join(name);
     let folder = at("config/peermon/checks.d");
     fs::create_dir(&folder).unwrap();

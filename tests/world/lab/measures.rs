@@ -2,7 +2,6 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
@@ -42,10 +41,20 @@ fn a_host_tells_what_its_kernel_shows() {
             let shown = (number_in("/proc/loadavg", "") * 100.0).round();
             if f64::from(told) == shown { Ok(()) } else { Err(format!("{told} and {shown}")) }
         });
-        // A machine without any limit has all it has.
-        if !Path::new("/sys/fs/cgroup/memory.max").exists() && !Path::new("/sys/fs/cgroup/memory").exists() {
-            assert_eq!(total, (number_in("/proc/meminfo", "MemTotal:") / 1024.0).floor());
-        }
+    });
+}
+
+#[test]
+fn without_cgroup_limits_all_memory_is_reported() {
+    in_a_lab(|| {
+        let mut lab = Lab::new(1);
+        let empty = lab[0].folder.join("no-cgroups");
+        fs::create_dir(&empty).unwrap();
+        lab[0].take("--proc-root");
+        lab[0].mount(&empty, "/sys/fs/cgroup");
+        lab.settle();
+        let total = lab[0].view_of("host-1").unwrap().memory_total_mib.unwrap();
+        assert_eq!(f64::from(total), (number_in("/proc/meminfo", "MemTotal:") / 1024.0).floor());
     });
 }
 
