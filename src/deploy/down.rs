@@ -1,4 +1,4 @@
-//! `peermon net down`: ends the daemons, and takes away what they leave.
+//! `peermon net down`: stops the daemons and removes their runtime files.
 
 use super::fleet::{ASK_MAX, SshOptions, ask_all, complain, failures, not_all};
 use super::protocol::{AgentAnswer, AgentRequest};
@@ -8,7 +8,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::ssh_hosts::SshHost;
 
-/// Ends the daemons of the network, or those of some hosts, which are no longer in it then.
+/// Stops all daemons or, if `only` is not empty, stops those hosts and removes them from the network.
 pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let folder = NetFolder::of_user()?;
     if folder.network()?.hosts.is_empty() && only.is_empty() {
@@ -16,7 +16,7 @@ pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Con
         return Ok(Exit::Done);
     }
     let turn = folder.take_turn()?;
-    // Whoever had the turn before may have changed it.
+    // Reload: the previous lock holder may have changed it.
     let mut network = folder.network()?;
     let reach = ssh.transport(&network);
     let named = only.iter().map(|host| network.meant(&host.clone().or_as(ssh.user.as_deref())));
@@ -52,7 +52,7 @@ pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Con
         return Err(failure);
     }
     if purge {
-        // Only now: hosts may share the program, and it ends the daemons.
+        // Purge last: hosts may share the executable, which is needed to stop the daemons.
         let asked = ask_all(&hosts, &RemoteRequest::new(&AgentRequest::Purge, ASK_MAX), &reach, "tidying", console)?;
         let failed = failures(&asked);
         if let Some(failure) = not_all(&failed, hosts.len(), "the same command again; the daemons are down") {

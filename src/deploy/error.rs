@@ -1,4 +1,4 @@
-//! Why a host did not do what it was asked, and what to do about it.
+//! Per-host deployment errors and their hints.
 
 use std::io;
 use std::time::Duration;
@@ -7,32 +7,32 @@ use super::remote::FIRST_LINE;
 use crate::config::ssh_hosts::SshHost;
 use crate::render::excerpt;
 
-/// Most letters that are told of a host's own words, beside ours: together they fit [`crate::render::OTHERS_LINE_MAX`].
+/// Longest quotation of remote output, so that the whole message fits [`crate::render::OTHERS_LINE_MAX`].
 pub(crate) const WORDS_MAX: usize = 160;
 
-/// Why a host did not do what it was asked.
+/// Why a request to a host failed.
 #[derive(Debug)]
 pub(crate) enum Trouble {
-    /// There is no such program, or it may not be run.
+    /// The local ssh client could not be started.
     NotRun { program: String, error: io::Error },
-    /// ssh did not get there; all that it said.
+    /// ssh could not connect or log in. Holds its stderr.
     Ssh(String),
-    /// Nothing came back for so long.
+    /// The session timed out.
     Silent(Duration),
-    /// ssh got there, and sh does not do what it is told; all that was said on stderr.
+    /// The remote sh did not complete the script. Holds its stderr.
     Shell(String),
-    /// ssh got there, and something else runs than the sh that was asked for; all that was said on stderr.
+    /// Another program ran instead of sh. Holds its output.
     Replaced(String),
-    /// This program does not run there: another kind of processor, kernel or C library. `build` is the triple of one that would.
+    /// No executable matches the host's architecture, kernel or C library. `build` is the target triple that would.
     System { there: String, here: String, build: Option<String> },
-    /// The host says why; `kind` is its word for it.
+    /// The bootstrap script or the agent reported an error.
     Failed { kind: String, words: Vec<String> },
-    /// What it says makes no sense.
+    /// The reply was missing or malformed.
     Odd(&'static str),
 }
 
-/// ssh's words, and what to do about them. The first that fits counts; `<host>` is the host,
-/// `<destination>` has its user too; no name has a `<` in it.
+/// Hints by fragment of ssh's output; the first match wins. `<host>` expands to the host name and `<destination>` to
+/// `[user@]host`. Names cannot contain `<`.
 const SSH_HINTS: &[(&str, &str)] = &[
     (
         "IDENTIFICATION HAS CHANGED",
@@ -49,7 +49,7 @@ const SSH_HINTS: &[(&str, &str)] = &[
     ("Could not resolve hostname", "is the name right? getent hosts <host>; ~/.ssh/config can say where it is"),
     ("Connection refused", "does sshd run there, and at that port? --ssh-arg -p --ssh-arg 2222 says another one"),
     ("timed out", "is it on, and does no firewall hold ssh up? ping <host>"),
-    // Not overridden for all: an ssh before 7.6 knows no RemoteCommand, and refuses it.
+    // Not overridden by default, because OpenSSH before 7.6 rejects the option.
     (
         "Cannot execute command-line and remote command",
         "your ~/.ssh/config has a RemoteCommand for it: --ssh-arg -o --ssh-arg RemoteCommand=none leaves it out",
@@ -58,7 +58,7 @@ const SSH_HINTS: &[(&str, &str)] = &[
     ("Network is unreachable", "is this machine in the network? ip route"),
 ];
 
-/// Words of the host's system, and what to do about them.
+/// Hints by fragment of a remote file system error.
 const SYSTEM_HINTS: &[(&str, &str)] = &[
     ("No space left", "make room in your home there: ssh <destination> df -h '~'"),
     ("quota", "make room in your home there: ssh <destination> quota -s"),
@@ -67,13 +67,13 @@ const SYSTEM_HINTS: &[(&str, &str)] = &[
     ("No such file", "does the home exist there? ssh <destination> ls -ld '~'"),
 ];
 
-/// Part of what nologin(8) says.
+/// Part of the message of nologin(8).
 const NO_LOGIN: &str = "account is currently not available";
 
-/// Where something took the place of the sh that was asked for.
+/// The hint for [`Trouble::Replaced`].
 const REPLACED_HINT: &str = "ssh <destination> echo there must print there: put exec, exit and set -e in ~/.bashrc (~/.zshenv, ~/.cshrc) behind [ -t 0 ]; a forced command (authorized_keys, ForceCommand) has to go";
 
-/// What login shells say where there is no sh.
+/// The errors that login shells print if sh is missing.
 const NO_SH: [&str; 5] =
     ["sh: command not found", "sh: Command not found", "sh: not found", "sh: No such file", "Unknown command: sh"];
 
@@ -82,20 +82,20 @@ fn hint_of(table: &[(&str, &'static str)], words: &str) -> Option<&'static str> 
     table.iter().find(|(part, _)| words.contains(&part.to_lowercase())).map(|(_, hint)| *hint)
 }
 
-/// The last line that says something.
+/// The last non-empty line.
 fn last_line(words: &str) -> String {
     excerpt(words.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("nothing was said"), WORDS_MAX)
 }
 
 impl Trouble {
-    /// Where sh did not say that it had begun; all that was said instead.
+    /// Classifies the output of a session in which sh never started.
     pub fn of_another_shell(words: String) -> Self {
-        // zsh in sh's place does not know the first line of what is sent.
+        // If zsh replaced sh, its "zsh: command not found" refers to the script's first line.
         let lacks_sh = !words.contains(FIRST_LINE) && NO_SH.iter().any(|said| words.contains(said));
         if lacks_sh || words.contains(NO_LOGIN) { Self::Shell(words) } else { Self::Replaced(words) }
     }
 
-    /// Whether ssh did not get there.
+    /// Whether ssh failed to reach the host.
     pub fn is_unreached(&self) -> bool {
         match self {
             Self::Ssh(_) | Self::Silent(_) => true,
@@ -108,7 +108,7 @@ impl Trouble {
         }
     }
 
-    /// Whether it has nothing to do with the host: ssh itself cannot be run.
+    /// Whether the error is local and therefore affects every host.
     pub fn is_everywhere(&self) -> bool {
         match self {
             Self::NotRun { .. } => true,
@@ -122,7 +122,7 @@ impl Trouble {
         }
     }
 
-    /// In one line; ssh's own last one where ssh failed.
+    /// A one-line description. For ssh failures, this is ssh's last line.
     pub fn what(&self) -> String {
         match self {
             Self::NotRun { program, error } => format!("cannot run {program} ({error})"),
@@ -153,10 +153,10 @@ impl Trouble {
         }
     }
 
-    /// What to do about it.
+    /// The suggested next step.
     pub fn hint(&self, host: &SshHost) -> String {
         let destination = host.to_string();
-        // As a shell takes it.
+        // Quote DOMAIN\user for the shell.
         let destination = if destination.contains('\\') { format!("'{destination}'") } else { destination };
         let fitted = |hint: &str| hint.replace("<destination>", &destination).replace("<host>", &host.host());
         let by_hand = "what does it say by itself? ssh -o BatchMode=yes <destination> true";
@@ -164,7 +164,7 @@ impl Trouble {
             Self::NotRun { .. } => "install the OpenSSH client; PEERMON_SSH names another program",
             Self::Ssh(words) => hint_of(SSH_HINTS, words).unwrap_or(by_hand),
             Self::Silent(_) | Self::Odd(_) => "is it out of memory, or its disk stuck? ssh <destination> uptime",
-            // As where nothing of what is sent arrives.
+            // Typically, the script never arrived.
             Self::Shell(words) if words.trim().is_empty() => {
                 "are StdinNull and ForkAfterAuthentication off for it (ssh -G <destination>)? does a login file there read what is sent (read, cat, ssh without -n)? and a POSIX sh and dd are needed there"
             }

@@ -12,13 +12,13 @@ use crate::cli::exit::{Exit, Failure};
 use crate::config::ssh_hosts::SshHost;
 use crate::config::values::Count;
 
-/// Sessions at a time where nothing is said: two cores do so many key exchanges in a second.
+/// Default number of concurrent sessions: about one second of key exchanges on two cores.
 const JOBS: usize = 16;
 
-/// Most of them: each is a process and two pipes.
+/// Upper limit on concurrent sessions; each needs a process and its pipes.
 const JOBS_MAX: usize = 128;
 
-/// Longest session that only asks. A host that swaps takes its time.
+/// Timeout for a session that copies nothing. It allows for a host that is swapping.
 pub(super) const ASK_MAX: Duration = Duration::from_secs(40);
 
 /// The ssh options of one invocation.
@@ -42,7 +42,7 @@ impl SshOptions {
     }
 }
 
-/// The network that was brought up; a failure where there is none.
+/// Loads the saved network, which must exist.
 pub(super) fn existing(folder: &NetFolder) -> Result<SavedNetwork, Failure> {
     let network = folder.network()?;
     if network.hosts.is_empty() {
@@ -51,10 +51,10 @@ pub(super) fn existing(folder: &NetFolder) -> Result<SavedNetwork, Failure> {
     Ok(network)
 }
 
-/// A host that was asked, and what came of it.
+/// A host and the result of its request.
 type HostOutcome<'a> = (&'a SshHost, Result<RemoteReply, Trouble>);
 
-/// Asks all of `hosts` the same. `what` is done, as a person sees it. A failure where ssh cannot be run: then it is none of a host.
+/// Sends `request` to all `hosts`; `what` labels the progress line. Fails as a whole only if ssh cannot be started.
 pub(super) fn ask_all<'a>(
     hosts: &'a [SshHost],
     request: &RemoteRequest,
@@ -71,17 +71,17 @@ pub(super) fn ask_all<'a>(
     Ok(hosts.iter().zip(asked).collect())
 }
 
-/// Those of `asked` that failed.
+/// The hosts that failed, with their errors.
 pub(super) fn failures<'a>(asked: &'a [HostOutcome<'a>]) -> Vec<(&'a SshHost, &'a Trouble)> {
     asked.iter().filter_map(|(host, answer)| Some((*host, answer.as_ref().err()?))).collect()
 }
 
-/// Says what failed on `host`.
+/// Prints a host's error and hint.
 pub(super) fn complain(console: &Console, host: &SshHost, trouble: &Trouble) {
     console.fail(&Failure::new(Exit::NotAll, format_args!("{host}: {}", trouble.what()), trouble.hint(host)));
 }
 
-/// How a command ends in which these hosts, of so many, failed for these reasons: none is reached, or not all did it.
+/// The command's summary error, if any of the `all` hosts failed.
 pub(super) fn not_all(failed: &[(&SshHost, &Trouble)], all: usize, hint: &str) -> Option<Failure> {
     if failed.is_empty() {
         return None;

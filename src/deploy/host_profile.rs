@@ -1,4 +1,4 @@
-//! What a host says of itself, and whether the program there is older than this one.
+//! A remote host's platform and deployment state, and version comparison.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -8,33 +8,33 @@ use super::protocol::{AgentAnswer, NetDaemon};
 use super::remote::RemoteReply;
 use crate::os::{listeners, udp};
 
-/// A host, as it says itself.
+/// The information that bootstrap.sh reports about a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HostProfile {
     /// `uname -sm`
     pub system: String,
-    /// The second number of its glibc's version; `None`: another C library, or none.
+    /// The glibc minor version; `None` without glibc.
     pub glibc: Option<u32>,
-    /// Of the user there.
+    /// The remote user's ID.
     pub uid: u32,
-    /// Where others may find it: the address at which it was reached from here, else its name.
+    /// The seed entry for this host: the address that ssh connected to, or else its name.
     pub place: Option<String>,
-    /// The folder of `peermon net` there.
+    /// The remote data directory.
     pub folder: String,
-    /// Hosts that say the same share that folder.
+    /// A marker that is equal on hosts that share the data directory.
     pub home: Option<String>,
-    /// Of the program that lies there.
+    /// The version of the installed executable.
     pub version: Option<String>,
-    /// The daemon of the network.
+    /// The deployed daemon, if it is running.
     pub daemon: Option<NetDaemon>,
-    /// Ports in use, whoever uses them.
+    /// UDP ports in use.
     pub udp: BTreeSet<u16>,
-    /// Ports at which somebody listens.
+    /// TCP ports with a listener.
     pub tcp: BTreeSet<u16>,
 }
 
 impl HostProfile {
-    /// From what it says.
+    /// Parses a reply.
     pub fn read(said: RemoteReply) -> Result<Self, Trouble> {
         Self::from(said).ok_or(Trouble::Odd("what it says of itself makes no sense"))
     }
@@ -61,20 +61,19 @@ fn glibc(said: &str) -> Option<u32> {
     said.split(' ').next_back().filter(|_| is_glibc)?.strip_prefix("2.")?.parse().ok()
 }
 
-/// `SSH_CONNECTION` ends in the address and port that were reached. Others cannot reach a loopback address, nor one that means
-/// something only with an interface.
+/// The server address in `SSH_CONNECTION`, or `name` if that address is loopback or link-local.
 fn place(reached: Option<&str>, name: Option<&str>) -> Option<String> {
     let address = reached.and_then(|reached| reached.split(' ').nth(2)?.parse::<IpAddr>().ok());
     let address = address.map(|address| address.to_canonical()).filter(|address| !address.is_loopback());
     address.map(|address| address.to_string()).or_else(|| name.map(str::to_owned))
 }
 
-/// Whether `there` comes before `here`. What is no version of ours does.
+/// Whether version `there` precedes `here`. An unparsable version counts as older.
 pub(crate) fn is_older(there: &str, here: &str) -> bool {
     parts(there) < parts(here)
 }
 
-/// Three numbers, and what stands behind a `-`, which comes before the version without it (Semantic Versioning, 11).
+/// A sort key in which a pre-release precedes its release (Semantic Versioning, item 11).
 fn parts(version: &str) -> Option<([u64; 3], bool, &str)> {
     let (numbers, suffix) = version.split_once('-').unwrap_or((version, ""));
     let mut numbers = numbers.split('.').map(|number| number.parse().ok());

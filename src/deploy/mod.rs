@@ -19,5 +19,5 @@ pub mod status;
 pub mod store;
 pub mod up;
 
-/// Of this program: the version that is copied, and that an agent has.
+/// The version of this executable, which is also the version that it deploys.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -1,4 +1,4 @@
-//! Many hosts at a time, and what a person sees meanwhile.
+//! A bounded parallel map with a progress line.
 
 use std::sync::Mutex;
 use std::sync::PoisonError;
@@ -7,8 +7,7 @@ use std::thread;
 
 use crate::cli::console::Console;
 
-/// Does `work` for each of `items`, `jobs` at a time; the results in the items' order. `what` is said on a terminal, with how many
-/// are done.
+/// Maps `work` over `items`, `jobs` at a time, preserving order. `what` labels the progress line.
 pub(crate) fn each<T: Sync, R: Send>(
     items: &[T],
     jobs: usize,
@@ -39,7 +38,7 @@ pub(crate) fn each<T: Sync, R: Send>(
     results.into_iter().map(|(_, result)| result).collect()
 }
 
-/// One line of stderr, where a person reads it.
+/// A progress line on stderr, shown only on a terminal.
 #[derive(Clone, Copy)]
 struct ProgressLine<'a> {
     console: &'a Console,
@@ -74,7 +73,7 @@ mod tests {
         let begin = Instant::now();
         let results = each(&items, 4, (&Console::new("test"), "working"), |item| {
             most.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-            // Until all that may work do.
+            // Wait until all workers are busy.
             while most.load(Ordering::SeqCst) < 4 && begin.elapsed() < Duration::from_secs(30) {
                 thread::yield_now();
             }

@@ -1,36 +1,36 @@
-//! Which ports a private network has. Two users of one lab have different ones, without a word between them.
+//! Derives a private network's ports from the user ID, so that users avoid each other without coordination.
 
 use super::host_profile::HostProfile;
 use crate::config::values::Port;
 
-/// Three ports for each user: gossip, the one above it, clients. Below those that the kernel lends to outgoing connections
-/// (from 32768), above those of known services.
+/// Each user gets a block of three ports: two for gossip and one for clients. The range is above well-known services
+/// and below the ephemeral ports, which start at 32768.
 const FIRST: u32 = 10_000;
 const EACH: u32 = 3;
 const PLACES: u32 = 7_000;
 
-/// Users whose numbers differ by [`PLACES`] begin at the same place, as does a network that `install.sh --user` made. Then, and
-/// where another program has one of the ports, the next place is taken, so far away that it is hardly anybody's first.
+/// The distance to the next candidate block after a conflict. It is large enough to skip the first choices of
+/// neighbouring user IDs.
 const STRIDE: u32 = 997;
 
-/// How many places are looked at. Where as many are taken, something else is wrong.
+/// Candidate blocks to try before giving up.
 const TRIES: u32 = 8;
 
-/// Those that a user without root may not have, as Linux is set up.
+/// By default, only root can bind lower ports.
 const PRIVILEGED_BELOW: u16 = 1_024;
 
-/// Of one network.
+/// The ports of one network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Ports {
-    /// UDP, and the one above it.
+    /// The first of two consecutive UDP ports.
     #[serde(rename = "port")]
     pub gossip: Port,
-    /// Names the network on each host.
+    /// Identifies the network to clients on each host.
     #[serde(rename = "client_port")]
     pub client: Port,
 }
 
-/// What is said before any is picked.
+/// Ports given on the command line.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RequestedPorts {
     /// `-p`
@@ -40,8 +40,7 @@ pub(crate) struct RequestedPorts {
 }
 
 impl Ports {
-    /// As wished, else as the network has them already, else the first place of user `uid` that is free on all `hosts`. `None`:
-    /// there is none.
+    /// Prefers the requested ports, then the network's existing ones, then the first block that is free on all `hosts`.
     pub(crate) fn settle(wish: RequestedPorts, known: Option<Self>, hosts: &[&HostProfile]) -> Option<Self> {
         let running = || {
             let daemon = hosts.iter().find_map(|facts| facts.daemon.as_ref());
@@ -59,24 +58,24 @@ impl Ports {
         (0..TRIES).map(|place| fitted(Self::of(uid, place))).find(will_do)
     }
 
-    /// Where a network of user `uid` begins to look.
+    /// The first candidate block of user `uid`.
     pub fn first(uid: u32) -> Self {
         Self::of(uid, 0)
     }
 
-    /// Those of user `uid`, at that place of those that are looked at.
+    /// Candidate block number `place` of user `uid`.
     fn of(uid: u32, place: u32) -> Self {
         let gossip = FIRST + (uid % PLACES + place * STRIDE) % PLACES * EACH;
         let port = |number: u32| number.to_string().parse().expect("FIRST + PLACES * EACH is below 32768");
         Self { gossip: port(gossip), client: port(gossip + 2) }
     }
 
-    /// Whether the client port is one of the gossip's. It is no UDP port, but one number for two things confuses.
+    /// Whether the client port equals a gossip port. The protocols differ, but sharing a number is confusing.
     pub fn clash(&self) -> bool {
         [self.gossip.get(), self.gossip.above()].contains(&self.client.get())
     }
 
-    /// Why the daemon that runs on a host could not go on with these ports, if it has others.
+    /// Why the daemon running on a host could not move to these ports.
     pub(crate) fn bar_move(&self, facts: &HostProfile) -> Option<String> {
         let daemon = facts.daemon.as_ref()?.ports;
         let own = [daemon.gossip.get(), daemon.gossip.above()];
@@ -92,7 +91,7 @@ impl Ports {
         }
     }
 
-    /// Of what was asked for the daemon itself will say that it is taken.
+    /// Requested ports are not checked here; the daemon reports a conflict itself.
     fn are_free_on(&self, facts: &HostProfile, asked_for: RequestedPorts) -> bool {
         let gossip_is_free = || [self.gossip.get(), self.gossip.above()].iter().all(|port| !facts.udp.contains(port));
         (asked_for.gossip.is_some() || gossip_is_free())
@@ -140,7 +139,7 @@ mod tests {
                 assert!((10_000..32_768).contains(&port) && all.insert(port), "{uid}: {port}");
             }
         }
-        // As docs/private-network.md says.
+        // The documented formula.
         assert_eq!(settled(RequestedPorts::default(), None, &[facts(1000, &[], &[])]), Some((13_000, 13_002)));
     }
 
@@ -174,7 +173,7 @@ mod tests {
         assert_eq!(settled(RequestedPorts::default(), None, &hosts), Some((5_000, 5_002)));
         assert_eq!(settled(wish(Some("6000"), None), known, &hosts), Some((6_000, 4_002)));
         assert_eq!(settled(wish(Some("6000"), Some("6002")), None, &[]), Some((6_000, 6_002)));
-        // Whether they are taken or not: the daemon says so. What is picked beside them is free and another one.
+        // Requested ports apply even if in use. The remaining ones are free and distinct.
         let free = [facts(1000, &[6_000], &[6_002, 13_002])];
         assert_eq!(settled(wish(Some("6000"), Some("6002")), None, &free), Some((6_000, 6_002)));
         assert_eq!(settled(wish(Some("6000"), None), None, &free), Some((6_000, 15_993)));
@@ -185,7 +184,7 @@ mod tests {
     fn a_daemon_goes_on_with_other_ports_only_where_it_can_have_them() {
         let port = |number: &str| number.parse().unwrap();
         let ports = |gossip, client| Ports { gossip: port(gossip), client: port(client) };
-        // Its own, another program's, and root's.
+        // Ports of the daemon itself, of another program, and privileged ones.
         let mut runs = facts(1000, &[5_000, 5_001, 6_001], &[5_002, 7_000]);
         assert_eq!(ports("6000", "6002").bar_move(&runs), None, "where none runs, the daemon says so itself");
         runs.daemon = Some(running(Ports { gossip: port("5000"), client: port("5002") }));

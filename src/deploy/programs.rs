@@ -1,4 +1,5 @@
-//! Which program a host gets: this one where it runs, else a portable build (`packaging/build portable`) that lies beside it.
+//! Selects the executable for a host: this one if it is compatible, or else a portable build (`packaging/build
+//! portable`).
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,32 +16,32 @@ use super::host_profile::HostProfile;
 use crate::cli::exit::{Exit, Failure};
 use crate::os::privileges;
 
-/// The oldest glibc that portable builds run with, as packaging/build has them made: 2.17.
+/// Portable builds require glibc 2.17.
 const OLDEST_GLIBC: u32 = 17;
 
-/// Machines that there are portable builds for.
+/// Architectures that have portable builds.
 const PORTABLE: [&str; 2] = ["x86_64", "aarch64"];
 
-/// What can be carried to hosts.
+/// The executables available for deployment.
 pub(crate) struct Programs {
     own: Arc<Vec<u8>>,
     /// `uname -sm` of this machine.
     system: String,
-    /// The second number of the oldest glibc that this program runs with; `None`: it needs none.
+    /// The glibc minor version that this executable requires, if any.
     glibc: Option<u32>,
-    /// Those that some host needs and that are here, by the end of their names.
+    /// The portable builds that are both needed and available, by file name suffix.
     portable: BTreeMap<String, Arc<Vec<u8>>>,
 }
 
 impl Programs {
-    /// Those that `hosts` need.
+    /// Loads the executables that `hosts` need.
     pub fn for_hosts<'a>(hosts: impl Iterator<Item = &'a HostProfile>) -> Result<Self, Failure> {
         let own = own_program()?;
         let glibc = needed_glibc(&own);
         let mut programs = Self { own: Arc::new(own), system: own_system()?, glibc, portable: BTreeMap::new() };
         let folders = portable_folders();
         for kind in hosts.filter(|host| !programs.runs_on(host)).filter_map(portable_kind).collect::<Vec<_>>() {
-            // What needs no C library runs wherever the other one does.
+            // The static build is a fallback for the glibc build.
             for kind in [kind.clone(), kind.replace("-gnu", "-musl")] {
                 let name = format!("peermon-{VERSION}-{kind}");
                 if let Some(program) = folders.iter().find_map(|folder| read_trusted(&folder.join(&name))) {
@@ -51,7 +52,7 @@ impl Programs {
         Ok(programs)
     }
 
-    /// The one that runs there.
+    /// The executable that runs on `host`.
     pub fn fitting(&self, host: &HostProfile) -> Result<Arc<Vec<u8>>, Trouble> {
         if self.runs_on(host) {
             return Ok(Arc::clone(&self.own));
@@ -77,23 +78,23 @@ impl Programs {
     }
 }
 
-/// As the name of the portable build for `host` ends.
+/// The file name suffix of the portable build for `host`.
 fn portable_kind(host: &HostProfile) -> Option<String> {
     let machine = host.system.strip_prefix("Linux ").filter(|machine| PORTABLE.contains(machine))?;
     let library = if host.glibc.is_some_and(|there| there >= OLDEST_GLIBC) { "gnu" } else { "musl" };
     Some(format!("{machine}-linux-{library}"))
 }
 
-/// Where portable builds are looked for: beside this program, and where a package would have them.
+/// Search path for portable builds: the package location, then this executable's directory.
 fn portable_folders() -> Vec<PathBuf> {
     let program = env::current_exe().unwrap_or_default();
     let beside = program.parent().unwrap_or(Path::new("/")).to_owned();
     vec![beside.join("../lib/peermon/portable"), beside]
 }
 
-/// A program that only its owner can change, who is root or whoever runs this: it will run on all hosts as this user.
+/// Reads an executable that only root or this user can modify, because it will run as this user on every host.
 fn read_trusted(path: &Path) -> Option<Vec<u8>> {
-    // A pipe would be waited for.
+    // Opening a FIFO would block.
     let mut file = path.is_file().then(|| File::open(path).ok())??;
     let about = file.metadata().ok()?;
     let is_trusted = about.is_file() && [0, privileges::own_uid()].contains(&about.uid()) && about.mode() & 0o022 == 0;
@@ -102,10 +103,10 @@ fn read_trusted(path: &Path) -> Option<Vec<u8>> {
     Some(program)
 }
 
-/// Of all versions of glibc that are named in `program`, the newest. The names of symbol versions end with a zero.
+/// The highest glibc minor version among the NUL-terminated symbol versions in `program`.
 fn needed_glibc(program: &[u8]) -> Option<u32> {
     const BEFORE: &[u8] = b"GLIBC_";
-    /// As in 2.17.1.
+    /// Longest text after "2.", as in 2.17.1.
     const LONGEST: usize = 5;
     let places = program.windows(BEFORE.len()).enumerate().filter(|(_, bytes)| *bytes == BEFORE);
     let versions = places.filter_map(|(place, _)| {
@@ -124,7 +125,7 @@ fn own_system() -> Result<String, Failure> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// This program, as it lies on the disk or did when it was started.
+/// Reads the running executable, even if its file has been replaced.
 fn own_program() -> Result<Vec<u8>, Failure> {
     fs::read("/proc/self/exe").map_err(|error| {
         Failure::new(Exit::Failed, format_args!("cannot read this program ({error})"), "is /proc mounted?")
@@ -136,14 +137,14 @@ mod tests {
     use super::*;
     use crate::deploy::remote::RemoteReply;
 
-    /// A host that says this of itself.
+    /// A host with the given platform.
     fn host(system: &str, libc: &str) -> HostProfile {
         let said =
             format!("peermon-net system {system}\npeermon-net uid 1\npeermon-net folder /f\npeermon-net libc {libc}\n");
         HostProfile::read(RemoteReply::read(said.as_bytes())).unwrap()
     }
 
-    /// What a host gets from a program that needs glibc 2.34 and has portable builds for x86_64 beside it.
+    /// Checks the selection, given an executable that needs glibc 2.34 and portable builds for x86_64.
     #[track_caller]
     fn check(system: &str, libc: &str, expected: Result<&str, (&str, &str)>) {
         let portable = ["x86_64-linux-gnu", "x86_64-linux-musl"];

@@ -1,7 +1,7 @@
-//! What `peermon net` asks its agent on a host, and what that answers: one JSON value each way.
+//! The protocol between `peermon net` and its agent: one JSON request and one JSON reply.
 //!
-//! The agent may be the newer program of the two, since a newer one stays where it lies: nothing here is taken away or gets another
-//! meaning, and what comes later has a default.
+//! The agent may be newer than the caller, because deployment never downgrades. Never remove, rename or redefine a
+//! field or variant, and give new fields defaults.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,25 +9,25 @@ use super::ports::Ports;
 use crate::config::values::Port;
 use crate::model::DaemonStatus;
 
-/// What is to be done. It may hold the key, and so it cannot be printed.
+/// A request. It may contain the key, so it does not implement `Debug`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum AgentRequest {
-    /// Say which daemon runs. By the client port one is found whose record was tidied away, here and below.
+    /// Report the running daemon. In all requests, `client_port` locates a daemon whose record was deleted.
     Look { client_port: Option<Port> },
-    /// Have a daemon run like this one.
+    /// Ensure that a daemon runs with this configuration.
     Start(WantedDaemon),
-    /// Wait until the daemon sees all of these, so many seconds at most.
+    /// Wait until the daemon sees all `members`, or until the timeout.
     Meet { client_port: Port, members: Vec<NamedHost>, patience_seconds: u64 },
     /// Show the last lines of the daemon's log.
     Logs { client_port: Option<Port>, lines: u32 },
-    /// End the daemon, and take away what it leaves in `/tmp`.
+    /// Stop the daemon and remove its runtime files.
     Down { client_port: Option<Port> },
-    /// Take away the program, the key and the machines file.
+    /// Remove the executable, the key and the machines file.
     Purge,
 }
 
-/// A daemon as it should be. Its version is the agent's own.
+/// The desired configuration of a daemon. Its version is the agent's.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct WantedDaemon {
     pub ports: Ports,
@@ -35,11 +35,11 @@ pub(crate) struct WantedDaemon {
     pub machines: String,
     /// The text of the key file.
     pub key: String,
-    /// The mark of both.
+    /// A fingerprint of both files.
     pub files: String,
 }
 
-/// What came of it.
+/// The agent's reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum AgentAnswer {
@@ -47,7 +47,7 @@ pub(crate) enum AgentAnswer {
     Daemon(Option<NetDaemon>),
     /// To `Start`.
     Up(Saying),
-    /// To `Meet`: whom the daemon does not see, and its table for people.
+    /// To `Meet`: the missing members and the formatted host table.
     Met { missing: Vec<NamedHost>, table: String },
     /// To `Logs`.
     Log(String),
@@ -55,35 +55,35 @@ pub(crate) enum AgentAnswer {
     Ended(bool),
     /// To `Purge`.
     Purged,
-    /// Why it was not done: a word for the kind of trouble, and lines for people.
+    /// The error kind and the lines of the message.
     Failed { kind: String, words: Vec<String> },
 }
 
-/// A daemon of the network.
+/// A deployed daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NetDaemon {
     pub version: String,
     pub ports: Ports,
-    /// The mark of the key and the machines that it has read; empty where that is not known.
+    /// The fingerprint of the files that it has loaded; empty if unknown.
     pub files: String,
-    /// `None`: it does not answer.
+    /// Its status, or `None` if it does not respond.
     pub saying: Option<Saying>,
 }
 
-/// A host as the daemons name it.
+/// A host's advertised name and address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct NamedHost {
     pub name: String,
     pub address: String,
 }
 
-/// What a daemon says of itself, as far as it is shown.
+/// The part of a daemon's status that `peermon net` displays.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Saying {
     pub member: NamedHost,
     pub version: String,
     pub up_seconds: u64,
-    /// Hosts that live, without itself.
+    /// The number of live peers.
     pub others: u32,
     pub isolated: bool,
     pub keyed: bool,

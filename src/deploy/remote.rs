@@ -1,8 +1,8 @@
-//! One ssh session: what a host's shell is told, and what comes back.
+//! Runs one agent request in one ssh session.
 //!
-//! The command that ssh gets is the same line each time, plain enough for every login shell (csh and fish too). It has sh read
-//! bootstrap.sh from ssh's stdin, which takes the program that may follow there, and hands its agent what is asked. So nothing depends
-//! on sftp, and neither the key nor the hosts' names are ever arguments.
+//! The remote command is simple enough for any login shell, including csh and fish. It makes sh read bootstrap.sh from
+//! stdin, followed by the executable if needed. This avoids sftp and keeps the key and the host list out of process
+//! arguments.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -17,24 +17,23 @@ use super::error::Trouble;
 use super::protocol::{AgentAnswer, AgentRequest};
 use crate::config::ssh_hosts::SshHost;
 
-/// What runs there.
+/// The script that runs on the remote host.
 const BOOTSTRAP: &str = include_str!("bootstrap.sh");
 
-/// The first line of what is sent. Who gets another one gets only a part of it, and does not begin.
+/// The script's first line. If it is missing, a startup file consumed part of stdin and the script is not run.
 pub(crate) const FIRST_LINE: &str = "peermon-net";
 
-/// The next one. A shell that took the place of the one that was told to read would go on with the rest.
+/// The second line. It stops a replacement shell that reads stdin directly.
 const GUARD: &str = "[ \"${as_sent-}\" = yes ] || exit 1";
 
-/// The line of it in whose place the question stands.
+/// The placeholder for the request in the script.
 const QUESTION: &str = "QUESTION";
 
-/// What answers begin with, whoever gives them.
+/// The prefix of every reply line.
 pub(crate) const MARK: &str = "peermon-net ";
 
-/// Before what the user says. Nobody can answer a question of one of sixteen sessions, so none is asked; nothing is forwarded, since
-/// another session may have the ports; a session that stays for others to share would hold on to our pipes; sixteen sessions
-/// should not all write into one known_hosts; and a host's banner is not its answer.
+/// Options that the user cannot override. Parallel sessions must not prompt, compete for forwarded ports or rewrite
+/// known_hosts. A persistent control master would hold the pipes open, and a banner would hide errors.
 const FIRST_OPTIONS: [&str; 13] = [
     "-T",
     "-x",
@@ -51,48 +50,47 @@ const FIRST_OPTIONS: [&str; 13] = [
     "LogLevel=ERROR",
 ];
 
-/// After what the user says, who may know better. A host that is off is given up after ten seconds, one that dies on the way after
-/// fifteen.
+/// Defaults that the user can override: 10 s to connect, 15 s to detect a dead connection.
 const LAST_OPTIONS: [&str; 6] =
     ["-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=3"];
 
-/// ssh's own failures.
+/// The exit code for ssh's own errors.
 const SSH_FAILED: i32 = 255;
 
-/// Most that is read of what a host says: a long log, of which the agent keeps to the last 2 MiB, or the table of a thousand hosts.
+/// Limit on remote output: enough for 2 MiB of log or a table of a thousand hosts.
 const STDOUT_MAX: u64 = 4 << 20;
 
-/// Most that is read of what ssh says.
+/// Limit on ssh's diagnostics.
 const STDERR_MAX: u64 = 64 << 10;
 
-/// How often it is looked whether ssh has ended, once it has closed its output.
+/// Polling interval for ssh's exit after it closes stdout.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// How long ssh's words are waited for after it has ended: another program (a ProxyCommand) may hold on to them.
+/// How long to wait for stderr after ssh exits; a ProxyCommand may keep it open.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// How hosts are reached.
+/// The ssh client and its options.
 #[derive(Clone, Debug)]
 pub(crate) struct SshTransport {
-    /// ssh, usually.
+    /// The client executable.
     pub program: OsString,
-    /// What the user says to it.
+    /// Additional arguments from the user.
     pub args: Vec<OsString>,
-    /// How many sessions at a time.
+    /// Maximum number of concurrent sessions.
     pub jobs: usize,
 }
 
-/// What a host is asked to do. The question may hold the key.
+/// An agent request with its bootstrap options. It may contain the key.
 #[derive(Clone)]
 pub(crate) struct RemoteRequest {
     question: String,
-    /// Whether it also says what machine it is.
+    /// Whether to collect the host profile too.
     looks: bool,
     program: Arc<Vec<u8>>,
     patience: Duration,
 }
 
-/// What it says: line by line, a word and what follows it; and what the agent answers, if there is one.
+/// The bootstrap script's keyword lines and the agent's reply, if any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RemoteReply {
     lines: Vec<(String, String)>,
@@ -100,23 +98,23 @@ pub(crate) struct RemoteReply {
 }
 
 impl RemoteRequest {
-    /// One question, which is given up after `patience`.
+    /// A request that times out after `patience`.
     pub fn new(ask: &AgentRequest, patience: Duration) -> Self {
         let question = serde_json::to_string(ask).expect("texts, numbers and lists of them are JSON");
         Self { question, looks: false, program: Arc::default(), patience }
     }
 
-    /// The host also says what machine it is, and gets the folders that `peermon net up` needs.
+    /// Also collects the host profile and creates the data directory.
     pub fn looking(self) -> Self {
         Self { looks: true, ..self }
     }
 
-    /// It gets this program first.
+    /// Installs `program` first.
     pub fn carrying(self, program: Arc<Vec<u8>>) -> Self {
         Self { program, ..self }
     }
 
-    /// What the shell reads: the bootstrap without what only people read, and the question.
+    /// The bootstrap script without comments and with the request filled in.
     fn script(&self) -> String {
         let looks = if self.looks { "yes" } else { "no" };
         let mut text = format!("{FIRST_LINE}\n{GUARD}\nlooks={looks}\nsize={}\n", self.program.len());
@@ -129,7 +127,7 @@ impl RemoteRequest {
 }
 
 impl fmt::Debug for RemoteRequest {
-    /// Without the question: no secret gets into anything printed.
+    /// Omits the request, which may contain the key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut shown = f.debug_struct("Request");
         shown.field("program", &self.program.len()).field("patience", &self.patience).finish_non_exhaustive()
@@ -137,7 +135,7 @@ impl fmt::Debug for RemoteRequest {
 }
 
 impl RemoteReply {
-    /// From all that a host says.
+    /// Parses a session's stdout.
     pub fn read(stdout: &[u8]) -> Self {
         let text = String::from_utf8_lossy(stdout);
         let answers = text.lines().filter_map(|line| line.strip_prefix(MARK));
@@ -150,28 +148,28 @@ impl RemoteReply {
         Self { answer: answer.and_then(|(_, json)| serde_json::from_str(json).ok()), lines }
     }
 
-    /// What follows `word`, each time.
+    /// The values of all lines with keyword `word`.
     pub fn all<'a>(&'a self, word: &'a str) -> impl Iterator<Item = &'a str> {
         self.lines.iter().filter(move |(found, _)| found == word).map(|(_, rest)| rest.as_str())
     }
 
-    /// What follows `word`, if it is said and something does.
+    /// The first non-empty value for `word`.
     pub fn get<'a>(&'a self, word: &'a str) -> Option<&'a str> {
         self.all(word).find(|rest| !rest.is_empty())
     }
 
-    /// Whether `word` is said.
+    /// Whether a line has keyword `word`.
     pub fn says(&self, word: &str) -> bool {
         self.all(word).next().is_some()
     }
 
-    /// Of the program that lies there.
+    /// The version of the installed executable.
     pub fn version(&self) -> Option<&str> {
         self.get("version")?.strip_prefix("peermon ")
     }
 }
 
-/// What the host's login shell is told: to have sh read `length` bytes, say so, and do what they say.
+/// The remote command: sh reads a script of `length` bytes, acknowledges it and runs it.
 fn command(length: usize) -> String {
     let begins = format!("{FIRST_LINE}) echo \"as_sent=yes; echo {MARK}sh\"; cat;;");
     let checks = format!("{{ read -r first; case $first in {begins} *) echo \"echo {MARK}cut\";; esac; }}");
@@ -179,7 +177,7 @@ fn command(length: usize) -> String {
 }
 
 impl SshTransport {
-    /// Has `host` do what `request` says.
+    /// Runs `request` on `host`.
     pub fn ask(&self, host: &SshHost, request: &RemoteRequest) -> Result<RemoteReply, Trouble> {
         let script = request.script();
         let mut ssh = Command::new(&self.program)
@@ -196,7 +194,7 @@ impl SshTransport {
             .map_err(|error| Trouble::NotRun { program: self.program.to_string_lossy().into_owned(), error })?;
         if let Some(mut stdin) = ssh.stdin.take() {
             let program = Arc::clone(&request.program);
-            // Where the host wants no more of it, it says why itself.
+            // Ignore write errors: the remote side reports why it stopped reading.
             thread::spawn(move || stdin.write_all(script.as_bytes()).and_then(|()| stdin.write_all(&program)));
         }
         let stdout = collect(ssh.stdout.take(), STDOUT_MAX);
@@ -236,7 +234,7 @@ impl SshTransport {
     }
 }
 
-/// Reads all of `stream` beside whatever else is done.
+/// Reads up to `most` bytes of `stream` on a thread.
 fn collect(stream: Option<impl Read + Send + 'static>, most: u64) -> Receiver<Vec<u8>> {
     let (sender, receiver) = channel();
     thread::spawn(move || {
@@ -244,14 +242,14 @@ fn collect(stream: Option<impl Read + Send + 'static>, most: u64) -> Receiver<Ve
         if let Some(mut stream) = stream {
             let _ = stream.by_ref().take(most).read_to_end(&mut bytes);
             let _ = sender.send(bytes);
-            // So that whoever says more is not held up.
+            // Drain the rest so that the writer does not block.
             let _ = io::copy(&mut stream, &mut io::sink());
         }
     });
     receiver
 }
 
-/// What ssh wrote, and how it ended; `None` where it has not by then.
+/// ssh's output and exit status, or `None` at the deadline.
 fn wait(ssh: &mut Child, stdout: &Receiver<Vec<u8>>, deadline: Instant) -> Option<(Vec<u8>, ExitStatus)> {
     let left = deadline.saturating_duration_since(Instant::now());
     let said = match stdout.recv_timeout(left) {
@@ -320,7 +318,7 @@ mod tests {
         let lines = "[ \"$1\" != -v ] || exec echo peermon 2.0.0\ncat >\"${0%/*}/asked\"";
         fs::write(&program, format!("#!/bin/sh\n{lines}\n")).unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-        // More than what Linux takes as one argument, 128 KiB.
+        // Exceeds Linux's limit of 128 KiB per argument.
         let member = |n| NamedHost { name: format!("{n}{}", "n".repeat(50)), address: "'$(id)`\\\"\nEND\n".into() };
         let members = (0..3_000).map(member).collect();
         let request = RemoteRequest::new(

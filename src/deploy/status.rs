@@ -1,4 +1,4 @@
-//! `peermon net status`: who is up, and what each daemon says.
+//! `peermon net status`: queries the daemon on every host.
 
 use super::error::Trouble;
 use super::fleet::{ASK_MAX, SshOptions, ask_all, existing, failures, not_all};
@@ -27,7 +27,7 @@ impl Saying {
     }
 }
 
-/// Asks all hosts of the network.
+/// Prints the status table. Fails unless all hosts are up and connected.
 pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let network = existing(&NetFolder::of_user()?)?;
     let reach = ssh.transport(&network);
@@ -63,7 +63,7 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     Err(Failure::new(exit, what, again))
 }
 
-/// `is_only`: there is no other host that it could see.
+/// `is_only` means that the network has one host, so having no peers is normal.
 fn row(host: &SshHost, said: &Result<RemoteReply, Trouble>, is_only: bool) -> NetRow {
     let host = host.to_string();
     let said = match said {

@@ -1,4 +1,4 @@
-//! What is kept here: the key, and which hosts are in the network. Where the home is shared, it is the hosts' own folder too.
+//! The data directory, which holds the key and the host list. With a shared home, the remote hosts use it too.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -17,31 +17,31 @@ use crate::os::lock::{self, Lock};
 use crate::os::{entropy, new_file, privileges, secret};
 use crate::session::{Keyring, new_key_file};
 
-/// Longest wait for another `peermon net`: bringing up hundreds of hosts takes minutes.
+/// Longest wait for another `peermon net`; deploying hundreds of hosts takes minutes.
 const TURN_MAX: Duration = Duration::from_secs(300);
 
-/// How often it is looked whether it is over.
+/// Polling interval.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How often a key is looked for that somebody else seems to be making.
+/// Attempts to read a key that another process is creating.
 const KEY_TRIES: u32 = 20;
 
 /// `~/.local/share/peermon/net`
 #[derive(Clone, Debug)]
 pub(crate) struct NetFolder(PathBuf);
 
-/// The network, as it was left.
+/// The saved state of the network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SavedNetwork {
-    /// Hosts on which it came up.
+    /// The hosts that were deployed successfully.
     pub hosts: Vec<SshHost>,
-    /// Its ports, once it has some.
+    /// `None` before the first deployment.
     pub ports: Option<Ports>,
-    /// What the user says to ssh.
+    /// The saved `--ssh-arg` values.
     pub ssh_args: Vec<String>,
 }
 
-/// The same as it lies in the file.
+/// The format of `network.json`.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct Saved {
     hosts: Vec<String>,
@@ -51,15 +51,15 @@ struct Saved {
 }
 
 impl NetFolder {
-    /// That of whoever runs this; it need not be there.
+    /// The current user's directory, which may not exist yet.
     pub fn of_user() -> Result<Self, Failure> {
         let data = dirs::data_dir().filter(|folder| folder.is_absolute());
         data.map(|folder| Self(folder.join("peermon").join("net")))
             .ok_or_else(|| Failure::new(Exit::Failed, "you have no home folder (tried HOME)", "export HOME=/home/you"))
     }
 
-    /// Waits until no other `peermon net` of this user is at it. `None`: the file system knows no locks. Then nothing is damaged
-    /// either, since every file is made or replaced in one step.
+    /// Takes the deployment lock. Returns `None` if the file system does not support locks, which is safe because all
+    /// writes are atomic.
     pub fn take_turn(&self) -> Result<Option<Lock>, Failure> {
         let mut make = DirBuilder::new();
         make.recursive(true).mode(0o700).create(self.key_folder()).map_err(|error| cannot_write(&self.0, &error))?;
@@ -79,7 +79,7 @@ impl NetFolder {
         }
     }
 
-    /// The network as it was left; an empty one where there is none.
+    /// Loads the saved network, or an empty one.
     pub fn network(&self) -> Result<SavedNetwork, Failure> {
         let path = self.network_file();
         let text = match fs::read_to_string(&path) {
@@ -96,7 +96,7 @@ impl NetFolder {
         })
     }
 
-    /// Keeps it.
+    /// Saves the network.
     pub fn keep(&self, network: &SavedNetwork) -> Result<(), Failure> {
         let Some(text) = network.text() else { return Ok(()) };
         let path = self.network_file();
@@ -106,8 +106,7 @@ impl NetFolder {
         new_file::replace(&path, &text).map_err(|error| cannot_write(&path, &error))
     }
 
-    /// The text of the network's key file, which is made where there is none. However many make it at the same time, there is
-    /// one.
+    /// Reads the key file, creating it if necessary. Concurrent callers get the same key.
     pub fn key(&self) -> Result<String, Failure> {
         let path = self.key_file();
         let trusted = secret::Trusted { uid: privileges::own_uid(), gid: None };
@@ -127,7 +126,7 @@ impl NetFolder {
             }
             match new_file::create(&path, &new_key_file(&entropy::draw_bytes()), None) {
                 Ok(()) => {}
-                // Made elsewhere just now, where the home is shared.
+                // Another host with the same home has just created it.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => thread::sleep(PAUSE),
                 Err(error) => return Err(cannot_write(&path, &error)),
             }
@@ -135,29 +134,29 @@ impl NetFolder {
         Err(cannot_write(&path, &io::ErrorKind::AlreadyExists.into()))
     }
 
-    /// Takes away what is known of the network. The lock stays: others may be waiting for it, and a new one would be another one.
+    /// Removes the saved network and key. The lock file stays because other processes may be waiting on it.
     pub fn purge(&self) {
         remove(&[self.network_file(), self.key_file()], &[self.key_folder()]);
     }
 
-    /// Takes away what `peermon net up` brought to a host.
+    /// Removes the files that `peermon net up` installed on this host.
     pub fn purge_host(&self) {
         let files = [self.program(), self.key_file(), self.machines_file(), self.0.join("home")];
         let above = self.0.parent().unwrap_or(&self.0).to_owned();
         remove(&files, &[self.0.join("bin"), self.key_folder(), self.0.clone(), above]);
     }
 
-    /// The folder itself.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.0
     }
 
-    /// The program, on a host.
+    /// The deployed executable.
     pub fn program(&self) -> PathBuf {
         self.0.join("bin/peermon")
     }
 
-    /// What daemons take for the folder of their settings.
+    /// The daemons' configuration directory.
     pub fn key_folder(&self) -> PathBuf {
         self.0.join("peermon")
     }
@@ -182,26 +181,26 @@ impl SavedNetwork {
         Some(Self { hosts, ports: Some(ports), ssh_args })
     }
 
-    /// `None`: nothing is known that could be kept.
+    /// `None` if the network has never been deployed.
     fn text(&self) -> Option<String> {
         let hosts = self.hosts.iter().map(ToString::to_string).collect();
         let saved = Saved { hosts, ports: self.ports?, ssh_args: self.ssh_args.clone() };
         Some(serde_json::to_string_pretty(&saved).ok()? + "\n")
     }
 
-    /// By which clients know it, once it has ports.
+    /// The client port, once it has been chosen.
     pub fn client_port(&self) -> Option<Port> {
         self.ports.map(|ports| ports.client)
     }
 
-    /// The host of the network that somebody means who types `host`: without a user it may be one that has a user.
+    /// Resolves `host` to a saved entry; a bare host name also matches `user@host`.
     pub fn meant(&self, host: &SshHost) -> SshHost {
         let named = || self.hosts.iter().find(|known| known.host() == host.to_string());
         self.hosts.iter().find(|known| *known == host).or_else(named).unwrap_or(host).clone()
     }
 }
 
-/// What somebody else put there stays, and so does what it lies in.
+/// Removes the files, then those directories that are empty.
 fn remove(files: &[PathBuf], folders: &[PathBuf]) {
     files.iter().for_each(|file| drop(fs::remove_file(file)));
     folders.iter().for_each(|folder| drop(fs::remove_dir(folder)));

@@ -1,4 +1,4 @@
-//! `peermon net up`, `peermon net add`: ask every host how it is, decide, start, and wait until all see each other.
+//! `peermon net up` and `add`: inspects the hosts, starts their daemons and waits for convergence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,17 +22,16 @@ use crate::config::machines::Machine;
 use crate::config::ssh_hosts::{SSH_HOSTS_MAX, SshHost};
 use crate::render::{OTHERS_LINE_MAX, excerpt};
 
-/// Longest session that may copy the program: 3 MiB over a line of a megabit take half a minute, and a daemon has ten seconds to
-/// answer.
+/// Timeout for a session that may copy the executable: about a minute at 1 Mbit/s, plus the daemon's startup.
 const START_MAX: Duration = Duration::from_secs(180);
 
-/// Hosts know each other within a second or two of the last one's start; lost datagrams and busy hosts take longer.
+/// Convergence normally takes a second or two; this allows for packet loss and busy hosts.
 const MEET_MAX: Duration = Duration::from_secs(20);
 
-/// Machines that a daemon starts from: one of them has to be up. Each is greeted once a second at the start.
+/// Maximum number of seed hosts. One must be up, and each is contacted once a second at startup.
 const MACHINES: usize = 32;
 
-/// Where the folder of `peermon net` is on a host that says nothing else.
+/// The default remote data directory.
 const USUAL_FOLDER: &str = "~/.local/share/peermon/net";
 
 /// `peermon net up`
@@ -60,36 +59,36 @@ pub(crate) fn no_hosts(what: &str) -> Failure {
     Failure::new(Exit::Usage, what, "peermon net up node1 node2, or -f FILE with one host a line")
 }
 
-/// A host on its way.
+/// A host that has been inspected.
 struct StartingHost {
     host: SshHost,
     facts: HostProfile,
 }
 
-/// One that is up, and how the daemons name it.
+/// A running host and its advertised identity.
 type Up = (SshHost, NamedHost);
 
-/// What a host may get beside key and machines.
+/// What to copy to a host in addition to the key and the seed list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Supply {
-    /// The program, unless the one that lies there will do.
+    /// The executable, unless the installed one is recent enough.
     Program,
-    /// Nothing: a host with the same home just got it.
+    /// Nothing: a host with the same home directory has just received the executable.
     Nothing,
 }
 
-/// What is the same for all hosts.
+/// The deployment parameters that all hosts share.
 struct Plan<'a> {
     reach: &'a SshTransport,
     console: &'a Console,
     programs: Programs,
     ports: Ports,
-    /// The mark of key and machines.
+    /// The fingerprint of the key and the seed list.
     files: String,
     request: RemoteRequest,
 }
 
-/// Brings the network up on `wanted` and on those that are in it already.
+/// Deploys to `wanted` and to the saved hosts.
 fn bring_up(
     folder: &NetFolder,
     wanted: &[SshHost],
@@ -120,7 +119,7 @@ fn bring_up(
         let facts: Vec<&HostProfile> = candidates.iter().map(|candidate| &candidate.facts).collect();
         let ports = Ports::settle(wish, network.ports, &facts).ok_or_else(no_ports)?;
         check(ports)?;
-        // A daemon that runs is ended only where another one can have the ports.
+        // Never stop a running daemon if its replacement could not bind the new ports.
         for StartingHost { host, facts } in &candidates {
             if let Some(trouble) = ports.bar_move(facts) {
                 let hint = "choose others with -p and -l; the daemons run on with those that they have";
@@ -148,13 +147,13 @@ fn bring_up(
             }
         }
     }
-    // In the order in which they were given.
+    // Preserve the user's order.
     network.hosts = hosts
         .iter()
         .filter(|host| network.hosts.contains(host) || members.iter().any(|(candidate, _)| candidate.host == **host))
         .cloned()
         .collect();
-    // Where it came up nowhere, other ports may do better.
+    // Do not save ports that worked on no host.
     if members.is_empty() {
         network.ports = known;
     }
@@ -176,7 +175,7 @@ fn bring_up(
     for failure in &apart {
         console.fail(failure);
     }
-    // Some may have ended since they came up.
+    // Some daemons may have exited since they started.
     let up = members.len() - (failed.len() - failed_before);
     if let Some(ports) = network.ports.filter(|_| up > 0) {
         say_what_to_type(ports, &there, up, console);
@@ -193,7 +192,7 @@ fn bring_up(
     }
 }
 
-/// Those of the network and those that were named, each once.
+/// The saved hosts followed by the new ones, without duplicates.
 fn all_hosts(network: &SavedNetwork, wanted: &[SshHost], user: Option<&str>) -> Result<Vec<SshHost>, Failure> {
     let mut hosts = network.hosts.clone();
     for host in wanted {
@@ -225,7 +224,7 @@ fn no_ports() -> Failure {
 fn check(ports: Ports) -> Result<(), Failure> {
     if ports.clash() {
         let what = format!("client port {} is a port of the gossip too", ports.client);
-        // The two highest ports have no room above them.
+        // At the top of the range, suggest the port below.
         let free = match ports.gossip.get() {
             high @ 65_533.. => high - 1,
             port => port + 2,
@@ -242,13 +241,13 @@ fn machines(hosts: &[&HostProfile], ports: Ports) -> String {
     format!("# Made by peermon net up.\n{}", lines.collect::<String>())
 }
 
-/// Tells whether a daemon has read this key and these machines. It gives nothing of the key away.
+/// A fingerprint that shows whether a daemon has loaded these files, without revealing the key.
 fn mark(machines: &str, key: &str) -> String {
     let digest = Sha256::new().chain_update(machines).chain_update([0]).chain_update(key).finalize();
     digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Starts all. Of those that share a home the first one gets the program, and the others only where it failed.
+/// Starts all hosts. The executable is copied once per shared home directory, and again only if that fails.
 fn start_all(plan: &Plan<'_>, candidates: Vec<StartingHost>) -> Vec<(StartingHost, Result<Saying, Trouble>)> {
     let (as_wanted, lacking): (Vec<StartingHost>, Vec<StartingHost>) =
         candidates.into_iter().partition(|candidate| plan.wants_nothing(&candidate.facts));
@@ -278,7 +277,7 @@ fn start_all(plan: &Plan<'_>, candidates: Vec<StartingHost>) -> Vec<(StartingHos
 }
 
 impl Plan<'_> {
-    /// Whether the host has a program that will do, and a daemon that runs it as is wanted, and answers.
+    /// Whether the host already runs a responsive, up-to-date daemon with the desired configuration.
     fn wants_nothing(&self, facts: &HostProfile) -> bool {
         let Some(there) = facts.version.as_deref().filter(|version| !is_older(version, VERSION)) else { return false };
         let is_wanted = |daemon: &NetDaemon| {
@@ -306,7 +305,7 @@ impl Plan<'_> {
     }
 }
 
-/// Waits until all see each other, and prints the table. Who does not is said.
+/// Waits for convergence, prints the host table and returns the connectivity problems.
 fn meet(
     reach: &SshTransport,
     ports: Ports,
@@ -328,10 +327,10 @@ fn meet(
             Err(trouble) => failed.push((host.clone(), trouble)),
         }
     }
-    // That who has ended is not seen is no news.
+    // Hosts that failed are reported separately.
     let living: Vec<&NamedHost> = answers.iter().map(|(_, member, ..)| *member).collect();
     let mut table = None;
-    // Whom nobody or not everybody sees, and who does not.
+    // For each host, the peers that cannot see it.
     let mut unseen: BTreeMap<&NamedHost, Vec<String>> = BTreeMap::new();
     let mut alone = Vec::new();
     for (host, _, missing, text) in &answers {
@@ -361,8 +360,8 @@ fn meet(
     Ok(apart.chain(unseen).collect())
 }
 
-/// The folder that all members say, in a command that somebody may type. What one host alone says is no word of ours, nor is
-/// anything that a shell would act on: then it is where it usually is.
+/// The directory to show in a suggested command. Remote output is untrusted, so it is used only if all hosts agree and
+/// it has no shell metacharacters.
 fn folder_to_type<'a>(mut said: impl Iterator<Item = &'a str>) -> &'a str {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
     let fits = |folder: &&str| folder.starts_with('/') && folder.len() <= WORDS_MAX && folder.bytes().all(plain);
@@ -370,7 +369,7 @@ fn folder_to_type<'a>(mut said: impl Iterator<Item = &'a str>) -> &'a str {
     first.filter(|folder| said.all(|other| other == *folder)).unwrap_or(USUAL_FOLDER)
 }
 
-/// How clients find the network, here and there.
+/// Prints the commands that query the new network.
 fn say_what_to_type(ports: Ports, there: &str, up: usize, console: &Console) {
     let query = format!("query -p {}", ports.client);
     let hosts = if up == 1 { "1 host is".to_owned() } else { format!("{up} hosts are") };

@@ -1,4 +1,4 @@
-//! The address that others are told of this host.
+//! Checks the address that this host advertises.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -15,23 +15,23 @@ use crate::os::links::LinkState;
 use crate::os::shell;
 use crate::render::doctor::Finding;
 
-/// What is known of an address.
+/// An address and its context on this host.
 struct Seen<'a> {
     address: IpAddr,
-    /// It is a loopback address, and somebody asked for it.
+    /// The user explicitly chose this loopback address.
     is_wanted_loopback: bool,
-    /// The interface that has it.
+    /// The interface that has the address.
     interface: Option<LocalAddress>,
     valid: Option<&'a NetworkList>,
 }
 
-/// Names of machines are looked up for no longer: a name service that hangs is told of elsewhere.
+/// Timeout for resolving seed hosts. The `seeds` check reports resolver problems.
 const NAMES_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Of a bridge within this host.
+/// The fix for an address on a host-internal bridge.
 const FIX_BRIDGE: &str = "ip address; set interface = \"NAME\" in [host] of peermon.toml, then";
 
-/// The address that others are told, or would be; `None`: the settings cannot be read. An error says why there is none.
+/// The address that the daemon advertises or would advertise; `None` if the settings are unreadable.
 pub(crate) fn own(facts: &CheckInput, read: &Read) -> Option<Result<IpAddr, String>> {
     match (&facts.running, &facts.settings) {
         (Ok(running), _) => Some(Ok(running.status.address)),
@@ -69,7 +69,7 @@ pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
     judge_seen(&seen, facts.files.valid_ips.path(), &facts.reload(), &facts.restart())
 }
 
-/// What a daemon would tell others, as far as it can be said without the name service.
+/// The address that a daemon would choose if it started now.
 fn would_advertise(settings: &DaemonSettings, read: &Read) -> Result<IpAddr, String> {
     let machines = read.machines.as_ref().ok().and_then(|(machines, _)| machines.as_deref()).unwrap_or_default();
     let (peers, is_unresolved) = daemon::look_up_within(machines.to_vec(), NAMES_PATIENCE);

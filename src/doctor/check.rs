@@ -1,40 +1,40 @@
-//! The checks by their names, and how each says what it found.
+//! The list of checks and constructors for their findings.
 
 use crate::render::doctor::{CheckVerdict, Finding};
 
-/// A check. docs/doctor.md has a row for each.
+/// A diagnostic check. Each has a row in docs/troubleshooting.md.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DoctorCheck {
     /// A daemon answers.
     Daemon,
-    /// Its files can be read, say something, and nobody else can change them.
+    /// The configuration files are readable, valid and protected from other users.
     Files,
-    /// The address that others are told is this host's, and accepted.
+    /// The advertised address belongs to this host and is in the allowlist.
     Address,
-    /// A peer reaches this host.
+    /// Peers can reach this host.
     Reached,
-    /// The machines to start from answer.
+    /// The seed hosts respond.
     Seeds,
-    /// No two hosts are taken for one, and none is there twice.
+    /// No host name or address is duplicated.
     Twins,
-    /// All hosts have one version and one interval.
+    /// All hosts use the same version and interval.
     Mixture,
-    /// The kernel takes all datagrams.
+    /// The kernel is not dropping datagrams.
     Drops,
     /// Load, cores and memory are known and plausible.
     Figures,
-    /// GPUs and programs in facts.d are read.
+    /// GPU monitoring and the scripts in facts.d work.
     Sensors,
-    /// sshd takes connections.
+    /// sshd accepts connections.
     Sshd,
-    /// A key closes the network.
+    /// The network is protected by a cluster key.
     Key,
-    /// Nobody else listens where clients look for the daemon.
+    /// No untrusted process listens on the client port.
     ClientPort,
 }
 
 impl DoctorCheck {
-    /// All of them, in the order in which they are printed: what others depend on first.
+    /// All checks in output order: prerequisites first.
     pub const ALL: [Self; 13] = [
         Self::Daemon,
         Self::Files,
@@ -51,7 +51,7 @@ impl DoctorCheck {
         Self::ClientPort,
     ];
 
-    /// Its name, in JSON too: it stays as it is.
+    /// The stable name used in text and JSON output.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

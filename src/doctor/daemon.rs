@@ -1,4 +1,4 @@
-//! Whether a daemon answers, and if not, why; and who listens where clients look for it.
+//! Checks that the daemon responds and that no other user holds its client port.
 
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
@@ -20,19 +20,19 @@ use crate::os::{listeners, privileges, processes, services, tool};
 use crate::render::doctor::Finding;
 use crate::render::units;
 
-/// systemd is asked for no longer.
+/// Timeout for systemctl and journalctl.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// What the installer puts there where systemd is not in charge.
+/// Installed on hosts without systemd.
 const INIT_SCRIPT: &str = "/etc/init.d/peermon";
 
-/// Most that is read of the end of a log.
+/// Bytes read from the end of a log.
 const LOG_TAIL: u64 = 64 << 10;
 
 pub(crate) fn answers(facts: &CheckInput) -> Finding {
     match &facts.running {
         Ok(running) => well(facts, running),
-        // Which daemon is meant was said, so the files and ports of the usual one explain nothing.
+        // The user named a socket, so the default daemon's files and ports are irrelevant.
         Err(error @ ClientError::NoDaemon(_)) if matches!(facts.wanted, Daemon::At(_)) => {
             DoctorCheck::Daemon.fail(error.to_string(), "give the socket or HOST:PORT of a daemon that runs")
         }
@@ -97,15 +97,15 @@ fn well(facts: &CheckInput, running: &RunningDaemon) -> Finding {
     ))
 }
 
-/// What this host calls itself, where that is a name that others can be told.
+/// The system host name, if it is valid for advertising.
 fn own_name() -> Option<HostName> {
     let name = gethostname().ok()?;
     HostName::typed(name.to_str()?).ok()
 }
 
-/// It is there, and says nothing.
+/// Diagnoses a daemon that accepts connections but does not reply.
 fn hangs(facts: &CheckInput, error: &ClientError) -> Finding {
-    // One that was named may be anybody's, and whoever has the port is not it.
+    // A daemon named with --socket need not be the process that holds the gossip port.
     let is_the_hosts = matches!(facts.wanted, Daemon::OfPort(_));
     let holder = || Some(processes::holder_of_socket(holder(facts.port()).filter(|_| is_the_hosts)?.inode)?.pid);
     match noted_beside_socket(error).or_else(holder) {
@@ -123,7 +123,7 @@ fn hangs(facts: &CheckInput, error: &ClientError) -> Finding {
     }
 }
 
-/// The process that a detached daemon has noted beside its socket, where nobody else could write that.
+/// Reads the pid file next to the socket, if no other user could have written it.
 fn noted_beside_socket(error: &ClientError) -> Option<u32> {
     let ClientError::Timeout(Candidate::Unix(socket)) = error else { return None };
     let path = socket.with_extension("pid");
@@ -133,12 +133,12 @@ fn noted_beside_socket(error: &ClientError) -> Option<u32> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// The socket that has that port or the one above it.
+/// The socket bound to `port` or `port + 1`.
 fn holder(port: u16) -> Option<UdpSocket> {
     udp::sockets().into_iter().find(|socket| socket.port == port || socket.port == port + 1)
 }
 
-/// A port that is taken explains most; then what systemd says, then the log.
+/// Explains a missing daemon from port conflicts, the unit state and the log, in that order.
 fn why_none(facts: &CheckInput, what: &str) -> Finding {
     let port = facts.port();
     if let Some(holder) = holder(port) {
@@ -197,7 +197,7 @@ fn taken(what: &str, holder: &UdpSocket) -> Finding {
     }
 }
 
-/// What systemd says of the daemon's unit.
+/// The state of the daemon's systemd unit.
 #[derive(Debug, PartialEq, Eq)]
 enum UnitState {
     /// There is no systemd, or no such unit.
@@ -236,7 +236,7 @@ fn systemctl(realm: Realm, what: &str) -> String {
     }
 }
 
-/// The last line of the log that says what went wrong: the log of a detached daemon beside its socket, else the journal.
+/// The last error in a detached daemon's log file or, failing that, in the journal.
 fn last_error(facts: &CheckInput) -> Option<String> {
     let socket = |candidate: Candidate| match candidate {
         Candidate::Unix(path) => Some(path),
@@ -252,14 +252,14 @@ fn last_error(facts: &CheckInput) -> Option<String> {
     })
 }
 
-/// The end of a log that a daemon of this user or of `uid` wrote. Anybody can have put something in its place below /tmp: so
-/// folder and file must belong to one of them, and a pipe, a device or a link is no log.
+/// The end of a log owned by this user or `uid`. Any user can plant files under /tmp, so the directory and the file
+/// must have the same trusted owner, and the file must be a regular file.
 fn tail_of(log: &Path, uid: u32) -> Option<Vec<u8>> {
     let folder = fs::symlink_metadata(log.parent()?).ok()?;
     if !folder.is_dir() || ![privileges::own_uid(), uid].contains(&folder.uid()) {
         return None;
     }
-    // Nonblocking, so that a pipe holds nothing up.
+    // Opening a FIFO would block without O_NONBLOCK.
     let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK | libc::O_NOCTTY | libc::O_CLOEXEC;
     let mut file = OpenOptions::new().read(true).custom_flags(flags).open(log).ok()?;
     let metadata = file.metadata().ok()?;
@@ -272,7 +272,7 @@ fn tail_of(log: &Path, uid: u32) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// `ERROR …` of a daemon that ran, `peermon daemon: …` of one that did not start.
+/// Finds the last runtime error (`ERROR …`) or startup error (`peermon daemon: …`).
 fn error_in(log: &str) -> Option<String> {
     log.lines().rev().find_map(|line| {
         let place = line.find("ERROR ").map(|place| place + "ERROR ".len());
@@ -281,7 +281,7 @@ fn error_in(log: &str) -> Option<String> {
     })
 }
 
-/// Who listens at the client port of the loopback address, and at the sockets.
+/// Checks who owns the loopback client port and the client sockets.
 pub(crate) fn client_port(facts: &CheckInput) -> Finding {
     let port = facts.client_port();
     let trusted = |uid: u32| {

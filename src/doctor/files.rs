@@ -1,4 +1,4 @@
-//! The files of a daemon: whether they say something, and whether only those can change them who may.
+//! Checks the contents and permissions of the daemon's configuration files.
 
 use std::fs;
 use std::io;
@@ -19,33 +19,33 @@ use crate::os::secret::{SecretError, Trusted};
 use crate::os::{fuse, privileges, shell};
 use crate::render::doctor::Finding;
 
-/// Names of these mean something else to each process.
+/// Paths that resolve differently in each process.
 const DIFFERENT: [&str; 4] = ["/dev/fd", "/dev/stdin", "/proc/self", "/proc/thread-self"];
 
-/// What is in the files, read as the daemon reads them.
+/// The configuration files, parsed by the daemon's own readers.
 #[derive(Debug)]
 pub(crate) struct Read {
     pub machines: Result<(Option<Vec<Machine>>, Vec<FileWarning>), FilesError>,
     pub valid_ips: Result<(NetworkList, Vec<FileWarning>), FilesError>,
     pub key: Result<KeyStatus, FilesError>,
-    /// One of them that is left to the daemon.
+    /// A pipe or device that was skipped.
     pub unread: Option<PathBuf>,
-    /// Why none was read: it hangs.
+    /// Describes the blocked read, if reading timed out.
     pub hangs: Option<String>,
 }
 
-/// What is known of the key.
+/// The state of the key file.
 #[derive(Debug)]
 pub(crate) enum KeyStatus {
-    /// There are as many.
+    /// It holds this many keys.
     Keys(usize),
-    /// There is none.
+    /// It does not exist.
     None,
-    /// Whoever asks may not read it, which is as it should be.
+    /// This user cannot read it, which is normal for the system daemon's key.
     NotForUs,
 }
 
-/// Reads them, and does not wait where that hangs.
+/// Reads the files with a timeout.
 pub(crate) fn read(facts: &CheckInput) -> Read {
     let FilePaths { settings, machines, valid_ips, key } = &facts.files;
     let paths = [settings, machines.path(), valid_ips.path(), key.path()];
@@ -83,15 +83,15 @@ fn read_all(files: &FilePaths, realm: Realm, uid: u32) -> Read {
     Read { machines: machines_read, valid_ips: valid_ips_read, key, unread, hangs: None }
 }
 
-/// What `read` brings of that file. A pipe or the like is `left` to the daemon: it would miss what is read of it here, and it may
-/// never say anything.
+/// Reads a regular file. A pipe or device is recorded in `left` instead, because reading it could block or consume the
+/// daemon's input.
 fn unless_left<T: Default>(
     file: &FileSource,
     left: &mut Option<PathBuf>,
     read: impl FnOnce(TextSource) -> Result<T, FilesError>,
 ) -> Result<T, FilesError> {
     let path = file.path();
-    // Whoever wants no machines says so.
+    // /dev/null explicitly means an empty list.
     let source = if path == Path::new("/dev/null") { TextSource::Anything } else { TextSource::FilesOnly };
     let is_different = DIFFERENT.iter().any(|folder| path.starts_with(folder));
     let read = if is_different { None } else { Some(read(source)) };
@@ -104,7 +104,7 @@ fn unless_left<T: Default>(
     }
 }
 
-/// What the kernel said, where that is why a file was not read.
+/// The underlying I/O error, if any.
 fn io_error(error: &FilesError) -> Option<&io::Error> {
     match error {
         FilesError::Secret(SecretError::Unreadable { error, .. })
@@ -118,13 +118,13 @@ fn io_error(error: &FilesError) -> Option<&io::Error> {
     }
 }
 
-/// Who is neither root nor the daemon's user may not read its files, and need not.
+/// Whether the error is an expected denial: only root and the daemon's user need access.
 fn is_kept_from_us(error: &FilesError, uid: u32) -> bool {
     let asks_for_others = privileges::own_uid() != 0 && privileges::own_uid() != uid;
     asks_for_others && io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
-/// What keeps the daemon's user from a file that root reads, and how to fix it.
+/// The problem and its fix, if root can read a file but the daemon's user cannot.
 fn closed_to_daemon(path: &Path, is_key: bool, trusted: Trusted) -> Option<(String, String)> {
     let lacks = |file: &fs::Metadata, bit: u32| {
         let shift = match file {
@@ -157,7 +157,7 @@ pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
             "df; mount | grep nfs: does the file server answer?",
         );
     }
-    // An error first: what keeps a daemon from starting again.
+    // Report errors that would prevent a restart first.
     if let Err(error) = &facts.settings {
         return DoctorCheck::Files.fail(error.to_string(), settings_hint(error));
     }
@@ -213,8 +213,8 @@ pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
     DoctorCheck::Files.ok(said(facts, read))
 }
 
-/// Whether the text of a line may be told. Root can read what the daemon's user cannot, and a daemon that somebody has broken
-/// into names whatever file that somebody wants to see: so root shows only what its own daemon or its own settings name.
+/// Whether a line's text is safe to print. A compromised daemon could name any file to make root disclose it, so root
+/// quotes only files named by its own daemon or settings.
 fn may_show(path: &Path, facts: &CheckInput) -> bool {
     let known = [facts.known.machines.path(), facts.known.valid_ips.path()];
     let is_roots =
@@ -250,11 +250,11 @@ fn said(facts: &CheckInput, read: &Read) -> String {
     format!("{}: {machines}, {prefixes}, {key}", folder.display())
 }
 
-/// Why others could change that file or put another one in its place, and how to fix it.
+/// The problem and its fix, if other users can modify or replace the file.
 fn open_to_others(path: &Path, uid: u32) -> Option<(String, String)> {
     let is_stranger = |owner: u32| owner != 0 && owner != uid && owner != privileges::own_uid();
     let shown = path.display();
-    // A device is everybody's to write, and nothing stays in it.
+    // World-writable devices such as /dev/null are harmless.
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
     if is_stranger(file.uid()) {
         let owner = crate::os::processes::user_name(file.uid());
@@ -270,7 +270,7 @@ fn open_to_others(path: &Path, uid: u32) -> Option<(String, String)> {
     }
     let folder = path.parent()?;
     let above = fs::metadata(folder).ok()?;
-    // Where everybody may write, the sticky bit keeps what is somebody's.
+    // The sticky bit protects files in a world-writable directory.
     if above.mode() & 0o1002 == 0o002 {
         let what = format!("everybody can replace the files in {}", folder.display());
         return Some((what, format!("chmod go-w {}", shell::path(folder))));
@@ -364,7 +364,7 @@ mod tests {
         for path in others.iter().chain([&pipe, &link]) {
             assert!(is_left(path), "{}", path.display());
         }
-        // Whoever wants no machines file says so.
+        // /dev/null explicitly means an empty list.
         assert!(!is_left(Path::new("/dev/null")));
     }
 }

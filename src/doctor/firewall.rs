@@ -1,4 +1,4 @@
-//! Which command opens the UDP ports on this host: of ufw, firewalld, nft or iptables, whichever is in charge.
+//! Suggests the ufw, firewalld, nft or iptables command that opens the gossip ports.
 
 use std::fs;
 use std::path::Path;
@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use crate::os::{privileges, tool};
 
-/// A firewall's tool that takes longer is not waited for.
+/// Timeout for firewall tools.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// The one in charge, and the older one beside it.
+/// The default and legacy iptables front ends.
 const IPTABLES: [&str; 2] = ["iptables", "iptables-legacy"];
 
-/// What opens `port` and the one above it.
+/// The command that opens `port` and `port + 1`.
 pub(crate) fn how_to_open(port: u16) -> String {
     let above = port + 1;
     if fs::read_to_string("/etc/ufw/ufw.conf").is_ok_and(|text| text.lines().any(|line| line.trim() == "ENABLED=yes")) {
@@ -26,7 +26,7 @@ pub(crate) fn how_to_open(port: u16) -> String {
     if let Some(chain) = rules.as_deref().and_then(blocking_chain) {
         return format!("nft insert rule {chain} {accept}");
     }
-    // nft does not show the rules of the older iptables, which the kernel keeps apart; only root sees either.
+    // nft does not list legacy iptables rules. Only root can list either kind.
     let iptables = IPTABLES.iter().filter(|_| privileges::own_uid() == 0);
     let iptables = iptables.filter_map(|program| Some((program, tool::ask(program, &["-S"], PATIENCE)?)));
     let mut seen = rules.is_some();
@@ -42,21 +42,21 @@ pub(crate) fn how_to_open(port: u16) -> String {
     format!("as root: nft insert rule inet filter input {accept}; sudo peermon doctor names the chain")
 }
 
-/// A chain of rules, of nft or iptables.
+/// An nftables or iptables chain.
 #[derive(Debug, Default)]
 struct Chain<'a> {
-    /// Of nft: `FAMILY NAME`.
+    /// `FAMILY NAME`, for nftables only.
     table: &'a str,
     name: &'a str,
-    /// What comes in passes through it first.
+    /// Attached to the input hook.
     is_entrance: bool,
-    /// It drops or refuses something itself.
+    /// Has a drop or reject rule or policy.
     drops: bool,
-    /// Where it goes on.
+    /// Targets of its jump and goto rules.
     jumps: Vec<&'a str>,
 }
 
-/// The first entrance through which something is lost, in its own chain or in one that it leads to.
+/// The first input chain that drops packets, directly or through a jump.
 fn blocking<'a, 'b>(chains: &'b [Chain<'a>]) -> Option<&'b Chain<'a>> {
     chains.iter().filter(|chain| chain.is_entrance).find(|entrance| {
         let mut passed = vec![*entrance];
@@ -71,8 +71,7 @@ fn blocking<'a, 'b>(chains: &'b [Chain<'a>]) -> Option<&'b Chain<'a>> {
     })
 }
 
-/// `FAMILY TABLE CHAIN` of the first chain in `nft list ruleset` through which what comes in passes, and that drops or
-/// refuses something, itself or where it jumps to. Chains that what is sent or forwarded passes through don't count.
+/// `FAMILY TABLE CHAIN` of the first blocking input chain in the output of `nft list ruleset`.
 fn blocking_chain(rules: &str) -> Option<String> {
     let mut table = "";
     let mut chains: Vec<Chain<'_>> = Vec::new();
@@ -82,13 +81,13 @@ fn blocking_chain(rules: &str) -> Option<String> {
         } else if let Some(name) = line.strip_prefix("chain ") {
             chains.push(Chain { table, name: name.trim_end_matches(['{', ' ']), ..Chain::default() });
         } else if ["set ", "map ", "flowtable "].iter().any(|kind| line.starts_with(kind)) {
-            // Nothing leads there.
+            // Not a chain: collect its lines in an unreachable placeholder.
             chains.push(Chain { table, ..Chain::default() });
         } else if let Some(chain) = chains.last_mut() {
             chain.is_entrance |= line.contains("hook input") && line.contains("type filter");
             let unquoted = line.split('"').step_by(2);
             let words: Vec<&str> = unquoted.flat_map(|text| text.split([' ', ';', ',', ':'])).collect();
-            // What is only for TCP, as to keep guessers of passwords out, keeps no datagram out.
+            // TCP-only rules, such as fail2ban's, do not affect gossip.
             let is_other = words.contains(&"tcp") && !words.contains(&"udp");
             chain.drops |= !is_other && words.iter().any(|word| matches!(*word, "drop" | "reject"));
             let jumps = words.windows(2).filter(|pair| !is_other && matches!(pair[0], "jump" | "goto"));
@@ -98,7 +97,7 @@ fn blocking_chain(rules: &str) -> Option<String> {
     blocking(&chains).map(|chain| format!("{} {}", chain.table, chain.name))
 }
 
-/// Whether the rules in `iptables -S` drop or refuse something that comes in.
+/// Whether the output of `iptables -S` drops or rejects incoming packets.
 fn keeps_out(rules: &str) -> bool {
     let mut chains: Vec<Chain<'_>> = Vec::new();
     for line in rules.lines() {
@@ -135,7 +134,7 @@ mod tests {
                      table ip lab {\n\tchain refuse {\n\t\treject\n\t}\n\tchain in {\n\
                      \t\ttype filter hook input priority 0; policy accept;\n\t\tjump refuse\n\t}\n}\n";
         assert_eq!(blocking_chain(&format!("{open}{jumps}")).as_deref(), Some("ip lab in"));
-        // What is dropped elsewhere, for TCP, or in words only.
+        // Drops on another hook, for TCP only, or inside a comment.
         let elsewhere = "\ttype filter hook output priority 0; policy drop;\n";
         for harmless in [elsewhere, "\ttcp dport 22 drop\n", "\tudp dport 53 accept comment \"or drop\"\n"] {
             let chain = if harmless == elsewhere { "output" } else { "input" };
@@ -145,7 +144,7 @@ mod tests {
         }
     }
 
-    /// As `nft list ruleset` prints what Docker sets up.
+    /// Docker's rules, as printed by `nft list ruleset`.
     const DOCKER: &str = "\
 table ip nat {
 	chain DOCKER {

@@ -1,5 +1,4 @@
-//! What the table says of the hosts: two that are taken for one, one that is there twice, versions and intervals that
-//! differ.
+//! Checks the host table for duplicates, mixed versions and mixed intervals.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +9,10 @@ use crate::model::{HostName, HostState, HostView, IntervalInUse, PeerFinding, Re
 use crate::render::doctor::Finding;
 use crate::session::Reject;
 
-/// Names that are told of one thing; the others are counted.
+/// Items listed in a message; the rest are only counted.
 const NAMES_MAX: usize = 3;
 
-/// A daemon that began less than this ago may still be taken for its former life by others.
+/// For this long after a restart, peers may still address the previous incarnation.
 const NEW_SECONDS: u64 = 10;
 
 pub(crate) fn twins(facts: &CheckInput) -> Finding {
@@ -30,12 +29,12 @@ pub(crate) fn twins(facts: &CheckInput) -> Finding {
     }
 }
 
-/// What makes a clone a machine of its own. Many DHCP servers go by the machine id.
+/// The fix for a cloned machine. Many DHCP servers assign leases by machine ID.
 const UNCLONE: &str =
     "on the clone: rm /etc/machine-id && systemd-machine-id-setup; give it an address and a name of its own; reboot";
 
-/// A peer whose datagrams come here and are sealed for another session than this daemon's: it has learned of another
-/// daemon with this host's address, and believes that one.
+/// A peer whose datagrams are encrypted for a different session, which means that it is talking to another daemon with
+/// this host's address.
 pub(crate) fn taken_for_another(running: &RunningDaemon) -> Option<&HostName> {
     let peers = &running.checkup.as_ref()?.peers;
     let before = refusals(&running.refused_before).map_or(0, |reject| reject.count);
@@ -56,8 +55,7 @@ fn is_living(host: &HostView) -> bool {
     }
 }
 
-/// A cloned machine shows in one of three ways: it speaks with this host's own address, or with another's name, or it is
-/// an honest host with an address and a name of its own.
+/// Detects clones by a shared address or name. A clone with its own address and name is harmless.
 fn judge_twins(has_twin: bool, hosts: &[HostView]) -> Finding {
     let living: Vec<&HostView> = hosts.iter().filter(|host| is_living(host)).collect();
     if has_twin {
@@ -101,7 +99,7 @@ fn place(host: &HostView) -> String {
     std::net::SocketAddr::new(host.address, host.port).to_string()
 }
 
-/// The first of them, and how many more there are.
+/// Lists the first few items and counts the rest.
 fn some(all: &[String]) -> String {
     let shown = all.iter().take(NAMES_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
     match all.len().saturating_sub(NAMES_MAX) {

@@ -1,4 +1,4 @@
-//! What the checks look at, collected once: the daemon's own account, and its files.
+//! Collects the input of the checks: the daemon's status and the locations of its files.
 
 use std::ffi::OsStr;
 use std::io;
@@ -19,52 +19,52 @@ use crate::os::clock;
 use crate::os::{fuse, privileges, processes, services};
 use crate::render::units;
 
-/// An examination is over by then; a daemon that is slow is waited for a little longer.
+/// Longest wait for the daemon's connectivity probe, with a margin for slow hosts.
 const EXAMINATION_MAX: Duration = Duration::from_millis(2_000);
 
-/// How often the daemon is asked whether it is over.
+/// Polling interval while the probe runs.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Of a daemon that is neither root's, peermon's nor this user's.
+/// The fix for a daemon that does not belong to root, peermon or this user.
 const ASK_ITS_USER: &str = "ask whoever runs that daemon";
 
-/// Where the checks begin.
+/// The state that all checks share.
 #[derive(Debug)]
 pub(crate) struct CheckInput {
     pub environment: Environment,
-    /// Which daemon was asked.
+    /// The daemon that the user selected.
     pub wanted: Daemon,
     pub running: Result<RunningDaemon, ClientError>,
     /// The daemon's settings, or those that it would start with.
     pub settings: Result<DaemonSettings, DaemonSettingsError>,
     pub realm: Realm,
-    /// As whom it runs, or would run.
+    /// The user that the daemon runs as, or would run as.
     pub uid: u32,
     pub files: FilePaths,
-    /// Where they would lie if no daemon said otherwise.
+    /// The paths according to the settings alone, ignoring what the daemon reports.
     pub known: FilePaths,
-    /// What is odd in the settings of this user's clients, or why they cannot be read.
+    /// Warnings or the error from reading this user's client settings.
     pub client_settings: Result<Vec<FileWarning>, FileError>,
 }
 
-/// A daemon that answers.
+/// The replies of a running daemon.
 #[derive(Debug)]
 pub(crate) struct RunningDaemon {
     pub at: Candidate,
-    /// As it is when others have been looked for.
+    /// Its status after the probe.
     pub status: DaemonStatus,
-    /// What it had refused before that.
+    /// Its reject counters before the probe.
     pub refused_before: Vec<RejectCount>,
     pub table: HostTable,
-    /// `None`: it is older than this program, and does not know the question.
+    /// `None` if the daemon is too old to support checkups.
     pub checkup: Option<Checkup>,
-    /// What it says of files and processes of this host may be put before an administrator.
+    /// Whether the paths and process IDs that it reports are safe to use in suggested commands.
     pub is_trusted: bool,
-    /// It tells of an examination that began before this command asked: what that found may be fixed since.
+    /// The probe began before this command did, so its results may be stale.
     is_earlier: bool,
 }
 
-/// Not where the daemon says that this file hangs, and not for long.
+/// Reads the settings with a timeout, unless the daemon already reports that the file blocks.
 fn read_settings(
     source: &DaemonSource,
     running: Option<&RunningDaemon>,
@@ -84,7 +84,7 @@ fn read_settings(
 }
 
 impl RunningDaemon {
-    /// What the daemon says of reading that file, or what lies in that folder, where that hangs.
+    /// Describes the daemon's blocked reads at or below `path`, if any.
     pub fn hangs_at(&self, path: &Path) -> Option<String> {
         let is_at = |hanging: &&Hanging| {
             hanging.what.strip_prefix("reading ").is_some_and(|read| Path::new(read).starts_with(path))
@@ -95,7 +95,7 @@ impl RunningDaemon {
     }
 }
 
-/// Where the files lie, each as it is named.
+/// The paths of the configuration files.
 #[derive(Clone, Debug)]
 pub(crate) struct FilePaths {
     pub settings: PathBuf,
@@ -105,7 +105,7 @@ pub(crate) struct FilePaths {
 }
 
 impl CheckInput {
-    /// Asks the daemon that is wanted, which begins to look for others, and finds its files.
+    /// Queries the daemon, which starts its connectivity probe, and locates its files.
     pub fn collect(target: ClientLayer, private: bool) -> Result<(Self, Option<Client>), VariableError> {
         let environment = Environment::of_process();
         let (client_files, client_settings) = match read_files(&environment) {
@@ -117,7 +117,7 @@ impl CheckInput {
             Ok((running, client)) => (Ok(running), Some(client)),
             Err(error) => (Err(error), None),
         };
-        // Whoever was named with --socket may be anybody, and must not say which files root opens.
+        // A daemon named with --socket may be untrusted and must not choose which files root opens.
         let trusted = running.as_ref().ok().filter(|running| running.is_trusted);
         let checkup = trusted.and_then(|running| running.checkup.as_ref());
         let realm = match (checkup, &running) {
@@ -139,7 +139,7 @@ impl CheckInput {
         Ok((Self { environment, wanted, running, settings, realm, uid, files, known, client_settings }, client))
     }
 
-    /// Waits until the daemon has looked for others.
+    /// Waits for the connectivity probe to finish.
     pub fn finish(&mut self, client: Option<Client>) {
         let (Ok(running), Some(mut client)) = (&mut self.running, client) else { return };
         if let Some(checkup) = &mut running.checkup
@@ -159,7 +159,7 @@ impl CheckInput {
             std::thread::sleep(PAUSE);
             match client.checkup() {
                 Ok(newer) => *checkup = newer,
-                // It ends, or is being restarted: what is known must do.
+                // The daemon is stopping or restarting: use the partial results.
                 Err(_) => return,
             }
         }
@@ -168,8 +168,8 @@ impl CheckInput {
         }
     }
 
-    /// Whether the daemon that answers is surely this user's: nobody else could have put its socket there. A TCP port
-    /// tells nothing of that: root opens it before it becomes peermon.
+    /// Whether socket ownership proves that the daemon is this user's. A TCP port proves nothing, because root binds it
+    /// before dropping privileges.
     pub fn is_own_daemon(&self) -> bool {
         match self.running.as_ref().map(|running| &running.at) {
             Ok(Candidate::Unix(socket)) => privileges::owns(socket) && socket.parent().is_some_and(privileges::owns),
@@ -177,7 +177,7 @@ impl CheckInput {
         }
     }
 
-    /// The port at which others reach the daemon.
+    /// The gossip port.
     pub fn port(&self) -> u16 {
         match (&self.running, &self.settings) {
             (Ok(running), _) => running.status.port,
@@ -186,7 +186,7 @@ impl CheckInput {
         }
     }
 
-    /// The port at which clients look for it.
+    /// The client port.
     pub fn client_port(&self) -> Port {
         match (&self.wanted, &self.settings) {
             (Daemon::OfPort(port), _) => *port,
@@ -195,7 +195,7 @@ impl CheckInput {
         }
     }
 
-    /// Whether another client port is asked about than the one in the settings, which are those of another daemon then.
+    /// Whether the requested client port differs from the configured one, so that the settings describe another daemon.
     pub fn is_other_network(&self) -> bool {
         match (&self.wanted, &self.settings) {
             (Daemon::OfPort(port), Ok(settings)) => *port != settings.client_port,
@@ -203,7 +203,7 @@ impl CheckInput {
         }
     }
 
-    /// What makes the daemon read its files again.
+    /// The command that reloads the daemon.
     pub fn reload(&self) -> String {
         match (self.realm, &self.running) {
             (Realm::System, _) if is_service() => services::typed("reload", "peermon"),
@@ -213,7 +213,7 @@ impl CheckInput {
         }
     }
 
-    /// What makes it start anew.
+    /// The command that restarts the daemon.
     pub fn restart(&self) -> String {
         match (self.realm, &self.running) {
             (Realm::System, _) if is_service() => services::typed("restart", "peermon"),
@@ -227,12 +227,12 @@ impl CheckInput {
     }
 }
 
-/// Whether systemd runs this host.
+/// Whether this host was booted with systemd.
 pub(crate) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").exists()
 }
 
-/// Whether this host has peermon as a service, and not only a daemon that somebody started.
+/// Whether peermon is installed as a system service.
 fn is_service() -> bool {
     const SERVICES: [&str; 4] = [
         "/usr/lib/systemd/system/peermon.service",
@@ -259,7 +259,7 @@ fn ask(wanted: &Daemon, environment: &Environment) -> Result<(RunningDaemon, Cli
     Ok((RunningDaemon { at, status, refused_before, table, checkup, is_trusted, is_earlier }, client))
 }
 
-/// How long ago the examination began, when it was told.
+/// The age of the probe at the time of the reply.
 fn age(checkup: &Checkup) -> Duration {
     Duration::from_millis(checkup.examined_hundredths.saturating_mul(10))
 }
@@ -271,7 +271,7 @@ fn realm_of(at: &Candidate) -> Realm {
     }
 }
 
-/// Without a daemon: the host's own network, unless there is only a private one.
+/// The realm to check if no daemon answers: the system's, unless only a private one is configured.
 fn realm_to_look_at(private: bool, environment: &Environment) -> Realm {
     let is_there = |realm| {
         let paths = DaemonPaths::of(realm, environment);
@@ -282,7 +282,7 @@ fn realm_to_look_at(private: bool, environment: &Environment) -> Realm {
 }
 
 impl FilePaths {
-    /// Those that the daemon says; else those of the settings; else where they usually lie.
+    /// Prefers the paths that the daemon reports, then the settings, then the defaults.
     fn find(
         checkup: Option<&Checkup>,
         settings: Option<&DaemonSettings>,

@@ -1,10 +1,10 @@
-//! The C library that this program was built with: musl, which has it run anywhere, knows less than the host's own.
+//! Reports the limitations of static musl builds.
 
 use std::path::Path;
 
 use crate::render::doctor::{CheckVerdict, Finding};
 
-/// A line that only such a build shows.
+/// The additional finding of a musl build.
 pub(crate) fn judge() -> Option<Finding> {
     cfg!(target_env = "musl").then(|| judge_musl(Path::new("/proc/driver/nvidia/version").exists()))
 }

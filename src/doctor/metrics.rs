@@ -1,4 +1,4 @@
-//! This host itself: what the kernel drops, whether its figures can be read, whether sshd takes connections.
+//! Checks of the local host: dropped datagrams, metrics and sshd.
 
 use std::ffi::OsStr;
 use std::fs::{Metadata, OpenOptions};
@@ -30,19 +30,19 @@ use crate::render::units;
 use crate::sense::{self, Slice};
 use crate::ssh::effective::Effective;
 
-/// Of this many datagrams one may be lost before it is worth a word: what is lost is asked for again.
+/// One loss in this many datagrams is tolerated, because gossip repairs losses.
 const LOSS_BORNE: u64 = 1_000;
 
-/// A handful is no rate.
+/// Fewer losses do not give a meaningful rate.
 const LOSSES_MIN: u64 = 10;
 
-/// Running and waiting processes per processor beyond which something hangs.
+/// A higher load per core suggests blocked processes.
 const LOAD_PER_CORE_MAX: u64 = 100;
 
-/// No machine that runs this has less.
+/// Less total memory is implausible.
 const MEMORY_MIN_MIB: u32 = 32;
 
-/// sshd accepts whoever comes at once, or something is wrong with it.
+/// A healthy sshd empties its accept queue within this time.
 const ACCEPTS_WITHIN: Duration = Duration::from_millis(250);
 
 pub(crate) fn drops(facts: &CheckInput) -> Finding {
@@ -71,7 +71,7 @@ fn judge_drops(dropped: u64, received: u64, unsent: u64, sent: u64, host: UdpCou
             "sysctl -w net.core.rmem_max=1048576 and restart the daemon; peermon query --status names who sends what is refused",
         );
     }
-    // Some never leave: hosts that are gone have no neighbour's address any more.
+    // Some send errors are normal: neighbour discovery fails for hosts that are down.
     if unsent >= LOSSES_MIN && unsent > sent {
         return DoctorCheck::Drops.warn(
             format!("the kernel would not send {unsent} datagrams ({sent} left): a route is missing, or a firewall here lets nothing out"),
@@ -105,7 +105,7 @@ pub(crate) fn judge(facts: &CheckInput) -> Finding {
     if is_elsewhere && running.is_some_and(|running| !running.is_trusted) {
         return elsewhere("only somebody else's daemon names");
     }
-    // Held, so that nobody puts another folder in its place. There may be pipes in it, which never say anything, and devices.
+    // Hold the directory open so that it cannot be swapped for one that contains FIFOs or devices.
     let hold = || OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(&root).ok();
     let held = if is_elsewhere { hold() } else { None };
     if let Some(why) = held.as_ref().and_then(|held| why_not_read(&held.metadata().ok()?)) {
@@ -133,7 +133,7 @@ pub(crate) fn judge(facts: &CheckInput) -> Finding {
     judge_figures(&sample, running.and_then(own_row).map(|row| (row, given)), &shell::path(&root))
 }
 
-/// Why nothing is opened in a folder that the daemon names: somebody else can put things there.
+/// Why a directory named by the daemon is unsafe to read, if another user can write to it.
 fn why_not_read(folder: &Metadata) -> Option<String> {
     if ![0, privileges::own_uid()].contains(&folder.uid()) {
         return Some(format!("belongs to {}", processes::user_name(folder.uid())));
@@ -145,10 +145,10 @@ fn own_row(running: &RunningDaemon) -> Option<&HostView> {
     running.table.hosts.iter().find(|host| host.id == running.table.own)
 }
 
-/// `sample` is what this process reads, `row` what the daemon told others.
+/// Compares this process's `sample` with the metrics that the daemon advertises.
 fn judge_figures(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &str) -> Finding {
     let row = told.map(|(row, _)| row);
-    // What was given need not be read.
+    // Configured values need not be readable from /proc.
     let given = told.map(|(_, given)| given).unwrap_or_default();
     let sample = &HostFacts {
         cores: sample.cores.or(row.filter(|_| given.cores).and_then(|row| row.cores)),
@@ -206,7 +206,7 @@ fn judge_figures(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &st
             },
         );
     }
-    // All tools offer such a host.
+    // Such a host is still eligible.
     if available.is_none() {
         return DoctorCheck::Figures.warn(
             format!("{seen}: {root}/meminfo does not say; such a host comes last where memory counts"),
@@ -233,10 +233,10 @@ fn judge_figures(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &st
     DoctorCheck::Figures.ok(seen)
 }
 
-/// A host's memory may change while it runs, and a little is the kernel's.
+/// Tolerated relative difference in total memory, which can change at runtime.
 const MEMORY_DIFFERS: f64 = 0.1;
 
-/// What the daemon has told, and cannot have read where this process reads.
+/// Describes an advertised metric that is inconsistent with the local sample.
 fn contradiction(sample: &HostFacts, row: &HostView, given: Given) -> Option<String> {
     if let (Some(told), Some(read), false) = (row.cores, sample.cores, given.cores)
         && told != read
@@ -260,19 +260,19 @@ fn contradiction(sample: &HostFacts, row: &HostView, given: Given) -> Option<Str
     })
 }
 
-/// What is left of a load average after a second: e^(-1 s / 60 s). Whole powers of it need no mathematical library, which would be
-/// a sixteenth of a daemon's resident memory, since it is the same executable.
+/// Per-second decay of the load average, e^(-1/60). Integer powers avoid linking libm, which would add about a
+/// sixteenth to the daemon's resident memory.
 const LEFT_AFTER_A_SECOND: f64 = 0.983_471_453_821_617_4;
 
-/// How far a load average over a minute can have fallen in that time, in hundredths; with some room, since the kernel looks
-/// each 5 s only.
+/// The lowest value, in hundredths, to which the load average can decay in the given time. The margin covers the
+/// kernel's 5 s sampling period.
 fn least_load_after(told_hundredths: u32, age_hundredths: u64) -> f64 {
     let seconds = i32::try_from(age_hundredths / 100 + 10).unwrap_or(i32::MAX);
     f64::from(told_hundredths) * LEFT_AFTER_A_SECOND.powi(seconds) * 0.8 - 50.0
 }
 
-/// Looked for at the address that others use, and at the port that ssh uses for this host. The kernel is asked who listens
-/// there: an sshd counts who comes and leaves without a login against this host (PerSourcePenalties of sshd_config(5)).
+/// Looks for a listener on the advertised address and ssh's port for this host. It does not connect, because sshd
+/// penalises sources that disconnect without logging in (PerSourcePenalties in sshd_config(5)).
 pub(crate) fn sshd(facts: &CheckInput, read: &Read) -> Finding {
     let running = facts.running.as_ref().ok();
     if running.and_then(own_row).is_some_and(|row| row.collector) {
@@ -287,7 +287,7 @@ pub(crate) fn sshd(facts: &CheckInput, read: &Read) -> Finding {
         return DoctorCheck::Sshd.skip("who listens is not to be seen: /proc/net/tcp cannot be read");
     };
     if listener.is_some_and(|listener| listener.waiting > 0) {
-        // Somebody may come at this very moment.
+        // The queued connection may have only just arrived.
         thread::sleep(ACCEPTS_WITHIN);
         listener = look().flatten();
     }
@@ -313,7 +313,7 @@ fn judge_sshd(address: SocketAddr, listener: Option<Listener>, holder: Option<Pr
     DoctorCheck::Sshd.ok(format!("{who} listens at {address}"))
 }
 
-/// Debian calls it ssh, others sshd.
+/// The service is named ssh on Debian and sshd elsewhere.
 fn start_sshd() -> String {
     if !Path::new("/usr/sbin/sshd").exists() {
         return "apt-get install openssh-server (dnf on Red Hat)".to_owned();
@@ -419,7 +419,7 @@ mod tests {
             (HostView { cores: Some(64), ..same.clone() }, none, "tells 64 cores, and 4 are seen"),
             (HostView { cores: Some(64), ..same.clone() }, given(true, false), ""),
             (HostView { load1_hundredths: Some(69_200), ..same.clone() }, none, "a load of 692.00, and it is 7.25"),
-            // Loads rise as fast as they like, and fall with time.
+            // Load can rise at any rate but decays slowly.
             (HostView { load1_hundredths: Some(0), ..same.clone() }, none, ""),
             (HostView { load1_hundredths: Some(1_000), ..same.clone() }, none, ""),
             (HostView { load1_hundredths: Some(69_200), age_hundredths: 60_000, ..same.clone() }, none, ""),

@@ -22,10 +22,10 @@ use crate::render::doctor::Finding;
 use check::DoctorCheck;
 use input::CheckInput;
 
-/// Why nothing can be said of what only a daemon knows.
+/// The reason for skipping checks that need a daemon.
 const NO_DAEMON: &str = "no daemon answers";
 
-/// Why nothing can be said of what only a newer daemon tells.
+/// The reason for skipping checks that need a checkup reply.
 const OLD_DAEMON: &str = "the daemon is older than this peermon and does not tell";
 
 /// The results of all checks.

@@ -1,4 +1,4 @@
-//! Whether others reach this host, and whether the machines to start from answer.
+//! Checks that peers can reach this host and that its seed hosts respond.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -12,10 +12,10 @@ use crate::render::doctor::Finding;
 use crate::render::units;
 use crate::session::Reject;
 
-/// A newcomer has heard of others long before it is so old.
+/// A new daemon normally discovers its peers well within this time.
 const JOINING_SECONDS: u64 = 3;
 
-/// Seeds that are named; the others are counted.
+/// Hosts listed in a message; the rest are only counted.
 const NAMED_MAX: usize = 3;
 
 pub(crate) fn reached(facts: &CheckInput) -> Finding {
@@ -30,7 +30,7 @@ pub(crate) fn reached(facts: &CheckInput) -> Finding {
     }
 }
 
-/// `how_to_open` says what opens a UDP port and the one above it.
+/// `how_to_open` returns the firewall command for a gossip port.
 fn judge_reached(checkup: &Checkup, status: &DaemonStatus, how_to_open: impl Fn(u16) -> String) -> Finding {
     let (port, peers) = (status.port, &checkup.peers);
     let of = |reach| peers.iter().filter(move |peer| peer.reach == reach);
@@ -87,14 +87,14 @@ fn judge_reached(checkup: &Checkup, status: &DaemonStatus, how_to_open: impl Fn(
     }
 }
 
-/// A welcome comes back to where its hello left from, as a stateful firewall lets in. All else that a newcomer gets comes
-/// to its port: who has a welcome and nothing else for so long has a port that is closed.
+/// Detects a stateful firewall: it admits the welcome, which is a reply, but blocks all later traffic to the gossip
+/// port.
 fn hears_only_answers(checkup: &Checkup, status: &DaemonStatus) -> bool {
     let is_answered = checkup.seeds.iter().any(|seed| seed.state == SeedState::Answers);
     is_answered && (status.isolated || status.up_seconds >= JOINING_SECONDS)
 }
 
-/// Whether nobody listens where `peer` did, as far as the machines file names it.
+/// Whether `peer` is a seed host whose gossip port is closed.
 fn refuses(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
     let (name, address) = (peer.name.to_string(), peer.address.to_string());
     seeds.iter().any(|seed| seed.state == SeedState::Refuses && [&*name, &*address].contains(&host_of(&seed.machine)))
@@ -112,19 +112,19 @@ pub(crate) fn seeds(facts: &CheckInput) -> Finding {
     judge_seeds(checkup, &running.status, &words, firewall::how_to_open)
 }
 
-/// What fixes are made of.
+/// The paths and commands used in suggested fixes.
 struct FixWords<'a> {
     /// The machines file.
     file: &'a Path,
-    /// What makes the daemon read it again.
+    /// The command that reloads the daemon.
     reload: &'a str,
-    /// What starts it as a service.
+    /// The command that starts the service.
     start: &'a str,
-    /// A private network: its daemons are no services.
+    /// A private network, whose daemons are not system services.
     private: bool,
 }
 
-/// What comes first where a file's folder is missing.
+/// A `mkdir` prefix for the fix, if the file's directory is missing.
 fn make_folder_of(file: &Path) -> String {
     let missing = file.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.exists());
     missing.map_or_else(String::new, |folder| format!("mkdir -p {} && ", shell::path(folder)))
@@ -177,14 +177,14 @@ fn trouble(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     }
 }
 
-/// Why a seed may be silent. Who has another key speaks to this host too, which cannot open what it says.
+/// Explains a seed's silence. A seed with a different key shows up in the reject counters.
 fn silence(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     let key = Reject::UnknownKey.as_str();
     let stranger = rejects.iter().find(|reject| reject.reason == key).and_then(|reject| reject.last_sender);
     let address = seed.machine.parse::<SocketAddr>().ok().map(|address| address.ip());
     match (stranger, address) {
         (Some(stranger), Some(address)) if stranger == address => "is silent (it has another key, or none)".to_owned(),
-        // A name: whether it leads to that address is for the reader to say.
+        // The seed is given by name, so it may or may not be that sender.
         (Some(stranger), None) => format!(
             "is silent (a firewall, no such machine, or another key, as {stranger} has, whose datagrams do not open here)"
         ),
@@ -213,7 +213,7 @@ fn fix_for(seed: &SeedFinding, words: &FixWords<'_>) -> String {
     }
 }
 
-/// `node1` of `node1:1288`, `2001:db8::1` of `[2001:db8::1]:1288`.
+/// Strips the port and any IPv6 brackets.
 fn host_of(machine: &str) -> &str {
     let host = machine.rsplit_once(':').map_or(machine, |(host, _)| host);
     host.trim_start_matches('[').trim_end_matches(']')

@@ -1,4 +1,4 @@
-//! What other processes read of this host for its daemon: GPUs, and programs in facts.d.
+//! Checks the sensor helpers: GPU monitoring and the scripts in facts.d.
 
 use std::path::{Path, PathBuf};
 
@@ -12,21 +12,21 @@ use crate::render::doctor::Finding;
 use crate::sense::programs::{self, FactProgram};
 use crate::sense::{Slice, ThisMachine, gpu};
 
-/// What keeps NVIDIA's driver awake between questions; the kernel cuts its name.
+/// nvidia-persistenced, as the kernel truncates its process name.
 const PERSISTENCED: &str = "nvidia-persiste";
 
-/// What is looked at.
+/// The input of the check.
 #[derive(Clone, Debug, Default)]
 struct SensorState {
     /// This machine has GPUs.
     has_gpus: bool,
-    /// What its daemon tells of them.
+    /// The GPUs that the daemon advertises.
     told: Option<Gpus>,
-    /// NVIDIA's driver is loaded, and nothing keeps it awake.
+    /// NVIDIA's driver is loaded without the persistence daemon.
     dozes: bool,
-    /// Programs that do not run, and why.
+    /// Scripts that are not run, with the reason.
     refused: Vec<(PathBuf, String)>,
-    /// Whoever reads them is a service of this machine.
+    /// The helpers run as systemd units.
     is_service: bool,
 }
 

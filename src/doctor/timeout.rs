@@ -1,13 +1,13 @@
-//! Reads that may hang: whoever looks for what is wrong must not wait for it.
+//! A timeout for reads that can block indefinitely, for example on NFS.
 
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-/// A file that answers does so in milliseconds.
+/// A healthy file system responds within milliseconds.
 const PATIENCE: Duration = Duration::from_millis(1_500);
 
-/// What `read` brings; `None`: it hangs. Its thread ends with this command.
+/// Runs `read` on a thread. On timeout, returns `None` and abandons the thread.
 pub(crate) fn unless_it_hangs<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (done, is_done) = mpsc::channel();
     thread::Builder::new().spawn(move || done.send(read())).ok()?;

@@ -1,23 +1,23 @@
-//! What `peermon doctor` found: a line for each check, and below it how to fix it.
+//! Text output of `peermon doctor`: one line per check, followed by a suggested fix.
 
 use super::table::{Cell, Side, Tone, lines};
 use super::{Style, safe};
 
-/// How a check ended, from good to bad.
+/// The outcome of a check, ordered by severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckVerdict {
-    /// All is well.
+    /// No problem found.
     Ok,
-    /// It could not be looked at, and another line says why.
+    /// The check could not run.
     Skip,
-    /// It works, and somebody should look at it.
+    /// Works, but needs attention.
     Warn,
-    /// It does not work.
+    /// Does not work.
     Fail,
 }
 
 impl CheckVerdict {
-    /// As it is printed, in JSON too: these words stay as they are.
+    /// The stable spelling used in text and JSON output.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -38,20 +38,20 @@ impl CheckVerdict {
     }
 }
 
-/// What one check found.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The check's name.
     pub check: &'static str,
-    /// How it ended.
+    /// The outcome.
     pub verdict: CheckVerdict,
-    /// What was seen, in one line.
+    /// A one-line description.
     pub says: String,
-    /// How to fix it: where possible, what to type.
+    /// The suggested fix, as a command if possible.
     pub fix: Option<String>,
 }
 
-/// For people.
+/// Formats the findings as a table.
 #[must_use]
 pub fn findings(findings: &[Finding], style: Style) -> String {
     let mut rows = Vec::new();

@@ -4,38 +4,38 @@ use super::Style;
 use super::table::{Cell, Side, Tone, lines};
 use super::{excerpt, safe, units};
 
-/// No version of ours is longer.
+/// Longer version strings are truncated.
 const VERSION_MAX: usize = 40;
 
-/// How a host of the network is.
+/// The state of a deployed host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// Its daemon answers.
     Up,
-    /// It does, and sees no other of the network.
+    /// Its daemon answers but sees no peers.
     Alone,
-    /// No daemon of the network is there.
+    /// Its daemon is not running or does not respond.
     Down,
-    /// It cannot be asked.
+    /// The host could not be queried.
     Unknown,
 }
 
-/// A host of the network.
+/// One row of the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetRow {
-    /// As ssh knows it.
+    /// The ssh destination.
     pub host: String,
-    /// How it is.
+    /// The host's state.
     pub standing: Standing,
-    /// Of the daemon, else of the program that lies there.
+    /// The version of the daemon, or else of the installed executable.
     pub version: Option<String>,
-    /// Since when the daemon runs.
+    /// The daemon's uptime.
     pub up_seconds: Option<u64>,
-    /// What it says, or why it says nothing.
+    /// The peer count or an error message.
     pub says: String,
 }
 
-/// The table.
+/// Formats the table.
 #[must_use]
 pub fn network(rows: &[NetRow], style: Style) -> String {
     let head = ["HOST", "STATE", "VERSION", "UP", "SAYS"];

@@ -1,5 +1,5 @@
-//! `peermon dns-update`: a name that leads to the best hosts. It chooses first and changes then, in one step that holds
-//! only while the name still has the addresses that it was found with; on any failure it has what it had.
+//! `peermon dns-update`: points a DNS name at the best hosts with one conditional update. A failed update changes
+//! nothing.
 
 pub mod args;
 pub mod manual;
@@ -32,28 +32,28 @@ use crate::render::names::Naming;
 use crate::render::{OTHERS_LINE_MAX, excerpt};
 use args::{DnsUpdateArgs, FamilyArg};
 
-/// The name where nothing is said.
+/// The default label.
 const NAME: &str = "peermon";
 
-/// How many hosts where nothing is said, as in the old manual.
+/// The default number of hosts, as in PeerMon 1.1.
 const COUNT: usize = 5;
 
-/// Most hosts of one name: with two addresses each they still fit one answer by TCP, and one update.
+/// With two addresses each, this many hosts still fit in one DNS message over TCP.
 const COUNT_MAX: usize = 500;
 
-/// The server where nothing is said.
+/// The default server.
 const SERVER: &str = "127.0.0.1";
 
-/// An update is tried so often when somebody else changes the name at the same time.
+/// Attempts at an update that conflicts with another updater.
 const TRIES: usize = 2;
 
-/// Longest name of a file; a lock's is cut to it.
+/// NAME_MAX. Longer lock file names are truncated.
 const FILE_NAME_MAX: usize = 255;
 
-/// Most letters of a line in which a host or a server may have written, behind the program's name.
+/// Length limit for messages that quote a host or a server.
 const SAID_MAX: usize = OTHERS_LINE_MAX - "peermon dns-update: ".len();
 
-/// What is to be done, settled.
+/// The resolved options of one run.
 struct Job {
     owner: Owner,
     ttl: u32,
@@ -63,7 +63,7 @@ struct Job {
     dry_run: bool,
 }
 
-/// Does what was typed.
+/// Ranks the hosts and updates the name.
 pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let mut question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let settings = &question.settings;
@@ -88,7 +88,7 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let table = question.ask(console)?.table;
     let mut ranking = question.rank(&table);
     if args.only_network.is_empty() {
-        // Where a host is to be found it tells itself: what answered there need not be one of the lab.
+        // Hosts report their own addresses, which could point outside the lab.
         let known = known_networks(settings, console);
         ranking.leave_out(&LeftOut::OtherNetwork, |host| can_be_told(host.address) && !known.accepts(host.address));
         job.publishing.networks = known;
@@ -104,7 +104,7 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     publish(&job, question.policy(), &ranking, &mut talk, console)
 }
 
-/// Reads, compares and changes.
+/// Reads the current records and updates them if they differ.
 fn publish(
     job: &Job,
     policy: &Policy,
@@ -121,7 +121,7 @@ fn publish(
         let hosts = job.publishing.choose(policy, &ranking.eligible, &found.addresses);
         let after: BTreeSet<IpAddr> = hosts.iter().flat_map(|ranked| job.publishing.addresses(ranked.host)).collect();
         if found.are(&after, job.ttl) {
-            // Somebody else's update, or ours: its answer may have got lost, and not the update.
+            // On a retry, either another updater made the same change or the reply to ours was lost.
             if let Some(before) = asked_for {
                 console.say(changed(job, &before, &after, ranking));
             }
@@ -143,10 +143,10 @@ fn publish(
         }
         let now = talk.read(&job.owner).map_err(failed)?;
         if let Some(target) = now.alias {
-            // A wildcard's alone is none at the name, and would not have been in the way.
+            // A CNAME that came from a wildcard would not have failed the prerequisite.
             return Err(failed(DnsError::Alias { name: job.owner.to_string(), target }));
         }
-        // What was read is there, and is no set of the name: it comes from a wildcard (RFC 4592), and the name has none.
+        // If the records are unchanged, they come from a wildcard (RFC 4592) and the name itself has none.
         before = if now == found { BTreeSet::new() } else { now.addresses.clone() };
         asked_for = Some(std::mem::replace(&mut found, now).addresses);
         tries += 1;
@@ -192,7 +192,7 @@ impl Job {
     }
 }
 
-/// The networks in which hosts of the lab are: those that `valid_ips` accepts, and those of this host's interfaces.
+/// The lab's networks: those in `valid_ips` and those of this host's interfaces.
 fn known_networks(settings: &LoadedSettings, console: &Console) -> NetworkList {
     let usual = |realm| Some(DaemonPaths::of(realm, &settings.environment)?.valid_ips);
     let own = usual(Realm::User).filter(|path| path.exists());
@@ -236,11 +236,11 @@ fn in_file(key: &str, error: &NameError) -> Failure {
     Failure::new(Exit::Usage, format_args!("[dns] {key}: {error}"), "fix that line in peermon.toml")
 }
 
-/// The key that signs, where one is named.
+/// Loads the TSIG key, if one is configured.
 fn key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey>, Failure> {
     let own = privileges::own_uid();
     let (path, uid) = match (&args.local_key, args.key_file.as_ref().or(settings.files.dns.key_file.as_ref())) {
-        // Root may read what BIND, which is another user, left for root and itself.
+        // Root may use the session key although BIND's user owns it.
         (Some(path), _) if own == 0 => (path, fs::symlink_metadata(path).map_or(own, |metadata| metadata.uid())),
         (Some(path), _) | (None, Some(path)) => (path, own),
         (None, None) => return Ok(None),
@@ -275,7 +275,7 @@ fn key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey
     })
 }
 
-/// Who gave the key itself in place of its file must hear of it, and the key must not be repeated.
+/// Rejects a key that was passed instead of a path, without echoing it.
 fn refuse_secret(path: &Path) -> Result<(), Failure> {
     let looks_like_a_key = path.to_string_lossy().to_ascii_lowercase().starts_with("hmac-");
     if looks_like_a_key && path.to_string_lossy().matches(':').count() >= 2 && !path.exists() {
@@ -300,7 +300,7 @@ fn unread(error: &SecretError) -> Failure {
     Failure::new(Exit::Usage, format_args!("key file: {error}"), hint)
 }
 
-/// Keeps two runs for one name apart. `None`: the other one is at it.
+/// Takes the lock for one name. Returns `None` if another run holds it.
 fn take_lock(owner: &Owner, settings: &LoadedSettings) -> Result<Option<Lock>, ClaimError> {
     let folders = RuntimeFolders::of(&settings.environment, privileges::own_uid());
     let of_session = folders.session.filter(|folder| folder.parent().is_some_and(Path::is_dir));
@@ -332,12 +332,12 @@ fn doubtful(doubt: TableDoubt) -> Failure {
     Failure::new(Exit::NobodyEligible, doubt, hint)
 }
 
-/// What changed, for people, as far as a line holds it: hosts choose their names.
+/// A one-line summary of the change, truncated because hosts choose their own names.
 fn changed(job: &Job, before: &BTreeSet<IpAddr>, after: &BTreeSet<IpAddr>, ranking: &Ranking<'_>) -> String {
     excerpt(&format!("{}: {}", job.owner, told(before, after, ranking)), SAID_MAX)
 }
 
-/// Addresses, and whose they are.
+/// Lists the added and removed addresses with their hosts.
 fn told(before: &BTreeSet<IpAddr>, after: &BTreeSet<IpAddr>, ranking: &Ranking<'_>) -> String {
     let has = |host: &HostView, address: &IpAddr| host.address == *address || host.addresses.contains(address);
     let whose = |address: &IpAddr| {
@@ -360,7 +360,7 @@ fn told(before: &BTreeSet<IpAddr>, after: &BTreeSet<IpAddr>, ranking: &Ranking<'
     }
 }
 
-/// What went wrong with the server, and what to do about it.
+/// Maps a DNS error to an exit code and a hint.
 fn dns_failure(error: &DnsError) -> Failure {
     let (exit, hint) = match error {
         DnsError::NoSuchServer { .. } => (Exit::Network, "give --server an address instead"),
@@ -412,6 +412,6 @@ fn dns_failure(error: &DnsError) -> Failure {
         DnsError::TooLarge(_) => (Exit::Failed, "nsupdate removes them in pieces"),
         DnsError::Other { .. } => (Exit::Failed, "the server's log may say why"),
     };
-    // What an alias leads to is the server's word.
+    // The message can quote an alias target from the server.
     Failure::new(exit, excerpt(&error.to_string(), SAID_MAX), hint)
 }

@@ -1,4 +1,4 @@
-//! One connection between who invites and who joins. It is over within [`EXCHANGE_MAX`], however little comes at a time.
+//! A pairing connection, limited to [`EXCHANGE_MAX`] in total however slowly data arrives.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -8,13 +8,13 @@ use crate::model::Timestamp;
 use crate::os::clock;
 use crate::session::pairing::Paired;
 
-/// Three round trips take less than a second; a disk that is busy takes some until the key is written.
+/// Three round trips take under a second, but writing the key to a busy disk can take several.
 pub(in crate::cmd) const EXCHANGE_MAX: Duration = Duration::from_secs(10);
 
-/// Largest sealed text. Four keys, five machines and a name are less than 1 KiB.
+/// Largest encrypted message. Four keys, five seeds and a name need less than 1 KiB.
 const SEALED_MAX: usize = 4 << 10;
 
-/// A connection that ends by itself.
+/// A TCP stream with an overall deadline.
 pub(in crate::cmd) struct ShortCall {
     stream: TcpStream,
     until: Timestamp,
@@ -22,7 +22,7 @@ pub(in crate::cmd) struct ShortCall {
 
 impl ShortCall {
     pub fn new(stream: TcpStream) -> Self {
-        // What is said is short and waited for.
+        // Messages are short, and the peer waits for each one.
         let _ = stream.set_nodelay(true);
         Self { stream, until: clock::now().after(EXCHANGE_MAX) }
     }
@@ -38,14 +38,14 @@ impl ShortCall {
         Ok(bytes)
     }
 
-    /// For the other side alone.
+    /// Sends an encrypted message.
     pub fn say_sealed(&mut self, pair: &Paired, text: &[u8]) -> io::Result<()> {
         let sealed = pair.seal(text);
         let len = u16::try_from(sealed.len()).map_err(io::Error::other)?;
         self.say(&[&len.to_be_bytes()[..], &sealed].concat())
     }
 
-    /// What the other side sealed.
+    /// Receives and decrypts a message.
     pub fn hear_sealed(&mut self, pair: &Paired) -> io::Result<Vec<u8>> {
         let len = usize::from(u16::from_be_bytes(self.hear()?));
         if len > SEALED_MAX {
@@ -69,7 +69,7 @@ impl ShortCall {
         Ok(())
     }
 
-    /// Never zero, which would mean for ever.
+    /// The remaining time. Never zero, which is not a valid socket timeout.
     fn left(&self) -> io::Result<Duration> {
         let left = self.until.since(clock::now());
         if left.is_zero() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(left) }

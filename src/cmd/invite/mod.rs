@@ -1,4 +1,4 @@
-//! `peermon invite`: prints a short code, and gives the network's key to the machine on which somebody types it.
+//! `peermon invite`: prints a short code and sends the cluster key to hosts that prove they know it.
 
 pub mod args;
 mod call;
@@ -30,21 +30,21 @@ use args::InviteArgs;
 pub(super) use call::{EXCHANGE_MAX, ShortCall};
 use waiting_room::{GUESSES_MAX, Visits, WaitingRoom};
 
-/// Machines that a newcomer is told to start from: hardly all of them are off at once.
+/// Seed hosts given to a new member: enough that one is likely to be up.
 const MACHINES_TOLD: usize = 5;
 
-/// All that a machine needs to know of a network. It has the key, so nothing prints it.
+/// Everything that a host needs to join. It contains the key, so it does not implement `Debug`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct JoinTicket {
     /// The network's name.
     pub network: String,
     /// The lines of its key file.
     pub keys: Vec<String>,
-    /// Machines to start from; the first one is where it came from.
+    /// Seed hosts, starting with the inviter.
     pub machines: Vec<SocketAddr>,
 }
 
-/// Waits for the others, and says who came.
+/// Prints the code and serves the invitation.
 pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
     let settings = LoadedSettings::read(console)?;
     let daemon = settings.daemon(&args.client)?;
@@ -74,7 +74,7 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
     how_it_ended(args, visits)
 }
 
-/// This host first, then some that were heard a moment ago.
+/// This host, followed by a few fresh peers.
 fn machines(table: &HostTable) -> Vec<SocketAddr> {
     let own = table.hosts.iter().filter(|host| host.id == table.own && !host.address.is_unspecified());
     let fresh = table.hosts.iter().filter(|host| host.id != table.own && host.state == HostState::Fresh);
@@ -83,7 +83,7 @@ fn machines(table: &HostTable) -> Vec<SocketAddr> {
     [own].into_iter().chain(others).take(MACHINES_TOLD).collect()
 }
 
-/// The lines of the daemon's key file, as whoever types this may read it.
+/// Reads the daemon's keys with the invoking user's permissions.
 fn keys(status: &DaemonStatus, checkup: &Checkup) -> Result<Vec<String>, Failure> {
     let path = Path::new(OsStr::from_bytes(&checkup.key.path));
     if !status.keyed {
@@ -116,8 +116,8 @@ fn refusal(error: &FilesError) -> Failure {
     Failure::new(Exit::Failed, error, files_hint(error))
 }
 
-/// At the number of the gossip's port, which firewalls know, or at the one above it: somebody else may be inviting, too. A network
-/// that stays on this host is heard of nowhere else.
+/// Listens on the gossip port number, or the next one if another invitation uses it. A loopback network listens only on
+/// loopback.
 fn listen(own: IpAddr, wanted: Option<Port>, gossip: Port) -> Result<(TcpListener, u16), Failure> {
     let addresses =
         if own.is_loopback() { vec![own] } else { vec![Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()] };

@@ -1,4 +1,4 @@
-//! Where machines come that were told a code: who knows it is given the key, and nobody learns anything else.
+//! The inviter's side of pairing: sends the ticket to clients that prove they know the code.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, Shutdown, TcpListener, TcpStream};
@@ -15,41 +15,41 @@ use crate::model::{HostName, Timestamp};
 use crate::os::{clock, entropy};
 use crate::session::pairing::{JoinCode, Pairing, PairingError, PairingRole};
 
-/// Wrong codes that end it: enough for a person, and nothing for a program that tries them all.
+/// Wrong codes that cancel the invitation: enough for typos, too few for brute force.
 pub(super) const GUESSES_MAX: u32 = 3;
 
-/// Connections at once. One that knows the code is done in milliseconds.
+/// Maximum concurrent connections. A legitimate client finishes in milliseconds.
 const CALLS_MAX: usize = 16;
 
-/// How often it is looked whether it is over, in milliseconds.
+/// Polling interval in milliseconds.
 const PAUSE: u8 = 100;
 
-/// After an error of the kernel's, as where it has no more files to give.
+/// Back-off after running out of file descriptors or threads.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
-/// What is given to whom.
+/// An open invitation.
 pub(super) struct WaitingRoom<'a> {
     pub code: JoinCode,
-    /// For those who know it.
+    /// The serialised ticket.
     pub ticket: Vec<u8>,
-    /// How many of them there may be.
+    /// The number of hosts that may join.
     pub uses: u32,
     pub until: Timestamp,
     pub console: &'a Console,
 }
 
-/// Who came so far.
+/// Counts of the attempts so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Visits {
-    /// Were given the key.
+    /// Clients that received the key.
     pub admitted: u32,
-    /// Knew another code.
+    /// Clients that used a wrong code.
     pub guesses: u32,
-    /// Of the admitted, those that are still being talked to.
+    /// Admitted clients that are still connected.
     busy: u32,
 }
 
-/// Somebody who is talked to.
+/// A connected client.
 struct Visitor<'scope> {
     network: IpAddr,
     stream: TcpStream,
@@ -57,7 +57,7 @@ struct Visitor<'scope> {
 }
 
 impl WaitingRoom<'_> {
-    /// Until all have come, the time is over or too many guessed. Who came.
+    /// Serves until the invitation is used up, expires or is cancelled.
     pub fn serve(&self, listener: &TcpListener) -> Visits {
         let visits = &Mutex::new(Visits::default());
         thread::scope(|scope| {
@@ -74,11 +74,11 @@ impl WaitingRoom<'_> {
                 };
                 make_room(&mut visitors);
                 let from = from.ip().to_canonical();
-                // Whoever breaks off, or says what no peermon says, is nobody's concern.
+                // Ignore clients that disconnect or speak another protocol.
                 let talks = move || drop(self.talk(talk, from, visits));
                 match thread::Builder::new().spawn_scoped(scope, talks) {
                     Ok(thread) => visitors.push(Visitor { network: network_of(from), stream, thread }),
-                    // Of threads there are no more than of files: whoever is hung up on comes again.
+                    // Out of threads: drop the connection and let the client retry.
                     Err(_) => thread::sleep(ERROR_PAUSE),
                 }
             }
@@ -96,12 +96,12 @@ impl WaitingRoom<'_> {
 
     fn talk(&self, stream: TcpStream, from: IpAddr, visits: &Mutex<Visits>) -> io::Result<()> {
         let mut call = ShortCall::new(stream);
-        // Who says nothing costs nothing.
+        // Do no cryptographic work until the client has sent something.
         let greeting = call.hear()?;
         let (pairing, opening) = Pairing::begin(PairingRole::Invites, &self.code, entropy::source());
         let pair = match pairing.meet(&greeting) {
             Ok(pair) => pair,
-            // So that another version can say that it is one.
+            // Reply anyway, so that the client can detect the version mismatch.
             Err(PairingError::Greeting) => return call.say(&opening),
             Err(PairingError::Element) => return Ok(()),
         };
@@ -113,7 +113,7 @@ impl WaitingRoom<'_> {
         let told = call.say(&pair.proof()).and_then(|()| call.say_sealed(&pair, &self.ticket));
         let name = told.and_then(|()| call.hear_sealed(&pair));
         let name = name.ok().and_then(|name| String::from_utf8(name).ok()?.parse::<HostName>().ok());
-        // Nobody reads this any more, or the disk is full: it has joined all the same.
+        // The host has joined even if printing fails.
         let _ = self.console.print(&match name {
             Some(name) => format!("{name} ({from}) has joined\n"),
             None => format!("{from} was given the key, and has not answered since\n"),
@@ -122,7 +122,7 @@ impl WaitingRoom<'_> {
         Ok(())
     }
 
-    /// Whether whoever is at `from` gets the key. That and the count are one step: many guesses at once are as many.
+    /// Decides whether the client gets the key. Deciding and counting under one lock limits concurrent guesses too.
     fn admit(&self, knows_the_code: bool, from: IpAddr, visits: &Mutex<Visits>) -> bool {
         let mut visits = lock(visits);
         if visits.admitted == self.uses || visits.guesses == GUESSES_MAX || clock::now() >= self.until {
@@ -150,7 +150,7 @@ fn is_somebody_there(listener: &TcpListener) -> bool {
     poll(&mut waiting, PollTimeout::from(PAUSE)).is_ok_and(|ready| ready > 0)
 }
 
-/// One more may come: whoever keeps many connections open takes no place but his own.
+/// Frees a slot if necessary. A source that opens many connections evicts only its own.
 fn make_room(visitors: &mut Vec<Visitor<'_>>) {
     if visitors.len() >= CALLS_MAX {
         let networks: Vec<IpAddr> = visitors.iter().map(|visitor| visitor.network).collect();
@@ -158,13 +158,13 @@ fn make_room(visitors: &mut Vec<Visitor<'_>>) {
     }
 }
 
-/// The first of those that are most; where all are as many, the first of all: who knows the code is done in a moment.
+/// The oldest connection of the source that has the most.
 fn who_goes(networks: &[IpAddr]) -> usize {
     let alike = |place: usize| networks.iter().filter(|network| **network == networks[place]).count();
     (0..networks.len()).rev().max_by_key(|place| alike(*place)).unwrap_or(0)
 }
 
-/// Whoever has one address of IPv6 has all that begin like it.
+/// Groups IPv6 addresses by /64, because one host can use a whole prefix.
 fn network_of(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,

@@ -1,4 +1,4 @@
-//! `peermon join`: fetches a network's key and a few of its machines from where `peermon invite` waits.
+//! `peermon join`: fetches the cluster key and seed hosts from a host running `peermon invite`.
 
 pub mod manual;
 
@@ -33,14 +33,14 @@ use crate::os::{clock, entropy, new_file, privileges, shell};
 use crate::session::Keyring;
 use crate::session::pairing::{JoinCode, Paired, Pairing, PairingError, PairingRole};
 
-/// Hosts know each other within a second or two of hearing of each other.
+/// Peers are normally discovered within a second or two.
 const MEET_MAX: Duration = Duration::from_secs(6);
 const MEET_PAUSE: Duration = Duration::from_millis(200);
 
-/// How often a code is asked for again after a slip: a person finds it in the second look.
+/// Maximum number of prompts for the code.
 const ASKED_MAX: u32 = 5;
 
-/// Joins, and tells the daemon.
+/// Joins the network and reloads the daemon.
 pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
     let realm = if args.user || privileges::own_uid() != 0 { Realm::User } else { Realm::System };
     let place = JoiningPlace::of(realm)?;
@@ -63,7 +63,7 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// The files of the daemon that is to join.
+/// The configuration of the daemon that is joining.
 pub(super) struct JoiningPlace {
     realm: Realm,
     environment: Environment,
@@ -78,22 +78,22 @@ impl JoiningPlace {
         Ok(Self { realm, environment, settings })
     }
 
-    /// Its key file, which need not be there.
+    /// The key file, which may not exist.
     pub fn key(&self) -> &Path {
         self.settings.key.path()
     }
 
-    /// A few machines to start from.
+    /// The seed list.
     pub fn machines(&self) -> &Path {
         self.settings.machines.path()
     }
 
-    /// Who may take part.
+    /// The address allowlist.
     pub fn valid_ips(&self) -> &Path {
         self.settings.valid_ips.path()
     }
 
-    /// What it means to have no key.
+    /// Describes who has access if the network has no key.
     pub fn who_can_join(&self) -> String {
         let who = match valid_ips::read(self.valid_ips(), TextSource::Anything) {
             Ok((list, _)) if list.follows_interfaces() => {
@@ -105,7 +105,8 @@ impl JoiningPlace {
         format!("{who} can read it, join it and tell it lies")
     }
 
-    /// Whether no other host is known to have its key, so that nobody is lost with it: a new installation makes one of its own.
+    /// Whether the daemon has no seeds and no peers, as after a fresh installation. Its key can then be replaced
+    /// safely.
     fn is_alone(&self) -> bool {
         let names_nobody = match machines::read(self.machines(), TextSource::Anything, self.settings.port) {
             Ok((machines, _)) => machines.is_empty(),
@@ -117,9 +118,9 @@ impl JoiningPlace {
         names_nobody && self.daemon().is_some_and(knows_nobody)
     }
 
-    /// Fetches the key and writes all down. Whether a daemon must be started anew to know it.
+    /// Fetches and saves the ticket. Returns whether the daemon needs a restart rather than a reload.
     pub fn join(&self, inviter: &Inviter, replaces: bool, console: &Console) -> Result<bool, Failure> {
-        // All that can be in the way is found before the code is spent.
+        // Find local problems before using up the code.
         self.check(replaces)?;
         let code = match &inviter.code {
             Some(code) => code.clone(),
@@ -128,7 +129,7 @@ impl JoiningPlace {
         let (mut call, pair, ticket, from) = fetch(&inviter.machine, &code)?;
         let changes_name = self.write(&ticket, &inviter.machine, from)?;
         let name = gethostname().unwrap_or_default();
-        // It says who came. Where that is lost the key is here all the same.
+        // The confirmation is only informational; the key is already saved.
         let _ = call.say_sealed(&pair, name.to_string_lossy().as_bytes());
         console.say(format_args!("the key of that network is in {}", self.key().display()));
         Ok(changes_name)
@@ -136,7 +137,7 @@ impl JoiningPlace {
 
     fn check(&self, replaces: bool) -> Result<(), Failure> {
         if self.realm == Realm::System {
-            // The daemon reads these files as user peermon. The key has a mode of its own.
+            // The daemon reads these files as user peermon. The key's mode is set separately.
             umask(Mode::from_bits_truncate(0o022));
         }
         let key = self.key();
@@ -153,7 +154,7 @@ impl JoiningPlace {
         Ok(())
     }
 
-    /// The key comes last of what the network needs: until it is there, all of this can be done again.
+    /// Writes the key after the seeds and the network name, so that an interrupted join can be repeated.
     fn write(&self, ticket: &JoinTicket, typed: &Machine, from: SocketAddr) -> Result<bool, Failure> {
         let odd = || {
             Failure::new(Exit::Failed, "what came is no key of a network", "are both of one version? peermon --version")
@@ -163,7 +164,7 @@ impl JoiningPlace {
         let new = Keyring::parse(&keys).map_err(|_| odd())?;
         debug_assert!(new.is_keyed());
         let mut machines: Vec<String> = ticket.machines.iter().map(ToString::to_string).collect();
-        // Where it is reached under another address than it knows of, that one leads there from here.
+        // If the inviter was reached at an address that it does not advertise, prefer that address.
         if let Some(first) = ticket.machines.first()
             && first.ip().to_canonical() != from.ip().to_canonical()
         {
@@ -185,7 +186,7 @@ impl JoiningPlace {
         Ok(changes_name)
     }
 
-    /// The daemon that reads these files, and its process.
+    /// Connects to the daemon that uses this configuration.
     fn daemon(&self) -> Option<(Client, Pid)> {
         let RuntimeFolders { session, detached, system } = RuntimeFolders::of(&self.environment, privileges::own_uid());
         let folders = match self.realm {
@@ -200,7 +201,7 @@ impl JoiningPlace {
         })
     }
 
-    /// What is typed to start it.
+    /// The command that starts the daemon.
     fn start(&self) -> String {
         let manager = || ServiceManager::of("peermon").map(|manager| manager.command("start", "peermon"));
         match self.realm {
@@ -210,7 +211,7 @@ impl JoiningPlace {
         }
     }
 
-    /// Waits until the daemon knows others, and says how many.
+    /// Waits for the daemon to discover peers and prints their number.
     fn meet(&self, client: &mut Client, console: &Console) {
         let begin = clock::now();
         while clock::now().since(begin) < MEET_MAX {
@@ -227,7 +228,7 @@ impl JoiningPlace {
     }
 }
 
-/// Whoever types it is asked again after a slip; what comes from a pipe is taken or not.
+/// Reads the code from stdin. On a terminal, prompts again after a typo.
 fn ask_for_code() -> Result<JoinCode, Failure> {
     let hint = "peermon invite, on a machine of that network, prints one; an open network is joined without: ./install.sh --open --join HOST";
     let mut input = io::stdin().lock();
@@ -252,7 +253,7 @@ fn ask_for_code() -> Result<JoinCode, Failure> {
     Err(Failure::new(Exit::Usage, "that is no code", hint))
 }
 
-/// What `machine` gives to who knows the code, and the connection, which waits to hear that it has arrived.
+/// Pairs with `machine`. Returns the ticket and the connection, which stays open for the confirmation.
 fn fetch(machine: &Machine, code: &JoinCode) -> Result<(ShortCall, Paired, JoinTicket, SocketAddr), Failure> {
     let (stream, from) = connect(machine)?;
     let mut call = ShortCall::new(stream);
@@ -291,7 +292,7 @@ fn fetch(machine: &Machine, code: &JoinCode) -> Result<(ShortCall, Paired, JoinT
     Ok((call, pair, ticket, from))
 }
 
-/// Why a code that was typed well is not taken.
+/// The hint for a well-formed code that fails authentication.
 const STRANGER: &str = "is it that of today's peermon invite, and not used up? if it is right, somebody may stand between: take another \
                         way, as scp of the key file";
 

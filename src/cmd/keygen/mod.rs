@@ -1,4 +1,4 @@
-//! `peermon keygen`: a new key, for whoever may read it and nobody else.
+//! `peermon keygen`: generates and checks cluster keys.
 
 pub mod args;
 pub mod manual;
@@ -17,7 +17,7 @@ use crate::os::{entropy, new_file, privileges};
 use crate::session::{Keyring, new_key_file};
 use args::KeygenArgs;
 
-/// Makes a key and writes it where it was asked for.
+/// Writes a new key, or checks existing files.
 pub fn run(args: &KeygenArgs, console: &Console) -> Result<Exit, Failure> {
     if !args.check.is_empty() {
         return check(&args.check);
@@ -34,7 +34,7 @@ pub fn run(args: &KeygenArgs, console: &Console) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Whether a daemon would take each of these files, and speak through one to who has another.
+/// Checks that a daemon would accept each file and that each shares a key with the first.
 fn check(paths: &[PathBuf]) -> Result<Exit, Failure> {
     let trusted = daemon::trusted(Realm::System, privileges::own_uid());
     let mut first: Option<Keyring> = None;
@@ -53,7 +53,7 @@ fn check(paths: &[PathBuf]) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-/// Why a key file is none. One that holds no key, as /etc/passwd, is not to be closed to others.
+/// Explains an unusable key file. Never suggests chmod for a file that holds no key, such as /etc/passwd.
 fn refusal(path: &Path, error: &FilesError) -> Failure {
     let no_key = match error {
         FilesError::Key { error, .. } => Some(format!(" ({error})")),
@@ -67,13 +67,13 @@ fn refusal(path: &Path, error: &FilesError) -> Failure {
     Failure::new(Exit::Failed, format_args!("{} holds no key{why}", path.display()), hint)
 }
 
-/// The host's own daemon reads its key as user `peermon`, on HUP too: where root makes that key, root lends it to that group, and a
-/// daemon that was broken into cannot replace it.
+/// The group for a key that root creates for the system daemon. Group access lets the daemon reload the key but not
+/// replace it.
 pub(super) fn group(path: &Path) -> Option<u32> {
     if privileges::own_uid() == 0 && is_the_hosts(path) { privileges::group() } else { None }
 }
 
-/// Whether the key is for the host's own daemon: in the folder of its settings, however that is written, or where they say.
+/// Whether `path` is in the system configuration directory or is the system daemon's configured key file.
 fn is_the_hosts(path: &Path) -> bool {
     let environment = Environment::of_process();
     let folder = environment.system_config_folder();
@@ -96,7 +96,7 @@ fn failure(path: &Path, error: &io::Error) -> Failure {
         return Failure::new(Exit::Failed, format_args!("cannot write {path} (it is a folder)"), hint);
     }
     if error.kind() == io::ErrorKind::AlreadyExists {
-        // The second hint is how a key is changed without a moment in which hosts do not understand each other.
+        // Appending is the first step of key rotation.
         let hint = format!("name another file; peermon keygen >> {path} adds a key to a file that hosts share");
         return Failure::new(Exit::Failed, format_args!("{path} exists already, and stays as it is"), hint);
     }

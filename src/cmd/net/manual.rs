@@ -1,8 +1,8 @@
-//! What the man pages of `peermon net` say beyond the options.
+//! Manual text of `peermon net`.
 
 use crate::cmd::manual::{Page, Section};
 
-/// All of them.
+/// The overview page.
 pub const NET: Page = Page {
     name: "peermon-net",
     description: &[

@@ -13,7 +13,7 @@ use crate::deploy::store::NetFolder;
 use crate::deploy::{agent, down, logs, status, up};
 use args::{NetAction, ReachArgs, UpArgs};
 
-/// Does what was typed.
+/// Runs the subcommand.
 pub(super) fn run(action: &NetAction, console: &Console) -> Result<Exit, Failure> {
     let ssh = |args: &ReachArgs| ssh_options(args, console);
     match action {

@@ -1,4 +1,4 @@
-//! `peermon setup`: the steps of `install.sh` that want to know keys, ports, settings and the table.
+//! `peermon setup`: the steps of `install.sh` that involve keys, ports, settings and the host table.
 
 pub mod args;
 mod network;
@@ -32,11 +32,11 @@ use crate::deploy::ports::Ports;
 use crate::os::{listeners, logind, new_file, privileges, processes, shell, udp};
 use args::SetupStep;
 
-/// Hosts know each other within a second or two of starting.
+/// Peers are normally discovered within a second or two.
 const MEET_MAX: Duration = Duration::from_secs(6);
 const MEET_PAUSE: Duration = Duration::from_millis(200);
 
-/// Does one of them.
+/// Runs one step.
 pub(super) fn run(step: &SetupStep, console: &Console) -> Result<Exit, Failure> {
     match step {
         SetupStep::Ports { port, client_port } => PortsInUse::now().refuse(*port, *client_port),
@@ -46,7 +46,7 @@ pub(super) fn run(step: &SetupStep, console: &Console) -> Result<Exit, Failure> 
     }
 }
 
-/// Ports that somebody has.
+/// A snapshot of the ports in use on this host.
 struct PortsInUse {
     udp: BTreeSet<u16>,
     tcp: BTreeSet<u16>,
@@ -76,12 +76,12 @@ impl PortsInUse {
     }
 }
 
-/// Files that say nothing but what can be said; without hosts this one is the first. Missing ones would be warned of at each start.
+/// Initial contents of the user's files. They exist so that the daemon does not warn about missing files.
 const SETTINGS: &str = "# Settings of your private peermon network; man peermon-daemon lists them all.\n";
 const MACHINES: &str =
     "# Hosts to start from, one a line: ADDRESS:PORT or NAME. A few that are usually up are enough.\n";
 
-/// What its user wrote stays.
+/// Creates the user's configuration files if they are missing.
 fn lay_out_private_files() -> Result<(), Failure> {
     let settings = SettingsFile::open(&WhichFileArgs { user: true, file: None })?.path;
     fs::create_dir_all(settings.parent().unwrap_or(Path::new("/"))).map_err(|error| cannot_write(&settings, &error))?;
@@ -93,7 +93,7 @@ fn lay_out_private_files() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Those of `lines` that do not stand in the file already. What is there stays, whatever it is; `changing` comes before any change.
+/// Appends those `lines` that the file lacks, preserving its contents. Calls `changing` before any write.
 pub(super) fn add_lines(
     path: &Path,
     lines: &[String],
@@ -107,7 +107,7 @@ pub(super) fn add_lines(
     for wanted in lines {
         let content = |line: &[u8]| line.split(|byte| *byte == b'#').next().unwrap_or_default().trim_ascii().to_vec();
         if !text.split(|byte| *byte == b'\n').any(|line| content(line) == wanted.as_bytes()) {
-            // The last line may have no end.
+            // The last line may be unterminated.
             let end = if text.is_empty() || text.ends_with(b"\n") { "" } else { "\n" };
             text.extend(format!("{end}{wanted}\n").bytes());
         }
@@ -119,7 +119,7 @@ pub(super) fn add_lines(
     new_file::replace(path, text).map_err(|error| cannot_write(path, &error))
 }
 
-/// Nothing of this network runs now.
+/// Chooses ports for a private daemon, which must not be running.
 fn choose_ports(console: &Console) -> Result<Exit, Failure> {
     let mut file = SettingsFile::open(&WhichFileArgs { user: true, file: None })?;
     let FileSettings { gossip, client, .. } = file.check()?;
@@ -135,7 +135,7 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
         }
         None => write("gossip.port", Port::GOSSIP)?,
     };
-    // The host's own daemon stays within reach as long as ours has another number.
+    // A different client port keeps the system daemon reachable.
     let has_socket = || socket_in(Path::new(SYSTEM_RUNTIME_FOLDER), Port::CLIENT).exists();
     let client_port = match client.port {
         Some(port) => port,
@@ -148,7 +148,7 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
     })
 }
 
-/// How an installation ends. The shell says by its environment which daemon it has started.
+/// Prints the result of the installation. The installer selects the daemon through the environment.
 fn next(realm: Realm, joins: &[String], console: &Console) -> Result<Exit, Failure> {
     let environment = Environment::of_process();
     let source = DaemonSource { flags: FileSettings::default(), realm, environment: environment.clone() };
@@ -166,8 +166,8 @@ fn next(realm: Realm, joins: &[String], console: &Console) -> Result<Exit, Failu
         thread::sleep(MEET_PAUSE);
         seen = table();
     }
-    // A host whose load is not known yet is in nobody's offer; the table shows it all the same. Nor is one without a network yet in
-    // the table: that is said, and no failure of the installation.
+    // --all includes hosts without metrics yet. A failed query, for example without a network, does not fail the
+    // installation.
     let query = Cli::try_parse_from(["peermon", "query", "--all", "--output", "table"]).map(|cli| cli.command);
     if let Ok(Command::Query(args)) = query
         && let Err(failure) = query::run(*args, console)
@@ -198,7 +198,7 @@ fn nobody_yet(joins: &[String], port: Port) -> String {
     format!("nobody has answered yet at {}; the daemon keeps trying\nhint: {hint}\n", joins.join(" "))
 }
 
-/// As others are told, with brackets where a port may follow; the host's name where it has no address but loopback.
+/// The advertised address, bracketed if IPv6, or the host name if that address is loopback.
 fn own_address(table: Option<&HostTable>) -> String {
     let own = table.and_then(|table| table.hosts.iter().find(|host| host.id == table.own));
     match own.map(|own| own.address).filter(|address| !address.is_loopback()) {
@@ -212,7 +212,7 @@ fn steps_of_machine(settings: &DaemonSettings, own: &str) -> String {
     let port = settings.port;
     let other_port = if port == Port::GOSSIP { String::new() } else { format!(" --port {port}") };
     let mut steps = completions_for_zsh(&prefix().join("share"));
-    // Not everywhere does sudo look into /usr/local/bin.
+    // sudo's secure_path does not always include /usr/local/bin.
     let program = shell::path(&prefix().join("bin/peermon"));
     if settings.key.path().exists() {
         steps += &format!(
@@ -264,13 +264,13 @@ fn steps_of_user(environment: &Environment, settings: &DaemonSettings, own: &str
     steps
 }
 
-/// Where this program is installed.
+/// The installation prefix.
 fn prefix() -> PathBuf {
     let program = env::current_exe().unwrap_or_default();
     program.ancestors().nth(2).map(Path::to_owned).unwrap_or_default()
 }
 
-/// What zsh must be told, where it does not look there by itself.
+/// Instructions for zsh users, if the completions are outside the default fpath.
 fn completions_for_zsh(data: &Path) -> String {
     let looks_there = ["/usr/share", "/usr/local/share"].iter().any(|folder| data == Path::new(folder));
     if looks_there || !env::var("SHELL").is_ok_and(|shell| shell.ends_with("/zsh")) {

@@ -1,5 +1,4 @@
-//! Which network an installation is in: one of its own, which a new key closes; one whose key was copied to here, or is fetched with a
-//! code; or an open one.
+//! Configures an installation's network: with a new key, a copied key, a key fetched by invitation, or no key.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -19,19 +18,19 @@ use crate::model::INTERFACES;
 use crate::os::{entropy, new_file, shell};
 use crate::session::new_key_file;
 
-/// Where an installation has its network's key from.
+/// The source of the cluster key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeySource<'a> {
-    /// With the key that is there, or still without one.
+    /// Keep the existing key, or stay open.
     AsItIs,
     Open,
     NewKey,
     CopiedKey(&'a Path),
-    /// `peermon invite` waits at the first machine that it is to join.
+    /// Fetch the key from `peermon invite` on the first seed host.
     Code,
 }
 
-/// Whether it is open already: it was installed so, or the settings say it.
+/// `is_open` means that an earlier installation or the settings already allow running without a key.
 fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_open: bool) -> KeySource<'a> {
     match &args.key_file {
         _ if args.open => KeySource::Open,
@@ -44,7 +43,7 @@ fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_open: bool) -> KeySou
     }
 }
 
-/// Settles it before the daemon starts.
+/// Writes the key and seed hosts before the daemon starts.
 pub(super) fn settle(args: &NetworkArgs, console: &Console) -> Result<Exit, Failure> {
     if args.user {
         lay_out_private_files()?;
@@ -52,7 +51,7 @@ pub(super) fn settle(args: &NetworkArgs, console: &Console) -> Result<Exit, Fail
     let is_asked = args.open || args.new_key || args.key_file.is_some() || !args.joins.is_empty();
     let place = match JoiningPlace::of(if args.user { Realm::User } else { Realm::System }) {
         Ok(place) => place,
-        // What is wrong with the settings is said when they are checked.
+        // The installer's later settings check reports the error.
         Err(_) if args.upgrade && !is_asked => return Ok(Exit::Done),
         Err(failure) => return Err(failure),
     };
@@ -93,7 +92,7 @@ fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
     Failure::new(Exit::Failed, format_args!("cannot read {} ({error})", path.display()), "name a key file")
 }
 
-/// What says which network it is.
+/// The files that determine network membership.
 struct NetworkFiles<'a> {
     args: &'a NetworkArgs,
     settings: SettingsFile,
@@ -107,7 +106,7 @@ impl<'a> NetworkFiles<'a> {
         Ok(Self { args, settings, key: place.key(), valid_ips: place.valid_ips() })
     }
 
-    /// Before anything that a running daemon knows only after a restart. Where it was never installed none runs.
+    /// Records that a restart is needed. On a first installation, the directory is missing and no daemon is running.
     fn changing(&self) -> Result<(), Failure> {
         match &self.args.mark {
             Some(mark) if mark.parent().is_some_and(Path::is_dir) => {
@@ -125,7 +124,7 @@ impl<'a> NetworkFiles<'a> {
         self.settings.set("gossip.require_key".parse().expect("there is such a setting"), &[is_required.to_string()])
     }
 
-    /// Without a key, on purpose: the settings remember it. Who is accepted is the administrator's to say, where that was said.
+    /// Saves the choice to run without a key, and restricts an empty allowlist to the local networks.
     fn open_to_neighbours(&mut self) -> Result<(), Failure> {
         self.require_key(false)?;
         let says_nothing = valid_ips::read(self.valid_ips, TextSource::Anything).is_ok_and(|(list, _)| list.is_empty());
@@ -142,7 +141,7 @@ impl<'a> NetworkFiles<'a> {
         new_file::replace_secret(self.key, text, group).map_err(|error| cannot_write(self.key, &error))
     }
 
-    /// A key that root made before there was a user `peermon` is lent to it now. One that the daemon's user has stays so.
+    /// Gives group `peermon` read access to a key that root created before the group existed.
     fn lend_key(&self) -> Result<(), Failure> {
         let is_roots = |key: &fs::Metadata| key.is_file() && key.uid() == 0 && key.mode() & 0o7777 == 0o600;
         if self.args.image || self.args.user || !fs::symlink_metadata(self.key).is_ok_and(|key| is_roots(&key)) {
@@ -169,7 +168,7 @@ mod tests {
             (joins(), false, false, KeySource::Code),
             (copied(), false, false, KeySource::CopiedKey(Path::new("k"))),
             (NetworkArgs { open: true, ..joins() }, false, false, KeySource::Open),
-            // What is there stays: a key, and a network that has none.
+            // An existing key, or an existing open network, is kept.
             (nothing(), true, false, KeySource::AsItIs),
             (joins(), true, false, KeySource::AsItIs),
             (nothing(), false, true, KeySource::AsItIs),

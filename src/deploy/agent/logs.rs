@@ -6,7 +6,7 @@ use super::AgentError;
 use super::site::Site;
 use crate::client::Port;
 
-/// Most that is shown of it: whoever asked reads 4 MiB, in which a line's end takes two bytes.
+/// Largest log excerpt. The caller reads 4 MiB, and JSON escaping doubles each newline.
 const LOG_MAX: usize = 2 << 20;
 
 pub(crate) fn last(site: &Site, client_port: Option<Port>, lines: usize) -> Result<String, AgentError> {
@@ -15,12 +15,12 @@ pub(crate) fn last(site: &Site, client_port: Option<Port>, lines: usize) -> Resu
     let missing = || AgentError::new("log", format_args!("no daemon has left a {name} here"));
     let path = site.own_files(name.clone()).next().ok_or_else(missing)?;
     let log = fs::read(&path).map_err(|error| AgentError::new("log", format_args!("{}: {error}", path.display())))?;
-    // What was written before the log grew long comes first.
+    // The rotated log comes first.
     let old = fs::read(path.with_extension("log.old")).unwrap_or_default();
     Ok(end_of(&String::from_utf8_lossy(&[old, log].concat()), lines, LOG_MAX))
 }
 
-/// So many of the last lines as fit: none of them is cut.
+/// The last `lines` complete lines that fit in `bytes`.
 fn end_of(text: &str, lines: usize, bytes: usize) -> String {
     let mut left = bytes;
     let fits = |line: &&str| left.checked_sub(line.len()).map(|rest| left = rest).is_some();

@@ -1,4 +1,4 @@
-//! Waits until the daemon here sees all members of the network.
+//! Waits until the local daemon sees all members of the network.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -12,7 +12,7 @@ use crate::config::Environment;
 use crate::deploy::protocol::{AgentAnswer, NamedHost};
 use crate::model::HostState;
 
-/// How often the daemon is asked.
+/// Polling interval.
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) fn meet(
@@ -24,7 +24,7 @@ pub(crate) fn meet(
     let look = || {
         let client = Client::connect(&Daemon::OfPort(port), &Environment::of_process());
         let table = client.and_then(|mut client| client.hosts());
-        // Whoever started it has logged out since, and logind may have ended it with that login.
+        // logind may have killed the daemon when the session that started it closed.
         match site.living(Some(port)) {
             Some(_) => Ok(table.map(|table| unseen(members, &table))),
             None => Err(AgentError::new("linger", "the daemon ended with the login that started it")),
@@ -37,8 +37,7 @@ pub(crate) fn meet(
     Ok(AgentAnswer::Met { missing, table: String::from_utf8_lossy(&table).into_owned() })
 }
 
-/// Looks until nobody is missing, or patience ends. A daemon that has no time to answer tells nothing of whom it sees: what it said
-/// before counts.
+/// Polls until no member is missing or the timeout expires. If a poll fails, the previous result stands.
 fn watch<E: Display>(
     mut look: impl FnMut() -> Result<Result<Vec<NamedHost>, E>, AgentError>,
     patience: Duration,
@@ -57,7 +56,7 @@ fn watch<E: Display>(
     }
 }
 
-/// Those that the table does not have, or has as gone.
+/// The members that are not alive in `table`.
 fn unseen(members: &[NamedHost], table: &HostTable) -> Vec<NamedHost> {
     let living = table.hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
     let seen: BTreeSet<NamedHost> =

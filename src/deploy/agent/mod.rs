@@ -1,5 +1,5 @@
-//! `peermon net agent`: what `peermon net` does on one host, for one user, without root. bootstrap.sh has brought it there; it is
-//! asked through stdin, so that the key is in no argument, and answers on stdout.
+//! `peermon net agent`: the remote side of `peermon net`. It reads one request from stdin, which keeps the key out of
+//! process arguments, and replies on stdout.
 
 mod logs;
 mod meet;
@@ -18,7 +18,7 @@ use crate::cli::exit::{Exit, Failure};
 use record::DaemonRecord;
 use site::Site;
 
-/// Why something was not done: a word by which the other side knows what to do about it, and lines for people.
+/// An error kind, from which the caller chooses a hint, and a message.
 #[derive(Debug)]
 struct AgentError(&'static str, String);
 
@@ -28,9 +28,9 @@ impl AgentError {
     }
 }
 
-/// Does what stdin says.
+/// Handles the request on stdin.
 pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
-    // What is wrong with it is not said: the key may stand there.
+    // The parse error is withheld because it could quote the key.
     let asked = io::read_to_string(io::stdin()).ok().and_then(|text| serde_json::from_str(&text).ok());
     let asked = asked
         .ok_or_else(|| Failure::new(Exit::Usage, "this is no question for an agent", "peermon net up asks them"))?;
@@ -38,7 +38,7 @@ pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
         AgentAnswer::Failed { kind: kind.to_owned(), words: words.lines().map(str::to_owned).collect() }
     });
     let answer = serde_json::to_string(&answer).expect("texts, numbers and lists of them are JSON");
-    // A login file may have left a line without an end.
+    // A shell startup file may have printed an unterminated line.
     console.print(&format!("\n{MARK}answer {answer}\n"))?;
     Ok(Exit::Done)
 }

@@ -1,5 +1,4 @@
-//! Which process the daemon of the network is: the one of that number that began at that moment. Another one that has got the
-//! number is never taken for it.
+//! Identifies the daemon by process ID and start time, so that a reused ID is never mistaken for it.
 
 use std::fmt;
 use std::thread;
@@ -13,11 +12,11 @@ use crate::deploy::ports::Ports;
 use crate::deploy::protocol::NetDaemon;
 use crate::os::parent::identity;
 
-/// How long a daemon may take to end, and how often it is looked whether it has.
+/// Shutdown timeout and polling interval.
 const END_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A daemon that was started here, as `net` beside its socket has it in one line.
+/// A deployed daemon, stored as one line in the file `net` next to its socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DaemonRecord {
     pub pid: u32,
@@ -26,12 +25,12 @@ pub(crate) struct DaemonRecord {
 }
 
 impl DaemonRecord {
-    /// Of a process that lives.
+    /// Returns `None` if the process does not exist.
     pub fn of(pid: u32, daemon: NetDaemon) -> Option<Self> {
         Some(Self { pid, identity: identity(pid)?, daemon })
     }
 
-    /// From its line.
+    /// Parses the stored line.
     pub fn parse(line: &str) -> Option<Self> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let [pid, begun, realm, version, gossip, client, ref files @ ..] = words[..] else { return None };
@@ -48,7 +47,7 @@ impl DaemonRecord {
         let _ = i32::try_from(self.pid).map(|pid| kill(Pid::from_raw(pid), signal));
     }
 
-    /// Ends it, as politely as it can be done. One that was stopped hears of it only when it goes on.
+    /// Stops the daemon gracefully. SIGCONT lets a suspended process handle the SIGTERM.
     pub fn end(&self) -> Result<(), AgentError> {
         self.signal(Signal::SIGTERM);
         self.signal(Signal::SIGCONT);

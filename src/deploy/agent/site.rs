@@ -1,4 +1,4 @@
-//! What lies on this host: the folder that all hosts of a home share, and those that are this host's own.
+//! The deployment's files on this host: the data directory, which may be shared, and the per-host runtime directories.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -19,17 +19,17 @@ use crate::deploy::store::NetFolder;
 use crate::model::DaemonStatus;
 use crate::os::{lock, new_file, privileges};
 
-/// How long a daemon that is there, but does not answer, is asked again: so long a busy host may take.
+/// How long to retry a daemon that is running but too busy to reply.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Says which process the daemon is.
+/// The file that holds the [`DaemonRecord`].
 const RECORD: &str = "net";
 
-/// Where it lies.
+/// The deployment's directories on this host.
 pub(crate) struct Site {
     pub folder: NetFolder,
-    /// Where the daemon may have its socket, pid, lock and log, and `net`, which says who it is.
+    /// Candidate directories for the socket, pid file, lock, log and record.
     runtime: Vec<PathBuf>,
 }
 
@@ -40,8 +40,7 @@ impl Site {
         Ok(Self { folder, runtime })
     }
 
-    /// Runs `program` so that it and its daemon take the network's folder for the config folder: neither the user's other networks nor
-    /// the host's have anything to do with them, nor mistakes in their settings.
+    /// A command that uses only the deployment's configuration, ignoring the user's and the system's settings.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         for name in ["PEERMON_SOCKET", "PEERMON_CLIENT_PORT", "PEERMON_POLICY", "PEERMON_LOG"] {
@@ -51,7 +50,7 @@ impl Site {
         command
     }
 
-    /// The files of that name that are there, in folders that are ours: anybody can have taken the one in `/tmp`.
+    /// Existing files named `name` in runtime directories that this user owns. Another user may own the one in `/tmp`.
     pub fn own_files(&self, name: String) -> impl Iterator<Item = PathBuf> {
         let own = self.runtime.iter().filter(|folder| privileges::owns(folder));
         own.map(move |folder| folder.join(&name)).filter(|path| path.exists())
@@ -61,12 +60,12 @@ impl Site {
         self.own_files(RECORD.to_owned()).next()
     }
 
-    /// What was written down of the daemon, whether it is still true or not.
+    /// The stored record, which may be stale.
     pub fn record(&self) -> Option<DaemonRecord> {
         fs::read_to_string(self.record_file()?).ok().and_then(|line| DaemonRecord::parse(&line))
     }
 
-    /// The daemon that was started here, if it lives.
+    /// The deployed daemon, if it is running.
     pub fn living(&self, client_port: Option<Port>) -> Option<DaemonRecord> {
         match self.record() {
             Some(record) => Some(record).filter(DaemonRecord::lives),
@@ -75,8 +74,8 @@ impl Site {
         }
     }
 
-    /// What tidies up may take the record after some days. Then the daemon says itself who it is, at the network's socket in a folder
-    /// that is ours, and has to run the program that lies here.
+    /// Rebuilds a record that a tmp cleaner removed. The daemon must answer on a socket in one of this user's
+    /// directories and run the deployed executable.
     fn adopt(&self, client_port: Port) -> Option<DaemonRecord> {
         let status = self.sockets(client_port).find_map(|socket| ask(&Daemon::At(Place::Socket(socket))).ok())?;
         let ports = Ports { gossip: status.port.try_into().ok()?, client: client_port };
@@ -88,21 +87,21 @@ impl Site {
         self.own_files(format!("{client_port}.sock"))
     }
 
-    /// Whether process `pid` runs the program that lies here, or lay here before another one took its name.
+    /// Whether `pid` runs the deployed executable, even if that has since been replaced.
     pub fn is_ours(&self, pid: u32) -> bool {
         let runs = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
         let folder = self.folder.program().parent().and_then(|folder| fs::canonicalize(folder).ok());
         folder.is_some_and(|folder| ["peermon", "peermon (deleted)"].iter().any(|name| folder.join(name) == runs))
     }
 
-    /// Writes down who the daemon is, beside its socket.
+    /// Stores the record next to the daemon's socket.
     pub fn note(&self, daemon: &DaemonRecord) -> Result<(), AgentError> {
         let beside = self.sockets(daemon.daemon.ports.client).next().or_else(|| self.record_file());
         let beside = beside.ok_or_else(|| AgentError::new("write", "the daemon has no folder of its own"))?;
         put(&beside.with_file_name(RECORD), &format!("{daemon}\n"))
     }
 
-    /// What the daemon of this client port says of itself.
+    /// Queries the status of the daemon on `client_port`.
     pub fn ask(&self, client_port: Port) -> Result<DaemonStatus, ClientError> {
         let begin = Instant::now();
         loop {
@@ -115,7 +114,7 @@ impl Site {
         }
     }
 
-    /// Takes away what a daemon that has ended leaves for whoever comes after it, unless another one is there now.
+    /// Removes a stopped daemon's runtime files, unless another daemon now holds the lock.
     pub fn clear(&self, client_port: Port) {
         for folder in self.runtime.iter().filter(|folder| privileges::owns(folder)) {
             let beside = |kind: &str| folder.join(format!("{client_port}.{kind}"));
@@ -126,7 +125,7 @@ impl Site {
             }
             let _ = fs::remove_file(folder.join(RECORD));
             let _ = fs::remove_dir(folder);
-            // What was made above it in a home, where other hosts have nothing there.
+            // Remove the parent directories too, unless other hosts with the same home use them.
             if let Some(above) = folder.parent().filter(|above| above.ends_with("peermon")) {
                 above.ancestors().take(2).for_each(|folder| drop(fs::remove_dir(folder)));
             }
@@ -138,7 +137,7 @@ fn ask(daemon: &Daemon) -> Result<DaemonStatus, ClientError> {
     Client::connect(daemon, &Environment::of_process()).and_then(|mut client| client.status())
 }
 
-/// Puts `text` there, whole or not at all, for this user alone; a file that says so already stays.
+/// Writes `text` atomically, unless the file already has that content.
 pub(crate) fn put(path: &Path, text: &str) -> Result<(), AgentError> {
     let write = || -> io::Result<()> {
         if fs::read_to_string(path).is_ok_and(|old| old == text) { Ok(()) } else { new_file::replace(path, text) }

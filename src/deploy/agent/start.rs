@@ -1,4 +1,4 @@
-//! Has a daemon run as is wanted: one that does goes on, another one is replaced.
+//! Starts, reloads or replaces the daemon to match the requested state.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -16,7 +16,7 @@ use crate::deploy::protocol::{NetDaemon, Saying, WantedDaemon};
 use crate::os::logind::Outliving;
 use crate::os::privileges::own_uid;
 
-/// After so long a daemon that somebody else just started, in the name of the same user, is written down.
+/// Time for a concurrent agent of the same user to record the daemon that it started.
 const OTHERS_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) fn start(site: &Site, wanted: WantedDaemon) -> Result<Saying, AgentError> {
@@ -51,7 +51,8 @@ pub(crate) fn start(site: &Site, wanted: WantedDaemon) -> Result<Saying, AgentEr
     site.ask(port).map(Into::into).map_err(|error| AgentError::new("daemon", error))
 }
 
-/// Starts one, and writes down which process it is. One that nobody can ask, or that nobody could end later, goes.
+/// Starts and records a daemon. One that cannot be queried or recorded is stopped, because it could not be managed
+/// later.
 fn launch(site: &Site, wanted: &NetDaemon) -> Result<(), AgentError> {
     let (port, client_port) = (wanted.ports.gossip.to_string(), wanted.ports.client.to_string());
     let said = outliving(site)?
@@ -77,7 +78,7 @@ fn launch(site: &Site, wanted: &NetDaemon) -> Result<(), AgentError> {
     noted
 }
 
-/// The program, so that it outlives this login.
+/// A command that runs the executable so that it survives logout.
 fn outliving(site: &Site) -> Result<Command, AgentError> {
     match Outliving::of_login() {
         Outliving::ByItself => Ok(site.command(site.folder.program())),
