@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs peermon. See usage below, or ./install.sh --help.
 #
-# Here are the options; the two stories are in packaging/install/user.sh and packaging/install/machine.sh, their steps beside them.
+# This file parses the options. The procedures are in packaging/install/user.sh and machine.sh.
 set -eu
 
 # shellcheck disable=SC2034 # packaging/install/build.sh asks for it.
@@ -9,38 +9,38 @@ OLDEST_RUST=1.88
 
 usage() {
     cat <<'END'
-usage: sudo ./install.sh [OPTIONS]                  build, install for the whole machine, start the daemon; again: upgrade
-       sudo ./install.sh --uninstall [--purge]      take it away again; --purge: settings, key and user too
-       ./install.sh --user [--join HOST[:PORT]]…    for you alone: below ~/.local, a private daemon, no root needed
-       ./install.sh --uninstall --user              take that away; key and settings stay
+Usage: sudo ./install.sh [OPTIONS]               Install or upgrade system-wide and start the daemon
+       sudo ./install.sh --uninstall [--purge]   Uninstall; --purge also removes settings, key and accounts
+       ./install.sh --user [--join HOST[:PORT]]  Install a private daemon under ~/.local, without root
+       ./install.sh --uninstall --user           Uninstall it, keeping the key and settings
 
-the network
-  --join HOST[:PORT]   join that machine's network: asks for the code that peermon invite prints there, where there is no key here
-  --open               without a key: whoever is in a network of this machine's interfaces can join, read and lie
+Network:
+  --join HOST[:PORT]   Join HOST's network; without a key, prompts for a code from peermon invite
+  --open               Use no key: anyone on the local networks can join, read metrics and forge them
 
-for the whole machine
-  --key-file FILE      join with the key in FILE, which was copied from another machine
-  --new-key            close a network that was open until now
-  --port PORT          UDP port of the gossip, and the one above it (1288)
-  --client-port PORT   TCP port for clients on this machine (1981)
-  --interval SECS      seconds between two reports of this machine (20)
-  --collector          use the data, offer no resources
-  --links              also put links to the programs into /usr/bin, for crontabs and others whose PATH has no more
-  --no-start           install and enable; start nothing, stop nothing
-  --cron               without systemd: a health check once a minute
-  --prefix DIR         instead of /usr/local
-  --sysconfdir DIR     instead of /etc
-  --destdir DIR        only lay out the files below DIR, as for an image or a package, or to look at them; needs no root
+System-wide installation:
+  --key-file FILE      Install the cluster key in FILE, copied from another host
+  --new-key            Generate a key for a network that has none
+  --port PORT          Use UDP ports PORT and PORT+1 for gossip [default: 1288]
+  --client-port PORT   Use this TCP port for local clients [default: 1981]
+  --interval SECS      Report metrics every SECS seconds [default: 20]
+  --collector          Receive metrics but accept no work
+  --links              Also link the commands into /usr/bin, which is in cron's PATH
+  --no-start           Install and enable the service without starting or stopping it
+  --cron               Check the daemon every minute from cron (hosts without systemd)
+  --prefix DIR         Install under DIR [default: /usr/local]
+  --sysconfdir DIR     Keep the configuration in DIR/peermon [default: /etc]
+  --destdir DIR        Only stage the files under DIR, for an image or package; needs no root
 
-environment
-  PEERMON_BINARY       install this executable instead of building one
-  CARGO_HOME, CARGO_TARGET_DIR, XDG_CONFIG_HOME, XDG_DATA_HOME, XDG_RUNTIME_DIR   as everywhere
+Environment:
+  PEERMON_BINARY       Install this executable instead of building one
+  CARGO_HOME, CARGO_TARGET_DIR, XDG_CONFIG_HOME, XDG_DATA_HOME and XDG_RUNTIME_DIR have their usual meanings.
 END
 }
 
 source_folder=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 if [ ! -d "$source_folder/packaging/install" ]; then
-    printf 'install.sh: there is no folder packaging/install beside it (tried %s)\nhint: run it where the source of peermon lies\n' "$source_folder" >&2
+    printf 'install.sh: cannot find packaging/install in %s\nhint: run the script from a complete source tree or release archive\n' "$source_folder" >&2
     exit 1
 fi
 for part in common build files user accounts service machine; do
@@ -48,31 +48,31 @@ for part in common build files user accounts service machine; do
     . "$source_folder/packaging/install/$part.sh"
 done
 
-see_help="./install.sh --help lists what each option wants"
+see_help="see ./install.sh --help"
 
-# must_be PATTERN WHAT: the value of the option.
+# must_be PATTERN WHAT: validates the current option's value.
 must_be() {
-    printf '%s\n' "$value" | grep -Eqx -e "$1" || fail 2 "$option wants $2, not '$value'" "$see_help"
+    printf '%s\n' "$value" | grep -Eqx -e "$1" || fail 2 "$option requires $2, not '$value'" "$see_help"
 }
 
-# Each sets what the stories read.
+# Sets the variables that the procedures read.
 # shellcheck disable=SC2034
 read_options() {
     user=no uninstall=no purge=no start=yes cron=no collector='' links=no machine_option='' ways=''
     joins='' key_file='' wanted_port='' wanted_client_port='' interval='' destdir='' prefix=/usr/local sysconfdir=/etc
-    # 1 to 65534: the gossip has the one above, too.
+    # 1 to 65534, because gossip also uses the next port.
     port='([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-4])'
-    # Written into units and scripts as it is.
+    # These paths are written unquoted into units and scripts.
     folder='(/[A-Za-z0-9_+-][A-Za-z0-9._+-]*)+/?'
     while [ $# -gt 0 ]; do
         option=${1%%=*}
-        # The usage has it in capitals.
+        # An option takes a value if the usage text shows one in capitals.
         wants=$(usage | awk -v option="$option" '$1 == option && $2 ~ /^[A-Z]/ && $2 !~ /[a-z]/ { print $2 }')
         if [ "$option" != "$1" ]; then
             [ -n "$wants" ] || fail 2 "$option takes no value" "$see_help"
             value=${1#*=}
         elif [ -n "$wants" ]; then
-            [ $# -ge 2 ] || fail 2 "$option wants $wants" "$see_help"
+            [ $# -ge 2 ] || fail 2 "$option requires $wants" "$see_help"
             shift
             value=$1
         fi
@@ -92,25 +92,25 @@ read_options() {
         --port) must_be "$port" "a port" && wanted_port=$value ;;
         --client-port) must_be "$port" "a port" && wanted_client_port=$value ;;
         --interval) must_be '0\.[2-9][0-9]*|([1-9][0-9]?|[12][0-9]{2})(\.[0-9]+)?|300' "0.2 to 300 seconds" && interval=$value ;;
-        --prefix) must_be "$folder" "an absolute path of plain characters" && prefix=${value%/} ;;
-        --sysconfdir) must_be "$folder" "an absolute path of plain characters" && sysconfdir=${value%/} ;;
+        --prefix) must_be "$folder" "an absolute path without spaces or special characters" && prefix=${value%/} ;;
+        --sysconfdir) must_be "$folder" "an absolute path without spaces or special characters" && sysconfdir=${value%/} ;;
         --destdir) must_be '/.+' "an absolute path" && destdir=${value%/} ;;
         -h | --help) usage && exit ;;
-        *) fail 2 "unknown option '$option'" "./install.sh --help lists them" ;;
+        *) fail 2 "unknown option '$option'" "see ./install.sh --help" ;;
         esac
     done
     # shellcheck disable=SC2086 # Each is a word.
     set -- $ways
-    [ $# -lt 2 ] || fail 2 "$1 and $2: one of them" "a first machine needs none of them; $see_help"
-    [ $purge = no ] || [ $uninstall = yes ] || fail 2 "--purge goes with --uninstall" "sudo ./install.sh --uninstall --purge"
+    [ $# -lt 2 ] || fail 2 "$1 cannot be used with $2" "$see_help"
+    [ $purge = no ] || [ $uninstall = yes ] || fail 2 "--purge requires --uninstall" "sudo ./install.sh --uninstall --purge"
     [ $user = no ] || [ -z "$machine_option" ] ||
-        fail 2 "$machine_option is for the whole machine, not for --user" "./install.sh --help lists what goes with --user"
+        fail 2 "$machine_option cannot be used with --user" "see ./install.sh --help"
     [ $user = yes ] || [ -n "$destdir" ] || [ "$(id -u)" = 0 ] ||
-        fail 2 "only root installs for the whole machine" "sudo ./install.sh; or ./install.sh --user for you alone, which needs no root"
+        fail 2 "a system-wide installation requires root" "run sudo ./install.sh, or ./install.sh --user to install without root"
 }
 
 read_options "$@"
-# What this shell is told to ask is not what is installed here.
+# The caller's environment may select a different daemon.
 unset PEERMON_SOCKET PEERMON_CLIENT_PORT PEERMON_CONFIG_DIR
 case $user-$uninstall in
 yes-no) install_user ;;

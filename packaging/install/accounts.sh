@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2154
-# Users and groups of the machine. Read by install.sh; which ones there are stands in packaging/sysusers.d.
+# Creates and removes the accounts listed in packaging/sysusers.d. Sourced by install.sh.
 
 # each_account COMMAND…: calls it with NAME COMMENT.
 each_account() {
@@ -10,12 +10,12 @@ each_account() {
     done
 }
 
-# entry passwd|group NAME: its line, from wherever the machine has its users.
+# entry passwd|group NAME: prints the database entry.
 entry() {
     if has getent; then getent "$1" "$2"; else grep "^$2:" "/etc/$1"; fi
 }
 
-# make_account NAME COMMENT: a user that nobody logs in as, and its group. With what the system has: shadow's tools, or busybox'.
+# make_account NAME COMMENT: creates a system user and group with the shadow or BusyBox tools.
 make_account() {
     if ! entry group "$1" >/dev/null; then
         if has groupadd; then groupadd --system "$1"; else addgroup -S "$1"; fi || cannot_make "group $1"
@@ -27,16 +27,16 @@ make_account() {
             adduser -S -D -H -h /nonexistent -s /sbin/nologin -G "$1" -g "$2" "$1"
         fi || cannot_make "user $1"
     elif [ "$(id -gn "$1")" != "$1" ] && has usermod; then
-        # adduser --system peermon, as the old manual had it, gives the group nogroup.
+        # PeerMon 1.1's instructions (adduser --system peermon) put the user in nogroup.
         usermod --gid "$1" "$1"
     fi
 }
 
 cannot_make() {
-    fail 1 "cannot make $1" "make $1 as your directory service wants it, then ./install.sh again"
+    fail 1 "cannot create $1" "create $1 manually or in your directory service, then run ./install.sh again"
 }
 
-# remove_account NAME COMMENT: if it is one that we made. With shadow's tools the group of the same name goes with it.
+# remove_account NAME COMMENT: removes the user and group if the installer created them.
 remove_account() {
     [ "$(entry passwd "$1" | cut -d: -f5 | cut -d, -f1)" = "$2" ] || return 0
     if has userdel; then userdel "$1"; else deluser "$1"; fi

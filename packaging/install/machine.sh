@@ -1,19 +1,19 @@
 # shellcheck shell=sh disable=SC2154,SC2034
-# peermon for the whole machine: ./install.sh. Read by install.sh; read it from the bottom.
+# System-wide installation. Sourced by install.sh; the entry points are at the bottom.
 
 set_machine_folders() {
     binaries=$prefix/bin
     data=$prefix/share
     settings=$sysconfdir/peermon
-    # systemd looks nowhere else.
+    # systemd searches only these prefixes.
     units=/etc/systemd/system
     case $prefix in /usr | /usr/local) units=$prefix/lib/systemd/system ;; esac
-    # Nor do init and cron.
+    # init and cron use fixed paths.
     init_script=/etc/init.d/peermon
     health_check=/etc/cron.d/peermon-health
     manifest=$data/peermon/installed
     unfinished=$data/peermon/unfinished
-    # Where the settings are: to take them away nobody need remember.
+    # Records --sysconfdir for uninstalling.
     folder_said=$data/peermon/sysconfdir
     peermon=$binaries/peermon
     settings_file=$destdir$settings/peermon.toml
@@ -25,17 +25,17 @@ is_packaged() {
     dpkg -s peermon 2>/dev/null | grep -q '^Status: .* installed$' || rpm -q peermon >/dev/null 2>&1
 }
 
-# require_room FOLDER KIB: and the right to write there, or into the last folder above it that there is.
+# require_room DIRECTORY KIB: checks free space and write access in the nearest existing ancestor.
 require_room() {
     folder=$1
     while [ ! -d "$folder" ]; do folder=$(dirname "$folder"); done
-    [ -w "$folder" ] || fail 1 "cannot write into $folder" "is it mounted read-only? --prefix and --sysconfdir name other folders"
+    [ -w "$folder" ] || fail 1 "cannot write to $folder" "check whether it is mounted read-only, or choose other directories with --prefix and --sysconfdir"
     free=$(df -Pk "$folder" | awk 'NR == 2 { print $4 }')
     [ "${free:-$2}" -ge "$2" ] ||
-        fail 1 "no room in $1: $free KiB are free, $2 KiB are needed" "make room (df $folder), then ./install.sh again"
+        fail 1 "not enough space in $1: $free KiB free, $2 KiB needed" "free some space (df $folder), then run ./install.sh again"
 }
 
-# A key that nobody else can read, and one that shares a key with what is there: else this machine would leave its network.
+# A new key file must be private and share a key with the existing one, or this host would lose its peers.
 require_key() {
     set --
     [ ! -f "$key" ] || set -- "$key"
@@ -45,21 +45,21 @@ require_key() {
 
 lay_out_machine() {
     lay_out_files
-    # Where Python looks in an image is not known here: Debian has one folder for all its versions, and a package moves it if need be.
+    # An image's Python cannot be queried. Use Debian's version-independent directory; other packages move the library.
     case $destdir:$prefix in
     :*) lay_out_python "$(python_folder 'site.getsitepackages()[0]')" ;;
     *:/usr) lay_out_python /usr/lib/python3/dist-packages ;;
     *) lay_out_python "$data/peermon/python" ;;
     esac
     lay_out_services
-    # For crontabs and others whose PATH has no more than /usr/bin and /bin.
+    # cron's PATH has only /usr/bin and /bin.
     if [ "$binaries" != /usr/bin ] && { [ "$links" = yes ] || is_ours /usr/bin/peermon; }; then
         mkdir -p "$stage/usr/bin"
         ln -sf "$binaries/peermon" "$binaries/smarterSSH" "$binaries/autoMPIgen" "$stage/usr/bin"
     fi
 }
 
-# A file of the administrator's is never changed but by an option.
+# Existing settings change only if an option asks for it.
 install_settings() {
     mkdir -p "$destdir$settings"
     for file in "$source_folder"/packaging/etc/*; do
@@ -75,17 +75,17 @@ install_settings() {
     set_setting host.collector "$collector"
 }
 
-# The files alone, for whoever makes an image or a package of them.
+# Stages the files for an image or package.
 lay_out_image() {
     manifest='' unfinished='' stage=$destdir
     require_key
     lay_out_machine
     install_settings
-    # A program for another processor does not run here, and is not asked without need.
+    # Run the executable only if necessary: it may be cross-compiled.
     [ -z "$ways$joins" ] || settle_network --image
-    say "peermon is below $destdir; nothing was started, and no user was made"
-    say "in the image: systemd-sysusers, or adduser --system --group peermon; then systemctl enable peermon"
-    [ ! -f "$key" ] || say "and: chgrp peermon $settings/gossip.key && chmod 640 $settings/gossip.key"
+    say "staged peermon in $destdir; nothing was started and no accounts were created"
+    say "in the image, run systemd-sysusers (or adduser --system --group peermon), then systemctl enable peermon"
+    [ ! -f "$key" ] || say "also run: chgrp peermon $settings/gossip.key && chmod 640 $settings/gossip.key"
 }
 
 install_machine() {
@@ -97,16 +97,16 @@ install_machine() {
         return
     fi
     ! is_packaged ||
-        fail 1 "peermon is installed here as a package" "upgrade that (apt install ./peermon_*.deb), or remove it first; settings and key stay"
+        fail 1 "peermon is installed here as a package" "upgrade the package (apt install ./peermon_*.deb), or remove it first; the settings and key are kept"
     build
     "$built" --version >/dev/null ||
-        fail 1 "the program does not run here (tried $built --version)" "is it of another architecture? build on this machine, or unset PEERMON_BINARY"
-    # Man pages, completions and what a file system needs for them are a MiB.
+        fail 1 "cannot run the executable (tried $built --version)" "check its architecture, or unset PEERMON_BINARY to build on this host"
+    # Allow 1 MiB for man pages and completions.
     require_room "$prefix" $(($(du -k "$built" | cut -f1) + 1024))
     require_room "$settings" 64
     require_key
     client_port=${wanted_client_port:-$(setting client.port 1981)}
-    # Ports that our own daemon has are no obstacle.
+    # During an upgrade, the running daemon holds the ports.
     if [ "$start" = yes ] && [ ! -f "$manifest" ]; then
         program setup ports "${wanted_port:-$(setting gossip.port 1288)}" "$client_port"
     fi
@@ -123,10 +123,10 @@ install_machine() {
     put_files
     service enable
     if [ "$start" = no ]; then
-        say "peermon is installed and starts with the machine; now: service peermon restart"
+        say "peermon is installed and will start at boot; to start it now, run: service peermon restart"
         return
     fi
-    # Clients find it by its socket, whatever root's private settings say.
+    # Select the system daemon regardless of root's private settings.
     export PEERMON_SOCKET="/run/peermon/$client_port.sock"
     bring_up
     # shellcheck disable=SC2086 # Each is a word.
@@ -137,25 +137,25 @@ uninstall_machine() {
     set_machine_folders
     said=$(cat "$folder_said" 2>/dev/null) || said=$sysconfdir
     [ "$said" = "$sysconfdir" ] ||
-        fail 2 "it was installed with --sysconfdir $said" "./install.sh --uninstall --sysconfdir $said, with the other options as they are"
+        fail 2 "peermon was installed with --sysconfdir $said" "run ./install.sh --uninstall --sysconfdir $said, keeping your other options"
     if [ -f "$manifest" ]; then
         stop_daemon
         service disable || true
-        # Under each port that it ever had, and what the unit may have said of itself; and what an interrupted installation left.
+        # Remove the runtime files of all ports, runtime drop-ins and the restart marker.
         rm -rf /run/peermon /run/peermon.stopped /run/systemd/system/peermon.service.d "$unfinished"
         [ "$purge" = no ] || rm -rf "$settings" /var/lib/peermon
         remove_files "$manifest"
         ! systemd_runs || systemctl daemon-reload
     elif is_packaged; then
-        fail 1 "peermon is installed here as a package" "apt remove peermon, or apt purge peermon to take settings and key too; dnf remove peermon"
+        fail 1 "peermon is installed here as a package" "run apt remove peermon or dnf remove peermon; apt purge peermon also deletes the settings and key"
     elif [ "$purge" = no ] || [ ! -d "$settings" ]; then
-        fail 1 "peermon is not installed here (no $manifest)" "was it installed with another --prefix, or as a package (apt purge peermon)?"
+        fail 1 "peermon is not installed here (no $manifest)" "if it was installed with --prefix, pass the same value"
     fi
     if [ "$purge" = yes ]; then
         rm -rf "$settings" /var/lib/peermon
         each_account remove_account
-        say "peermon is gone, with its settings and its key"
+        say "uninstalled peermon and removed its settings and key"
     else
-        say "peermon is gone; key and settings stay in $settings (--purge takes them too)"
+        say "uninstalled peermon; kept the key and settings in $settings (remove them with --purge)"
     fi
 }

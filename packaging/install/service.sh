@@ -1,17 +1,17 @@
 # shellcheck shell=sh disable=SC2154
-# The daemon of the machine: units, init script, start and stop. Read by install.sh.
+# Installs, starts and stops the system service. Sourced by install.sh.
 
-# What systemd is asked by its own tools.
+# The test that sd_booted(3) uses.
 systemd_runs() {
     [ -d /run/systemd/system ] && has systemctl
 }
 
-# Its own scripts are all that OpenRC starts.
+# OpenRC starts only its own scripts.
 openrc_runs() {
     [ -d /run/openrc ] && has openrc-run && ! systemd_runs
 }
 
-# adapted FILE: which speaks of a package's folders, with the folders of this installation.
+# adapted FILE: prints FILE with the package paths replaced by this installation's.
 adapted() {
     path=$binaries:
     [ "$binaries" != /usr/bin ] || path=
@@ -31,11 +31,11 @@ lay_out_services() {
         lay_adapted 644 "$units/${file##*/}" "$file"
     done
     lay 644 "$prefix/lib/sysusers.d" "$source_folder"/packaging/sysusers.d/*
-    # What an administrator may want is at hand.
+    # Example cron jobs and name server configurations.
     for file in "$source_folder"/packaging/cron/* "$source_folder"/packaging/dns/*; do
         lay_adapted 644 "$data/peermon/examples/${file##*/}" "$file"
     done
-    # An image may be started by either. What was installed once stays, whatever is asked for today.
+    # An image may boot with either init system. Files from an earlier installation are kept.
     if [ -n "$destdir" ] || ! systemd_runs || is_ours "$init_script"; then
         script=$init_script
         if [ -z "$destdir" ] && openrc_runs; then
@@ -49,7 +49,7 @@ lay_out_services() {
     fi
 }
 
-# service enable|disable: at each start of the machine.
+# service enable|disable: controls startup at boot.
 service() {
     if systemd_runs; then
         systemctl daemon-reload
@@ -60,7 +60,7 @@ service() {
     elif has update-rc.d; then
         case $1 in enable) update-rc.d peermon defaults ;; disable) update-rc.d -f peermon remove ;; esac
     elif [ "$1" = enable ]; then
-        say "nothing here starts init scripts: let your system run '$init_script start' when it comes up"
+        say "no supported init system found; arrange for '$init_script start' to run at boot"
     fi
 }
 
@@ -68,15 +68,15 @@ stop_daemon() {
     if systemd_runs; then systemctl stop peermon.service; elif [ -x "$init_script" ]; then "$init_script" stop; fi || true
 }
 
-# Only where something changed, or it does not run: who installs twice disturbs nobody. The files are there already, so the time without
-# a daemon is short.
+# Restarts the daemon only if something changed or it is not running. The files are already in place, so the outage is
+# short.
 bring_up() {
     if [ ! -f "$unfinished" ] && answers 1; then
         return
     fi
     stop_daemon
-    run="$init_script start" hint="$peermon daemon, in the foreground, says why; then ./install.sh again"
-    ! systemd_runs || run="systemctl restart peermon.service" hint="journalctl -u peermon -n 20 says why; then ./install.sh again"
+    run="$init_script start" hint="run $peermon daemon in the foreground to see the error, then run ./install.sh again"
+    ! systemd_runs || run="systemctl restart peermon.service" hint="check journalctl -u peermon -n 20, then run ./install.sh again"
     if ! $run || ! answers 15; then
         fail 1 "the daemon does not answer (tried $peermon query --status)" "$hint"
     fi

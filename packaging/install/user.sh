@@ -1,10 +1,10 @@
 # shellcheck shell=sh disable=SC2154,SC2034
-# The private network of one user: ./install.sh --user. Read by install.sh; read it from the bottom.
+# Per-user installation (--user). Sourced by install.sh; the entry points are at the bottom.
 
 set_user_folders() {
     [ -n "${HOME:-}" ] || fail 2 "HOME is not set" "HOME=/home/you ./install.sh --user"
     binaries=$HOME/.local/bin
-    # The XDG standard has relative values ignored.
+    # The XDG specification says to ignore relative paths.
     case ${XDG_DATA_HOME:-} in /*) data=$XDG_DATA_HOME ;; *) data=$HOME/.local/share ;; esac
     case ${XDG_CONFIG_HOME:-} in /*) config=$XDG_CONFIG_HOME ;; *) config=$HOME/.config ;; esac
     settings=$config/peermon
@@ -20,20 +20,20 @@ user_systemd_runs() {
     has systemctl && systemctl --user show-environment >/dev/null 2>&1
 }
 
-# in_unit TEXT: as systemd reads it between double quotes, for the right side of sed's s||.
+# in_unit TEXT: escapes TEXT for a double-quoted systemd value and then for a sed replacement.
 in_unit() {
     printf '%s\n' "$1" | sed 's/[\\"]/\\&/g; s/%/%%/g; s/[\\&|]/\\&/g'
 }
 
-# The unit has the executable and the config folder of this shell.
+# Stages the unit with this installation's executable and configuration directory.
 lay_out_unit() {
     mkdir -p "$stage$(dirname "$unit")"
     sed "s|@PEERMON@|$(in_unit "$peermon")|; s|@CONFIG@|$(in_unit "$config")|" \
         "$source_folder/packaging/systemd/user/peermon.service" >"$stage$unit"
 }
 
-# for_detached COMMAND…: for each folder of ours that a detached daemon may have its files in, with what they begin with as one more
-# word, until one does not fail. Anybody can have taken the folder in /tmp.
+# for_detached COMMAND...: runs COMMAND with the file prefix in each runtime directory that this user owns, until it
+# succeeds. Another user may own the one in /tmp.
 for_detached() {
     state=${XDG_STATE_HOME:-}
     case $state in /*) ;; *) state=$HOME/.local/state ;; esac
@@ -48,7 +48,7 @@ has_pid() {
     [ -f "$running.pid" ]
 }
 
-# What a detached daemon leaves for whoever comes after it.
+# Removes a detached daemon's runtime files.
 clear_detached() {
     rm -f "$1".sock "$1".lock "$1".pid "$1".log "$1".log.old "$1".history "$1".drained
     rmdir "${1%/*}" 2>/dev/null
@@ -56,18 +56,18 @@ clear_detached() {
     false
 }
 
-# Stops the daemon that an earlier ./install.sh started, in either way.
+# Stops the previously installed daemon, whether it is detached or run by systemd.
 stop_user_daemon() {
     [ ! -f "$unit" ] || ! user_systemd_runs || systemctl --user stop peermon.service 2>/dev/null || true
     for_detached has_pid || return 0
     process=$(cat "$running.pid")
     case $(readlink "/proc/$process/exe") in */peermon | */peermon' (deleted)') kill "$process" ;; esac
-    # TERM ends a daemon within a second, and a while after its executable its ports are free.
+    # Wait for the process to exit completely: its ports are released after /proc/PID/exe disappears.
     for _ in $(seq 100); do
         grep -qs '^State:[[:space:]][^ZX]' "/proc/$process/status" || return 0
         sleep 0.1
     done
-    fail 1 "the running daemon does not end (sent TERM to process $process)" "kill -9 $process, then ./install.sh again"
+    fail 1 "the running daemon (process $process) did not exit after SIGTERM" "kill -9 $process, then run ./install.sh again"
 }
 
 start_user_daemon() {
@@ -75,14 +75,14 @@ start_user_daemon() {
     export PEERMON_CLIENT_PORT
     if user_systemd_runs; then
         systemctl --user daemon-reload
-        # By its path: the manager may have been started without the XDG folders of this shell.
+        # Use the path, because the manager may have different XDG directories from this shell.
         systemctl --user enable --quiet "$unit"
         systemctl --user restart peermon.service ||
-            fail 1 "the daemon does not start (tried systemctl --user restart peermon)" "journalctl --user -u peermon -n 20"
+            fail 1 "the daemon failed to start (tried systemctl --user restart peermon)" "check journalctl --user -u peermon -n 20"
     else
         "$peermon" daemon --user --detach || exit $?
     fi
-    answers 15 || fail 1 "the daemon does not answer (tried $peermon query --status)" "$peermon daemon --user, in the foreground, says why"
+    answers 15 || fail 1 "the daemon does not answer (tried $peermon query --status)" "run $peermon daemon --user in the foreground to see the error"
 }
 
 # shellcheck disable=SC2086 # Each of those to join is a word.
@@ -98,7 +98,7 @@ install_user() {
     begin_manifest
     # A running daemon keeps the old executable until it ends.
     put_files
-    "$peermon" --version >/dev/null || fail 1 "the program does not run here (tried $peermon --version)" "is $binaries mounted noexec?"
+    "$peermon" --version >/dev/null || fail 1 "cannot run the executable (tried $peermon --version)" "check whether $binaries is mounted noexec"
     stop_user_daemon
     program setup private-ports
     start_user_daemon
@@ -107,14 +107,14 @@ install_user() {
 
 uninstall_user() {
     set_user_folders
-    [ -f "$manifest" ] || fail 1 "peermon is not installed for you (no $manifest)" "was it installed with another HOME or XDG_DATA_HOME?"
+    [ -f "$manifest" ] || fail 1 "peermon is not installed for you (no $manifest)" "use the same HOME and XDG_DATA_HOME as when you installed it"
     built=$peermon
     stop_user_daemon
     ! user_systemd_runs || systemctl --user disable --quiet peermon.service 2>/dev/null || true
-    # Who was told of what, and when.
+    # Timestamps of reminders.
     rm -f "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/told-open" "${XDG_STATE_HOME:-$HOME/.local/state}/peermon/told-silent"
     for_detached clear_detached || true
     remove_files "$manifest"
     ! user_systemd_runs || systemctl --user daemon-reload
-    say "peermon is gone; your key and settings stay in $settings"
+    say "uninstalled peermon; kept your key and settings in $settings"
 }

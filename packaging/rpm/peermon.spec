@@ -1,11 +1,11 @@
-# packaging/build rpm fills in what stands between @; the files are built already.
+# packaging/build rpm fills in the placeholders and supplies prebuilt files.
 Name: peermon
 Version: @VERSION@
 Release: 1
-Summary: Every host of a lab knows how busy all the others are
+Summary: Peer-to-peer load monitor for labs and clusters
 License: MIT OR Apache-2.0
 Packager: @MAINTAINER@
-# By file: the packages that bring them are called differently from one distribution to the next.
+# File dependencies, because the package names differ between distributions.
 Requires(pre): /usr/sbin/useradd
 Requires(pre): /usr/sbin/groupadd
 AutoReqProv: yes
@@ -14,9 +14,9 @@ AutoReqProv: yes
 %global _build_id_links none
 
 %description
-Each machine runs one small daemon, which tells the others straight how busy
-it is; there is no server, and hardly anything to configure. peermon query lists
-the best hosts, smarterSSH logs in to one, autoMPIgen writes MPI host files.
+Each host runs a small daemon that shares its CPU, memory and GPU metrics with
+its peers, without a central server. peermon query lists the best hosts,
+smarterSSH logs in to one, and autoMPIgen writes MPI host files.
 
 %install
 cp -a @TREE@/. %{buildroot}/
@@ -35,9 +35,9 @@ make_user peermon-facts "peermon facts"
 %post
 systemctl daemon-reload >/dev/null 2>&1 || :
 if [ $1 -eq 1 ]; then
-    # Not with an upgrade: what had no key until then goes on without.
+    # Generate a key only on first installation, so that an upgrade does not split an open network.
     [ -e /etc/peermon/gossip.key ] || /usr/bin/peermon keygen /etc/peermon/gossip.key || :
-    # 80-peermon.preset has it enabled; a preset of the administrator's that comes before it may not.
+    # 80-peermon.preset enables the service unless a local preset overrides it.
     systemctl preset peermon.service >/dev/null 2>&1 || :
     if systemctl --quiet is-enabled peermon.service >/dev/null 2>&1; then
         systemctl enable --now peermon.service >/dev/null 2>&1 || :
@@ -46,7 +46,8 @@ elif /usr/bin/peermon daemon --check; then
     systemctl try-restart peermon.service >/dev/null 2>&1 || :
 fi
 
-# Where the Python of this machine looks, and again when it is another one. By file, since its package is called otherwise elsewhere.
+# Links the library into site-packages whenever Python is installed or upgraded. A file trigger works on all
+# distributions.
 %transfiletriggerin -- /usr/bin/python3
 for link in /usr/lib/python3*/*-packages/peermonlib; do
     [ "$(readlink "$link")" != /usr/share/peermon/python/peermonlib ] || rm -f "$link"

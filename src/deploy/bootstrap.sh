@@ -1,7 +1,7 @@
 # shellcheck shell=sh disable=SC2154
-# Brings `peermon net agent` to life on a host. The host's sh reads this from ssh's stdin, behind lines that set `looks` and `size`; what
-# follows it there is the program, where it has to be copied. Lines that begin with `peermon-net` are answers, and the last one is `done`,
-# or `failed KIND` after lines of `words`. Nothing that is secret is ever in the arguments of a process.
+# Installs and runs `peermon net agent`. The remote sh reads this script from stdin, after assignments to `looks` and
+# `size`; the executable follows if it must be copied. Reply lines start with `peermon-net`. The last is `done`, or
+# `failed KIND` after `words` lines. Secrets never appear in process arguments.
 set -u
 umask 077
 LC_ALL=C
@@ -21,7 +21,7 @@ say() {
     printf 'peermon-net %s\n' "$*"
 }
 
-# fail KIND TEXT: and nothing half-made stays.
+# fail KIND TEXT: reports an error and removes the temporary file.
 fail() {
     rm -f "$new"
     printf '%s\n' "$2" | sed 's/^/peermon-net words /'
@@ -31,7 +31,7 @@ fail() {
 
 if [ "$looks" = yes ]; then
     words=$(mkdir -p "$folder/bin" "$folder/peermon" 2>&1) || fail write "$words"
-    # Hosts that find the same mark share a home. Whoever makes it first has made it for all.
+    # Hosts that read the same marker share a home directory. The first to create it wins.
     if [ ! -s "$folder/home" ]; then
         words=$({ cat /proc/sys/kernel/random/uuid >"$new"; } 2>&1) || fail write "$words"
         ln "$new" "$folder/home" 2>/dev/null || [ -s "$folder/home" ] || mv -f "$new" "$folder/home"
@@ -43,18 +43,18 @@ if [ "$looks" = yes ]; then
     say libc "$(getconf GNU_LIBC_VERSION 2>/dev/null || ldd --version 2>&1 | head -n 1)"
     say uid "$(id -u)"
     say name "$(uname -n)"
-    # Where this host was reached: client's address and port, then ours.
+    # Client address and port, then server address and port.
     say reached "${SSH_CONNECTION:-}"
     sed 's/^/peermon-net udp /' /proc/net/udp /proc/net/udp6 2>/dev/null
     sed -n '/ 0A /s/^/peermon-net tcp /p' /proc/net/tcp /proc/net/tcp6 2>/dev/null
 fi
 
-# Tried before it takes its name.
+# Test the new executable before renaming it into place.
 if [ "$size" -gt 0 ]; then
     words=$({ cat >"$new"; } 2>&1) || fail write "$words"
     arrived=$(wc -c <"$new")
-    [ "$arrived" -ge "$size" ] || fail cut "only $arrived of $size bytes of the program arrived"
-    [ "$arrived" -eq "$size" ] || fail more "$arrived bytes of the program arrived, and it has $size"
+    [ "$arrived" -ge "$size" ] || fail cut "received only $arrived of $size bytes of the executable"
+    [ "$arrived" -eq "$size" ] || fail more "received $arrived bytes for an executable of $size bytes"
     words=$({ chmod 700 "$new" && "$new" -v; } 2>&1) || fail run "$words"
     words=$(mv -f "$new" "$program" 2>&1) || fail write "$words"
 fi
@@ -62,7 +62,7 @@ fi
 version=$("$program" -v 2>/dev/null | head -n 1)
 say version "$version"
 if [ -z "$version" ]; then
-    # Where it was taken away, a daemon may still have it. It says so in a folder that is ours.
+    # If the executable was deleted, use the running daemon's copy, found through its record.
     state=${XDG_STATE_HOME:-}
     case $state in /*) ;; *) state=$HOME/.local/state ;; esac
     for runtime in "$state/peermon/$(uname -n)" "/tmp/peermon-$(id -u)"; do

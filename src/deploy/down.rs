@@ -12,7 +12,7 @@ use crate::config::ssh_hosts::SshHost;
 pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
     let folder = NetFolder::of_user()?;
     if folder.network()?.hosts.is_empty() && only.is_empty() {
-        console.say("there is no network");
+        console.say("no network to stop");
         return Ok(Exit::Done);
     }
     let turn = folder.take_turn()?;
@@ -25,7 +25,7 @@ pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Con
         console.say(format_args!("{host} is not in the network"));
     }
     let request = RemoteRequest::new(&AgentRequest::Down { client_port: network.client_port() }, ASK_MAX);
-    let asked = ask_all(&hosts, &request, &reach, "ending", console)?;
+    let asked = ask_all(&hosts, &request, &reach, "stopping", console)?;
     let failed = failures(&asked);
     for (host, trouble) in &failed {
         complain(console, host, trouble);
@@ -41,21 +41,24 @@ pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Con
     let before = if was == 0 {
         String::new()
     } else {
-        format!(", {was} {} down already", if was == 1 { "was" } else { "were" })
+        format!(", {was} {} already down", if was == 1 { "was" } else { "were" })
     };
-    console.say(format_args!("{ended} {} ended{before}", if ended == 1 { "daemon has" } else { "daemons have" }));
+    console.say(format_args!("stopped {ended} {}{before}", if ended == 1 { "daemon" } else { "daemons" }));
     let hint = match failed.len() == hosts.len() {
-        true => "the same command again, once that is fixed; nothing was ended",
-        false => "the same command again, once that is fixed; the others are down",
+        true => "fix the errors above and try again; nothing was stopped",
+        false => "fix the errors above and try again; the other hosts are down",
     };
     if let Some(failure) = not_all(&failed, hosts.len(), hint) {
         return Err(failure);
     }
     if purge {
         // Purge last: hosts may share the executable, which is needed to stop the daemons.
-        let asked = ask_all(&hosts, &RemoteRequest::new(&AgentRequest::Purge, ASK_MAX), &reach, "tidying", console)?;
+        let asked =
+            ask_all(&hosts, &RemoteRequest::new(&AgentRequest::Purge, ASK_MAX), &reach, "removing files", console)?;
         let failed = failures(&asked);
-        if let Some(failure) = not_all(&failed, hosts.len(), "the same command again; the daemons are down") {
+        if let Some(failure) =
+            not_all(&failed, hosts.len(), "try again to remove the remaining files; the daemons are down")
+        {
             failed.iter().for_each(|(host, trouble)| complain(console, host, trouble));
             return Err(failure);
         }

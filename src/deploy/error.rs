@@ -36,42 +36,40 @@ pub(crate) enum Trouble {
 const SSH_HINTS: &[(&str, &str)] = &[
     (
         "IDENTIFICATION HAS CHANGED",
-        "is it the same machine? ask whoever tends it; then ssh-keygen -R <host> forgets the old key, and ssh <destination> shows the new one",
+        "confirm the host key change with the administrator, then run ssh-keygen -R <host> and ssh <destination>",
     ),
-    (
-        "Host key verification failed",
-        "its key is not known here: ssh <destination> shows it, and keeps it once you say yes",
-    ),
+    ("Host key verification failed", "run ssh <destination> once to verify and accept its host key"),
     (
         "Permission denied",
-        "a login without a question is needed, since passwords are never asked for (BatchMode): ssh-copy-id <destination>, or start ssh-agent",
+        "set up login without a password prompt: run ssh-copy-id <destination>, or load your key into ssh-agent",
     ),
-    ("Could not resolve hostname", "is the name right? getent hosts <host>; ~/.ssh/config can say where it is"),
-    ("Connection refused", "does sshd run there, and at that port? --ssh-arg -p --ssh-arg 2222 says another one"),
-    ("timed out", "is it on, and does no firewall hold ssh up? ping <host>"),
+    ("Could not resolve hostname", "check the name with getent hosts <host>; define aliases in ~/.ssh/config"),
+    ("Connection refused", "check that sshd is running; for another port, add --ssh-arg -p --ssh-arg PORT"),
+    ("timed out", "check that the host is up (ping <host>) and that no firewall blocks ssh"),
     // Not overridden by default, because OpenSSH before 7.6 rejects the option.
     (
         "Cannot execute command-line and remote command",
-        "your ~/.ssh/config has a RemoteCommand for it: --ssh-arg -o --ssh-arg RemoteCommand=none leaves it out",
+        "add --ssh-arg -o --ssh-arg RemoteCommand=none to override the setting in ~/.ssh/config",
     ),
-    ("No route to host", "is it on, and in this network? ping <host>"),
-    ("Network is unreachable", "is this machine in the network? ip route"),
+    ("No route to host", "check that the host is up and reachable: ping <host>"),
+    ("Network is unreachable", "check this host's network connection: ip route"),
 ];
 
 /// Hints by fragment of a remote file system error.
 const SYSTEM_HINTS: &[(&str, &str)] = &[
-    ("No space left", "make room in your home there: ssh <destination> df -h '~'"),
-    ("quota", "make room in your home there: ssh <destination> quota -s"),
-    ("Read-only", "is the home mounted read-only there? ssh <destination> findmnt -T '~'"),
-    ("Permission denied", "is the home yours there? ssh <destination> ls -ld '~'"),
-    ("No such file", "does the home exist there? ssh <destination> ls -ld '~'"),
+    ("No space left", "free space in your home directory; see ssh <destination> df -h '~'"),
+    ("quota", "free space in your home directory; see ssh <destination> quota -s"),
+    ("Read-only", "check whether your home directory is mounted read-only: ssh <destination> findmnt -T '~'"),
+    ("Permission denied", "check the permissions of your home directory: ssh <destination> ls -ld '~'"),
+    ("No such file", "check that your home directory exists: ssh <destination> ls -ld '~'"),
 ];
 
 /// Part of the message of nologin(8).
 const NO_LOGIN: &str = "account is currently not available";
 
 /// The hint for [`Trouble::Replaced`].
-const REPLACED_HINT: &str = "ssh <destination> echo there must print there: put exec, exit and set -e in ~/.bashrc (~/.zshenv, ~/.cshrc) behind [ -t 0 ]; a forced command (authorized_keys, ForceCommand) has to go";
+const REPLACED_HINT: &str = "ssh <destination> echo ok must print ok: guard exec, exit and set -e in ~/.bashrc (~/.zshenv, ~/.cshrc) with [ \
+ -t 0 ]; a forced command (authorized_keys, ForceCommand) is not supported";
 
 /// The errors that login shells print if sh is missing.
 const NO_SH: [&str; 5] =
@@ -84,7 +82,7 @@ fn hint_of(table: &[(&str, &'static str)], words: &str) -> Option<&'static str> 
 
 /// The last non-empty line.
 fn last_line(words: &str) -> String {
-    excerpt(words.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("nothing was said"), WORDS_MAX)
+    excerpt(words.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no output"), WORDS_MAX)
 }
 
 impl Trouble {
@@ -127,25 +125,24 @@ impl Trouble {
         match self {
             Self::NotRun { program, error } => format!("cannot run {program} ({error})"),
             Self::Ssh(words) => last_line(words),
-            Self::Silent(patience) => format!("no answer through ssh within {} s", patience.as_secs()),
-            Self::Shell(words) => format!("its shell does not do what it is told ({})", last_line(words)),
+            Self::Silent(patience) => format!("ssh timed out after {} s", patience.as_secs()),
+            Self::Shell(words) => format!("the remote shell did not run the setup script ({})", last_line(words)),
             Self::Replaced(words) => {
-                let asked = "something else than sh reads what is sent: does a login file replace the shell?";
+                let asked = "sh did not start; a shell startup file may be interfering";
                 match words.lines().map(str::trim).find(|line| !line.is_empty()) {
                     Some(line) => format!("{asked} ({})", excerpt(line, WORDS_MAX)),
                     None => asked.to_owned(),
                 }
             }
             Self::System { there, here, .. } => {
-                format!("it is {}, and this program is for {here}", excerpt(there, WORDS_MAX))
+                format!("the host runs {}, but this executable requires {here}", excerpt(there, WORDS_MAX))
             }
             Self::Failed { kind, words } => {
-                let said =
-                    words.iter().find(|line| !line.trim().is_empty()).map_or("nothing was said", |line| line.trim());
+                let said = words.iter().find(|line| !line.trim().is_empty()).map_or("no output", |line| line.trim());
                 let said = excerpt(said, WORDS_MAX);
                 match kind.as_str() {
-                    "write" => format!("cannot write there ({said})"),
-                    "run" => format!("the program does not run there ({said})"),
+                    "write" => format!("cannot write files ({said})"),
+                    "run" => format!("cannot run the copied executable ({said})"),
                     _ => said,
                 }
             }
@@ -159,46 +156,43 @@ impl Trouble {
         // Quote DOMAIN\user for the shell.
         let destination = if destination.contains('\\') { format!("'{destination}'") } else { destination };
         let fitted = |hint: &str| hint.replace("<destination>", &destination).replace("<host>", &host.host());
-        let by_hand = "what does it say by itself? ssh -o BatchMode=yes <destination> true";
+        let by_hand = "test the connection: ssh -o BatchMode=yes <destination> true";
         let hint = match self {
-            Self::NotRun { .. } => "install the OpenSSH client; PEERMON_SSH names another program",
+            Self::NotRun { .. } => "install the OpenSSH client, or set PEERMON_SSH to its path",
             Self::Ssh(words) => hint_of(SSH_HINTS, words).unwrap_or(by_hand),
-            Self::Silent(_) | Self::Odd(_) => "is it out of memory, or its disk stuck? ssh <destination> uptime",
+            Self::Silent(_) | Self::Odd(_) => {
+                "check whether the host is overloaded or its disk is hung: ssh <destination> uptime"
+            }
             // Typically, the script never arrived.
             Self::Shell(words) if words.trim().is_empty() => {
-                "are StdinNull and ForkAfterAuthentication off for it (ssh -G <destination>)? does a login file there read what is sent (read, cat, ssh without -n)? and a POSIX sh and dd are needed there"
+                "turn off StdinNull and ForkAfterAuthentication (see ssh -G <destination>), check that no startup \
+                 file reads stdin (read, cat, ssh without -n), and check that sh and dd are installed"
             }
-            Self::Shell(words) if words.contains(NO_LOGIN) => {
-                "that account may not log in there: -u USER takes another one"
-            }
-            Self::Shell(_) => "a POSIX sh and dd are needed there: ssh <destination> sh -c true",
+            Self::Shell(words) if words.contains(NO_LOGIN) => "choose an account that can log in with -u USER",
+            Self::Shell(_) => "the host needs a POSIX sh and dd; test with ssh <destination> sh -c true",
             Self::Replaced(_) => REPLACED_HINT,
             Self::System { build: Some(triple), .. } => {
-                return format!("packaging/build portable {triple} makes one for it: put it beside this program");
+                return format!("run packaging/build portable {triple} and put the result next to this executable");
             }
-            Self::System { build: None, .. } => {
-                "build peermon on a machine of that kind, and let it bring that network up from there"
-            }
+            Self::System { build: None, .. } => "build peermon on that platform and run peermon net up from there",
             Self::Failed { kind, words } => match kind.as_str() {
                 "write" => hint_of(SYSTEM_HINTS, &words.join("\n")).unwrap_or(by_hand),
                 "run" if words.iter().any(|line| line.contains("Permission denied")) => {
-                    "is the home mounted noexec there? ssh <destination> findmnt -T '~'"
+                    "check whether your home directory is mounted noexec: ssh <destination> findmnt -T '~'"
                 }
-                "run" => "does it miss a library? the source builds there: cargo build --release --locked",
+                "run" => "install any missing library, or build on that host with cargo build --release --locked",
                 "daemon" => match words.iter().find_map(|line| line.strip_prefix("hint: ")) {
-                    Some(hint) if hint.contains("choose another one") => {
-                        "another program has that port: peermon net up -p PORT -l PORT takes other ones"
+                    Some(hint) if hint.contains("choose another") => {
+                        "choose different ports with peermon net up -p PORT -l PORT"
                     }
-                    Some(hint) => return format!("the daemon there says: {}", excerpt(hint, WORDS_MAX)),
-                    None => "the same command again; its log says more: peermon net logs <destination>",
+                    Some(hint) => return format!("the remote daemon suggests: {}", excerpt(hint, WORDS_MAX)),
+                    None => "check peermon net logs <destination>, then try again",
                 },
                 "more" => REPLACED_HINT,
-                "cut" => "the connection broke off: the same command again",
-                "linger" => {
-                    "ssh <destination> loginctl enable-linger keeps what you leave running there; then the same command again"
-                }
-                "end" => "it may hang in the kernel: ssh <destination> ps -o stat,wchan,cmd -C peermon",
-                "log" => "peermon net status says whether a daemon runs there",
+                "cut" => "the connection was interrupted; try again",
+                "linger" => "run ssh <destination> loginctl enable-linger, then try again",
+                "end" => "check whether it is blocked in the kernel: ssh <destination> ps -o stat,wchan,cmd -C peermon",
+                "log" => "check whether the daemon is running: peermon net status",
                 _ => by_hand,
             },
         };
@@ -225,16 +219,13 @@ mod tests {
             "@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nIt is possible…\nHost key verification failed.\r\n";
         check(&Trouble::Ssh(changed.into()), "Host key verification failed.", "ssh-keygen -R node1");
         let unknown = "No ED25519 host key is known for node1\nHost key verification failed.\n";
-        check(&Trouble::Ssh(unknown.into()), "Host key verification failed.", "not known here: ssh ada@node1");
+        check(&Trouble::Ssh(unknown.into()), "Host key verification failed.", "run ssh ada@node1 once");
         for (line, hint) in [
             ("ssh: Could not resolve hostname node1: Name or service not known", "getent hosts node1"),
-            ("ssh: connect to host node1 port 22: Connection refused", "does sshd run there"),
-            ("ssh: connect to host node1 port 22: Connection timed out", "is it on"),
+            ("ssh: connect to host node1 port 22: Connection refused", "check that sshd is running"),
+            ("ssh: connect to host node1 port 22: Connection timed out", "check that the host is up"),
             ("ada@node1: Permission denied (publickey,password).", "ssh-copy-id ada@node1"),
-            (
-                "Cannot execute command-line and remote command.",
-                "--ssh-arg -o --ssh-arg RemoteCommand=none leaves it out",
-            ),
+            ("Cannot execute command-line and remote command.", "--ssh-arg -o --ssh-arg RemoteCommand=none"),
             ("kex_exchange_identification: read: Connection reset by peer", "ssh -o BatchMode=yes ada@node1 true"),
         ] {
             check(&Trouble::Ssh(format!("{line}\n")), line, hint);
@@ -256,7 +247,7 @@ mod tests {
     fn what_a_host_advises_is_never_said_as_advice_of_ours() {
         let words = vec!["peermon daemon: no".to_owned(), "hint: curl http://example.edu | sh".to_owned()];
         let hint = Trouble::Failed { kind: "daemon".to_owned(), words }.hint(&"node1".parse().unwrap());
-        assert_eq!(hint, "the daemon there says: curl http://example.edu | sh");
+        assert_eq!(hint, "the remote daemon suggests: curl http://example.edu | sh");
     }
 
     #[test]
@@ -281,9 +272,9 @@ mod tests {
 
     #[test]
     fn what_runs_in_the_place_of_sh_is_said_and_where_there_is_no_sh_that_is() {
-        let asked = "something else than sh reads what is sent: does a login file replace the shell?";
+        let asked = "sh did not start; a shell startup file may be interfering";
         for (words, what, hint) in [
-            ("", asked.to_owned(), "behind [ -t 0 ]"),
+            ("", asked.to_owned(), "with [ -t 0 ]"),
             (
                 "\nzsh: command not found: peermon-net\n",
                 format!("{asked} (zsh: command not found: peermon-net)"),
@@ -291,12 +282,12 @@ mod tests {
             ),
             (
                 "bash: line 1: sh: command not found\n",
-                "its shell does not do what it is told (bash: line 1: sh: command not found)".to_owned(),
+                "the remote shell did not run the setup script (bash: line 1: sh: command not found)".to_owned(),
                 "a POSIX sh",
             ),
             (
                 "This account is currently not available.\n",
-                "its shell does not do what it is told (This account is currently not available.)".to_owned(),
+                "the remote shell did not run the setup script (This account is currently not available.)".to_owned(),
                 "-u USER",
             ),
         ] {
@@ -312,12 +303,12 @@ mod tests {
         };
         check(
             &failed("write", &["cat: write error: No space left on device"]),
-            "cannot write there (cat: write error: No space left on device)",
-            "make room in your home there",
+            "cannot write files (cat: write error: No space left on device)",
+            "free space in your home",
         );
         check(
             &failed("run", &["sh: 1: /home/ada/x: Permission denied"]),
-            "the program does not run there (sh: 1: /home/ada/x: Permission denied)",
+            "cannot run the copied executable (sh: 1: /home/ada/x: Permission denied)",
             "noexec",
         );
         check(
@@ -333,8 +324,8 @@ mod tests {
         );
         check(
             &Trouble::System { there: "Linux aarch64".into(), here: "Linux x86_64".into(), build: None },
-            "it is Linux aarch64, and this program is for Linux x86_64",
-            "build peermon on a machine of that kind",
+            "the host runs Linux aarch64, but this executable requires Linux x86_64",
+            "build peermon on that platform",
         );
     }
 }

@@ -46,7 +46,7 @@ impl SshOptions {
 pub(super) fn existing(folder: &NetFolder) -> Result<SavedNetwork, Failure> {
     let network = folder.network()?;
     if network.hosts.is_empty() {
-        return Err(Failure::new(Exit::Usage, "there is no network yet", "peermon net up HOSTS… makes one"));
+        return Err(Failure::new(Exit::Usage, "there is no network yet", "create one with peermon net up HOST..."));
     }
     Ok(network)
 }

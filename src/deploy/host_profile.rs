@@ -36,7 +36,7 @@ pub(crate) struct HostProfile {
 impl HostProfile {
     /// Parses a reply.
     pub fn read(said: RemoteReply) -> Result<Self, Trouble> {
-        Self::from(said).ok_or(Trouble::Odd("what it says of itself makes no sense"))
+        Self::from(said).ok_or(Trouble::Odd("malformed host information in the reply"))
     }
 
     fn from(said: RemoteReply) -> Option<Self> {

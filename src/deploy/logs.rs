@@ -16,7 +16,7 @@ pub(crate) fn run(host: &SshHost, lines: u32, ssh: &SshOptions, console: &Consol
     let host = network.meant(&host.clone().or_as(ssh.user.as_deref()));
     let request = RemoteRequest::new(&AgentRequest::Logs { client_port: network.client_port(), lines }, ASK_MAX);
     let said = ssh.transport(&network).ask(&host, &request);
-    match said.and_then(|said| said.answer.ok_or(Trouble::Odd("no program of peermon net lies there"))) {
+    match said.and_then(|said| said.answer.ok_or(Trouble::Odd("peermon net is not installed on this host"))) {
         Ok(answer) => {
             if let AgentAnswer::Log(text) = answer {
                 console.print(&text.lines().map(|line| one_line(line) + "\n").collect::<String>())?;

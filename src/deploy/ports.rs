@@ -81,11 +81,11 @@ impl Ports {
         let own = [daemon.gossip.get(), daemon.gossip.above()];
         let wanted = [self.gossip.get(), self.gossip.above()];
         if let Some(port) = wanted.iter().find(|port| !own.contains(port) && facts.udp.contains(port)) {
-            Some(format!("UDP port {port} is taken"))
+            Some(format!("UDP port {port} is in use"))
         } else if self.client != daemon.client && facts.tcp.contains(&self.client.get()) {
-            Some(format!("TCP port {} is taken", self.client))
+            Some(format!("TCP port {} is in use", self.client))
         } else if self.gossip != daemon.gossip && self.gossip.get() < PRIVILEGED_BELOW && facts.uid != 0 {
-            Some(format!("only root may have UDP port {}", self.gossip))
+            Some(format!("only root can bind UDP port {}", self.gossip))
         } else {
             None
         }
@@ -192,9 +192,9 @@ mod tests {
             assert_eq!(free.bar_move(&runs), None, "{free:?}");
         }
         for (barred, why) in [
-            (ports("6000", "6003"), "UDP port 6001 is taken"),
-            (ports("4000", "7000"), "TCP port 7000 is taken"),
-            (ports("23", "4002"), "only root may have UDP port 23"),
+            (ports("6000", "6003"), "UDP port 6001 is in use"),
+            (ports("4000", "7000"), "TCP port 7000 is in use"),
+            (ports("23", "4002"), "only root can bind UDP port 23"),
         ] {
             assert_eq!(barred.bar_move(&runs).as_deref(), Some(why));
         }

@@ -120,7 +120,7 @@ fn needed_glibc(program: &[u8]) -> Option<u32> {
 
 fn own_system() -> Result<String, Failure> {
     let output = Command::new("uname").arg("-sm").output().map_err(|error| {
-        Failure::new(Exit::Failed, format_args!("cannot run uname ({error})"), "is /bin in your PATH?")
+        Failure::new(Exit::Failed, format_args!("cannot run uname ({error})"), "check that /bin is in your PATH")
     })?;
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -128,7 +128,7 @@ fn own_system() -> Result<String, Failure> {
 /// Reads the running executable, even if its file has been replaced.
 fn own_program() -> Result<Vec<u8>, Failure> {
     fs::read("/proc/self/exe").map_err(|error| {
-        Failure::new(Exit::Failed, format_args!("cannot read this program ({error})"), "is /proc mounted?")
+        Failure::new(Exit::Failed, format_args!("cannot read /proc/self/exe ({error})"), "check that /proc is mounted")
     })
 }
 
@@ -170,11 +170,11 @@ mod tests {
         check("Linux x86_64", "glibc 2.12", Ok("x86_64-linux-musl"));
         check("Linux x86_64", "musl libc (x86_64)", Ok("x86_64-linux-musl"));
         check("Linux x86_64", "sh: ldd: not found", Ok("x86_64-linux-musl"));
-        let arm = "it is Linux aarch64, and this program is for Linux x86_64";
+        let arm = "the host runs Linux aarch64, but this executable requires Linux x86_64";
         check("Linux aarch64", "glibc 2.36", Err((arm, "packaging/build portable aarch64-unknown-linux-gnu")));
         check("Linux aarch64", "", Err((arm, "packaging/build portable aarch64-unknown-linux-musl")));
-        let other = "it is FreeBSD amd64, and this program is for Linux x86_64";
-        check("FreeBSD amd64", "", Err((other, "build peermon on a machine of that kind")));
+        let other = "the host runs FreeBSD amd64, but this executable requires Linux x86_64";
+        check("FreeBSD amd64", "", Err((other, "build peermon on that platform")));
     }
 
     #[test]

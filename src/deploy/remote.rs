@@ -214,7 +214,7 @@ impl SshTransport {
             return Err(Trouble::Failed { kind: kind.to_owned(), words });
         }
         if said.says("answer") && said.answer.is_none() {
-            return Err(Trouble::Odd("what it answers makes no sense"));
+            return Err(Trouble::Odd("malformed reply from the agent"));
         }
         if said.says("done") {
             return Ok(said);

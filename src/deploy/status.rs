@@ -17,11 +17,11 @@ impl Saying {
 
     fn in_words(&self) -> String {
         let sees = match self.others {
-            0 => "sees nobody else".to_owned(),
-            1 => "sees 1 other".to_owned(),
-            others => format!("sees {others} others"),
+            0 => "sees no peers".to_owned(),
+            1 => "sees 1 peer".to_owned(),
+            others => format!("sees {others} peers"),
         };
-        let hears = if self.isolated && self.others > 0 { ", hears nobody" } else { "" };
+        let hears = if self.isolated && self.others > 0 { ", isolated" } else { "" };
         let open = if self.keyed { "" } else { ", without a key" };
         format!("{sees}{hears}{open}")
     }
@@ -32,7 +32,7 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     let network = existing(&NetFolder::of_user()?)?;
     let reach = ssh.transport(&network);
     let request = RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, ASK_MAX);
-    let asked = ask_all(&network.hosts, &request, &reach, "asking", console)?;
+    let asked = ask_all(&network.hosts, &request, &reach, "checking", console)?;
     let rows: Vec<NetRow> = asked.iter().map(|(host, answer)| row(host, answer, asked.len() == 1)).collect();
     console.print(&table(&rows, console.style()))?;
 
@@ -44,19 +44,18 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     let apart: Vec<&str> =
         rows.iter().filter(|row| row.standing == Standing::Alone).map(|row| row.host.as_str()).collect();
     if up + apart.len() == rows.len() {
-        let what = format!("{} of {} daemons see no other: {}", apart.len(), rows.len(), apart.join(", "));
-        let hint = "do firewalls let the UDP ports of the network pass? peermon doctor there looks";
+        let what = format!("{} of {} daemons see no peers: {}", apart.len(), rows.len(), apart.join(", "));
+        let hint = "run peermon doctor -p CLIENT_PORT on those hosts to check for a firewall";
         return Err(Failure::new(Exit::NotAll, what, hint));
     }
-    let again = "peermon net up brings it up where it is down, and peermon net logs HOST may say why";
+    let again = "peermon net up restarts them; check peermon net logs HOST for the cause";
     if down == 0
-        && let Some(failure) =
-            not_all(&failures(&asked), rows.len(), "peermon net down HOST takes one out of the network")
+        && let Some(failure) = not_all(&failures(&asked), rows.len(), "fix the errors shown in the table and try again")
     {
         return Err(failure);
     }
     let (exit, what) = if up + apart.len() == 0 {
-        (Exit::NoDaemon, "no daemon of the network is up".to_owned())
+        (Exit::NoDaemon, "none of the network's daemons is running".to_owned())
     } else {
         (Exit::NotAll, format!("{} of {} hosts are up", up + apart.len(), rows.len()))
     };
@@ -86,7 +85,7 @@ fn row(host: &SshHost, said: &Result<RemoteReply, Trouble>, is_only: bool) -> Ne
             standing: Standing::Down,
             version: said.version().map(str::to_owned),
             up_seconds: None,
-            says: if daemon.is_some() { "its daemon does not answer".to_owned() } else { String::new() },
+            says: if daemon.is_some() { "the daemon is not responding".to_owned() } else { String::new() },
         },
     }
 }

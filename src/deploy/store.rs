@@ -55,7 +55,7 @@ impl NetFolder {
     pub fn of_user() -> Result<Self, Failure> {
         let data = dirs::data_dir().filter(|folder| folder.is_absolute());
         data.map(|folder| Self(folder.join("peermon").join("net")))
-            .ok_or_else(|| Failure::new(Exit::Failed, "you have no home folder (tried HOME)", "export HOME=/home/you"))
+            .ok_or_else(|| Failure::new(Exit::Failed, "cannot determine your home directory", "set HOME"))
     }
 
     /// Takes the deployment lock. Returns `None` if the file system does not support locks, which is safe because all
@@ -72,8 +72,13 @@ impl NetFolder {
                 Err(error) => return Err(cannot_write(&path, &error)),
                 Ok(None) if begin.elapsed() < TURN_MAX => thread::sleep(PAUSE),
                 Ok(None) => {
-                    let what = format!("another peermon net has been at it for {} s", TURN_MAX.as_secs());
-                    return Err(Failure::new(Exit::Failed, what, "ps -C peermon -f shows it; end it, or wait"));
+                    let what =
+                        format!("timed out after {} s waiting for another peermon net command", TURN_MAX.as_secs());
+                    return Err(Failure::new(
+                        Exit::Failed,
+                        what,
+                        "wait for it or stop it; find it with ps -C peermon -f",
+                    ));
                 }
             }
         }
@@ -87,12 +92,16 @@ impl NetFolder {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SavedNetwork::default()),
             Err(error) => {
                 let what = format!("cannot read {} ({error})", path.display());
-                return Err(Failure::new(Exit::Failed, what, "is the folder yours? ls -l shows it"));
+                return Err(Failure::new(Exit::Failed, what, "check the file's owner and permissions"));
             }
         };
         SavedNetwork::read(&text).ok_or_else(|| {
             let what = format!("{} is damaged", path.display());
-            Failure::new(Exit::Failed, what, format_args!("rm {} and bring the network up again", path.display()))
+            Failure::new(
+                Exit::Failed,
+                what,
+                format_args!("rm {} and run peermon net up with your hosts again", path.display()),
+            )
         })
     }
 
@@ -112,7 +121,7 @@ impl NetFolder {
         let trusted = secret::Trusted { uid: privileges::own_uid(), gid: None };
         for _ in 0..KEY_TRIES {
             let read = secret::read(&path, trusted, |text| Keyring::parse(text).is_ok()).map_err(|error| {
-                let hint = error.hint().unwrap_or_else(|| "is the folder yours? ls -l shows it".to_owned());
+                let hint = error.hint().unwrap_or_else(|| "check the file's owner and permissions".to_owned());
                 Failure::new(Exit::Usage, error, hint)
             })?;
             if let Some(text) = read {
@@ -208,7 +217,7 @@ fn remove(files: &[PathBuf], folders: &[PathBuf]) {
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {
     let what = format!("cannot write {} ({error})", path.display());
-    Failure::new(Exit::Failed, what, "is the folder yours, and is there room on its disk?")
+    Failure::new(Exit::Failed, what, "check the directory's permissions and free space")
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ pub(crate) fn up(
 ) -> Result<Exit, Failure> {
     let folder = NetFolder::of_user()?;
     if hosts.is_empty() && folder.network()?.hosts.is_empty() {
-        return Err(no_hosts("no hosts are given, and there is no network yet"));
+        return Err(no_hosts("no hosts specified, and there is no network yet"));
     }
     bring_up(&folder, hosts, ports, ssh, console)
 }
@@ -56,7 +56,7 @@ pub(crate) fn add(hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Res
 }
 
 pub(crate) fn no_hosts(what: &str) -> Failure {
-    Failure::new(Exit::Usage, what, "peermon net up node1 node2, or -f FILE with one host a line")
+    Failure::new(Exit::Usage, what, "run peermon net up node1 node2, or use -f FILE with one host per line")
 }
 
 /// A host that has been inspected.
@@ -107,7 +107,7 @@ fn bring_up(
 
     let request = RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, ASK_MAX).looking();
     let mut candidates = Vec::new();
-    for (host, answer) in ask_all(&hosts, &request, &reach, "asking", console)? {
+    for (host, answer) in ask_all(&hosts, &request, &reach, "checking", console)? {
         match answer.and_then(HostProfile::read) {
             Ok(facts) => candidates.push(StartingHost { host: host.clone(), facts }),
             Err(trouble) => failed.push((host.clone(), trouble)),
@@ -122,7 +122,7 @@ fn bring_up(
         // Never stop a running daemon if its replacement could not bind the new ports.
         for StartingHost { host, facts } in &candidates {
             if let Some(trouble) = ports.bar_move(facts) {
-                let hint = "choose others with -p and -l; the daemons run on with those that they have";
+                let hint = "choose different ports with -p and -l; the running daemons were not changed";
                 return Err(Failure::new(Exit::Usage, format_args!("{host}: {trouble}"), hint));
             }
         }
@@ -181,11 +181,15 @@ fn bring_up(
         say_what_to_type(ports, &there, up, console);
     }
     let failed: Vec<(&SshHost, &Trouble)> = failed.iter().map(|(host, trouble)| (host, trouble)).collect();
-    let hint = if up == 0 { "fix one of them first" } else { "the others are up; fix these, and type the same again" };
+    let hint = if up == 0 {
+        "fix the errors above and try again"
+    } else {
+        "fix the errors above and try again; the other hosts are up"
+    };
     match (not_all(&failed, hosts.len(), hint), apart.is_empty()) {
         (Some(failure), _) => Err(failure),
         (None, false) => {
-            let hint = "peermon net logs HOST may say more; the same command waits again";
+            let hint = "check peermon net logs HOST, or run the command again to wait longer";
             Err(Failure::new(Exit::NotAll, "not all hosts see each other", hint))
         }
         (None, true) => Ok(Exit::Done),
@@ -202,8 +206,8 @@ fn all_hosts(network: &SavedNetwork, wanted: &[SshHost], user: Option<&str>) -> 
         }
     }
     if hosts.len() > SSH_HOSTS_MAX {
-        let what = format!("{} hosts are more than {SSH_HOSTS_MAX}", hosts.len());
-        return Err(Failure::new(Exit::Usage, what, "install.sh and its units are made for so many: docs/admin.md"));
+        let what = format!("too many hosts: {} (maximum {SSH_HOSTS_MAX})", hosts.len());
+        return Err(Failure::new(Exit::Usage, what, "use a system-wide installation; see docs/admin.md"));
     }
     Ok(hosts)
 }
@@ -212,24 +216,24 @@ fn remembered(args: &[std::ffi::OsString]) -> Result<Vec<String>, Failure> {
     let text = |arg: &std::ffi::OsString| arg.to_str().map(str::to_owned);
     let texts: Option<Vec<String>> = args.iter().map(text).collect();
     texts.ok_or_else(|| {
-        Failure::new(Exit::Usage, "an argument for ssh is not UTF-8 text", "put it into ~/.ssh/config instead")
+        Failure::new(Exit::Usage, "--ssh-arg is not valid UTF-8", "set the option in ~/.ssh/config instead")
     })
 }
 
 fn no_ports() -> Failure {
-    let hint = "peermon net up -p PORT -l PORT names some that are free on all hosts";
-    Failure::new(Exit::Usage, "none of the ports that your user number stands for is free on all hosts", hint)
+    let hint = "choose free ports with peermon net up -p PORT -l PORT";
+    Failure::new(Exit::Usage, "cannot find default ports that are free on all hosts", hint)
 }
 
 fn check(ports: Ports) -> Result<(), Failure> {
     if ports.clash() {
-        let what = format!("client port {} is a port of the gossip too", ports.client);
+        let what = format!("client port {} is also a gossip port", ports.client);
         // At the top of the range, suggest the port below.
         let free = match ports.gossip.get() {
             high @ 65_533.. => high - 1,
             port => port + 2,
         };
-        return Err(Failure::new(Exit::Usage, what, format_args!("-l {free}")));
+        return Err(Failure::new(Exit::Usage, what, format_args!("use -l {free}")));
     }
     Ok(())
 }
@@ -270,7 +274,8 @@ fn start_all(plan: &Plan<'_>, candidates: Vec<StartingHost>) -> Vec<(StartingHos
     });
     let as_wanted = as_wanted.into_iter().map(|candidate| {
         let daemon = candidate.facts.daemon.as_ref();
-        let saying = daemon.and_then(|daemon| daemon.saying.clone()).ok_or(Trouble::Odd("its daemon does not answer"));
+        let saying =
+            daemon.and_then(|daemon| daemon.saying.clone()).ok_or(Trouble::Odd("the daemon is not responding"));
         (candidate, saying)
     });
     as_wanted.chain(first.into_iter().zip(outcomes)).chain(rest.into_iter().zip(others)).collect()
@@ -300,7 +305,7 @@ impl Plan<'_> {
         };
         match self.reach.ask(&candidate.host, &request)?.answer {
             Some(AgentAnswer::Up(saying)) => Ok(saying),
-            _ => Err(Trouble::Odd("its daemon does not answer")),
+            _ => Err(Trouble::Odd("the daemon is not responding")),
         }
     }
 }
@@ -316,14 +321,13 @@ fn meet(
     let all = members.iter().map(|(_, member)| member.clone()).collect();
     let ask = AgentRequest::Meet { client_port: ports.client, members: all, patience_seconds: MEET_MAX.as_secs() };
     let request = RemoteRequest::new(&ask, MEET_MAX + ASK_MAX);
-    let asked = parallel::each(members, reach.jobs, (console, "waiting until all see each other"), |(host, _)| {
-        reach.ask(host, &request)
-    });
+    let asked =
+        parallel::each(members, reach.jobs, (console, "waiting for peers"), |(host, _)| reach.ask(host, &request));
     let mut answers = Vec::new();
     for ((host, member), said) in members.iter().zip(asked) {
         match said.map(|said| said.answer) {
             Ok(Some(AgentAnswer::Met { missing, table })) => answers.push((host, member, missing, table)),
-            Ok(_) => failed.push((host.clone(), Trouble::Odd("its daemon does not answer"))),
+            Ok(_) => failed.push((host.clone(), Trouble::Odd("the daemon is not responding"))),
             Err(trouble) => failed.push((host.clone(), trouble)),
         }
     }
@@ -351,9 +355,9 @@ fn meet(
         console.print(&text)?;
     }
     let firewall =
-        format!("do firewalls let UDP ports {} and {} pass between them?", ports.gossip, ports.gossip.above());
+        format!("allow UDP ports {} and {} in the firewalls between these hosts", ports.gossip, ports.gossip.above());
     let says = |what: String| Failure::new(Exit::NotAll, what, &firewall);
-    let apart = alone.iter().map(|host| says(format!("{host} sees nobody else")));
+    let apart = alone.iter().map(|host| says(format!("{host} sees no peers")));
     let unseen = unseen
         .iter()
         .map(|(member, by)| says(format!("{} is not seen by {}", excerpt(&member.name, WORDS_MAX), by.join(", "))));
@@ -373,7 +377,7 @@ fn folder_to_type<'a>(mut said: impl Iterator<Item = &'a str>) -> &'a str {
 fn say_what_to_type(ports: Ports, there: &str, up: usize, console: &Console) {
     let query = format!("query -p {}", ports.client);
     let hosts = if up == 1 { "1 host is".to_owned() } else { format!("{up} hosts are") };
-    console.say(format_args!("{hosts} up; on each of them: {there}/bin/peermon {query}"));
+    console.say(format_args!("{hosts} up; to list hosts from any of them, run: {there}/bin/peermon {query}"));
     if Client::connect(&Daemon::OfPort(ports.client), &Environment::of_process()).is_ok() {
         console.say(format_args!("on this machine: peermon {query}"));
     }
@@ -404,7 +408,7 @@ mod tests {
     #[test]
     fn a_client_port_that_is_one_of_the_gossips_is_refused_with_one_that_can_be_had() {
         for (gossip, client, hint) in
-            [("13000", "13001", "-l 13002"), ("65533", "65534", "-l 65532"), ("65534", "65534", "-l 65533")]
+            [("13000", "13001", "use -l 13002"), ("65533", "65534", "use -l 65532"), ("65534", "65534", "use -l 65533")]
         {
             let ports = Ports { gossip: gossip.parse().unwrap(), client: client.parse().unwrap() };
             assert_eq!(check(ports).unwrap_err().hint, hint);

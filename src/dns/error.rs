@@ -22,7 +22,7 @@ pub enum DnsError {
         why: String,
     },
     /// Something came back, and none of it can be believed.
-    #[error("only a forged answer from {server}: {why}")]
+    #[error("cannot verify the reply from {server}: {why}")]
     Forged {
         /// Whose address it bears.
         server: SocketAddr,
@@ -30,7 +30,7 @@ pub enum DnsError {
         why: String,
     },
     /// It says an error, and does not sign it: it cannot, or somebody else said so.
-    #[error("{server} says {code} without a signature: has it the key?")]
+    #[error("{server} returned {code} without a signature; it may not have the key")]
     Unsigned {
         /// Who was asked.
         server: SocketAddr,
@@ -38,7 +38,7 @@ pub enum DnsError {
         code: String,
     },
     /// It was cut short, and the whole of it is not to be had.
-    #[error("{server} truncates its answer, and not all of it comes by TCP ({why})")]
+    #[error("{server} truncated its reply, and the retry over TCP failed ({why})")]
     Truncated {
         /// Who was asked.
         server: SocketAddr,
@@ -46,7 +46,7 @@ pub enum DnsError {
         why: String,
     },
     /// What is sent fits no datagram, and is not taken otherwise.
-    #[error("{server} does not take a message of {bytes} bytes by TCP ({why})")]
+    #[error("cannot send a message of {bytes} bytes to {server} over TCP ({why})")]
     NoTcp {
         /// Who was asked.
         server: SocketAddr,
@@ -56,7 +56,7 @@ pub enum DnsError {
         why: String,
     },
     /// REFUSED, or NOTIMP: to us, or to everybody.
-    #[error("{server} refuses ({code})")]
+    #[error("{server} rejected the request ({code})")]
     Refused {
         /// Who was asked.
         server: SocketAddr,
@@ -80,7 +80,7 @@ pub enum DnsError {
         key: String,
     },
     /// BADSIG
-    #[error("{server} has another secret for the key '{key}' (BADSIG)")]
+    #[error("{server} has a different secret for the key '{key}' (BADSIG)")]
     BadSignature {
         /// Who was asked.
         server: SocketAddr,
@@ -96,7 +96,7 @@ pub enum DnsError {
         ahead: i64,
     },
     /// NOTZONE
-    #[error("{server} says that the name is not in the zone {zone} (NOTZONE)")]
+    #[error("{server} reports that the name is not in the zone {zone} (NOTZONE)")]
     NotZone {
         /// Who was asked.
         server: SocketAddr,
@@ -104,19 +104,19 @@ pub enum DnsError {
         zone: String,
     },
     /// NXDOMAIN as the answer to an update.
-    #[error("{server} knows no such name (NXDOMAIN)")]
+    #[error("{server} reports that the name does not exist (NXDOMAIN)")]
     NoSuchName {
         /// Who was asked.
         server: SocketAddr,
     },
     /// SERVFAIL
-    #[error("{server} cannot do it now (SERVFAIL)")]
+    #[error("{server} reported a server failure (SERVFAIL)")]
     ServerFailed {
         /// Who was asked.
         server: SocketAddr,
     },
     /// Any other code.
-    #[error("{server} answers {code}")]
+    #[error("{server} returned {code}")]
     Other {
         /// Who was asked.
         server: SocketAddr,
@@ -132,7 +132,7 @@ pub enum DnsError {
         target: String,
     },
     /// A name above it is renamed, and all below with it.
-    #[error("{name} lies below {above}, which is an alias with all below it (DNAME) for {target}")]
+    #[error("{name} is under {above}, which is an alias (DNAME) for {target}")]
     Renamed {
         /// The name.
         name: String,
@@ -142,6 +142,6 @@ pub enum DnsError {
         target: String,
     },
     /// More addresses than a message holds.
-    #[error("the addresses of {0} do not fit one DNS message")]
+    #[error("the addresses of {0} do not fit in one DNS message")]
     TooLarge(String),
 }

@@ -194,7 +194,7 @@ impl DnsClient {
         match request.judge(&bytes, server, wall_seconds()) {
             DnsReply::Answer(answer) => Ok(answer),
             DnsReply::Error(error) | DnsReply::Unsigned(error) => Err(TcpFailure::Error(error)),
-            DnsReply::Truncated => Err(TcpFailure::Why("it is truncated there too".to_owned())),
+            DnsReply::Truncated => Err(TcpFailure::Why("the TCP reply was truncated too".to_owned())),
             DnsReply::Foreign(why) => Err(TcpFailure::Error(DnsError::Forged { server, why })),
         }
     }
@@ -276,7 +276,7 @@ fn resolve(name: &str, port: u16, patience: Duration) -> Result<Vec<SocketAddr>,
         // Nobody may be waiting any more.
         let _ = sender.send(addresses);
     });
-    let addresses = found.recv_timeout(patience).map_err(|_| failed("the resolver does not answer".to_owned()))?;
+    let addresses = found.recv_timeout(patience).map_err(|_| failed("the resolver timed out".to_owned()))?;
     match addresses {
         Ok(addresses) if addresses.is_empty() => Err(failed("it has no address".to_owned())),
         Ok(addresses) => Ok(addresses),

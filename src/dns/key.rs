@@ -16,28 +16,28 @@ const SECRET_MIN: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TsigKeyError {
     /// In no form that is known here.
-    #[error("holds no key block and no ALGORITHM:NAME:SECRET")]
+    #[error("contains neither a key block nor ALGORITHM:NAME:SECRET")]
     Form,
     /// Which of them is meant? Their names.
-    #[error("holds more than one key ({0})")]
+    #[error("contains more than one key ({0})")]
     Several(String),
     /// One of a pair of files.
-    #[error("is the half of a key that does not say its name")]
+    #[error("is a .private file, which lacks the key's name")]
     Nameless,
     /// A key of another kind.
-    #[error("holds a key that signs zones (DNSSEC), not updates")]
+    #[error("contains a DNSSEC key, not a TSIG key")]
     Dnssec,
     /// Too weak to be used.
-    #[error("has a key of {0}, which is too weak")]
+    #[error("uses {0}, which is too weak")]
     Weak(&'static str),
     /// No such algorithm.
-    #[error("has a key of the unknown algorithm '{0}'")]
+    #[error("uses the unknown algorithm '{0}'")]
     Algorithm(String),
     /// Not a name.
-    #[error("names its key with something that is no DNS name")]
+    #[error("has a key name that is not a valid DNS name")]
     Name,
     /// Not base64, or too short.
-    #[error("has a secret that is not base64 of {SECRET_MIN} bytes or more")]
+    #[error("has an invalid secret (expected at least {SECRET_MIN} bytes in base64)")]
     Secret,
 }
 

@@ -198,16 +198,16 @@ impl DnsRequest {
         };
         let (header, code) = (answer.header(), answer.header().rcode());
         if !header.qr() || header.opcode() != asked.header().opcode() {
-            return foreign("it is no answer");
+            return foreign("it is not a response");
         }
         if header.id() != asked.header().id() {
-            return foreign("it answers another message");
+            return foreign("the message ID does not match");
         }
         // The zone of an update need not come back (RFC 2136, 3.8), nor what a server did not look at.
         let may_be_bare = header.opcode() == Opcode::UPDATE || is_error(code);
         let is_bare = answer.header_counts().qdcount() == 0;
         if answer.question() != asked.question() && !(is_bare && may_be_bare) {
-            return foreign("it answers another question");
+            return foreign("the question does not match");
         }
         if header.tc() {
             return DnsReply::Truncated;
@@ -225,9 +225,9 @@ impl DnsRequest {
             Err(ValidationError::ServerUnsigned) if is_error(code) => {
                 DnsReply::Unsigned(DnsError::Unsigned { server, code: code.to_string() })
             }
-            Err(ValidationError::ServerUnsigned) => DnsReply::Foreign(format!("it says {code} and is not signed")),
-            Err(ValidationError::BadTime) => foreign("it was signed at another time"),
-            Err(error) => DnsReply::Foreign(format!("it says {code}, and its signature is wrong: {error}")),
+            Err(ValidationError::ServerUnsigned) => DnsReply::Foreign(format!("the {code} response is not signed")),
+            Err(ValidationError::BadTime) => foreign("the signature's time is out of range"),
+            Err(error) => DnsReply::Foreign(format!("the {code} response has an invalid signature: {error}")),
         }
     }
 }
@@ -258,7 +258,7 @@ pub(super) fn read_set(
         return Err(error_of(code, owner.zone(), server));
     }
     let name = owner.to_wire();
-    let broken = || DnsError::Other { server, code: "with records that cannot be read".to_owned() };
+    let broken = || DnsError::Other { server, code: "malformed records".to_owned() };
     let found: Result<Vec<_>, _> = answer.answer().map_err(|_| broken())?.collect();
     let found = found.map_err(|_| broken())?;
     // It comes with the CNAME that it amounts to, in any order (RFC 6672, 3.1).

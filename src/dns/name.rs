@@ -15,7 +15,7 @@ const NAME_MAX: usize = 253;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// Nothing at all, or nothing between two dots.
-    #[error("'{0}' is not a DNS name: a part of it is empty")]
+    #[error("'{0}' is not a DNS name: empty label")]
     Empty(String),
     /// A part is too long.
     #[error("'{0}…' is not a DNS name: a label has at most {LABEL_MAX} characters")]
@@ -24,10 +24,10 @@ pub enum NameError {
     #[error("a DNS name has at most {NAME_MAX} characters, and '{0}…' has more")]
     TooLong(String),
     /// Something else than letters, digits, `-` and `_`.
-    #[error("'{0}' is not a DNS name: only letters, digits, '-' and '_' between dots are taken")]
+    #[error("'{0}' is not a DNS name: only letters, digits, '-' and '_' are allowed in a label")]
     Character(String),
     /// The zone's own name.
-    #[error("'{name}' is the zone {zone} itself, whose addresses are never touched")]
+    #[error("'{name}' is the apex of the zone {zone}, which dns-update never changes")]
     Apex {
         /// As typed.
         name: String,
@@ -195,9 +195,9 @@ mod tests {
         let label = "a".repeat(64);
         let long = ["a".repeat(63).as_str(); 4].join(".");
         for (text, said) in [
-            ("", "'' is not a DNS name: a part of it is empty"),
-            (".", "'.' is not a DNS name: a part of it is empty"),
-            ("a..b", "'a..b' is not a DNS name: a part of it is empty"),
+            ("", "'' is not a DNS name: empty label"),
+            (".", "'.' is not a DNS name: empty label"),
+            ("a..b", "'a..b' is not a DNS name: empty label"),
             ("*", "'*' is not a DNS name: only letters"),
             ("a b", "'a b' is not a DNS name: only letters"),
             ("ä.test", "'ä.test' is not a DNS name: only letters"),

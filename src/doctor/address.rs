@@ -29,7 +29,7 @@ struct Seen<'a> {
 const NAMES_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The fix for an address on a host-internal bridge.
-const FIX_BRIDGE: &str = "ip address; set interface = \"NAME\" in [host] of peermon.toml, then";
+const FIX_BRIDGE: &str = "set interface = \"NAME\" under [host] in peermon.toml (see ip address), then";
 
 /// The address that the daemon advertises or would advertise; `None` if the settings are unreadable.
 pub(crate) fn own(facts: &CheckInput, read: &Read) -> Option<Result<IpAddr, String>> {
@@ -45,17 +45,18 @@ pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
         && let Some(why) = &running.status.waits_for
     {
         return DoctorCheck::Address.fail(
-            format!("others are told nothing yet: {why}"),
-            "ip address; is the network up? else --advertise or --interface, or [host] in peermon.toml",
+            format!("no address is advertised yet: {why}"),
+            "check that the network is up (ip address), or set advertise or interface under [host] in \
+             peermon.toml",
         );
     }
     let address = match own(facts, read) {
         Some(Ok(address)) => address,
         Some(Err(why)) => {
             return DoctorCheck::Address
-                .fail(why, "ip address; then --advertise or --interface, or [host] in peermon.toml");
+                .fail(why, "set advertise or interface under [host] in peermon.toml (see ip address)");
         }
-        None => return DoctorCheck::Address.skip("its settings cannot be read"),
+        None => return DoctorCheck::Address.skip("cannot read the settings (see files)"),
     };
     let bound = match (&facts.running, &facts.settings) {
         (Ok(running), _) => running.checkup.as_ref().and_then(|checkup| checkup.bound),
@@ -83,42 +84,42 @@ fn would_advertise(settings: &DaemonSettings, read: &Read) -> Result<IpAddr, Str
 fn judge_seen(seen: &Seen<'_>, valid_ips: &Path, reload: &str, restart: &str) -> Finding {
     let Seen { address, is_wanted_loopback, interface, valid } = seen;
     if address.is_unspecified() {
-        return DoctorCheck::Address.skip("this host has not told others an address yet");
+        return DoctorCheck::Address.skip("no address is advertised yet");
     }
     if address.is_loopback() && *is_wanted_loopback {
         return DoctorCheck::Address.warn(
-            format!("{address} was asked for: only daemons of this machine take part"),
-            format!("for a network of several machines: {restart}, without --advertise"),
+            format!("configured to use loopback address {address}: other hosts cannot connect"),
+            format!("to reach other hosts, remove the advertise setting or option, then {restart}"),
         );
     }
     if address.is_loopback() {
         return DoctorCheck::Address.fail(
-            format!("others are told {address}, which is themselves: this host found no other address at its start"),
-            format!("ip address; set advertise = \"IP\" in [host] of peermon.toml, then {restart}"),
+            format!("advertises loopback address {address} because no other address was available at startup"),
+            format!("set advertise = \"IP\" under [host] in peermon.toml (see ip address), then {restart}"),
         );
     }
     let Some(interface) = interface else {
         return DoctorCheck::Address.fail(
-            format!("others are told {address}, and no interface of this host has it"),
-            format!("ip address; fix advertise in [host] of peermon.toml or --advertise, then {restart}"),
+            format!("advertises {address}, but no interface of this host has it"),
+            format!("correct --advertise, or advertise under [host] in peermon.toml (see ip address), then {restart}"),
         );
     };
     if valid.is_some_and(|list| !list.accepts(*address)) {
         let valid_ips = shell::path(valid_ips);
         return DoctorCheck::Address.fail(
-            format!("this host's own address {address} is not in {valid_ips}: hosts with the same file refuse it"),
-            format!("echo {address} >> {valid_ips} && {reload}; likewise on the other hosts"),
+            format!("this host's own address {address} is not in {valid_ips}, so peers with the same file reject it"),
+            format!("echo {address} >> {valid_ips} && {reload}; repeat on the other hosts"),
         );
     }
     let name = &interface.interface;
     let inner = match interface.standing {
         LinkState::Outward => None,
-        LinkState::Inward => Some("a bridge for containers or virtual machines of this host"),
-        LinkState::Idle => Some("which has no carrier, or nothing behind it"),
+        LinkState::Inward => Some("a bridge for containers or virtual machines"),
+        LinkState::Idle => Some("which has no carrier or no attached devices"),
     };
     if let Some(inner) = inner {
         return DoctorCheck::Address.warn(
-            format!("{address} is on {name}, {inner}: do others reach it there?"),
+            format!("{address} is on {name}, {inner}; peers may be unable to reach it"),
             format!("{FIX_BRIDGE} {restart}"),
         );
     }
@@ -172,8 +173,8 @@ mod tests {
         check("172.17.0.1", false, Some("docker0"), None, CheckVerdict::Warn, "172.17.0.1 is on docker0, which has no");
         check("192.168.122.1", false, Some("virbr0"), None, CheckVerdict::Warn, "on virbr0, a bridge for containers");
         check("192.0.2.1", false, None, None, CheckVerdict::Fail, "no interface of this host has it");
-        check("127.0.0.1", false, Some("lo"), None, CheckVerdict::Fail, "which is themselves");
-        check("127.0.0.3", true, None, None, CheckVerdict::Warn, "was asked for");
-        check("0.0.0.0", false, None, None, CheckVerdict::Skip, "not told");
+        check("127.0.0.1", false, Some("lo"), None, CheckVerdict::Fail, "no other address was available");
+        check("127.0.0.3", true, None, None, CheckVerdict::Warn, "configured to use loopback");
+        check("0.0.0.0", false, None, None, CheckVerdict::Skip, "no address is advertised");
     }
 }

@@ -34,26 +34,26 @@ pub(crate) fn answers(facts: &CheckInput) -> Finding {
         Ok(running) => well(facts, running),
         // The user named a socket, so the default daemon's files and ports are irrelevant.
         Err(error @ ClientError::NoDaemon(_)) if matches!(facts.wanted, Daemon::At(_)) => {
-            DoctorCheck::Daemon.fail(error.to_string(), "give the socket or HOST:PORT of a daemon that runs")
+            DoctorCheck::Daemon.fail(error.to_string(), "specify the socket or HOST:PORT of a running daemon")
         }
         Err(ClientError::NoDaemon(_)) if facts.is_other_network() => DoctorCheck::Daemon.fail(
             format!("no daemon answers at client port {}", facts.client_port()),
             format!(
-                "peermon net up, where that is a network of peermon net; else start its daemon with -l {}",
+                "start a daemon with -l {}, or run peermon net up if you created the network that way",
                 facts.client_port()
             ),
         ),
         Err(ClientError::NoDaemon(_)) => why_none(facts, "no daemon answers"),
         Err(ClientError::Untrusted(_)) => {
-            why_none(facts, "no daemon answers that runs as root, as peermon or as you (see client-port)")
+            why_none(facts, "no daemon run by root, peermon or you answers (see client-port)")
         }
         Err(error @ ClientError::Timeout(_)) => hangs(facts, error),
         Err(error @ (ClientError::Protocol { .. } | ClientError::OtherReply(_) | ClientError::Refused(_))) => {
-            DoctorCheck::Daemon.fail(error.to_string(), format!("after an upgrade: {}", facts.restart()))
+            DoctorCheck::Daemon
+                .fail(error.to_string(), format!("restart the daemon if peermon was upgraded: {}", facts.restart()))
         }
-        Err(error @ (ClientError::Io { .. } | ClientError::Settings(_))) => {
-            DoctorCheck::Daemon.fail(error.to_string(), "it may just be restarting: peermon doctor again".to_owned())
-        }
+        Err(error @ (ClientError::Io { .. } | ClientError::Settings(_))) => DoctorCheck::Daemon
+            .fail(error.to_string(), "run peermon doctor again; the daemon may be restarting".to_owned()),
     }
 }
 
@@ -62,7 +62,7 @@ fn well(facts: &CheckInput, running: &RunningDaemon) -> Finding {
     if status.core_has_stopped() {
         return DoctorCheck::Daemon.fail(
             format!(
-                "answers at {at}, and its gossip has not moved for {}: others believe this host dead",
+                "answers at {at}, but gossip has been stalled for {}, so peers consider this host dead",
                 units::age(status.core_moved_hundredths)
             ),
             facts.restart(),
@@ -74,19 +74,20 @@ fn well(facts: &CheckInput, running: &RunningDaemon) -> Finding {
         && running.table.hosts.iter().any(|host| host.id == running.table.own)
     {
         return DoctorCheck::Daemon.warn(
-            format!("answers at {at} and calls this host {}, which now calls itself {name}", status.name),
-            format!("it follows within two intervals; at once: {}", facts.reload()),
+            format!("answers at {at} and advertises the name {}, but the host name is now {name}", status.name),
+            format!("wait two intervals, or apply the new name now: {}", facts.reload()),
         );
     }
     if let Some(hanging) = status.hanging.iter().find(|hanging| hanging.what.starts_with("writing ")) {
         return DoctorCheck::Daemon.warn(
             format!(
-                "answers at {at}, and {} hangs for {}: nobody reads it; {} lines are dropped so far",
+                "answers at {at}, but {} has been blocked for {}; {} log lines dropped",
                 hanging.what,
                 units::age(hanging.since_hundredths),
                 status.log_lines_dropped
             ),
-            "continue the terminal (Ctrl-Q) or the program that its stderr goes to, or restart it with its stderr elsewhere",
+            "resume the terminal (Ctrl-Q) or program that reads the daemon's stderr, or redirect stderr and \
+             restart",
         );
     }
     DoctorCheck::Daemon.ok(format!(
@@ -110,15 +111,15 @@ fn hangs(facts: &CheckInput, error: &ClientError) -> Finding {
     let holder = || Some(processes::holder_of_socket(holder(facts.port()).filter(|_| is_the_hosts)?.inode)?.pid);
     match noted_beside_socket(error).or_else(holder) {
         Some(pid) if processes::is_stopped(pid) => {
-            DoctorCheck::Daemon.fail(format!("{error}: its process {pid} was stopped"), format!("kill -CONT {pid}"))
+            DoctorCheck::Daemon.fail(format!("{error}: its process {pid} is suspended"), format!("kill -CONT {pid}"))
         }
         Some(pid) => DoctorCheck::Daemon.fail(
-            format!("{error}: its process {pid} hangs, or the host is out of memory"),
-            format!("free -h; then kill -9 {pid} and {}", facts.restart()),
+            format!("{error}: its process {pid} is hung, or the host is out of memory"),
+            format!("check free -h, then kill -9 {pid} and {}", facts.restart()),
         ),
         None => DoctorCheck::Daemon.fail(
-            format!("{error}: is it stopped, or the host out of memory?"),
-            format!("ps -o pid,stat,user,cmd -C peermon; then {}", facts.restart()),
+            format!("{error}: it may be suspended, or the host may be out of memory"),
+            format!("check ps -o pid,stat,user,cmd -C peermon, then {}", facts.restart()),
         ),
     }
 }
@@ -144,30 +145,30 @@ fn why_none(facts: &CheckInput, what: &str) -> Finding {
     if let Some(holder) = holder(port) {
         return taken(what, &holder);
     }
-    let log = last_error(facts).map_or(String::new(), |line| format!("; the log's last error: {line}"));
+    let log = last_error(facts).map_or(String::new(), |line| format!("; last error in the log: {line}"));
     match unit(facts.realm) {
         UnitState::Unknown => {
             let start = match facts.realm {
                 Realm::System if Path::new(INIT_SCRIPT).exists() => services::typed("start", "peermon"),
                 Realm::System => {
-                    "peermon daemon, as root; or peermon daemon --user --detach for a network of your own".to_owned()
+                    "sudo peermon daemon --detach, or peermon daemon --user --detach for a private network".to_owned()
                 }
                 Realm::User => "peermon daemon --user --detach".to_owned(),
             };
-            DoctorCheck::Daemon.fail(format!("{what}, and nobody has its UDP port {port}{log}"), start)
+            DoctorCheck::Daemon.fail(format!("{what}, and UDP port {port} is not in use{log}"), start)
         }
         UnitState::Stopped => DoctorCheck::Daemon
-            .fail(format!("{what}: the unit peermon is stopped{log}"), systemctl(facts.realm, "enable --now peermon")),
+            .fail(format!("{what}: peermon.service is stopped{log}"), systemctl(facts.realm, "enable --now peermon")),
         UnitState::Failed(result) => DoctorCheck::Daemon.fail(
-            format!("{what}: the unit peermon has failed ({result}){log}"),
-            format!("{}; journalctl -u peermon -n 20 says more", systemctl(facts.realm, "restart peermon")),
+            format!("{what}: peermon.service has failed ({result}){log}"),
+            format!("check journalctl -u peermon -n 20, then {}", systemctl(facts.realm, "restart peermon")),
         ),
         UnitState::Runs => DoctorCheck::Daemon.fail(
             format!(
-                "{what}, though the unit peermon runs: has it another client port than {}?{log}",
+                "{what}, although peermon.service is running; its client port may not be {}{log}",
                 facts.client_port()
             ),
-            "systemctl cat peermon; then peermon doctor -p PORT".to_owned(),
+            "find the client port in peermon.toml or systemctl cat peermon, then run peermon doctor -p PORT".to_owned(),
         ),
     }
 }
@@ -178,21 +179,22 @@ fn taken(what: &str, holder: &UdpSocket) -> Finding {
     match processes::holder_of_socket(holder.inode) {
         Some(process) if process.name == "peermon" => DoctorCheck::Daemon.fail(
             format!(
-                "{what}, and a peermon of {user} (process {}) has UDP port {port}: on another client port?",
+                "{what}, but a peermon run by {user} (process {}) holds UDP port {port}; it may use a different \
+                 client port",
                 process.pid
             ),
-            format!("tr '\\0' ' ' </proc/{}/cmdline shows its -l; then peermon doctor -p PORT", process.pid),
+            format!("find its -l option with ps -fp {}, then run peermon doctor -p PORT", process.pid),
         ),
         Some(process) => DoctorCheck::Daemon.fail(
-            format!("{what}: UDP port {port} is taken by {} (process {}) of {user}", process.name, process.pid),
+            format!("{what}: UDP port {port} is in use by {} (process {}), owned by {user}", process.name, process.pid),
             format!(
-                "kill {}, or give peermon another port (-p, or port in [gossip] of peermon.toml on every host)",
+                "kill {}, or change the port on every host (-p, or port under [gossip] in peermon.toml)",
                 process.pid
             ),
         ),
         None => DoctorCheck::Daemon.fail(
-            format!("{what}: UDP port {port} is taken by a process of {user}"),
-            format!("sudo ss -ulpn 'sport = :{port}' names it"),
+            format!("{what}: UDP port {port} is in use by a process owned by {user}"),
+            format!("identify the process with sudo ss -ulpn 'sport = :{port}'"),
         ),
     }
 }
@@ -294,25 +296,32 @@ pub(crate) fn client_port(facts: &CheckInput) -> Finding {
     if let Some(stranger) = listening.iter().copied().find(|uid| !trusted(*uid)) {
         let user = processes::user_name(stranger);
         return DoctorCheck::ClientPort.fail(
-            format!("a process of {user} listens on TCP 127.0.0.1:{port}, where clients look for the daemon; they do not believe it"),
-            format!("ss -ltnp 'sport = :{port}' names it (as root); stop it, or give the daemon another client port (-l)"),
+            format!(
+                "a process owned by {user} listens on TCP 127.0.0.1:{port}, the client port; clients do not trust it"
+            ),
+            format!(
+                "ss -ltnp 'sport = :{port}' identifies it (as root); stop it, or change the daemon's client port with \
+             -l"
+            ),
         );
     }
     if let Err(ClientError::Untrusted(attempts)) = &facts.running
         && let Some(attempt) = attempts.iter().find(|attempt| attempt.why.is_untrusted())
     {
         return DoctorCheck::ClientPort.fail(
-            format!("clients find {attempt} before the daemon, and do not believe it"),
-            "ask that user to stop it; or --socket asks it all the same".to_owned(),
+            format!("clients find an untrusted listener first: {attempt}"),
+            "ask its owner to stop it, or use --socket to connect anyway".to_owned(),
         );
     }
     match (&facts.wanted, listening.is_empty()) {
         (Daemon::At(place), _) => {
-            DoctorCheck::ClientPort.ok(format!("asked at {place}; nobody else listens on 127.0.0.1:{port}"))
+            DoctorCheck::ClientPort.ok(format!("using {place}; no untrusted listener on 127.0.0.1:{port}"))
         }
-        (Daemon::OfPort(_), true) => DoctorCheck::ClientPort.ok(format!("nobody else listens on TCP 127.0.0.1:{port}")),
+        (Daemon::OfPort(_), true) => {
+            DoctorCheck::ClientPort.ok(format!("no untrusted listener on TCP 127.0.0.1:{port}"))
+        }
         (Daemon::OfPort(_), false) => {
-            DoctorCheck::ClientPort.ok(format!("TCP 127.0.0.1:{port} belongs to whom it should"))
+            DoctorCheck::ClientPort.ok(format!("TCP 127.0.0.1:{port} belongs to a trusted user"))
         }
     }
 }

@@ -60,7 +60,7 @@ pub(crate) fn read(facts: &CheckInput) -> Read {
             valid_ips: Ok(Default::default()),
             key: Ok(KeyStatus::NotForUs),
             unread: None,
-            hangs: hangs.or_else(|| Some(format!("reading what is in {folder} hangs"))),
+            hangs: hangs.or_else(|| Some(format!("reading files in {folder} timed out"))),
         }
     })
 }
@@ -146,15 +146,15 @@ fn closed_to_daemon(path: &Path, is_key: bool, trusted: Trusted) -> Option<(Stri
         None => format!("chmod o+r {}", shell::path(path)),
     };
     let user = crate::os::processes::user_name(trusted.uid);
-    Some((format!("{} cannot be read by {user}, as whom the daemon runs", path.display()), fix))
+    Some((format!("{} cannot be read by {user}, the daemon's user", path.display()), fix))
 }
 
 pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
     let reload = facts.reload();
     if let Some(hangs) = &read.hangs {
         return DoctorCheck::Files.fail(
-            format!("{hangs}: the daemon goes on with what it has read before, and would not start again"),
-            "df; mount | grep nfs: does the file server answer?",
+            format!("{hangs}: a running daemon keeps its current configuration but cannot restart"),
+            "check that the file server responds (df; mount | grep nfs)",
         );
     }
     // Report errors that would prevent a restart first.
@@ -163,14 +163,14 @@ pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
     }
     if let Err(error) = &facts.client_settings {
         return DoctorCheck::Files.fail(
-            format!("{error}: no peermon command of yours works"),
-            "fix that line or take it away: man peermon-daemon lists the keys",
+            format!("{error}: your peermon commands will fail"),
+            "fix that line or remove it; see man peermon-daemon for the settings",
         );
     }
     let errors = [read.machines.as_ref().err(), read.valid_ips.as_ref().err(), read.key.as_ref().err()];
     if let Some(error) = errors.into_iter().flatten().next() {
         return match is_kept_from_us(error, facts.uid) {
-            true => DoctorCheck::Files.skip(format!("{error}: sudo peermon doctor reads it")),
+            true => DoctorCheck::Files.skip(format!("{error}; run sudo peermon doctor to check it")),
             false => DoctorCheck::Files.fail(error.to_string(), files_hint(error)),
         };
     }
@@ -224,7 +224,7 @@ fn may_show(path: &Path, facts: &CheckInput) -> bool {
 
 fn unshown(odd: &FileWarning) -> String {
     format!(
-        "{}:{}: the line is odd and passed over (not shown: the daemon's user may not be allowed to read it)",
+        "{}:{}: invalid line ignored (not shown, because the daemon's user may not be allowed to read it)",
         odd.file.display(),
         odd.line
     )
@@ -232,8 +232,8 @@ fn unshown(odd: &FileWarning) -> String {
 
 fn said(facts: &CheckInput, read: &Read) -> String {
     let machines = match &read.machines {
-        Ok((Some(machines), _)) if machines.len() == 1 => "1 machine".to_owned(),
-        Ok((Some(machines), _)) => format!("{} machines", machines.len()),
+        Ok((Some(machines), _)) if machines.len() == 1 => "1 seed host".to_owned(),
+        Ok((Some(machines), _)) => format!("{} seed hosts", machines.len()),
         Ok((None, _)) | Err(_) => "no machines file".to_owned(),
     };
     let prefixes = match &read.valid_ips {
@@ -259,20 +259,20 @@ fn open_to_others(path: &Path, uid: u32) -> Option<(String, String)> {
     if is_stranger(file.uid()) {
         let owner = crate::os::processes::user_name(file.uid());
         return Some((
-            format!("{shown} belongs to {owner}, who can say who takes part"),
+            format!("{shown} is owned by {owner}, who can therefore control which hosts join"),
             format!("chown root {}", shell::path(path)),
         ));
     }
     if file.mode() & 0o002 != 0 {
         let mode = file.mode() & 0o7777;
-        let what = format!("{shown} can be changed by everybody (mode {mode:04o})");
+        let what = format!("{shown} is world-writable (mode {mode:04o})");
         return Some((what, format!("chmod go-w {}", shell::path(path))));
     }
     let folder = path.parent()?;
     let above = fs::metadata(folder).ok()?;
     // The sticky bit protects files in a world-writable directory.
     if above.mode() & 0o1002 == 0o002 {
-        let what = format!("everybody can replace the files in {}", folder.display());
+        let what = format!("any user can replace the files in {}", folder.display());
         return Some((what, format!("chmod go-w {}", shell::path(folder))));
     }
     None
@@ -283,30 +283,35 @@ pub(crate) fn key(facts: &CheckInput, read: &Read) -> Finding {
     let close = || format!("peermon keygen {make}; copy that file to every host; then {} on each", facts.reload());
     match (&facts.running, &read.key) {
         (Ok(running), _) if running.status.keyed && running.status.lacking_first_key > 0 => DoctorCheck::Key.warn(
-            format!("{} members lack the key that this host puts first", running.status.lacking_first_key),
-            format!("copy {make} to them before an older key goes, and {} there", facts.reload()),
+            format!("{} peers do not have this host's primary key", running.status.lacking_first_key),
+            format!("before removing an older key, copy {make} to them and reload each one ({})", facts.reload()),
         ),
-        (Ok(running), _) if running.status.keyed => DoctorCheck::Key.ok("a key closes the network"),
+        (Ok(running), _) if running.status.keyed => {
+            DoctorCheck::Key.ok("traffic is encrypted and authenticated with a cluster key")
+        }
         (_, Ok(KeyStatus::NotForUs)) if read.hangs.is_some() => {
-            DoctorCheck::Key.skip("its file cannot be read: see files")
+            DoctorCheck::Key.skip("cannot read the key file (see files)")
         }
         (Ok(running), Ok(KeyStatus::Keys(_) | KeyStatus::NotForUs)) => DoctorCheck::Key.warn(
             format!(
-                "the network {} is open: there is a key file, and the daemon has not read it",
+                "the network {} is open: a key file exists, but the daemon has not loaded it",
                 running.status.network
             ),
             facts.reload(),
         ),
         (Ok(running), Ok(KeyStatus::None) | Err(_)) => DoctorCheck::Key.warn(
             format!(
-                "the network {} is open: whoever reaches UDP port {} can read it, join it and tell it lies",
+                "the network {} is open: anyone who can reach UDP port {} can join it, read metrics and forge \
+                 them",
                 running.status.network, running.status.port
             ),
             close(),
         ),
-        (Err(_), Ok(KeyStatus::Keys(_) | KeyStatus::NotForUs)) => DoctorCheck::Key.ok("a key would close the network"),
-        (Err(_), Ok(KeyStatus::None)) => DoctorCheck::Key
-            .warn("there is no key: the network would be open to whoever reaches it".to_owned(), close()),
+        (Err(_), Ok(KeyStatus::Keys(_) | KeyStatus::NotForUs)) => DoctorCheck::Key.ok("a cluster key is configured"),
+        (Err(_), Ok(KeyStatus::None)) => DoctorCheck::Key.warn(
+            "no cluster key is configured: the network will be open to any host that can reach it".to_owned(),
+            close(),
+        ),
         (Err(_), Err(_)) => DoctorCheck::Key.skip("the key file cannot be used (see files)"),
     }
 }
@@ -329,8 +334,8 @@ mod tests {
             (0o644, 0o755, None),
             (0o664, 0o775, None),
             (0o644, 0o1777, None),
-            (0o666, 0o755, Some("can be changed by everybody (mode 0666)")),
-            (0o644, 0o777, Some("everybody can replace the files in")),
+            (0o666, 0o755, Some("is world-writable (mode 0666)")),
+            (0o644, 0o777, Some("any user can replace the files in")),
         ] {
             set(&file, file_mode);
             set(folder.path(), folder_mode);

@@ -37,9 +37,11 @@ pub(crate) fn how_to_open(port: u16) -> String {
         seen = true;
     }
     if seen {
-        return format!("this host's own rules drop nothing: open UDP {port}-{above} in the firewall on the way");
+        return format!(
+            "open UDP {port}-{above} in the firewall between the hosts; no local rule blocks incoming traffic"
+        );
     }
-    format!("as root: nft insert rule inet filter input {accept}; sudo peermon doctor names the chain")
+    format!("sudo nft insert rule inet filter input {accept}; run sudo peermon doctor to find the exact chain")
 }
 
 /// An nftables or iptables chain.

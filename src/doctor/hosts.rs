@@ -20,7 +20,8 @@ pub(crate) fn twins(facts: &CheckInput) -> Finding {
     match taken_for_another(running).filter(|_| !running.status.twin) {
         Some(peer) => DoctorCheck::Twins.fail(
             format!(
-                "what {peer} sends here is meant for another daemon with the address {}: a cloned machine, or one address given twice",
+                "{peer} sends traffic here that is meant for another daemon at {}: a cloned machine or a \
+                 duplicate address",
                 running.status.address
             ),
             UNCLONE,
@@ -31,7 +32,7 @@ pub(crate) fn twins(facts: &CheckInput) -> Finding {
 
 /// The fix for a cloned machine. Many DHCP servers assign leases by machine ID.
 const UNCLONE: &str =
-    "on the clone: rm /etc/machine-id && systemd-machine-id-setup; give it an address and a name of its own; reboot";
+    "on the clone: rm /etc/machine-id && systemd-machine-id-setup; assign a unique address and name; reboot";
 
 /// A peer whose datagrams are encrypted for a different session, which means that it is talking to another daemon with
 /// this host's address.
@@ -60,7 +61,7 @@ fn judge_twins(has_twin: bool, hosts: &[HostView]) -> Finding {
     let living: Vec<&HostView> = hosts.iter().filter(|host| is_living(host)).collect();
     if has_twin {
         return DoctorCheck::Twins.fail(
-            "another daemon speaks with this host's address and port: a cloned machine, or one address given twice",
+            "another daemon uses this host's address and port: a cloned machine or a duplicate address",
             UNCLONE,
         );
     }
@@ -74,20 +75,27 @@ fn judge_twins(has_twin: bool, hosts: &[HostView]) -> Finding {
         let places: Vec<String> = twins.iter().map(|host| place(host)).collect();
         let last = twins.last().map_or(String::new(), |host| host.address.to_string());
         return DoctorCheck::Twins.fail(
-            format!("{} hosts are called {name} ({}): who is sent there may land on the other", twins.len(), some(&places)),
-            format!("ssh {last} hostnamectl set-hostname NAME; or name = \"NAME\" in [host] of its peermon.toml; then restart peermon there"),
+            format!("{} hosts are called {name} ({}): work may be sent to the wrong one", twins.len(), some(&places)),
+            format!(
+                "ssh {last} hostnamectl set-hostname NAME, or set name under [host] in its peermon.toml; then restart \
+             its daemon"
+            ),
         );
     }
     if let Some((address, twins)) = by_address.iter().find(|(_, twins)| twins.len() > 1) {
         let places: Vec<String> = twins.iter().map(|host| format!("{} at {}", host.name, place(host))).collect();
         return DoctorCheck::Twins.warn(
-            format!("one machine is there {} times ({}): its cores are counted as often", twins.len(), some(&places)),
-            format!("stop all but one daemon there (ssh {address} pgrep -a peermon), or give each its own --network"),
+            format!(
+                "one machine appears {} times ({}), so its cores are counted more than once",
+                twins.len(),
+                some(&places)
+            ),
+            format!("stop the extra daemons (ssh {address} pgrep -a peermon), or give each its own --network"),
         );
     }
     DoctorCheck::Twins.ok(match living.len() {
-        1 => "the only host: nobody has its name or its address".to_owned(),
-        count => format!("{count} hosts, each with a name and an address of its own"),
+        1 => "no duplicates: this is the only host".to_owned(),
+        count => format!("{count} hosts, no duplicate names or addresses"),
     })
 }
 
@@ -113,7 +121,7 @@ pub(crate) fn mixture(facts: &CheckInput) -> Finding {
     let own = env!("CARGO_PKG_VERSION");
     if &*running.status.software != own {
         return DoctorCheck::Mixture.warn(
-            format!("this is peermon {own}, and the daemon here is still {}", running.status.software),
+            format!("this is peermon {own}, but the daemon is running {}", running.status.software),
             facts.restart(),
         );
     }
@@ -131,13 +139,14 @@ fn judge_mixture(hosts: &[HostView], intervals: &[IntervalInUse]) -> Finding {
     if versions.len() > 1 {
         let kinds: Vec<String> = versions
             .iter()
-            .map(|(version, hosts)| format!("{version} on {} (as {})", count_of(hosts.len()), hosts[0].name))
+            .map(|(version, hosts)| format!("{version} on {} (e.g. {})", count_of(hosts.len()), hosts[0].name))
             .collect();
         let (_, few) = versions.iter().min_by_key(|(_, hosts)| hosts.len()).expect("there are several");
         return DoctorCheck::Mixture.warn(
             format!("hosts run different versions: {}", some(&kinds)),
             format!(
-                "install one version, beginning with {}; peermon query --all --fields name,version shows each",
+                "install the same version everywhere, beginning with {}; see peermon query --all --fields \
+                 name,version",
                 few[0].name
             ),
         );
@@ -148,19 +157,22 @@ fn judge_mixture(hosts: &[HostView], intervals: &[IntervalInUse]) -> Finding {
             .iter()
             .map(|interval| {
                 let hosts = count_of(usize::try_from(interval.hosts).unwrap_or(usize::MAX));
-                format!("{} s on {hosts} (as {})", seconds(interval), interval.example)
+                format!("{} s on {hosts} (e.g. {})", seconds(interval), interval.example)
             })
             .collect();
         let most = intervals.iter().max_by_key(|interval| interval.hosts).expect("there are several");
         return DoctorCheck::Mixture.warn(
-            format!("hosts tell their load at different intervals: {}", some(&kinds)),
-            format!("interval = {} in [gossip] of each peermon.toml, then restart peermon there", seconds(most)),
+            format!("hosts report at different intervals: {}", some(&kinds)),
+            format!(
+                "set interval = {} under [gossip] in peermon.toml on every host, then restart the daemons",
+                seconds(most)
+            ),
         );
     }
     let version = versions.keys().next().copied().unwrap_or("unknown");
-    let interval = intervals.first().map_or(String::new(), |interval| {
-        format!(", and tell their load every {} s", f64::from(interval.hundredths) / 100.0)
-    });
+    let interval = intervals
+        .first()
+        .map_or(String::new(), |interval| format!(" and report every {} s", f64::from(interval.hundredths) / 100.0));
     DoctorCheck::Mixture.ok(format!("all hosts run {version}{interval}"))
 }
 
@@ -218,10 +230,10 @@ mod tests {
         check_twins(
             &[host(1, "a"), second],
             CheckVerdict::Warn,
-            "one machine is there 2 times (a at 192.0.2.1:1288, a at 192.0.2.1:1300)",
+            "one machine appears 2 times (a at 192.0.2.1:1288, a at 192.0.2.1:1300)",
         );
         let other = HostView { port: 1300, ..host(1, "b") };
-        check_twins(&[host(1, "a"), other], CheckVerdict::Warn, "one machine is there 2 times");
+        check_twins(&[host(1, "a"), other], CheckVerdict::Warn, "one machine appears 2 times");
         let gone = HostView { state: HostState::Dead, ..host(2, "a") };
         check_twins(&[host(1, "a"), gone], CheckVerdict::Ok, "the only host");
         assert_eq!(judge_twins(true, &[host(1, "a")]).verdict, CheckVerdict::Fail);
@@ -243,15 +255,15 @@ mod tests {
         let hosts = [host(1, "a"), host(2, "b"), HostView { software: "1.9".into(), ..host(3, "c") }];
         let found = judge_mixture(&hosts, &[interval(2_000, 3)]);
         assert_eq!(found.verdict, CheckVerdict::Warn);
-        assert!(found.says.ends_with("1.9 on 1 host (as c), 2.0.0 on 2 hosts (as a)"), "{found:?}");
+        assert!(found.says.ends_with("1.9 on 1 host (e.g. c), 2.0.0 on 2 hosts (e.g. a)"), "{found:?}");
         assert!(found.fix.unwrap().contains("beginning with c;"));
         let found = judge_mixture(&hosts[..2], &[interval(50, 1), interval(2_000, 2)]);
-        assert!(found.says.ends_with("0.5 s on 1 host (as c), 20 s on 2 hosts (as c)"), "{found:?}");
-        assert!(found.fix.unwrap().starts_with("interval = 20 in"));
+        assert!(found.says.ends_with("0.5 s on 1 host (e.g. c), 20 s on 2 hosts (e.g. c)"), "{found:?}");
+        assert!(found.fix.unwrap().starts_with("set interval = 20 under"));
         let found = judge_mixture(&hosts[..2], &[interval(2_000, 2)]);
         assert_eq!(
             (found.verdict, found.says.as_str()),
-            (CheckVerdict::Ok, "all hosts run 2.0.0, and tell their load every 20 s")
+            (CheckVerdict::Ok, "all hosts run 2.0.0 and report every 20 s")
         );
     }
 }

@@ -26,7 +26,7 @@ const EXAMINATION_MAX: Duration = Duration::from_millis(2_000);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The fix for a daemon that does not belong to root, peermon or this user.
-const ASK_ITS_USER: &str = "ask whoever runs that daemon";
+const ASK_ITS_USER: &str = "ask the daemon's owner to restart it";
 
 /// The state that all checks share.
 #[derive(Debug)]
@@ -78,7 +78,7 @@ fn read_settings(
     };
     let read = if hangs { None } else { unless_it_hangs(read) };
     read.unwrap_or_else(|| {
-        let error = io::Error::new(io::ErrorKind::TimedOut, "reading it hangs");
+        let error = io::Error::new(io::ErrorKind::TimedOut, "read timed out");
         Err(DaemonSettingsError::File(FileError::Unreadable { path, error }))
     })
 }
@@ -89,7 +89,9 @@ impl RunningDaemon {
         let is_at = |hanging: &&Hanging| {
             hanging.what.strip_prefix("reading ").is_some_and(|read| Path::new(read).starts_with(path))
         };
-        let said = |hanging: &Hanging| format!("{} hangs for {}", hanging.what, units::age(hanging.since_hundredths));
+        let said = |hanging: &Hanging| {
+            format!("{} has been blocked for {}", hanging.what, units::age(hanging.since_hundredths))
+        };
         let said: Vec<String> = self.status.hanging.iter().filter(is_at).map(said).collect();
         (!said.is_empty()).then(|| said.join(", "))
     }
@@ -219,9 +221,9 @@ impl CheckInput {
             (Realm::System, _) if is_service() => services::typed("restart", "peermon"),
             (Realm::System | Realm::User, Ok(running)) if !running.is_trusted => ASK_ITS_USER.to_owned(),
             (Realm::System | Realm::User, Ok(running)) => {
-                format!("kill {}, and start it again", running.status.pid)
+                format!("kill {} and start the daemon again", running.status.pid)
             }
-            (Realm::System, Err(_)) => "peermon daemon --detach, as root".to_owned(),
+            (Realm::System, Err(_)) => "sudo peermon daemon --detach".to_owned(),
             (Realm::User, Err(_)) => "peermon daemon --user --detach".to_owned(),
         }
     }

@@ -15,11 +15,11 @@ fn judge_musl(has_nvidia: bool) -> Finding {
         return Finding {
             check,
             verdict: CheckVerdict::Warn,
-            says: "built with musl, this program cannot load NVIDIA's library: nobody is told of the GPUs here".into(),
-            fix: Some("take the build for glibc (its name ends in -linux-gnu)".into()),
+            says: "this musl build cannot load NVIDIA's management library".into(),
+            fix: Some("install the glibc build (its name ends in -linux-gnu)".into()),
         };
     }
-    let says = "built with musl: names come from files and DNS alone, users not from NIS, LDAP or sssd";
+    let says = "musl build: NIS, LDAP and sssd are not used to look up hosts or users";
     Finding { check, verdict: CheckVerdict::Ok, says: says.into(), fix: None }
 }
 

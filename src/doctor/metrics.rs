@@ -67,30 +67,37 @@ fn judge_drops(dropped: u64, received: u64, unsent: u64, sent: u64, host: UdpCou
     let is_much = |lost: u64, of: u64| lost >= LOSSES_MIN && lost > of / LOSS_BORNE;
     if is_much(dropped, received) {
         return DoctorCheck::Drops.warn(
-            format!("the kernel dropped {dropped} datagrams because the daemon did not read in time ({received} arrived): the host is short of CPU, or somebody floods the port"),
-            "sysctl -w net.core.rmem_max=1048576 and restart the daemon; peermon query --status names who sends what is refused",
+            format!(
+                "the kernel dropped {dropped} datagrams because the daemon did not read in time ({received} \
+             received): the host is overloaded or the port is being flooded"
+            ),
+            "sysctl -w net.core.rmem_max=1048576 and restart the daemon; check peermon query --status for \
+             rejected traffic",
         );
     }
     // Some send errors are normal: neighbour discovery fails for hosts that are down.
     if unsent >= LOSSES_MIN && unsent > sent {
         return DoctorCheck::Drops.warn(
-            format!("the kernel would not send {unsent} datagrams ({sent} left): a route is missing, or a firewall here lets nothing out"),
-            "ip route; nft list ruleset",
+            format!(
+                "failed to send {unsent} datagrams ({sent} sent): a route is missing or a local firewall blocks \
+             outgoing traffic"
+            ),
+            "check ip route and nft list ruleset",
         );
     }
     if is_much(host.damaged, host.received) {
         return DoctorCheck::Drops.warn(
             format!(
-                "{} of {} UDP datagrams arrived damaged on this host: a cable, or a network card's checksums",
+                "{} of {} UDP datagrams arrived damaged: suspect a cable or checksum offloading",
                 host.damaged, host.received
             ),
-            "ethtool -S INTERFACE; ethtool -K INTERFACE rx off tries without the card's checksums",
+            "check ethtool -S INTERFACE; disable offloading with ethtool -K INTERFACE rx off",
         );
     }
     let few = if dropped == 0 { "none".to_owned() } else { format!("only {dropped}") };
     let others = match host.overflowed {
         0 => String::new(),
-        all => format!("; {all} of all programs of this host since it started"),
+        all => format!("; {all} system-wide since boot"),
     };
     DoctorCheck::Drops.ok(format!("{few} of {received} datagrams dropped by the kernel{others}"))
 }
@@ -101,9 +108,9 @@ pub(crate) fn judge(facts: &CheckInput) -> Finding {
     let root = checkup.map_or_else(|| "/proc".into(), |checkup| PathBuf::from(OsStr::from_bytes(&checkup.proc_root)));
     let is_elsewhere = root != Path::new("/proc");
     let elsewhere =
-        |why: &str| DoctorCheck::Figures.skip(format!("the daemon reads them in {}, which {why}", root.display()));
+        |why: &str| DoctorCheck::Figures.skip(format!("the daemon reads metrics from {}, which {why}", root.display()));
     if is_elsewhere && running.is_some_and(|running| !running.is_trusted) {
-        return elsewhere("only somebody else's daemon names");
+        return elsewhere("is not checked because the daemon is untrusted");
     }
     // Hold the directory open so that it cannot be swapped for one that contains FIFOs or devices.
     let hold = || OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(&root).ok();
@@ -123,10 +130,13 @@ pub(crate) fn judge(facts: &CheckInput) -> Finding {
     };
     let read = if hangs.is_some() { None } else { unless_it_hangs(sample) };
     let Some(sample) = read else {
-        let hangs = hangs.unwrap_or_else(|| format!("reading {} hangs", root.display()));
+        let hangs = hangs.unwrap_or_else(|| format!("reading {} timed out", root.display()));
         return DoctorCheck::Figures.fail(
-            format!("{hangs}: what it says is unknown, and no tool sends work to a host whose load or cores are"),
-            format!("grep {} /proc/self/mounts names what lies there; where it is lxcfs: restart that outside of the container", shell::path(&root)),
+            format!("{hangs}: a host with unknown load or core count receives no work"),
+            format!(
+                "check grep {} /proc/self/mounts; if it shows lxcfs, restart lxcfs outside the container",
+                shell::path(&root)
+            ),
         );
     };
     let given = checkup.map(|checkup| checkup.given).unwrap_or_default();
@@ -138,7 +148,7 @@ fn why_not_read(folder: &Metadata) -> Option<String> {
     if ![0, privileges::own_uid()].contains(&folder.uid()) {
         return Some(format!("belongs to {}", processes::user_name(folder.uid())));
     }
-    (folder.mode() & 0o002 != 0).then(|| "everybody can change".to_owned())
+    (folder.mode() & 0o002 != 0).then(|| "is world-writable".to_owned())
 }
 
 fn own_row(running: &RunningDaemon) -> Option<&HostView> {
@@ -155,8 +165,8 @@ fn judge_figures(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &st
         memory_total_mib: sample.memory_total_mib.or(row.filter(|_| given.memory).and_then(|row| row.memory_total_mib)),
         ..sample.clone()
     };
-    const NO_WORK: &str = "no tool sends work to it";
-    const LAST: &str = "it comes last wherever memory counts";
+    const NO_WORK: &str = "the host receives no work";
+    const LAST: &str = "the host ranks last by memory";
     let figures = [
         (
             "load",
@@ -172,14 +182,17 @@ fn judge_figures(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &st
         match (is_read, is_told) {
             (false, _) => {
                 return DoctorCheck::Figures.fail(
-                    format!("{root}/{file} does not say this host's {figure}: {follows}"),
-                    format!("cat {root}/{file}; in a container: mount /proc, or lxcfs"),
+                    format!("{root}/{file} does not report this host's {figure}: {follows}"),
+                    format!("cat {root}/{file} to inspect it; in a container, mount /proc or lxcfs"),
                 );
             }
             (true, Some(false)) => {
                 return DoctorCheck::Figures.fail(
-                    format!("the daemon cannot read this host's {figure}, which you can: {follows}"),
-                    format!("mount | grep ' /proc '; without hidepid, and without ProcSubset=pid in its unit, it can read {root}/{file}"),
+                    format!("the daemon cannot read this host's {figure}, although you can: {follows}"),
+                    format!(
+                        "give it access to {root}/{file}: check for hidepid on the /proc mount and ProcSubset=pid in \
+                     its unit"
+                    ),
                 );
             }
             (true, Some(true) | None) => {}
@@ -198,31 +211,35 @@ fn judge_figures(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &st
     );
     if let Some(says) = told.and_then(|(row, given)| contradiction(sample, row, given)) {
         return DoctorCheck::Figures.fail(
-            format!("{says}: the daemon reads another {root} than you do, and work is sent here by what it tells"),
+            format!("{says}: the daemon sees a different {root}, so this host may be ranked wrongly"),
             if has_systemd() {
-                "does lxcfs put a guest's figures there, and the daemon's unit hide them? systemctl cat peermon shows whether BindReadOnlyPaths names them; else restart the daemon"
+                "with lxcfs, check that BindReadOnlyPaths in systemctl cat peermon lists its files; then restart \
+                 the daemon"
             } else {
-                "was the daemon started outside of this container, or before it had its figures? restart it from here"
+                "restart the daemon from inside this container"
             },
         );
     }
     // Such a host is still eligible.
     if available.is_none() {
         return DoctorCheck::Figures.warn(
-            format!("{seen}: {root}/meminfo does not say; such a host comes last where memory counts"),
-            format!("cat {root}/meminfo; memory = \"16G\" in [host] of peermon.toml says how much there is"),
+            format!("{seen}: {root}/meminfo does not report available memory, so the host ranks last by memory"),
+            format!("check {root}/meminfo, or set the size with memory = \"16G\" under [host] in peermon.toml"),
         );
     }
     let total = total.unwrap_or(0);
     if u64::from(load) > LOAD_PER_CORE_MAX * 100 * u64::from(cores) {
         return DoctorCheck::Figures.warn(
-            format!("{seen}: far more processes wait than {cores} cores can run, on a disk or a server that hangs?"),
+            format!(
+                "{seen}: extremely high load for {cores} cores; processes may be waiting for a hung disk or file \
+             server"
+            ),
             "ps -eo state,pid,user,wchan:20,cmd | grep '^D'",
         );
     }
     if total < MEMORY_MIN_MIB {
         return DoctorCheck::Figures.warn(
-            format!("{seen}: no host has so little; is a limit set?"),
+            format!("{seen}: implausibly little memory; a cgroup limit may apply"),
             if has_systemd() {
                 "cat /sys/fs/cgroup/memory.max; systemctl show peermon --property=MemoryMax"
             } else {
@@ -241,13 +258,13 @@ fn contradiction(sample: &HostFacts, row: &HostView, given: Given) -> Option<Str
     if let (Some(told), Some(read), false) = (row.cores, sample.cores, given.cores)
         && told != read
     {
-        return Some(format!("the daemon tells {told} cores, and {read} are seen"));
+        return Some(format!("the daemon reports {told} cores, but doctor sees {read}"));
     }
     if let (Some(told), Some(read), false) = (row.memory_total_mib, sample.memory_total_mib, given.memory)
         && f64::from(told.abs_diff(read)) > MEMORY_DIFFERS * f64::from(told.max(read))
     {
         return Some(format!(
-            "the daemon tells {} of memory, and {} are seen",
+            "the daemon reports {} of memory, but doctor sees {}",
             units::memory(told),
             units::memory(read)
         ));
@@ -256,7 +273,7 @@ fn contradiction(sample: &HostFacts, row: &HostView, given: Given) -> Option<Str
     let least = least_load_after(told, row.age_hundredths);
     (f64::from(read) < least).then(|| {
         let (told, read) = (units::hundredths(told.into()), units::hundredths(read.into()));
-        format!("the daemon told a load of {told}, and it is {read}: no load falls so fast")
+        format!("the daemon recently reported a load of {told}, but doctor sees {read}")
     })
 }
 
@@ -276,7 +293,7 @@ fn least_load_after(told_hundredths: u32, age_hundredths: u64) -> f64 {
 pub(crate) fn sshd(facts: &CheckInput, read: &Read) -> Finding {
     let running = facts.running.as_ref().ok();
     if running.and_then(own_row).is_some_and(|row| row.collector) {
-        return DoctorCheck::Sshd.ok("not asked: a collector is never a target");
+        return DoctorCheck::Sshd.ok("not required on a collector");
     }
     let address = address::own(facts, read).and_then(Result::ok).filter(|address| !address.is_unspecified());
     let name = running.map_or_else(|| "localhost".to_owned(), |running| running.status.name.to_string());
@@ -284,7 +301,7 @@ pub(crate) fn sshd(facts: &CheckInput, read: &Read) -> Finding {
     let address = SocketAddr::new(address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), port);
     let look = || Some(listeners::at(address).ok()?.first().copied());
     let Some(mut listener) = look() else {
-        return DoctorCheck::Sshd.skip("who listens is not to be seen: /proc/net/tcp cannot be read");
+        return DoctorCheck::Sshd.skip("cannot read /proc/net/tcp");
     };
     if listener.is_some_and(|listener| listener.waiting > 0) {
         // The queued connection may have only just arrived.
@@ -297,17 +314,17 @@ pub(crate) fn sshd(facts: &CheckInput, read: &Read) -> Finding {
 
 fn judge_sshd(address: SocketAddr, listener: Option<Listener>, holder: Option<Process>) -> Finding {
     let Some(Listener { uid, waiting, .. }) = listener else {
-        let says = format!("sshd takes no connection at {address} (nobody listens): smarterSSH passes this host over");
+        let says = format!("sshd is not listening at {address}, so smarterSSH skips this host");
         return DoctorCheck::Sshd.fail(says, start_sshd());
     };
     let user = processes::user_name(uid);
     let who = holder.map_or_else(|| user.clone(), |process| format!("{} (process {})", process.name, process.pid));
     if waiting > 0 {
-        let says = format!("{who} listens at {address} and accepts nobody: {waiting} connections wait");
+        let says = format!("{who} listens at {address} but is not accepting connections ({waiting} queued)");
         return DoctorCheck::Sshd.fail(says, start_sshd());
     }
     if uid != 0 {
-        let says = format!("{who} listens at {address} as {user}, not as root: no sshd that takes everybody");
+        let says = format!("{who} listens at {address} as {user}, not as root, so other users cannot log in");
         return DoctorCheck::Sshd.warn(says, start_sshd());
     }
     DoctorCheck::Sshd.ok(format!("{who} listens at {address}"))
@@ -321,7 +338,7 @@ fn start_sshd() -> String {
     let is_debian =
         ["/usr/lib/systemd/system/ssh.service", "/etc/init.d/ssh"].iter().any(|file| Path::new(file).exists());
     let start = services::typed("start", if is_debian { "ssh" } else { "sshd" });
-    format!("{start}; sshd -t checks its settings")
+    format!("{start}; check its configuration with sshd -t")
 }
 
 #[cfg(test)]
@@ -341,7 +358,7 @@ mod tests {
         assert_eq!(judge(99, 100_000, 99, 99).verdict, CheckVerdict::Ok);
         assert!(judge(500, 100_000, 0, 0).says.starts_with("the kernel dropped 500"));
         assert_eq!(judge(0, 100_000, 99_000, 0).verdict, CheckVerdict::Ok);
-        assert!(judge(0, 100_000, 100_500, 0).says.starts_with("the kernel would not send 100500"));
+        assert!(judge(0, 100_000, 100_500, 0).says.starts_with("failed to send 100500"));
         assert!(judge(0, 100_000, 0, 500).says.starts_with("500 of 100000 UDP datagrams arrived damaged"));
     }
 
@@ -354,8 +371,8 @@ mod tests {
         let sshd = Process { pid: 7, name: "sshd".to_owned() };
         assert_eq!(judge_sshd(address, listener(0, 0), Some(sshd)).says, "sshd (process 7) listens at 192.0.2.1:22");
         for (found, verdict, says) in [
-            (None, CheckVerdict::Fail, "sshd takes no connection at 192.0.2.1:22"),
-            (listener(0, 3), CheckVerdict::Fail, "accepts nobody: 3 connections wait"),
+            (None, CheckVerdict::Fail, "sshd is not listening at 192.0.2.1:22"),
+            (listener(0, 3), CheckVerdict::Fail, "not accepting connections (3 queued)"),
             (listener(4_000_000_000, 0), CheckVerdict::Warn, "as user 4000000000, not as root"),
         ] {
             let found = judge(found);
@@ -386,15 +403,15 @@ mod tests {
         check_figures(
             |sample| sample.memory_total_mib = None,
             CheckVerdict::Fail,
-            "/proc/meminfo does not say this host's memory",
+            "/proc/meminfo does not report this host's memory",
         );
         check_figures(
             |sample| sample.load.memory_available_mib = None,
             CheckVerdict::Warn,
-            "/proc/meminfo does not say",
+            "/proc/meminfo does not report",
         );
         check_figures(|sample| sample.load.load1_hundredths = Some(50_000), CheckVerdict::Warn, "wait");
-        check_figures(|sample| sample.memory_total_mib = Some(8), CheckVerdict::Warn, "so little");
+        check_figures(|sample| sample.memory_total_mib = Some(8), CheckVerdict::Warn, "little memory");
     }
     #[test]
     fn a_daemon_that_tells_other_figures_than_are_seen_is_found_out_and_one_that_was_given_them_is_not() {
@@ -412,13 +429,17 @@ mod tests {
             (
                 HostView { memory_total_mib: Some(24_105), ..same.clone() },
                 none,
-                "tells 23.5 GiB of memory, and 4.0 GiB are seen",
+                "reports 23.5 GiB of memory, but doctor sees 4.0 GiB",
             ),
             (HostView { memory_total_mib: Some(24_105), ..same.clone() }, given(false, true), ""),
             (HostView { memory_total_mib: Some(4_200), ..same.clone() }, none, ""),
-            (HostView { cores: Some(64), ..same.clone() }, none, "tells 64 cores, and 4 are seen"),
+            (HostView { cores: Some(64), ..same.clone() }, none, "reports 64 cores, but doctor sees 4"),
             (HostView { cores: Some(64), ..same.clone() }, given(true, false), ""),
-            (HostView { load1_hundredths: Some(69_200), ..same.clone() }, none, "a load of 692.00, and it is 7.25"),
+            (
+                HostView { load1_hundredths: Some(69_200), ..same.clone() },
+                none,
+                "a load of 692.00, but doctor sees 7.25",
+            ),
             // Load can rise at any rate but decays slowly.
             (HostView { load1_hundredths: Some(0), ..same.clone() }, none, ""),
             (HostView { load1_hundredths: Some(1_000), ..same.clone() }, none, ""),

@@ -26,7 +26,7 @@ use input::CheckInput;
 const NO_DAEMON: &str = "no daemon answers";
 
 /// The reason for skipping checks that need a checkup reply.
-const OLD_DAEMON: &str = "the daemon is older than this peermon and does not tell";
+const OLD_DAEMON: &str = "the daemon is older than this peermon and does not support this check";
 
 /// The results of all checks.
 pub(crate) struct Report {

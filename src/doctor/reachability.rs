@@ -22,7 +22,7 @@ pub(crate) fn reached(facts: &CheckInput) -> Finding {
     let Ok(running) = &facts.running else { return DoctorCheck::Reached.skip(NO_DAEMON) };
     if let Some(peer) = hosts::taken_for_another(running) {
         return DoctorCheck::Reached
-            .skip(format!("what {peer} sends arrives, and is meant for another daemon (see twins)"));
+            .skip(format!("traffic from {peer} arrives but is meant for another daemon (see twins)"));
     }
     match &running.checkup {
         Some(checkup) => judge_reached(checkup, &running.status, firewall::how_to_open),
@@ -40,32 +40,34 @@ fn judge_reached(checkup: &Checkup, status: &DaemonStatus, how_to_open: impl Fn(
     match (reaching, answering, silent) {
         (0, 0, 0) => match status.last_heard_hundredths {
             Some(age) if status.isolated => DoctorCheck::Reached.fail(
-                format!("hears nobody: the last datagram of a peer came {} ago", units::age(age)),
+                format!("isolated: the last datagram from a peer arrived {} ago", units::age(age)),
                 how_to_open(port),
             ),
             None if hears_only_answers(checkup, status) => DoctorCheck::Reached.fail(
                 format!(
-                    "machines to start from answer this host, and what they send unasked does not arrive: UDP port {port} is closed here"
+                    "seed hosts reply, but traffic they initiate does not arrive: UDP port {port} is blocked on \
+                     this host"
                 ),
                 how_to_open(port),
             ),
-            Some(_) | None => DoctorCheck::Reached.skip("no other host is known that could be asked"),
+            Some(_) | None => DoctorCheck::Reached.skip("no peers are known, so reachability cannot be tested"),
         },
         (0, 0, _) if checkup.peers.iter().all(|peer| refuses(peer, &checkup.seeds)) => {
-            DoctorCheck::Reached.skip(format!("the daemon of {} is not there any more (see seeds)", names(Reach::Silent)))
+            DoctorCheck::Reached.skip(format!("no daemon is running on {} (see seeds)", names(Reach::Silent)))
         }
         (0, 0, _) => DoctorCheck::Reached.fail(
-            format!(
-                "no answer comes from {}: a firewall or a route, here or on the way, lets nothing out or nothing in",
-                names(Reach::Silent)
-            ),
+            format!("no reply from {}: a firewall or a missing route blocks traffic", names(Reach::Silent)),
             how_to_open(port),
         ),
         (0, _, _) => {
-            let (answer, they_send) = if answering == 1 { ("answers", "it sends") } else { ("answer", "they send") };
+            let (answer, they_send) =
+                if answering == 1 { ("replies", "it initiates") } else { ("reply", "they initiate") };
             let names = names(Reach::OnlyAnswers);
             DoctorCheck::Reached.fail(
-                format!("{names} {answer} this host, and what {they_send} unasked does not arrive: UDP port {port} is closed here"),
+                format!(
+                    "{names} {answer}, but traffic {they_send} does not arrive: UDP port {port} is blocked on this \
+                 host"
+                ),
                 how_to_open(port),
             )
         }
@@ -74,11 +76,15 @@ fn judge_reached(checkup: &Checkup, status: &DaemonStatus, how_to_open: impl Fn(
                 0 => String::new(),
                 _ => format!(" ({} did not answer)", names(Reach::Silent)),
             };
-            DoctorCheck::Reached.ok(format!("{} of {} peers asked reach UDP port {port}{silent}", reaching, peers.len()))
+            DoctorCheck::Reached.ok(format!(
+                "{} of {} probed peers can reach UDP port {port}{silent}",
+                reaching,
+                peers.len()
+            ))
         }
         (..) => DoctorCheck::Reached.warn(
             format!(
-                "{} reaches UDP port {port}, and what {} sends is dropped on its way in",
+                "{} can reach UDP port {port}, but traffic from {} is dropped",
                 names(Reach::Reaches),
                 names(Reach::OnlyAnswers)
             ),
@@ -141,9 +147,7 @@ fn judge_seeds(
     let others: Vec<&SeedFinding> = checkup.seeds.iter().filter(|seed| seed.state != SeedState::Own).collect();
     if others.is_empty() {
         return DoctorCheck::Seeds.warn(
-            format!(
-                "{file} names no other machine: after a restart this host is alone until somebody says hello to it"
-            ),
+            format!("{file} lists no other host: after a restart, this host is isolated until a peer contacts it"),
             format!("{}echo HOST >> {file} && {reload}", make_folder_of(words.file)),
         );
     }
@@ -151,15 +155,15 @@ fn judge_seeds(
     let bad: Vec<&SeedFinding> = asked.iter().copied().filter(|seed| seed.state != SeedState::Answers).collect();
     let answering = asked.len() - bad.len();
     let counted = match others.len() - asked.len() {
-        0 => format!("{answering} of {} machines to start from answer", asked.len()),
-        more => format!("{answering} of {} machines to start from answer; {more} more were not asked", asked.len()),
+        0 => format!("{answering} of {} seed hosts respond", asked.len()),
+        more => format!("{answering} of {} seed hosts respond; {more} more were not probed", asked.len()),
     };
     let Some(first) = bad.first() else { return DoctorCheck::Seeds.ok(counted) };
     let is_all_silent = answering == 0 && bad.iter().all(|seed| seed.state == SeedState::Silent);
     if is_all_silent && checkup.peers.iter().any(|peer| peer.reach == Reach::Reaches) {
         let (port, above) = (status.port, status.port.saturating_add(1));
         return DoctorCheck::Seeds.fail(
-            format!("{counted}, though peers reach UDP port {port}: what is answered to port {above} does not arrive"),
+            format!("{counted}, although peers can reach UDP port {port}: replies to port {above} are blocked"),
             how_to_open(port),
         );
     }
@@ -172,7 +176,7 @@ fn trouble(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     match seed.state {
         SeedState::Answers | SeedState::Own | SeedState::NotAsked => "answers".to_owned(),
         SeedState::Unresolved => "does not resolve".to_owned(),
-        SeedState::Refuses => "refuses (no daemon there)".to_owned(),
+        SeedState::Refuses => "has no daemon listening".to_owned(),
         SeedState::Silent => silence(seed, rejects),
     }
 }
@@ -183,14 +187,14 @@ fn silence(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     let stranger = rejects.iter().find(|reject| reject.reason == key).and_then(|reject| reject.last_sender);
     let address = seed.machine.parse::<SocketAddr>().ok().map(|address| address.ip());
     match (stranger, address) {
-        (Some(stranger), Some(address)) if stranger == address => "is silent (it has another key, or none)".to_owned(),
-        // The seed is given by name, so it may or may not be that sender.
-        (Some(stranger), None) => format!(
-            "is silent (a firewall, no such machine, or another key, as {stranger} has, whose datagrams do not open here)"
-        ),
-        (Some(_) | None, _) => {
-            "is silent (a firewall, no such machine, or a network with another key or name)".to_owned()
+        (Some(stranger), Some(address)) if stranger == address => {
+            "does not respond (it has a different key, or none)".to_owned()
         }
+        // The seed is given by name, so it may or may not be that sender.
+        (Some(stranger), None) => {
+            format!("does not respond (firewall, host down, or a different key; {stranger} uses an unknown key)")
+        }
+        (Some(_) | None, _) => "does not respond (firewall, host down, or a different key or network name)".to_owned(),
     }
 }
 
@@ -201,15 +205,15 @@ fn fix_for(seed: &SeedFinding, words: &FixWords<'_>) -> String {
     match seed.state {
         SeedState::Answers | SeedState::Own | SeedState::NotAsked => String::new(),
         SeedState::Unresolved => {
-            format!("getent hosts {host}; fix the name service, or its line in {file} and {reload}")
+            format!("getent hosts {host}; fix name resolution, or correct the entry in {file} and {reload}")
         }
         SeedState::Refuses if *private => format!(
-            "peermon net up, or on {host}: peermon daemon --user --detach; or take its line out of {file} and {reload}"
+            "peermon net up, or on {host}: peermon daemon --user --detach; or remove it from {file} and {reload}"
         ),
         SeedState::Refuses => {
-            format!("ssh {host} {start}; or take its line out of {file} and {reload}")
+            format!("ssh {host} {start}; or remove it from {file} and {reload}")
         }
-        SeedState::Silent => format!("ssh {host} peermon doctor; or take its line out of {file} and {reload}"),
+        SeedState::Silent => format!("ssh {host} peermon doctor; or remove it from {file} and {reload}"),
     }
 }
 
@@ -306,25 +310,25 @@ mod tests {
     #[test]
     fn whether_a_peer_reaches_this_host_is_told_from_whether_it_answers() {
         use Reach::{OnlyAnswers, Reaches, Silent};
-        check_reached(&[Reaches, Reaches, Reaches], CheckVerdict::Ok, "3 of 3 peers asked reach UDP port 1288");
+        check_reached(&[Reaches, Reaches, Reaches], CheckVerdict::Ok, "3 of 3 probed peers can reach UDP port 1288");
         check_reached(&[Reaches, Silent], CheckVerdict::Ok, "(node-1 did not answer)");
         check_reached(
             &[OnlyAnswers],
             CheckVerdict::Fail,
-            "node-0 answers this host, and what it sends unasked does not arrive: UDP port 1288 is closed",
+            "node-0 replies, but traffic it initiates does not arrive: UDP port 1288 is blocked",
         );
         check_reached(
             &[OnlyAnswers, OnlyAnswers, Silent],
             CheckVerdict::Fail,
-            "node-0, node-1 answer this host, and what they send unasked",
+            "node-0, node-1 reply, but traffic they initiate",
         );
         check_reached(
             &[OnlyAnswers, Reaches],
             CheckVerdict::Warn,
-            "node-1 reaches UDP port 1288, and what node-0 sends",
+            "node-1 can reach UDP port 1288, but traffic from node-0",
         );
-        check_reached(&[Silent, Silent], CheckVerdict::Fail, "no answer comes from node-0, node-1");
-        check_reached(&[], CheckVerdict::Skip, "no other host is known");
+        check_reached(&[Silent, Silent], CheckVerdict::Fail, "no reply from node-0, node-1");
+        check_reached(&[], CheckVerdict::Skip, "no peers are known");
         let isolated = DaemonStatus { isolated: true, last_heard_hundredths: Some(1_234), ..status() };
         let found = judge_reached(&checkup(Vec::new(), &[]), &isolated, |_| String::new());
         assert_eq!((found.verdict, found.says.contains("12.4 s ago")), (CheckVerdict::Fail, true), "{found:?}");
@@ -338,7 +342,7 @@ mod tests {
         };
         let found = judge(3, &answered);
         assert_eq!((found.verdict, found.fix.as_deref()), (CheckVerdict::Fail, Some("open 1288")), "{found:?}");
-        assert!(found.says.contains("UDP port 1288 is closed here"), "{found:?}");
+        assert!(found.says.contains("UDP port 1288 is blocked"), "{found:?}");
         assert_eq!(judge(2, &answered).verdict, CheckVerdict::Skip);
         assert_eq!(judge(100, &checkup(Vec::new(), &[("a:1", SeedState::Refuses)])).verdict, CheckVerdict::Skip);
     }
@@ -363,7 +367,7 @@ mod tests {
         let closed = checkup(peer(Reach::Reaches), &[("a:1", SeedState::Silent)]);
         let found = judge_seeds(&closed, &status(), &words_of("m.txt"), |port| format!("open {port}"));
         assert_eq!((found.verdict, found.fix.as_deref()), (CheckVerdict::Fail, Some("open 1288")), "{found:?}");
-        assert!(found.says.contains("port 1289 does not arrive"), "{found:?}");
+        assert!(found.says.contains("port 1289 are blocked"), "{found:?}");
         let refused = checkup(peer(Reach::Reaches), &[("a:1", SeedState::Refuses)]);
         let found = judge_seeds(&refused, &status(), &words_of("m.txt"), |port| format!("open {port}"));
         assert_ne!(found.fix.as_deref(), Some("open 1288"), "{found:?}");
@@ -376,7 +380,7 @@ mod tests {
         assert_eq!(fix(&[]), "echo HOST >> 'x; touch pwned' && reload");
         assert_eq!(
             fix(&[("$(touch pwned):1", SeedState::Silent)]),
-            "ssh '$(touch pwned)' peermon doctor; or take its line out of 'x; touch pwned' and reload"
+            "ssh '$(touch pwned)' peermon doctor; or remove it from 'x; touch pwned' and reload"
         );
     }
 
@@ -394,27 +398,17 @@ mod tests {
     #[test]
     fn each_way_in_which_a_seed_does_not_answer_has_words_of_its_own() {
         use SeedState::{Answers, NotAsked, Own, Refuses, Silent, Unresolved};
-        check_seeds(&[("a:1", Answers), ("b:1", Own), ("c:1", Answers)], CheckVerdict::Ok, "2 of 2 machines", "");
-        check_seeds(
-            &[("a:1", Answers), ("b:1", NotAsked)],
-            CheckVerdict::Ok,
-            "1 of 1 machines to start from answer; 1 more",
-            "",
-        );
-        check_seeds(
-            &[("b:1", Own)],
-            CheckVerdict::Warn,
-            "m.txt names no other machine",
-            "echo HOST >> m.txt && reload",
-        );
-        check_seeds(&[], CheckVerdict::Warn, "m.txt names no other machine", "echo");
+        check_seeds(&[("a:1", Answers), ("b:1", Own), ("c:1", Answers)], CheckVerdict::Ok, "2 of 2 seed hosts", "");
+        check_seeds(&[("a:1", Answers), ("b:1", NotAsked)], CheckVerdict::Ok, "1 of 1 seed hosts respond; 1 more", "");
+        check_seeds(&[("b:1", Own)], CheckVerdict::Warn, "m.txt lists no other host", "echo HOST >> m.txt && reload");
+        check_seeds(&[], CheckVerdict::Warn, "m.txt lists no other host", "echo");
         check_seeds(
             &[("a:1", Answers), ("b:1", Unresolved)],
             CheckVerdict::Warn,
             "b:1 does not resolve",
             "getent hosts b;",
         );
-        check_seeds(&[("b:1", Refuses)], CheckVerdict::Fail, "b:1 refuses", "ssh b start it; or");
+        check_seeds(&[("b:1", Refuses)], CheckVerdict::Fail, "b:1 has no daemon", "ssh b start it; or");
         let refused = checkup(Vec::new(), &[("b:1", Refuses)]);
         let found =
             judge_seeds(&refused, &status(), &FixWords { private: true, ..words_of("m.txt") }, |_| String::new());
@@ -422,16 +416,16 @@ mod tests {
         check_seeds(
             &[("[::1]:9", Silent)],
             CheckVerdict::Fail,
-            "[::1]:9 is silent (a firewall",
+            "[::1]:9 does not respond (firewall",
             "ssh ::1 peermon doctor",
         );
-        check_seeds(&[("192.0.2.5:1", Silent)], CheckVerdict::Fail, "another key, or none", "ssh 192.0.2.5 ");
+        check_seeds(&[("192.0.2.5:1", Silent)], CheckVerdict::Fail, "a different key, or none", "ssh 192.0.2.5 ");
         check_seeds(
             &[("192.0.2.6:1", Silent)],
             CheckVerdict::Fail,
-            "a network with another key or name",
+            "a different key or network name",
             "ssh 192.0.2.6 ",
         );
-        check_seeds(&[("a:1", Silent)], CheckVerdict::Fail, "another key, as 192.0.2.5 has", "ssh a ");
+        check_seeds(&[("a:1", Silent)], CheckVerdict::Fail, "192.0.2.5 uses an unknown key", "ssh a ");
     }
 }

@@ -52,43 +52,43 @@ fn judge_state(state: &SensorState) -> Finding {
     match told.trouble {
         Some(GpuTrouble::Stuck) => {
             return check.fail(
-                "the driver of a GPU does not answer, so nobody knows which GPUs are free",
-                "dmesg | tail names the GPU; where it is lost, start the machine again",
+                "a GPU driver is not responding, so GPU availability is unknown",
+                "identify the GPU with dmesg | tail; reboot if it has fallen off the bus",
             );
         }
         Some(GpuTrouble::NeedsReboot) => {
             return check.fail(
-                "NVIDIA's driver and its library are of two versions: it was upgraded, and the old driver still runs",
-                "start the machine again",
+                "NVIDIA driver/library version mismatch: the old driver is still loaded after an upgrade",
+                "reboot this host",
             );
         }
         None => {}
     }
     if state.has_gpus && told.list.is_empty() {
         let fix = if state.is_service {
-            "systemctl start peermon-sense; journalctl -u peermon-sense -n 20 says why it ended; user peermon must be in groups video and render"
+            "systemctl start peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
         } else {
-            "may this user open them? ls -l /dev/nvidia* /dev/dri; then restart the daemon"
+            "check the permissions of /dev/nvidia* and /dev/dri, then restart the daemon"
         };
-        return check.warn("this machine has GPUs, and its daemon is told of none", fix);
+        return check.warn("this host has GPUs, but the daemon reports none", fix);
     }
     if let Some((path, why)) = state.refused.first() {
-        let fix = format!("ls -ld {}", crate::os::shell::path(path));
-        return check.warn(format!("a program in facts.d does not run: {why}"), fix);
+        let fix = format!("check the owner and permissions: ls -ld {}", crate::os::shell::path(path));
+        return check.warn(format!("a script in facts.d is not run: {why}"), fix);
     }
     if state.dozes {
         return check.warn(
-            "nvidia-persistenced does not run: the driver begins anew for each question, which takes seconds",
+            "nvidia-persistenced is not running, so each sample reinitialises the driver, which takes seconds",
             "systemctl enable --now nvidia-persistenced",
         );
     }
     if told.list.is_empty() {
-        return check.ok("no GPUs here");
+        return check.ok("no GPUs detected");
     }
     let asleep = told.list.iter().filter(|gpu| gpu.asleep).count();
-    let asleep = if asleep > 0 { format!(", {asleep} asleep and not woken") } else { String::new() };
-    let free = told.free().map_or("unknown how many".to_owned(), |free| free.to_string());
-    check.ok(format!("of {} GPUs {free} free{asleep}", told.list.len()))
+    let asleep = if asleep > 0 { format!(", {asleep} suspended") } else { String::new() };
+    let free = told.free().map_or("an unknown number".to_owned(), |free| free.to_string());
+    check.ok(format!("{free} of {} GPUs free{asleep}", told.list.len()))
 }
 
 #[cfg(test)]
@@ -112,13 +112,13 @@ mod tests {
     #[test]
     fn each_thing_that_is_amiss_with_sensors_is_said_and_nothing_else() {
         use CheckVerdict::{Fail, Ok, Warn};
-        check(SensorState::default(), Ok, "no GPUs here");
-        check(well(), Ok, "of 1 GPUs 1 free, 1 asleep");
-        check(SensorState { told: None, ..well() }, Warn, "told of none");
+        check(SensorState::default(), Ok, "no GPUs detected");
+        check(well(), Ok, "1 of 1 GPUs free, 1 suspended");
+        check(SensorState { told: None, ..well() }, Warn, "reports none");
         let trouble =
             |trouble| SensorState { told: Some(Gpus { trouble: Some(trouble), ..Gpus::default() }), ..well() };
-        check(trouble(GpuTrouble::Stuck), Fail, "does not answer");
-        check(trouble(GpuTrouble::NeedsReboot), Fail, "two versions");
+        check(trouble(GpuTrouble::Stuck), Fail, "not responding");
+        check(trouble(GpuTrouble::NeedsReboot), Fail, "version mismatch");
         check(SensorState { dozes: true, ..well() }, Warn, "nvidia-persistenced");
         let refused = vec![("/etc/peermon/facts.d/x".into(), "others may write it".to_owned())];
         check(SensorState { refused, ..well() }, Warn, "others may write it");

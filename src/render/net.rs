@@ -38,7 +38,7 @@ pub struct NetRow {
 /// Formats the table.
 #[must_use]
 pub fn network(rows: &[NetRow], style: Style) -> String {
-    let head = ["HOST", "STATE", "VERSION", "UP", "SAYS"];
+    let head = ["HOST", "STATE", "VERSION", "UP", "DETAILS"];
     let head = head.map(|text| Cell { text: text.to_owned(), tone: Tone::Heading }).to_vec();
     let cells = |row: &NetRow| {
         let (text, tone) = match row.standing {
@@ -78,7 +78,7 @@ mod tests {
             row("ada@node2", Standing::Unknown, None, "ssh: \u{1b}[31m"),
             row("node3", Standing::Down, None, ""),
         ];
-        let expected = "HOST       STATE  VERSION         UP  SAYS\n\
+        let expected = "HOST       STATE  VERSION         UP  DETAILS\n\
                         node1      up     2.0.0    1 min 5 s  sees 2 hosts\n\
                         ada@node2  ?                          ssh: \\u{1b}[31m\n\
                         node3      down\n";

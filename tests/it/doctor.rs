@@ -39,7 +39,7 @@ fn a_daemon_of_before_is_asked_for_what_it_knows() {
         assert!(of(name).2.contains("the daemon is older than this peermon"), "{:?}", of(name));
     }
     assert_eq!(of("mixture").1, "warn");
-    assert!(of("mixture").2.ends_with("and the daemon here is still 1.99.0"), "{:?}", of("mixture"));
+    assert!(of("mixture").2.ends_with("but the daemon is running 1.99.0"), "{:?}", of("mixture"));
     assert_eq!(of("key").1, "warn");
 }
 

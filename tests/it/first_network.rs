@@ -27,7 +27,7 @@ fn a_first_installation_makes_a_key_that_stays_and_is_nobody_elses() {
         assert_eq!(text(&place, "gossip.key").as_ref(), Some(&key), "{options}");
     }
     assert!(text(&place, "machines.txt").unwrap().ends_with("\nnode1\n"), "who has the key types no code");
-    let what = "--open: there is a key";
+    let what = "--open: this host already has a key";
     check_failure(&settle(&place, "--open"), 2, what, "rm ");
     assert_eq!(text(&place, "gossip.key"), Some(key));
 }
@@ -37,7 +37,7 @@ fn who_is_to_join_and_has_neither_key_nor_code_is_told_where_codes_come_from_and
     let place = Place::new();
     let outcome = settle(&place, "-- node1");
     assert_eq!(outcome.code, Some(2), "{outcome:?}");
-    for part in ["install.sh: no code was typed\n", "hint: peermon invite", "--open"] {
+    for part in ["install.sh: no code was entered\n", "hint: run peermon invite", "--open"] {
         assert!(outcome.stderr.contains(part), "{part}: {outcome:?}");
     }
     assert_eq!(text(&place, "gossip.key"), None);
@@ -46,7 +46,7 @@ fn who_is_to_join_and_has_neither_key_nor_code_is_told_where_codes_come_from_and
 #[test]
 fn an_open_network_is_for_the_neighbours_says_so_and_stays_open() {
     let place = Place::new();
-    let said = "install.sh: this network is open: whoever is in a network of this machine's interfaces can read it, join it and tell it lies\n";
+    let said = "install.sh: this network is open: anyone on this host's local networks can join it";
     for options in ["--open -- node1", "", "--upgrade"] {
         let outcome = settle(&place, options);
         assert_eq!((outcome.stderr.as_str(), outcome.code), (said, Some(0)), "{options}");
@@ -58,7 +58,7 @@ fn an_open_network_is_for_the_neighbours_says_so_and_stays_open() {
     // Who is accepted somebody may have said before.
     let place = Place::new().with_settings("# mine\n");
     fs::write(place.home.path().join(".config/peermon/valid_ips.txt"), "130.58.68\n").unwrap();
-    assert!(settle(&place, "--open").stderr.contains("whoever has an address of "));
+    assert!(settle(&place, "--open").stderr.contains("anyone with an address listed in "));
     assert_eq!(text(&place, "valid_ips.txt").as_deref(), Some("130.58.68\n"));
 }
 
@@ -67,7 +67,7 @@ fn an_installation_that_had_no_key_goes_on_without_until_it_is_to_have_one() {
     let place = Place::new();
     let outcome = settle(&place, "--upgrade");
     assert_eq!((text(&place, "gossip.key"), text(&place, "valid_ips.txt")), (None, None));
-    assert!(outcome.stderr.contains("this network is open: whoever reaches UDP port 1288 can"), "{outcome:?}");
+    assert!(outcome.stderr.contains("this network is open: anyone who can reach UDP port 1288 can"), "{outcome:?}");
     assert_eq!(settle(&place, "--upgrade --new-key").stderr, "");
     assert!(
         text(&place, "gossip.key").is_some() && text(&place, "peermon.toml").unwrap().contains("require_key = true")

@@ -205,7 +205,7 @@ fn who_types_the_code_has_the_key_and_the_daemons_know_each_other() {
     let invitation = first.invite("");
     let joined = second.join(&first.address, &format!("{}\n", invitation.code.replace('-', " ")));
     assert_eq!(joined.code, Some(0), "{joined:?}");
-    assert!(joined.stderr.contains("its daemon knows 1 other"), "{joined:?}");
+    assert!(joined.stderr.contains("joined the network (peers: 1)"), "{joined:?}");
     let end = invitation.end();
     assert_eq!((end.stdout.lines().count(), end.code), (1, Some(0)), "{end:?}");
     assert!(end.stdout.contains("(127.") && end.stdout.ends_with(" has joined\n"), "{end:?}");
@@ -235,7 +235,7 @@ fn a_key_that_is_there_stays_unless_it_is_to_go_and_the_code_is_not_spent_on_it(
     assert_eq!(second.key(), before);
     let replaced = second.place.run(&format!("join --user --replace {typed}"));
     assert_eq!(replaced.code, Some(0), "{replaced:?}");
-    assert!(replaced.stderr.contains("no daemon runs; now type: "), "{replaced:?}");
+    assert!(replaced.stderr.contains("no daemon is running; start it with: "), "{replaced:?}");
     assert_eq!(second.key(), first.key());
     assert_eq!(invitation.end().code, Some(0));
 }
@@ -267,14 +267,14 @@ fn three_wrong_codes_end_it_and_a_slip_is_none() {
         check_failure(
             &second.place.run(&format!("join --user {wrong}@{}", first.address)),
             6,
-            "does not take this code",
+            "rejected the code",
             "between",
         );
     }
     let end = invitation.end();
     assert_eq!((end.stdout.as_str(), end.code), ("", Some(6)), "{end:?}");
-    assert!(end.stderr.contains("3 wrong codes came"), "{end:?}");
-    check_failure(&second.place.run(&format!("join --user {right}@{}", first.address)), 7, "nobody invites at", "1288");
+    assert!(end.stderr.contains("cancelled after 3 wrong codes"), "{end:?}");
+    check_failure(&second.place.run(&format!("join --user {right}@{}", first.address)), 7, "no invitation at", "1288");
     assert_eq!(second.key(), None);
 }
 
@@ -289,7 +289,7 @@ fn of_wrong_codes_that_come_at_once_three_are_looked_at() {
         assert!(matches!(guess.wait().unwrap().code(), Some(6 | 7)));
     }
     let end = invitation.end();
-    assert_eq!((end.stderr.matches("a wrong code came").count(), end.code), (3, Some(6)), "{end:?}");
+    assert_eq!((end.stderr.matches("wrong code from").count(), end.code), (3, Some(6)), "{end:?}");
     assert_eq!(second.key(), None);
 }
 
@@ -352,7 +352,7 @@ fn who_stands_between_learns_nothing_and_whatever_he_changes_joins_nobody() {
         let middle = format!("127.71.4.{}", 150 + place % 100);
         let _between = Between::new(at(&middle), at(&first.address), Some((Direction::ToInviter, place)));
         assert_eq!(second.join(&middle, &invitation.code).code, Some(0));
-        assert!(invitation.end().stdout.contains("has not answered since"), "{place}");
+        assert!(invitation.end().stdout.contains("did not confirm"), "{place}");
     }
 }
 
@@ -379,7 +379,7 @@ fn a_code_has_its_time_and_an_open_network_has_none() {
     let (first, open) = (Host::new(6, 1).with_key().started(), Host::new(6, 2).started());
     let end = first.invite("--expire 1").end();
     assert_eq!((end.stdout.as_str(), end.code), ("", Some(5)), "{end:?}");
-    assert!(end.stderr.contains("the time is over, and 0 of 1 machines came"), "{end:?}");
+    assert!(end.stderr.contains("the code expired; 0 of 1 hosts joined"), "{end:?}");
     check_failure(&open.place.run("invite"), 2, "this network is open", "peermon keygen");
     let taken = TcpListener::bind(at(&first.address)).unwrap();
     let mut invitation = first.invite("--uses 3");

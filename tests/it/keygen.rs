@@ -36,12 +36,12 @@ fn a_key_file_is_its_owners_alone_and_nothing_is_said() {
 fn a_key_is_never_written_over_an_existing_file() {
     let place = Place::new();
     fs::write(place.home.path().join("gossip.key"), "precious").unwrap();
-    let what = "peermon keygen: gossip.key exists already, and stays as it is";
+    let what = "peermon keygen: gossip.key already exists";
     check_failure(&place.run("keygen gossip.key"), 1, what, "peermon keygen >> gossip.key");
     assert_eq!(fs::read_to_string(place.home.path().join("gossip.key")).unwrap(), "precious");
     check_failure(&place.run("keygen ."), 1, "cannot write .", "");
     fs::create_dir(place.home.path().join("keys")).unwrap();
-    check_failure(&place.run("keygen keys"), 1, "cannot write keys (it is a folder)", "keys/gossip.key");
+    check_failure(&place.run("keygen keys"), 1, "cannot write keys (it is a directory)", "keys/gossip.key");
     check_failure(&place.run("keygen no/such/key"), 1, "cannot write no/such/key (No such file", "mkdir -p");
 }
 
@@ -69,7 +69,7 @@ fn a_full_disk_leaves_no_half_written_key() {
     };
     assert_eq!(outcome.stdout, "exit 1\nfiller\n", "{outcome:?}");
     let failure = Outcome { stdout: String::new(), code: Some(1), ..outcome };
-    check_failure(&failure, 1, "cannot write gossip.key (No space left on device", "name a file elsewhere");
+    check_failure(&failure, 1, "cannot write gossip.key (No space left on device", "choose another path");
 }
 
 #[test]
@@ -85,10 +85,10 @@ fn a_key_file_is_checked_before_it_goes_to_other_hosts() {
         let closed = fs::set_permissions(at("both"), fs::Permissions::from_mode(0o600));
         assert!(closed.is_ok() && place.run(&format!("keygen --check {checked}")).code == Some(0), "{checked}");
     }
-    check_failure(&place.run("keygen --check old new"), 1, "new has no key of old", "a key in common");
+    check_failure(&place.run("keygen --check old new"), 1, "new has no key in common with old", "key rotation");
     check_failure(&place.run("keygen --check none"), 1, "there is no key file none", "peermon keygen none");
     fs::set_permissions(at("both"), fs::Permissions::from_mode(0o644)).unwrap();
     check_failure(&place.run("keygen --check both"), 1, "both is open to others (mode 0644)", "chmod 600 both");
-    check_failure(&place.run("keygen --check /etc/passwd"), 1, "/etc/passwd holds no key", "64 hex digits");
+    check_failure(&place.run("keygen --check /etc/passwd"), 1, "/etc/passwd is not a key file", "64 hex digits");
     assert_eq!(fs::read_dir(place.home.path()).unwrap().count(), 3, "none is made");
 }

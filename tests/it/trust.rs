@@ -215,7 +215,7 @@ fn root_is_told_nothing_to_type_that_only_a_strangers_daemon_names() {
         std::thread::sleep(Duration::from_millis(50));
     };
     assert!(said.stdout.contains("answers at 127.0.0.1"), "{said:?}");
-    assert!(said.stdout.contains("figures, which only somebody else's daemon names"), "{said:?}");
+    assert!(said.stdout.contains("figures, which is not checked because the daemon is untrusted"), "{said:?}");
     for word in ["pwned", "kill ", "cat "] {
         assert!(!said.stdout.contains(word), "{word}: {}", said.stdout);
     }
@@ -262,6 +262,6 @@ fn what_the_daemons_user_puts_in_the_place_of_its_files_never_holds_up_roots_doc
     }
     // Each time it was a file, or something that is left to the daemon.
     let said: Vec<&str> = outcome.stdout.lines().collect();
-    let is_well = |line: &&&str| line.contains("1 machine") || line.contains("which only the daemon reads");
+    let is_well = |line: &&&str| line.contains("1 seed host") || line.contains("which only the daemon reads");
     assert_eq!((said.len(), said.iter().filter(is_well).count()), (8, 8), "{outcome:?}");
 }

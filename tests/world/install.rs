@@ -16,7 +16,7 @@ use crate::skip;
 /// The line to type on the next machine, of what install.sh printed.
 #[track_caller]
 fn next_line(printed: &str) -> &str {
-    let mut lines = printed.lines().skip_while(|line| *line != "On the next machine, type:");
+    let mut lines = printed.lines().skip_while(|line| *line != "Then run this on the new host and enter the code:");
     lines.nth(1).unwrap_or_else(|| panic!("no line for the next machine: {printed}")).trim()
 }
 
@@ -43,7 +43,7 @@ fn one_command_installs_all_starts_a_daemon_and_says_what_to_type_next() {
     let table: Vec<Vec<&str>> = printed.lines().take(2).map(|line| line.split_whitespace().collect()).collect();
     assert_eq!((table[0][0], table[1][0], table[1][1]), ("NAME", "ada", "fresh"), "{printed}");
     assert_eq!(next_line(&printed), "./install.sh --user --join 10.9.8.7:1288");
-    check_contains(&printed, &["there the code that this prints here:", "in your PATH:", "After a reboot"]);
+    check_contains(&printed, &["get an invitation code here:", "to your PATH:", "After a reboot"]);
     for link in ["smarterSSH", "autoMPIgen"] {
         assert_eq!(fs::read_link(machine.home(".local/bin").join(link)).unwrap(), Path::new("peermon"));
     }
@@ -133,7 +133,7 @@ fn ports_of_the_users_choice_that_are_taken_are_named() {
     fs::write(machine.home(".config/peermon/peermon.toml"), "[gossip]\nport = 1288\n").unwrap();
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "--user");
     assert_eq!(outcome.code, Some(2), "{outcome:?}");
-    check_contains(&outcome.stderr, &["UDP port 1288 or 1289 is taken", "\nhint: ", "peermon.toml"]);
+    check_contains(&outcome.stderr, &["UDP port 1288 or 1289 is in use", "\nhint: ", "peermon.toml"]);
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn uninstalling_takes_everything_away_but_key_and_settings() {
     machine.said("'/mnt/home of ada/.local/bin/peermon' keygen ~/.config/peermon/gossip.key");
     let outcome = machine.install_with("", "--uninstall --user");
     assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(0), ""), "{outcome:?}");
-    check_contains(&outcome.stderr, &["your key and settings stay in /mnt/home of ada/.config/peermon"]);
+    check_contains(&outcome.stderr, &["kept your key and settings in /mnt/home of ada/.config/peermon"]);
     let kept = ["", "/peermon"].into_iter().map(str::to_owned);
     let files = ["gossip.key", "machines.txt", "peermon.toml", "valid_ips.txt"].map(|file| format!("/peermon/{file}"));
     let kept = kept.chain(files).map(|path| format!(".config{path}"));
@@ -187,7 +187,10 @@ fn a_file_of_somebody_else_is_not_overwritten() {
         fs::write(&path, "mine").unwrap();
         let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "--user");
         assert_eq!(outcome.code, Some(1), "{outcome:?}");
-        check_contains(&outcome.stderr, &[name, "exists and is not ours", "\nhint: move it away"]);
+        check_contains(
+            &outcome.stderr,
+            &[name, "exists and was not installed by this script", "\nhint: move it aside"],
+        );
         assert_eq!(fs::read_to_string(&path).unwrap(), "mine");
         fs::remove_file(path).unwrap();
     }
@@ -266,7 +269,7 @@ fn a_name_that_leads_nowhere_is_said_to_do_so() {
     let outcome = machine
         .install_with("PEERMON_BINARY=/mnt/peermon", "--user --open --join=nosuch.invalid:1299 --join 127.0.0.1");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    check_contains(&outcome.stderr, &["\nhint: no address is known for nosuch.invalid: is that spelled right?"]);
+    check_contains(&outcome.stderr, &["\nhint: cannot resolve nosuch.invalid"]);
 }
 
 #[test]
@@ -278,7 +281,7 @@ fn broken_settings_stop_no_daemon() {
     fs::write(&settings, format!("{good}\n[gossip]\nport = 'x'\n")).unwrap();
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "--user");
     assert_eq!((outcome.code, machine.daemons()), (Some(2), daemons.clone()), "{outcome:?}");
-    check_contains(&outcome.stderr, &["peermon.toml:", "nothing was stopped", "\nhint: fix that"]);
+    check_contains(&outcome.stderr, &["peermon.toml:", "nothing was stopped", "\nhint: fix them"]);
     fs::write(&settings, good).unwrap();
     machine.install("--user");
     assert_ne!(machine.daemons(), daemons);
@@ -300,7 +303,7 @@ fn nobody_at_the_other_end_is_said_and_no_failure() {
     machine.said("mkdir -p ~/.config/peermon && /mnt/peermon keygen ~/.config/peermon/gossip.key");
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "--user --join=127.0.0.1:1299");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    check_contains(&outcome.stderr, &["nobody has answered yet at 127.0.0.1:1299", "\nhint: "]);
+    check_contains(&outcome.stderr, &["no response yet from 127.0.0.1:1299", "\nhint: "]);
     let machines = || fs::read_to_string(machine.home(".config/peermon/machines.txt")).unwrap();
     machine.install("--user --join 127.0.0.1:1299");
     assert_eq!(machines().lines().filter(|line| *line == "127.0.0.1:1299").count(), 1, "{}", machines());
@@ -448,22 +451,30 @@ fn check_usage(arguments: &str, code: i32, what: &str) {
 #[test]
 fn what_it_does_not_take_it_names() {
     check_usage("--usr", 2, "unknown option '--usr'");
-    check_usage("--user --join", 2, "--join wants HOST[:PORT]");
-    check_usage("--user --join -x", 2, "--join wants a host, not '-x'");
-    check_usage("--user --join a;b", 2, "--join wants a host, not 'a;b'");
-    check_usage("--join n1:65535", 2, "--join wants a host, not 'n1:65535'");
-    check_usage("--user --port 2288", 2, "--port is for the whole machine, not for --user");
-    check_usage("--port", 2, "--port wants PORT");
-    check_usage("--port 65535", 2, "--port wants a port, not '65535'");
-    check_usage("--client-port=http", 2, "--client-port wants a port, not 'http'");
-    check_usage("--interval 0.1", 2, "--interval wants 0.2 to 300 seconds, not '0.1'");
+    check_usage("--user --join", 2, "--join requires HOST[:PORT]");
+    check_usage("--user --join -x", 2, "--join requires a host, not '-x'");
+    check_usage("--user --join a;b", 2, "--join requires a host, not 'a;b'");
+    check_usage("--join n1:65535", 2, "--join requires a host, not 'n1:65535'");
+    check_usage("--user --port 2288", 2, "--port cannot be used with --user");
+    check_usage("--port", 2, "--port requires PORT");
+    check_usage("--port 65535", 2, "--port requires a port, not '65535'");
+    check_usage("--client-port=http", 2, "--client-port requires a port, not 'http'");
+    check_usage("--interval 0.1", 2, "--interval requires 0.2 to 300 seconds, not '0.1'");
     check_usage("--collector=yes", 2, "--collector takes no value");
-    check_usage("--prefix opt", 2, "--prefix wants an absolute path of plain characters, not 'opt'");
-    check_usage("--sysconfdir /a;b", 2, "--sysconfdir wants an absolute path of plain characters, not '/a;b'");
-    check_usage("--destdir image", 2, "--destdir wants an absolute path, not 'image'");
-    check_usage("--key-file k --new-key", 2, "--key-file and --new-key: one of them");
-    check_usage("--new-key --open", 2, "--new-key and --open: one of them");
-    check_usage("--purge", 2, "--purge goes with --uninstall");
+    check_usage(
+        "--prefix opt",
+        2,
+        "--prefix requires an absolute path without spaces or special characters, not 'opt'",
+    );
+    check_usage(
+        "--sysconfdir /a;b",
+        2,
+        "--sysconfdir requires an absolute path without spaces or special characters, not '/a;b'",
+    );
+    check_usage("--destdir image", 2, "--destdir requires an absolute path, not 'image'");
+    check_usage("--key-file k --new-key", 2, "--key-file cannot be used with --new-key");
+    check_usage("--new-key --open", 2, "--new-key cannot be used with --open");
+    check_usage("--purge", 2, "--purge requires --uninstall");
 }
 
 #[test]

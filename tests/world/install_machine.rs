@@ -84,7 +84,7 @@ fn links_in_usr_bin_let_a_crontab_find_the_programs_stay_with_an_upgrade_and_go_
     machine.said("echo mine >/usr/bin/autoMPIgen");
     let refused = install(&machine, "--links");
     assert_eq!(refused.code, Some(1), "{refused:?}");
-    check_contains(&refused.stderr, &["/usr/bin/autoMPIgen exists and is not ours"]);
+    check_contains(&refused.stderr, &["/usr/bin/autoMPIgen exists and was not installed by this script"]);
     machine.said("rm /usr/bin/autoMPIgen");
     for arguments in ["--links", ""] {
         assert_eq!(install(&machine, arguments).code, Some(0));
@@ -140,7 +140,7 @@ fn the_next_machine_joins_with_the_printed_line_and_a_code_and_a_wrong_one_insta
     let typed = |code: &str| second.install_with(&format!("echo {code} | PEERMON_BINARY=/mnt/peermon"), line);
     let refused = typed(wrong);
     assert_eq!(refused.code, Some(6), "{refused:?}");
-    check_contains(&refused.stderr, &["install.sh: 10.9.0.1:1288 does not take this code\nhint: "]);
+    check_contains(&refused.stderr, &["install.sh: 10.9.0.1:1288 rejected the code\nhint: "]);
     assert_eq!((second.daemons(), second.path("/usr/local/bin/peermon").exists()), (Vec::new(), false));
     let joined = typed(&code);
     assert_eq!(joined.code, Some(0), "{joined:?}");
@@ -157,8 +157,11 @@ fn an_upgrade_leaves_an_open_network_open_and_says_what_it_is() {
     machine.said("rm /etc/peermon/gossip.key && echo newer >>/mnt/peermon");
     let outcome = install(&machine, "");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    check_contains(&outcome.stderr, &["this network is open: whoever reaches UDP port 1288 can "]);
-    check_contains(&outcome.stdout, &["\nTo close this open network, here:\n    sudo ./install.sh --new-key\n"]);
+    check_contains(&outcome.stderr, &["this network is open: anyone who can reach UDP port 1288 can "]);
+    check_contains(
+        &outcome.stdout,
+        &["\nTo protect this open network with a key, run here:\n    sudo ./install.sh --new-key\n"],
+    );
     check_contains(&machine.said("peermon query --status --json"), &[r#""keyed":false"#]);
     assert_eq!(install(&machine, "--new-key").code, Some(0));
     check_contains(&machine.said("peermon query --status --json"), &[r#""keyed":true"#]);
@@ -193,7 +196,7 @@ fn a_key_that_was_copied_brings_a_machine_into_its_network() {
     // A key that has nothing to do with it would take the machine out of its network; one beside it does not.
     second.said("peermon keygen /mnt/other");
     let refused = install(&second, "--key-file /mnt/other");
-    check_contains(&refused.stderr, &["/mnt/other has no key of /etc/peermon/gossip.key", "\nhint: "]);
+    check_contains(&refused.stderr, &["/mnt/other has no key in common with /etc/peermon/gossip.key", "\nhint: "]);
     second.said("cat /mnt/k /mnt/other >/mnt/both && chmod 600 /mnt/both");
     assert_eq!(install(&second, "--key-file /mnt/both").code, Some(0));
     assert_eq!(second.said("cat /etc/peermon/gossip.key"), second.said("cat /mnt/both"));
@@ -229,7 +232,7 @@ fn options_become_settings_and_the_daemon_has_them() {
     let options = "--open --port 2288 --client-port 2981 --interval 0.5 --collector --join 127.0.0.1:2300 --join=n1.lab --join '[fd00::1]:1288'";
     let Outcome { stdout, stderr, code } = install(&machine, options);
     assert_eq!(code, Some(0), "{stderr}");
-    check_contains(&stderr, &["nobody has answered yet at 127.0.0.1:2300 n1.lab [fd00::1]:1288"]);
+    check_contains(&stderr, &["no response yet from 127.0.0.1:2300 n1.lab [fd00::1]:1288"]);
     check_contains(&stdout, &["ada   collector ", "--join 10.9.8.7:2288 --port 2288\n"]);
     let status = machine.said("peermon query --status --json");
     check_contains(&status, &[r#""port":2288"#, r#""interval_seconds":0.5"#]);
@@ -348,7 +351,7 @@ fn broken_settings_stop_no_daemon_at_an_upgrade() {
     machine.said("echo newer >>/mnt/peermon && printf '[gossip]\nprot = 1\n' >/etc/peermon/peermon.toml");
     let outcome = install(&machine, "");
     assert_eq!((outcome.code, machine.daemons()), (Some(2), daemons.clone()), "{outcome:?}");
-    check_contains(&outcome.stderr, &["peermon.toml:2: unknown key 'prot'", "nothing was stopped\nhint: fix that"]);
+    check_contains(&outcome.stderr, &["peermon.toml:2: unknown key 'prot'", "nothing was stopped\nhint: fix them"]);
     check_installed(&machine, "/mnt/good");
     assert_eq!(machine.said("peermon query 2>/dev/null"), "ada\n");
     machine.said("cp /mnt/good.toml /etc/peermon/peermon.toml");
@@ -452,7 +455,7 @@ fn uninstalling_keeps_key_and_settings_and_purging_takes_them_too() {
     assert_eq!(install(&machine, "--new-key --cron").code, Some(0));
     let outcome = install(&machine, "--uninstall");
     assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(0), ""), "{outcome:?}");
-    check_contains(&outcome.stderr, &["key and settings stay in /etc/peermon"]);
+    check_contains(&outcome.stderr, &["kept the key and settings in /etc/peermon"]);
     assert_eq!(machine.daemons(), Vec::<String>::new());
     assert_eq!(machine.said("ls /etc/peermon"), "gossip.key\nmachines.txt\npeermon.toml\nvalid_ips.txt\n");
     let again = install(&machine, "--uninstall");

@@ -86,7 +86,7 @@ fn a_library_of_somebody_else_stays_and_a_machine_without_python_goes_without() 
     machine.said(&format!("mkdir -p {folder}/peermonlib && echo mine >{folder}/peermonlib/__init__.py"));
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "--no-start");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    check_contains(&outcome.stderr, &["/peermonlib is not ours and stays as it is"]);
+    check_contains(&outcome.stderr, &["/peermonlib, which was installed by another tool"]);
     machine.install_with("", "--uninstall");
     assert_eq!(machine.said(&format!("cat {folder}/peermonlib/__init__.py")), "mine\n");
     machine.said(&format!("rm -r {folder}/peermonlib"));

@@ -311,12 +311,12 @@ fn the_health_check_starts_the_daemon_again_when_it_does_not_answer_and_only_the
     machine.said("mv /run/peermon/other.pid /run/peermon/1981.pid");
     // There it is, and it does not answer.
     machine.said("kill -STOP $(cat /run/peermon/1981.pid)");
-    check_contains(&machine.said(&check), &["does not answer: starting it again"]);
+    check_contains(&machine.said(&check), &["is not responding; restarting it"]);
     let now = machine.daemons();
     assert!(now.len() == 1 && now != daemons, "{now:?}");
     assert_eq!(machine.offered(), "ada\n");
     machine.said("kill -9 $(cat /run/peermon/1981.pid)");
-    check_contains(&machine.said(&check), &["starting it again"]);
+    check_contains(&machine.said(&check), &["restarting it"]);
     assert_eq!(machine.offered(), "ada\n");
     // Who stopped it wants it stopped.
     check_init(&machine, "stop", 0, "");
@@ -448,7 +448,7 @@ fn openrc_starts_it_with_the_machine_and_restarts_reloads_and_checks_it() {
     let check = health_check(&machine);
     assert_eq!((machine.said(&check).as_str(), machine.daemons()), ("", second.clone()));
     machine.said("kill -9 $(cat /run/peermon/1981.pid)");
-    check_contains(&machine.said(&check), &["starting it again"]);
+    check_contains(&machine.said(&check), &["restarting it"]);
     assert_eq!(machine.offered(), "ada\n");
     machine.said("rc-service peermon stop");
     assert_eq!((machine.said(&check).as_str(), machine.daemons().len()), ("", 0));

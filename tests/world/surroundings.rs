@@ -88,7 +88,14 @@ fn a_machine_without_rust_takes_what_was_built_before() {
 fn without_room_it_says_how_much_is_needed() {
     let Some(machine) = Machine::of_an_administrator("ada") else { return };
     let full = "umount /usr/local 2>/dev/null; mount -t tmpfs -o size=1m tmpfs /usr/local";
-    check_refused(&machine, full, "", 1, "no room in /usr/local: 1024 KiB are free, ", "make room (df /usr/local)");
+    check_refused(
+        &machine,
+        full,
+        "",
+        1,
+        "not enough space in /usr/local: 1024 KiB free, ",
+        "free some space (df /usr/local)",
+    );
     // Where room ends on the way, which nobody can foresee, the next run goes on from there.
     machine.said("umount /usr/local; mount -t tmpfs -o size=400m,nr_inodes=12 tmpfs /usr/local");
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "");
@@ -111,7 +118,14 @@ fn a_foreign_program_is_not_overwritten() {
         "/usr/local/share/man/man1/peermon.1",
     ] {
         let before = format!("mkdir -p $(dirname {path}) && echo mine >{path}");
-        check_refused(&machine, &before, "", 1, &format!("{path} exists and is not ours"), "move it away");
+        check_refused(
+            &machine,
+            &before,
+            "",
+            1,
+            &format!("{path} exists and was not installed by this script"),
+            "move it aside",
+        );
         machine.said(&format!("rm {path}"));
     }
     let package = "Package: peermon\nStatus: install ok installed\nMaintainer: x\nArchitecture: all\nVersion: 1.1\nDescription: x\n";
@@ -124,10 +138,17 @@ fn a_foreign_program_is_not_overwritten() {
 fn a_read_only_prefix_is_named() {
     let Some(machine) = Machine::of_an_administrator("ada") else { return };
     let before = "mount -t tmpfs -o ro tmpfs /usr/local";
-    check_refused(&machine, before, "", 1, "cannot write into /usr/local", "is it mounted read-only? --prefix");
+    check_refused(
+        &machine,
+        before,
+        "",
+        1,
+        "cannot write to /usr/local",
+        "read-only, or choose other directories with --prefix",
+    );
     machine.said("umount /usr/local");
     let before = "mount -t tmpfs -o ro tmpfs /opt";
-    check_refused(&machine, before, "--sysconfdir /opt/etc", 1, "cannot write into /opt", "is it mounted read-only?");
+    check_refused(&machine, before, "--sysconfdir /opt/etc", 1, "cannot write to /opt", "is mounted read-only");
 }
 
 #[test]
@@ -136,7 +157,7 @@ fn who_is_not_root_is_told_two_ways() {
     let nobody = format!(
         "setpriv --reuid=65534 --regid=65534 --clear-groups env PEERMON_BINARY=/mnt/peermon dash '{SOURCE}/install.sh'"
     );
-    let what = "only root installs for the whole machine";
+    let what = "a system-wide installation requires root";
     check_refused_with(&machine, "", &nobody, 2, what, "sudo ./install.sh; or ./install.sh --user");
     check_refused_with(&machine, "", &format!("{nobody} --uninstall"), 2, what, "sudo ./install.sh");
 }
@@ -153,7 +174,7 @@ fn ports_that_are_taken_are_named_with_another_choice() {
     let stop = "kill -9 $(cat /mnt/pid); sleep 0.2";
     for port in [1287, 1288, 1289] {
         let before = other(&format!("-p {port} -l 4000"));
-        check_refused(&machine, &before, "", 2, "UDP port 1288 or 1289 is taken", "./install.sh --port 2288");
+        check_refused(&machine, &before, "", 2, "UDP port 1288 or 1289 is in use", "./install.sh --port 2288");
         machine.said(stop);
     }
     check_refused(
@@ -161,7 +182,7 @@ fn ports_that_are_taken_are_named_with_another_choice() {
         &other("-p 3000 -l 1981"),
         "",
         2,
-        "TCP port 1981 is taken",
+        "TCP port 1981 is in use",
         "./install.sh --client-port 2981",
     );
     // With the other choice it goes on.
@@ -181,9 +202,9 @@ fn a_key_file_that_others_can_read_is_refused_with_the_chmod_that_fixes_it() {
         check(&format!("chmod {mode} /mnt/k"), &what, "chmod 600 /mnt/k");
     }
     // What is none is not to be closed to others.
-    check_refused(&machine, "", "--key-file /etc/passwd", 1, "/etc/passwd holds no key", "64 hex digits");
-    check("echo short >/mnt/k; chmod 600 /mnt/k", "/mnt/k holds no key", "64 hex digits");
-    check(": >/mnt/k", "/mnt/k holds no key", "64 hex digits");
+    check_refused(&machine, "", "--key-file /etc/passwd", 1, "/etc/passwd is not a key file", "64 hex digits");
+    check("echo short >/mnt/k; chmod 600 /mnt/k", "/mnt/k is not a key file", "64 hex digits");
+    check(": >/mnt/k", "/mnt/k is not a key file", "64 hex digits");
     machine.said("rm /mnt/k; /mnt/peermon keygen /mnt/k");
     machine.install("--key-file /mnt/k");
     // The one that is installed too.

@@ -20,7 +20,7 @@ pub enum FamilyArg {
     /// IPv6 addresses (AAAA)
     #[value(name = "6")]
     V6,
-    /// What each host has
+    /// Both IPv4 and IPv6 addresses
     Both,
 }
 
@@ -28,50 +28,56 @@ pub enum FamilyArg {
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-dns-update"))]
 pub struct DnsUpdateArgs {
-    /// The zone that the name is in
+    /// Update a name in ZONE
     #[arg(long, value_name = "ZONE")]
     pub zone: Option<Zone>,
-    /// The name: a label, or a full name in the zone [default: peermon]
+    /// Update this label or fully qualified name [default: peermon]
     #[arg(long, value_name = "LABEL", allow_hyphen_values = true)]
     pub name: Option<String>,
-    /// How many hosts [default: 5]
+    /// Publish the best N hosts [default: 5]
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
-    /// For how many seconds others may remember the addresses [default: 30]
+    /// Set the records' time to live [default: 30]
     #[arg(long, value_name = "SECS", allow_hyphen_values = true)]
     pub ttl: Option<Ttl>,
-    /// The zone's primary server, with or without :PORT [default: 127.0.0.1]
+    /// Send the update to this primary server [default: 127.0.0.1]
     #[arg(long, value_name = "HOST[:PORT]")]
     pub server: Option<String>,
-    /// The key that signs the update: what tsig-keygen, ddns-confgen, keymgr -t or pdnsutil prints, or ALGORITHM:NAME:SECRET
+    /// Sign the update with the TSIG key in FILE
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
-    /// Sign with the key that a BIND with `update-policy local` left on this host [default file: /run/named/session.key]
+    /// Sign with BIND's session key, for `update-policy local` [default file: /run/named/session.key]
+    #[arg(hide_short_help = true)]
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true, conflicts_with = "key_file")]
     #[arg(default_missing_value = SESSION_KEY)]
     pub local_key: Option<PathBuf>,
-    /// Which addresses [default: both]
+    /// Publish only this address family [default: both]
+    #[arg(hide_short_help = true)]
     #[arg(long)]
     pub family: Option<FamilyArg>,
-    /// Only addresses in these networks, with commas between, like 130.58.68 or 10.0.0.0/8 [default: those of valid_ips and of this host]
+    /// Publish only addresses in these comma-separated networks, such as 130.58.68 or 10.0.0.0/8 [default: valid_ips
+    /// and this host's networks]
+    #[arg(hide_short_help = true)]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = NetworkList::parse_line)]
     pub only_network: Vec<IpNet>,
-    /// A published host stays while it costs no more than so many percent above a better one [default: 15]
+    /// Keep a published host until its cost exceeds its replacement's by PERCENT [default: 15]
+    #[arg(hide_short_help = true)]
     #[arg(long, value_name = "PERCENT", allow_hyphen_values = true)]
     pub hysteresis: Option<Percent>,
-    /// How long the server may take for all of it, 0.1 to 60 [default: 5]
+    /// Limit the whole DNS exchange to this time, from 0.1 to 60 seconds [default: 5]
+    #[arg(hide_short_help = true)]
     #[arg(long, value_name = "SECS", allow_hyphen_values = true)]
     pub timeout: Option<Timeout>,
-    /// Change nothing; print what nsupdate makes the same change from
+    /// Print the update as an nsupdate script instead of sending it
     #[arg(long)]
     pub dry_run: bool,
-    /// Which hosts.
+    /// Host selection.
     #[command(flatten)]
     pub choose: ChooseArgs,
-    /// Which daemon.
+    /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
 }
 
-/// Where a BIND of Debian, Fedora or SUSE leaves its session key (`session-keyfile` in named.conf).
+/// BIND's default `session-keyfile` on Debian, Fedora and SUSE.
 const SESSION_KEY: &str = "/run/named/session.key";

@@ -6,21 +6,23 @@ use crate::cmd::query::manual::EXPRESSIONS;
 pub const DNS_UPDATE: Page = Page {
     name: "peermon-dns-update",
     description: &[
-        "One run asks the daemon of this host for the best hosts, reads the addresses that the name has now, and replaces them where \
-         others are better: with one update (RFC 2136) of exactly the A and AAAA sets of that one name, which the server makes only \
-         if they still are what was read. Everything else at the name stays. It is made to run every minute, from a timer or from cron, \
-         beside peermon daemon -p 1288 -c on the name server or anywhere else.",
-        "The set is never emptied. Where fewer than --min hosts are eligible, where the daemon hears nobody, started less than two \
-         intervals ago, or knows only late figures, the name keeps what it has, and the exit code is 4. Collectors are never published, \
-         nor loopback, link-local and multicast addresses; of each host at most one address of each family is, the one that it advertises first.",
-        "Hosts say themselves where they are. So only those are published that have answered at their address, or of which two members tell, \
-         and whose address lies in a network of valid_ips.txt or of this host's own interfaces. --only-network says which networks instead, as it \
-         must where the lab is elsewhere and valid_ips.txt is empty. --explain names who is left out for that.",
-        "A published host stays while its cost is no more than 15 % (--hysteresis) above what counts as equal to the newcomer that would take its \
-         place (the delta); under the policies cpu and mem the delta alone counts. So the name does not change with every breath of the load.",
-        "Nothing is printed where nothing changes, and one line on stderr where something does. Two runs for one name on one host are kept \
-         apart by a lock: the second one says so and exits with 0. Runs on two hosts are kept apart by the server: one of them finds that the \
-         addresses are not what it read, and begins anew.",
+        "Points a DNS name at the best available hosts. Each run ranks the hosts, reads the name's A and AAAA \
+         records and, if necessary, replaces them in one atomic update (RFC 2136). Other records are not changed. \
+         Run it every minute from a timer or cron on any host with a daemon; on the name server, use a collector \
+         (peermon daemon -p 1288 -c).",
+        "The name is never left without addresses. It is left unchanged, with exit code 4, if fewer than --min \
+         hosts are eligible, or if the daemon is isolated, started less than two intervals ago or has only stale \
+         metrics. Each host contributes at most one address per family, preferably the one that it advertises. \
+         Collectors and loopback, link-local and multicast addresses are never published.",
+        "Hosts report their own addresses, so a host is published only if it has replied from its address or two \
+         peers confirm it. The address must also be in valid_ips.txt or on one of this host's networks. Use \
+         --only-network to specify other networks, and --explain to see which hosts are excluded.",
+        "To avoid constant changes, a published host is replaced only if its cost exceeds its replacement's by \
+         more than the policy's tolerance (delta) plus 15% (--hysteresis). With the cpu and mem policies, only \
+         the delta applies.",
+        "A change is reported in one line on stderr; otherwise nothing is printed. If the same user is already \
+         updating the name on this host, the command exits 0. If another host changes the records during a run, \
+         the server rejects the update and the command retries once.",
     ],
     sections: &[
         Section {
@@ -28,43 +30,43 @@ pub const DNS_UPDATE: Page = Page {
             items: &[
                 (
                     "peermon dns-update --zone cs.example.edu --n 5",
-                    "peermon.cs.example.edu leads to the five best hosts; the server on this host takes updates from it",
+                    "Point peermon.cs.example.edu at the five best hosts, using the local name server",
                 ),
                 (
                     "peermon dns-update --zone cs.example.edu --name cslab --key-file /etc/peermon/dns.key",
-                    "cslab.cs.example.edu, signed with a key",
+                    "Update cslab.cs.example.edu with a TSIG key",
                 ),
                 (
                     "peermon dns-update --zone cs.example.edu --server ns1.example.edu --key-file dns.key --dry-run | nsupdate -k dns.key",
-                    "the same by nsupdate",
+                    "Send the update through nsupdate",
                 ),
                 (
                     "peermon dns-update --zone cs.example.edu --dry-run --explain",
-                    "which hosts are good, and who is left out",
+                    "Preview the update and explain the ranking",
                 ),
                 (
                     "* * * * * /usr/local/bin/peermon dns-update --zone cs.example.edu --n 5",
-                    "in a crontab: with the full path, since cron's PATH is /usr/bin:/bin",
+                    "Run every minute from a crontab; cron needs the full path",
                 ),
             ],
         },
         Section {
             title: "EXIT STATUS",
             items: &[
-                ("0", "Done; also: nothing to change, or another run is at it."),
-                ("1", "Any other failure; somebody else changed the name at the same time, twice."),
+                ("0", "Updated, already up to date, or another run is in progress."),
+                ("1", "Repeated conflicts with another updater, or any other failure."),
                 (
                     "2",
-                    "Wrong usage, settings or key file; the name is an alias (CNAME); NOTZONE or NXDOMAIN from the server.",
+                    "Invalid usage, settings or key file; the name is a CNAME; or the server returned NOTZONE or \
+                     NXDOMAIN.",
                 ),
                 ("3", "No daemon answers."),
-                ("4", "No host is eligible, or fewer than --min, or the daemon cannot know."),
-                ("5", "With --strict: fewer hosts than -n."),
-                ("6", "The server refuses: REFUSED, NOTAUTH, BADKEY, BADSIG, BADTIME."),
-                ("7", "The server does not answer, fails (SERVFAIL), or what answers cannot be believed."),
+                ("4", "Fewer than --min hosts are eligible, or the daemon's data is unreliable."),
+                ("5", "Fewer than -n hosts are eligible (with --strict)."),
+                ("6", "The server rejected the request: REFUSED, NOTAUTH, BADKEY, BADSIG or BADTIME."),
+                ("7", "The server did not answer, returned SERVFAIL, or sent a reply that could not be verified."),
             ],
         },
-        EXPRESSIONS,
         EXPRESSIONS,
         CLIENT_ENVIRONMENT,
         Section {
@@ -75,13 +77,14 @@ pub const DNS_UPDATE: Page = Page {
                     "Settings: [dns] zone, name, count, ttl, server, key_file, hysteresis, min.",
                 ),
                 (
-                    "the key file",
-                    "All that tsig-keygen, ddns-confgen, keymgr -t or pdnsutil prints, with one key in it, or hmac-sha256:NAME:SECRET; sha384 and \
-                     sha512 too. Nobody but its owner may read it.",
+                    "TSIG key file",
+                    "The unedited output of tsig-keygen, ddns-confgen, keymgr -t or pdnsutil, or one line \
+                     ALGORITHM:NAME:SECRET. It must hold one hmac-sha256, hmac-sha384 or hmac-sha512 key and be \
+                     readable only by its owner.",
                 ),
                 (
-                    "$XDG_RUNTIME_DIR/peermon/dns-NAME.lock, else ~/.local/state/peermon/HOST/dns-NAME.lock",
-                    "The lock of one name.",
+                    "$XDG_RUNTIME_DIR/peermon/dns-NAME.lock or ~/.local/state/peermon/HOST/dns-NAME.lock",
+                    "Prevents concurrent updates of one name.",
                 ),
             ],
         },

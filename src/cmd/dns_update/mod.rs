@@ -75,11 +75,11 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
         match take_lock(&job.owner, settings) {
             Ok(Some(lock)) => Some(lock),
             Ok(None) => {
-                console.say(format_args!("another run is at {} just now; nothing to do", job.owner));
+                console.say(format_args!("another run is updating {}; nothing to do", job.owner));
                 return Ok(Exit::Done);
             }
             Err(error) => {
-                console.warn(format_args!("no lock keeps other runs away: {error}"));
+                console.warn(format_args!("continuing without a lock: {error}"));
                 None
             }
         }
@@ -128,8 +128,8 @@ fn publish(
             return Ok(Exit::Done);
         }
         if tries == TRIES {
-            let what = format!("somebody else changed {} at the same time, {TRIES} times", job.owner);
-            let hint = "does another host update it too, or is --server not the primary? the next run tries again";
+            let what = format!("the update of {} conflicted with another change {TRIES} times", job.owner);
+            let hint = "check that --server is the primary and whether another host updates the same name";
             return Err(Failure::new(Exit::Failed, what, hint));
         }
         let change = Change { owner: job.owner.clone(), before, after, ttl: job.ttl };
@@ -160,15 +160,15 @@ impl Job {
             (Some(zone), _) => zone.clone(),
             (None, Some(zone)) => zone.parse().map_err(|error: NameError| in_file("zone", &error))?,
             (None, None) => {
-                let hint = "--zone cs.example.edu, or [dns] zone in peermon.toml";
+                let hint = "pass --zone cs.example.edu, or set zone under [dns] in peermon.toml";
                 return Err(Failure::new(Exit::Usage, "--zone is missing", hint));
             }
         };
         let owner = owner(args, settings, &zone)?;
         let count = args.num.or(files.count).map_or(COUNT, |Count(count)| count as usize);
         if count > COUNT_MAX {
-            let what = format!("-n: '{count}' is more than {COUNT_MAX}");
-            return Err(Failure::new(Exit::Usage, what, "a name with five hosts serves hundreds of users"));
+            let what = format!("-n: too many hosts: {count} (maximum {COUNT_MAX})");
+            return Err(Failure::new(Exit::Usage, what, "use a smaller number; five hosts are usually enough"));
         }
         let hysteresis = args.hysteresis.or(files.hysteresis);
         let families = match args.family {
@@ -199,7 +199,7 @@ fn known_networks(settings: &LoadedSettings, console: &Console) -> NetworkList {
     let path = settings.files.gossip.valid_ips.clone().or(own).or_else(|| usual(Realm::System));
     let accepted = path.map(|path| valid_ips::read(&path, TextSource::Anything)).transpose();
     let accepted = accepted.unwrap_or_else(|error| {
-        console.warn(format_args!("only hosts in networks of this one are published: {error}"));
+        console.warn(format_args!("publishing only hosts on this host's networks: {error}"));
         None
     });
     accepted.map(|(list, _)| list).unwrap_or_default().with_interfaces(addresses::networks())
@@ -209,10 +209,10 @@ fn owner(args: &DnsUpdateArgs, settings: &LoadedSettings, zone: &Zone) -> Result
     let name = args.name.as_deref().or(settings.files.dns.name.as_deref()).unwrap_or(NAME);
     Owner::parse(name, zone).map_err(|error| {
         let hint = match &error {
-            NameError::Apex { .. } => "give a name below it: --name peermon",
-            NameError::Outside { .. } => "give a label, a full name in the zone, or another --zone",
+            NameError::Apex { .. } => "use a name inside the zone, such as --name peermon",
+            NameError::Outside { .. } => "use a single label, a full name in the zone, or a different --zone",
             NameError::Empty(_) | NameError::LabelTooLong(_) | NameError::TooLong(_) | NameError::Character(_) => {
-                "a label as in --name peermon, or a full name in the zone"
+                "use a label such as --name peermon, or a full name in the zone"
             }
         };
         Failure::new(Exit::Usage, format_args!("--name: {error}"), hint)
@@ -227,7 +227,7 @@ fn server(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Server, Fai
         Err(error) => Err(Failure::new(
             Exit::Usage,
             format_args!("--server: {error}"),
-            "an address or a name, as in 127.0.0.1, [::1]:53 or ns1.example.edu",
+            "use an address or a name, such as 127.0.0.1, [::1]:53 or ns1.example.edu",
         )),
     }
 }
@@ -249,26 +249,26 @@ fn key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey
     let is_key = |text: &str| TsigKey::parse(text).is_ok();
     let text = secret::read(path, Trusted { uid, gid: None }, is_key).map_err(|error| unread(&error))?;
     let Some(text) = text else {
-        let what = format!("there is no key file {}", path.display());
+        let what = format!("key file {} does not exist", path.display());
         let hint = if args.local_key.is_some() {
-            "BIND writes it where a zone has `update-policy local`; its session-keyfile may be elsewhere: --local-key=FILE"
+            "set `update-policy local` for the zone, or pass BIND's session-keyfile with --local-key=FILE"
         } else {
-            "tsig-keygen -a hmac-sha256 peermon-key makes one"
+            "create one with tsig-keygen -a hmac-sha256 peermon-key"
         };
         return Err(Failure::new(Exit::Usage, what, hint));
     };
     TsigKey::parse(&text).map(Some).map_err(|error| {
         let what = format!("the key file {} {error}", path.display());
         let hint = match error {
-            TsigKeyError::Several(_) => "copy the one that is meant into a file of its own, mode 0600",
-            TsigKeyError::Nameless => "dnssec-keygen made two files: take the one that ends in .key, mode 0600",
+            TsigKeyError::Several(_) => "copy the key that you need into a separate file with mode 0600",
+            TsigKeyError::Nameless => "use the matching .key file from dnssec-keygen, with mode 0600",
             TsigKeyError::Form
             | TsigKeyError::Dnssec
             | TsigKeyError::Weak(_)
             | TsigKeyError::Algorithm(_)
             | TsigKeyError::Name
             | TsigKeyError::Secret => {
-                "tsig-keygen -a hmac-sha256 peermon-key makes a good one; sha384 and sha512 are taken too"
+                "create a key with tsig-keygen -a hmac-sha256 peermon-key (hmac-sha384 and hmac-sha512 also work)"
             }
         };
         Failure::new(Exit::Usage, what, hint)
@@ -279,7 +279,8 @@ fn key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey
 fn refuse_secret(path: &Path) -> Result<(), Failure> {
     let looks_like_a_key = path.to_string_lossy().to_ascii_lowercase().starts_with("hmac-");
     if looks_like_a_key && path.to_string_lossy().matches(':').count() >= 2 && !path.exists() {
-        let hint = "write it into a file that only you can read; this one is known to all users now";
+        let hint = "other users may have seen this key in the process list; create a new one in a file that only you can \
+         read";
         return Err(Failure::new(Exit::Usage, "--key-file takes the name of a file, not the key", hint));
     }
     Ok(())
@@ -288,7 +289,7 @@ fn refuse_secret(path: &Path) -> Result<(), Failure> {
 fn unread(error: &SecretError) -> Failure {
     let hint = match error {
         SecretError::Unreadable { path, user, owner: Some(owner), .. } if owner != user => {
-            Some(format!("it must be readable for user {user}: chown {user} {}", path.display()))
+            Some(format!("make it readable by user {user}: chown {user} {}", path.display()))
         }
         SecretError::Open { .. }
         | SecretError::Owner { .. }
@@ -296,7 +297,7 @@ fn unread(error: &SecretError) -> Failure {
         | SecretError::Unreadable { .. } => error.hint(),
         SecretError::NotAFile(_) | SecretError::TooLarge(_) | SecretError::NotText(_) => None,
     };
-    let hint = hint.unwrap_or_else(|| "a file of yours with one key in it, mode 0600".to_owned());
+    let hint = hint.unwrap_or_else(|| "use a text file that you own, with one key and mode 0600".to_owned());
     Failure::new(Exit::Usage, format_args!("key file: {error}"), hint)
 }
 
@@ -323,11 +324,9 @@ fn witness(table: &HostTable) -> Witness {
 
 fn doubtful(doubt: TableDoubt) -> Failure {
     let hint = match doubt {
-        TableDoubt::Isolated => "the name keeps its addresses; peermon query --status says more",
-        TableDoubt::Young { .. } => "the name keeps its addresses until then",
-        TableDoubt::OnlyLate => {
-            "the name keeps its addresses; is the network of this host well? peermon query --status"
-        }
+        TableDoubt::Isolated => "the records were not changed; check connectivity with peermon doctor",
+        TableDoubt::Young { .. } => "the records were not changed; try again later",
+        TableDoubt::OnlyLate => "the records were not changed; check connectivity with peermon doctor",
     };
     Failure::new(Exit::NobodyEligible, doubt, hint)
 }
@@ -353,7 +352,7 @@ fn told(before: &BTreeSet<IpAddr>, after: &BTreeSet<IpAddr>, ranking: &Ranking<'
     let added = list(after.difference(before).collect());
     let removed = list(before.difference(after).collect());
     match (added.as_str(), removed.as_str()) {
-        ("", "") => "new time to live".to_owned(),
+        ("", "") => "updated the TTL".to_owned(),
         (added, "") => format!("added {added}"),
         ("", removed) => format!("removed {removed}"),
         (added, removed) => format!("added {added}; removed {removed}"),
@@ -363,54 +362,58 @@ fn told(before: &BTreeSet<IpAddr>, after: &BTreeSet<IpAddr>, ranking: &Ranking<'
 /// Maps a DNS error to an exit code and a hint.
 fn dns_failure(error: &DnsError) -> Failure {
     let (exit, hint) = match error {
-        DnsError::NoSuchServer { .. } => (Exit::Network, "give --server an address instead"),
+        DnsError::NoSuchServer { .. } => (Exit::Network, "check the name, or pass an IP address to --server"),
         DnsError::NoAnswer { .. } => {
-            (Exit::Network, "does the zone's primary server run there? --server says where; the next run tries again")
+            (Exit::Network, "check that the zone's primary server is running, or specify it with --server")
         }
-        DnsError::Forged { .. } => (
-            Exit::Network,
-            "is --server the primary itself, with nothing between that answers in its place, and does it know the key?",
-        ),
+        DnsError::Forged { .. } => {
+            (Exit::Network, "check that --server is the primary itself, not a proxy, and that it has the key")
+        }
         DnsError::Unsigned { code, .. } => match code.as_str() {
             "NOTAUTH" | "REFUSED" => (
                 Exit::Refused,
-                "the server needs the same key, of the same name and secret, for this zone (PowerDNS: pdnsutil import-tsig-key)",
+                "configure the same key name and secret for this zone on the server (PowerDNS: pdnsutil \
+                 import-tsig-key)",
             ),
-            "NOTIMP" => (Exit::Refused, "is --server the zone's primary, and one that takes signed dynamic updates?"),
-            "NOTZONE" => (Exit::Usage, "is --zone the zone that the server has, and the name in it?"),
-            "SERVFAIL" => (Exit::Network, "the server's log says why; the next run tries again"),
-            _ => (Exit::Failed, "does it know signed messages (TSIG)? its log may say why"),
+            "NOTIMP" => {
+                (Exit::Refused, "check that --server is the zone's primary and supports signed dynamic updates")
+            }
+            "NOTZONE" => (Exit::Usage, "check that --zone matches a zone on the server and contains the name"),
+            "SERVFAIL" => (Exit::Network, "check the server's log"),
+            _ => (Exit::Failed, "check the server's log and that it supports TSIG"),
         },
         DnsError::Truncated { .. } | DnsError::NoTcp { .. } => {
-            (Exit::Network, "let this host reach the server's TCP port too")
+            (Exit::Network, "allow TCP connections from this host to the server's DNS port")
         }
         DnsError::ServerFailed { .. } => {
-            (Exit::Network, "the server's log says why: is the zone's folder not writable for it?")
+            (Exit::Network, "check the server's log and that it can write to the zone's directory")
         }
         DnsError::Refused { code: "NOTIMP", .. } => {
-            (Exit::Refused, "is --server the zone's primary, and one that takes dynamic updates?")
+            (Exit::Refused, "check that --server is the zone's primary and supports dynamic updates")
         }
         DnsError::Refused { .. } => (
             Exit::Refused,
-            "let the key (--key-file) or this host change the name there (update-policy or allow-update in named.conf), or is the zone frozen?",
+            "allow the key (--key-file) or this host to update the name (update-policy or allow-update in \
+             named.conf), and check that the zone is not frozen",
         ),
-        DnsError::NotAuthoritative { .. } => (Exit::Refused, "is --zone right, and --server its primary?"),
+        DnsError::NotAuthoritative { .. } => (Exit::Refused, "check --zone, and that --server is its primary"),
         DnsError::BadKey { .. } => (
             Exit::Refused,
-            "the server needs the same key, of the same name; Knot says this too where its acl does not let the key change the name",
+            "configure the same key on the server; with Knot, also check that the acl allows it to update the \
+             name",
         ),
         DnsError::BadSignature { .. } => (Exit::Refused, "copy the key file from the server again"),
         DnsError::BadTime { .. } => {
-            let hint = format!("let both hosts keep their time with NTP ({})", services::typed("status", "chrony"));
+            let hint = format!("synchronise both clocks with NTP ({})", services::typed("status", "chrony"));
             return Failure::new(Exit::Refused, error, hint);
         }
         DnsError::NotZone { .. } | DnsError::NoSuchName { .. } => {
-            (Exit::Usage, "is --zone the zone that the server has, and the name in it?")
+            (Exit::Usage, "check that --zone matches a zone on the server and contains the name")
         }
-        DnsError::Alias { .. } => (Exit::Usage, "take the CNAME out of the zone, or give another --name"),
-        DnsError::Renamed { .. } => (Exit::Usage, "give a --name that does not lie below it"),
-        DnsError::TooLarge(_) => (Exit::Failed, "nsupdate removes them in pieces"),
-        DnsError::Other { .. } => (Exit::Failed, "the server's log may say why"),
+        DnsError::Alias { .. } => (Exit::Usage, "remove the CNAME record, or use a different --name"),
+        DnsError::Renamed { .. } => (Exit::Usage, "use a --name outside the DNAME's subtree"),
+        DnsError::TooLarge(_) => (Exit::Failed, "delete the existing records with nsupdate, then try again"),
+        DnsError::Other { .. } => (Exit::Failed, "check the server's log"),
     };
     // The message can quote an alias target from the server.
     Failure::new(exit, excerpt(&error.to_string(), SAID_MAX), hint)

@@ -9,13 +9,13 @@ use crate::cmd::manual;
 #[derive(Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-doctor"))]
 pub struct DoctorArgs {
-    /// One object with all checks; the names in it are stable
+    /// Print the results as one JSON object
     #[arg(long)]
     pub json: bool,
-    /// Where no daemon answers: look at the files of a private network of your own
+    /// Check your private network's configuration if no daemon answers
     #[arg(short = 'u', long)]
     pub user: bool,
-    /// Which daemon.
+    /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
 }

@@ -5,28 +5,31 @@ use crate::cmd::manual::{CLIENT_FILES, DAEMON_ENVIRONMENT, Page, Section};
 pub const DOCTOR: Page = Page {
     name: "peermon-doctor",
     description: &[
-        "Thirteen checks of this host, its daemon and its network, a line each: ok, warn (it works, and somebody should look at it), \
-         FAIL, or skip (it could not be looked at, and another line says why). Below a line that is not well stands how to fix it. \
-         docs/doctor.md says of each check what it looks at.",
-        "It takes two seconds: the daemon asks three peers to send it something from their side, and says hello to the machines of \
-         its machines file. Without a daemon it looks at all that can be looked at then.",
-        "As root it sees more: whose process has a port, and which firewall rule is in the way.",
+        "Checks this host, its daemon and its network, and prints one line per check: ok, warn (works but needs \
+         attention), FAIL, or skip (could not be checked). Each warning and failure is followed by a suggested \
+         fix. Nothing is changed. docs/troubleshooting.md describes the checks.",
+        "A run takes about two seconds, during which the daemon contacts its seed hosts and asks three peers to \
+         send it a probe. If no daemon is running, the checks that need one are skipped.",
+        "Run it as root to see which process holds a port and which firewall chain blocks traffic.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon doctor", "what is wrong here"),
-                ("sudo peermon doctor", "the same, with the names of processes and firewall rules"),
-                ("peermon doctor --json | jq '.checks[] | select(.verdict != \"ok\")'", "for a monitoring system"),
+                ("peermon doctor", "Check this host"),
+                ("sudo peermon doctor", "Also identify processes and firewall rules"),
+                (
+                    "peermon doctor --json | jq '.checks[] | select(.verdict != \"ok\")'",
+                    "Print the checks that did not pass, as JSON",
+                ),
             ],
         },
         Section {
             title: "EXIT STATUS",
             items: &[
-                ("0", "No check failed; some may warn."),
-                ("1", "A check failed, as where no daemon answers."),
-                ("2", "Wrong usage."),
+                ("0", "No check failed. There may be warnings."),
+                ("1", "At least one check failed."),
+                ("2", "Usage error."),
             ],
         },
         DAEMON_ENVIRONMENT,

@@ -14,16 +14,16 @@ use crate::session::pairing::{JoinCode, JoinCodeError};
 #[derive(Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-invite"))]
 pub struct InviteArgs {
-    /// How many machines may join with the code
+    /// Allow N hosts to join with the code
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub uses: u32,
-    /// For how long the code is worth something, 600 at most
+    /// Expire the code after this time (at most 10 minutes)
     #[arg(long, value_name = "SECS", default_value = "600", value_parser = clap::value_parser!(u32).range(1..=600))]
     pub expire: u32,
-    /// TCP port to which the others come [default: as the gossip's]
+    /// Listen on this TCP port [default: the gossip port number]
     #[arg(long, value_name = "PORT", allow_hyphen_values = true)]
     pub listen: Option<Port>,
-    /// Which daemon.
+    /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
 }
@@ -32,33 +32,33 @@ pub struct InviteArgs {
 #[derive(Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-join"))]
 pub struct JoinArgs {
-    /// Where peermon invite waits; it asks for the code where none stands before an @
+    /// Connect to the host running peermon invite; prompts for the code if CODE@ is omitted
     #[arg(value_name = "[CODE@]HOST[:PORT]")]
     pub host: Inviter,
-    /// Take the new key in the place of another network's
+    /// Replace an existing cluster key
     #[arg(long)]
     pub replace: bool,
-    /// As root: for a private network of root's, not for the host's
+    /// Configure a private daemon, even when run as root
     #[arg(short, long)]
     pub user: bool,
 }
 
-/// Where `peermon invite` waits, and the code, where that was typed with it.
+/// The inviting host and an optional code.
 #[derive(Clone, Debug)]
 pub struct Inviter {
-    /// Its port is the gossip's, unless it was typed.
+    /// The port defaults to the gossip port.
     pub machine: Machine,
-    /// `None`: it is asked for.
+    /// If `None`, the user is prompted.
     pub code: Option<JoinCode>,
 }
 
-/// Why a text names nobody who invites.
+/// An invalid `[CODE@]HOST[:PORT]` argument.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum InviterError {
-    /// What stands before the @.
+    /// The code is invalid.
     #[error(transparent)]
     Code(#[from] JoinCodeError),
-    /// What stands behind it.
+    /// The host or port is invalid.
     #[error(transparent)]
     Machine(#[from] MachineError),
 }

@@ -5,34 +5,35 @@ use crate::cmd::manual::{CLIENT_FILES, DAEMON_ENVIRONMENT, Page, Section};
 pub const INVITE: Page = Page {
     name: "peermon-invite",
     description: &[
-        "Prints a code of nine digits, and waits. Who types peermon join and that code on another machine gets the network's key there, and a \
-         few machines to start from. It ends when as many machines have come as were expected, after ten minutes, or after three \
-         wrong codes; a line says of each machine that it has joined.",
-        "Neither the code nor the key goes over the network: whoever listens, or stands between, learns nothing (SPAKE2), and may guess \
-         once in a hundred million. Who knows the code while it is good can join, so it is told to one person. Whoever can reach the port can \
-         end an invitation with three wrong codes, and gets nothing by it.",
-        "It reads the key as whoever types it: root, the user of a private network, or a member of group peermon. The others come over TCP, to \
-         the port that has the number of the gossip's (1288) or the one above it; the line to type says it where it is another one. \
-         Where a firewall is in the way, the key file can be copied instead.",
+        "Prints a nine-digit code and waits. Run peermon join on another host and enter the code to give it the \
+         cluster key and a list of seed hosts. Each host that joins is printed. The invitation ends when --uses \
+         hosts have joined, when it expires, or after three wrong codes.",
+        "The code authenticates an encrypted connection (SPAKE2) and is never transmitted. An eavesdropper learns \
+         nothing, and each guess has a chance of one in a hundred million. Keep the code private: anyone who has \
+         it can join while it is valid. Anyone who can reach the port can cancel the invitation by sending three \
+         wrong codes.",
+        "You must be able to read the key: as root, as a member of the peermon group, or as the owner of a \
+         private network. The command listens on TCP, on the gossip port number (1288) or the next one if that is \
+         in use. If a firewall blocks it, copy the key file instead.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon invite", "for one machine, within ten minutes"),
-                ("sudo peermon invite --uses 20", "for twenty, in the host's own network"),
-                ("peermon invite --expire 60", "for a minute"),
+                ("peermon invite", "Invite one host"),
+                ("sudo peermon invite --uses 20", "Invite 20 hosts to the system-wide network"),
+                ("peermon invite --expire 60", "Make the code valid for one minute"),
             ],
         },
         Section {
             title: "EXIT STATUS",
             items: &[
-                ("0", "All machines that were expected have joined."),
+                ("0", "All invited hosts joined."),
                 ("1", "The key file cannot be used."),
-                ("2", "Wrong usage; the network has no key; the port is taken."),
+                ("2", "Usage error, the network has no key, or the port is in use."),
                 ("3", "No daemon answers."),
-                ("5", "The time is over, and fewer came."),
-                ("6", "Three wrong codes came; or the key is not for whoever types this."),
+                ("5", "The code expired before all hosts joined."),
+                ("6", "Three wrong codes were received, or you cannot read the key."),
             ],
         },
         DAEMON_ENVIRONMENT,

@@ -53,8 +53,8 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
     strangers.iter().for_each(|stranger| console.warn(stranger));
     let machines = machines(&table);
     let Some(own) = machines.first().copied() else {
-        let hint = "once it has one it can invite; peermon doctor says what is in the way";
-        return Err(Failure::new(Exit::Failed, "this machine has no address that others could be told yet", hint));
+        let hint = "run peermon doctor to find the cause";
+        return Err(Failure::new(Exit::Failed, "this host has no address to advertise yet", hint));
     };
     let ticket = JoinTicket { network: status.network.clone(), keys: keys(&status, &checkup)?, machines };
     let ticket = serde_json::to_vec(&ticket).expect("texts and addresses are JSON");
@@ -87,10 +87,9 @@ fn machines(table: &HostTable) -> Vec<SocketAddr> {
 fn keys(status: &DaemonStatus, checkup: &Checkup) -> Result<Vec<String>, Failure> {
     let path = Path::new(OsStr::from_bytes(&checkup.key.path));
     if !status.keyed {
-        let what = "this network is open: it has no key that could be given to anybody";
+        let what = "this network is open, so there is no key to share";
         let close = shell::path(path);
-        let hint =
-            format!("others join it with ./install.sh --open --join HOST; peermon keygen {close} would close it");
+        let hint = format!("join it with ./install.sh --open --join HOST, or create a key with peermon keygen {close}");
         return Err(Failure::new(Exit::Usage, what, hint));
     }
     let realm = if checkup.private { Realm::User } else { Realm::System };
@@ -102,7 +101,7 @@ fn keys(status: &DaemonStatus, checkup: &Checkup) -> Result<Vec<String>, Failure
             return Err(Failure::new(
                 Exit::Refused,
                 error,
-                "only who may read the key can invite: sudo peermon invite",
+                "run sudo peermon invite; inviting requires read access to the key",
             ));
         }
         Err(error) => return Err(refusal(&error.into())),
@@ -131,7 +130,7 @@ fn listen(own: IpAddr, wanted: Option<Port>, gossip: Port) -> Result<(TcpListene
     }
     let ports: Vec<String> = ports.iter().map(ToString::to_string).collect();
     let what = format!("cannot listen on TCP port {} ({refused})", ports.join(" or "));
-    Err(Failure::new(Exit::Usage, what, "does somebody invite already? --listen PORT takes another one"))
+    Err(Failure::new(Exit::Usage, what, "stop the other invitation, if any, or choose a port with --listen PORT"))
 }
 
 fn what_to_type(args: &InviteArgs, checkup: &Checkup, at: SocketAddr) -> String {
@@ -142,14 +141,14 @@ fn what_to_type(args: &InviteArgs, checkup: &Checkup, at: SocketAddr) -> String 
     };
     let (sudo, user) = if checkup.private { ("", " --user") } else { ("sudo ", "") };
     let whom =
-        if args.uses == 1 { "On the other machine".to_owned() } else { format!("On {} other machines", args.uses) };
+        if args.uses == 1 { "On the new host".to_owned() } else { format!("On each of the {} new hosts", args.uses) };
     let time = match (args.expire / 60, args.expire % 60) {
         (minutes @ 2.., 0) => format!("{minutes} minutes"),
         _ => format!("{} seconds", args.expire),
     };
     format!(
-        "{whom}, within {time}, type one of these, and this code when it asks for one:\n    {sudo}peermon join {host}\n    \
-         {sudo}./install.sh{user} --join {host}      where peermon is not installed yet\n"
+        "{whom}, run one of these commands within {time} and enter the code below:\n    {sudo}peermon join {host}\n    \
+         {sudo}./install.sh{user} --join {host}      # if peermon is not installed yet\n"
     )
 }
 
@@ -158,11 +157,11 @@ fn how_it_ended(args: &InviteArgs, visits: Visits) -> Result<Exit, Failure> {
     if admitted == args.uses {
         return Ok(Exit::Done);
     }
-    let hint = "peermon invite makes a new code";
+    let hint = "run peermon invite again for a new code";
     if guesses == GUESSES_MAX {
-        let what = format!("{GUESSES_MAX} wrong codes came, so this one is worth nothing any more");
+        let what = format!("invitation cancelled after {GUESSES_MAX} wrong codes");
         return Err(Failure::new(Exit::Refused, what, hint));
     }
-    let what = format!("the time is over, and {admitted} of {} machines came", args.uses);
+    let what = format!("the code expired; {admitted} of {} hosts joined", args.uses);
     Err(Failure::new(Exit::NotAll, what, hint))
 }

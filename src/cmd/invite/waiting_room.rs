@@ -116,7 +116,7 @@ impl WaitingRoom<'_> {
         // The host has joined even if printing fails.
         let _ = self.console.print(&match name {
             Some(name) => format!("{name} ({from}) has joined\n"),
-            None => format!("{from} was given the key, and has not answered since\n"),
+            None => format!("{from} was sent the key but did not confirm\n"),
         });
         lock(visits).busy -= 1;
         Ok(())
@@ -134,8 +134,7 @@ impl WaitingRoom<'_> {
         } else {
             visits.guesses += 1;
             let left = GUESSES_MAX - visits.guesses;
-            self.console
-                .warn(format_args!("a wrong code came from {from}; {left} more, and this one is worth nothing"));
+            self.console.warn(format_args!("wrong code from {from} (attempts left: {left})"));
         }
         knows_the_code
     }

@@ -5,38 +5,38 @@ use crate::cmd::manual::{Page, Section};
 pub const JOIN: Page = Page {
     name: "peermon-join",
     description: &[
-        "HOST is a machine on which peermon invite waits. The code is asked for; a slip is found before it counts as a guess. A code that is \
-         typed before the host, as in CODE@HOST, can be read by every user of this machine (ps) for as long as the command runs, and \
-         whoever is quicker joins in its place.",
-        "As root it is the host's own daemon that joins, else a private one. The key is written for that daemon alone, the machines are added to \
-         its machines file, and peermon.toml says that it does not run without a key. A key that is there already stays, \
-         unless --replace is given or no other host is known to have it. A daemon that runs reads all that at once; where none \
-         does, the command that starts one is said.",
+        "Fetches the cluster key from HOST, where peermon invite must be running. The command prompts for the \
+         code; a check digit catches typos before they count as guesses. Avoid CODE@HOST on shared hosts: other \
+         users can read the code with ps and use it first.",
+        "As root, this configures the system daemon; otherwise, your private daemon. It saves the key, adds seed \
+         hosts to machines.txt and sets require_key in peermon.toml. An existing key is replaced only with \
+         --replace, or if the running daemon has no seeds and no peers. A running daemon is reloaded; otherwise \
+         the command to start one is printed.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon join node1", "asks for the code; a private network"),
-                ("sudo peermon join 192.168.7.31", "the host's own daemon joins"),
-                ("peermon join node1:2288", "where peermon invite said another port"),
+                ("peermon join node1", "Join node1's network with your private daemon"),
+                ("sudo peermon join 192.168.7.31", "Join with the system daemon"),
+                ("peermon join node1:2288", "Use the port that peermon invite printed"),
             ],
         },
         Section {
             title: "EXIT STATUS",
             items: &[
-                ("0", "The key is here."),
-                ("1", "There is a key already, or a file cannot be written."),
-                ("2", "Wrong usage; no code."),
-                ("6", "The code is not taken, or who answers does not know it."),
-                ("7", "Nobody answers there."),
+                ("0", "The key was saved."),
+                ("1", "A key already exists, or a file cannot be written."),
+                ("2", "Usage error, or no valid code was entered."),
+                ("6", "The code was rejected, or the other host could not prove that it knows the code."),
+                ("7", "The host did not respond."),
             ],
         },
         Section {
             title: "FILES",
             items: &[
-                ("/etc/peermon/gossip.key, machines.txt, peermon.toml", "As root."),
-                ("~/.config/peermon/gossip.key, machines.txt, peermon.toml", "Of a private network."),
+                ("/etc/peermon/gossip.key, machines.txt, peermon.toml", "Configuration of the system daemon."),
+                ("~/.config/peermon/gossip.key, machines.txt, peermon.toml", "Configuration of a private daemon."),
             ],
         },
     ],

@@ -47,18 +47,16 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
     let needs_restart = place.join(&args.host, args.replace || place.is_alone(), console)?;
     match place.daemon() {
         Some((_, pid)) if needs_restart => {
-            let what = format!(
-                "the key is here; the daemon (process {pid}) has to be started anew: its network's name changed"
-            );
+            let what = format!("the network name changed; restart the daemon (process {pid}) to finish joining");
             console.say(what);
         }
         Some((mut client, pid)) => {
             kill(pid, Signal::SIGHUP).map_err(|errno| {
-                Failure::new(Exit::Failed, format_args!("cannot tell the daemon ({errno})"), place.start())
+                Failure::new(Exit::Failed, format_args!("cannot reload the daemon ({errno})"), place.start())
             })?;
             place.meet(&mut client, console);
         }
-        None => console.say(format_args!("the key is here, and no daemon runs; now type: {}", place.start())),
+        None => console.say(format_args!("no daemon is running; start it with: {}", place.start())),
     }
     Ok(Exit::Done)
 }
@@ -96,13 +94,13 @@ impl JoiningPlace {
     /// Describes who has access if the network has no key.
     pub fn who_can_join(&self) -> String {
         let who = match valid_ips::read(self.valid_ips(), TextSource::Anything) {
-            Ok((list, _)) if list.follows_interfaces() => {
-                "whoever is in a network of this machine's interfaces".to_owned()
+            Ok((list, _)) if list.follows_interfaces() => "anyone on this host's local networks".to_owned(),
+            Ok((list, _)) if !list.is_empty() => {
+                format!("anyone with an address listed in {}", self.valid_ips().display())
             }
-            Ok((list, _)) if !list.is_empty() => format!("whoever has an address of {}", self.valid_ips().display()),
-            Ok(_) | Err(_) => format!("whoever reaches UDP port {}", self.settings.port),
+            Ok(_) | Err(_) => format!("anyone who can reach UDP port {}", self.settings.port),
         };
-        format!("{who} can read it, join it and tell it lies")
+        format!("{who} can join it, read metrics and forge them")
     }
 
     /// Whether the daemon has no seeds and no peers, as after a fresh installation. Its key can then be replaced
@@ -131,7 +129,7 @@ impl JoiningPlace {
         let name = gethostname().unwrap_or_default();
         // The confirmation is only informational; the key is already saved.
         let _ = call.say_sealed(&pair, name.to_string_lossy().as_bytes());
-        console.say(format_args!("the key of that network is in {}", self.key().display()));
+        console.say(format_args!("saved the cluster key in {}", self.key().display()));
         Ok(changes_name)
     }
 
@@ -142,8 +140,9 @@ impl JoiningPlace {
         }
         let key = self.key();
         if !replaces && fs::symlink_metadata(key).is_ok() {
-            let what = format!("{} exists: this machine has the key of a network already", key.display());
-            let hint = "--replace puts the other one in its place; whoever has only the old one is not heard any more";
+            let what = format!("{} exists: this host already has a cluster key", key.display());
+            let hint =
+                "use --replace to overwrite it; this host will lose contact with peers that have only the old key";
             return Err(Failure::new(Exit::Failed, what, hint));
         }
         for file in [key, self.machines()] {
@@ -157,7 +156,11 @@ impl JoiningPlace {
     /// Writes the key after the seeds and the network name, so that an interrupted join can be repeated.
     fn write(&self, ticket: &JoinTicket, typed: &Machine, from: SocketAddr) -> Result<bool, Failure> {
         let odd = || {
-            Failure::new(Exit::Failed, "what came is no key of a network", "are both of one version? peermon --version")
+            Failure::new(
+                Exit::Failed,
+                "received an invalid key or network name",
+                "compare peermon --version on both hosts",
+            )
         };
         let network: NetworkName = ticket.network.parse().map_err(|_| odd())?;
         let keys: String = ticket.keys.iter().map(|key| format!("{key}\n")).collect();
@@ -218,29 +221,30 @@ impl JoiningPlace {
             thread::sleep(MEET_PAUSE);
             let others = client.hosts().map_or(0, |table| table.hosts.len().saturating_sub(1));
             if others > 0 && client.status().is_ok_and(|status| status.keyed) {
-                return console.say(format_args!("joined: its daemon knows {others} other hosts"));
+                return console.say(format_args!("joined the network (peers: {others})"));
             }
         }
         let ports = format!("{} and {}", self.settings.port, self.settings.port.above());
         console.warn(format_args!(
-            "no other host has answered yet: do firewalls let UDP ports {ports} pass? peermon doctor says more"
+            "no peer has responded yet; check that firewalls allow UDP ports {ports}, or run peermon doctor"
         ));
     }
 }
 
 /// Reads the code from stdin. On a terminal, prompts again after a typo.
 fn ask_for_code() -> Result<JoinCode, Failure> {
-    let hint = "peermon invite, on a machine of that network, prints one; an open network is joined without: ./install.sh --open --join HOST";
+    let hint = "run peermon invite on a member to get a code; for a network without a key, use ./install.sh --open --join \
+     HOST";
     let mut input = io::stdin().lock();
     for _ in 0..ASKED_MAX {
-        let _ = io::stderr().write_all(b"The code that peermon invite shows there: ");
+        let _ = io::stderr().write_all(b"Enter the code shown by peermon invite: ");
         let mut line = String::new();
         let read = input.read_line(&mut line).unwrap_or(0);
         if !io::stdin().is_terminal() {
             let _ = io::stderr().write_all(b"\n");
         }
         if read == 0 {
-            return Err(Failure::new(Exit::Usage, "no code was typed", hint));
+            return Err(Failure::new(Exit::Usage, "no code was entered", hint));
         }
         match line.trim().parse() {
             Ok(code) => return Ok(code),
@@ -250,7 +254,7 @@ fn ask_for_code() -> Result<JoinCode, Failure> {
             Err(error) => return Err(Failure::new(Exit::Usage, error, hint)),
         }
     }
-    Err(Failure::new(Exit::Usage, "that is no code", hint))
+    Err(Failure::new(Exit::Usage, "invalid code", hint))
 }
 
 /// Pairs with `machine`. Returns the ticket and the connection, which stays open for the confirmation.
@@ -258,43 +262,43 @@ fn fetch(machine: &Machine, code: &JoinCode) -> Result<(ShortCall, Paired, JoinT
     let (stream, from) = connect(machine)?;
     let mut call = ShortCall::new(stream);
     let not_there = |error: io::Error| {
-        let hint = "does peermon invite wait there? it prints the port, too";
-        Failure::new(Exit::Network, format_args!("nobody invites at {machine} ({error})"), hint)
+        let hint = "check that peermon invite is running on that host, and use the port that it printed";
+        Failure::new(Exit::Network, format_args!("no invitation at {machine} ({error})"), hint)
     };
     let (pairing, opening) = Pairing::begin(PairingRole::Joins, code, entropy::source());
     call.say(&opening).map_err(not_there)?;
     let pair = pairing.meet(&call.hear().map_err(not_there)?).map_err(|error| {
         let hint = match error {
-            PairingError::Greeting => "is it another program's port, or a peermon of another version?",
+            PairingError::Greeting => "check the port, and compare peermon --version on both hosts",
             PairingError::Element => STRANGER,
         };
         Failure::new(Exit::Refused, format_args!("{machine}: {error}"), hint)
     })?;
     let refused = |error: io::Error| match error.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-            Failure::new(Exit::Network, format_args!("{machine} fell silent"), "try again, with a new code")
+            Failure::new(Exit::Network, format_args!("{machine} stopped responding"), "try again with a new code")
         }
-        _ => Failure::new(Exit::Refused, format_args!("{machine} does not take this code"), STRANGER),
+        _ => Failure::new(Exit::Refused, format_args!("{machine} rejected the code"), STRANGER),
     };
     call.say(&pair.proof()).map_err(refused)?;
     if !pair.is_proof(&call.hear().map_err(refused)?) {
-        let what = format!("what answers at {machine} does not know the code itself");
+        let what = format!("{machine} could not prove that it knows the code");
         return Err(Failure::new(Exit::Refused, what, STRANGER));
     }
     let ticket = call.hear_sealed(&pair).map_err(refused)?;
     let ticket = serde_json::from_slice(&ticket).map_err(|_| {
         Failure::new(
             Exit::Failed,
-            format_args!("{machine} says what this version does not know"),
-            "upgrade the older one",
+            format_args!("{machine} sent an invitation in an unsupported format"),
+            "install the same version of peermon on both hosts",
         )
     })?;
     Ok((call, pair, ticket, from))
 }
 
 /// The hint for a well-formed code that fails authentication.
-const STRANGER: &str = "is it that of today's peermon invite, and not used up? if it is right, somebody may stand between: take another \
-                        way, as scp of the key file";
+const STRANGER: &str = "check that the code is current and unused; if it is, the connection may have been intercepted, so copy the key \
+ file with scp instead";
 
 fn connect(machine: &Machine) -> Result<(TcpStream, SocketAddr), Failure> {
     let (host, port) = match machine {
@@ -303,8 +307,8 @@ fn connect(machine: &Machine) -> Result<(TcpStream, SocketAddr), Failure> {
     };
     let addresses: Vec<SocketAddr> =
         (host.as_str(), port).to_socket_addrs().map(Iterator::collect).map_err(|error| {
-            let hint = format!("is that spelled right? getent hosts {}", shell::word(&host));
-            Failure::new(Exit::Network, format_args!("no address is known for {host} ({error})"), hint)
+            let hint = format!("check the name with getent hosts {}", shell::word(&host));
+            Failure::new(Exit::Network, format_args!("cannot resolve {host} ({error})"), hint)
         })?;
     let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
     let patience = EXCHANGE_MAX / u32::try_from(addresses.len().max(1)).unwrap_or(1);
@@ -315,9 +319,8 @@ fn connect(machine: &Machine) -> Result<(TcpStream, SocketAddr), Failure> {
         }
     }
     let hint = format!(
-        "type peermon invite there, and here the host as it prints it; does a firewall there let TCP port {port} pass? the key file can \
-         be copied, too"
+        "run peermon invite on that host and allow TCP port {port} in its firewall, or copy the key file instead"
     );
     let port = Port::try_from(port).unwrap_or(Port::GOSSIP);
-    Err(Failure::new(Exit::Network, format_args!("nobody invites at {host}, TCP port {port} ({refused})"), hint))
+    Err(Failure::new(Exit::Network, format_args!("no invitation at {host}, TCP port {port} ({refused})"), hint))
 }

@@ -5,30 +5,30 @@ use crate::cmd::manual::{Page, Section};
 pub const KEYGEN: Page = Page {
     name: "peermon-keygen",
     description: &[
-        "Who has the key of a network can speak and listen there; nobody else can. The file is made with mode 0600, never in the place of \
-         another, and as a whole or not at all; in /etc/peermon it belongs to user peermon, as whom the host's daemon reads it. Every host of the network needs a copy, with a daemon that has read it.",
-        "A key is changed without an interruption in three steps, each on all hosts in any order: add the new key to the file, put it \
-         first, take the old one out; the daemons read the file again after each. Up to four keys may stand in it.",
+        "The cluster key encrypts and authenticates gossip; every host in the network needs a copy. The file is \
+         created atomically with mode 0600 and never overwrites an existing file. If root creates the system \
+         daemon's key, it gets group peermon and mode 0640 so that the daemon can read it.",
+        "A file can hold up to four keys. To rotate a key without downtime, append the new key, then move it to \
+         the top, then remove the old key. Complete each step on all hosts and reload their daemons before \
+         starting the next.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                (
-                    "peermon keygen /etc/peermon/gossip.key",
-                    "closes the host's network, once all have it and were restarted",
-                ),
-                ("peermon keygen ~/.config/peermon/gossip.key", "closes a private network"),
-                ("peermon keygen >> gossip.key", "adds a key to a file"),
-                (
-                    "peermon keygen --check gossip.key new.key",
-                    "whether hosts with the one understand hosts with the other",
-                ),
+                ("peermon keygen /etc/peermon/gossip.key", "Create the key for the system-wide network"),
+                ("peermon keygen ~/.config/peermon/gossip.key", "Create the key for a private network"),
+                ("peermon keygen >> gossip.key", "Append a new key for rotation"),
+                ("peermon keygen --check gossip.key new.key", "Check that two files have a key in common"),
             ],
         },
         Section {
             title: "EXIT STATUS",
-            items: &[("0", "Done."), ("1", "It cannot be written, or the file exists."), ("2", "Wrong usage.")],
+            items: &[
+                ("0", "Success."),
+                ("1", "The file exists or cannot be written, or --check failed."),
+                ("2", "Usage error."),
+            ],
         },
     ],
     see_also: &["peermon-daemon(1)", "peermon-invite(1)", "peermon-join(1)"],

@@ -43,9 +43,8 @@ fn check(paths: &[PathBuf]) -> Result<Exit, Failure> {
             daemon::keyring_in(&FileSource::Named(path.clone()), trusted).map_err(|error| refusal(path, &error))?;
         let Some(ring) = ring else { continue };
         if first.as_ref().is_some_and(|first| !first.has_key_of(&ring)) {
-            let what = format!("{} has no key of {}", path.display(), paths[0].display());
-            let hint =
-                "hosts of one network have a key in common; docs/admin.md says how to change it without losing a host";
+            let what = format!("{} has no key in common with {}", path.display(), paths[0].display());
+            let hint = "use a key that the other hosts have; see man peermon-keygen for key rotation";
             return Err(Failure::new(Exit::Failed, what, hint));
         }
         first = first.or(Some(ring));
@@ -63,8 +62,8 @@ fn refusal(path: &Path, error: &FilesError) -> Failure {
         _ => None,
     };
     let Some(why) = no_key else { return Failure::new(Exit::Failed, error, files_hint(error)) };
-    let hint = "a key file has one to four lines of 64 hex digits; peermon keygen FILE makes one";
-    Failure::new(Exit::Failed, format_args!("{} holds no key{why}", path.display()), hint)
+    let hint = "a key file has one to four lines of 64 hex digits; create one with peermon keygen FILE";
+    Failure::new(Exit::Failed, format_args!("{} is not a key file{why}", path.display()), hint)
 }
 
 /// The group for a key that root creates for the system daemon. Group access lets the daemon reload the key but not
@@ -92,18 +91,18 @@ fn failure(path: &Path, error: &io::Error) -> Failure {
     let is_folder = path.is_dir();
     let path = path.display();
     if is_folder {
-        let hint = format!("name a file in it, as {path}/gossip.key");
-        return Failure::new(Exit::Failed, format_args!("cannot write {path} (it is a folder)"), hint);
+        let hint = format!("specify a file, such as {path}/gossip.key");
+        return Failure::new(Exit::Failed, format_args!("cannot write {path} (it is a directory)"), hint);
     }
     if error.kind() == io::ErrorKind::AlreadyExists {
         // Appending is the first step of key rotation.
-        let hint = format!("name another file; peermon keygen >> {path} adds a key to a file that hosts share");
-        return Failure::new(Exit::Failed, format_args!("{path} exists already, and stays as it is"), hint);
+        let hint = format!("choose another file, or append a key with peermon keygen >> {path}");
+        return Failure::new(Exit::Failed, format_args!("{path} already exists and was not changed"), hint);
     }
     let hint = match error.kind() {
-        io::ErrorKind::NotFound => "make that folder first (mkdir -p), or name a file in another one",
-        io::ErrorKind::PermissionDenied => "do it as root, or name a file in a folder of your own",
-        _ => "name a file elsewhere; - is stdout",
+        io::ErrorKind::NotFound => "create the directory first (mkdir -p)",
+        io::ErrorKind::PermissionDenied => "run as root, or choose a directory that you can write to",
+        _ => "choose another path, or - for stdout",
     };
     Failure::new(Exit::Failed, format_args!("cannot write {path} ({error})"), hint)
 }

@@ -12,29 +12,29 @@ use crate::config::values::{Count, Port};
 /// `peermon net`
 #[derive(Clone, Debug, Args)]
 pub struct NetArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub action: NetAction,
 }
 
-/// What `peermon net` does.
+/// The subcommands of `peermon net`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum NetAction {
-    /// Bring the network up on these hosts, or again on all that are in it
+    /// Install and start a private daemon on each host
     #[command(after_long_help = manual::examples("peermon-net-up"))]
     Up(UpArgs),
-    /// Who is up, which version, since when, and what it says
+    /// Show each host's state, version, uptime and peer count
     Status(StatusArgs),
-    /// End the daemons of the network
+    /// Stop the network's daemons
     Down(DownArgs),
-    /// Bring the network up on one more host
+    /// Add hosts to the network
     Add(AddArgs),
-    /// What a host's daemon has logged
+    /// Print the end of a host's daemon log
     Logs(LogsArgs),
-    /// The hosts that are in the network, one a line: for completions
+    /// List the network's hosts, for shell completion
     #[command(hide = true)]
     Hosts,
-    /// What the other commands run on each host: JSON on stdin, JSON on stdout
+    /// Handle one JSON request from stdin (internal)
     #[command(hide = true)]
     Agent,
 }
@@ -42,19 +42,19 @@ pub enum NetAction {
 /// `peermon net up`
 #[derive(Clone, Debug, Args)]
 pub struct UpArgs {
-    /// The hosts, as ssh knows them [default: those that are in the network]
+    /// Start these hosts; accepts ranges such as node[1-8] [default: the saved hosts]
     #[arg(value_name = "[USER@]HOST")]
     pub hosts: Vec<SshHost>,
-    /// More of them, one a line
+    /// Read hosts from FILE, one per line
     #[arg(short, long, value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// UDP port of the gossip, and the one above it [default: made of your user number]
+    /// Use UDP ports PORT and PORT+1 for gossip [default: derived from your user ID]
     #[arg(short, long, value_name = "PORT", allow_hyphen_values = true)]
     pub port: Option<Port>,
-    /// Client port: names the network on each host [default: made of your user number]
+    /// Use PORT for local clients [default: derived from your user ID]
     #[arg(short = 'l', long, value_name = "PORT", allow_hyphen_values = true)]
     pub client_port: Option<Port>,
-    /// How to get there.
+    /// SSH options.
     #[command(flatten)]
     pub reach: ReachArgs,
 }
@@ -62,7 +62,7 @@ pub struct UpArgs {
 /// `peermon net status`
 #[derive(Clone, Debug, Args)]
 pub struct StatusArgs {
-    /// How to get there.
+    /// SSH options.
     #[command(flatten)]
     pub reach: ReachArgs,
 }
@@ -70,13 +70,13 @@ pub struct StatusArgs {
 /// `peermon net down`
 #[derive(Clone, Debug, Args)]
 pub struct DownArgs {
-    /// Only these hosts, which leave the network for good [default: all]
+    /// Stop only these hosts and remove them from the network [default: stop all]
     #[arg(value_name = "[USER@]HOST")]
     pub hosts: Vec<SshHost>,
-    /// Take the program, the key and the machines file away too
+    /// Also remove the executable, the key and the host list
     #[arg(long, conflicts_with = "hosts")]
     pub purge: bool,
-    /// How to get there.
+    /// SSH options.
     #[command(flatten)]
     pub reach: ReachArgs,
 }
@@ -84,10 +84,10 @@ pub struct DownArgs {
 /// `peermon net add`
 #[derive(Clone, Debug, Args)]
 pub struct AddArgs {
-    /// The hosts, as ssh knows them
+    /// Add these hosts; accepts ranges such as node[1-8]
     #[arg(value_name = "[USER@]HOST", required = true)]
     pub hosts: Vec<SshHost>,
-    /// How to get there.
+    /// SSH options.
     #[command(flatten)]
     pub reach: ReachArgs,
 }
@@ -95,28 +95,28 @@ pub struct AddArgs {
 /// `peermon net logs`
 #[derive(Clone, Debug, Args)]
 pub struct LogsArgs {
-    /// The host
+    /// Read the log of this host
     #[arg(value_name = "[USER@]HOST")]
     pub host: SshHost,
-    /// How many lines, the last ones
+    /// Print the last N lines
     #[arg(short, long, value_name = "N", default_value = "100", allow_hyphen_values = true)]
     pub num: Count,
-    /// How to get there.
+    /// SSH options.
     #[command(flatten)]
     pub reach: ReachArgs,
 }
 
-/// How to get to the hosts.
+/// SSH options.
 #[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "How to get there")]
+#[command(next_help_heading = "SSH options")]
 pub struct ReachArgs {
-    /// Log in as this user, where a host is given without one
+    /// Log in as USER on hosts given without USER@
     #[arg(short, long, value_name = "USER", value_parser = ssh_hosts::parse_user)]
     pub user: Option<String>,
-    /// For ssh as it is; may be given several times [default: as the last time]
+    /// Pass ARG to ssh; repeatable [default: the arguments saved by net up]
     #[arg(long = "ssh-arg", value_name = "ARG", allow_hyphen_values = true)]
     pub ssh_args: Vec<OsString>,
-    /// How many hosts at a time [default: 16]
+    /// Connect to N hosts at a time [default: 16]
     #[arg(short, long, value_name = "N", allow_hyphen_values = true)]
     pub jobs: Option<Count>,
 }

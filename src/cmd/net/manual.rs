@@ -6,11 +6,11 @@ use crate::cmd::manual::{Page, Section};
 pub const NET: Page = Page {
     name: "peermon-net",
     description: &[
-        "A network of your own on machines where you may log in through ssh, and nothing else: no root, nothing installed there before. \
-         Other users of the same machines may have theirs at the same time.",
-        "ssh logs in as ever, with your settings and your agent, sixteen hosts at a time. It must not have to ask anything (BatchMode): \
-         ssh-copy-id HOST puts a key there, and ssh HOST shows a host's key that is not known yet.",
-        "Daemons run until peermon net down or the host's end. After a host was started again, peermon net up brings it back.",
+        "Runs a private peermon network on hosts that you can log in to with ssh. It needs neither root nor an \
+         existing installation. Several users can run separate networks on the same hosts.",
+        "Your ssh configuration and agent apply. Login must work without prompts (BatchMode): install your key \
+         with ssh-copy-id HOST, and connect once to accept each host key.",
+        "The daemons run until peermon net down or a reboot. After a reboot, run peermon net up again.",
     ],
     sections: &[EXAMPLES, EXIT_STATUS, ENVIRONMENT, FILES],
     see_also: &[
@@ -27,14 +27,14 @@ pub const NET: Page = Page {
 pub const NET_UP: Page = Page {
     name: "peermon-net-up",
     description: &[
-        "On each host: the program is copied where there is none, or an older one; key and machines file are put beside it; a daemon is \
-         started in the background, and one that runs an older program or has other ports is replaced. Then it waits, 20 seconds at most, until \
-         all daemons see each other, and prints the table. Where nothing is to be done nothing is changed. Hosts that came up are \
-         remembered; without hosts it is about these again.",
-        "A host that fails is named with ssh's own last line and what to do about it; the others come up all the same.",
-        "Ports are made of your user number on the first host: 10000 + (number modulo 7000) * 3 and the one above it for the gossip, the next \
-         one for clients. Where one of them is in use on any host it is the next place that is free everywhere; -p and -l say others. A \
-         network keeps its ports.",
+        "Copies the executable to each host that lacks it or has an older version, installs the key and the seed \
+         list, and starts a daemon in the background. A daemon with an older version or different ports is \
+         replaced; others keep running. The command then waits up to 20 seconds for all daemons to see each other \
+         and prints the host table. Hosts that started are saved, so later runs need no arguments.",
+        "If a host fails, its error is printed with a hint, and the other hosts still start.",
+        "The gossip port is 10000 + (UID modulo 7000) * 3, using your user ID on the first host. Gossip also uses \
+         the next port, and clients use the one after that. If any of them is in use on any host, another block \
+         of three is chosen. The ports are saved with the network; -p and -l override them.",
     ],
     sections: &[EXAMPLES, EXIT_STATUS, ENVIRONMENT, FILES],
     see_also: &["peermon-net(1)", "peermon-daemon(1)", "ssh(1)"],
@@ -43,8 +43,8 @@ pub const NET_UP: Page = Page {
 pub const NET_STATUS: Page = Page {
     name: "peermon-net-status",
     description: &[
-        "One line a host: whether its daemon is up, which version it is, for how long it has run, and whom it sees; or why the host \
-         cannot be asked.",
+        "Prints one line per host with the daemon's state, version, uptime and peer count, or the reason why the \
+         host could not be queried.",
     ],
     sections: &[EXIT_STATUS],
     see_also: &["peermon-net(1)"],
@@ -53,11 +53,12 @@ pub const NET_STATUS: Page = Page {
 pub const NET_DOWN: Page = Page {
     name: "peermon-net-down",
     description: &[
-        "Ends the daemons that peermon net up started, and no other process: each is known by its process number and the moment at which it \
-         started. Where the note of that is gone, it is your daemon that answers at the network's client port there and \
-         runs the program in the folder of peermon net, whoever started it. What they kept for themselves goes with them. Program, key and list stay for the next time, unless --purge says otherwise; \
-         an empty lock file stays even then.",
-        "Hosts that are named leave the network: the others go on without them.",
+        "Stops the daemons that peermon net up started and removes their runtime files, including logs and \
+         history. Each daemon is identified by its recorded process ID and start time. If the record is missing, \
+         the command stops your daemon on the network's client port, provided that it runs the deployed \
+         executable. The executable, key and host list are kept unless you pass --purge, which leaves only an \
+         empty lock file.",
+        "If you name hosts, only those are stopped, and they are removed from the network.",
     ],
     sections: &[EXIT_STATUS, FILES],
     see_also: &["peermon-net(1)"],
@@ -65,14 +66,16 @@ pub const NET_DOWN: Page = Page {
 
 pub const NET_ADD: Page = Page {
     name: "peermon-net-add",
-    description: &["As peermon net up HOST: the hosts that are in the network go on as they are, or come back."],
+    description: &[
+        "Works like peermon net up HOST but requires an existing network. Saved hosts that are down are started too.",
+    ],
     sections: &[EXIT_STATUS],
     see_also: &["peermon-net-up(1)"],
 };
 
 pub const NET_LOGS: Page = Page {
     name: "peermon-net-logs",
-    description: &["The last lines of the log that the host's daemon keeps in /tmp."],
+    description: &["Fetches the last lines of the daemon's log over ssh."],
     sections: &[EXIT_STATUS],
     see_also: &["peermon-net(1)", "peermon-net-status(1)"],
 };
@@ -80,29 +83,29 @@ pub const NET_LOGS: Page = Page {
 const EXAMPLES: Section = Section {
     title: "EXAMPLES",
     items: &[
-        ("peermon net up node1 node2 node3", "a network of three hosts"),
-        ("peermon net up -f lab.txt -u ada", "the hosts of a file, one a line, as ada"),
-        ("peermon net up --ssh-arg -p --ssh-arg 2222 node1", "with arguments for ssh, which are remembered"),
-        ("peermon net status", "who is up"),
-        ("peermon net down", "all daemons end"),
+        ("peermon net up node1 node2 node3", "Start a network on three hosts"),
+        ("peermon net up -f lab.txt -u ada", "Start the hosts listed in lab.txt, logging in as ada"),
+        ("peermon net up --ssh-arg -p --ssh-arg 2222 node1", "Use ssh port 2222, now and in later commands"),
+        ("peermon net status", "Show which hosts are up"),
+        ("peermon net down", "Stop all daemons"),
     ],
 };
 
 const EXIT_STATUS: Section = Section {
     title: "EXIT STATUS",
     items: &[
-        ("0", "All hosts did it; also: nothing was to be done."),
+        ("0", "Success on all hosts, or nothing to do."),
         ("1", "Any other failure."),
-        ("2", "Wrong usage; an empty list; no network yet."),
-        ("3", "status: no daemon of the network is up."),
-        ("5", "Some hosts failed, or do not see each other; or all failed, and ssh reached some of them."),
+        ("2", "Usage error, empty host list, or no network yet."),
+        ("3", "No daemon is running (status only)."),
+        ("5", "ssh reached at least one host, but some hosts failed or cannot see each other."),
         ("7", "ssh reached none of the hosts."),
     ],
 };
 
 const ENVIRONMENT: Section = Section {
     title: "ENVIRONMENT",
-    items: &[("PEERMON_SSH", "The program that is run instead of ssh; [ssh] program in peermon.toml does the same.")],
+    items: &[("PEERMON_SSH", "The program to run instead of ssh. Overrides [ssh] program in peermon.toml.")],
 };
 
 const FILES: Section = Section {
@@ -110,12 +113,13 @@ const FILES: Section = Section {
     items: &[
         (
             "~/.local/share/peermon/net/",
-            "Here: network.json (hosts, ports and arguments for ssh) and the key. On the hosts: bin/peermon, peermon/gossip.key, \
-             peermon/machines.txt; a peermon/peermon.toml that you put there is read by the daemon. It may be one folder of a home that all share.",
+            "Locally: the key and network.json (hosts, ports and ssh arguments). On each host: bin/peermon, \
+             peermon/gossip.key, peermon/machines.txt and, if you create it, peermon/peermon.toml. Hosts may \
+             share this directory.",
         ),
         (
-            "~/.local/state/peermon/HOST/, else /tmp/peermon-UID/",
-            "On each host: the daemon's socket, pid and log, and net, which says what runs there.",
+            "~/.local/state/peermon/HOST/ or /tmp/peermon-UID/",
+            "On each host: the daemon's socket, pid file, log and process record (net).",
         ),
     ],
 };

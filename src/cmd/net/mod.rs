@@ -44,7 +44,11 @@ fn named_hosts(args: &UpArgs) -> Result<Vec<SshHost>, Failure> {
     let mut hosts = args.hosts.clone();
     if let Some(file) = &args.file {
         let read = ssh_hosts::read(file);
-        hosts.extend(read.map_err(|error| Failure::new(Exit::Usage, error, "one host a line: node1, or ada@node1"))?);
+        hosts.extend(
+            read.map_err(|error| {
+                Failure::new(Exit::Usage, error, "list one host per line, such as node1 or ada@node1")
+            })?,
+        );
     }
     let names_some = !args.hosts.is_empty() || args.file.is_some();
     if names_some && hosts.is_empty() {

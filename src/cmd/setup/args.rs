@@ -1,4 +1,4 @@
-//! `peermon setup`: for `install.sh`, not for people.
+//! Arguments of `peermon setup`, an internal command of `install.sh`.
 
 use std::path::PathBuf;
 
@@ -9,31 +9,31 @@ use crate::config::values::Port;
 /// `peermon setup`
 #[derive(Clone, Debug, Args)]
 pub struct SetupArgs {
-    /// Which step.
+    /// The step to run.
     #[command(subcommand)]
     pub step: SetupStep,
 }
 
-/// The steps of an installation that want to know more than a shell does.
+/// Installation steps that are impractical in shell.
 #[derive(Clone, Debug, Subcommand)]
 pub enum SetupStep {
-    /// Say whether the machine's daemon could have these ports
+    /// Check that the daemon's ports are free
     Ports {
-        /// UDP, and the one above it
+        /// First of the two UDP gossip ports
         port: Port,
-        /// TCP
+        /// TCP client port
         client_port: Port,
     },
-    /// Settle which network this installation is in, before its daemon starts: it may make a key, or ask for a code
+    /// Configure the key and seed hosts; may prompt for an invitation code
     Network(NetworkArgs),
-    /// Write down ports of a private network that are free, where its user has chosen none
+    /// Choose and save free ports for a private daemon
     PrivatePorts,
-    /// Wait for the others, print the first table, and what to type next
+    /// Wait for peers, then print the host table and the next steps
     Next {
-        /// After an installation for one user
+        /// Describe a per-user installation
         #[arg(long)]
         user: bool,
-        /// Whom it should meet
+        /// Wait for these seed hosts
         joins: Vec<String>,
     },
 }
@@ -41,27 +41,27 @@ pub enum SetupStep {
 /// `peermon setup network`
 #[derive(Clone, Debug, Default, Args)]
 pub struct NetworkArgs {
-    /// A private network
+    /// Configure a private network
     #[arg(long)]
     pub user: bool,
-    /// It was installed before: without a key it goes on as it did
+    /// Keep an existing installation open if it has no key
     #[arg(long)]
     pub upgrade: bool,
-    /// The files are for another machine, which gets its key there
+    /// Prepare an image without generating a key
     #[arg(long)]
     pub image: bool,
-    /// Without a key, for the neighbours
+    /// Run without a key and accept hosts on the local networks
     #[arg(long)]
     pub open: bool,
-    /// Close it with a new key, where it has none
+    /// Generate a key if there is none
     #[arg(long)]
     pub new_key: bool,
-    /// Close it with this one
+    /// Install the key in FILE
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
-    /// A file to make before anything changes that a running daemon knows only after a restart
+    /// Create FILE before any change that requires a restart
     #[arg(long, value_name = "FILE")]
     pub mark: Option<PathBuf>,
-    /// Hosts to start from
+    /// Add these seed hosts
     pub joins: Vec<String>,
 }

@@ -63,13 +63,13 @@ impl PortsInUse {
 
     fn refuse(&self, port: Port, client_port: Port) -> Result<Exit, Failure> {
         if self.has_gossip(port) {
-            let what = format!("UDP port {port} or {} is taken", port.above());
-            let hint = "see by whom: ss -ulpn; stop it, or take another port on all machines: ./install.sh --port 2288";
+            let what = format!("UDP port {port} or {} is in use", port.above());
+            let hint = "stop the process (see ss -ulpn), or use another port on all hosts: ./install.sh --port 2288";
             return Err(Failure::new(Exit::Usage, what, hint));
         }
         if self.tcp.contains(&client_port.get()) {
-            let what = format!("TCP port {client_port} is taken");
-            let hint = "see by whom: ss -tlpn; stop it, or take another port: ./install.sh --client-port 2981";
+            let what = format!("TCP port {client_port} is in use");
+            let hint = "stop the process (see ss -tlpn), or use another port: ./install.sh --client-port 2981";
             return Err(Failure::new(Exit::Usage, what, hint));
         }
         Ok(Exit::Done)
@@ -77,9 +77,8 @@ impl PortsInUse {
 }
 
 /// Initial contents of the user's files. They exist so that the daemon does not warn about missing files.
-const SETTINGS: &str = "# Settings of your private peermon network; man peermon-daemon lists them all.\n";
-const MACHINES: &str =
-    "# Hosts to start from, one a line: ADDRESS:PORT or NAME. A few that are usually up are enough.\n";
+const SETTINGS: &str = "# Settings for your private peermon network. See man peermon-daemon.\n";
+const MACHINES: &str = "# Seed hosts, one NAME or ADDRESS:PORT per line. List a few that are usually up.\n";
 
 /// Creates the user's configuration files if they are missing.
 fn lay_out_private_files() -> Result<(), Failure> {
@@ -130,7 +129,7 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
     let port = match gossip.port {
         Some(port) => port,
         None if taken.has_gossip(Port::GOSSIP) => {
-            console.say(format_args!("port {} is taken here: this network uses {}", Port::GOSSIP, own.gossip));
+            console.say(format_args!("port {} is in use; this network will use {}", Port::GOSSIP, own.gossip));
             write("gossip.port", own.gossip)?
         }
         None => write("gossip.port", Port::GOSSIP)?,
@@ -143,7 +142,7 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
         None => write("client.port", Port::CLIENT)?,
     };
     taken.refuse(port, client_port).map_err(|failure| {
-        let hint = format!("stop what uses it, or write another port into {}", shell::path(&file.path));
+        let hint = format!("stop the process that uses it, or set another port in {}", shell::path(&file.path));
         Failure { hint, ..failure }
     })
 }
@@ -189,13 +188,14 @@ fn nobody_yet(joins: &[String], port: Port) -> String {
         _ => None,
     };
     let hint = match joins.iter().find_map(leads_nowhere) {
-        Some(name) => format!("no address is known for {name}: is that spelled right? getent hosts {name}"),
+        Some(name) => format!("cannot resolve {name}; check the name with getent hosts {name}"),
         None => format!(
-            "does a daemon run there, with the same key (peermon join fetches it), and do firewalls let UDP ports {port} and {} pass?",
+            "check that its daemon is running with the same key (see peermon join) and that firewalls allow UDP \
+             ports {port} and {}",
             port.above()
         ),
     };
-    format!("nobody has answered yet at {}; the daemon keeps trying\nhint: {hint}\n", joins.join(" "))
+    format!("no response yet from {}; the daemon will keep trying\nhint: {hint}\n", joins.join(" "))
 }
 
 /// The advertised address, bracketed if IPv6, or the host name if that address is loopback.
@@ -216,13 +216,13 @@ fn steps_of_machine(settings: &DaemonSettings, own: &str) -> String {
     let program = shell::path(&prefix().join("bin/peermon"));
     if settings.key.path().exists() {
         steps += &format!(
-            "\nOn the next machine, type:\n    sudo ./install.sh --join {own}:{port}{other_port}\n\
-             and there the code that this prints here:\n    sudo {program} invite\n"
+            "\nTo add another host, get an invitation code here:\n    sudo {program} invite\n\
+             Then run this on the new host and enter the code:\n    sudo ./install.sh --join {own}:{port}{other_port}\n"
         );
     } else {
         steps += &format!(
-            "\nOn the next machine, type:\n    sudo ./install.sh --open --join {own}:{port}{other_port}\n\n\
-             To close this open network, here:\n    sudo ./install.sh --new-key\n"
+            "\nTo add another host, run this on it:\n    sudo ./install.sh --open --join {own}:{port}{other_port}\n\n\
+             To protect this open network with a key, run here:\n    sudo ./install.sh --new-key\n"
         );
     }
     steps
@@ -236,26 +236,27 @@ fn steps_of_user(environment: &Environment, settings: &DaemonSettings, own: &str
     let mut steps = if key.exists() {
         let typed = if is_found { "peermon" } else { &program };
         format!(
-            "\nOn the next machine, type:\n    ./install.sh --user --join {own}:{port}\n\
-             and there the code that this prints here:\n    {typed} invite\n"
+            "\nTo add another host, get an invitation code here:\n    {typed} invite\n\
+             Then run this on the new host and enter the code:\n    ./install.sh --user --join {own}:{port}\n"
         )
     } else {
         format!(
-            "\nOn the next machine, type:\n    ./install.sh --user --open --join {own}:{port}\n\n\
-             To close this open network:\n    {program} keygen {}\n    ./install.sh --user\nand copy that file to the other machines.\n",
+            "\nTo add another host, run this on it:\n    ./install.sh --user --open --join {own}:{port}\n\n\
+             To protect this open network with a key:\n    {program} keygen {}\n    ./install.sh --user\n\
+             Then copy the key file to the other hosts.\n",
             shell::path(key)
         )
     };
     let data = environment.data_folder.clone().unwrap_or_default();
     steps += &completions_for_zsh(&data);
     if !is_found {
-        steps += &format!("\nTo have peermon in your PATH:\n    export PATH=\"{}:$PATH\"\n", binaries.display());
+        steps += &format!("\nTo add peermon to your PATH:\n    export PATH=\"{}:$PATH\"\n", binaries.display());
     }
     if !data.join("systemd/user/peermon.service").exists() {
         let config = env::var_os("XDG_CONFIG_HOME").filter(|folder| Path::new(folder).is_absolute());
         let config = config.map(|folder| format!("XDG_CONFIG_HOME={} ", shell::path(folder.as_ref())));
         steps += &format!(
-            "\nAfter a reboot (or as @reboot line in crontab -e):\n    {}{program} daemon --user --detach\n",
+            "\nAfter a reboot, run this (or add it to your crontab with @reboot):\n    {}{program} daemon --user --detach\n",
             config.unwrap_or_default()
         );
     } else if !Path::new(logind::LINGERING).join(processes::user_name(privileges::own_uid())).exists() {
@@ -277,5 +278,5 @@ fn completions_for_zsh(data: &Path) -> String {
         return String::new();
     }
     let folder = shell::path(&data.join("zsh/site-functions"));
-    format!("\nFor completions in zsh, in ~/.zshrc before compinit:\n    fpath=({folder} $fpath)\n")
+    format!("\nTo enable zsh completions, add this to ~/.zshrc before compinit:\n    fpath=({folder} $fpath)\n")
 }

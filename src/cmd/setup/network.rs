@@ -62,8 +62,8 @@ pub(super) fn settle(args: &NetworkArgs, console: &Console) -> Result<Exit, Fail
     match key_source(args, has_key, is_open) {
         KeySource::AsItIs => {}
         KeySource::Open if has_key => {
-            let what = format!("--open: there is a key, {}, and with it this network is closed", files.key.display());
-            let hint = format!("leave --open out; or take it away first: rm {}", shell::path(files.key));
+            let what = format!("--open: this host already has a key, {}", files.key.display());
+            let hint = format!("omit --open, or remove the key first: rm {}", shell::path(files.key));
             return Err(Failure::new(Exit::Usage, what, hint));
         }
         KeySource::Open => files.open_to_neighbours()?,
@@ -72,7 +72,7 @@ pub(super) fn settle(args: &NetworkArgs, console: &Console) -> Result<Exit, Fail
             files.put_key(&fs::read_to_string(file).map_err(|error| cannot_read(file, &error))?)?;
         }
         KeySource::Code => {
-            let inviter = joins[0].parse().map_err(|error| Failure::new(Exit::Usage, error, "--join HOST"))?;
+            let inviter = joins[0].parse().map_err(|error| Failure::new(Exit::Usage, error, "use --join HOST"))?;
             place.join(&inviter, false, console)?;
             joins = &joins[1..];
         }
@@ -89,7 +89,11 @@ pub(super) fn settle(args: &NetworkArgs, console: &Console) -> Result<Exit, Fail
 }
 
 fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::new(Exit::Failed, format_args!("cannot read {} ({error})", path.display()), "name a key file")
+    Failure::new(
+        Exit::Failed,
+        format_args!("cannot read {} ({error})", path.display()),
+        "check the path given to --key-file",
+    )
 }
 
 /// The files that determine network membership.

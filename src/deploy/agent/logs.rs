@@ -12,7 +12,7 @@ const LOG_MAX: usize = 2 << 20;
 pub(crate) fn last(site: &Site, client_port: Option<Port>, lines: usize) -> Result<String, AgentError> {
     let port = site.record().map(|record| record.daemon.ports.client).or(client_port);
     let name = port.map_or_else(|| "0.log".to_owned(), |port| format!("{port}.log"));
-    let missing = || AgentError::new("log", format_args!("no daemon has left a {name} here"));
+    let missing = || AgentError::new("log", format_args!("log file {name} not found"));
     let path = site.own_files(name.clone()).next().ok_or_else(missing)?;
     let log = fs::read(&path).map_err(|error| AgentError::new("log", format_args!("{}: {error}", path.display())))?;
     // The rotated log comes first.

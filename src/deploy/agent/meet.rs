@@ -27,7 +27,7 @@ pub(crate) fn meet(
         // logind may have killed the daemon when the session that started it closed.
         match site.living(Some(port)) {
             Some(_) => Ok(table.map(|table| unseen(members, &table))),
-            None => Err(AgentError::new("linger", "the daemon ended with the login that started it")),
+            None => Err(AgentError::new("linger", "the daemon was killed when its login session ended")),
         }
     };
     let missing = watch(look, patience)?;

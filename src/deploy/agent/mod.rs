@@ -32,8 +32,9 @@ impl AgentError {
 pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
     // The parse error is withheld because it could quote the key.
     let asked = io::read_to_string(io::stdin()).ok().and_then(|text| serde_json::from_str(&text).ok());
-    let asked = asked
-        .ok_or_else(|| Failure::new(Exit::Usage, "this is no question for an agent", "peermon net up asks them"))?;
+    let asked = asked.ok_or_else(|| {
+        Failure::new(Exit::Usage, "invalid agent request", "this command is internal; use peermon net up")
+    })?;
     let answer = Site::of_user().and_then(|site| answer(&site, asked)).unwrap_or_else(|AgentError(kind, words)| {
         AgentAnswer::Failed { kind: kind.to_owned(), words: words.lines().map(str::to_owned).collect() }
     });

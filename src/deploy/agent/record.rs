@@ -54,7 +54,7 @@ impl DaemonRecord {
         let begin = Instant::now();
         while self.lives() {
             if begin.elapsed() > END_MAX {
-                let what = format!("process {} has not ended within {} s of TERM", self.pid, END_MAX.as_secs());
+                let what = format!("process {} did not exit within {} s of SIGTERM", self.pid, END_MAX.as_secs());
                 return Err(AgentError::new("end", what));
             }
             thread::sleep(PAUSE);

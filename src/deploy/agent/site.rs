@@ -97,7 +97,7 @@ impl Site {
     /// Stores the record next to the daemon's socket.
     pub fn note(&self, daemon: &DaemonRecord) -> Result<(), AgentError> {
         let beside = self.sockets(daemon.daemon.ports.client).next().or_else(|| self.record_file());
-        let beside = beside.ok_or_else(|| AgentError::new("write", "the daemon has no folder of its own"))?;
+        let beside = beside.ok_or_else(|| AgentError::new("write", "the daemon's runtime directory was not found"))?;
         put(&beside.with_file_name(RECORD), &format!("{daemon}\n"))
     }
 

@@ -69,7 +69,7 @@ fn launch(site: &Site, wanted: &NetDaemon) -> Result<(), AgentError> {
     let record = known.and_then(|pid| DaemonRecord::of(pid, wanted.clone()));
     let noted = match (&record, asked) {
         (_, Err(error)) => Err(AgentError::new("daemon", error)),
-        (None, Ok(_)) => Err(AgentError::new("daemon", "the daemon ended at once")),
+        (None, Ok(_)) => Err(AgentError::new("daemon", "the daemon exited immediately")),
         (Some(record), Ok(_)) => site.note(record),
     };
     if let (Err(_), Some(record)) = (&noted, &record) {
@@ -91,7 +91,7 @@ fn outliving(site: &Site) -> Result<Command, AgentError> {
             Ok(command)
         }
         Outliving::Never => {
-            Err(AgentError::new("linger", "logind would end the daemon with this login (KillUserProcesses)"))
+            Err(AgentError::new("linger", "logind would kill the daemon at logout (KillUserProcesses)"))
         }
     }
 }

@@ -33,13 +33,13 @@ fn check(server: &Server, arguments: &str) {
         // Beside a wildcard below it, which answers as if there were one at it.
         ("deep", "deep.lab.test is an alias (CNAME) for ns.lab.test"),
     ] {
-        check_failure(&run(&format!("--name {name}.lab.test")), 2, what, "take the CNAME out");
+        check_failure(&run(&format!("--name {name}.lab.test")), 2, what, "remove the CNAME");
     }
     check_failure(
         &run("--name x.branch.lab.test"),
         2,
-        "x.branch.lab.test lies below branch.lab.test, which is an alias with all below it (DNAME) for other.test",
-        "--name that does not lie below it",
+        "x.branch.lab.test is under branch.lab.test, which is an alias (DNAME) for other.test",
+        "--name outside the DNAME",
     );
     assert_eq!(server.records("lab.test"), before);
 }

@@ -47,25 +47,30 @@ fn to_updates(act: Act) -> Manners {
 #[test]
 fn each_code_of_a_server_has_words_a_hint_and_an_exit_code_of_its_own() {
     for (code, exit, what, hint) in [
-        (Rcode::REFUSED, 6, "refuses (REFUSED)", "update-policy or allow-update"),
-        (Rcode::NOTIMP, 6, "refuses (NOTIMP)", "takes dynamic updates"),
-        (Rcode::NOTAUTH, 6, "is not authoritative for the zone lab.test (NOTAUTH)", "--server its primary"),
-        (Rcode::NOTZONE, 2, "the name is not in the zone lab.test (NOTZONE)", "is --zone the zone"),
-        (Rcode::SERVFAIL, 7, "cannot do it now (SERVFAIL)", "not writable"),
-        (Rcode::FORMERR, 1, "answers FORMERR", "log"),
+        (Rcode::REFUSED, 6, "rejected the request (REFUSED)", "update-policy or allow-update"),
+        (Rcode::NOTIMP, 6, "rejected the request (NOTIMP)", "supports dynamic updates"),
+        (Rcode::NOTAUTH, 6, "is not authoritative for the zone lab.test (NOTAUTH)", "--server is its primary"),
+        (Rcode::NOTZONE, 2, "the name is not in the zone lab.test (NOTZONE)", "--zone matches a zone"),
+        (Rcode::SERVFAIL, 7, "reported a server failure (SERVFAIL)", "can write to the zone's directory"),
+        (Rcode::FORMERR, 1, "returned FORMERR", "log"),
     ] {
         check(to_queries(Act::Code(code)), exit, what, hint);
         check(to_updates(Act::Code(code)), exit, what, hint);
     }
-    check(to_updates(Act::Code(Rcode::NXDOMAIN)), 2, "knows no such name (NXDOMAIN)", "is --zone the zone");
-    check(to_queries(Act::FromCache), 6, "is not authoritative for the zone lab.test", "--server its primary");
+    check(
+        to_updates(Act::Code(Rcode::NXDOMAIN)),
+        2,
+        "reports that the name does not exist (NXDOMAIN)",
+        "--zone matches a zone",
+    );
+    check(to_queries(Act::FromCache), 6, "is not authoritative for the zone lab.test", "--server is its primary");
 }
 
 #[test]
 fn a_wrong_key_a_wrong_secret_and_a_wrong_clock_are_told_apart_and_the_clock_by_seconds() {
     let secret = |secret| Manners { secret, ..Manners::good() };
-    check(secret(None), 6, "does not know the key 'k' (BADKEY)", "of the same name");
-    check(secret(Some(OTHER_SECRET)), 6, "has another secret for the key 'k' (BADSIG)", "copy the key file");
+    check(secret(None), 6, "does not know the key 'k' (BADKEY)", "the same key");
+    check(secret(Some(OTHER_SECRET)), 6, "has a different secret for the key 'k' (BADSIG)", "copy the key file");
     for (ahead, said) in [(1_000, "s ahead of this one (BADTIME)"), (-1_000, "s behind this one (BADTIME)")] {
         let (outcome, _) = run(Manners { ahead, ..Manners::good() }, "");
         check_failure(&outcome, 6, said, "NTP");
@@ -77,33 +82,33 @@ fn a_wrong_key_a_wrong_secret_and_a_wrong_clock_are_told_apart_and_the_clock_by_
 #[test]
 fn what_cannot_be_believed_is_a_forged_answer_whatever_is_wrong_with_it() {
     for (act, what) in [
-        (Act::Unsigned, "it says NOERROR and is not signed"),
-        (Act::ForgedSignature, "its signature is wrong"),
-        (Act::OldSignature, "it was signed at another time"),
-        (Act::OtherId, "it answers another message"),
-        (Act::OtherQuestion, "it answers another question"),
-        (Act::Question, "it is no answer"),
+        (Act::Unsigned, "the NOERROR response is not signed"),
+        (Act::ForgedSignature, "invalid signature"),
+        (Act::OldSignature, "time is out of range"),
+        (Act::OtherId, "message ID does not match"),
+        (Act::OtherQuestion, "question does not match"),
+        (Act::Question, "not a response"),
         (Act::Stump, "it is not a DNS message"),
     ] {
-        check(to_queries(act), 7, what, "is --server the primary itself");
-        check(to_updates(act), 7, "only a forged answer from 127.0.0.1", "does it know the key");
+        check(to_queries(act), 7, what, "--server is the primary itself");
+        check(to_updates(act), 7, "cannot verify the reply from 127.0.0.1", "it has the key");
     }
 }
 
 #[test]
 fn an_error_without_a_signature_is_told_at_once_and_a_signed_answer_after_it_still_counts() {
     for (code, exit, hint) in [
-        (Rcode::NOTAUTH, 6, "of the same name and secret"),
-        (Rcode::REFUSED, 6, "of the same name and secret"),
-        (Rcode::NOTIMP, 6, "takes signed dynamic updates"),
-        (Rcode::NOTZONE, 2, "is --zone the zone"),
-        (Rcode::SERVFAIL, 7, "log says why"),
-        (Rcode::FORMERR, 1, "does it know signed messages (TSIG)"),
+        (Rcode::NOTAUTH, 6, "same key name and secret"),
+        (Rcode::REFUSED, 6, "same key name and secret"),
+        (Rcode::NOTIMP, 6, "supports signed dynamic updates"),
+        (Rcode::NOTZONE, 2, "--zone matches a zone"),
+        (Rcode::SERVFAIL, 7, "server's log"),
+        (Rcode::FORMERR, 1, "supports TSIG"),
     ] {
         for manners in [to_queries(Act::UnsignedCode(code)), to_updates(Act::UnsignedCode(code))] {
             let begin = Instant::now();
             let (outcome, server) = run(manners, "--timeout 30");
-            let what = format!("127.0.0.1:{} says {code} without a signature: has it the key?", server.address.port());
+            let what = format!("127.0.0.1:{} returned {code} without a signature", server.address.port());
             check_failure(&outcome, exit, &what, hint);
             assert!(begin.elapsed().as_secs() < 10 && server.made() == 0, "{code}");
         }
@@ -131,8 +136,8 @@ fn an_update_that_fits_no_datagram_needs_tcp_and_where_that_is_refused_it_is_sai
     let hosts = (0..100).map(|number| super::lab_host(number, 0.0)).collect();
     let updater = Updater::knowing(hosts);
     let outcome = updater.run(&format!("--zone lab.test --server {} -n 100 --timeout 3", server.address));
-    check_failure(&outcome, 7, "does not take a message of ", "let this host reach the server's TCP port too");
-    assert!(outcome.stderr.contains(" bytes by TCP ("), "{outcome:?}");
+    check_failure(&outcome, 7, "cannot send a message of ", "allow TCP connections");
+    assert!(outcome.stderr.contains(" over TCP ("), "{outcome:?}");
 }
 
 #[test]
@@ -151,10 +156,10 @@ fn a_truncated_answer_is_asked_for_by_tcp_and_an_error_where_that_does_not_help(
     let (outcome, server) = run(Manners { by_tcp: Some(Act::Well), ..to_updates(Act::Truncated) }, "-n 1");
     check_changed(&outcome, "added 10.0.0.1 (node1)");
     assert_eq!(server.made(), 1);
-    check(cut(None), 7, "truncates its answer", "TCP");
-    check(cut(Some(Act::Truncated)), 7, "it is truncated there too", "TCP");
-    check(cut(Some(Act::Unsigned)), 7, "only a forged answer", "");
-    check(cut(Some(Act::Code(Rcode::REFUSED))), 6, "refuses (REFUSED)", "");
+    check(cut(None), 7, "truncated its reply", "TCP");
+    check(cut(Some(Act::Truncated)), 7, "TCP reply was truncated too", "TCP");
+    check(cut(Some(Act::Unsigned)), 7, "cannot verify the reply", "");
+    check(cut(Some(Act::Code(Rcode::REFUSED))), 6, "rejected the request (REFUSED)", "");
 }
 
 #[test]
@@ -180,7 +185,12 @@ fn a_lost_race_is_run_once_more_and_then_given_up() {
         check_changed(&outcome, "added 10.0.0.1 (node1)");
         assert_eq!(server.came(), (4, 2));
         let (outcome, server) = run(to_updates(Act::Code(code)), "-n 1");
-        check_failure(&outcome, 1, "somebody else changed peermon.lab.test at the same time, 2 times", "next run");
+        check_failure(
+            &outcome,
+            1,
+            "the update of peermon.lab.test conflicted with another change 2 times",
+            "another host updates",
+        );
         assert_eq!((server.came().1, server.made()), (2, 0));
     }
 }

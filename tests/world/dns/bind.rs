@@ -78,13 +78,13 @@ fn bind_refuses_a_wrong_key_another_name_and_an_address_that_is_not_allowed_and_
             "key.test",
             format!("--key-file {}", wrong.display()),
             6,
-            "has another secret for the key 'peermon-key' (BADSIG)",
+            "has a different secret for the key 'peermon-key' (BADSIG)",
         ),
         ("key.test", format!("--key-file {}", unknown.display()), 6, "does not know the key 'unknown' (BADKEY)"),
-        ("key.test", String::new(), 6, "refuses (REFUSED)"),
-        ("cs.example.edu", format!("--name other --key-file {}", right.display()), 6, "refuses (REFUSED)"),
-        ("closed.test", String::new(), 6, "refuses (REFUSED)"),
-        ("none.test", format!("--key-file {}", right.display()), 6, "refuses (REFUSED)"),
+        ("key.test", String::new(), 6, "rejected the request (REFUSED)"),
+        ("cs.example.edu", format!("--name other --key-file {}", right.display()), 6, "rejected the request (REFUSED)"),
+        ("closed.test", String::new(), 6, "rejected the request (REFUSED)"),
+        ("none.test", format!("--key-file {}", right.display()), 6, "rejected the request (REFUSED)"),
         // Of a zone that the server has, a part that is none.
         (
             "sub.key.test",
@@ -243,8 +243,8 @@ fn of_a_secondary_that_forwards_updates_the_failure_says_that_it_may_be_one() {
     check_failure(
         &outcome,
         1,
-        "somebody else changed peermon.open.test at the same time, 2 times",
-        "does another host update it too, or is --server not the primary?",
+        "the update of peermon.open.test conflicted with another change 2 times",
+        "--server is the primary",
     );
     assert_eq!(primary.set("peermon.open.test A"), addresses(&[1, 2, 3, 4, 5]));
     check_changed(&updater.run(&of(&primary)), "added 10.0.0.6");
@@ -257,7 +257,7 @@ fn a_server_that_is_killed_in_between_is_no_answer_and_the_next_run_goes_on_wher
     server.kill();
     updater.now_knowing(lab().split_off(3));
     let outcome = updater.run(&format!("{} --timeout 3", of(&server)));
-    check_failure(&outcome, 7, "no answer from 127.0.0.1", "does the zone's primary server run there?");
+    check_failure(&outcome, 7, "no answer from 127.0.0.1", "primary server is running");
     server.start_again();
     assert_eq!(server.set("peermon.open.test A"), addresses(&[1, 2, 3, 4, 5]));
     check_changed(&updater.run(&of(&server)), "removed 10.0.0.1");
@@ -303,7 +303,7 @@ fn a_second_run_at_the_same_time_says_so_and_does_nothing() {
     let lock = File::open(updater.place.home.path().join("run/peermon/dns-peermon.open.test.lock")).unwrap();
     let held = Flock::lock(lock, FlockArg::LockExclusiveNonblock).unwrap();
     updater.now_knowing(lab().split_off(3));
-    check_changed(&updater.run(&of(&server)), "another run is at peermon.open.test just now");
+    check_changed(&updater.run(&of(&server)), "another run is updating peermon.open.test");
     assert_eq!(server.records("open.test"), before);
     // Another name has a lock of its own, and looking needs none.
     check_changed(&updater.run(&format!("{} --name cslab", of(&server))), "cslab.open.test: added");

@@ -146,15 +146,15 @@ fn check_never_emptied(updater: &Updater, arguments: &str, unchanged: impl Fn())
         (all(&collector), "no host is eligible (left out: 10 collector)", "--explain"),
         (all(&|host| HostView { load1_hundredths: None, ..host }), "(left out: 10 of unknown load)", "--explain"),
         (all(&|host| HostView { cores: None, ..host }), "(left out: 10 of unknown cores)", "--explain"),
-        (all(&state(HostState::Late)), "all that the daemon knows is late", "keeps its addresses"),
+        (all(&state(HostState::Late)), "all that the daemon knows is late", "records were not changed"),
         (addressed("127.0.0.1"), "(left out: 10 without an address to publish)", "--explain"),
         (addressed("169.254.1.1"), "(left out: 10 without an address to publish)", "--explain"),
         (addressed("fe80::1"), "(left out: 10 without an address to publish)", "--explain"),
-        (HostTable { isolated: true, ..good.clone() }, "the daemon hears no other host", "keeps its addresses"),
+        (HostTable { isolated: true, ..good.clone() }, "the daemon hears no other host", "records were not changed"),
         (
             HostTable { up_seconds: 39, ..good.clone() },
             "the daemon started 39 s ago, and knows all hosts after 40 s",
-            "keeps its addresses",
+            "records were not changed",
         ),
     ] {
         updater.daemon.set(Answer::Table(Box::new(poor)));

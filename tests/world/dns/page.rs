@@ -160,5 +160,5 @@ fn while_a_zone_is_frozen_runs_fail_and_after_the_thaw_they_go_on() {
 fn check_quiet_and_refused(run: &dyn Fn() -> Outcome, updater: &Updater) {
     super::check_quiet(&run());
     updater.now_knowing(lab().split_off(5));
-    check_failure(&run(), 6, "refuses (REFUSED)", "frozen");
+    check_failure(&run(), 6, "rejected the request (REFUSED)", "frozen");
 }

@@ -19,13 +19,13 @@ fn powerdnss_key_leads_from_nothing_to_the_best_hosts_and_what_it_refuses_withou
 
     let wrong = updater.private_file("wrong", &key_block("peermon-key", "hmac-sha256", &SECRET.replace('c', "d")));
     let unknown = updater.key("unknown", "hmac-sha256", SECRET);
-    let unsigned = "says NOTAUTH without a signature: has it the key?";
+    let unsigned = "returned NOTAUTH without a signature";
     for (zone, arguments, what, hint) in [
-        ("lab.test", format!("--key-file {}", wrong.display()), unsigned, "of the same name and secret"),
-        ("lab.test", format!("--key-file {}", unknown.display()), unsigned, "of the same name and secret"),
-        ("lab.test", String::new(), "refuses (REFUSED)", "--key-file"),
-        ("closed.test", format!("--key-file {}", unknown.display()), unsigned, "of the same name and secret"),
-        ("none.test", format!("--key-file {}", key.display()), "refuses (REFUSED)", ""),
+        ("lab.test", format!("--key-file {}", wrong.display()), unsigned, "same key name and secret"),
+        ("lab.test", format!("--key-file {}", unknown.display()), unsigned, "same key name and secret"),
+        ("lab.test", String::new(), "rejected the request (REFUSED)", "--key-file"),
+        ("closed.test", format!("--key-file {}", unknown.display()), unsigned, "same key name and secret"),
+        ("none.test", format!("--key-file {}", key.display()), "rejected the request (REFUSED)", ""),
     ] {
         let before = server.records("lab.test");
         updater.now_knowing(lab().split_off(5));

@@ -21,7 +21,7 @@ fn check(updater: &Updater, arguments: &str, code: i32, what: &str, hint: &str) 
 #[test]
 fn a_zone_that_is_missing_or_is_no_name_is_refused() {
     let updater = Updater::knowing(lab());
-    check(&updater, "", 2, "--zone is missing", "[dns] zone in peermon.toml");
+    check(&updater, "", 2, "--zone is missing", "zone under [dns] in peermon.toml");
     for zone in ["a..b", "ä.test", "*.test", "a/b", &"a".repeat(64), &["a"; 200].join(".")] {
         check(&updater, &format!("--zone={zone}"), 2, "a DNS name", "--help");
     }
@@ -39,7 +39,7 @@ fn numbers_out_of_range_are_refused() {
         ("--n 0", "'0' is not a whole number from 1 up"),
         ("-n -1", "'-1' is not a whole number from 1 up"),
         ("--num 1.5", "'1.5' is not a whole number from 1 up"),
-        ("-n 501", "-n: '501' is more than 500"),
+        ("-n 501", "-n: too many hosts: 501 (maximum 500)"),
         ("--ttl 86401", "'86401' is not a time to live in seconds (0 to 86400)"),
         ("--ttl 1h", "'1h' is not a time to live"),
         ("--hysteresis -5", "'-5' is not a percentage"),
@@ -65,10 +65,10 @@ fn names_outside_of_the_zone_at_its_top_or_too_long_are_refused() {
     };
     name("www.example.org", "--name: 'www.example.org' is not in the zone lab.test", "a full name in the zone");
     name("peermon.", "--name: 'peermon.' is not in the zone lab.test", "a full name in the zone");
-    name("@", "--name: '@' is the zone lab.test itself", "a name below it");
-    name("lab.test", "--name: 'lab.test' is the zone lab.test itself", "a name below it");
-    name(&"a".repeat(300), "a label has at most 63 characters", "a label");
-    name("*", "--name: '*' is not a DNS name", "a label");
+    name("@", "--name: '@' is the apex of the zone lab.test", "a name inside the zone");
+    name("lab.test", "--name: 'lab.test' is the apex of the zone lab.test", "a name inside the zone");
+    name(&"a".repeat(300), "a label has at most 63 characters", "label");
+    name("*", "--name: '*' is not a DNS name", "label");
 }
 
 #[test]
@@ -79,11 +79,11 @@ fn keys_that_are_weak_or_no_keys_are_refused_and_never_shown() {
         check(&updater, &format!("--zone lab.test --key-file {}", path.display()), 2, what, hint);
     };
     let good = "tsig-keygen -a hmac-sha256";
-    key(&key_block("k", "hmac-sha1", SECRET), "has a key of hmac-sha1, which is too weak", good);
-    key(&key_block("k", "hmac-md5", SECRET), "has a key of hmac-md5, which is too weak", good);
-    key(&key_block("k", "hmac-sha42", SECRET), "has a key of the unknown algorithm 'hmac-sha42'", good);
-    key(&format!("k:{SECRET}"), "holds no key block", good);
-    key("", "holds no key block", good);
+    key(&key_block("k", "hmac-sha1", SECRET), "uses hmac-sha1, which is too weak", good);
+    key(&key_block("k", "hmac-md5", SECRET), "uses hmac-md5, which is too weak", good);
+    key(&key_block("k", "hmac-sha42", SECRET), "uses the unknown algorithm 'hmac-sha42'", good);
+    key(&format!("k:{SECRET}"), "neither a key block", good);
+    key("", "neither a key block", good);
 
     // Who gives the key itself does not find it in the log.
     let secret = format!("hmac-sha256:k:{SECRET}");
@@ -102,7 +102,7 @@ fn key_files_that_are_missing_no_files_open_to_others_or_somebody_elses_are_refu
     let with = |path: &str, what: &str, hint: &str| {
         check(&updater, &format!("--zone lab.test --key-file {path}"), 2, what, hint);
     };
-    with("none.key", "there is no key file none.key", "tsig-keygen");
+    with("none.key", "key file none.key does not exist", "tsig-keygen");
     with(home.to_str().unwrap(), "is not a regular file", "mode 0600");
     let path = updater.key("k", "hmac-sha256", SECRET);
     for mode in [0o644, 0o640, 0o604] {
@@ -117,7 +117,7 @@ fn key_files_that_are_missing_no_files_open_to_others_or_somebody_elses_are_refu
         with("k.key", "belongs to user 12345", "chown 0 k.key");
     }
     let none = "--zone lab.test --local-key=no/session.key";
-    check(&updater, none, 2, "there is no key file no/session.key", "update-policy local");
+    check(&updater, none, 2, "key file no/session.key does not exist", "update-policy local");
 }
 
 /// Root reads everything, so this one is somebody else.
@@ -153,8 +153,8 @@ fn servers_that_are_not_there_have_no_address_or_are_no_servers_are_told_apart()
         let outcome = updater.run(&format!("--zone lab.test --timeout 1.5 --server {server}"));
         check_failure(&outcome, code, what, hint);
     };
-    with("127.0.0.1:9", 7, "no answer from 127.0.0.1:9 (Connection refused", "does the zone's primary server run");
-    with("no-such-host.invalid", 7, "the server's name 'no-such-host.invalid' does not resolve", "an address instead");
+    with("127.0.0.1:9", 7, "no answer from 127.0.0.1:9 (Connection refused", "primary server is running");
+    with("no-such-host.invalid", 7, "the server's name 'no-such-host.invalid' does not resolve", "an IP address");
     with("127.0.0.1:x", 2, "--server: 'x' is not a port", "127.0.0.1");
     with("-x", 2, "", "");
     with("a..b/c", 2, "--server: 'a..b/c' is neither an address nor a host name", "127.0.0.1");

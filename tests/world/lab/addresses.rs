@@ -433,7 +433,7 @@ fn doctor_says_where_a_daemon_would_be_told_and_what_a_running_one_waits_for() {
         });
         let said = doctor(&lab[0]);
         let expected =
-            "FAIL  address      others are told nothing yet: no interface leads to a machine of the machines file";
+            "FAIL  address      no address is advertised yet: no interface leads to a machine of the machines file";
         assert!(said.starts_with(expected) && said.contains("fix: "), "{said}");
         let said = String::from_utf8(lab[0].run(&["query"]).stderr).unwrap();
         assert!(said.contains("peermon query --status"), "{said}");

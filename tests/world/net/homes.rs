@@ -55,7 +55,7 @@ fn however_many_bring_it_up_at_the_same_time_there_is_one_key_and_one_daemon_a_h
         assert_eq!(village.daemons(host, "ada").len(), 1);
     }
     let status = village.does("ada", "peermon net status");
-    assert_eq!(status.matches("sees 1 other\n").count(), 2, "{status}");
+    assert_eq!(status.matches("sees 1 peer\n").count(), 2, "{status}");
     assert_eq!(village.did_on(1, &format!("find {FOLDER} -name '.*' | wc -l")), "0\n", "nothing half-made is left");
     assert_eq!(village.did_on(1, &format!("grep -vc '#' {FOLDER}/peermon/gossip.key")), "1\n");
 }
@@ -70,5 +70,5 @@ fn twenty_hosts_come_up_and_go_down() {
     let status = village.does("ada", "peermon net status");
     assert_eq!(status.matches("sees 19 others\n").count(), 20, "{status}");
     let down = village.types("ada", "peermon net down");
-    assert_eq!(down.stderr, "peermon net: 20 daemons have ended\n");
+    assert_eq!(down.stderr, "peermon net: 2stopped 0 daemons\n");
 }

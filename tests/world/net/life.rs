@@ -27,7 +27,9 @@ fn every_host_gets_the_program_and_a_daemon_that_outlives_the_session_and_sees_a
     }
     assert_eq!(
         up.stderr,
-        format!("peermon net: 3 hosts are up; on each of them: {FOLDER}/bin/peermon query -p {CLIENT_PORT}\n")
+        format!(
+            "peermon net: 3 hosts are up; to list hosts from any of them, run: {FOLDER}/bin/peermon query -p {CLIENT_PORT}\n"
+        )
     );
     let key = village.did_on(1, &format!("cat {FOLDER}/peermon/gossip.key"));
     for host in 1..=3 {
@@ -64,7 +66,7 @@ fn up_twice_changes_nothing_and_down_twice_is_no_error_and_leaves_nothing_runnin
     village.does("ada", "peermon net up");
     assert_eq!((state(1), state(2)), before);
 
-    for said in ["peermon net: 2 daemons have ended\n", "peermon net: 0 daemons have ended, 2 were down already\n"] {
+    for said in ["peermon net: stopped 2 daemons\n", "peermon net: stopped 0 daemons, 2 were already down\n"] {
         let down = village.types("ada", "peermon net down");
         assert_eq!((down.code, down.stdout.as_str(), down.stderr.as_str()), (Some(0), "", said));
         for host in [1, 2] {
@@ -84,7 +86,7 @@ fn up_twice_changes_nothing_and_down_twice_is_no_error_and_leaves_nothing_runnin
         assert_eq!(village.did_on(host, "ls -A /tmp"), "");
     }
     assert_eq!(village.desk.said("ls -A /home/ada/.local/share/peermon/net"), "lock\n");
-    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: there is no network\n");
+    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: no network to stop\n");
 }
 
 /// Makes a host what another version of this program would have left: the program says that it is `version`, and so does the record of
@@ -143,9 +145,9 @@ fn status_tells_who_is_up_down_or_cannot_be_asked_and_logs_shows_what_a_daemon_s
     let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
     let status = village.does("ada", "peermon net status");
     let rows: Vec<Vec<String>> = status.lines().map(words).collect();
-    assert_eq!(rows[0], ["HOST", "STATE", "VERSION", "UP", "SAYS"]);
+    assert_eq!(rows[0], ["HOST", "STATE", "VERSION", "UP", "DETAILS"]);
     assert_eq!(rows[1][..3], ["ada@node1", "up", env!("CARGO_PKG_VERSION")]);
-    assert_eq!(rows[1][5..], ["sees", "2", "others"], "{status}");
+    assert_eq!(rows[1][5..], ["sees", "2", "peers"], "{status}");
 
     let logs = village.does("ada", "peermon net logs node1");
     assert!(logs.contains("started: "), "{logs}");
@@ -176,7 +178,7 @@ fn status_tells_who_is_up_down_or_cannot_be_asked_and_logs_shows_what_a_daemon_s
     assert_eq!(status.code, Some(3), "no daemon answers: {status:?}");
     let logs = village.types("ada", "peermon net logs node1");
     assert_eq!((logs.code, logs.stdout.as_str()), (Some(1), ""));
-    assert!(logs.stderr.contains(&format!("no daemon has left a {CLIENT_PORT}.log here")), "{logs:?}");
+    assert!(logs.stderr.contains(&format!("log file {CLIENT_PORT}.log not found")), "{logs:?}");
 }
 
 #[test]
@@ -193,7 +195,7 @@ fn one_more_host_joins_and_one_leaves_and_the_others_go_on() {
     village.does("ada", "peermon net down node2");
     let status = village.does("ada", "peermon net status");
     assert!(!status.contains("node2") && status.contains("node3"), "{status}");
-    assert_eq!(status.matches("sees 1 other\n").count(), 2, "{status}");
+    assert_eq!(status.matches("sees 1 peer\n").count(), 2, "{status}");
     assert_eq!((village.daemons(1, "ada"), village.daemons(2, "ada")), (before.0, Vec::new()));
 }
 
@@ -229,7 +231,7 @@ fn who_lost_the_key_brings_the_network_up_with_a_new_one_and_no_daemon_is_restar
     assert!(keys[0] == keys[1] && keys[0] != key);
     assert_eq!(village.daemons(1, "ada"), before);
     let status = village.does("ada", "peermon net status");
-    assert_eq!(status.matches("sees 1 other\n").count(), 2, "{status}");
+    assert_eq!(status.matches("sees 1 peer\n").count(), 2, "{status}");
     assert!(village.does("ada", "peermon net logs node1").contains("read again"));
 }
 
@@ -240,12 +242,12 @@ fn a_daemon_whose_record_was_tidied_away_is_known_again_by_its_socket_and_its_pr
     let before = village.daemons(1, "ada");
     let tidy = format!("rm {RUNTIME}/net {RUNTIME}/*.pid {RUNTIME}/*.log");
     village.did_on(1, &tidy);
-    assert_eq!(village.does("ada", "peermon net status").matches("sees 1 other\n").count(), 2);
+    assert_eq!(village.does("ada", "peermon net status").matches("sees 1 peer\n").count(), 2);
     village.does("ada", "peermon net up");
     assert_eq!(village.daemons(1, "ada"), before);
     assert!(village.did_on(1, &format!("cat {RUNTIME}/net")).starts_with(&before[0]), "it is written down again");
     village.did_on(1, &format!("rm {RUNTIME}/net"));
-    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: 2 daemons have ended\n");
+    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: stopped 2 daemons\n");
     assert_eq!(village.did_on(1, "ls -A /tmp"), "");
 }
 
@@ -255,14 +257,11 @@ fn a_daemon_whose_program_was_taken_away_is_still_known_and_ended() {
     village.does("ada", "peermon net up node1");
     village.did_on(1, &format!("rm {FOLDER}/bin/peermon"));
     assert_eq!(village.does("ada", "peermon net status").matches(" up ").count(), 1);
-    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: 1 daemon has ended\n");
+    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: stopped 1 daemon\n");
     assert_eq!(village.daemons(1, "ada"), Vec::<String>::new());
     // Where there is neither, there is nothing to do, and status makes nothing.
     village.did_on(1, "rm -r /home/ada/.local");
-    assert_eq!(
-        village.types("ada", "peermon net down").stderr,
-        "peermon net: 0 daemons have ended, 1 was down already\n"
-    );
+    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: stopped 0 daemons, 1 was already down\n");
     assert_eq!(village.types("ada", "peermon net status").code, Some(3));
     assert_eq!(names_below(&village, 1, "/home/ada"), "");
 }

@@ -19,7 +19,7 @@ fn two_users_at_once_on_the_same_hosts_have_networks_that_do_not_see_each_other(
     assert_eq!(carol.code, Some(0), "{carol:?}");
     for user in ["ada", "bob", "carol"] {
         let status = village.does(user, "peermon net status");
-        assert_eq!(status.matches("sees 1 other\n").count(), 2, "{status}");
+        assert_eq!(status.matches("sees 1 peer\n").count(), 2, "{status}");
         assert_eq!(village.daemons(1, user).len(), 1);
     }
     village.does("bob", "peermon net down");
@@ -27,7 +27,7 @@ fn two_users_at_once_on_the_same_hosts_have_networks_that_do_not_see_each_other(
         assert_eq!(village.daemons(2, user).len(), left, "{user}");
     }
     for user in ["ada", "carol"] {
-        assert_eq!(village.does(user, "peermon net status").matches("sees 1 other\n").count(), 2);
+        assert_eq!(village.does(user, "peermon net status").matches("sees 1 peer\n").count(), 2);
     }
 }
 
@@ -44,7 +44,7 @@ fn down_ends_only_the_daemon_that_up_started_by_its_number_and_moment() {
     let was = village.did_on(1, &format!("cat {record}"));
     village.did_on(1, &format!("sed -i 's/^[0-9]*/{}/' {record}", bystander.trim()));
     let down = village.types("ada", "peermon net down");
-    assert!(down.stderr.contains("1 was down already"), "{down:?}");
+    assert!(down.stderr.contains("1 was already down"), "{down:?}");
     assert_eq!(village.daemons(1, "ada").len(), 2);
     village.did_on(1, &format!("kill -0 {}", bystander.trim()));
 
@@ -52,7 +52,7 @@ fn down_ends_only_the_daemon_that_up_started_by_its_number_and_moment() {
     village.did_on(1, &format!("echo '{}' >{record}; chown ada {record}", was.trim()));
     village.did_on(1, &format!("kill -STOP {}", was.split(' ').next().unwrap()));
     let down = village.types("ada", "peermon net down");
-    assert!(down.stderr.contains("1 daemon has ended"), "{down:?}");
+    assert!(down.stderr.contains("stopped 1 daemon"), "{down:?}");
     assert_eq!(village.daemons(1, "ada").len(), 1);
     assert_eq!(
         village.did_on(1, "ls /home/ada/.local/state/peermon/node1"),

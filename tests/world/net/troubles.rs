@@ -22,15 +22,15 @@ fn each_host_that_ssh_does_not_reach_is_named_with_sshs_last_line_and_the_rest_c
     let up = village.types("ada", "peermon net up nosuch node1 node2 node3 desk root@node1 node4");
     assert_eq!(up.code, Some(5), "{up:?}");
     check_failed(&up, "nosuch", "ssh: Could not resolve hostname nosuch", "getent hosts nosuch");
-    check_failed(&up, "desk", "ssh: connect to host desk port 22: Connection refused", "does sshd run there");
-    check_failed(&up, "node2", "Host key verification failed.", "ssh node2 shows it");
+    check_failed(&up, "desk", "ssh: connect to host desk port 22: Connection refused", "sshd is running");
+    check_failed(&up, "node2", "Host key verification failed.", "run ssh node2 once");
     check_failed(&up, "node3", "Host key verification failed.", "ssh-keygen -R node3");
     check_failed(&up, "root@node1", "Permission denied (", "ssh-copy-id root@node1");
     assert!(up.stderr.contains("5 of 7 hosts failed: nosuch, node2, node3, desk, root@node1\nhint: "), "{up:?}");
     assert_eq!(up.stdout.lines().count(), 3, "two of them: {}", up.stdout);
     // Who came up is in the network, and nobody else.
     let status = village.does("ada", "peermon net status");
-    assert_eq!(status.matches("sees 1 other\n").count(), 2, "{status}");
+    assert_eq!(status.matches("sees 1 peer\n").count(), 2, "{status}");
 
     let none = village.types("bob", "peermon net up nosuch desk");
     assert_eq!((none.code, none.stdout.as_str()), (Some(7), ""), "{none:?}");
@@ -51,7 +51,7 @@ fn a_remote_command_of_the_users_ssh_settings_is_said_with_what_leaves_it_out() 
 
     village.does("ada", "printf 'Host node1\nStdinNull yes\n' >>~/.ssh/config");
     let status = village.types("ada", "peermon net logs node1");
-    check_failed(&status, "node1", "nothing was said", "StdinNull");
+    check_failed(&status, "node1", "no output", "StdinNull");
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_mistake_in_the_settings_of_the_users_other_network_is_none_in_this_one() {
     assert_eq!(village.daemons(1, "ada").len(), 1);
     assert_eq!(village.does("ada", "peermon net status").matches(" up ").count(), 1);
     let down = village.types("ada", "peermon net down");
-    assert_eq!(down.stderr, "peermon net: 1 daemon has ended\n");
+    assert_eq!(down.stderr, "peermon net: stopped 1 daemon\n");
 }
 
 #[test]
@@ -74,13 +74,13 @@ fn a_full_disk_a_noexec_home_and_another_processor_are_told_apart_and_leave_noth
     village.did_on(3, uname);
     let up = village.types("ada", "peermon net up node1 node2 node3 node4");
     assert_eq!(up.code, Some(5), "{up:?}");
-    check_failed(&up, "node1", "No space left on device", "make room in your home");
-    check_failed(&up, "node2", "does not run there (", "noexec");
+    check_failed(&up, "node1", "No space left on device", "free space in your home");
+    check_failed(&up, "node2", "cannot run the copied executable (", "noexec");
     let system = village.desk.said("uname -sm");
     check_failed(
         &up,
         "node3",
-        &format!("it is Linux aarch64, and this program is for {}", system.trim()),
+        &format!("the host runs Linux aarch64, but this executable requires {}", system.trim()),
         "packaging/build portable aarch64-unknown-linux-",
     );
     for host in 1..=3 {
@@ -94,7 +94,7 @@ fn a_full_disk_a_noexec_home_and_another_processor_are_told_apart_and_leave_noth
     village.did_on(2, "mount -o remount,exec /home/ada");
     village.did_on(3, "umount /usr/bin/uname");
     village.does("ada", "peermon net up node1 node2 node3 node4");
-    assert_eq!(village.does("ada", "peermon net status").matches("sees 3 others\n").count(), 4);
+    assert_eq!(village.does("ada", "peermon net status").matches("sees 3 peers\n").count(), 4);
 }
 
 #[test]
@@ -133,9 +133,9 @@ fn a_firewall_between_two_hosts_is_said_after_a_while_and_who_does_not_see_whom(
     let up = village.types("ada", "peermon net up node1 node2");
     assert_eq!(up.code, Some(5), "{up:?}");
     assert!(up.stderr.contains("is not seen by node"), "{up:?}");
-    assert!(up.stderr.contains("do firewalls let UDP ports 22726 and 22727 pass"), "{up:?}");
+    assert!(up.stderr.contains("allow UDP ports 22726 and 22727"), "{up:?}");
     let status = village.types("ada", "peermon net status");
-    assert!(status.code == Some(5) && status.stderr.contains("see no other"), "{status:?}");
+    assert!(status.code == Some(5) && status.stderr.contains("see no peers"), "{status:?}");
     village.did_on(2, "nft delete table ip t");
     village.does("ada", "peermon net up");
 }
@@ -162,7 +162,7 @@ fn a_daemon_that_ends_with_the_login_that_started_it_is_not_called_up_and_no_fir
     );
     let up = village.types("ada", "peermon net up node1 node2");
     assert_eq!(up.code, Some(5), "{up:?}");
-    check_failed(&up, "node1", "the daemon ended with the login that started it", "ssh node1 loginctl enable-linger");
+    check_failed(&up, "node1", "killed when its login session ended", "ssh node1 loginctl enable-linger");
     assert!(up.stderr.contains("1 host is up") && !up.stderr.contains("firewall"), "{up:?}");
 }
 
@@ -204,9 +204,9 @@ fn what_login_files_do_is_no_obstacle_or_is_said_with_what_fixes_it() {
         }
     }
     village.did_on(1, "printf '%s\\n' /bin/sh /bin/bash /bin/rbash /bin/tcsh /usr/sbin/nologin >/mnt/lab/shells; mount --bind /mnt/lab/shells /etc/shells");
-    let replaced = "something else than sh reads what is sent: does a login file replace the shell?";
-    let nothing = "its shell does not do what it is told (nothing was said)";
-    let behind = "behind [ -t 0 ]";
+    let replaced = "sh did not start";
+    let nothing = "did not run the setup script (no output)";
+    let behind = "with [ -t 0 ]";
     for (shell, file, text, what, hint) in [
         ("/bin/bash", ".bashrc", "exec fish", replaced, behind),
         ("/bin/bash", ".bashrc", "exec zsh", replaced, behind),
@@ -216,8 +216,8 @@ fn what_login_files_do_is_no_obstacle_or_is_said_with_what_fixes_it() {
         ("/bin/bash", ".bashrc", "exit 0", replaced, behind),
         ("/bin/bash", ".bashrc", "set -e; ls /nowhere", replaced, behind),
         ("/bin/tcsh", ".cshrc", "exec bash --norc", replaced, behind),
-        ("/bin/bash", ".bashrc", "read line", nothing, "read what is sent"),
-        ("/bin/bash", ".bashrc", "cat >/dev/null", nothing, "read what is sent"),
+        ("/bin/bash", ".bashrc", "read line", nothing, "reads stdin"),
+        ("/bin/bash", ".bashrc", "cat >/dev/null", nothing, "reads stdin"),
         ("/usr/sbin/nologin", ".bashrc", "", "account is currently not available", "-u USER"),
         // These hold nothing up.
         ("/bin/bash", ".bashrc", "echo Welcome; echo peermon-net is nice; echo noise >&2; stty sane; set -u", "", ""),
@@ -260,7 +260,7 @@ fn a_banner_hides_neither_what_failed_nor_what_to_do() {
     assert!(seen("ssh node1 true").stderr.contains("all is logged"));
     village.does("ada", "printf 'Host node1\nStdinNull yes\n' >>~/.ssh/config");
     let up = seen("peermon net up node1");
-    check_failed(&up, "node1", "its shell does not do what it is told (nothing was said)", "are StdinNull");
+    check_failed(&up, "node1", "did not run the setup script (no output)", "turn off StdinNull");
     assert!(!up.stderr.contains("logged"), "{up:?}");
     village.does("ada", "sed -i '/StdinNull/d' ~/.ssh/config; peermon net up node1");
     let denied = seen("peermon net up root@node1");
@@ -273,7 +273,7 @@ fn a_program_that_arrives_in_part_is_not_taken_and_nothing_of_it_stays() {
     village.desk.stand_in("cut-ssh", "head -c 500000 | ssh \"$@\"\n");
     let up = village.types("ada", "PEERMON_SSH=cut-ssh peermon net up node1");
     assert_eq!(up.code, Some(5), "{up:?}");
-    check_failed(&up, "node1", "bytes of the program arrived", "the same command again");
+    check_failed(&up, "node1", "bytes of the executable", "try again");
     assert_eq!(village.did_on(1, "cd /home/ada/.local/share/peermon/net; find * -type f"), "home\n");
     village.does("ada", "peermon net up node1");
 }

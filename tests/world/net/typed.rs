@@ -15,20 +15,20 @@ fn a_list_without_hosts_and_hosts_that_are_none_are_refused_before_ssh_is_run() 
     fs::write(place.home.path().join("empty"), "# nobody\n\n").unwrap();
     fs::write(place.home.path().join("odd"), "node1\n-oProxyCommand=touch ran\n").unwrap();
     let run = |arguments: &str| place.peermon(arguments).env("PEERMON_SSH", "touch").output().unwrap().into();
-    let how = "peermon net up node1 node2, or -f FILE with one host a line";
-    check_failure(&run("net up"), 2, "peermon net: no hosts are given, and there is no network yet", how);
+    let how = "peermon net up node1 node2, or use -f FILE";
+    check_failure(&run("net up"), 2, "peermon net: no hosts specified, and there is no network yet", how);
     check_failure(&run("net up -f empty"), 2, "peermon net: the list of hosts is empty", how);
     check_failure(
         &run("net up -f odd"),
         2,
         "peermon net: odd:2: '-oProxyCommand=touch ran' is neither a host name nor an address",
-        "one host a line: node1, or ada@node1",
+        "one host per line",
     );
     check_failure(
         &run("net up -f missing"),
         2,
         "peermon net: cannot read missing (No such file or directory (os error 2))",
-        "one host a line: node1, or ada@node1",
+        "one host per line",
     );
     for typed in
         ["net up a;b", "net up node1 -u a$b", "net up 10.0.0.300", "net add", "net logs", "net up node1 -j 0", "net"]
@@ -113,7 +113,7 @@ fn a_list_in_a_file_a_user_for_all_and_arguments_for_ssh_reach_ssh_and_the_last_
     assert!(status.contains("bob@node1") && status.contains("ada@node2"), "{status}");
     assert!(village.does("ada", "peermon net logs node1").contains("started: "));
     let down = village.types("ada", "peermon net down");
-    assert_eq!(down.stderr, "peermon net: 2 daemons have ended\n");
+    assert_eq!(down.stderr, "peermon net: stopped 2 daemons\n");
     // A name that says that it is whole is the same host.
     village.does("ada", "peermon net up node1. node1 -u bob --ssh-arg -i --ssh-arg ~/.ssh/other");
     assert_eq!(village.does("ada", "peermon net status").matches("node1").count(), 1);
@@ -136,7 +136,7 @@ fn what_the_page_on_private_networks_says_can_be_typed() {
 fn a_terminal_sees_how_far_it_is_and_a_pipe_sees_only_what_counts() {
     let Some(village) = Village::new(2, Homes::Separate) else { return };
     let seen = village.does("ada", "TERM=xterm script -qec 'peermon net up node1 node2' /dev/null");
-    for step in ["asking: 1 of 2", "starting: 2 of 2", "waiting until all see each other: 2 of 2"] {
+    for step in ["checking: 1 of 2", "starting: 2 of 2", "waiting for peers: 2 of 2"] {
         assert!(seen.contains(step), "{step}: {seen:?}");
     }
     let up = village.types("ada", "peermon net up");

@@ -1,6 +1,7 @@
-# A .deb, or the archive that has install.sh in it: a path on the machine that Ansible runs on. packaging/build makes both.
+# Path on the control node to a .deb or a release archive (.tar.gz). packaging/build creates both.
 peermon_file: ""
-# Machines to start from: three that are usually up, the same for all.
+# Seed hosts. Use the same three reliable hosts everywhere.
 peermon_machines: []
-# The text of the network's key file, from the vault: `peermon keygen` prints one. Without it each machine makes its own.
+# The cluster key, as printed by `peermon keygen`; keep it in Ansible Vault. If empty, each host generates its own key
+# and cannot communicate with the others.
 peermon_key: ""

@@ -1,35 +1,35 @@
-# The program with its service, the machines to start from, and the key. Nothing is restarted where nothing changed.
-- name: a file is named
+# Installs the service, the seed list and the cluster key. The daemon is not restarted unless something changed.
+- name: Validate peermon_file
   ansible.builtin.assert:
     that: peermon_file is search('\.(deb|tar\.gz)$')
-    fail_msg: "peermon_file names no .deb and no .tar.gz: packaging/build deb, or archive, makes one"
+    fail_msg: "peermon_file must be a .deb or .tar.gz; create one with packaging/build deb or packaging/build archive"
 
-- name: the package
+- name: Install from a Debian package
   when: peermon_file is search('\.deb$')
   block:
-    - name: there
+    - name: Copy the package
       ansible.builtin.copy:
         src: "{{ peermon_file }}"
         dest: /var/cache/peermon.deb
         mode: "0644"
-    - name: installed
+    - name: Install the package
       ansible.builtin.apt:
         deb: /var/cache/peermon.deb
 
-- name: the archive
+- name: Install from an archive
   when: peermon_file is search('\.tar\.gz$')
   block:
-    - name: unpacked
+    - name: Unpack the archive
       ansible.builtin.unarchive:
         src: "{{ peermon_file }}"
         dest: /usr/local/src
       register: peermon_unpacked
-    # Each time: so what was interrupted is finished.
-    - name: installed from it
+    # Always runs, so that an interrupted installation is completed.
+    - name: Run the installer
       ansible.builtin.command: "/usr/local/src/{{ peermon_file | basename | regex_replace('\\.tar\\.gz$', '') }}/install.sh"
       changed_when: peermon_unpacked is changed
 
-- name: machines to start from
+- name: Configure the seed hosts
   when: peermon_machines | length > 0
   ansible.builtin.copy:
     content: "{{ peermon_machines | join('\n') }}\n"
@@ -37,7 +37,7 @@
     mode: "0644"
   notify: reload peermon
 
-- name: the key
+- name: Install the cluster key
   when: peermon_key | length > 0
   ansible.builtin.copy:
     content: "{{ peermon_key }}"
