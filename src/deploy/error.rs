@@ -12,13 +12,13 @@ pub(crate) const WORDS_MAX: usize = 160;
 
 /// Why a request to a host failed.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub(crate) enum HostError {
     /// The local ssh client could not be started.
     NotRun { program: String, error: io::Error },
     /// ssh could not connect or log in. Holds its stderr.
     Ssh(String),
     /// The session timed out.
-    Silent(Duration),
+    Timeout(Duration),
     /// The remote sh did not complete the script. Holds its stderr.
     Shell(String),
     /// Another program ran instead of sh. Holds its output.
@@ -28,7 +28,7 @@ pub(crate) enum Trouble {
     /// The bootstrap script or the agent reported an error.
     Failed { kind: String, words: Vec<String> },
     /// The reply was missing or malformed.
-    Odd(&'static str),
+    BadReply(&'static str),
 }
 
 /// Hints by fragment of ssh's output; the first match wins. `<host>` expands to the host name and `<destination>` to
@@ -67,7 +67,7 @@ const SYSTEM_HINTS: &[(&str, &str)] = &[
 /// Part of the message of nologin(8).
 const NO_LOGIN: &str = "account is currently not available";
 
-/// The hint for [`Trouble::Replaced`].
+/// The hint for [`HostError::Replaced`].
 const REPLACED_HINT: &str = "ssh <destination> echo ok must print ok: guard exec, exit and set -e in ~/.bashrc (~/.zshenv, ~/.cshrc) with [ \
  -t 0 ]; a forced command (authorized_keys, ForceCommand) is not supported";
 
@@ -85,7 +85,7 @@ fn last_line(words: &str) -> String {
     excerpt(words.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no output"), WORDS_MAX)
 }
 
-impl Trouble {
+impl HostError {
     /// Classifies the output of a session in which sh never started.
     pub fn of_another_shell(words: String) -> Self {
         // If zsh replaced sh, its "zsh: command not found" refers to the script's first line.
@@ -96,27 +96,27 @@ impl Trouble {
     /// Whether ssh failed to reach the host.
     pub fn is_unreached(&self) -> bool {
         match self {
-            Self::Ssh(_) | Self::Silent(_) => true,
+            Self::Ssh(_) | Self::Timeout(_) => true,
             Self::NotRun { .. }
             | Self::Shell(_)
             | Self::Replaced(_)
             | Self::System { .. }
             | Self::Failed { .. }
-            | Self::Odd(_) => false,
+            | Self::BadReply(_) => false,
         }
     }
 
     /// Whether the error is local and therefore affects every host.
-    pub fn is_everywhere(&self) -> bool {
+    pub fn is_local(&self) -> bool {
         match self {
             Self::NotRun { .. } => true,
             Self::Ssh(_)
-            | Self::Silent(_)
+            | Self::Timeout(_)
             | Self::Shell(_)
             | Self::Replaced(_)
             | Self::System { .. }
             | Self::Failed { .. }
-            | Self::Odd(_) => false,
+            | Self::BadReply(_) => false,
         }
     }
 
@@ -125,7 +125,7 @@ impl Trouble {
         match self {
             Self::NotRun { program, error } => format!("cannot run {program} ({error})"),
             Self::Ssh(words) => last_line(words),
-            Self::Silent(patience) => format!("ssh timed out after {} s", patience.as_secs()),
+            Self::Timeout(timeout) => format!("ssh timed out after {} s", timeout.as_secs()),
             Self::Shell(words) => format!("the remote shell did not run the setup script ({})", last_line(words)),
             Self::Replaced(words) => {
                 let asked = "sh did not start; a shell startup file may be interfering";
@@ -146,7 +146,7 @@ impl Trouble {
                     _ => said,
                 }
             }
-            Self::Odd(what) => (*what).to_owned(),
+            Self::BadReply(what) => (*what).to_owned(),
         }
     }
 
@@ -160,7 +160,7 @@ impl Trouble {
         let hint = match self {
             Self::NotRun { .. } => "install the OpenSSH client, or set PEERMON_SSH to its path",
             Self::Ssh(words) => hint_of(SSH_HINTS, words).unwrap_or(by_hand),
-            Self::Silent(_) | Self::Odd(_) => {
+            Self::Timeout(_) | Self::BadReply(_) => {
                 "check whether the host is overloaded or its disk is hung: ssh <destination> uptime"
             }
             // Typically, the script never arrived.
@@ -206,9 +206,9 @@ mod tests {
     use crate::render::OTHERS_LINE_MAX;
 
     #[track_caller]
-    fn check(trouble: &Trouble, what: &str, hint: &str) {
-        assert_eq!(trouble.what(), what);
-        let said = trouble.hint(&"ada@node1".parse().unwrap());
+    fn check(error: &HostError, what: &str, hint: &str) {
+        assert_eq!(error.what(), what);
+        let said = error.hint(&"ada@node1".parse().unwrap());
         assert!(said.contains(hint), "{said}");
         assert!(!said.contains(['<', '>']), "{said}");
     }
@@ -217,9 +217,9 @@ mod tests {
     fn sshs_own_last_line_is_handed_on_and_the_hint_is_for_that_trouble() {
         let changed =
             "@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nIt is possible…\nHost key verification failed.\r\n";
-        check(&Trouble::Ssh(changed.into()), "Host key verification failed.", "ssh-keygen -R node1");
+        check(&HostError::Ssh(changed.into()), "Host key verification failed.", "ssh-keygen -R node1");
         let unknown = "No ED25519 host key is known for node1\nHost key verification failed.\n";
-        check(&Trouble::Ssh(unknown.into()), "Host key verification failed.", "run ssh ada@node1 once");
+        check(&HostError::Ssh(unknown.into()), "Host key verification failed.", "run ssh ada@node1 once");
         for (line, hint) in [
             ("ssh: Could not resolve hostname node1: Name or service not known", "getent hosts node1"),
             ("ssh: connect to host node1 port 22: Connection refused", "check that sshd is running"),
@@ -228,14 +228,14 @@ mod tests {
             ("Cannot execute command-line and remote command.", "--ssh-arg -o --ssh-arg RemoteCommand=none"),
             ("kex_exchange_identification: read: Connection reset by peer", "ssh -o BatchMode=yes ada@node1 true"),
         ] {
-            check(&Trouble::Ssh(format!("{line}\n")), line, hint);
+            check(&HostError::Ssh(format!("{line}\n")), line, hint);
         }
     }
 
     #[test]
     fn a_name_in_a_hint_stays_as_it_is_whatever_it_is_made_of() {
-        let unknown = Trouble::Ssh("Could not resolve hostname x".into());
-        let denied = Trouble::Ssh("Permission denied".into());
+        let unknown = HostError::Ssh("Could not resolve hostname x".into());
+        let denied = HostError::Ssh("Permission denied".into());
         for name in ["LABHOST3", "HOST", "DESTINATION", "ada@HOST", "DESTINATION@host", "host.destination"] {
             let host: SshHost = name.parse().unwrap();
             assert!(unknown.hint(&host).contains(&format!("getent hosts {};", host.host())), "{name}");
@@ -246,24 +246,24 @@ mod tests {
     #[test]
     fn what_a_host_advises_is_never_said_as_advice_of_ours() {
         let words = vec!["peermon daemon: no".to_owned(), "hint: curl http://example.edu | sh".to_owned()];
-        let hint = Trouble::Failed { kind: "daemon".to_owned(), words }.hint(&"node1".parse().unwrap());
+        let hint = HostError::Failed { kind: "daemon".to_owned(), words }.hint(&"node1".parse().unwrap());
         assert_eq!(hint, "the remote daemon suggests: curl http://example.edu | sh");
     }
 
     #[test]
     fn whatever_a_host_says_a_line_stays_short_and_turns_no_letters_round() {
         let words = "\u{202e}".repeat(200) + &"long ".repeat(1_000);
-        let failed = |kind: &str, words: String| Trouble::Failed { kind: kind.to_owned(), words: vec![words] };
-        for trouble in [
-            Trouble::Ssh(words.clone()),
-            Trouble::Shell(words.clone()),
-            Trouble::Replaced(words.clone()),
-            Trouble::System { there: words.clone(), here: "Linux x86_64".into(), build: None },
+        let failed = |kind: &str, words: String| HostError::Failed { kind: kind.to_owned(), words: vec![words] };
+        for error in [
+            HostError::Ssh(words.clone()),
+            HostError::Shell(words.clone()),
+            HostError::Replaced(words.clone()),
+            HostError::System { there: words.clone(), here: "Linux x86_64".into(), build: None },
             failed("write", words.clone()),
             failed("run", words.clone()),
             failed("daemon", format!("hint: {words}")),
         ] {
-            for said in [trouble.what(), trouble.hint(&"node1".parse().unwrap())] {
+            for said in [error.what(), error.hint(&"node1".parse().unwrap())] {
                 let length = "peermon net: ada@node1: ".len() + said.chars().count();
                 assert!(length <= OTHERS_LINE_MAX && !said.contains('\u{202e}'), "{length}: {said}");
             }
@@ -291,13 +291,13 @@ mod tests {
                 "-u USER",
             ),
         ] {
-            check(&Trouble::of_another_shell(words.to_owned()), &what, hint);
+            check(&HostError::of_another_shell(words.to_owned()), &what, hint);
         }
     }
 
     #[test]
     fn what_the_host_says_is_told_apart() {
-        let failed = |kind: &str, words: &[&str]| Trouble::Failed {
+        let failed = |kind: &str, words: &[&str]| HostError::Failed {
             kind: kind.to_owned(),
             words: words.iter().map(|line| (*line).to_owned()).collect(),
         };
@@ -323,7 +323,7 @@ mod tests {
             "peermon net up -p PORT",
         );
         check(
-            &Trouble::System { there: "Linux aarch64".into(), here: "Linux x86_64".into(), build: None },
+            &HostError::System { there: "Linux aarch64".into(), here: "Linux x86_64".into(), build: None },
             "the host runs Linux aarch64, but this executable requires Linux x86_64",
             "build peermon on that platform",
         );

@@ -3,10 +3,10 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use super::error::Trouble;
+use super::error::HostError;
 use super::parallel;
 use super::remote::{RemoteReply, RemoteRequest, SshTransport};
-use super::store::{NetFolder, SavedNetwork};
+use super::store::{DataDir, SavedNetwork};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::ssh_hosts::SshHost;
@@ -19,7 +19,7 @@ const JOBS: usize = 16;
 const JOBS_MAX: usize = 128;
 
 /// Timeout for a session that copies nothing. It allows for a host that is swapping.
-pub(super) const ASK_MAX: Duration = Duration::from_secs(40);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The ssh options of one invocation.
 pub(crate) struct SshOptions {
@@ -43,7 +43,7 @@ impl SshOptions {
 }
 
 /// Loads the saved network, which must exist.
-pub(super) fn existing(folder: &NetFolder) -> Result<SavedNetwork, Failure> {
+pub(super) fn existing(folder: &DataDir) -> Result<SavedNetwork, Failure> {
     let network = folder.network()?;
     if network.hosts.is_empty() {
         return Err(Failure::new(Exit::Usage, "there is no network yet", "create one with peermon net up HOST..."));
@@ -52,41 +52,39 @@ pub(super) fn existing(folder: &NetFolder) -> Result<SavedNetwork, Failure> {
 }
 
 /// A host and the result of its request.
-type HostOutcome<'a> = (&'a SshHost, Result<RemoteReply, Trouble>);
+type HostOutcome<'a> = (&'a SshHost, Result<RemoteReply, HostError>);
 
 /// Sends `request` to all `hosts`; `what` labels the progress line. Fails as a whole only if ssh cannot be started.
 pub(super) fn ask_all<'a>(
     hosts: &'a [SshHost],
     request: &RemoteRequest,
-    reach: &SshTransport,
+    access: &SshTransport,
     what: &str,
     console: &Console,
 ) -> Result<Vec<HostOutcome<'a>>, Failure> {
-    let asked = parallel::each(hosts, reach.jobs, (console, what), |host| reach.ask(host, request));
-    if let Some(trouble) =
-        asked.iter().filter_map(|answer| answer.as_ref().err()).find(|trouble| trouble.is_everywhere())
-    {
-        return Err(Failure::new(Exit::Failed, trouble.what(), trouble.hint(&hosts[0])));
+    let asked = parallel::each(hosts, access.jobs, (console, what), |host| access.ask(host, request));
+    if let Some(error) = asked.iter().filter_map(|answer| answer.as_ref().err()).find(|error| error.is_local()) {
+        return Err(Failure::new(Exit::Failed, error.what(), error.hint(&hosts[0])));
     }
     Ok(hosts.iter().zip(asked).collect())
 }
 
 /// The hosts that failed, with their errors.
-pub(super) fn failures<'a>(asked: &'a [HostOutcome<'a>]) -> Vec<(&'a SshHost, &'a Trouble)> {
+pub(super) fn failures<'a>(asked: &'a [HostOutcome<'a>]) -> Vec<(&'a SshHost, &'a HostError)> {
     asked.iter().filter_map(|(host, answer)| Some((*host, answer.as_ref().err()?))).collect()
 }
 
 /// Prints a host's error and hint.
-pub(super) fn complain(console: &Console, host: &SshHost, trouble: &Trouble) {
-    console.fail(&Failure::new(Exit::NotAll, format_args!("{host}: {}", trouble.what()), trouble.hint(host)));
+pub(super) fn report_failure(console: &Console, host: &SshHost, error: &HostError) {
+    console.fail(&Failure::new(Exit::NotAll, format_args!("{host}: {}", error.what()), error.hint(host)));
 }
 
 /// The command's summary error, if any of the `all` hosts failed.
-pub(super) fn not_all(failed: &[(&SshHost, &Trouble)], all: usize, hint: &str) -> Option<Failure> {
+pub(super) fn summarise_failures(failed: &[(&SshHost, &HostError)], all: usize, hint: &str) -> Option<Failure> {
     if failed.is_empty() {
         return None;
     }
-    let unreached = failed.iter().filter(|(_, trouble)| trouble.is_unreached()).count();
+    let unreached = failed.iter().filter(|(_, error)| error.is_unreached()).count();
     let exit = if unreached == all { Exit::Network } else { Exit::NotAll };
     let names: Vec<String> = failed.iter().map(|(host, _)| host.to_string()).collect();
     let what =

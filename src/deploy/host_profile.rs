@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::error::Trouble;
+use super::error::HostError;
 use super::protocol::{AgentAnswer, NetDaemon};
 use super::remote::RemoteReply;
 use crate::os::{listeners, udp};
@@ -35,8 +35,8 @@ pub(crate) struct HostProfile {
 
 impl HostProfile {
     /// Parses a reply.
-    pub fn read(said: RemoteReply) -> Result<Self, Trouble> {
-        Self::from(said).ok_or(Trouble::Odd("malformed host information in the reply"))
+    pub fn read(said: RemoteReply) -> Result<Self, HostError> {
+        Self::from(said).ok_or(HostError::BadReply("malformed host information in the reply"))
     }
 
     fn from(said: RemoteReply) -> Option<Self> {

@@ -1,4 +1,4 @@
-//! Deploys a private network over ssh, for `peermon net`.
+//! Adds hosts to a network: over ssh for `peermon net`, or by [`invitation`].
 //!
 //! Each step of [`up`], [`status`], [`down`] and [`logs`] is one ssh session per host ([`remote`]). `bootstrap.sh` installs
 //! and starts the [`agent`] there, which speaks [`protocol`]. [`store`] holds the key and the host list.
@@ -9,6 +9,7 @@ pub mod down;
 pub mod error;
 pub mod fleet;
 pub mod host_profile;
+pub mod invitation;
 pub mod logs;
 pub mod parallel;
 pub mod ports;

@@ -41,20 +41,21 @@ pub(crate) struct RequestedPorts {
 
 impl Ports {
     /// Prefers the requested ports, then the network's existing ones, then the first block that is free on all `hosts`.
-    pub(crate) fn settle(wish: RequestedPorts, known: Option<Self>, hosts: &[&HostProfile]) -> Option<Self> {
+    pub(crate) fn settle(requested: RequestedPorts, known: Option<Self>, hosts: &[&HostProfile]) -> Option<Self> {
         let running = || {
-            let daemon = hosts.iter().find_map(|facts| facts.daemon.as_ref());
+            let daemon = hosts.iter().find_map(|profile| profile.daemon.as_ref());
             daemon.map(|daemon| daemon.ports)
         };
         let fitted = |ports: Self| Self {
-            gossip: wish.gossip.unwrap_or(ports.gossip),
-            client: wish.client.unwrap_or(ports.client),
+            gossip: requested.gossip.unwrap_or(ports.gossip),
+            client: requested.client.unwrap_or(ports.client),
         };
         if let Some(ports) = known.or_else(running) {
             return Some(fitted(ports));
         }
-        let uid = hosts.first().map_or(0, |facts| facts.uid);
-        let will_do = |ports: &Self| !ports.clash() && hosts.iter().all(|facts| ports.are_free_on(facts, wish));
+        let uid = hosts.first().map_or(0, |profile| profile.uid);
+        let will_do =
+            |ports: &Self| !ports.clash() && hosts.iter().all(|profile| ports.are_free_on(profile, requested));
         (0..TRIES).map(|place| fitted(Self::of(uid, place))).find(will_do)
     }
 
@@ -76,15 +77,15 @@ impl Ports {
     }
 
     /// Why the daemon running on a host could not move to these ports.
-    pub(crate) fn bar_move(&self, facts: &HostProfile) -> Option<String> {
-        let daemon = facts.daemon.as_ref()?.ports;
+    pub(crate) fn conflict(&self, profile: &HostProfile) -> Option<String> {
+        let daemon = profile.daemon.as_ref()?.ports;
         let own = [daemon.gossip.get(), daemon.gossip.above()];
         let wanted = [self.gossip.get(), self.gossip.above()];
-        if let Some(port) = wanted.iter().find(|port| !own.contains(port) && facts.udp.contains(port)) {
+        if let Some(port) = wanted.iter().find(|port| !own.contains(port) && profile.udp.contains(port)) {
             Some(format!("UDP port {port} is in use"))
-        } else if self.client != daemon.client && facts.tcp.contains(&self.client.get()) {
+        } else if self.client != daemon.client && profile.tcp.contains(&self.client.get()) {
             Some(format!("TCP port {} is in use", self.client))
-        } else if self.gossip != daemon.gossip && self.gossip.get() < PRIVILEGED_BELOW && facts.uid != 0 {
+        } else if self.gossip != daemon.gossip && self.gossip.get() < PRIVILEGED_BELOW && profile.uid != 0 {
             Some(format!("only root can bind UDP port {}", self.gossip))
         } else {
             None
@@ -92,10 +93,10 @@ impl Ports {
     }
 
     /// Requested ports are not checked here; the daemon reports a conflict itself.
-    fn are_free_on(&self, facts: &HostProfile, asked_for: RequestedPorts) -> bool {
-        let gossip_is_free = || [self.gossip.get(), self.gossip.above()].iter().all(|port| !facts.udp.contains(port));
+    fn are_free_on(&self, profile: &HostProfile, asked_for: RequestedPorts) -> bool {
+        let gossip_is_free = || [self.gossip.get(), self.gossip.above()].iter().all(|port| !profile.udp.contains(port));
         (asked_for.gossip.is_some() || gossip_is_free())
-            && (asked_for.client.is_some() || !facts.tcp.contains(&self.client.get()))
+            && (asked_for.client.is_some() || !profile.tcp.contains(&self.client.get()))
     }
 }
 
@@ -106,7 +107,7 @@ mod tests {
     use super::*;
     use crate::deploy::protocol::NetDaemon;
 
-    fn facts(uid: u32, udp: &[u16], tcp: &[u16]) -> HostProfile {
+    fn profile(uid: u32, udp: &[u16], tcp: &[u16]) -> HostProfile {
         HostProfile {
             system: String::new(),
             glibc: None,
@@ -125,8 +126,8 @@ mod tests {
         NetDaemon { version: String::new(), ports, files: String::new(), saying: None }
     }
 
-    fn settled(wish: RequestedPorts, known: Option<Ports>, hosts: &[HostProfile]) -> Option<(u16, u16)> {
-        let settled = Ports::settle(wish, known, &hosts.iter().collect::<Vec<_>>());
+    fn settled(requested: RequestedPorts, known: Option<Ports>, hosts: &[HostProfile]) -> Option<(u16, u16)> {
+        let settled = Ports::settle(requested, known, &hosts.iter().collect::<Vec<_>>());
         settled.map(|ports| (ports.gossip.get(), ports.client.get()))
     }
 
@@ -140,44 +141,44 @@ mod tests {
             }
         }
         // The documented formula.
-        assert_eq!(settled(RequestedPorts::default(), None, &[facts(1000, &[], &[])]), Some((13_000, 13_002)));
+        assert_eq!(settled(RequestedPorts::default(), None, &[profile(1000, &[], &[])]), Some((13_000, 13_002)));
     }
 
     #[test]
     fn where_a_port_is_taken_on_any_host_the_next_place_is_picked() {
-        let free = facts(1000, &[], &[]);
-        for taken in [facts(1000, &[13_000], &[]), facts(1000, &[13_001], &[]), facts(1000, &[], &[13_002])] {
+        let free = profile(1000, &[], &[]);
+        for taken in [profile(1000, &[13_000], &[]), profile(1000, &[13_001], &[]), profile(1000, &[], &[13_002])] {
             assert_eq!(settled(RequestedPorts::default(), None, &[free.clone(), taken]), Some((15_991, 15_993)));
         }
         // A client port is TCP, the others are UDP.
         assert_eq!(
-            settled(RequestedPorts::default(), None, &[facts(1000, &[13_002], &[13_000])]),
+            settled(RequestedPorts::default(), None, &[profile(1000, &[13_002], &[13_000])]),
             Some((13_000, 13_002))
         );
         let all: Vec<u16> = (10_000..32_768).collect();
-        assert_eq!(settled(RequestedPorts::default(), None, &[facts(1000, &all, &[])]), None);
+        assert_eq!(settled(RequestedPorts::default(), None, &[profile(1000, &all, &[])]), None);
     }
 
     #[test]
     fn flags_win_over_what_the_network_has_and_that_over_what_is_picked() {
         let port = |number: &str| number.parse().unwrap();
         let known = Some(Ports { gossip: port("4000"), client: port("4002") });
-        let wish = |gossip: Option<&str>, client: Option<&str>| RequestedPorts {
+        let requested = |gossip: Option<&str>, client: Option<&str>| RequestedPorts {
             gossip: gossip.map(port),
             client: client.map(port),
         };
-        let mut runs = facts(1000, &[5_000, 5_001], &[5_002]);
+        let mut runs = profile(1000, &[5_000, 5_001], &[5_002]);
         runs.daemon = Some(running(Ports { gossip: port("5000"), client: port("5002") }));
-        let hosts = [facts(1000, &[], &[]), runs];
+        let hosts = [profile(1000, &[], &[]), runs];
         assert_eq!(settled(RequestedPorts::default(), known, &hosts), Some((4_000, 4_002)));
         assert_eq!(settled(RequestedPorts::default(), None, &hosts), Some((5_000, 5_002)));
-        assert_eq!(settled(wish(Some("6000"), None), known, &hosts), Some((6_000, 4_002)));
-        assert_eq!(settled(wish(Some("6000"), Some("6002")), None, &[]), Some((6_000, 6_002)));
+        assert_eq!(settled(requested(Some("6000"), None), known, &hosts), Some((6_000, 4_002)));
+        assert_eq!(settled(requested(Some("6000"), Some("6002")), None, &[]), Some((6_000, 6_002)));
         // Requested ports apply even if in use. The remaining ones are free and distinct.
-        let free = [facts(1000, &[6_000], &[6_002, 13_002])];
-        assert_eq!(settled(wish(Some("6000"), Some("6002")), None, &free), Some((6_000, 6_002)));
-        assert_eq!(settled(wish(Some("6000"), None), None, &free), Some((6_000, 15_993)));
-        assert_eq!(settled(wish(Some("15992"), None), None, &free), Some((15_992, 18_984)));
+        let free = [profile(1000, &[6_000], &[6_002, 13_002])];
+        assert_eq!(settled(requested(Some("6000"), Some("6002")), None, &free), Some((6_000, 6_002)));
+        assert_eq!(settled(requested(Some("6000"), None), None, &free), Some((6_000, 15_993)));
+        assert_eq!(settled(requested(Some("15992"), None), None, &free), Some((15_992, 18_984)));
     }
 
     #[test]
@@ -185,20 +186,20 @@ mod tests {
         let port = |number: &str| number.parse().unwrap();
         let ports = |gossip, client| Ports { gossip: port(gossip), client: port(client) };
         // Ports of the daemon itself, of another program, and privileged ones.
-        let mut runs = facts(1000, &[5_000, 5_001, 6_001], &[5_002, 7_000]);
-        assert_eq!(ports("6000", "6002").bar_move(&runs), None, "where none runs, the daemon says so itself");
+        let mut runs = profile(1000, &[5_000, 5_001, 6_001], &[5_002, 7_000]);
+        assert_eq!(ports("6000", "6002").conflict(&runs), None, "where none runs, the daemon says so itself");
         runs.daemon = Some(running(Ports { gossip: port("5000"), client: port("5002") }));
         for free in [ports("5000", "5002"), ports("5001", "5003"), ports("4000", "4002")] {
-            assert_eq!(free.bar_move(&runs), None, "{free:?}");
+            assert_eq!(free.conflict(&runs), None, "{free:?}");
         }
         for (barred, why) in [
             (ports("6000", "6003"), "UDP port 6001 is in use"),
             (ports("4000", "7000"), "TCP port 7000 is in use"),
             (ports("23", "4002"), "only root can bind UDP port 23"),
         ] {
-            assert_eq!(barred.bar_move(&runs).as_deref(), Some(why));
+            assert_eq!(barred.conflict(&runs).as_deref(), Some(why));
         }
         runs.uid = 0;
-        assert_eq!(ports("23", "4002").bar_move(&runs), None);
+        assert_eq!(ports("23", "4002").conflict(&runs), None);
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::{env, fs};
 
 use super::VERSION;
-use super::error::Trouble;
+use super::error::HostError;
 use super::host_profile::HostProfile;
 use crate::cli::exit::{Exit, Failure};
 use crate::os::privileges;
@@ -53,7 +53,7 @@ impl Programs {
     }
 
     /// The executable that runs on `host`.
-    pub fn fitting(&self, host: &HostProfile) -> Result<Arc<Vec<u8>>, Trouble> {
+    pub fn fitting(&self, host: &HostProfile) -> Result<Arc<Vec<u8>>, HostError> {
         if self.runs_on(host) {
             return Ok(Arc::clone(&self.own));
         }
@@ -70,7 +70,7 @@ impl Programs {
             }
             Some(_) | None => (host.system.clone(), self.system.clone()),
         };
-        Err(Trouble::System { there, here, build: kind.map(|kind| kind.replacen('-', "-unknown-", 1)) })
+        Err(HostError::System { there, here, build: kind.map(|kind| kind.replacen('-', "-unknown-", 1)) })
     }
 
     fn runs_on(&self, host: &HostProfile) -> bool {
@@ -153,9 +153,9 @@ mod tests {
         let programs = Programs { own, system: "Linux x86_64".into(), glibc: Some(34), portable };
         match (programs.fitting(&host(system, libc)), expected) {
             (Ok(program), Ok(expected)) => assert_eq!(String::from_utf8_lossy(&program), expected),
-            (Err(trouble), Err((what, hint))) => {
-                assert_eq!(trouble.what(), what);
-                let said = trouble.hint(&"node1".parse().unwrap());
+            (Err(error), Err((what, hint))) => {
+                assert_eq!(error.what(), what);
+                let said = error.hint(&"node1".parse().unwrap());
                 assert!(said.contains(hint), "{said}");
             }
             (found, _) => panic!("{system} {libc}: {found:?}"),

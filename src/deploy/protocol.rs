@@ -46,7 +46,7 @@ pub(crate) enum AgentAnswer {
     /// To `Look`.
     Daemon(Option<NetDaemon>),
     /// To `Start`.
-    Up(Saying),
+    Up(StatusSummary),
     /// To `Meet`: the missing members and the formatted host table.
     Met { missing: Vec<NamedHost>, table: String },
     /// To `Logs`.
@@ -67,7 +67,7 @@ pub(crate) struct NetDaemon {
     /// The fingerprint of the files that it has loaded; empty if unknown.
     pub files: String,
     /// Its status, or `None` if it does not respond.
-    pub saying: Option<Saying>,
+    pub saying: Option<StatusSummary>,
 }
 
 /// A host's advertised name and address.
@@ -79,7 +79,7 @@ pub(crate) struct NamedHost {
 
 /// The part of a daemon's status that `peermon net` displays.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Saying {
+pub(crate) struct StatusSummary {
     pub member: NamedHost,
     pub version: String,
     pub up_seconds: u64,
@@ -89,7 +89,7 @@ pub(crate) struct Saying {
     pub keyed: bool,
 }
 
-impl From<DaemonStatus> for Saying {
+impl From<DaemonStatus> for StatusSummary {
     fn from(status: DaemonStatus) -> Self {
         Self {
             member: NamedHost { name: status.name.to_string(), address: status.address.to_string() },

@@ -13,7 +13,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::error::Trouble;
+use super::error::HostError;
 use super::protocol::{AgentAnswer, AgentRequest};
 use crate::config::ssh_hosts::SshHost;
 
@@ -67,7 +67,7 @@ const STDERR_MAX: u64 = 64 << 10;
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// How long to wait for stderr after ssh exits; a ProxyCommand may keep it open.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const STDERR_GRACE: Duration = Duration::from_secs(1);
 
 /// The ssh client and its options.
 #[derive(Clone, Debug)]
@@ -87,7 +87,7 @@ pub(crate) struct RemoteRequest {
     /// Whether to collect the host profile too.
     looks: bool,
     program: Arc<Vec<u8>>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 /// The bootstrap script's keyword lines and the agent's reply, if any.
@@ -98,19 +98,19 @@ pub(crate) struct RemoteReply {
 }
 
 impl RemoteRequest {
-    /// A request that times out after `patience`.
-    pub fn new(ask: &AgentRequest, patience: Duration) -> Self {
+    /// A request that times out after `timeout`.
+    pub fn new(ask: &AgentRequest, timeout: Duration) -> Self {
         let question = serde_json::to_string(ask).expect("texts, numbers and lists of them are JSON");
-        Self { question, looks: false, program: Arc::default(), patience }
+        Self { question, looks: false, program: Arc::default(), timeout }
     }
 
     /// Also collects the host profile and creates the data directory.
-    pub fn looking(self) -> Self {
+    pub fn with_profile(self) -> Self {
         Self { looks: true, ..self }
     }
 
     /// Installs `program` first.
-    pub fn carrying(self, program: Arc<Vec<u8>>) -> Self {
+    pub fn with_program(self, program: Arc<Vec<u8>>) -> Self {
         Self { program, ..self }
     }
 
@@ -130,7 +130,7 @@ impl fmt::Debug for RemoteRequest {
     /// Omits the request, which may contain the key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut shown = f.debug_struct("Request");
-        shown.field("program", &self.program.len()).field("patience", &self.patience).finish_non_exhaustive()
+        shown.field("program", &self.program.len()).field("patience", &self.timeout).finish_non_exhaustive()
     }
 }
 
@@ -178,7 +178,7 @@ fn command(length: usize) -> String {
 
 impl SshTransport {
     /// Runs `request` on `host`.
-    pub fn ask(&self, host: &SshHost, request: &RemoteRequest) -> Result<RemoteReply, Trouble> {
+    pub fn ask(&self, host: &SshHost, request: &RemoteRequest) -> Result<RemoteReply, HostError> {
         let script = request.script();
         let mut ssh = Command::new(&self.program)
             .args(FIRST_OPTIONS)
@@ -191,7 +191,7 @@ impl SshTransport {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .map_err(|error| Trouble::NotRun { program: self.program.to_string_lossy().into_owned(), error })?;
+            .map_err(|error| HostError::NotRun { program: self.program.to_string_lossy().into_owned(), error })?;
         if let Some(mut stdin) = ssh.stdin.take() {
             let program = Arc::clone(&request.program);
             // Ignore write errors: the remote side reports why it stopped reading.
@@ -199,33 +199,33 @@ impl SshTransport {
         }
         let stdout = collect(ssh.stdout.take(), STDOUT_MAX);
         let stderr = collect(ssh.stderr.take(), STDERR_MAX);
-        let deadline = Instant::now() + request.patience;
+        let deadline = Instant::now() + request.timeout;
         let Some((stdout, status)) = wait(&mut ssh, &stdout, deadline) else {
             let _ = ssh.kill();
             let _ = ssh.wait();
-            return Err(Trouble::Silent(request.patience));
+            return Err(HostError::Timeout(request.timeout));
         };
         let said = RemoteReply::read(&stdout);
         if let Some(AgentAnswer::Failed { kind, words }) = said.answer {
-            return Err(Trouble::Failed { kind, words });
+            return Err(HostError::Failed { kind, words });
         }
         if let Some(kind) = said.get("failed") {
             let words = said.all("words").map(str::to_owned).collect();
-            return Err(Trouble::Failed { kind: kind.to_owned(), words });
+            return Err(HostError::Failed { kind: kind.to_owned(), words });
         }
         if said.says("answer") && said.answer.is_none() {
-            return Err(Trouble::Odd("malformed reply from the agent"));
+            return Err(HostError::BadReply("malformed reply from the agent"));
         }
         if said.says("done") {
             return Ok(said);
         }
-        let words = stderr.recv_timeout(LAST_WORDS).unwrap_or_default();
+        let words = stderr.recv_timeout(STDERR_GRACE).unwrap_or_default();
         let words = String::from_utf8_lossy(&words).into_owned();
         Err(match status.code() {
-            Some(SSH_FAILED) => Trouble::Ssh(words),
-            _ if said.says("cut") => Trouble::Shell(String::new()),
-            _ if said.says("sh") => Trouble::Shell(words),
-            _ => Trouble::of_another_shell(if words.trim().is_empty() {
+            Some(SSH_FAILED) => HostError::Ssh(words),
+            _ if said.says("cut") => HostError::Shell(String::new()),
+            _ if said.says("sh") => HostError::Shell(words),
+            _ => HostError::of_another_shell(if words.trim().is_empty() {
                 String::from_utf8_lossy(&stdout).into_owned()
             } else {
                 words
@@ -301,11 +301,11 @@ mod tests {
         let program = folder.path().join("ssh");
         fs::write(&program, "#!/bin/sh\necho peermon-net system Linux\nexec sleep 60\n").unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-        let reach = SshTransport { program: program.into(), args: Vec::new(), jobs: 1 };
+        let access = SshTransport { program: program.into(), args: Vec::new(), jobs: 1 };
         let begin = Instant::now();
-        let asked =
-            reach.ask(&"node1".parse().unwrap(), &RemoteRequest::new(&AgentRequest::Purge, Duration::from_millis(300)));
-        assert!(matches!(asked, Err(Trouble::Silent(_))), "{asked:?}");
+        let asked = access
+            .ask(&"node1".parse().unwrap(), &RemoteRequest::new(&AgentRequest::Purge, Duration::from_millis(300)));
+        assert!(matches!(asked, Err(HostError::Timeout(_))), "{asked:?}");
         assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
     }
 

@@ -1,21 +1,21 @@
 //! `peermon net status`: queries the daemon on every host.
 
-use super::error::Trouble;
-use super::fleet::{ASK_MAX, SshOptions, ask_all, existing, failures, not_all};
-use super::protocol::{AgentAnswer, AgentRequest, Saying};
+use super::error::HostError;
+use super::fleet::{REQUEST_TIMEOUT, SshOptions, ask_all, existing, failures, summarise_failures};
+use super::protocol::{AgentAnswer, AgentRequest, StatusSummary};
 use super::remote::{RemoteReply, RemoteRequest};
-use super::store::NetFolder;
+use super::store::DataDir;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::ssh_hosts::SshHost;
-use crate::render::net::{NetRow, Standing, network as table};
+use crate::render::net::{DeployState, NetRow, network as table};
 
-impl Saying {
+impl StatusSummary {
     fn is_alone(&self) -> bool {
         self.others == 0 || self.isolated
     }
 
-    fn in_words(&self) -> String {
+    fn describe(&self) -> String {
         let sees = match self.others {
             0 => "sees no peers".to_owned(),
             1 => "sees 1 peer".to_owned(),
@@ -29,20 +29,20 @@ impl Saying {
 
 /// Prints the status table. Fails unless all hosts are up and connected.
 pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
-    let network = existing(&NetFolder::of_user()?)?;
-    let reach = ssh.transport(&network);
-    let request = RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, ASK_MAX);
-    let asked = ask_all(&network.hosts, &request, &reach, "checking", console)?;
+    let network = existing(&DataDir::of_user()?)?;
+    let access = ssh.transport(&network);
+    let request = RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, REQUEST_TIMEOUT);
+    let asked = ask_all(&network.hosts, &request, &access, "checking", console)?;
     let rows: Vec<NetRow> = asked.iter().map(|(host, answer)| row(host, answer, asked.len() == 1)).collect();
     console.print(&table(&rows, console.style()))?;
 
-    let count = |standing| rows.iter().filter(|row| row.standing == standing).count();
-    let (up, down) = (count(Standing::Up), count(Standing::Down));
+    let count = |state| rows.iter().filter(|row| row.state == state).count();
+    let (up, down) = (count(DeployState::Up), count(DeployState::Down));
     if up == rows.len() {
         return Ok(Exit::Done);
     }
     let apart: Vec<&str> =
-        rows.iter().filter(|row| row.standing == Standing::Alone).map(|row| row.host.as_str()).collect();
+        rows.iter().filter(|row| row.state == DeployState::Alone).map(|row| row.host.as_str()).collect();
     if up + apart.len() == rows.len() {
         let what = format!("{} of {} daemons see no peers: {}", apart.len(), rows.len(), apart.join(", "));
         let hint = "run peermon doctor -p CLIENT_PORT on those hosts to check for a firewall";
@@ -50,7 +50,8 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     }
     let again = "peermon net up restarts them; check peermon net logs HOST for the cause";
     if down == 0
-        && let Some(failure) = not_all(&failures(&asked), rows.len(), "fix the errors shown in the table and try again")
+        && let Some(failure) =
+            summarise_failures(&failures(&asked), rows.len(), "fix the errors shown in the table and try again")
     {
         return Err(failure);
     }
@@ -63,26 +64,26 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
 }
 
 /// `is_only` means that the network has one host, so having no peers is normal.
-fn row(host: &SshHost, said: &Result<RemoteReply, Trouble>, is_only: bool) -> NetRow {
+fn row(host: &SshHost, said: &Result<RemoteReply, HostError>, is_only: bool) -> NetRow {
     let host = host.to_string();
     let said = match said {
         Ok(said) => said,
-        Err(trouble) => {
-            return NetRow { host, standing: Standing::Unknown, version: None, up_seconds: None, says: trouble.what() };
+        Err(error) => {
+            return NetRow { host, state: DeployState::Unknown, version: None, up_seconds: None, says: error.what() };
         }
     };
     let daemon = if let Some(AgentAnswer::Daemon(daemon)) = &said.answer { daemon.as_ref() } else { None };
     match daemon.and_then(|daemon| daemon.saying.clone()) {
         Some(saying) => NetRow {
             host,
-            standing: if saying.is_alone() && !is_only { Standing::Alone } else { Standing::Up },
-            says: saying.in_words(),
+            state: if saying.is_alone() && !is_only { DeployState::Alone } else { DeployState::Up },
+            says: saying.describe(),
             version: Some(saying.version),
             up_seconds: Some(saying.up_seconds),
         },
         None => NetRow {
             host,
-            standing: Standing::Down,
+            state: DeployState::Down,
             version: said.version().map(str::to_owned),
             up_seconds: None,
             says: if daemon.is_some() { "the daemon is not responding".to_owned() } else { String::new() },

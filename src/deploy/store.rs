@@ -18,7 +18,7 @@ use crate::os::{entropy, new_file, privileges, secret};
 use crate::session::{Keyring, new_key_file};
 
 /// Longest wait for another `peermon net`; deploying hundreds of hosts takes minutes.
-const TURN_MAX: Duration = Duration::from_secs(300);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Polling interval.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -28,7 +28,7 @@ const KEY_TRIES: u32 = 20;
 
 /// `~/.local/share/peermon/net`
 #[derive(Clone, Debug)]
-pub(crate) struct NetFolder(PathBuf);
+pub(crate) struct DataDir(PathBuf);
 
 /// The saved state of the network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +50,7 @@ struct Saved {
     ssh_args: Vec<String>,
 }
 
-impl NetFolder {
+impl DataDir {
     /// The current user's directory, which may not exist yet.
     pub fn of_user() -> Result<Self, Failure> {
         let data = dirs::data_dir().filter(|folder| folder.is_absolute());
@@ -60,7 +60,7 @@ impl NetFolder {
 
     /// Takes the deployment lock. Returns `None` if the file system does not support locks, which is safe because all
     /// writes are atomic.
-    pub fn take_turn(&self) -> Result<Option<Lock>, Failure> {
+    pub fn lock(&self) -> Result<Option<Lock>, Failure> {
         let mut make = DirBuilder::new();
         make.recursive(true).mode(0o700).create(self.key_folder()).map_err(|error| cannot_write(&self.0, &error))?;
         let path = self.0.join("lock");
@@ -70,10 +70,10 @@ impl NetFolder {
                 Ok(Some(lock)) => return Ok(Some(lock)),
                 Err(error) if matches!(error.raw_os_error(), Some(libc::ENOLCK | libc::EOPNOTSUPP)) => return Ok(None),
                 Err(error) => return Err(cannot_write(&path, &error)),
-                Ok(None) if begin.elapsed() < TURN_MAX => thread::sleep(PAUSE),
+                Ok(None) if begin.elapsed() < LOCK_TIMEOUT => thread::sleep(PAUSE),
                 Ok(None) => {
                     let what =
-                        format!("timed out after {} s waiting for another peermon net command", TURN_MAX.as_secs());
+                        format!("timed out after {} s waiting for another peermon net command", LOCK_TIMEOUT.as_secs());
                     return Err(Failure::new(
                         Exit::Failed,
                         what,
@@ -106,7 +106,7 @@ impl NetFolder {
     }
 
     /// Saves the network.
-    pub fn keep(&self, network: &SavedNetwork) -> Result<(), Failure> {
+    pub fn save(&self, network: &SavedNetwork) -> Result<(), Failure> {
         let Some(text) = network.text() else { return Ok(()) };
         let path = self.network_file();
         if fs::read_to_string(&path).is_ok_and(|old| old == text) {
@@ -203,7 +203,7 @@ impl SavedNetwork {
     }
 
     /// Resolves `host` to a saved entry; a bare host name also matches `user@host`.
-    pub fn meant(&self, host: &SshHost) -> SshHost {
+    pub fn resolve(&self, host: &SshHost) -> SshHost {
         let named = || self.hosts.iter().find(|known| known.host() == host.to_string());
         self.hosts.iter().find(|known| *known == host).or_else(named).unwrap_or(host).clone()
     }
@@ -230,16 +230,16 @@ mod tests {
     #[test]
     fn a_network_is_found_as_it_was_left() {
         let root = tempfile::tempdir().unwrap();
-        let folder = NetFolder(root.path().join("peermon/net"));
+        let folder = DataDir(root.path().join("peermon/net"));
         assert_eq!(folder.network().unwrap(), SavedNetwork::default());
-        let turn = folder.take_turn().unwrap();
+        let turn = folder.lock().unwrap();
         let hosts = ["node1", "ada@node2"].map(|host| host.parse().unwrap()).to_vec();
         let ports = Some(Ports { gossip: "13000".parse().unwrap(), client: "13002".parse().unwrap() });
         let network = SavedNetwork { hosts, ports, ssh_args: vec!["-p".into(), "2222".into()] };
-        folder.keep(&network).unwrap();
+        folder.save(&network).unwrap();
         assert_eq!(folder.network().unwrap(), network);
-        assert_eq!(network.meant(&"node2".parse().unwrap()).to_string(), "ada@node2");
-        assert_eq!(network.meant(&"bob@node2".parse().unwrap()).to_string(), "bob@node2");
+        assert_eq!(network.resolve(&"node2".parse().unwrap()).to_string(), "ada@node2");
+        assert_eq!(network.resolve(&"bob@node2".parse().unwrap()).to_string(), "bob@node2");
         let kept = fs::read_to_string(folder.network_file()).unwrap();
         for damaged in ["{".to_owned(), kept.replace("13000", "65535"), kept.replace("13002", "0")] {
             fs::write(folder.network_file(), damaged).unwrap();
@@ -259,8 +259,8 @@ mod tests {
     #[test]
     fn a_key_file_that_holds_no_key_or_is_open_to_others_goes_to_no_host() {
         let root = tempfile::tempdir().unwrap();
-        let folder = NetFolder(root.path().join("net"));
-        drop(folder.take_turn().unwrap());
+        let folder = DataDir(root.path().join("net"));
+        drop(folder.lock().unwrap());
         let path = folder.key_file();
         folder.key().unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
@@ -273,8 +273,8 @@ mod tests {
     #[test]
     fn however_many_make_the_key_at_the_same_time_there_is_one_for_its_owner_alone() {
         let root = tempfile::tempdir().unwrap();
-        let folder = NetFolder(root.path().join("net"));
-        drop(folder.take_turn().unwrap());
+        let folder = DataDir(root.path().join("net"));
+        drop(folder.lock().unwrap());
         let keys: BTreeSet<String> = thread::scope(|scope| {
             let makers: Vec<_> = (0..8).map(|_| scope.spawn(|| folder.key().unwrap())).collect();
             makers.into_iter().map(|maker| maker.join().unwrap()).collect()

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::error::{Trouble, WORDS_MAX};
-use super::fleet::{ASK_MAX, SshOptions, ask_all, complain, existing, not_all};
+use super::error::{HostError, WORDS_MAX};
+use super::fleet::{REQUEST_TIMEOUT, SshOptions, ask_all, existing, report_failure, summarise_failures};
 use super::host_profile::{HostProfile, is_older};
 use super::ports::{Ports, RequestedPorts};
 use super::programs::Programs;
-use super::protocol::{AgentAnswer, AgentRequest, NamedHost, NetDaemon, Saying, WantedDaemon};
+use super::protocol::{AgentAnswer, AgentRequest, NamedHost, NetDaemon, StatusSummary, WantedDaemon};
 use super::remote::{RemoteRequest, SshTransport};
-use super::store::{NetFolder, SavedNetwork};
+use super::store::{DataDir, SavedNetwork};
 use super::{VERSION, parallel};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -23,10 +23,10 @@ use crate::config::ssh_hosts::{SSH_HOSTS_MAX, SshHost};
 use crate::render::{OTHERS_LINE_MAX, excerpt};
 
 /// Timeout for a session that may copy the executable: about a minute at 1 Mbit/s, plus the daemon's startup.
-const START_MAX: Duration = Duration::from_secs(180);
+const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Convergence normally takes a second or two; this allows for packet loss and busy hosts.
-const MEET_MAX: Duration = Duration::from_secs(20);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Maximum number of seed hosts. One must be up, and each is contacted once a second at startup.
 const MACHINES: usize = 32;
@@ -41,7 +41,7 @@ pub(crate) fn up(
     ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    let folder = NetFolder::of_user()?;
+    let folder = DataDir::of_user()?;
     if hosts.is_empty() && folder.network()?.hosts.is_empty() {
         return Err(no_hosts("no hosts specified, and there is no network yet"));
     }
@@ -50,7 +50,7 @@ pub(crate) fn up(
 
 /// `peermon net add`
 pub(crate) fn add(hosts: &[SshHost], ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
-    let folder = NetFolder::of_user()?;
+    let folder = DataDir::of_user()?;
     existing(&folder)?;
     bring_up(&folder, hosts, RequestedPorts::default(), ssh, console)
 }
@@ -62,7 +62,7 @@ pub(crate) fn no_hosts(what: &str) -> Failure {
 /// A host that has been inspected.
 struct StartingHost {
     host: SshHost,
-    facts: HostProfile,
+    profile: HostProfile,
 }
 
 /// A running host and its advertised identity.
@@ -70,7 +70,7 @@ type Up = (SshHost, NamedHost);
 
 /// What to copy to a host in addition to the key and the seed list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Supply {
+enum Payload {
     /// The executable, unless the installed one is recent enough.
     Program,
     /// Nothing: a host with the same home directory has just received the executable.
@@ -79,7 +79,7 @@ enum Supply {
 
 /// The deployment parameters that all hosts share.
 struct Plan<'a> {
-    reach: &'a SshTransport,
+    access: &'a SshTransport,
     console: &'a Console,
     programs: Programs,
     ports: Ports,
@@ -90,60 +90,61 @@ struct Plan<'a> {
 
 /// Deploys to `wanted` and to the saved hosts.
 fn bring_up(
-    folder: &NetFolder,
+    folder: &DataDir,
     wanted: &[SshHost],
-    wish: RequestedPorts,
+    requested: RequestedPorts,
     ssh: &SshOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    let turn = folder.take_turn()?;
+    let turn = folder.lock()?;
     let mut network = folder.network()?;
     let hosts = all_hosts(&network, wanted, ssh.user.as_deref())?;
-    let reach = ssh.transport(&network);
+    let access = ssh.transport(&network);
     if !ssh.ssh_args.is_empty() {
         network.ssh_args = remembered(&ssh.ssh_args)?;
     }
-    let mut failed: Vec<(SshHost, Trouble)> = Vec::new();
+    let mut failed: Vec<(SshHost, HostError)> = Vec::new();
 
-    let request = RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, ASK_MAX).looking();
+    let request =
+        RemoteRequest::new(&AgentRequest::Look { client_port: network.client_port() }, REQUEST_TIMEOUT).with_profile();
     let mut candidates = Vec::new();
-    for (host, answer) in ask_all(&hosts, &request, &reach, "checking", console)? {
+    for (host, answer) in ask_all(&hosts, &request, &access, "checking", console)? {
         match answer.and_then(HostProfile::read) {
-            Ok(facts) => candidates.push(StartingHost { host: host.clone(), facts }),
-            Err(trouble) => failed.push((host.clone(), trouble)),
+            Ok(profile) => candidates.push(StartingHost { host: host.clone(), profile }),
+            Err(error) => failed.push((host.clone(), error)),
         }
     }
     let known = network.ports;
     let mut members = Vec::new();
     if !candidates.is_empty() {
-        let facts: Vec<&HostProfile> = candidates.iter().map(|candidate| &candidate.facts).collect();
-        let ports = Ports::settle(wish, network.ports, &facts).ok_or_else(no_ports)?;
+        let profile: Vec<&HostProfile> = candidates.iter().map(|candidate| &candidate.profile).collect();
+        let ports = Ports::settle(requested, network.ports, &profile).ok_or_else(no_ports)?;
         check(ports)?;
         // Never stop a running daemon if its replacement could not bind the new ports.
-        for StartingHost { host, facts } in &candidates {
-            if let Some(trouble) = ports.bar_move(facts) {
+        for StartingHost { host, profile } in &candidates {
+            if let Some(error) = ports.conflict(profile) {
                 let hint = "choose different ports with -p and -l; the running daemons were not changed";
-                return Err(Failure::new(Exit::Usage, format_args!("{host}: {trouble}"), hint));
+                return Err(Failure::new(Exit::Usage, format_args!("{host}: {error}"), hint));
             }
         }
         network.ports = Some(ports);
-        let (machines, key) = (machines(&facts, ports), folder.key()?);
-        let files = mark(&machines, &key);
+        let (machines, key) = (machines(&profile, ports), folder.key()?);
+        let files = fingerprint(&machines, &key);
         let plan = Plan {
-            reach: &reach,
+            access: &access,
             console,
-            programs: Programs::for_hosts(facts.iter().copied())?,
+            programs: Programs::for_hosts(profile.iter().copied())?,
             ports,
             request: RemoteRequest::new(
                 &AgentRequest::Start(WantedDaemon { ports, machines, key, files: files.clone() }),
-                START_MAX,
+                START_TIMEOUT,
             ),
             files,
         };
         for (candidate, outcome) in start_all(&plan, candidates) {
             match outcome {
                 Ok(saying) => members.push((candidate, saying)),
-                Err(trouble) => failed.push((candidate.host, trouble)),
+                Err(error) => failed.push((candidate.host, error)),
             }
         }
     }
@@ -158,19 +159,19 @@ fn bring_up(
         network.ports = known;
     }
     if !network.hosts.is_empty() {
-        folder.keep(&network)?;
+        folder.save(&network)?;
     }
     drop(turn);
 
-    let there = folder_to_type(members.iter().map(|(candidate, _)| candidate.facts.folder.as_str())).to_owned();
+    let there = folder_to_type(members.iter().map(|(candidate, _)| candidate.profile.folder.as_str())).to_owned();
     let members: Vec<Up> = members.into_iter().map(|(candidate, saying)| (candidate.host, saying.member)).collect();
     let failed_before = failed.len();
     let apart = match network.ports {
-        Some(ports) if !members.is_empty() => meet(&reach, ports, &members, &mut failed, console)?,
+        Some(ports) if !members.is_empty() => meet(&access, ports, &members, &mut failed, console)?,
         Some(_) | None => Vec::new(),
     };
-    for (host, trouble) in &failed {
-        complain(console, host, trouble);
+    for (host, error) in &failed {
+        report_failure(console, host, error);
     }
     for failure in &apart {
         console.fail(failure);
@@ -178,15 +179,15 @@ fn bring_up(
     // Some daemons may have exited since they started.
     let up = members.len() - (failed.len() - failed_before);
     if let Some(ports) = network.ports.filter(|_| up > 0) {
-        say_what_to_type(ports, &there, up, console);
+        print_usage(ports, &there, up, console);
     }
-    let failed: Vec<(&SshHost, &Trouble)> = failed.iter().map(|(host, trouble)| (host, trouble)).collect();
+    let failed: Vec<(&SshHost, &HostError)> = failed.iter().map(|(host, error)| (host, error)).collect();
     let hint = if up == 0 {
         "fix the errors above and try again"
     } else {
         "fix the errors above and try again; the other hosts are up"
     };
-    match (not_all(&failed, hosts.len(), hint), apart.is_empty()) {
+    match (summarise_failures(&failed, hosts.len(), hint), apart.is_empty()) {
         (Some(failure), _) => Err(failure),
         (None, false) => {
             let hint = "check peermon net logs HOST, or run the command again to wait longer";
@@ -200,7 +201,7 @@ fn bring_up(
 fn all_hosts(network: &SavedNetwork, wanted: &[SshHost], user: Option<&str>) -> Result<Vec<SshHost>, Failure> {
     let mut hosts = network.hosts.clone();
     for host in wanted {
-        let host = network.meant(&host.clone().or_as(user));
+        let host = network.resolve(&host.clone().or_as(user));
         if !hosts.contains(&host) {
             hosts.push(host);
         }
@@ -240,42 +241,42 @@ fn check(ports: Ports) -> Result<(), Failure> {
 
 /// The text of the machines file.
 fn machines(hosts: &[&HostProfile], ports: Ports) -> String {
-    let machine = |facts: &&HostProfile| Machine::parse(facts.place.as_deref()?, ports.gossip).ok();
+    let machine = |profile: &&HostProfile| Machine::parse(profile.place.as_deref()?, ports.gossip).ok();
     let lines = hosts.iter().filter_map(machine).take(MACHINES).map(|machine| format!("{machine}\n"));
     format!("# Made by peermon net up.\n{}", lines.collect::<String>())
 }
 
 /// A fingerprint that shows whether a daemon has loaded these files, without revealing the key.
-fn mark(machines: &str, key: &str) -> String {
+fn fingerprint(machines: &str, key: &str) -> String {
     let digest = Sha256::new().chain_update(machines).chain_update([0]).chain_update(key).finalize();
     digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Starts all hosts. The executable is copied once per shared home directory, and again only if that fails.
-fn start_all(plan: &Plan<'_>, candidates: Vec<StartingHost>) -> Vec<(StartingHost, Result<Saying, Trouble>)> {
+fn start_all(plan: &Plan<'_>, candidates: Vec<StartingHost>) -> Vec<(StartingHost, Result<StatusSummary, HostError>)> {
     let (as_wanted, lacking): (Vec<StartingHost>, Vec<StartingHost>) =
-        candidates.into_iter().partition(|candidate| plan.wants_nothing(&candidate.facts));
+        candidates.into_iter().partition(|candidate| plan.is_up_to_date(&candidate.profile));
     let mut homes = BTreeSet::new();
     let (first, rest): (Vec<StartingHost>, Vec<StartingHost>) = lacking
         .into_iter()
-        .partition(|candidate| candidate.facts.home.as_ref().is_none_or(|home| homes.insert(home.clone())));
-    let outcomes = parallel::each(&first, plan.reach.jobs, (plan.console, "starting"), |candidate| {
-        plan.start(candidate, Supply::Program)
+        .partition(|candidate| candidate.profile.home.as_ref().is_none_or(|home| homes.insert(home.clone())));
+    let outcomes = parallel::each(&first, plan.access.jobs, (plan.console, "starting"), |candidate| {
+        plan.start(candidate, Payload::Program)
     });
     let supplied: BTreeSet<String> = first
         .iter()
         .zip(&outcomes)
         .filter(|(_, outcome)| outcome.is_ok())
-        .filter_map(|(candidate, _)| candidate.facts.home.clone())
+        .filter_map(|(candidate, _)| candidate.profile.home.clone())
         .collect();
-    let others = parallel::each(&rest, plan.reach.jobs, (plan.console, "starting"), |candidate| {
-        let is_supplied = candidate.facts.home.as_ref().is_some_and(|home| supplied.contains(home));
-        plan.start(candidate, if is_supplied { Supply::Nothing } else { Supply::Program })
+    let others = parallel::each(&rest, plan.access.jobs, (plan.console, "starting"), |candidate| {
+        let is_supplied = candidate.profile.home.as_ref().is_some_and(|home| supplied.contains(home));
+        plan.start(candidate, if is_supplied { Payload::Nothing } else { Payload::Program })
     });
     let as_wanted = as_wanted.into_iter().map(|candidate| {
-        let daemon = candidate.facts.daemon.as_ref();
+        let daemon = candidate.profile.daemon.as_ref();
         let saying =
-            daemon.and_then(|daemon| daemon.saying.clone()).ok_or(Trouble::Odd("the daemon is not responding"));
+            daemon.and_then(|daemon| daemon.saying.clone()).ok_or(HostError::BadReply("the daemon is not responding"));
         (candidate, saying)
     });
     as_wanted.chain(first.into_iter().zip(outcomes)).chain(rest.into_iter().zip(others)).collect()
@@ -283,52 +284,55 @@ fn start_all(plan: &Plan<'_>, candidates: Vec<StartingHost>) -> Vec<(StartingHos
 
 impl Plan<'_> {
     /// Whether the host already runs a responsive, up-to-date daemon with the desired configuration.
-    fn wants_nothing(&self, facts: &HostProfile) -> bool {
-        let Some(there) = facts.version.as_deref().filter(|version| !is_older(version, VERSION)) else { return false };
+    fn is_up_to_date(&self, profile: &HostProfile) -> bool {
+        let Some(there) = profile.version.as_deref().filter(|version| !is_older(version, VERSION)) else {
+            return false;
+        };
         let is_wanted = |daemon: &NetDaemon| {
             daemon.saying.is_some()
                 && daemon.version == there
                 && daemon.ports == self.ports
                 && daemon.files == self.files
         };
-        facts.daemon.as_ref().is_some_and(is_wanted)
+        profile.daemon.as_ref().is_some_and(is_wanted)
     }
 
-    fn start(&self, candidate: &StartingHost, supply: Supply) -> Result<Saying, Trouble> {
-        let facts = &candidate.facts;
-        let there = facts.version.as_deref().filter(|version| !is_older(version, VERSION));
+    fn start(&self, candidate: &StartingHost, supply: Payload) -> Result<StatusSummary, HostError> {
+        let profile = &candidate.profile;
+        let there = profile.version.as_deref().filter(|version| !is_older(version, VERSION));
         let request = self.request.clone();
-        let request = if there.is_none() && supply == Supply::Program {
-            request.carrying(self.programs.fitting(facts)?)
+        let request = if there.is_none() && supply == Payload::Program {
+            request.with_program(self.programs.fitting(profile)?)
         } else {
             request
         };
-        match self.reach.ask(&candidate.host, &request)?.answer {
+        match self.access.ask(&candidate.host, &request)?.answer {
             Some(AgentAnswer::Up(saying)) => Ok(saying),
-            _ => Err(Trouble::Odd("the daemon is not responding")),
+            _ => Err(HostError::BadReply("the daemon is not responding")),
         }
     }
 }
 
 /// Waits for convergence, prints the host table and returns the connectivity problems.
 fn meet(
-    reach: &SshTransport,
+    access: &SshTransport,
     ports: Ports,
     members: &[Up],
-    failed: &mut Vec<(SshHost, Trouble)>,
+    failed: &mut Vec<(SshHost, HostError)>,
     console: &Console,
 ) -> Result<Vec<Failure>, Failure> {
     let all = members.iter().map(|(_, member)| member.clone()).collect();
-    let ask = AgentRequest::Meet { client_port: ports.client, members: all, patience_seconds: MEET_MAX.as_secs() };
-    let request = RemoteRequest::new(&ask, MEET_MAX + ASK_MAX);
+    let ask =
+        AgentRequest::Meet { client_port: ports.client, members: all, patience_seconds: CONVERGENCE_TIMEOUT.as_secs() };
+    let request = RemoteRequest::new(&ask, CONVERGENCE_TIMEOUT + REQUEST_TIMEOUT);
     let asked =
-        parallel::each(members, reach.jobs, (console, "waiting for peers"), |(host, _)| reach.ask(host, &request));
+        parallel::each(members, access.jobs, (console, "waiting for peers"), |(host, _)| access.ask(host, &request));
     let mut answers = Vec::new();
     for ((host, member), said) in members.iter().zip(asked) {
         match said.map(|said| said.answer) {
             Ok(Some(AgentAnswer::Met { missing, table })) => answers.push((host, member, missing, table)),
-            Ok(_) => failed.push((host.clone(), Trouble::Odd("the daemon is not responding"))),
-            Err(trouble) => failed.push((host.clone(), trouble)),
+            Ok(_) => failed.push((host.clone(), HostError::BadReply("the daemon is not responding"))),
+            Err(error) => failed.push((host.clone(), error)),
         }
     }
     // Hosts that failed are reported separately.
@@ -374,7 +378,7 @@ fn folder_to_type<'a>(mut said: impl Iterator<Item = &'a str>) -> &'a str {
 }
 
 /// Prints the commands that query the new network.
-fn say_what_to_type(ports: Ports, there: &str, up: usize, console: &Console) {
+fn print_usage(ports: Ports, there: &str, up: usize, console: &Console) {
     let query = format!("query -p {}", ports.client);
     let hosts = if up == 1 { "1 host is".to_owned() } else { format!("{up} hosts are") };
     console.say(format_args!("{hosts} up; to list hosts from any of them, run: {there}/bin/peermon {query}"));

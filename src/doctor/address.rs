@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::check::DoctorCheck;
-use super::files::Read;
+use super::files::ConfigFiles;
 use super::input::CheckInput;
 use crate::config::DaemonSettings;
 use crate::daemon;
@@ -16,7 +16,7 @@ use crate::os::shell;
 use crate::render::doctor::Finding;
 
 /// An address and its context on this host.
-struct Seen<'a> {
+struct AddressState<'a> {
     address: IpAddr,
     /// The user explicitly chose this loopback address.
     is_wanted_loopback: bool,
@@ -26,13 +26,13 @@ struct Seen<'a> {
 }
 
 /// Timeout for resolving seed hosts. The `seeds` check reports resolver problems.
-const NAMES_PATIENCE: Duration = Duration::from_secs(1);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The fix for an address on a host-internal bridge.
 const FIX_BRIDGE: &str = "set interface = \"NAME\" under [host] in peermon.toml (see ip address), then";
 
 /// The address that the daemon advertises or would advertise; `None` if the settings are unreadable.
-pub(crate) fn own(facts: &CheckInput, read: &Read) -> Option<Result<IpAddr, String>> {
+pub(crate) fn own(facts: &CheckInput, read: &ConfigFiles) -> Option<Result<IpAddr, String>> {
     match (&facts.running, &facts.settings) {
         (Ok(running), _) => Some(Ok(running.status.address)),
         (Err(_), Ok(settings)) => Some(would_advertise(settings, read)),
@@ -40,7 +40,7 @@ pub(crate) fn own(facts: &CheckInput, read: &Read) -> Option<Result<IpAddr, Stri
     }
 }
 
-pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
+pub(crate) fn judge(facts: &CheckInput, read: &ConfigFiles) -> Finding {
     if let Ok(running) = &facts.running
         && let Some(why) = &running.status.waits_for
     {
@@ -66,14 +66,14 @@ pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
     let locals = addresses::local();
     let interface = locals.iter().find(|local| local.address == address).cloned();
     let valid = read.valid_ips.as_ref().ok().map(|(list, _)| list);
-    let seen = Seen { address, is_wanted_loopback: bound == Some(address), interface, valid };
-    judge_seen(&seen, facts.files.valid_ips.path(), &facts.reload(), &facts.restart())
+    let seen = AddressState { address, is_wanted_loopback: bound == Some(address), interface, valid };
+    judge_address(&seen, facts.files.valid_ips.path(), &facts.reload(), &facts.restart())
 }
 
 /// The address that a daemon would choose if it started now.
-fn would_advertise(settings: &DaemonSettings, read: &Read) -> Result<IpAddr, String> {
+fn would_advertise(settings: &DaemonSettings, read: &ConfigFiles) -> Result<IpAddr, String> {
     let machines = read.machines.as_ref().ok().and_then(|(machines, _)| machines.as_deref()).unwrap_or_default();
-    let (peers, is_unresolved) = daemon::look_up_within(machines.to_vec(), NAMES_PATIENCE);
+    let (peers, is_unresolved) = daemon::look_up_within(machines.to_vec(), RESOLVE_TIMEOUT);
     let valid = read.valid_ips.as_ref().map(|(list, _)| list.clone()).unwrap_or_default();
     let purpose = AddressNeeds { peers: &peers, is_unresolved, valid, ..AddressNeeds::default() };
     let told = addresses::choose(&daemon::wish(settings), &purpose, settings.port.get());
@@ -81,8 +81,8 @@ fn would_advertise(settings: &DaemonSettings, read: &Read) -> Result<IpAddr, Str
     Ok(told.address)
 }
 
-fn judge_seen(seen: &Seen<'_>, valid_ips: &Path, reload: &str, restart: &str) -> Finding {
-    let Seen { address, is_wanted_loopback, interface, valid } = seen;
+fn judge_address(seen: &AddressState<'_>, valid_ips: &Path, reload: &str, restart: &str) -> Finding {
+    let AddressState { address, is_wanted_loopback, interface, valid } = seen;
     if address.is_unspecified() {
         return DoctorCheck::Address.skip("no address is advertised yet");
     }
@@ -146,7 +146,7 @@ mod tests {
         says: &str,
     ) {
         let list = NetworkList::new(prefix.map(|line| NetworkList::parse_line(line).unwrap()).into_iter().collect());
-        let seen = Seen {
+        let seen = AddressState {
             address: address.parse().unwrap(),
             is_wanted_loopback: wanted,
             interface: interface.map(|name| LocalAddress {
@@ -160,7 +160,7 @@ mod tests {
             }),
             valid: Some(&list),
         };
-        let found = judge_seen(&seen, Path::new("v; x"), "reload", "restart");
+        let found = judge_address(&seen, Path::new("v; x"), "reload", "restart");
         assert_eq!(found.verdict, verdict, "{found:?}");
         assert!(found.says.contains(says), "{found:?}");
     }

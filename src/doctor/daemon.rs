@@ -21,7 +21,7 @@ use crate::render::doctor::Finding;
 use crate::render::units;
 
 /// Timeout for systemctl and journalctl.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Installed on hosts without systemd.
 const INIT_SCRIPT: &str = "/etc/init.d/peermon";
@@ -218,7 +218,7 @@ fn unit(realm: Realm) -> UnitState {
         Realm::System => show.to_vec(),
         Realm::User => ["--user"].into_iter().chain(show).collect(),
     };
-    tool::ask("systemctl", &words, PATIENCE).map_or(UnitState::Unknown, |said| unit_in(&said))
+    tool::ask("systemctl", &words, TIMEOUT).map_or(UnitState::Unknown, |said| unit_in(&said))
 }
 
 fn unit_in(said: &str) -> UnitState {
@@ -250,7 +250,7 @@ fn last_error(facts: &CheckInput) -> Option<String> {
     let from_file = logs.iter().find_map(|log| error_in(&String::from_utf8_lossy(&tail_of(log, facts.uid)?)));
     from_file.or_else(|| {
         let words = ["-u", "peermon", "-n", "50", "-o", "cat", "--no-pager", "-q"];
-        has_systemd().then(|| tool::ask("journalctl", &words, PATIENCE))?.and_then(|said| error_in(&said))
+        has_systemd().then(|| tool::ask("journalctl", &words, TIMEOUT))?.and_then(|said| error_in(&said))
     })
 }
 

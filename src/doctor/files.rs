@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::check::DoctorCheck;
 use super::input::{CheckInput, FilePaths, RunningDaemon};
-use super::timeout::unless_it_hangs;
+use super::timeout::with_timeout;
 use crate::config::machines::Machine;
 use crate::config::paths::Realm;
 use crate::config::valid_ips::ValidIpsError;
@@ -24,7 +24,7 @@ const DIFFERENT: [&str; 4] = ["/dev/fd", "/dev/stdin", "/proc/self", "/proc/thre
 
 /// The configuration files, parsed by the daemon's own readers.
 #[derive(Debug)]
-pub(crate) struct Read {
+pub(crate) struct ConfigFiles {
     pub machines: Result<(Option<Vec<Machine>>, Vec<FileWarning>), FilesError>,
     pub valid_ips: Result<(NetworkList, Vec<FileWarning>), FilesError>,
     pub key: Result<KeyStatus, FilesError>,
@@ -42,30 +42,30 @@ pub(crate) enum KeyStatus {
     /// It does not exist.
     None,
     /// This user cannot read it, which is normal for the system daemon's key.
-    NotForUs,
+    Unreadable,
 }
 
 /// Reads the files with a timeout.
-pub(crate) fn read(facts: &CheckInput) -> Read {
+pub(crate) fn read(facts: &CheckInput) -> ConfigFiles {
     let FilePaths { settings, machines, valid_ips, key } = &facts.files;
     let paths = [settings, machines.path(), valid_ips.path(), key.path()];
     let said = |running: &RunningDaemon| paths.iter().find_map(|path| running.hangs_at(path));
     let hangs = facts.running.as_ref().ok().and_then(said);
     let (files, realm, uid) = (facts.files.clone(), facts.realm, facts.uid);
-    let read = if hangs.is_some() { None } else { unless_it_hangs(move || read_all(&files, realm, uid)) };
+    let read = if hangs.is_some() { None } else { with_timeout(move || read_all(&files, realm, uid)) };
     read.unwrap_or_else(|| {
         let folder = machines.path().parent().unwrap_or(Path::new("/")).display();
-        Read {
+        ConfigFiles {
             machines: Ok((None, Vec::new())),
             valid_ips: Ok(Default::default()),
-            key: Ok(KeyStatus::NotForUs),
+            key: Ok(KeyStatus::Unreadable),
             unread: None,
             hangs: hangs.or_else(|| Some(format!("reading files in {folder} timed out"))),
         }
     })
 }
 
-fn read_all(files: &FilePaths, realm: Realm, uid: u32) -> Read {
+fn read_all(files: &FilePaths, realm: Realm, uid: u32) -> ConfigFiles {
     for path in [files.machines.path(), files.valid_ips.path(), files.key.path()] {
         fuse::wait_for(path);
     }
@@ -73,14 +73,14 @@ fn read_all(files: &FilePaths, realm: Realm, uid: u32) -> Read {
     let key = match daemon::keyring_in(&files.key, daemon::trusted(realm, uid)) {
         Ok(Some(keyring)) => Ok(KeyStatus::Keys(keyring.key_ids().len())),
         Ok(None) => Ok(KeyStatus::None),
-        Err(error) if is_kept_from_us(&error, uid) => Ok(KeyStatus::NotForUs),
+        Err(error) if is_expected_denial(&error, uid) => Ok(KeyStatus::Unreadable),
         Err(error) => Err(error),
     };
     let FilePaths { machines, valid_ips, .. } = files;
     let mut unread = None;
     let machines_read = unless_left(machines, &mut unread, |source| daemon::machines_in(machines, source, port));
     let valid_ips_read = unless_left(valid_ips, &mut unread, |source| daemon::valid_ips_in(valid_ips, source));
-    Read { machines: machines_read, valid_ips: valid_ips_read, key, unread, hangs: None }
+    ConfigFiles { machines: machines_read, valid_ips: valid_ips_read, key, unread, hangs: None }
 }
 
 /// Reads a regular file. A pipe or device is recorded in `left` instead, because reading it could block or consume the
@@ -119,7 +119,7 @@ fn io_error(error: &FilesError) -> Option<&io::Error> {
 }
 
 /// Whether the error is an expected denial: only root and the daemon's user need access.
-fn is_kept_from_us(error: &FilesError, uid: u32) -> bool {
+fn is_expected_denial(error: &FilesError, uid: u32) -> bool {
     let asks_for_others = privileges::own_uid() != 0 && privileges::own_uid() != uid;
     asks_for_others && io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
@@ -149,7 +149,7 @@ fn closed_to_daemon(path: &Path, is_key: bool, trusted: Trusted) -> Option<(Stri
     Some((format!("{} cannot be read by {user}, the daemon's user", path.display()), fix))
 }
 
-pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
+pub(crate) fn judge(facts: &CheckInput, read: &ConfigFiles) -> Finding {
     let reload = facts.reload();
     if let Some(hangs) = &read.hangs {
         return DoctorCheck::Files.fail(
@@ -169,7 +169,7 @@ pub(crate) fn judge(facts: &CheckInput, read: &Read) -> Finding {
     }
     let errors = [read.machines.as_ref().err(), read.valid_ips.as_ref().err(), read.key.as_ref().err()];
     if let Some(error) = errors.into_iter().flatten().next() {
-        return match is_kept_from_us(error, facts.uid) {
+        return match is_expected_denial(error, facts.uid) {
             true => DoctorCheck::Files.skip(format!("{error}; run sudo peermon doctor to check it")),
             false => DoctorCheck::Files.fail(error.to_string(), files_hint(error)),
         };
@@ -230,7 +230,7 @@ fn unshown(odd: &FileWarning) -> String {
     )
 }
 
-fn said(facts: &CheckInput, read: &Read) -> String {
+fn said(facts: &CheckInput, read: &ConfigFiles) -> String {
     let machines = match &read.machines {
         Ok((Some(machines), _)) if machines.len() == 1 => "1 seed host".to_owned(),
         Ok((Some(machines), _)) => format!("{} seed hosts", machines.len()),
@@ -243,7 +243,7 @@ fn said(facts: &CheckInput, read: &Read) -> String {
     let key = match &read.key {
         Ok(KeyStatus::Keys(1)) => "a key",
         Ok(KeyStatus::Keys(_)) => "several keys",
-        Ok(KeyStatus::NotForUs) => "a key that only the daemon may read",
+        Ok(KeyStatus::Unreadable) => "a key that only the daemon may read",
         Ok(KeyStatus::None) | Err(_) => "no key",
     };
     let folder = facts.files.settings.parent().unwrap_or(Path::new("/"));
@@ -278,7 +278,7 @@ fn open_to_others(path: &Path, uid: u32) -> Option<(String, String)> {
     None
 }
 
-pub(crate) fn key(facts: &CheckInput, read: &Read) -> Finding {
+pub(crate) fn key(facts: &CheckInput, read: &ConfigFiles) -> Finding {
     let make = shell::path(facts.files.key.path());
     let close = || format!("peermon keygen {make}; copy that file to every host; then {} on each", facts.reload());
     match (&facts.running, &read.key) {
@@ -289,10 +289,10 @@ pub(crate) fn key(facts: &CheckInput, read: &Read) -> Finding {
         (Ok(running), _) if running.status.keyed => {
             DoctorCheck::Key.ok("traffic is encrypted and authenticated with a cluster key")
         }
-        (_, Ok(KeyStatus::NotForUs)) if read.hangs.is_some() => {
+        (_, Ok(KeyStatus::Unreadable)) if read.hangs.is_some() => {
             DoctorCheck::Key.skip("cannot read the key file (see files)")
         }
-        (Ok(running), Ok(KeyStatus::Keys(_) | KeyStatus::NotForUs)) => DoctorCheck::Key.warn(
+        (Ok(running), Ok(KeyStatus::Keys(_) | KeyStatus::Unreadable)) => DoctorCheck::Key.warn(
             format!(
                 "the network {} is open: a key file exists, but the daemon has not loaded it",
                 running.status.network
@@ -307,7 +307,7 @@ pub(crate) fn key(facts: &CheckInput, read: &Read) -> Finding {
             ),
             close(),
         ),
-        (Err(_), Ok(KeyStatus::Keys(_) | KeyStatus::NotForUs)) => DoctorCheck::Key.ok("a cluster key is configured"),
+        (Err(_), Ok(KeyStatus::Keys(_) | KeyStatus::Unreadable)) => DoctorCheck::Key.ok("a cluster key is configured"),
         (Err(_), Ok(KeyStatus::None)) => DoctorCheck::Key.warn(
             "no cluster key is configured: the network will be open to any host that can reach it".to_owned(),
             close(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::os::{privileges, tool};
 
 /// Timeout for firewall tools.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The default and legacy iptables front ends.
 const IPTABLES: [&str; 2] = ["iptables", "iptables-legacy"];
@@ -18,17 +18,17 @@ pub(crate) fn how_to_open(port: u16) -> String {
     if fs::read_to_string("/etc/ufw/ufw.conf").is_ok_and(|text| text.lines().any(|line| line.trim() == "ENABLED=yes")) {
         return format!("ufw allow {port}:{above}/udp");
     }
-    if Path::new("/usr/bin/firewall-cmd").exists() && tool::ask("firewall-cmd", &["--state"], PATIENCE).is_some() {
+    if Path::new("/usr/bin/firewall-cmd").exists() && tool::ask("firewall-cmd", &["--state"], TIMEOUT).is_some() {
         return format!("firewall-cmd --permanent --add-port={port}-{above}/udp && firewall-cmd --reload");
     }
     let accept = format!("udp dport {port}-{above} accept");
-    let rules = tool::ask("nft", &["list", "ruleset"], PATIENCE);
+    let rules = tool::ask("nft", &["list", "ruleset"], TIMEOUT);
     if let Some(chain) = rules.as_deref().and_then(blocking_chain) {
         return format!("nft insert rule {chain} {accept}");
     }
     // nft does not list legacy iptables rules. Only root can list either kind.
     let iptables = IPTABLES.iter().filter(|_| privileges::own_uid() == 0);
-    let iptables = iptables.filter_map(|program| Some((program, tool::ask(program, &["-S"], PATIENCE)?)));
+    let iptables = iptables.filter_map(|program| Some((program, tool::ask(program, &["-S"], TIMEOUT)?)));
     let mut seen = rules.is_some();
     for (program, said) in iptables {
         if keeps_out(&said) {
@@ -51,7 +51,7 @@ struct Chain<'a> {
     table: &'a str,
     name: &'a str,
     /// Attached to the input hook.
-    is_entrance: bool,
+    is_input_hook: bool,
     /// Has a drop or reject rule or policy.
     drops: bool,
     /// Targets of its jump and goto rules.
@@ -60,7 +60,7 @@ struct Chain<'a> {
 
 /// The first input chain that drops packets, directly or through a jump.
 fn blocking<'a, 'b>(chains: &'b [Chain<'a>]) -> Option<&'b Chain<'a>> {
-    chains.iter().filter(|chain| chain.is_entrance).find(|entrance| {
+    chains.iter().filter(|chain| chain.is_input_hook).find(|entrance| {
         let mut passed = vec![*entrance];
         let mut next = 0;
         while let Some(chain) = passed.get(next).copied() {
@@ -86,7 +86,7 @@ fn blocking_chain(rules: &str) -> Option<String> {
             // Not a chain: collect its lines in an unreachable placeholder.
             chains.push(Chain { table, ..Chain::default() });
         } else if let Some(chain) = chains.last_mut() {
-            chain.is_entrance |= line.contains("hook input") && line.contains("type filter");
+            chain.is_input_hook |= line.contains("hook input") && line.contains("type filter");
             let unquoted = line.split('"').step_by(2);
             let words: Vec<&str> = unquoted.flat_map(|text| text.split([' ', ';', ',', ':'])).collect();
             // TCP-only rules, such as fail2ban's, do not affect gossip.
@@ -106,7 +106,12 @@ fn keeps_out(rules: &str) -> bool {
         let words: Vec<&str> = line.split(' ').collect();
         match words[..] {
             ["-P", name, policy, ..] => {
-                chains.push(Chain { name, is_entrance: name == "INPUT", drops: policy == "DROP", ..Chain::default() });
+                chains.push(Chain {
+                    name,
+                    is_input_hook: name == "INPUT",
+                    drops: policy == "DROP",
+                    ..Chain::default()
+                });
             }
             ["-N", name] => chains.push(Chain { name, ..Chain::default() }),
             ["-A", name, ..] if !line.contains(" -p tcp ") => {

@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::timeout::unless_it_hangs;
+use super::timeout::with_timeout;
 use crate::client::{Candidate, Client, ClientError, Daemon, HostTable, Port};
 use crate::config::client::{ClientLayer, VariableError, read_files};
 use crate::config::daemon::DaemonSettingsError;
@@ -76,7 +76,7 @@ fn read_settings(
         fuse::wait_for(&at);
         from.read()
     };
-    let read = if hangs { None } else { unless_it_hangs(read) };
+    let read = if hangs { None } else { with_timeout(read) };
     read.unwrap_or_else(|| {
         let error = io::Error::new(io::ErrorKind::TimedOut, "read timed out");
         Err(DaemonSettingsError::File(FileError::Unreadable { path, error }))

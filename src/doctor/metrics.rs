@@ -15,9 +15,9 @@ use nix::libc;
 use super::NO_DAEMON;
 use super::address;
 use super::check::DoctorCheck;
-use super::files::Read;
+use super::files::ConfigFiles;
 use super::input::{CheckInput, RunningDaemon, has_systemd};
-use super::timeout::unless_it_hangs;
+use super::timeout::with_timeout;
 use crate::config::paths::Realm;
 use crate::facts::HostFacts;
 use crate::model::{Given, HostView};
@@ -31,7 +31,7 @@ use crate::sense::{self, Slice};
 use crate::ssh::effective::Effective;
 
 /// One loss in this many datagrams is tolerated, because gossip repairs losses.
-const LOSS_BORNE: u64 = 1_000;
+const LOSS_RATIO: u64 = 1_000;
 
 /// Fewer losses do not give a meaningful rate.
 const LOSSES_MIN: u64 = 10;
@@ -64,7 +64,7 @@ pub(crate) fn drops(facts: &CheckInput) -> Finding {
 }
 
 fn judge_drops(dropped: u64, received: u64, unsent: u64, sent: u64, host: UdpCounters) -> Finding {
-    let is_much = |lost: u64, of: u64| lost >= LOSSES_MIN && lost > of / LOSS_BORNE;
+    let is_much = |lost: u64, of: u64| lost >= LOSSES_MIN && lost > of / LOSS_RATIO;
     if is_much(dropped, received) {
         return DoctorCheck::Drops.warn(
             format!(
@@ -128,7 +128,7 @@ pub(crate) fn judge(facts: &CheckInput) -> Finding {
         Some(held) => sense::sample(Path::new(&format!("/proc/self/fd/{}", held.as_raw_fd())), slice),
         None => sense::sample(&from, slice),
     };
-    let read = if hangs.is_some() { None } else { unless_it_hangs(sample) };
+    let read = if hangs.is_some() { None } else { with_timeout(sample) };
     let Some(sample) = read else {
         let hangs = hangs.unwrap_or_else(|| format!("reading {} timed out", root.display()));
         return DoctorCheck::Figures.fail(
@@ -140,7 +140,7 @@ pub(crate) fn judge(facts: &CheckInput) -> Finding {
         );
     };
     let given = checkup.map(|checkup| checkup.given).unwrap_or_default();
-    judge_figures(&sample, running.and_then(own_row).map(|row| (row, given)), &shell::path(&root))
+    judge_metrics(&sample, running.and_then(own_row).map(|row| (row, given)), &shell::path(&root))
 }
 
 /// Why a directory named by the daemon is unsafe to read, if another user can write to it.
@@ -156,7 +156,7 @@ fn own_row(running: &RunningDaemon) -> Option<&HostView> {
 }
 
 /// Compares this process's `sample` with the metrics that the daemon advertises.
-fn judge_figures(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &str) -> Finding {
+fn judge_metrics(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &str) -> Finding {
     let row = told.map(|(row, _)| row);
     // Configured values need not be readable from /proc.
     let given = told.map(|(_, given)| given).unwrap_or_default();
@@ -290,7 +290,7 @@ fn least_load_after(told_hundredths: u32, age_hundredths: u64) -> f64 {
 
 /// Looks for a listener on the advertised address and ssh's port for this host. It does not connect, because sshd
 /// penalises sources that disconnect without logging in (PerSourcePenalties in sshd_config(5)).
-pub(crate) fn sshd(facts: &CheckInput, read: &Read) -> Finding {
+pub(crate) fn sshd(facts: &CheckInput, read: &ConfigFiles) -> Finding {
     let running = facts.running.as_ref().ok();
     if running.and_then(own_row).is_some_and(|row| row.collector) {
         return DoctorCheck::Sshd.ok("not required on a collector");
@@ -390,7 +390,7 @@ mod tests {
             ..HostFacts::default()
         };
         change(&mut sample);
-        let found = judge_figures(&sample, None, "/proc");
+        let found = judge_metrics(&sample, None, "/proc");
         assert_eq!(found.verdict, verdict, "{found:?}");
         assert!(found.says.contains(says), "{found:?}");
     }

@@ -109,7 +109,7 @@ fn refuses(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
 pub(crate) fn seeds(facts: &CheckInput) -> Finding {
     let Ok(running) = &facts.running else { return DoctorCheck::Seeds.skip(NO_DAEMON) };
     let Some(checkup) = &running.checkup else { return DoctorCheck::Seeds.skip(OLD_DAEMON) };
-    let words = FixWords {
+    let words = FixContext {
         file: facts.files.machines.path(),
         reload: &facts.reload(),
         start: &services::typed("start", "peermon"),
@@ -119,7 +119,7 @@ pub(crate) fn seeds(facts: &CheckInput) -> Finding {
 }
 
 /// The paths and commands used in suggested fixes.
-struct FixWords<'a> {
+struct FixContext<'a> {
     /// The machines file.
     file: &'a Path,
     /// The command that reloads the daemon.
@@ -139,7 +139,7 @@ fn make_folder_of(file: &Path) -> String {
 fn judge_seeds(
     checkup: &Checkup,
     status: &DaemonStatus,
-    words: &FixWords<'_>,
+    words: &FixContext<'_>,
     how_to_open: impl Fn(u16) -> String,
 ) -> Finding {
     let (file, reload) = (shell::path(words.file), words.reload);
@@ -198,8 +198,8 @@ fn silence(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     }
 }
 
-fn fix_for(seed: &SeedFinding, words: &FixWords<'_>) -> String {
-    let FixWords { reload, start, private, .. } = words;
+fn fix_for(seed: &SeedFinding, words: &FixContext<'_>) -> String {
+    let FixContext { reload, start, private, .. } = words;
     let file = shell::path(words.file);
     let host = shell::word(host_of(&seed.machine));
     match seed.state {
@@ -267,8 +267,8 @@ mod tests {
         }
     }
 
-    fn words_of(file: &str) -> FixWords<'_> {
-        FixWords { file: Path::new(file), reload: "reload", start: "start it", private: false }
+    fn words_of(file: &str) -> FixContext<'_> {
+        FixContext { file: Path::new(file), reload: "reload", start: "start it", private: false }
     }
 
     fn checkup(peers: Vec<PeerFinding>, seeds: &[(&str, SeedState)]) -> Checkup {
@@ -411,7 +411,7 @@ mod tests {
         check_seeds(&[("b:1", Refuses)], CheckVerdict::Fail, "b:1 has no daemon", "ssh b start it; or");
         let refused = checkup(Vec::new(), &[("b:1", Refuses)]);
         let found =
-            judge_seeds(&refused, &status(), &FixWords { private: true, ..words_of("m.txt") }, |_| String::new());
+            judge_seeds(&refused, &status(), &FixContext { private: true, ..words_of("m.txt") }, |_| String::new());
         assert!(found.fix.as_ref().unwrap().starts_with("peermon net up, or on b: "), "{found:?}");
         check_seeds(
             &[("[::1]:9", Silent)],

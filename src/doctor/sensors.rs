@@ -23,7 +23,7 @@ struct SensorState {
     /// The GPUs that the daemon advertises.
     told: Option<Gpus>,
     /// NVIDIA's driver is loaded without the persistence daemon.
-    dozes: bool,
+    lacks_persistence: bool,
     /// Scripts that are not run, with the reason.
     refused: Vec<(PathBuf, String)>,
     /// The helpers run as systemd units.
@@ -40,7 +40,7 @@ pub(crate) fn judge(facts: &CheckInput) -> Finding {
     judge_state(&SensorState {
         has_gpus: gpu::is_there(&machine) && !is_elsewhere,
         told: own.and_then(Gpus::of),
-        dozes: Path::new("/proc/driver/nvidia/version").exists() && !processes::is_running(PERSISTENCED),
+        lacks_persistence: Path::new("/proc/driver/nvidia/version").exists() && !processes::is_running(PERSISTENCED),
         refused: programs::list(&folder).into_iter().filter_map(refused).collect(),
         is_service: facts.realm == Realm::System && has_systemd(),
     })
@@ -76,7 +76,7 @@ fn judge_state(state: &SensorState) -> Finding {
         let fix = format!("check the owner and permissions: ls -ld {}", crate::os::shell::path(path));
         return check.warn(format!("a script in facts.d is not run: {why}"), fix);
     }
-    if state.dozes {
+    if state.lacks_persistence {
         return check.warn(
             "nvidia-persistenced is not running, so each sample reinitialises the driver, which takes seconds",
             "systemctl enable --now nvidia-persistenced",
@@ -119,7 +119,7 @@ mod tests {
             |trouble| SensorState { told: Some(Gpus { trouble: Some(trouble), ..Gpus::default() }), ..well() };
         check(trouble(GpuTrouble::Stuck), Fail, "not responding");
         check(trouble(GpuTrouble::NeedsReboot), Fail, "version mismatch");
-        check(SensorState { dozes: true, ..well() }, Warn, "nvidia-persistenced");
+        check(SensorState { lacks_persistence: true, ..well() }, Warn, "nvidia-persistenced");
         let refused = vec![("/etc/peermon/facts.d/x".into(), "others may write it".to_owned())];
         check(SensorState { refused, ..well() }, Warn, "others may write it");
     }

@@ -5,11 +5,11 @@ use std::thread;
 use std::time::Duration;
 
 /// A healthy file system responds within milliseconds.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Runs `read` on a thread. On timeout, returns `None` and abandons the thread.
-pub(crate) fn unless_it_hangs<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+pub(crate) fn with_timeout<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (done, is_done) = mpsc::channel();
     thread::Builder::new().spawn(move || done.send(read())).ok()?;
-    is_done.recv_timeout(PATIENCE).ok()
+    is_done.recv_timeout(TIMEOUT).ok()
 }

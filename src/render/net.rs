@@ -9,7 +9,7 @@ const VERSION_MAX: usize = 40;
 
 /// The state of a deployed host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum DeployState {
     /// Its daemon answers.
     Up,
     /// Its daemon answers but sees no peers.
@@ -26,7 +26,7 @@ pub struct NetRow {
     /// The ssh destination.
     pub host: String,
     /// The host's state.
-    pub standing: Standing,
+    pub state: DeployState,
     /// The version of the daemon, or else of the installed executable.
     pub version: Option<String>,
     /// The daemon's uptime.
@@ -41,11 +41,11 @@ pub fn network(rows: &[NetRow], style: Style) -> String {
     let head = ["HOST", "STATE", "VERSION", "UP", "DETAILS"];
     let head = head.map(|text| Cell { text: text.to_owned(), tone: Tone::Heading }).to_vec();
     let cells = |row: &NetRow| {
-        let (text, tone) = match row.standing {
-            Standing::Up => ("up", Tone::Plain),
-            Standing::Alone => ("up", Tone::Caution),
-            Standing::Down => ("down", Tone::Alarm),
-            Standing::Unknown => ("?", Tone::Caution),
+        let (text, tone) = match row.state {
+            DeployState::Up => ("up", Tone::Plain),
+            DeployState::Alone => ("up", Tone::Caution),
+            DeployState::Down => ("down", Tone::Alarm),
+            DeployState::Unknown => ("?", Tone::Caution),
         };
         let up = row.up_seconds.map(units::span);
         vec![
@@ -66,17 +66,17 @@ mod tests {
 
     #[test]
     fn each_host_is_a_line_and_nothing_reaches_the_terminal_as_it_came() {
-        let row = |host: &str, standing, up_seconds: Option<u64>, says: &str| NetRow {
+        let row = |host: &str, state, up_seconds: Option<u64>, says: &str| NetRow {
             host: host.to_owned(),
-            standing,
+            state,
             version: up_seconds.map(|_| "2.0.0".to_owned()),
             up_seconds,
             says: says.to_owned(),
         };
         let rows = [
-            row("node1", Standing::Up, Some(65), "sees 2 hosts"),
-            row("ada@node2", Standing::Unknown, None, "ssh: \u{1b}[31m"),
-            row("node3", Standing::Down, None, ""),
+            row("node1", DeployState::Up, Some(65), "sees 2 hosts"),
+            row("ada@node2", DeployState::Unknown, None, "ssh: \u{1b}[31m"),
+            row("node3", DeployState::Down, None, ""),
         ];
         let expected = "HOST       STATE  VERSION         UP  DETAILS\n\
                         node1      up     2.0.0    1 min 5 s  sees 2 hosts\n\

@@ -2,12 +2,12 @@
 //! nothing.
 
 pub mod args;
+mod hints;
+mod key;
 pub mod manual;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::net::IpAddr;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -20,17 +20,17 @@ use crate::config::machines::Machine;
 use crate::config::paths::{DaemonPaths, Realm, RuntimeFolders};
 use crate::config::values::{Count, Percent, Port, Timeout, Ttl};
 use crate::config::{TextSource, valid_ips};
-use crate::dns::{Change, DnsClient, DnsError, NameError, Owner, Server, TsigKey, TsigKeyError, Zone, nsupdate};
+use crate::dns::{Change, DnsClient, DnsError, NameError, Owner, Server, Zone, nsupdate};
 use crate::model::{HostView, NetworkList, can_be_told};
 use crate::os::lock::{self, Lock};
 use crate::os::runtime::{self, ClaimError};
-use crate::os::secret::{self, SecretError, Trusted};
-use crate::os::{addresses, entropy, privileges, services};
+use crate::os::{addresses, entropy, privileges};
 use crate::placement::publish::{Families, Publishing, TableDoubt, Witness};
 use crate::placement::{LeftOut, Policy, Ranking};
 use crate::render::names::Naming;
 use crate::render::{OTHERS_LINE_MAX, excerpt};
 use args::{DnsUpdateArgs, FamilyArg};
+use hints::dns_failure;
 
 /// The default label.
 const NAME: &str = "peermon";
@@ -68,7 +68,7 @@ pub fn run(args: DnsUpdateArgs, console: &Console) -> Result<Exit, Failure> {
     let mut question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let settings = &question.settings;
     let mut job = Job::settle(&args, settings)?;
-    let key = key(&args, settings)?;
+    let key = key::load(&args, settings)?;
     let _lock = if job.dry_run {
         None
     } else {
@@ -236,71 +236,6 @@ fn in_file(key: &str, error: &NameError) -> Failure {
     Failure::new(Exit::Usage, format_args!("[dns] {key}: {error}"), "fix that line in peermon.toml")
 }
 
-/// Loads the TSIG key, if one is configured.
-fn key(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey>, Failure> {
-    let own = privileges::own_uid();
-    let (path, uid) = match (&args.local_key, args.key_file.as_ref().or(settings.files.dns.key_file.as_ref())) {
-        // Root may use the session key although BIND's user owns it.
-        (Some(path), _) if own == 0 => (path, fs::symlink_metadata(path).map_or(own, |metadata| metadata.uid())),
-        (Some(path), _) | (None, Some(path)) => (path, own),
-        (None, None) => return Ok(None),
-    };
-    refuse_secret(path)?;
-    let is_key = |text: &str| TsigKey::parse(text).is_ok();
-    let text = secret::read(path, Trusted { uid, gid: None }, is_key).map_err(|error| unread(&error))?;
-    let Some(text) = text else {
-        let what = format!("key file {} does not exist", path.display());
-        let hint = if args.local_key.is_some() {
-            "set `update-policy local` for the zone, or pass BIND's session-keyfile with --local-key=FILE"
-        } else {
-            "create one with tsig-keygen -a hmac-sha256 peermon-key"
-        };
-        return Err(Failure::new(Exit::Usage, what, hint));
-    };
-    TsigKey::parse(&text).map(Some).map_err(|error| {
-        let what = format!("the key file {} {error}", path.display());
-        let hint = match error {
-            TsigKeyError::Several(_) => "copy the key that you need into a separate file with mode 0600",
-            TsigKeyError::Nameless => "use the matching .key file from dnssec-keygen, with mode 0600",
-            TsigKeyError::Form
-            | TsigKeyError::Dnssec
-            | TsigKeyError::Weak(_)
-            | TsigKeyError::Algorithm(_)
-            | TsigKeyError::Name
-            | TsigKeyError::Secret => {
-                "create a key with tsig-keygen -a hmac-sha256 peermon-key (hmac-sha384 and hmac-sha512 also work)"
-            }
-        };
-        Failure::new(Exit::Usage, what, hint)
-    })
-}
-
-/// Rejects a key that was passed instead of a path, without echoing it.
-fn refuse_secret(path: &Path) -> Result<(), Failure> {
-    let looks_like_a_key = path.to_string_lossy().to_ascii_lowercase().starts_with("hmac-");
-    if looks_like_a_key && path.to_string_lossy().matches(':').count() >= 2 && !path.exists() {
-        let hint = "other users may have seen this key in the process list; create a new one in a file that only you can \
-         read";
-        return Err(Failure::new(Exit::Usage, "--key-file takes the name of a file, not the key", hint));
-    }
-    Ok(())
-}
-
-fn unread(error: &SecretError) -> Failure {
-    let hint = match error {
-        SecretError::Unreadable { path, user, owner: Some(owner), .. } if owner != user => {
-            Some(format!("make it readable by user {user}: chown {user} {}", path.display()))
-        }
-        SecretError::Open { .. }
-        | SecretError::Owner { .. }
-        | SecretError::Link(_)
-        | SecretError::Unreadable { .. } => error.hint(),
-        SecretError::NotAFile(_) | SecretError::TooLarge(_) | SecretError::NotText(_) => None,
-    };
-    let hint = hint.unwrap_or_else(|| "use a text file that you own, with one key and mode 0600".to_owned());
-    Failure::new(Exit::Usage, format_args!("key file: {error}"), hint)
-}
-
 /// Takes the lock for one name. Returns `None` if another run holds it.
 fn take_lock(owner: &Owner, settings: &LoadedSettings) -> Result<Option<Lock>, ClaimError> {
     let folders = RuntimeFolders::of(&settings.environment, privileges::own_uid());
@@ -357,64 +292,4 @@ fn told(before: &BTreeSet<IpAddr>, after: &BTreeSet<IpAddr>, ranking: &Ranking<'
         ("", removed) => format!("removed {removed}"),
         (added, removed) => format!("added {added}; removed {removed}"),
     }
-}
-
-/// Maps a DNS error to an exit code and a hint.
-fn dns_failure(error: &DnsError) -> Failure {
-    let (exit, hint) = match error {
-        DnsError::NoSuchServer { .. } => (Exit::Network, "check the name, or pass an IP address to --server"),
-        DnsError::NoAnswer { .. } => {
-            (Exit::Network, "check that the zone's primary server is running, or specify it with --server")
-        }
-        DnsError::Forged { .. } => {
-            (Exit::Network, "check that --server is the primary itself, not a proxy, and that it has the key")
-        }
-        DnsError::Unsigned { code, .. } => match code.as_str() {
-            "NOTAUTH" | "REFUSED" => (
-                Exit::Refused,
-                "configure the same key name and secret for this zone on the server (PowerDNS: pdnsutil \
-                 import-tsig-key)",
-            ),
-            "NOTIMP" => {
-                (Exit::Refused, "check that --server is the zone's primary and supports signed dynamic updates")
-            }
-            "NOTZONE" => (Exit::Usage, "check that --zone matches a zone on the server and contains the name"),
-            "SERVFAIL" => (Exit::Network, "check the server's log"),
-            _ => (Exit::Failed, "check the server's log and that it supports TSIG"),
-        },
-        DnsError::Truncated { .. } | DnsError::NoTcp { .. } => {
-            (Exit::Network, "allow TCP connections from this host to the server's DNS port")
-        }
-        DnsError::ServerFailed { .. } => {
-            (Exit::Network, "check the server's log and that it can write to the zone's directory")
-        }
-        DnsError::Refused { code: "NOTIMP", .. } => {
-            (Exit::Refused, "check that --server is the zone's primary and supports dynamic updates")
-        }
-        DnsError::Refused { .. } => (
-            Exit::Refused,
-            "allow the key (--key-file) or this host to update the name (update-policy or allow-update in \
-             named.conf), and check that the zone is not frozen",
-        ),
-        DnsError::NotAuthoritative { .. } => (Exit::Refused, "check --zone, and that --server is its primary"),
-        DnsError::BadKey { .. } => (
-            Exit::Refused,
-            "configure the same key on the server; with Knot, also check that the acl allows it to update the \
-             name",
-        ),
-        DnsError::BadSignature { .. } => (Exit::Refused, "copy the key file from the server again"),
-        DnsError::BadTime { .. } => {
-            let hint = format!("synchronise both clocks with NTP ({})", services::typed("status", "chrony"));
-            return Failure::new(Exit::Refused, error, hint);
-        }
-        DnsError::NotZone { .. } | DnsError::NoSuchName { .. } => {
-            (Exit::Usage, "check that --zone matches a zone on the server and contains the name")
-        }
-        DnsError::Alias { .. } => (Exit::Usage, "remove the CNAME record, or use a different --name"),
-        DnsError::Renamed { .. } => (Exit::Usage, "use a --name outside the DNAME's subtree"),
-        DnsError::TooLarge(_) => (Exit::Failed, "delete the existing records with nsupdate, then try again"),
-        DnsError::Other { .. } => (Exit::Failed, "check the server's log"),
-    };
-    // The message can quote an alias target from the server.
-    Failure::new(exit, excerpt(&error.to_string(), SAID_MAX), hint)
 }

@@ -1,9 +1,7 @@
 //! `peermon invite`: prints a short code and sends the cluster key to hosts that prove they know it.
 
 pub mod args;
-mod call;
 pub mod manual;
-mod waiting_room;
 
 use std::ffi::OsStr;
 use std::io;
@@ -12,14 +10,14 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
 use crate::client::{HostTable, Port};
 use crate::config::paths::Realm;
 use crate::daemon::{self, FilesError, files_hint};
+use crate::deploy::invitation::JoinTicket;
+use crate::deploy::invitation::server::{Attempts, GUESSES_MAX, Invitation};
 use crate::model::{Checkup, DaemonStatus, HostState};
 use crate::os::secret::{self, SecretError};
 use crate::os::{clock, entropy, privileges, shell};
@@ -27,22 +25,8 @@ use crate::session::Keyring;
 use crate::session::pairing::JoinCode;
 use args::InviteArgs;
 
-pub(super) use call::{EXCHANGE_MAX, ShortCall};
-use waiting_room::{GUESSES_MAX, Visits, WaitingRoom};
-
 /// Seed hosts given to a new member: enough that one is likely to be up.
 const MACHINES_TOLD: usize = 5;
-
-/// Everything that a host needs to join. It contains the key, so it does not implement `Debug`.
-#[derive(Serialize, Deserialize)]
-pub(super) struct JoinTicket {
-    /// The network's name.
-    pub network: String,
-    /// The lines of its key file.
-    pub keys: Vec<String>,
-    /// Seed hosts, starting with the inviter.
-    pub machines: Vec<SocketAddr>,
-}
 
 /// Prints the code and serves the invitation.
 pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
@@ -60,18 +44,18 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
     let ticket = serde_json::to_vec(&ticket).expect("texts and addresses are JSON");
     let gossip = Port::try_from(status.port).unwrap_or(Port::GOSSIP);
     let (listener, port) = listen(own.ip(), args.listen, gossip)?;
-    let room = WaitingRoom {
+    let invitation = Invitation {
         code: JoinCode::draw(entropy::draw()),
         ticket,
         uses: args.uses,
         until: clock::now().after(Duration::from_secs(args.expire.into())),
         console,
     };
-    console.explain(&what_to_type(args, &checkup, SocketAddr::new(own.ip(), port)));
-    console.print(&format!("{}\n", room.code))?;
-    let visits = room.serve(&listener);
+    console.explain(&instructions(args, &checkup, SocketAddr::new(own.ip(), port)));
+    console.print(&format!("{}\n", invitation.code))?;
+    let attempts = invitation.serve(&listener);
     drop(listener);
-    how_it_ended(args, visits)
+    outcome(args, attempts)
 }
 
 /// This host, followed by a few fresh peers.
@@ -133,7 +117,7 @@ fn listen(own: IpAddr, wanted: Option<Port>, gossip: Port) -> Result<(TcpListene
     Err(Failure::new(Exit::Usage, what, "stop the other invitation, if any, or choose a port with --listen PORT"))
 }
 
-fn what_to_type(args: &InviteArgs, checkup: &Checkup, at: SocketAddr) -> String {
+fn instructions(args: &InviteArgs, checkup: &Checkup, at: SocketAddr) -> String {
     let host = match at {
         _ if at.port() != Port::GOSSIP.get() => at.to_string(),
         SocketAddr::V6(v6) => format!("[{}]", v6.ip()),
@@ -152,8 +136,8 @@ fn what_to_type(args: &InviteArgs, checkup: &Checkup, at: SocketAddr) -> String 
     )
 }
 
-fn how_it_ended(args: &InviteArgs, visits: Visits) -> Result<Exit, Failure> {
-    let Visits { admitted, guesses, .. } = visits;
+fn outcome(args: &InviteArgs, attempts: Attempts) -> Result<Exit, Failure> {
+    let Attempts { admitted, guesses, .. } = attempts;
     if admitted == args.uses {
         return Ok(Exit::Done);
     }

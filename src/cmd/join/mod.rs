@@ -4,7 +4,7 @@ pub mod manual;
 
 use std::fs;
 use std::io::{self, BufRead, IsTerminal, Write};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -15,7 +15,6 @@ use nix::unistd::{AccessFlags, Pid, access, gethostname};
 
 use super::daemon::settings_failure;
 use super::invite::args::{Inviter, JoinArgs};
-use super::invite::{EXCHANGE_MAX, JoinTicket, ShortCall};
 use super::keygen;
 use super::settings::args::WhichFileArgs;
 use super::settings::{SettingsFile, cannot_write};
@@ -23,15 +22,17 @@ use super::setup::add_lines;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::has_user_unit;
-use crate::client::{Client, Daemon, Place, Port};
+use crate::client::{Client, Daemon, Place};
 use crate::config::machines::{self, Machine};
 use crate::config::paths::{Realm, RuntimeFolders, socket_in};
 use crate::config::values::NetworkName;
 use crate::config::{DaemonSettings, DaemonSource, Environment, FileSettings, TextSource, valid_ips};
+use crate::deploy::invitation::JoinTicket;
+use crate::deploy::invitation::client::fetch;
 use crate::os::services::ServiceManager;
-use crate::os::{clock, entropy, new_file, privileges, shell};
+use crate::os::{clock, new_file, privileges};
 use crate::session::Keyring;
-use crate::session::pairing::{JoinCode, Paired, Pairing, PairingError, PairingRole};
+use crate::session::pairing::JoinCode;
 
 /// Peers are normally discovered within a second or two.
 const MEET_MAX: Duration = Duration::from_secs(6);
@@ -43,7 +44,7 @@ const ASKED_MAX: u32 = 5;
 /// Joins the network and reloads the daemon.
 pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
     let realm = if args.user || privileges::own_uid() != 0 { Realm::User } else { Realm::System };
-    let place = JoiningPlace::of(realm)?;
+    let place = JoinTarget::of(realm)?;
     let needs_restart = place.join(&args.host, args.replace || place.is_alone(), console)?;
     match place.daemon() {
         Some((_, pid)) if needs_restart => {
@@ -62,13 +63,13 @@ pub fn run(args: &JoinArgs, console: &Console) -> Result<Exit, Failure> {
 }
 
 /// The configuration of the daemon that is joining.
-pub(super) struct JoiningPlace {
+pub(super) struct JoinTarget {
     realm: Realm,
     environment: Environment,
     settings: DaemonSettings,
 }
 
-impl JoiningPlace {
+impl JoinTarget {
     pub fn of(realm: Realm) -> Result<Self, Failure> {
         let environment = Environment::of_process();
         let source = DaemonSource { flags: FileSettings::default(), realm, environment: environment.clone() };
@@ -128,7 +129,7 @@ impl JoiningPlace {
         let changes_name = self.write(&ticket, &inviter.machine, from)?;
         let name = gethostname().unwrap_or_default();
         // The confirmation is only informational; the key is already saved.
-        let _ = call.say_sealed(&pair, name.to_string_lossy().as_bytes());
+        let _ = call.send_encrypted(&pair, name.to_string_lossy().as_bytes());
         console.say(format_args!("saved the cluster key in {}", self.key().display()));
         Ok(changes_name)
     }
@@ -255,72 +256,4 @@ fn ask_for_code() -> Result<JoinCode, Failure> {
         }
     }
     Err(Failure::new(Exit::Usage, "invalid code", hint))
-}
-
-/// Pairs with `machine`. Returns the ticket and the connection, which stays open for the confirmation.
-fn fetch(machine: &Machine, code: &JoinCode) -> Result<(ShortCall, Paired, JoinTicket, SocketAddr), Failure> {
-    let (stream, from) = connect(machine)?;
-    let mut call = ShortCall::new(stream);
-    let not_there = |error: io::Error| {
-        let hint = "check that peermon invite is running on that host, and use the port that it printed";
-        Failure::new(Exit::Network, format_args!("no invitation at {machine} ({error})"), hint)
-    };
-    let (pairing, opening) = Pairing::begin(PairingRole::Joins, code, entropy::source());
-    call.say(&opening).map_err(not_there)?;
-    let pair = pairing.meet(&call.hear().map_err(not_there)?).map_err(|error| {
-        let hint = match error {
-            PairingError::Greeting => "check the port, and compare peermon --version on both hosts",
-            PairingError::Element => STRANGER,
-        };
-        Failure::new(Exit::Refused, format_args!("{machine}: {error}"), hint)
-    })?;
-    let refused = |error: io::Error| match error.kind() {
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
-            Failure::new(Exit::Network, format_args!("{machine} stopped responding"), "try again with a new code")
-        }
-        _ => Failure::new(Exit::Refused, format_args!("{machine} rejected the code"), STRANGER),
-    };
-    call.say(&pair.proof()).map_err(refused)?;
-    if !pair.is_proof(&call.hear().map_err(refused)?) {
-        let what = format!("{machine} could not prove that it knows the code");
-        return Err(Failure::new(Exit::Refused, what, STRANGER));
-    }
-    let ticket = call.hear_sealed(&pair).map_err(refused)?;
-    let ticket = serde_json::from_slice(&ticket).map_err(|_| {
-        Failure::new(
-            Exit::Failed,
-            format_args!("{machine} sent an invitation in an unsupported format"),
-            "install the same version of peermon on both hosts",
-        )
-    })?;
-    Ok((call, pair, ticket, from))
-}
-
-/// The hint for a well-formed code that fails authentication.
-const STRANGER: &str = "check that the code is current and unused; if it is, the connection may have been intercepted, so copy the key \
- file with scp instead";
-
-fn connect(machine: &Machine) -> Result<(TcpStream, SocketAddr), Failure> {
-    let (host, port) = match machine {
-        Machine::Address(address) => (address.ip().to_string(), address.port()),
-        Machine::Name(name, port) => (name.to_string(), *port),
-    };
-    let addresses: Vec<SocketAddr> =
-        (host.as_str(), port).to_socket_addrs().map(Iterator::collect).map_err(|error| {
-            let hint = format!("check the name with getent hosts {}", shell::word(&host));
-            Failure::new(Exit::Network, format_args!("cannot resolve {host} ({error})"), hint)
-        })?;
-    let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    let patience = EXCHANGE_MAX / u32::try_from(addresses.len().max(1)).unwrap_or(1);
-    for address in addresses {
-        match TcpStream::connect_timeout(&address, patience) {
-            Ok(stream) => return Ok((stream, address)),
-            Err(error) => refused = error,
-        }
-    }
-    let hint = format!(
-        "run peermon invite on that host and allow TCP port {port} in its firewall, or copy the key file instead"
-    );
-    let port = Port::try_from(port).unwrap_or(Port::GOSSIP);
-    Err(Failure::new(Exit::Network, format_args!("no invitation at {host}, TCP port {port} ({refused})"), hint))
 }

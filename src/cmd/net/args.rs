@@ -56,7 +56,7 @@ pub struct UpArgs {
     pub client_port: Option<Port>,
     /// SSH options.
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub access: SshAccessArgs,
 }
 
 /// `peermon net status`
@@ -64,7 +64,7 @@ pub struct UpArgs {
 pub struct StatusArgs {
     /// SSH options.
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub access: SshAccessArgs,
 }
 
 /// `peermon net down`
@@ -78,7 +78,7 @@ pub struct DownArgs {
     pub purge: bool,
     /// SSH options.
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub access: SshAccessArgs,
 }
 
 /// `peermon net add`
@@ -89,7 +89,7 @@ pub struct AddArgs {
     pub hosts: Vec<SshHost>,
     /// SSH options.
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub access: SshAccessArgs,
 }
 
 /// `peermon net logs`
@@ -103,13 +103,13 @@ pub struct LogsArgs {
     pub num: Count,
     /// SSH options.
     #[command(flatten)]
-    pub reach: ReachArgs,
+    pub access: SshAccessArgs,
 }
 
 /// SSH options.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "SSH options")]
-pub struct ReachArgs {
+pub struct SshAccessArgs {
     /// Log in as USER on hosts given without USER@
     #[arg(short, long, value_name = "USER", value_parser = ssh_hosts::parse_user)]
     pub user: Option<String>,

@@ -9,24 +9,24 @@ use crate::cli::settings::LoadedSettings;
 use crate::config::ssh_hosts::{self, SshHost};
 use crate::deploy::fleet::SshOptions;
 use crate::deploy::ports::RequestedPorts;
-use crate::deploy::store::NetFolder;
+use crate::deploy::store::DataDir;
 use crate::deploy::{agent, down, logs, status, up};
-use args::{NetAction, ReachArgs, UpArgs};
+use args::{NetAction, SshAccessArgs, UpArgs};
 
 /// Runs the subcommand.
 pub(super) fn run(action: &NetAction, console: &Console) -> Result<Exit, Failure> {
-    let ssh = |args: &ReachArgs| ssh_options(args, console);
+    let ssh = |args: &SshAccessArgs| ssh_options(args, console);
     match action {
         NetAction::Up(args) => {
             let ports = RequestedPorts { gossip: args.port, client: args.client_port };
-            up::up(&named_hosts(args)?, ports, &ssh(&args.reach)?, console)
+            up::up(&named_hosts(args)?, ports, &ssh(&args.access)?, console)
         }
-        NetAction::Add(args) => up::add(&args.hosts, &ssh(&args.reach)?, console),
-        NetAction::Status(args) => status::run(&ssh(&args.reach)?, console),
-        NetAction::Down(args) => down::run(&args.hosts, args.purge, &ssh(&args.reach)?, console),
-        NetAction::Logs(args) => logs::run(&args.host, args.num.0, &ssh(&args.reach)?, console),
+        NetAction::Add(args) => up::add(&args.hosts, &ssh(&args.access)?, console),
+        NetAction::Status(args) => status::run(&ssh(&args.access)?, console),
+        NetAction::Down(args) => down::run(&args.hosts, args.purge, &ssh(&args.access)?, console),
+        NetAction::Logs(args) => logs::run(&args.host, args.num.0, &ssh(&args.access)?, console),
         NetAction::Hosts => {
-            let hosts = NetFolder::of_user()?.network()?.hosts;
+            let hosts = DataDir::of_user()?.network()?.hosts;
             console.print(&hosts.iter().map(|host| format!("{}\n", host.host())).collect::<String>())?;
             Ok(Exit::Done)
         }
@@ -34,7 +34,7 @@ pub(super) fn run(action: &NetAction, console: &Console) -> Result<Exit, Failure
     }
 }
 
-fn ssh_options(args: &ReachArgs, console: &Console) -> Result<SshOptions, Failure> {
+fn ssh_options(args: &SshAccessArgs, console: &Console) -> Result<SshOptions, Failure> {
     let program = crate::ssh::command::program(&LoadedSettings::read(console)?);
     Ok(SshOptions { program, user: args.user.clone(), ssh_args: args.ssh_args.clone(), jobs: args.jobs })
 }

@@ -159,7 +159,7 @@ fn next(realm: Realm, joins: &[String], console: &Console) -> Result<Exit, Failu
     let mut seen = table();
     while !joins.is_empty() && seen.as_ref().is_none_or(|table| table.hosts.len() < 2) {
         if begin.elapsed() > MEET_MAX {
-            console.explain(&nobody_yet(joins, settings.port));
+            console.explain(&no_response(joins, settings.port));
             break;
         }
         thread::sleep(MEET_PAUSE);
@@ -182,7 +182,7 @@ fn next(realm: Realm, joins: &[String], console: &Console) -> Result<Exit, Failu
     Ok(Exit::Done)
 }
 
-fn nobody_yet(joins: &[String], port: Port) -> String {
+fn no_response(joins: &[String], port: Port) -> String {
     let leads_nowhere = |join: &String| match Machine::parse(join, Port::GOSSIP) {
         Ok(Machine::Name(name, port)) if (name.as_str(), port).to_socket_addrs().is_err() => Some(name),
         _ => None,

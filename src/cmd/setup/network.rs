@@ -8,7 +8,7 @@ use super::args::NetworkArgs;
 use super::{add_lines, lay_out_private_files};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cmd::join::JoiningPlace;
+use crate::cmd::join::JoinTarget;
 use crate::cmd::keygen;
 use crate::cmd::settings::args::WhichFileArgs;
 use crate::cmd::settings::{SettingsFile, cannot_write};
@@ -49,7 +49,7 @@ pub(super) fn settle(args: &NetworkArgs, console: &Console) -> Result<Exit, Fail
         lay_out_private_files()?;
     }
     let is_asked = args.open || args.new_key || args.key_file.is_some() || !args.joins.is_empty();
-    let place = match JoiningPlace::of(if args.user { Realm::User } else { Realm::System }) {
+    let place = match JoinTarget::of(if args.user { Realm::User } else { Realm::System }) {
         Ok(place) => place,
         // The installer's later settings check reports the error.
         Err(_) if args.upgrade && !is_asked => return Ok(Exit::Done),
@@ -81,7 +81,7 @@ pub(super) fn settle(args: &NetworkArgs, console: &Console) -> Result<Exit, Fail
         files.require_key(true)?;
     }
     add_lines(place.machines(), joins, || files.changing())?;
-    files.lend_key()?;
+    files.grant_key_access()?;
     if fs::symlink_metadata(files.key).is_err() && !args.image {
         console.say(format_args!("this network is open: {}", place.who_can_join()));
     }
@@ -105,7 +105,7 @@ struct NetworkFiles<'a> {
 }
 
 impl<'a> NetworkFiles<'a> {
-    fn open(args: &'a NetworkArgs, place: &'a JoiningPlace) -> Result<Self, Failure> {
+    fn open(args: &'a NetworkArgs, place: &'a JoinTarget) -> Result<Self, Failure> {
         let settings = SettingsFile::open(&WhichFileArgs { user: args.user, file: None })?;
         Ok(Self { args, settings, key: place.key(), valid_ips: place.valid_ips() })
     }
@@ -146,7 +146,7 @@ impl<'a> NetworkFiles<'a> {
     }
 
     /// Gives group `peermon` read access to a key that root created before the group existed.
-    fn lend_key(&self) -> Result<(), Failure> {
+    fn grant_key_access(&self) -> Result<(), Failure> {
         let is_roots = |key: &fs::Metadata| key.is_file() && key.uid() == 0 && key.mode() & 0o7777 == 0o600;
         if self.args.image || self.args.user || !fs::symlink_metadata(self.key).is_ok_and(|key| is_roots(&key)) {
             return Ok(());

@@ -19,7 +19,7 @@ pub(crate) fn meet(
     site: &Site,
     port: Port,
     members: &[NamedHost],
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<AgentAnswer, AgentError> {
     let look = || {
         let client = Client::connect(&Daemon::OfPort(port), &Environment::of_process());
@@ -30,7 +30,7 @@ pub(crate) fn meet(
             None => Err(AgentError::new("linger", "the daemon was killed when its login session ended")),
         }
     };
-    let missing = watch(look, patience)?;
+    let missing = watch(look, timeout)?;
     let mut query = site.command(site.folder.program());
     query.args(["query", "--all", "--output", "table", "-p", &port.to_string()]);
     let table = query.output().map(|said| said.stdout).unwrap_or_default();
@@ -40,13 +40,13 @@ pub(crate) fn meet(
 /// Polls until no member is missing or the timeout expires. If a poll fails, the previous result stands.
 fn watch<E: Display>(
     mut look: impl FnMut() -> Result<Result<Vec<NamedHost>, E>, AgentError>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Vec<NamedHost>, AgentError> {
     let begin = Instant::now();
     let mut known = None;
     loop {
         let seen = look()?;
-        let is_over = begin.elapsed() >= patience;
+        let is_over = begin.elapsed() >= timeout;
         match (seen, known) {
             (Ok(missing), _) | (Err(_), Some(missing)) if is_over || missing.is_empty() => return Ok(missing),
             (Err(error), None) if is_over => return Err(AgentError::new("daemon", error)),

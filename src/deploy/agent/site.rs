@@ -15,7 +15,7 @@ use crate::config::Environment;
 use crate::config::paths::RuntimeFolders;
 use crate::deploy::ports::Ports;
 use crate::deploy::protocol::NetDaemon;
-use crate::deploy::store::NetFolder;
+use crate::deploy::store::DataDir;
 use crate::model::DaemonStatus;
 use crate::os::{lock, new_file, privileges};
 
@@ -28,14 +28,14 @@ const RECORD: &str = "net";
 
 /// The deployment's directories on this host.
 pub(crate) struct Site {
-    pub folder: NetFolder,
+    pub folder: DataDir,
     /// Candidate directories for the socket, pid file, lock, log and record.
     runtime: Vec<PathBuf>,
 }
 
 impl Site {
     pub fn of_user() -> Result<Self, AgentError> {
-        let folder = NetFolder::of_user().map_err(|failure| AgentError::new("write", failure.what))?;
+        let folder = DataDir::of_user().map_err(|failure| AgentError::new("write", failure.what))?;
         let runtime = RuntimeFolders::of(&Environment::of_process(), privileges::own_uid()).detached;
         Ok(Self { folder, runtime })
     }

@@ -12,14 +12,14 @@ use super::AgentError;
 use super::record::DaemonRecord;
 use super::site::{Site, put};
 use crate::deploy::VERSION;
-use crate::deploy::protocol::{NetDaemon, Saying, WantedDaemon};
+use crate::deploy::protocol::{NetDaemon, StatusSummary, WantedDaemon};
 use crate::os::logind::Outliving;
 use crate::os::privileges::own_uid;
 
 /// Time for a concurrent agent of the same user to record the daemon that it started.
 const OTHERS_PAUSE: Duration = Duration::from_secs(1);
 
-pub(crate) fn start(site: &Site, wanted: WantedDaemon) -> Result<Saying, AgentError> {
+pub(crate) fn start(site: &Site, wanted: WantedDaemon) -> Result<StatusSummary, AgentError> {
     put(&site.folder.machines_file(), &wanted.machines)?;
     put(&site.folder.key_file(), &wanted.key)?;
     fs::set_permissions(site.folder.key_file(), Permissions::from_mode(0o600))

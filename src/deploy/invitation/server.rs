@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use super::call::ShortCall;
+use super::connection::Connection;
 use crate::cli::console::Console;
 use crate::model::{HostName, Timestamp};
 use crate::os::{clock, entropy};
 use crate::session::pairing::{JoinCode, Pairing, PairingError, PairingRole};
 
 /// Wrong codes that cancel the invitation: enough for typos, too few for brute force.
-pub(super) const GUESSES_MAX: u32 = 3;
+pub(crate) const GUESSES_MAX: u32 = 3;
 
 /// Maximum concurrent connections. A legitimate client finishes in milliseconds.
 const CALLS_MAX: usize = 16;
@@ -28,7 +28,7 @@ const PAUSE: u8 = 100;
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
 /// An open invitation.
-pub(super) struct WaitingRoom<'a> {
+pub(crate) struct Invitation<'a> {
     pub code: JoinCode,
     /// The serialised ticket.
     pub ticket: Vec<u8>,
@@ -40,7 +40,7 @@ pub(super) struct WaitingRoom<'a> {
 
 /// Counts of the attempts so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Visits {
+pub(crate) struct Attempts {
     /// Clients that received the key.
     pub admitted: u32,
     /// Clients that used a wrong code.
@@ -50,21 +50,21 @@ pub(super) struct Visits {
 }
 
 /// A connected client.
-struct Visitor<'scope> {
+struct Client<'scope> {
     network: IpAddr,
     stream: TcpStream,
     thread: ScopedJoinHandle<'scope, ()>,
 }
 
-impl WaitingRoom<'_> {
+impl Invitation<'_> {
     /// Serves until the invitation is used up, expires or is cancelled.
-    pub fn serve(&self, listener: &TcpListener) -> Visits {
-        let visits = &Mutex::new(Visits::default());
+    pub fn serve(&self, listener: &TcpListener) -> Attempts {
+        let attempts = &Mutex::new(Attempts::default());
         thread::scope(|scope| {
-            let mut visitors: Vec<Visitor<'_>> = Vec::new();
-            while !self.is_over(*lock(visits)) {
-                visitors.retain(|visitor| !visitor.thread.is_finished());
-                if !is_somebody_there(listener) {
+            let mut clients: Vec<Client<'_>> = Vec::new();
+            while !self.is_over(*lock(attempts)) {
+                clients.retain(|client| !client.thread.is_finished());
+                if !has_pending_connection(listener) {
                     continue;
                 }
                 let accepted = listener.accept().and_then(|(stream, from)| Ok((stream.try_clone()?, stream, from)));
@@ -72,93 +72,94 @@ impl WaitingRoom<'_> {
                     thread::sleep(ERROR_PAUSE);
                     continue;
                 };
-                make_room(&mut visitors);
+                make_room(&mut clients);
                 let from = from.ip().to_canonical();
                 // Ignore clients that disconnect or speak another protocol.
-                let talks = move || drop(self.talk(talk, from, visits));
+                let talks = move || drop(self.talk(talk, from, attempts));
                 match thread::Builder::new().spawn_scoped(scope, talks) {
-                    Ok(thread) => visitors.push(Visitor { network: network_of(from), stream, thread }),
+                    Ok(thread) => clients.push(Client { network: network_of(from), stream, thread }),
                     // Out of threads: drop the connection and let the client retry.
                     Err(_) => thread::sleep(ERROR_PAUSE),
                 }
             }
-            for visitor in visitors {
-                let _ = visitor.stream.shutdown(Shutdown::Both);
+            for client in clients {
+                let _ = client.stream.shutdown(Shutdown::Both);
             }
         });
-        *lock(visits)
+        *lock(attempts)
     }
 
-    fn is_over(&self, visits: Visits) -> bool {
-        let is_settled = visits.admitted == self.uses || visits.guesses == GUESSES_MAX || clock::now() >= self.until;
-        is_settled && visits.busy == 0
+    fn is_over(&self, attempts: Attempts) -> bool {
+        let is_settled =
+            attempts.admitted == self.uses || attempts.guesses == GUESSES_MAX || clock::now() >= self.until;
+        is_settled && attempts.busy == 0
     }
 
-    fn talk(&self, stream: TcpStream, from: IpAddr, visits: &Mutex<Visits>) -> io::Result<()> {
-        let mut call = ShortCall::new(stream);
+    fn talk(&self, stream: TcpStream, from: IpAddr, attempts: &Mutex<Attempts>) -> io::Result<()> {
+        let mut call = Connection::new(stream);
         // Do no cryptographic work until the client has sent something.
-        let greeting = call.hear()?;
+        let greeting = call.receive()?;
         let (pairing, opening) = Pairing::begin(PairingRole::Invites, &self.code, entropy::source());
         let pair = match pairing.meet(&greeting) {
             Ok(pair) => pair,
             // Reply anyway, so that the client can detect the version mismatch.
-            Err(PairingError::Greeting) => return call.say(&opening),
+            Err(PairingError::Greeting) => return call.send(&opening),
             Err(PairingError::Element) => return Ok(()),
         };
-        call.say(&opening)?;
-        let proof = call.hear()?;
-        if !self.admit(pair.is_proof(&proof), from, visits) {
+        call.send(&opening)?;
+        let proof = call.receive()?;
+        if !self.admit(pair.is_proof(&proof), from, attempts) {
             return Ok(());
         }
-        let told = call.say(&pair.proof()).and_then(|()| call.say_sealed(&pair, &self.ticket));
-        let name = told.and_then(|()| call.hear_sealed(&pair));
+        let told = call.send(&pair.proof()).and_then(|()| call.send_encrypted(&pair, &self.ticket));
+        let name = told.and_then(|()| call.receive_encrypted(&pair));
         let name = name.ok().and_then(|name| String::from_utf8(name).ok()?.parse::<HostName>().ok());
         // The host has joined even if printing fails.
         let _ = self.console.print(&match name {
             Some(name) => format!("{name} ({from}) has joined\n"),
             None => format!("{from} was sent the key but did not confirm\n"),
         });
-        lock(visits).busy -= 1;
+        lock(attempts).busy -= 1;
         Ok(())
     }
 
     /// Decides whether the client gets the key. Deciding and counting under one lock limits concurrent guesses too.
-    fn admit(&self, knows_the_code: bool, from: IpAddr, visits: &Mutex<Visits>) -> bool {
-        let mut visits = lock(visits);
-        if visits.admitted == self.uses || visits.guesses == GUESSES_MAX || clock::now() >= self.until {
+    fn admit(&self, knows_the_code: bool, from: IpAddr, attempts: &Mutex<Attempts>) -> bool {
+        let mut attempts = lock(attempts);
+        if attempts.admitted == self.uses || attempts.guesses == GUESSES_MAX || clock::now() >= self.until {
             return false;
         }
         if knows_the_code {
-            visits.admitted += 1;
-            visits.busy += 1;
+            attempts.admitted += 1;
+            attempts.busy += 1;
         } else {
-            visits.guesses += 1;
-            let left = GUESSES_MAX - visits.guesses;
+            attempts.guesses += 1;
+            let left = GUESSES_MAX - attempts.guesses;
             self.console.warn(format_args!("wrong code from {from} (attempts left: {left})"));
         }
         knows_the_code
     }
 }
 
-fn lock(visits: &Mutex<Visits>) -> MutexGuard<'_, Visits> {
-    visits.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(attempts: &Mutex<Attempts>) -> MutexGuard<'_, Attempts> {
+    attempts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn is_somebody_there(listener: &TcpListener) -> bool {
+fn has_pending_connection(listener: &TcpListener) -> bool {
     let mut waiting = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
     poll(&mut waiting, PollTimeout::from(PAUSE)).is_ok_and(|ready| ready > 0)
 }
 
 /// Frees a slot if necessary. A source that opens many connections evicts only its own.
-fn make_room(visitors: &mut Vec<Visitor<'_>>) {
-    if visitors.len() >= CALLS_MAX {
-        let networks: Vec<IpAddr> = visitors.iter().map(|visitor| visitor.network).collect();
-        let _ = visitors.remove(who_goes(&networks)).stream.shutdown(Shutdown::Both);
+fn make_room(clients: &mut Vec<Client<'_>>) {
+    if clients.len() >= CALLS_MAX {
+        let networks: Vec<IpAddr> = clients.iter().map(|client| client.network).collect();
+        let _ = clients.remove(eviction_candidate(&networks)).stream.shutdown(Shutdown::Both);
     }
 }
 
 /// The oldest connection of the source that has the most.
-fn who_goes(networks: &[IpAddr]) -> usize {
+fn eviction_candidate(networks: &[IpAddr]) -> usize {
     let alike = |place: usize| networks.iter().filter(|network| **network == networks[place]).count();
     (0..networks.len()).rev().max_by_key(|place| alike(*place)).unwrap_or(0)
 }
@@ -183,7 +184,7 @@ mod tests {
             (&["10.0.0.1", "2001:db8::1", "2001:db8::7:1", "2001:db8:1::1"], 1),
         ] {
             let networks: Vec<IpAddr> = from.iter().map(|from| network_of(from.parse().unwrap())).collect();
-            assert_eq!(who_goes(&networks), expected, "{from:?}");
+            assert_eq!(eviction_candidate(&networks), expected, "{from:?}");
         }
     }
 }

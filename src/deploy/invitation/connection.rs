@@ -9,45 +9,45 @@ use crate::os::clock;
 use crate::session::pairing::Paired;
 
 /// Three round trips take under a second, but writing the key to a busy disk can take several.
-pub(in crate::cmd) const EXCHANGE_MAX: Duration = Duration::from_secs(10);
+pub(crate) const EXCHANGE_MAX: Duration = Duration::from_secs(10);
 
 /// Largest encrypted message. Four keys, five seeds and a name need less than 1 KiB.
 const SEALED_MAX: usize = 4 << 10;
 
 /// A TCP stream with an overall deadline.
-pub(in crate::cmd) struct ShortCall {
+pub(crate) struct Connection {
     stream: TcpStream,
     until: Timestamp,
 }
 
-impl ShortCall {
+impl Connection {
     pub fn new(stream: TcpStream) -> Self {
         // Messages are short, and the peer waits for each one.
         let _ = stream.set_nodelay(true);
         Self { stream, until: clock::now().after(EXCHANGE_MAX) }
     }
 
-    pub fn say(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.set_write_timeout(Some(self.left()?))?;
         self.stream.write_all(bytes)
     }
 
-    pub fn hear<const N: usize>(&mut self) -> io::Result<[u8; N]> {
+    pub fn receive<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
         self.fill(&mut bytes)?;
         Ok(bytes)
     }
 
     /// Sends an encrypted message.
-    pub fn say_sealed(&mut self, pair: &Paired, text: &[u8]) -> io::Result<()> {
+    pub fn send_encrypted(&mut self, pair: &Paired, text: &[u8]) -> io::Result<()> {
         let sealed = pair.seal(text);
         let len = u16::try_from(sealed.len()).map_err(io::Error::other)?;
-        self.say(&[&len.to_be_bytes()[..], &sealed].concat())
+        self.send(&[&len.to_be_bytes()[..], &sealed].concat())
     }
 
     /// Receives and decrypts a message.
-    pub fn hear_sealed(&mut self, pair: &Paired) -> io::Result<Vec<u8>> {
-        let len = usize::from(u16::from_be_bytes(self.hear()?));
+    pub fn receive_encrypted(&mut self, pair: &Paired) -> io::Result<Vec<u8>> {
+        let len = usize::from(u16::from_be_bytes(self.receive()?));
         if len > SEALED_MAX {
             return Err(io::ErrorKind::InvalidData.into());
         }
