@@ -1,5 +1,7 @@
 //! `peermon net down`: stops the daemons and removes their runtime files.
 
+use std::collections::BTreeSet;
+
 use super::fleet::{REQUEST_TIMEOUT, SshOptions, ask_all, failures, report_failure, summarise_failures};
 use super::protocol::{AgentAnswer, AgentRequest};
 use super::remote::{RemoteReply, RemoteRequest};
@@ -20,6 +22,8 @@ pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Con
     let mut network = folder.network()?;
     let access = ssh.transport(&network);
     let named = only.iter().map(|host| network.resolve(&host.clone().or_as(ssh.user.as_deref())));
+    let mut seen = BTreeSet::new();
+    let named = named.filter(|host| seen.insert(host.to_string()));
     let hosts: Vec<SshHost> = if only.is_empty() { network.hosts.clone() } else { named.collect() };
     for host in hosts.iter().filter(|host| !network.hosts.contains(host)) {
         console.say(format_args!("{host} is not in the network"));

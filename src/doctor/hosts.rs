@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::check::DoctorCheck;
 use super::input::{CheckInput, RunningDaemon};
-use super::{NO_DAEMON, OLD_DAEMON};
+use super::{NO_DAEMON, OLD_DAEMON, OLDER_VERSION};
 use crate::model::{HostName, HostState, HostView, IntervalInUse, PeerFinding, Reach, RejectCount};
 use crate::render::doctor::Finding;
 use crate::session::Reject;
@@ -125,10 +125,29 @@ pub(crate) fn mixture(facts: &CheckInput) -> Finding {
             facts.restart(),
         );
     }
+    if let Some(finding) = older_sender(&running.status.rejects, &running.table.hosts) {
+        return finding;
+    }
     match &running.checkup {
         Some(checkup) => judge_mixture(&running.table.hosts, &checkup.intervals),
         None => DoctorCheck::Mixture.skip(OLD_DAEMON),
     }
+}
+
+/// Warns about incompatible traffic. The counter never resets, so the warning ends once the last sender has joined.
+fn older_sender(rejects: &[RejectCount], hosts: &[HostView]) -> Option<Finding> {
+    let reject = rejects.iter().find(|reject| reject.reason == OLDER_VERSION)?;
+    let sender = reject.last_sender?;
+    if hosts.iter().any(|host| is_living(host) && (host.address == sender || host.addresses.contains(&sender))) {
+        return None;
+    }
+    Some(DoctorCheck::Mixture.warn(
+        format!(
+            "{} datagrams came from an older peermon (last from {sender}), which cannot join this network",
+            reject.count
+        ),
+        format!("upgrade peermon on {sender} and restart its daemon"),
+    ))
 }
 
 fn judge_mixture(hosts: &[HostView], intervals: &[IntervalInUse]) -> Finding {
@@ -237,6 +256,15 @@ mod tests {
         let gone = HostView { state: HostState::Dead, ..host(2, "a") };
         check_twins(&[host(1, "a"), gone], CheckVerdict::Ok, "the only host");
         assert_eq!(judge_twins(true, &[host(1, "a")]).verdict, CheckVerdict::Fail);
+    }
+
+    #[test]
+    fn older_peermon_is_reported_until_it_joins() {
+        let rejects =
+            [RejectCount { reason: OLDER_VERSION.into(), count: 4, last_sender: Some([192, 0, 2, 2].into()) }];
+        let found = older_sender(&rejects, &[host(1, "a")]).unwrap();
+        assert!(found.says.contains("older peermon (last from 192.0.2.2)"), "{found:?}");
+        assert_eq!(older_sender(&rejects, &[host(1, "a"), host(2, "b")]), None);
     }
 
     #[test]

@@ -28,6 +28,9 @@ const NO_DAEMON: &str = "no daemon answers";
 /// The reason for skipping checks that need a checkup reply.
 const OLD_DAEMON: &str = "the daemon is older than this peermon and does not support this check";
 
+/// The reject reason for datagrams of wire version 1.
+const OLDER_VERSION: &str = "older_version";
+
 /// The results of all checks.
 pub(crate) struct Report {
     /// The name that the daemon advertises, if one answered.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::check::DoctorCheck;
 use super::input::CheckInput;
-use super::{NO_DAEMON, OLD_DAEMON, firewall, hosts};
+use super::{NO_DAEMON, OLD_DAEMON, OLDER_VERSION, firewall, hosts};
 use crate::model::{Checkup, DaemonStatus, PeerFinding, Reach, RejectCount, SeedFinding, SeedState};
 use crate::os::{services, shell};
 use crate::render::doctor::Finding;
@@ -186,6 +186,10 @@ fn silence(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     let key = Reject::UnknownKey.as_str();
     let stranger = rejects.iter().find(|reject| reject.reason == key).and_then(|reject| reject.last_sender);
     let address = seed.machine.parse::<SocketAddr>().ok().map(|address| address.ip());
+    if address.is_some() && rejects.iter().any(|reject| reject.reason == OLDER_VERSION && reject.last_sender == address)
+    {
+        return "runs an older peermon".to_owned();
+    }
     match (stranger, address) {
         (Some(stranger), Some(address)) if stranger == address => {
             "does not respond (it has a different key, or none)".to_owned()

@@ -377,7 +377,7 @@ fn a_crowd_that_says_nothing_or_nonsense_takes_no_place_and_is_no_guess() {
 #[test]
 fn a_code_has_its_time_and_an_open_network_has_none() {
     let (first, open) = (Host::new(6, 1).with_key().started(), Host::new(6, 2).started());
-    let end = first.invite("--expire 1").end();
+    let end = first.invite("--expire 1s").end();
     assert_eq!((end.stdout.as_str(), end.code), ("", Some(5)), "{end:?}");
     assert!(end.stderr.contains("the code expired; 0 of 1 hosts joined"), "{end:?}");
     check_failure(&open.place.run("invite"), 2, "this network is open", "peermon keygen");

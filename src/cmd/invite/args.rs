@@ -18,7 +18,7 @@ pub struct InviteArgs {
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub uses: u32,
     /// Expire the code after this time (at most 10 minutes)
-    #[arg(long, value_name = "SECS", default_value = "600", value_parser = clap::value_parser!(u32).range(1..=600))]
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = expiry)]
     pub expire: u32,
     /// Listen on this TCP port [default: the gossip port number]
     #[arg(long, value_name = "PORT", allow_hyphen_values = true)]
@@ -26,6 +26,13 @@ pub struct InviteArgs {
     /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
+}
+
+/// Parses `--expire` into whole seconds.
+fn expiry(text: &str) -> Result<u32, String> {
+    let seconds = crate::parse::duration::parse(text).map_err(|error| error.to_string())?.as_secs();
+    let seconds = u32::try_from(seconds).ok().filter(|seconds| (1..=600).contains(seconds));
+    seconds.ok_or_else(|| format!("'{text}' is not between 1s and 10m"))
 }
 
 /// `peermon join`

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use crate::cmd::manual;
 use crate::config::ssh_hosts::{self, SshHost};
 use crate::config::values::{Count, Port};
+use crate::parse::hostlist::HostList;
 
 /// `peermon net`
 #[derive(Clone, Debug, Args)]
@@ -44,7 +45,7 @@ pub enum NetAction {
 pub struct UpArgs {
     /// Start these hosts; accepts ranges such as node[1-8] [default: the saved hosts]
     #[arg(value_name = "[USER@]HOST")]
-    pub hosts: Vec<SshHost>,
+    pub hosts: Vec<HostList<SshHost>>,
     /// Read hosts from FILE, one per line
     #[arg(short, long, value_name = "FILE")]
     pub file: Option<PathBuf>,
@@ -72,7 +73,7 @@ pub struct StatusArgs {
 pub struct DownArgs {
     /// Stop only these hosts and remove them from the network [default: stop all]
     #[arg(value_name = "[USER@]HOST")]
-    pub hosts: Vec<SshHost>,
+    pub hosts: Vec<HostList<SshHost>>,
     /// Also remove the executable, the key and the host list
     #[arg(long, conflicts_with = "hosts")]
     pub purge: bool,
@@ -86,7 +87,7 @@ pub struct DownArgs {
 pub struct AddArgs {
     /// Add these hosts; accepts ranges such as node[1-8]
     #[arg(value_name = "[USER@]HOST", required = true)]
-    pub hosts: Vec<SshHost>,
+    pub hosts: Vec<HostList<SshHost>>,
     /// SSH options.
     #[command(flatten)]
     pub access: SshAccessArgs,

@@ -11,6 +11,7 @@ use crate::deploy::fleet::SshOptions;
 use crate::deploy::ports::RequestedPorts;
 use crate::deploy::store::DataDir;
 use crate::deploy::{agent, down, logs, status, up};
+use crate::parse::hostlist::HostList;
 use args::{NetAction, SshAccessArgs, UpArgs};
 
 /// Runs the subcommand.
@@ -21,9 +22,9 @@ pub(super) fn run(action: &NetAction, console: &Console) -> Result<Exit, Failure
             let ports = RequestedPorts { gossip: args.port, client: args.client_port };
             up::up(&named_hosts(args)?, ports, &ssh(&args.access)?, console)
         }
-        NetAction::Add(args) => up::add(&args.hosts, &ssh(&args.access)?, console),
+        NetAction::Add(args) => up::add(&HostList::flatten(&args.hosts), &ssh(&args.access)?, console),
         NetAction::Status(args) => status::run(&ssh(&args.access)?, console),
-        NetAction::Down(args) => down::run(&args.hosts, args.purge, &ssh(&args.access)?, console),
+        NetAction::Down(args) => down::run(&HostList::flatten(&args.hosts), args.purge, &ssh(&args.access)?, console),
         NetAction::Logs(args) => logs::run(&args.host, args.num.0, &ssh(&args.access)?, console),
         NetAction::Hosts => {
             let hosts = DataDir::of_user()?.network()?.hosts;
@@ -41,7 +42,7 @@ fn ssh_options(args: &SshAccessArgs, console: &Console) -> Result<SshOptions, Fa
 
 /// The hosts on the command line and in `--file`.
 fn named_hosts(args: &UpArgs) -> Result<Vec<SshHost>, Failure> {
-    let mut hosts = args.hosts.clone();
+    let mut hosts = HostList::flatten(&args.hosts);
     if let Some(file) = &args.file {
         let read = ssh_hosts::read(file);
         hosts.extend(

@@ -15,7 +15,7 @@ use crate::cmd::settings::{SettingsFile, cannot_write};
 use crate::config::paths::Realm;
 use crate::config::{TextSource, valid_ips};
 use crate::model::INTERFACES;
-use crate::os::{entropy, new_file, shell};
+use crate::os::{entropy, new_file, shell, text_file};
 use crate::session::new_key_file;
 
 /// The source of the cluster key.
@@ -69,7 +69,7 @@ pub(super) fn settle(args: &NetworkArgs, console: &Console) -> Result<Exit, Fail
         KeySource::Open => files.open_to_neighbours()?,
         KeySource::NewKey => files.put_key(&new_key_file(&entropy::draw_bytes()))?,
         KeySource::CopiedKey(file) => {
-            files.put_key(&fs::read_to_string(file).map_err(|error| cannot_read(file, &error))?)?;
+            files.put_key(&text_file::read(file).map_err(|error| cannot_read(file, &error))?)?;
         }
         KeySource::Code => {
             let inviter = joins[0].parse().map_err(|error| Failure::new(Exit::Usage, error, "use --join HOST"))?;

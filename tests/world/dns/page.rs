@@ -35,21 +35,19 @@ fn the_commands_of_the_page_lead_to_a_name_with_five_addresses() {
     }
     let zone = "zone \"cs.example.edu\" { type primary; file \"{D}/cs.example.edu.db\"; \
                 update-policy { grant peermon-key name peermon.cs.example.edu. A AAAA; }; };";
-    let configuration = key_block("peermon-key", "hmac-sha256", SECRET) + zone;
-    let Some(server) = Server::bind(&configuration, &["cs.example.edu"]) else { return skip::because("no named here") };
     let updater = Updater::knowing(lab());
     let home = updater.place.home.path().to_owned();
-    fs::rename(updater.key("peermon-key", "hmac-sha256", SECRET), home.join("dns.key")).unwrap();
+    let path = format!("{}:{}:/usr/sbin", home.display(), std::env::var("PATH").unwrap());
+    let [make_key, script] = blocks("sh").try_into().unwrap();
+    assert!(updater.place.program("sh", "-ec").arg(make_key).env("PATH", &path).status().unwrap().success());
+    let configuration = fs::read_to_string(home.join("peermon.key")).unwrap() + zone;
+    let Some(server) = Server::bind(&configuration, &["cs.example.edu"]) else { return skip::because("no named here") };
     std::os::unix::fs::symlink(binary(), home.join("peermon")).unwrap();
     let socket = updater.daemon.socket();
     let settings = format!("[client]\nsocket = \"{}\"\n[dns]\nserver = \"{}\"\n", socket.display(), server.address());
     let updater = Updater { place: updater.place.with_settings(&settings), ..updater };
-    let script = blocks("sh").concat();
-    assert!(script.lines().count() >= 4, "{script}");
-    let path = std::env::var("PATH").unwrap();
     let mut shell = updater.place.program("sh", "-ec");
-    let outcome: Outcome =
-        shell.arg(&script).env("PATH", format!("{}:{path}:/usr/sbin", home.display())).output().unwrap().into();
+    let outcome: Outcome = shell.arg(&script).env("PATH", &path).output().unwrap().into();
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     assert!(outcome.stdout.contains("update add peermon.cs.example.edu. 30 A 10.0.0.1\n"), "{outcome:?}");
     // Behind what `--explain` says.
@@ -58,9 +56,8 @@ fn the_commands_of_the_page_lead_to_a_name_with_five_addresses() {
     check_changed(&told, "peermon.cs.example.edu: added 10.0.0.1 (node1)");
     assert_eq!(server.set("peermon.cs.example.edu A"), addresses(&[1, 2, 3, 4, 5]));
 
-    // The key of the page is one that is taken.
-    let text = fs::read_to_string(home.join("peermon.key")).unwrap();
-    let made = updater.private_file("made", &text);
+    // A different secret gives the error that the page shows.
+    let made = updater.key("peermon-key", "hmac-sha256", SECRET);
     let outcome = updater.run(&format!("--zone cs.example.edu --key-file {}", made.display()));
     check_failure(&outcome, 6, "(BADSIG)", "copy the key file from the server again");
     let said = blocks("text").concat();

@@ -163,3 +163,13 @@ fn a_user_of_a_domain_and_a_dot_at_the_end_of_a_name_are_taken_as_ssh_has_them()
     // What is said to be typed can be typed.
     assert!(outcome.stderr.contains("ssh -o BatchMode=yes 'AD\\eve@node4' true"), "{outcome:?}");
 }
+
+#[test]
+fn host_ranges_expand_without_duplicates() {
+    for action in ["up", "down"] {
+        let place = Place::new();
+        let ssh = place.script("ssh", "while [ \"$1\" != -- ]; do shift; done\necho \"$2\" >>asked\nexit 255");
+        place.peermon(&format!("net {action} -j 1 n[1-2],ada@m n2")).env("PEERMON_SSH", &ssh).output().unwrap();
+        assert_eq!(fs::read_to_string(place.home.path().join("asked")).unwrap(), "n1\nn2\nada@m\n", "{action}");
+    }
+}
