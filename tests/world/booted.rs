@@ -1,6 +1,37 @@
-//! The shipped unit in a guest whose host tells it its figures.
+//! The shipped units under a real systemd.
+
+use std::fs;
+use std::path::Path;
 
 use crate::container::Container;
+use crate::skip;
+use crate::support::nvml;
+
+#[test]
+fn every_shipped_unit_works() {
+    if skip::without(&["/usr/sbin/named", "/usr/bin/dig", "/usr/bin/curl"]) {
+        return;
+    }
+    let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
+    let driver = nvml::library().join("libnvidia-ml.so.1");
+    let container = Container {
+        settings: "[host]\nname = \"node1\"\n[gossip]\ninterval = 1\n\
+                   [sense.checks]\nreadonly = \"drain\"\nreboot = \"warn\"\n\
+                   [dns]\nzone = \"cs.example.edu\"\nkey_file = \"/etc/peermon/dns.key\"\n",
+        before: "ip link add lan0 type veth peer name lan1; ip link set lan1 up; ip link set lan0 up\n\
+                 ip address add 10.9.8.7/24 dev lan0",
+        files: &[&packaging, &driver],
+    };
+    let Some(output) = container.said(include_str!("booted/units.sh")) else { return };
+    assert!(!output.contains("FAILED") && output.ends_with("finished\n"), "{output}");
+    for directory in ["", "user/"] {
+        let entries = fs::read_dir(packaging.join("systemd").join(directory)).unwrap().map(Result::unwrap);
+        for unit in entries.filter(|entry| entry.path().is_file()) {
+            let line = format!("works: {directory}{}\n", unit.file_name().display());
+            assert!(output.contains(&line), "missing {line}{output}");
+        }
+    }
+}
 
 #[test]
 fn under_its_unit_a_daemon_tells_the_figures_that_lxcfs_has_for_the_guest() {

@@ -10,7 +10,7 @@ use crate::command::binary;
 use crate::skip;
 
 /// Longest time for such a container, from its start to its end: it takes some seconds on an idle machine.
-const PATIENCE: &str = "90";
+const PATIENCE: &str = "180";
 
 /// What is started, and nothing that this machine has in /usr: the daemon under its unit, and whoever asks it.
 const UNITS: [(&str, &str); 4] = [
@@ -37,11 +37,13 @@ pub struct Container<'a> {
     pub settings: &'a str,
     /// Lines of shell that root runs before the daemon is started.
     pub before: &'a str,
+    /// Files and directories to copy into /case.
+    pub files: &'a [&'a Path],
 }
 
 impl Default for Container<'_> {
     fn default() -> Self {
-        Self { settings: "[host]\nadvertise = \"127.0.0.1\"\n", before: "" }
+        Self { settings: "[host]\nadvertise = \"127.0.0.1\"\n", before: "", files: &[] }
     }
 }
 
@@ -70,6 +72,9 @@ impl Container<'_> {
         fs::write(at("settings/peermon.toml"), self.settings).unwrap();
         fs::write(at("case/before"), format!("set -e\nsystemd-sysusers /case/users\n{}\n", self.before)).unwrap();
         fs::write(at("case/ask"), format!("{{ {ask}\n}} >/case/said 2>&1\n")).unwrap();
+        for file in self.files {
+            assert!(Command::new("cp").arg("-R").arg(file).arg(at("case")).status().unwrap().success());
+        }
         let place = folder.path().display();
         let boot = format!(
             "mount --make-rprivate /; mount --bind /usr {place}/root/usr; exec timeout --kill-after=5 {PATIENCE} \
