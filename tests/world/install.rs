@@ -16,8 +16,11 @@ use crate::skip;
 /// The line to type on the next machine, of what install.sh printed.
 #[track_caller]
 fn next_line(printed: &str) -> &str {
-    let mut lines = printed.lines().skip_while(|line| *line != "Then run this on the new host and enter the code:");
-    lines.nth(1).unwrap_or_else(|| panic!("no line for the next machine: {printed}")).trim()
+    let mut lines = printed.lines().skip_while(|line| !line.starts_with("To add another host"));
+    lines
+        .find(|line| line.contains("install.sh"))
+        .unwrap_or_else(|| panic!("no line for the next machine: {printed}"))
+        .trim()
 }
 
 #[track_caller]

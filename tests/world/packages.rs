@@ -253,7 +253,7 @@ fn the_deb_is_installed_upgraded_and_purged_and_an_upgrade_keeps_the_key() {
     check_contains(&machine.said("peermon query --status --json"), &[r#""keyed":true"#]);
     // Broken settings stop no daemon that serves.
     machine.said("cp /etc/peermon/peermon.toml /mnt/good && echo 'prot = 1' >/etc/peermon/peermon.toml");
-    check_contains(&dpkg("--install /mnt/later.deb"), &["unknown key 'prot'", "peermon is not restarted"]);
+    check_contains(&dpkg("--install /mnt/later.deb"), &["unknown key 'prot'", "peermon was not restarted"]);
     assert_eq!(machine.daemons(), now);
     machine.said("cp /mnt/good /etc/peermon/peermon.toml");
     // An administrator's timer is still wanted when the package comes back.
@@ -294,7 +294,7 @@ fn a_package_and_install_sh_do_not_hide_each_other() {
     assert_ne!(outcome.code, Some(0));
     check_contains(
         &outcome.stderr,
-        &["peermon is installed in /usr/local by install.sh", "hint: ./install.sh --uninstall"],
+        &["peermon is already installed in /usr/local by install.sh", "hint: run ./install.sh --uninstall"],
     );
     machine.install("--uninstall");
     machine.said("dpkg --no-triggers --install /mnt/peermon.deb");

@@ -62,7 +62,7 @@ fn the_musl_build_runs_where_there_is_nothing_but_busybox_and_says_what_it_lacks
     let Some(program) = program(MUSL) else { return };
     let Some(guest) = Guest::busybox() else { return };
     guest.bring(&program, "/usr/bin/peermon");
-    check_contains(&check_first_steps(&guest), &["c-library", "built with musl"]);
+    check_contains(&check_first_steps(&guest), &["c-library", "musl build"]);
 }
 
 /// A daemon and a client, each in qemu. A demo starts its daemons itself, which takes a kernel that knows such programs.

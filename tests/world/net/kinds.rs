@@ -39,7 +39,7 @@ fn check_deployment(triple: &str, stand_ins: &[(&str, &str)]) {
     answers(4, "uname", "echo Linux aarch64");
     let up = village.types("ada", "peermon net up node1 node2 node3 node4");
     assert_eq!(up.code, Some(5), "{up:?}");
-    assert!(up.stderr.contains("node4: it is Linux aarch64"), "{}", up.stderr);
+    assert!(up.stderr.contains("node4: the host runs Linux aarch64"), "{}", up.stderr);
     assert!(
         up.stderr.contains("\nhint: packaging/build portable aarch64-unknown-linux-gnu makes one"),
         "{}",
@@ -52,5 +52,5 @@ fn check_deployment(triple: &str, stand_ins: &[(&str, &str)]) {
         assert_eq!(there, sent, "node{host}");
         assert_eq!(village.daemons(host, "ada").len(), 1);
     }
-    assert_eq!(village.does("ada", "peermon net status").matches("sees 2 others\n").count(), 3);
+    assert_eq!(village.does("ada", "peermon net status").matches("sees 2 peers\n").count(), 3);
 }
