@@ -1,52 +1,34 @@
-//! The state machine: what to tell whom, what to believe. Pure.
+//! The gossip protocol as a state machine without I/O.
 //!
-//! [`Node::step`] is the only entrance; [`Node::next_deadline`] tells when it next wants [`Input::Tick`].
-//! It speaks typed messages and counts records; bytes, keys and sockets are others' affair. N is the number
-//! of hosts, T the interval at which a host tells its load. docs/gossip.md has the reasons and the figures.
+//! [`Node::step`] processes one [`Input`], and [`Node::next_deadline`] returns the time of the next [`Input::Tick`].
+//! Encoding, encryption and sockets belong to other modules. docs/internals/gossip.md explains the design.
 //!
-//! # The six rules
+//! N is the number of hosts and T the report interval. A *card* is a host's metadata record, and a *report* is its
+//! periodic metrics record.
 //!
-//! 1. **Groups** (`groups`). A host's group is the first b bits of its id, b = round(log2 sqrt(3 N)): groups
-//!    of about sqrt(N / 3) hosts (the affinity groups of Kelips, Gupta et al. 2003). Among few hosts
-//!    everybody is a group.
-//! 2. **Relays: hand over, hold, bundle** (`relay`, `first_hops`, `outbox`). Each T a host hands its report to one member of each
-//!    group, the same for half an hour; that relay holds it for T/4, so that many share a datagram, and tells its whole group: two
-//!    hops, one copy. Urgent news (a card, a leave, a suspicion, a job start) takes the same way with a hold of
-//!    0.1 s. What comes in a bundle is never forwarded.
-//! 3. **Pull what is old** (`look`). Twelve times per T a host asks another for whatever is older than 1.35 T here. Nothing old,
-//!    nothing sent. Whom it asks, here and in rule 4, is one of its relays, and each twelfth time the next host of a walk.
-//! 4. **Anti-entropy over cards** (`sync`, `rounds`, `join`, `greet`; Demers et al., PODC 1987). Four times per T a host compares a
-//!    digest of all cards with another host, and asks for those that it lacks. A newcomer does so every half
-//!    second until three hosts in a row agree. Hellos to seeds and to the dead join what a split has parted, and greet who
-//!    comes back.
-//! 5. **Probes and suspicion** (`watch`, `inquiry`, `doubt`, `reach`; SWIM: Das, Gupta and Motivala, DSN 2002). The next three hosts
-//!    on the ring of ids watch a host: silence, a direct probe (ping), indirect ones by third hosts, and then a suspicion, which
-//!    takes the host from the offer unless it is refuted. Who heard the suspect pings it before it believes that. Who lives and
-//!    does not answer here is left to others to watch.
-//! 6. **Incarnations** (`owners`, `own`; SWIM too). Who says something about itself that is older than what is held
-//!    is told; it goes above, if need be with a new incarnation. So a restarted, restored or forged host is right again in one
-//!    exchange. What is kept of a host that left, so that old copies do not bring it back, is a tombstone.
+//! # Layout
 //!
-//! Who counts is settled before all of them (`proof`, `voices`): a host that answered where its card says that it is, or of which
-//! two members tell. So is whose word something is (`authors`).
+//! Each directory may import only those above it in this list.
 //!
-//! # Rules as machines
+//! - `state`: the membership table, affinity groups and expiry.
+//! - `failure`: heartbeats, SWIM-style probes, suspicion and reachability.
+//! - `broadcast`: two-hop dissemination through one relay per group.
+//! - `validate`: admission, address validation, corroboration and signatures.
+//! - `repair`: anti-entropy for reports and cards.
+//! - `join`: seeds, initial sync and reconnection.
+//! - `node`: [`Node`], which owns the table and connects the components.
 //!
-//! Rules 2 to 6 are machines (`rules`): each owns its state and its deadline, reads a `Scene`, and says what it wants as
-//! `Effect`s, which the node carries out. So each has its tests beside it, without a fleet. What is taken from others (`intake`) is
-//! a method of [`Node`], since it writes the table.
+//! A component reads a `Context` and returns `Effect`s, so it can be tested without a cluster. Only the node writes
+//! the table. `local` produces this host's own records.
 //!
 //! # Invariants
 //!
-//! - `step` can't fail and never blocks; its outputs are bounded; the same inputs give the same outputs, so
-//!   nothing here iterates over a `HashMap`, asks a clock or draws from the system's randomness.
-//! - Merging (`roster`) is commutative, associative and idempotent: order and repetition of datagrams leave
-//!   no trace. Only a host itself raises its version.
-//! - Between hosts only ages travel, rounded up: no hop makes a record younger, no two clocks are compared.
-//! - Nothing that a peer says makes this host forget a host that lives, or hold more than
-//!   [`Settings::hosts_max`] hosts.
-//! - Records and fields that this version doesn't understand are relayed as they came.
-//! - What is to be randomly chosen comes from one generator, seeded by the shell.
+//! - `step` never fails or blocks, and its output is bounded.
+//! - Equal inputs and seeds give equal outputs: there is no clock, system randomness or `HashMap` iteration.
+//! - Merging is commutative, associative and idempotent. Only a host raises its own version.
+//! - Records carry ages, rounded up at each hop, so clocks need not be synchronised.
+//! - No message can remove a live host or grow the table beyond [`Settings::hosts_max`].
+//! - Unknown records and fields are relayed unchanged.
 
 mod broadcast;
 mod context;
@@ -74,134 +56,133 @@ pub use node::Node;
 pub use settings::{HOSTS_MAX, Identity, Omission, Settings};
 pub use state::groups::group_bits;
 
-/// What the world tells the state machine.
+/// An input to the state machine.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Input {
-    /// A deadline has come (ticks at other times do no harm).
+    /// A deadline expired. Extra ticks are harmless.
     Tick,
-    /// The answer to [`Output::Measure`].
+    /// The response to [`Output::Measure`].
     Measured(Statement),
-    /// A datagram opened.
+    /// An authenticated datagram arrived.
     Received {
-        /// Who sent it.
+        /// Its sender.
         sender: Sender,
-        /// How long it lay in the socket.
+        /// Time spent in the socket buffer.
         lag: Duration,
-        /// What it said.
+        /// The payload.
         message: Message,
     },
-    /// A hello of ours was answered.
+    /// A peer answered our hello.
     Welcomed {
-        /// Who answered.
+        /// The peer's address.
         address: SocketAddr,
-        /// The session to seal for.
+        /// The peer's session.
         session: SessionId,
     },
-    /// Nobody listens there (ICMP port unreachable).
+    /// An ICMP port unreachable error arrived.
     Refused {
-        /// Where a datagram of ours went.
+        /// The destination of the rejected datagram.
         address: SocketAddr,
     },
-    /// A datagram did not open that was sealed for somebody with a key of ours, and was no shorter than the hellos
-    /// that may answer it (`session::Session::take_stray`).
+    /// A datagram with one of our key ids failed to decrypt, and was large enough to answer with hellos without
+    /// amplification (`session::Session::take_stray`).
     Strayed {
-        /// Who sent it, or somebody in its name.
+        /// The source address, which may be spoofed.
         from: SocketAddr,
     },
-    /// Where to look for the network: the resolved lines of machines.txt, all of them.
+    /// The complete list of resolved seed addresses.
     Seeds(Vec<SocketAddr>),
-    /// Files were read again.
+    /// The configuration was reloaded.
     Reload {
-        /// Which addresses may take part.
+        /// The allowed addresses.
         valid: NetworkList,
-        /// What the settings say of this host.
+        /// The host metadata that comes from the configuration.
         slow: Body,
-        /// First byte of the hash of each key of ours, in order.
+        /// Ids (first hash byte) of the cluster keys, in order of preference.
         key_ids: Vec<u8>,
     },
-    /// What this host says of itself is no longer so: others are to know at once.
+    /// The local state changed and must be broadcast immediately.
     Restate,
-    /// This host's addresses changed: a leave, and a new host.
+    /// The local addresses changed. A new advertised address causes a departure and a join.
     Moved(Identity),
-    /// The wall clock jumped against the boot clock (resumed or restored from a snapshot): the shell has
-    /// drawn nothing yet; the node answers with [`Output::DrawSession`].
+    /// The wall clock jumped relative to the boot clock, as after a snapshot restore. The node responds with
+    /// [`Output::DrawSession`].
     ClockJumped {
-        /// The wall clock now, seconds since 1970: a hint for the next incarnation.
+        /// The Unix time, as a hint for the next incarnation.
         wall_seconds: u64,
     },
-    /// The sealing has used up its session (`session::Session::is_spent`): the node answers with
-    /// [`Output::DrawSession`].
+    /// The session is exhausted (`session::Session::is_spent`). The node responds with [`Output::DrawSession`].
     SessionSpent,
-    /// The answer to [`Output::DrawSession`]; the shell has given them to the sealing too.
+    /// The response to [`Output::DrawSession`]. The session layer already has these keys.
     SessionDrawn(SessionKeys),
-    /// Look who answers, for `peermon doctor`: [`Node::examination`] tells what came of it.
+    /// Start a connectivity check for `peermon doctor`. [`super::Node::examination`] returns the results.
     Examine,
-    /// Say goodbye: the outputs are the last ones.
+    /// Leave the cluster. This is the last step.
     Leave,
 }
 
-/// What the state machine wants done.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
-    /// Seal and send.
+    /// Encrypt and send a message.
     Send {
-        /// To whom.
+        /// The recipient.
         to: Destination,
-        /// What.
+        /// The payload.
         message: Message,
     },
-    /// Send a hello to learn the session of whoever listens there.
+    /// Send a hello to learn a peer's session.
     Hello {
-        /// Where.
+        /// The recipient.
         to: SocketAddr,
     },
-    /// From now on this host is a member (or its address, session or keys changed).
+    /// Add a member, or update its address, session or keys.
     Admit(Member),
-    /// From now on it is not.
+    /// Remove a member.
     Dismiss(NodeId),
-    /// Somebody there said in another's name what that one did not say.
+    /// Count a forged record from this address.
     Forged(IpAddr),
-    /// Read this host's figures and answer with [`Input::Measured`].
+    /// Sample the local metrics and respond with [`Input::Measured`].
     Measure,
-    /// Draw a new session from the system's entropy, and answer with [`Input::SessionDrawn`].
+    /// Generate a session from system entropy and respond with [`Input::SessionDrawn`].
     DrawSession,
-    /// Something that an operator wants to read in the log.
+    /// Log an event.
     Event(Event),
 }
 
-/// What the log tells.
+/// A membership event for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "fields are the host that the event is about")]
 pub enum Event {
-    /// A host was heard of for the first time, or again after it was gone.
+    /// A host joined or returned.
     Joined { name: HostName, address: SocketAddr },
-    /// A host said that it leaves.
+    /// A host announced its departure.
     Left { name: HostName, address: SocketAddr },
-    /// A watcher believes that a host has crashed.
+    /// A watcher suspects that a host has crashed.
     Suspected { name: HostName, address: SocketAddr, by: NodeId },
-    /// A suspicion was wrong.
+    /// A suspicion was refuted.
     Recovered { name: HostName, address: SocketAddr },
-    /// Nothing was heard of a host for 6 T.
+    /// A host has not reported for 6 T.
     Lost { name: HostName, address: SocketAddr },
-    /// Nothing was heard from any member for 10 s.
+    /// No member has been heard for 10 s.
     Isolated,
     /// A member was heard again.
     Reconnected,
-    /// Another host seems to run with this one's id: a cloned machine?
+    /// Another host appears to use our id, for example a cloned machine.
     Twin,
 }
 
-/// What a daemon knows of its own place in the network, for `--status`.
+/// Membership status for `--status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// Hosts by state, this one included.
+    /// Host counts by state, including the local host.
     pub hosts: StateCounts,
     /// Time since a member was last heard.
     pub last_heard: Option<Duration>,
-    /// Nothing heard from any member for 10 s.
+    /// No member has been heard for 10 s.
     pub isolated: bool,
     /// See [`Event::Twin`].
     pub twin: bool,
-    /// Living members whose card lacks the key that this host puts first.
+    /// Live members that lack our preferred key.
     pub lacking_first_key: u32,
 }

@@ -1,29 +1,29 @@
-//! A token bucket: so much at once, so much per time.
+//! Token bucket rate limiting.
 
 use std::time::Duration;
 
 use crate::model::Timestamp;
 
-/// Grants up to `burst` at once, and one more each `pause`.
+/// Holds up to `burst` tokens and gains one every `pause`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Budget {
+pub(crate) struct TokenBucket {
     burst: u32,
     pause: Duration,
     left: u32,
     counted: Timestamp,
 }
 
-impl Budget {
+impl TokenBucket {
     pub fn new(now: Timestamp, burst: u32, pause: Duration) -> Self {
         Self { burst, pause, left: burst, counted: now }
     }
 
-    /// Takes one where one is left.
+    /// Takes one token if available.
     pub fn take(&mut self, now: Timestamp) -> bool {
         self.take_many(now, 1)
     }
 
-    /// Takes so many where they are left; all, where it is more than can ever be.
+    /// Takes `count` tokens if available, capped at the burst size.
     pub fn take_many(&mut self, now: Timestamp, count: u32) -> bool {
         self.refill(now);
         let count = count.min(self.burst);
@@ -32,13 +32,13 @@ impl Budget {
         is_granted
     }
 
-    /// Whether nothing is remembered here.
+    /// Whether the bucket is full, and so equivalent to a new one.
     pub fn is_full(&mut self, now: Timestamp) -> bool {
         self.refill(now);
         self.left == self.burst
     }
 
-    /// When the next one will be there.
+    /// When the next token is available.
     pub fn ready(&self) -> Timestamp {
         if self.left > 0 { self.counted } else { self.counted.after(self.pause) }
     }
@@ -65,7 +65,7 @@ mod tests {
     fn a_budget_grants_its_burst_and_then_one_a_pause() {
         let start = Timestamp::ZERO;
         let at = |millis| start.after(Duration::from_millis(millis));
-        let mut budget = Budget::new(start, 3, Duration::from_millis(500));
+        let mut budget = TokenBucket::new(start, 3, Duration::from_millis(500));
         assert!((0..3).all(|_| budget.take(start)));
         assert!(!budget.take(at(499)));
         assert_eq!(budget.ready(), at(500));

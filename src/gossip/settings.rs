@@ -1,61 +1,61 @@
-//! What a node is told at its start, and the bounds that it keeps.
+//! A node's identity, settings and limits.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::model::{Body, Endpoint, HostName, NetworkList};
 
-/// Most hosts in a table, this one included: 10,000 and room for churn, at about 1 KiB each.
+/// Maximum table size, including the local host: 10,000 plus room for churn, at about 1 KiB each.
 pub const HOSTS_MAX: usize = 16_384;
 
-/// Who this host is, as the shell knows it.
+/// The local host's identity.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Identity {
-    /// What people call it.
+    /// The host name.
     pub name: HostName,
-    /// Where others reach it. The salt is the node's affair: begin with 0.
+    /// The advertised endpoint. Pass salt 0; the node changes it when needed.
     pub endpoint: Endpoint,
-    /// Its other addresses.
+    /// Additional addresses.
     pub more_addresses: Vec<IpAddr>,
-    /// What its settings say of it. What is measured is filled in with each reading.
+    /// Metadata from the configuration. Each sample adds the measured values.
     pub slow: Body,
-    /// First byte of the hash of each key that it holds, in order.
+    /// Ids (first hash byte) of the cluster keys, in order of preference.
     pub key_ids: Vec<u8>,
 }
 
-/// How a node behaves.
+/// Protocol settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
-    /// T: how often it tells its load. 0.2 to 300 s.
+    /// The report interval T, from 0.2 to 300 s.
     pub interval: Duration,
-    /// Uses the data, offers no resources.
+    /// Whether the host only collects data and accepts no work.
     pub collector: bool,
-    /// Which addresses may take part; checks every record.
+    /// The addresses allowed to participate.
     pub valid: NetworkList,
-    /// Most hosts in the table.
+    /// Maximum table size.
     pub hosts_max: usize,
-    /// Most UDP payload in one datagram, for how much to say at once.
+    /// Maximum UDP payload in bytes.
     pub max_datagram: usize,
-    /// What a bench does without; a daemon does all.
+    /// A mechanism disabled for benchmarking. Always `None` in a daemon.
     pub without: Option<Omission>,
 }
 
-/// Something that the gossip can do without: what it is good for shows where it is missing.
+/// A mechanism that the ablation benchmark can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Omission {
-    /// Everybody tells everybody, and nobody relays.
+    /// Send directly to every host, without relays.
     Groups,
-    /// A relay tells at once what is handed to it.
+    /// Relay without batching.
     Holding,
-    /// Whom a host hands its news to is somebody else each time, and so is whom it asks.
+    /// Choose new relays and repair peers every time.
     StayingRelays,
-    /// Old reports are not asked for.
+    /// Do not request overdue reports.
     Looks,
-    /// Cards are compared by newcomers only.
+    /// Compare digests only during the initial sync.
     Comparisons,
-    /// Nobody watches anybody.
+    /// Disable the failure detector.
     Watching,
-    /// Five watch each host, not three.
+    /// Use five watchers instead of three.
     FewWatchers,
 }
 

@@ -1,23 +1,23 @@
-//! Pacing: what can wait a moment leaves in small bursts, so that a relay of a large network never fills a
-//! switch's or a receiver's queue. Urgent news goes first.
+//! Send pacing. Queued messages leave in small bursts, urgent ones first, so that a relay does not overflow the queue
+//! of a switch or receiver.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::model::{Destination, Message, Timestamp, Urgency};
 
-/// Messages in one burst, and the pause between bursts: 12 full datagrams are 15 kB, 240 datagrams a second.
+/// Burst length and spacing: 12 full datagrams are 15 kB, and the rate is 240 messages a second.
 const BURST: usize = 12;
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Most that waits of what is urgent, and of what is not, in bytes of memory: a relay among 10,000 hosts has a fifth of it to
-/// say at once. What comes when it is full is dropped, and asked for later.
+/// Memory limit of each queue, in bytes. A relay among 10,000 hosts needs a fifth of it. Overflow is dropped and
+/// recovered by repair.
 const WAITING_MAX: usize = 1 << 20;
 
-/// Most that leaves in one burst, in bytes of memory, but for a message that alone is more: twelve full answers.
+/// A burst ends once it reaches this many bytes of memory: twelve full responses.
 const BURST_SIZE_MAX: usize = 192 << 10;
 
-/// A message, and since when it waits.
+/// A queued message and its enqueue time.
 #[derive(Clone, Debug)]
 struct Waiting {
     since: Timestamp,
@@ -25,7 +25,7 @@ struct Waiting {
     message: Message,
 }
 
-/// Messages in order, and how much memory they take.
+/// A FIFO queue that tracks its memory use.
 #[derive(Clone, Debug, Default)]
 struct Queue {
     messages: VecDeque<Waiting>,
@@ -55,12 +55,12 @@ impl Waiting {
     }
 }
 
-/// Messages that wait for their burst.
+/// Messages waiting for the next burst.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
     urgent: Queue,
     routine: Queue,
-    /// Before this no burst leaves.
+    /// Earliest time of the next burst.
     pause_until: Timestamp,
     first: Timestamp,
 }
@@ -77,7 +77,7 @@ impl Outbox {
         }
     }
 
-    /// Hardly anything more finds room.
+    /// Whether the queue is over 90% full.
     pub fn is_full(&self, urgency: Urgency) -> bool {
         let queue = match urgency {
             Urgency::Urgent => &self.urgent,
@@ -90,7 +90,7 @@ impl Outbox {
         (!self.is_empty()).then(|| self.first.max(self.pause_until))
     }
 
-    /// The next burst, where its time has come.
+    /// Returns the next burst if it is due.
     pub fn take_due(&mut self, now: Timestamp) -> Vec<(Destination, Message)> {
         if self.due().is_none_or(|due| due > now) {
             return Vec::new();
@@ -105,7 +105,7 @@ impl Outbox {
         leaving
     }
 
-    /// Everything at once: this host is leaving.
+    /// Flushes both queues at shutdown.
     pub fn take_all(&mut self, now: Timestamp) -> Vec<(Destination, Message)> {
         let Self { urgent, routine, .. } = std::mem::take(self);
         urgent.messages.into_iter().chain(routine.messages).map(|waiting| waiting.leave(now)).collect()

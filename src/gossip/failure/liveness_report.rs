@@ -1,54 +1,54 @@
-//! Rule 5, a sign of life: where somebody does not hear this host, who hears it can show a report of this moment there.
+//! On-demand reports that a helper (the witness) forwards to a watcher as evidence that this host is alive.
 
 use std::time::Duration;
 
 use crate::model::{NodeId, Timestamp};
 
-use crate::gossip::context::Scene;
-use crate::gossip::rate_limit::Budget;
+use crate::gossip::context::Context;
+use crate::gossip::rate_limit::TokenBucket;
 
-/// Who is shown that this host lives: so many at once, then one a second.
+/// Rate limit for requests.
 const WITNESSES_MAX: u32 = 8;
 const WITNESS_PAUSE: Duration = Duration::from_secs(1);
 
-/// A report of this moment is shown to all that ask for one.
+/// A report younger than this is reused.
 const OF_THIS_MOMENT: Duration = Duration::from_millis(50);
 
-/// Who is to see the next report of this host.
+/// Peers waiting for the next local report.
 #[derive(Clone, Debug)]
-pub(crate) struct Witnesses {
+pub(crate) struct LivenessRequests {
     waiting: Vec<NodeId>,
-    budget: Budget,
+    budget: TokenBucket,
 }
 
-/// What a witness gets.
+/// Which report a requester receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sign {
+pub(crate) enum LivenessReply {
     Nothing,
-    /// The report that was made just now.
+    /// The current one, which is recent enough.
     Newest,
-    /// One that is still to be made.
+    /// The next one, which needs a new sample.
     Next,
 }
 
-impl Witnesses {
+impl LivenessRequests {
     pub fn new(now: Timestamp) -> Self {
-        Self { waiting: Vec::new(), budget: Budget::new(now, WITNESSES_MAX, WITNESS_PAUSE) }
+        Self { waiting: Vec::new(), budget: TokenBucket::new(now, WITNESSES_MAX, WITNESS_PAUSE) }
     }
 
-    pub fn ask(&mut self, see: &Scene, witness: NodeId) -> Sign {
-        if !self.budget.take(see.now) {
-            return Sign::Nothing;
+    pub fn ask(&mut self, cx: &Context, witness: NodeId) -> LivenessReply {
+        if !self.budget.take(cx.now) {
+            return LivenessReply::Nothing;
         }
-        let newest = see.roster.get(see.me).and_then(|host| host.report.as_ref()).map(|held| held.made);
-        if newest.is_some_and(|newest| see.now.since(newest) < OF_THIS_MOMENT) {
-            return Sign::Newest;
+        let newest = cx.roster.get(cx.me).and_then(|host| host.report.as_ref()).map(|held| held.made);
+        if newest.is_some_and(|newest| cx.now.since(newest) < OF_THIS_MOMENT) {
+            return LivenessReply::Newest;
         }
         self.waiting.push(witness);
-        Sign::Next
+        LivenessReply::Next
     }
 
-    /// A report was made: who waited for it.
+    /// Removes and returns the waiting peers.
     pub fn take(&mut self) -> Vec<NodeId> {
         std::mem::take(&mut self.waiting)
     }

@@ -1,10 +1,9 @@
-//! Rule 5, a doubt before the verdict: what becomes of a suspicion where somebody heard the suspect.
+//! Local verification of suspicions, and delivery of refutations.
 //!
-//! A watcher that lost its way to a host is not told from a host that crashed, so an accusation alone settles nothing
-//! for who has a way of its own. Whoever heard the suspect a while ago pings it before the grace is over. If it
-//! answers it stays in that table, is passed the suspicion, and publishes a newer report, which clears it elsewhere:
-//! who passed the suspicion on brings the report to the accuser, and the accuser to all whom it had told. Nobody's
-//! word but the suspect's own record clears a suspicion in the table of another, or the dead could be kept alive.
+//! A watcher cannot distinguish a partition from a crash, so a host that recently heard the suspect pings it during the
+//! grace period. If the suspect responds, it stays available locally, receives the suspicion and publishes a newer
+//! report. That report is forwarded to the accuser, which broadcasts it. Only the suspect's own record clears a
+//! suspicion on other hosts; otherwise a peer could keep a dead host alive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,57 +11,56 @@ use std::time::Duration;
 use crate::model::{Destination, Dice, Message, NodeId, Record, Timestamp};
 
 use super::heartbeat::WATCHERS;
-use crate::gossip::context::{Effect, Effects, Scene};
-use crate::gossip::rate_limit::Budget;
+use crate::gossip::context::{Context, Effect, Effects};
+use crate::gossip::rate_limit::TokenBucket;
 use crate::gossip::state::roster::Host;
 
-/// Pings before the grace of a suspicion is over, and their distance: at 30 % loss all are lost once in 15 times.
+/// Pings within the grace period. At 30% loss all four fail once in 15 checks.
 const PINGS: u8 = 4;
 const PING_PAUSE: Duration = Duration::from_millis(150);
 
-/// Who heard the suspect within its T has a way to it: all, among few hosts, else its relays, its neighbours, its
-/// watchers. A report may be a little late.
+/// A suspect heard within its T, plus some slack, is presumed reachable. This covers every peer in direct mode, and
+/// otherwise relays, neighbours and watchers.
 const RECENTLY_PERCENT: u32 = 125;
 const RECENTLY_MIN: Duration = Duration::from_secs(5);
 
-/// Suspects that are pinged: so many at once, then ten a second. Where more crash together the rest is believed.
+/// Rate limit for checks. Suspicions above the limit are accepted unchecked.
 const CHECKS_BURST: u32 = 32;
 const CHECKS_PAUSE: Duration = Duration::from_millis(100);
 
-/// A suspicion is told for a second, and refuted within the next.
+/// Lifetime of a check. Broadcast and refutation take about a second each.
 const CHECK_SPAN: Duration = Duration::from_secs(10);
 
-/// What is raised again so soon is the same suspicion: its copies differ by what ages are rounded.
+/// Suspicions this close in time are copies that differ only by age rounding.
 const REPEATED_WITHIN: Duration = Duration::from_millis(500);
 
-/// Accusers of one suspect who are corrected: more than watch a host come only from a forger, or each from its own
-/// part of a network in pieces.
+/// Maximum accusers corrected per suspect. Only forgery or a fragmented network yields more accusers than watchers.
 const ACCUSERS_MAX: usize = 16;
 
-/// Reports that are sent for stale suspicions, and such suspicions that are raised anew: so many at once, then one a second. Any member can tell old ones again.
+/// Rate limit for reacting to stale suspicions, which any member can replay.
 const UPDATES_BURST: u32 = 4;
 const UPDATES_PAUSE: Duration = Duration::from_secs(1);
 
-/// Suspicions that are being looked into.
+/// Suspicions under verification.
 #[derive(Clone, Debug)]
-pub(crate) struct Doubts {
+pub(crate) struct SuspicionChecks {
     checks: BTreeMap<NodeId, Check>,
-    budget: Budget,
-    updates: Budget,
+    budget: TokenBucket,
+    updates: TokenBucket,
     dice: Dice,
     due: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
 struct Check {
-    /// Who suspects the host, and whether it was told the suspect's newer report. This host may be one of them.
+    /// The accusers, possibly including us, and whether each has been sent the refutation.
     accusers: BTreeMap<NodeId, bool>,
-    /// When the suspicion was raised, as its first copy had it.
+    /// When the suspicion was raised, according to its first copy.
     made: Timestamp,
     pings: u8,
     next: Timestamp,
     until: Timestamp,
-    /// The suspect answered, and was told of it.
+    /// Whether the suspect responded and was sent the suspicion.
     passed: bool,
 }
 
@@ -73,12 +71,12 @@ impl Check {
     }
 }
 
-impl Doubts {
+impl SuspicionChecks {
     pub fn new(now: Timestamp, dice: Dice) -> Self {
         Self {
             checks: BTreeMap::new(),
-            budget: Budget::new(now, CHECKS_BURST, CHECKS_PAUSE),
-            updates: Budget::new(now, UPDATES_BURST, UPDATES_PAUSE),
+            budget: TokenBucket::new(now, CHECKS_BURST, CHECKS_PAUSE),
+            updates: TokenBucket::new(now, UPDATES_BURST, UPDATES_PAUSE),
             dice,
             due: None,
         }
@@ -88,173 +86,173 @@ impl Doubts {
         self.due
     }
 
-    fn reckon_due(&mut self) {
+    fn update_deadline(&mut self) {
         let waiting = |check: &Check| if check.pings < PINGS && !check.passed { check.next } else { check.until };
         self.due = self.checks.values().map(waiting).min();
     }
 
-    /// Who heard the suspect a while ago has a way to it.
-    fn has_way(see: &Scene, host: &Host) -> bool {
-        let interval = see.census.horizon(host).interval;
+    /// Whether `host` was heard recently enough to be presumed reachable.
+    fn has_way(cx: &Context, host: &Host) -> bool {
+        let interval = cx.live_set.expiry(host).interval;
         let recently = (interval * RECENTLY_PERCENT / 100).max(RECENTLY_MIN);
-        host.heard.is_some_and(|heard| see.now.since(heard) <= recently)
+        host.heard.is_some_and(|heard| cx.now.since(heard) <= recently)
     }
 
-    /// Whether this host can see for itself what is true of a suspicion of `id`.
-    pub fn can_look(&self, see: &Scene, id: NodeId) -> bool {
-        see.roster.get(id).is_some_and(|host| Self::has_way(see, host)) && self.budget.ready() <= see.now
+    /// Whether this host can verify a suspicion of `id` directly.
+    pub fn can_verify(&self, cx: &Context, id: NodeId) -> bool {
+        cx.roster.get(id).is_some_and(|host| Self::has_way(cx, host)) && self.budget.ready() <= cx.now
     }
 
-    /// Somebody suspects `id`.
-    pub fn weigh(&mut self, see: &Scene, id: NodeId, out: &mut Effects) {
-        let Some(host) = see.roster.get(id) else { return };
+    /// Handles a received suspicion of `id`.
+    pub fn check(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        let Some(host) = cx.roster.get(id) else { return };
         let Some((by, made)) = host.suspicion.as_ref().map(|held| (held.record.by, held.made)) else { return };
-        if by == see.me {
+        if by == cx.me {
             return;
         }
-        let has_way = Self::has_way(see, host);
+        let has_way = Self::has_way(cx, host);
         let (lives, is_refuted) = (host.heard > Some(made), !host.is_accused());
         let is_new = self.checks.get(&id).is_none_or(|check| made > check.made.after(REPEATED_WITHIN));
-        if is_new && !(has_way && self.budget.take(see.now)) {
+        if is_new && !(has_way && self.budget.take(cx.now)) {
             return;
         }
         if is_new {
-            self.checks.insert(id, Check::new(see.now, made));
+            self.checks.insert(id, Check::new(cx.now, made));
         }
         let Some(check) = self.checks.get_mut(&id) else { return };
         if check.accusers.len() < ACCUSERS_MAX {
             check.accusers.entry(by).or_insert(false);
         }
         if is_refuted {
-            self.correct_accusers(see, id, out);
+            self.correct_accusers(cx, id, out);
         } else if lives && !check.passed {
-            self.pass_suspicion(see, id, out);
+            self.pass_suspicion(cx, id, out);
         }
-        self.tick(see, out);
+        self.tick(cx, out);
     }
 
-    /// A suspicion of `id` came that lacks too many of its reports to count here. Its watchers may believe it, and raise no other: one of
-    /// them gets the last report, and so raises one that counts, or learns that `id` lives.
-    pub fn update_a_watcher(&mut self, see: &Scene, id: NodeId, out: &mut Effects) {
-        if see.roster.doubt(id).is_some() || !self.updates.take(see.now) {
+    /// Handles a suspicion that is too many reports behind to accept. The watchers may have accepted it and would raise
+    /// no other, so one is sent the latest report. It then renews the suspicion or learns that `id` is alive.
+    pub fn update_a_watcher(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        if cx.roster.active_suspicion(id).is_some() || !self.updates.take(cx.now) {
             return;
         }
-        let (before, after) = see.census.ring.split_at(see.census.ring.partition_point(|other| *other <= id));
-        let others = after.iter().chain(before).copied().filter(|other| ![id, see.me].contains(other));
+        let (before, after) = cx.live_set.ring.split_at(cx.live_set.ring.partition_point(|other| *other <= id));
+        let others = after.iter().chain(before).copied().filter(|other| ![id, cx.me].contains(other));
         if let Some(watcher) = self.dice.pick(&others.take(WATCHERS).collect::<Vec<_>>()) {
-            let records = see.roster.report_of(see.now, id).into_iter().collect();
+            let records = cx.roster.report_of(cx.now, id).into_iter().collect();
             out.push(Effect::Send(Destination::Member(*watcher), Message::Bundle { records }));
         }
     }
 
-    /// Whether a stale suspicion may be raised anew now; it counts as raised.
+    /// Takes a token for renewing a stale suspicion.
     pub fn may_renew(&mut self, now: Timestamp) -> bool {
         self.updates.take(now)
     }
 
-    /// This host suspects `id` itself: where it hears it after all, the suspect shall know.
-    pub fn note_accusation(&mut self, see: &Scene, id: NodeId) {
-        let check = self.checks.entry(id).or_insert_with(|| Check::new(see.now, see.now));
-        check.accusers.insert(see.me, false);
+    /// Records our own suspicion, so that `id` is notified if it is heard again.
+    pub fn note_accusation(&mut self, cx: &Context, id: NodeId) {
+        let check = self.checks.entry(id).or_insert_with(|| Check::new(cx.now, cx.now));
+        check.accusers.insert(cx.me, false);
         check.pings = PINGS;
-        self.reckon_due();
+        self.update_deadline();
     }
 
-    pub fn tick(&mut self, see: &Scene, out: &mut Effects) {
-        let kept = (see.census.median * RECENTLY_PERCENT / 100).max(CHECK_SPAN);
+    pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
+        let kept = (cx.live_set.median * RECENTLY_PERCENT / 100).max(CHECK_SPAN);
         let over: Vec<NodeId> =
-            self.checks.iter().filter(|(_, check)| check.until <= see.now).map(|(id, _)| *id).collect();
+            self.checks.iter().filter(|(_, check)| check.until <= cx.now).map(|(id, _)| *id).collect();
         for id in over {
-            let accused = see.roster.get(id).filter(|host| host.is_accused());
+            let accused = cx.roster.get(id).filter(|host| host.is_accused());
             let until = accused.and_then(|host| host.heard).map(|heard| heard.after(kept));
-            match until.filter(|until| *until > see.now).zip(self.checks.get_mut(&id)) {
+            match until.filter(|until| *until > cx.now).zip(self.checks.get_mut(&id)) {
                 Some((until, check)) => check.until = until,
                 None => {
                     self.checks.remove(&id);
-                    // A host that lives would have published something newer by now, or have been heard again. T is the
-                    // median of the living, not what its own card claims.
-                    out.push(Effect::Disbelieve(id));
+                    // A live host would have published or been heard again by now. The wait uses the median T, which
+                    // the suspect cannot inflate.
+                    out.push(Effect::ExpireContact(id));
                 }
             }
         }
         for (id, check) in &mut self.checks {
-            if !check.passed && check.pings < PINGS && check.next <= see.now {
+            if !check.passed && check.pings < PINGS && check.next <= cx.now {
                 check.pings += 1;
-                check.next = see.now.after(PING_PAUSE);
+                check.next = cx.now.after(PING_PAUSE);
                 let token = self.dice.number() as u32;
                 out.push(Effect::Send(Destination::Member(*id), Message::Ping { token }));
             }
         }
-        self.reckon_due();
+        self.update_deadline();
     }
 
-    /// Something of a suspect opened, so the way to it is open, and it lives.
-    pub fn heard(&mut self, see: &Scene, id: NodeId, out: &mut Effects) {
+    /// Handles a datagram from a suspect, which shows that it is alive.
+    pub fn heard(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
         if self.checks.get(&id).is_some_and(|check| !check.passed) {
-            self.pass_suspicion(see, id, out);
+            self.pass_suspicion(cx, id, out);
         }
     }
 
-    fn pass_suspicion(&mut self, see: &Scene, id: NodeId, out: &mut Effects) {
+    fn pass_suspicion(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
         let Some(check) = self.checks.get_mut(&id) else { return };
         check.passed = true;
-        let records: Vec<_> = see.roster.accusation_of(see.now, id).into_iter().collect();
+        let records: Vec<_> = cx.roster.accusation_of(cx.now, id).into_iter().collect();
         if !records.is_empty() {
             out.push(Effect::Send(Destination::Member(id), Message::Bundle { records }));
         }
-        self.reckon_due();
+        self.update_deadline();
     }
 
-    /// Something new of `id` came. Where that refutes a suspicion, whoever raised it may not hear that by itself.
-    pub fn news_came(&mut self, see: &Scene, id: NodeId, out: &mut Effects) {
-        if see.roster.get(id).is_some_and(Host::is_accused) {
+    /// Handles a new record of `id`. A refutation is forwarded to the accusers, which might otherwise miss it.
+    pub fn news_came(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        if cx.roster.get(id).is_some_and(Host::is_accused) {
             return;
         }
         let Some(check) = self.checks.get_mut(&id) else { return };
-        if check.accusers.remove(&see.me).is_some() {
-            take_back(see, id, out);
+        if check.accusers.remove(&cx.me).is_some() {
+            retract(cx, id, out);
         }
         if check.passed {
-            self.correct_accusers(see, id, out);
+            self.correct_accusers(cx, id, out);
         }
     }
 
-    fn correct_accusers(&mut self, see: &Scene, id: NodeId, out: &mut Effects) {
+    fn correct_accusers(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
         let Some(check) = self.checks.get_mut(&id) else { return };
         check.passed = true;
-        for (accuser, corrected) in check.accusers.iter_mut().filter(|(accuser, _)| **accuser != see.me) {
+        for (accuser, corrected) in check.accusers.iter_mut().filter(|(accuser, _)| **accuser != cx.me) {
             if !std::mem::replace(corrected, true) {
-                let records = see.roster.news_about(see.now, id);
+                let records = cx.roster.news_about(cx.now, id);
                 out.push(Effect::Send(Destination::Member(*accuser), Message::Bundle { records }));
             }
         }
     }
 }
 
-/// A suspicion of this host's own was wrong. Where it has not heard the suspect itself, those whom it told may have no
-/// other way to the news.
-fn take_back(see: &Scene, id: NodeId, out: &mut Effects) {
-    let Some(host) = see.roster.get(id) else { return };
+/// Retracts our suspicion. If we have not heard the suspect directly, the hosts that we notified may depend on us for
+/// its report.
+fn retract(cx: &Context, id: NodeId, out: &mut Effects) {
+    let Some(host) = cx.roster.get(id) else { return };
     let heard = host.heard > host.suspicion.as_ref().map(|held| held.made);
     if let Some(report) = host.report.as_ref().filter(|_| !heard) {
-        out.push(Effect::Spread(Record::Report(report.record.clone())));
+        out.push(Effect::Broadcast(Record::Report(report.record.clone())));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gossip::context::stage::{Stage, sent_to};
+    use crate::gossip::context::fixture::{Fixture, sent_to};
 
-    /// Host 2 is suspected by host 1, as a record says that is made and comes now.
-    fn accuse(stage: &mut Stage) -> NodeId {
-        let (id, by) = (stage.id(2), stage.id(1));
-        stage.accuse(id, by);
+    /// Merges a new suspicion of host 2 by host 1.
+    fn accuse(fixture: &mut Fixture) -> NodeId {
+        let (id, by) = (fixture.id(2), fixture.id(1));
+        fixture.accuse(id, by);
         id
     }
 
-    fn doubts(stage: &Stage) -> Doubts {
-        Doubts::new(stage.now, Dice::new(1))
+    fn suspicions(fixture: &Fixture) -> SuspicionChecks {
+        SuspicionChecks::new(fixture.now, Dice::new(1))
     }
 
     fn is_ping(message: &Message) -> bool {
@@ -267,100 +265,100 @@ mod tests {
 
     #[test]
     fn who_heard_the_suspect_within_its_interval_pings_it_four_times_before_the_grace_is_over() {
-        let mut stage = Stage::new(5);
-        let (mut doubts, mut out) = (doubts(&stage), Effects::new());
-        stage.pass(20_000);
-        let id = accuse(&mut stage);
-        doubts.weigh(&stage.see(), id, &mut out);
+        let mut fixture = Fixture::new(5);
+        let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
+        fixture.pass(20_000);
+        let id = accuse(&mut fixture);
+        suspicions.check(&fixture.context(), id, &mut out);
         for _ in 0..6 {
-            stage.pass(150);
-            doubts.tick(&stage.see(), &mut out);
+            fixture.pass(150);
+            suspicions.tick(&fixture.context(), &mut out);
         }
         assert_eq!(sent_to(&out, is_ping), [id; 4]);
     }
 
     #[test]
     fn who_has_not_heard_the_suspect_for_longer_believes_the_watcher() {
-        let mut stage = Stage::new(5);
-        let (mut doubts, mut out) = (doubts(&stage), Effects::new());
-        stage.pass(25_001);
-        let id = accuse(&mut stage);
-        doubts.weigh(&stage.see(), id, &mut out);
-        assert_eq!((out, doubts.due()), (Effects::new(), None));
+        let mut fixture = Fixture::new(5);
+        let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
+        fixture.pass(25_001);
+        let id = accuse(&mut fixture);
+        suspicions.check(&fixture.context(), id, &mut out);
+        assert_eq!((out, suspicions.due()), (Effects::new(), None));
     }
 
     #[test]
     fn a_suspect_that_answers_is_told_who_suspects_it_and_its_news_go_to_the_accuser() {
-        let mut stage = Stage::new(5);
-        let (mut doubts, mut out) = (doubts(&stage), Effects::new());
-        stage.pass(5_000);
-        let id = accuse(&mut stage);
-        doubts.weigh(&stage.see(), id, &mut out);
-        stage.pass(1);
-        stage.hears(2);
-        doubts.heard(&stage.see(), id, &mut out);
-        doubts.heard(&stage.see(), id, &mut out);
+        let mut fixture = Fixture::new(5);
+        let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
+        fixture.pass(5_000);
+        let id = accuse(&mut fixture);
+        suspicions.check(&fixture.context(), id, &mut out);
+        fixture.pass(1);
+        fixture.hears(2);
+        suspicions.heard(&fixture.context(), id, &mut out);
+        suspicions.heard(&fixture.context(), id, &mut out);
         assert_eq!(sent_to(&out, is_told), [id], "once");
         out.clear();
-        stage.pass(1);
-        stage.publishes(2);
-        doubts.news_came(&stage.see(), id, &mut out);
-        assert_eq!(sent_to(&out, is_told), [stage.id(1)]);
+        fixture.pass(1);
+        fixture.publishes(2);
+        suspicions.news_came(&fixture.context(), id, &mut out);
+        assert_eq!(sent_to(&out, is_told), [fixture.id(1)]);
     }
 
     #[test]
     fn an_accuser_that_still_does_not_hear_the_suspect_tells_everybody_that_it_was_wrong() {
-        let mut stage = Stage::new(5);
-        let (mut doubts, mut out) = (doubts(&stage), Effects::new());
-        stage.pass(5_000);
-        let (id, me) = (stage.id(2), stage.id(0));
-        stage.accuse(id, me);
-        doubts.note_accusation(&stage.see(), id);
-        stage.pass(10);
-        stage.publishes(2);
-        doubts.news_came(&stage.see(), id, &mut out);
-        assert!(matches!(out.as_slice(), [Effect::Spread(Record::Report(report))] if report.id == id), "{out:?}");
+        let mut fixture = Fixture::new(5);
+        let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
+        fixture.pass(5_000);
+        let (id, me) = (fixture.id(2), fixture.id(0));
+        fixture.accuse(id, me);
+        suspicions.note_accusation(&fixture.context(), id);
+        fixture.pass(10);
+        fixture.publishes(2);
+        suspicions.news_came(&fixture.context(), id, &mut out);
+        assert!(matches!(out.as_slice(), [Effect::Broadcast(Record::Report(report))] if report.id == id), "{out:?}");
     }
 
     #[test]
     fn a_suspect_that_answered_and_refutes_nothing_is_disbelieved_after_the_interval_of_the_living() {
-        let mut stage = Stage::new(5);
-        let (mut doubts, mut out) = (doubts(&stage), Effects::new());
-        stage.pass(5_000);
-        let id = accuse(&mut stage);
-        doubts.weigh(&stage.see(), id, &mut out);
-        stage.pass(1);
-        stage.hears(2);
-        doubts.heard(&stage.see(), id, &mut out);
+        let mut fixture = Fixture::new(5);
+        let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
+        fixture.pass(5_000);
+        let id = accuse(&mut fixture);
+        suspicions.check(&fixture.context(), id, &mut out);
+        fixture.pass(1);
+        fixture.hears(2);
+        suspicions.heard(&fixture.context(), id, &mut out);
         let mut until = 0;
-        while !out.contains(&Effect::Disbelieve(id)) {
+        while !out.contains(&Effect::ExpireContact(id)) {
             assert!(until < 60, "{out:?}");
             until += 1;
-            stage.pass(1_000);
-            doubts.tick(&stage.see(), &mut out);
+            fixture.pass(1_000);
+            suspicions.tick(&fixture.context(), &mut out);
         }
         assert_eq!(until, 25);
-        assert_eq!(doubts.due(), None);
+        assert_eq!(suspicions.due(), None);
     }
 
     #[test]
     fn of_many_stale_suspicions_four_bring_a_watcher_the_last_report() {
-        let stage = Stage::new(9);
-        let (mut doubts, mut out) = (doubts(&stage), Effects::new());
-        (0..100).for_each(|_| doubts.update_a_watcher(&stage.see(), stage.id(2), &mut out));
-        let (told, watchers) = (sent_to(&out, is_told), [3, 4, 5].map(|host| stage.id(host)));
+        let fixture = Fixture::new(9);
+        let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
+        (0..100).for_each(|_| suspicions.update_a_watcher(&fixture.context(), fixture.id(2), &mut out));
+        let (told, watchers) = (sent_to(&out, is_told), [3, 4, 5].map(|host| fixture.id(host)));
         assert!(told.len() == 4 && told.iter().all(|id| watchers.contains(id)), "{out:?}");
     }
 
     #[test]
     fn of_many_that_are_suspected_at_once_32_are_pinged() {
-        let mut stage = Stage::new(60);
-        let (mut doubts, mut out) = (doubts(&stage), Effects::new());
-        stage.pass(5_000);
+        let mut fixture = Fixture::new(60);
+        let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
+        fixture.pass(5_000);
         for host in 2..60 {
-            let (id, by) = (stage.id(host), stage.id(1));
-            stage.accuse(id, by);
-            doubts.weigh(&stage.see(), id, &mut out);
+            let (id, by) = (fixture.id(host), fixture.id(1));
+            fixture.accuse(id, by);
+            suspicions.check(&fixture.context(), id, &mut out);
         }
         assert_eq!(sent_to(&out, is_ping).len(), CHECKS_BURST as usize);
     }

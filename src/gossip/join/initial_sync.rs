@@ -1,5 +1,5 @@
-//! Rule 4, the rounds of a newcomer: it compares its cards with a few hosts at a time until three in a row agree. That is
-//! anti-entropy (Demers et al., PODC 1987) in a hurry; afterwards [`crate::gossip::repair::digests`] does the same at its leisure.
+//! Initial sync: rapid anti-entropy rounds (Demers et al., PODC 1987) until three consecutive peers have nothing new.
+//! [`crate::gossip::repair::digests`] then continues at a lower rate.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -8,77 +8,77 @@ use crate::model::{Destination, Dice, Message, NodeId, Timestamp};
 
 use super::contacts;
 use crate::gossip::broadcast::relay::Item;
-use crate::gossip::context::{Effect, Effects, Scene};
+use crate::gossip::context::{Context, Effect, Effects};
 use crate::gossip::repair::digests::card_hash;
 
-/// The pause between two rounds of a newcomer.
+/// Time between rounds.
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
-/// The pause after an answer that held many new cards: as long as there is much to learn, it is learned quickly.
+/// Time to the next round after a response with many new cards.
 const ROUND_PAUSE_LEARNING: Duration = Duration::from_millis(100);
 
-/// A newcomer asks at most this many rounds, those that taught it much not counted.
+/// Maximum number of rounds, excluding those that brought many cards.
 const ROUNDS_MAX: u8 = 20;
 
-/// Hosts that a newcomer compares its cards with in a round, and how many in a row must agree.
+/// Peers per round, and the consecutive agreements that end the sync.
 const PEERS: usize = 3;
 const AGREEMENTS: u8 = 3;
 
-/// What is asked of a host that does not know this one yet follows its introduction by this: where the question
-/// overtook it, the answer would be one for a stranger, and cut to almost nothing.
+/// Delay between our card and the request that follows it. A request that overtook the card would get only the small
+/// response allowed for non-members.
 const INTRODUCTION_LEAD: Duration = Duration::from_millis(5);
 
-/// Questions that wait for their introductions to arrive: those of a round to all whom it asks.
+/// Maximum delayed requests, enough for one round.
 const LATER_MAX: usize = 256;
 
-/// Hosts that a newcomer learned of last, and goes on with.
+/// Maximum recently discovered hosts kept as candidates for the next round.
 const LEARNED_MAX: usize = 256;
 
-/// What a newcomer does.
+/// State of the initial sync.
 #[derive(Clone, Debug)]
-pub(crate) struct Rounds {
-    /// None once it knows everybody.
-    course: Option<Course>,
-    /// When its last rounds ended.
+pub(crate) struct InitialSync {
+    /// `None` once the table has converged.
+    progress: Option<Progress>,
+    /// When the last sync ended.
     ended: Timestamp,
     learned: Vec<NodeId>,
-    /// To whom this host introduced itself since a round last taught it little.
+    /// Peers that were sent our card since the last unproductive round.
     introduced: BTreeSet<NodeId>,
-    /// What follows the introductions.
+    /// Requests delayed by [`INTRODUCTION_LEAD`].
     later: VecDeque<(Timestamp, Destination, Message)>,
 }
 
-/// What it still has to do.
+/// Progress of a running sync.
 #[derive(Clone, Copy, Debug)]
-struct Course {
+struct Progress {
     left: u8,
     agreed: u8,
     next: Timestamp,
-    /// The buckets of cards that were asked for in this round, a bit each.
+    /// Bitmap of the buckets requested in this round.
     asked: u64,
-    /// This round taught it much.
+    /// Whether this round brought many cards.
     is_learning: bool,
 }
 
-/// What a round is for.
+/// What to do when a round is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
-    /// Compare cards with a few hosts.
+pub(crate) enum RoundAction {
+    /// Compare digests with a few peers.
     Compare,
-    /// There were enough.
+    /// Stop, because the round limit is reached.
     End,
 }
 
-impl Course {
+impl Progress {
     fn new(now: Timestamp) -> Self {
         Self { left: ROUNDS_MAX, agreed: 0, next: now, asked: 0, is_learning: false }
     }
 }
 
-impl Rounds {
+impl InitialSync {
     pub fn new(now: Timestamp) -> Self {
         Self {
-            course: Some(Course::new(now)),
+            progress: Some(Progress::new(now)),
             ended: now,
             learned: Vec::new(),
             introduced: BTreeSet::new(),
@@ -88,34 +88,34 @@ impl Rounds {
 
     pub fn due(&self) -> Option<Timestamp> {
         let later = self.later.front().map(|(due, ..)| *due);
-        self.course.map(|course| course.next).into_iter().chain(later).min()
+        self.progress.map(|progress| progress.next).into_iter().chain(later).min()
     }
 
     pub fn is_newcomer(&self) -> bool {
-        self.course.is_some()
+        self.progress.is_some()
     }
 
-    /// This host compares its cards with others until they agree.
+    /// Starts a sync unless one is running.
     pub fn begin(&mut self, now: Timestamp) {
-        self.course.get_or_insert(Course::new(now));
+        self.progress.get_or_insert(Progress::new(now));
     }
 
-    /// It knows everybody.
+    /// Ends the sync.
     pub fn end(&mut self, now: Timestamp) {
-        (self.course, self.ended) = (None, now);
+        (self.progress, self.ended) = (None, now);
         self.learned.clear();
         self.introduced.clear();
     }
 
-    /// Whether `item` is a card that came while this host was a newcomer: as where both started together, and a whole lab with them.
-    pub fn have_brought(&self, see: &Scene, item: &Item) -> bool {
-        let until = if self.is_newcomer() { see.now } else { self.ended };
-        let Some(host) = see.roster.get(item.id).filter(|host| host.life_came() < until) else { return false };
-        let first = host.card.as_ref().filter(|card| card.made <= host.life_came());
+    /// Whether `item` is a card that arrived during the initial sync, as in a cluster-wide start.
+    pub fn have_brought(&self, cx: &Context, item: &Item) -> bool {
+        let until = if self.is_newcomer() { cx.now } else { self.ended };
+        let Some(host) = cx.roster.get(item.id).filter(|host| host.session_seen() < until) else { return false };
+        let first = host.card.as_ref().filter(|card| card.made <= host.session_seen());
         item.is_card() && first.is_some_and(|card| card.record.version == item.version)
     }
 
-    /// A card came: a newcomer goes on with that host.
+    /// Records a newly discovered host as a sync candidate.
     pub fn learned(&mut self, id: NodeId) {
         if self.is_newcomer() {
             if self.learned.len() >= LEARNED_MAX {
@@ -125,100 +125,100 @@ impl Rounds {
         }
     }
 
-    /// Of these buckets, those that a newcomer has not asked for in this round: it compares with several hosts
-    /// at once, and would ask each for the same.
+    /// Filters out buckets already requested in this round, since concurrent comparisons find the same differences.
     pub fn not_asked_in_this_round(&mut self, mut buckets: Vec<usize>) -> Vec<usize> {
-        if let Some(course) = &mut self.course {
-            buckets.retain(|bucket| course.asked & 1 << bucket == 0);
-            course.asked |= buckets.iter().fold(0, |asked, bucket| asked | 1 << bucket);
+        if let Some(progress) = &mut self.progress {
+            buckets.retain(|bucket| progress.asked & 1 << bucket == 0);
+            progress.asked |= buckets.iter().fold(0, |asked, bucket| asked | 1 << bucket);
         }
         buckets
     }
 
-    /// Begins the next round, where its time has come and somebody is there.
-    pub fn turn(&mut self, see: &Scene) -> Option<Turn> {
-        let course = self.course.as_mut().filter(|course| course.next <= see.now)?;
-        (course.next, course.asked) = (see.now.after(ROUND_PAUSE), 0);
-        if !std::mem::take(&mut course.is_learning) {
-            // An introduction may have been lost.
+    /// Starts the next round if it is due and a peer is known.
+    pub fn turn(&mut self, cx: &Context) -> Option<RoundAction> {
+        let progress = self.progress.as_mut().filter(|progress| progress.next <= cx.now)?;
+        (progress.next, progress.asked) = (cx.now.after(ROUND_PAUSE), 0);
+        if !std::mem::take(&mut progress.is_learning) {
+            // Our card may have been lost.
             self.introduced.clear();
         }
-        if see.census.living.iter().all(|id| *id == see.me) {
+        if cx.live_set.living.iter().all(|id| *id == cx.me) {
             return None;
         }
-        let left = course.left.checked_sub(1);
-        course.left = left.unwrap_or_default();
-        Some(if left.is_some() { Turn::Compare } else { Turn::End })
+        let left = progress.left.checked_sub(1);
+        progress.left = left.unwrap_or_default();
+        Some(if left.is_some() { RoundAction::Compare } else { RoundAction::End })
     }
 
-    /// Compares cards with a few hosts, those that were learned last first.
-    pub fn compare(&mut self, see: &Scene, dice: &mut Dice, out: &mut Effects) {
-        let hash = card_hash(see);
-        for peer in self.peers(see, dice) {
-            self.ask(see, Destination::Member(peer), Message::CardHash { hash, confirm: true }, out);
+    /// Sends our digest to a few peers, favouring recently discovered ones.
+    pub fn compare(&mut self, cx: &Context, dice: &mut Dice, out: &mut Effects) {
+        let hash = card_hash(cx);
+        for peer in self.peers(cx, dice) {
+            self.ask(cx, Destination::Member(peer), Message::CardHash { hash, confirm: true }, out);
         }
     }
 
-    /// Asks a host something that may not know this one: first it is told who asks, and then what.
-    pub fn ask(&mut self, see: &Scene, to: Destination, question: Message, out: &mut Effects) {
+    /// Schedules a request, preceded by our card if the peer may not have it.
+    pub fn ask(&mut self, cx: &Context, to: Destination, question: Message, out: &mut Effects) {
         let is_introduced = match to {
             Destination::Member(id) => !self.introduced.insert(id),
             Destination::Stranger { .. } => false,
         };
         if !is_introduced {
-            let records = see.roster.cards_of(see.now, [see.me]);
+            let records = cx.roster.cards_of(cx.now, [cx.me]);
             out.push(Effect::Send(to, Message::Bundle { records }));
         }
         if self.later.len() < LATER_MAX {
-            self.later.push_back((see.now.after(INTRODUCTION_LEAD), to, question));
+            self.later.push_back((cx.now.after(INTRODUCTION_LEAD), to, question));
         }
     }
 
-    /// Asks those whose introductions have arrived.
+    /// Sends the delayed requests that are due.
     pub fn ask_the_introduced(&mut self, now: Timestamp, out: &mut Effects) {
         while self.later.front().is_some_and(|(due, ..)| *due <= now) {
             out.extend(self.later.pop_front().map(|(_, to, question)| Effect::Send(to, question)));
         }
     }
 
-    /// Asks who answered. Of many questions all but one go to contacts, each to where it is about: nobody sends the whole table.
+    /// Sends requests to `answerer`. If there are many, all but one go to contacts in the relevant groups, so that no
+    /// peer sends the whole table.
     pub fn spread(
         &mut self,
-        see: &Scene,
+        cx: &Context,
         dice: &mut Dice,
         answerer: Destination,
         questions: Vec<Message>,
         out: &mut Effects,
     ) {
         let is_many = questions.len() > AGREEMENTS as usize;
-        // Where a split heals, only who answered may know more.
+        // After a partition, `answerer` may be the only peer that has the missing cards.
         let of_the_answerer = dice.below(questions.len());
         for (place, question) in questions.into_iter().enumerate() {
             let contact = match question {
                 Message::AskCards { from, to, .. } if is_many && place != of_the_answerer => {
-                    contacts::between(see, dice, from, to)
+                    contacts::between(cx, dice, from, to)
                 }
                 _ => None,
             };
             let to = contact.map_or(answerer, Destination::Member);
             if self.is_newcomer() {
-                self.ask(see, to, question, out);
+                self.ask(cx, to, question, out);
             } else {
                 out.push(Effect::Send(to, question));
             }
         }
     }
 
-    /// Different members, half of them near those that were learned a moment ago; contacts where there are such.
-    fn peers(&self, see: &Scene, dice: &mut Dice) -> Vec<NodeId> {
+    /// Picks distinct peers, half of them near recently discovered hosts, preferring contacts.
+    fn peers(&self, cx: &Context, dice: &mut Dice) -> Vec<NodeId> {
         let mut peers = Vec::with_capacity(PEERS);
         for turn in 0..4 * PEERS {
-            let from = if turn % 2 == 0 && !self.learned.is_empty() { &self.learned } else { &see.census.living };
+            let from = if turn % 2 == 0 && !self.learned.is_empty() { &self.learned } else { &cx.live_set.living };
             let Some(any) = dice.pick(from).copied() else { break };
-            // Others ask its own group for this host, so that one must get to know it.
-            let near = if turn == 0 { see.me } else { any };
-            let id = contacts::near(see, dice, near, |id| !peers.contains(&id)).unwrap_or(any);
-            if id != see.me && !peers.contains(&id) && see.census.is_living(id) {
+            // Our own group must learn of us, because other hosts fetch our card from it.
+            let near = if turn == 0 { cx.me } else { any };
+            let id = contacts::near(cx, dice, near, |id| !peers.contains(&id)).unwrap_or(any);
+            if id != cx.me && !peers.contains(&id) && cx.live_set.is_living(id) {
                 peers.push(id);
             }
             if peers.len() == PEERS {
@@ -228,26 +228,26 @@ impl Rounds {
         peers
     }
 
-    /// One of `others` holds nothing that this newcomer lacks. Returns whether enough have said so.
+    /// Counts an agreement from one of `others` peers. Returns whether the sync is complete.
     pub fn agree(&mut self, others: usize) -> bool {
         let enough = u8::try_from(others).unwrap_or(u8::MAX).min(AGREEMENTS);
-        self.course.as_mut().is_some_and(|course| {
-            course.agreed += 1;
-            course.agreed >= enough
+        self.progress.as_mut().is_some_and(|progress| {
+            progress.agreed += 1;
+            progress.agreed >= enough
         })
     }
 
-    /// A member held something new.
+    /// Resets the count of consecutive agreements.
     pub fn differ(&mut self) {
-        self.course.iter_mut().for_each(|course| course.agreed = 0);
+        self.progress.iter_mut().for_each(|progress| progress.agreed = 0);
     }
 
-    /// A member held much that was new: the next round comes soon.
+    /// Brings the next round forward after a response with many new cards.
     pub fn hasten(&mut self, now: Timestamp) {
         let soon = now.after(ROUND_PAUSE_LEARNING);
-        if let Some(course) = self.course.as_mut().filter(|course| course.next > soon) {
-            (course.next, course.is_learning) = (soon, true);
-            course.left = (course.left + 1).min(ROUNDS_MAX);
+        if let Some(progress) = self.progress.as_mut().filter(|progress| progress.next > soon) {
+            (progress.next, progress.is_learning) = (soon, true);
+            progress.left = (progress.left + 1).min(ROUNDS_MAX);
         }
     }
 }
@@ -255,71 +255,72 @@ impl Rounds {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gossip::context::stage::{Stage, sent_to};
+    use crate::gossip::context::fixture::{Fixture, sent_to};
 
     #[test]
     fn a_newcomer_asks_every_half_second_and_after_twenty_rounds_no_more() {
-        let mut stage = Stage::new(3);
-        let (start, mut rounds, mut turns) = (stage.now, Rounds::new(stage.now), Vec::new());
-        while turns.last().is_none_or(|(_, turn)| *turn == Turn::Compare) {
-            stage.now = rounds.due().unwrap();
-            turns.extend(rounds.turn(&stage.see()).map(|turn| (stage.now.since(start).as_millis(), turn)));
+        let mut fixture = Fixture::new(3);
+        let (start, mut initial_sync, mut turns) = (fixture.now, InitialSync::new(fixture.now), Vec::new());
+        while turns.last().is_none_or(|(_, turn)| *turn == RoundAction::Compare) {
+            fixture.now = initial_sync.due().unwrap();
+            turns
+                .extend(initial_sync.turn(&fixture.context()).map(|turn| (fixture.now.since(start).as_millis(), turn)));
         }
-        assert_eq!((turns.len(), turns[1].0, turns[20]), (21, 500, (10_000, Turn::End)));
+        assert_eq!((turns.len(), turns[1].0, turns[20]), (21, 500, (10_000, RoundAction::End)));
     }
 
     #[test]
     fn who_knows_nobody_yet_spends_no_round() {
-        let mut stage = Stage::new(1);
-        let mut rounds = Rounds::new(stage.now);
+        let mut fixture = Fixture::new(1);
+        let mut initial_sync = InitialSync::new(fixture.now);
         for _ in 0..50 {
-            assert_eq!(rounds.turn(&stage.see()), None);
-            stage.pass(500);
+            assert_eq!(initial_sync.turn(&fixture.context()), None);
+            fixture.pass(500);
         }
-        let others = Stage::new(2);
-        assert_eq!(rounds.turn(&Scene { now: stage.now, ..others.see() }), Some(Turn::Compare));
+        let others = Fixture::new(2);
+        assert_eq!(initial_sync.turn(&Context { now: fixture.now, ..others.context() }), Some(RoundAction::Compare));
     }
 
     #[test]
     fn three_hosts_in_a_row_must_agree_or_all_where_there_are_fewer() {
         let now = Timestamp::ZERO;
-        let mut rounds = Rounds::new(now);
-        assert_eq!([(); 2].map(|()| rounds.agree(9)), [false, false]);
-        rounds.differ();
-        assert_eq!([(); 3].map(|()| rounds.agree(9)), [false, false, true]);
-        assert!(Rounds::new(now).agree(1));
-        rounds.end(now);
-        assert!(!rounds.agree(1) && !rounds.is_newcomer());
+        let mut initial_sync = InitialSync::new(now);
+        assert_eq!([(); 2].map(|()| initial_sync.agree(9)), [false, false]);
+        initial_sync.differ();
+        assert_eq!([(); 3].map(|()| initial_sync.agree(9)), [false, false, true]);
+        assert!(InitialSync::new(now).agree(1));
+        initial_sync.end(now);
+        assert!(!initial_sync.agree(1) && !initial_sync.is_newcomer());
     }
 
     #[test]
     fn after_an_answer_with_much_that_is_new_the_next_round_comes_in_a_tenth_of_a_second_and_costs_none() {
-        let mut stage = Stage::new(3);
-        let mut rounds = Rounds::new(stage.now);
+        let mut fixture = Fixture::new(3);
+        let mut initial_sync = InitialSync::new(fixture.now);
         for _ in 0..100 {
-            assert_eq!(rounds.turn(&stage.see()), Some(Turn::Compare));
-            rounds.hasten(stage.now);
-            assert_eq!(rounds.due(), Some(stage.now.after(Duration::from_millis(100))));
-            stage.pass(100);
+            assert_eq!(initial_sync.turn(&fixture.context()), Some(RoundAction::Compare));
+            initial_sync.hasten(fixture.now);
+            assert_eq!(initial_sync.due(), Some(fixture.now.after(Duration::from_millis(100))));
+            fixture.pass(100);
         }
     }
 
     #[test]
     fn a_question_follows_the_introduction_by_five_milliseconds_and_one_introduction_a_round_is_enough() {
-        let mut stage = Stage::new(2);
-        let (to, mut rounds) = (Destination::Member(stage.id(1)), Rounds::new(stage.now));
+        let mut fixture = Fixture::new(2);
+        let (to, mut initial_sync) = (Destination::Member(fixture.id(1)), InitialSync::new(fixture.now));
         let (mut out, is_introduction) =
             (Effects::new(), |message: &Message| matches!(message, Message::Bundle { .. }));
-        rounds.turn(&stage.see());
-        rounds.ask(&stage.see(), to, Message::Agree, &mut out);
-        rounds.ask(&stage.see(), to, Message::Busy, &mut out);
-        assert_eq!((out.len(), sent_to(&out, is_introduction)), (1, vec![stage.id(1)]));
+        initial_sync.turn(&fixture.context());
+        initial_sync.ask(&fixture.context(), to, Message::Agree, &mut out);
+        initial_sync.ask(&fixture.context(), to, Message::Busy, &mut out);
+        assert_eq!((out.len(), sent_to(&out, is_introduction)), (1, vec![fixture.id(1)]));
         out.clear();
-        stage.pass(4);
-        rounds.ask_the_introduced(stage.now, &mut out);
+        fixture.pass(4);
+        initial_sync.ask_the_introduced(fixture.now, &mut out);
         assert_eq!(out, []);
-        stage.pass(1);
-        rounds.ask_the_introduced(stage.now, &mut out);
+        fixture.pass(1);
+        initial_sync.ask_the_introduced(fixture.now, &mut out);
         assert_eq!(out, [Effect::Send(to, Message::Agree), Effect::Send(to, Message::Busy)]);
     }
 }

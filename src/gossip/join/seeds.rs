@@ -1,5 +1,5 @@
-//! Rule 4, the seeds: to whom a host says hello that knows nobody. Those that have answered before are greeted first; the
-//! others in sweeps, a few at a time in an order that is drawn, so that a living one is never behind hundreds of dead ones.
+//! The seed list. Previously responsive seeds are contacted first. The rest are swept in small batches in random order,
+//! so that hundreds of dead entries cannot starve a live one.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -7,30 +7,30 @@ use std::time::Duration;
 
 use crate::model::{Dice, Timestamp};
 
-use crate::gossip::rate_limit::Budget;
+use crate::gossip::rate_limit::TokenBucket;
 
-/// Seeds that are greeted at once, of those that never answered: all of a usual list.
+/// Batch size, which covers a typical list.
 const FEW: usize = 16;
 
-/// The next few follow after this.
+/// Time between batches.
 const FEW_PAUSE: Duration = Duration::from_millis(50);
 
-/// Hellos to seeds that never answered: so many, and then 64 a second. The kernel keeps each for three seconds where nobody
-/// answers its question for the hardware address (ARP, neighbour discovery), about 0.75 KiB of the socket's send buffer, which
-/// usually holds 416 KiB: what the daemon has to say to the living must fit beside them. 300 take 1.5 s.
+/// Rate limit for sweeps: 64 a second after the burst, so 300 seeds take 1.5 s. While ARP is unresolved, the kernel
+/// holds each hello for three seconds in about 0.75 KiB of the send buffer (usually 416 KiB), which must leave room for
+/// other traffic.
 const HELLOS_BURST: u32 = 256;
 const HELLOS_PAUSE: Duration = Duration::from_micros(15_625);
 
-/// The resolved lines of machines.txt.
+/// The resolved entries of machines.txt.
 #[derive(Clone, Debug)]
 pub(crate) struct Seeds {
     all: Vec<SocketAddr>,
-    /// Of these, those that answered a hello at any time.
+    /// Seeds that have ever responded.
     answered: BTreeSet<SocketAddr>,
-    /// Of the others, those that the sweep has not come to yet.
+    /// Seeds remaining in the current sweep.
     left: Vec<SocketAddr>,
     due: Option<Timestamp>,
-    budget: Budget,
+    budget: TokenBucket,
 }
 
 impl Seeds {
@@ -40,7 +40,7 @@ impl Seeds {
             answered: BTreeSet::new(),
             left: Vec::new(),
             due: None,
-            budget: Budget::new(now, HELLOS_BURST, HELLOS_PAUSE),
+            budget: TokenBucket::new(now, HELLOS_BURST, HELLOS_PAUSE),
         }
     }
 
@@ -48,26 +48,26 @@ impl Seeds {
         &self.all
     }
 
-    /// Other ones from now on.
+    /// Replaces the list.
     pub fn set(&mut self, seeds: Vec<SocketAddr>) {
         self.answered.retain(|seed| seeds.contains(seed));
         (self.left, self.due) = (Vec::new(), None);
         self.all = seeds;
     }
 
-    /// Who is there has answered a hello.
+    /// Records a welcome from `address`.
     pub fn answers(&mut self, address: SocketAddr) {
         if self.all.contains(&address) {
             self.answered.insert(address);
         }
     }
 
-    /// Those that have answered before.
+    /// Seeds that have ever responded.
     pub fn answered(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.answered.iter().copied()
     }
 
-    /// Begins a sweep of those that never did, where the last one is over.
+    /// Starts a sweep of the unresponsive seeds unless one is running.
     pub fn sweep(&mut self, now: Timestamp, dice: &mut Dice) {
         if self.left.is_empty() {
             self.left = self.all.iter().copied().filter(|seed| !self.answered.contains(seed)).collect();
@@ -76,12 +76,12 @@ impl Seeds {
         }
     }
 
-    /// When the next few are to be greeted.
+    /// When the next batch is due.
     pub fn due(&self) -> Option<Timestamp> {
         self.due
     }
 
-    /// The next few of the sweep.
+    /// Returns the next batch if it is due.
     pub fn next_few(&mut self, now: Timestamp) -> Vec<SocketAddr> {
         if self.due.is_none_or(|due| due > now) {
             return Vec::new();
@@ -108,7 +108,7 @@ mod tests {
         Timestamp::default().after(Duration::from_millis(millis))
     }
 
-    /// When each seed is greeted in a sweep from `begin` on, in milliseconds.
+    /// When each seed is contacted, in milliseconds after `begin`.
     fn swept(seeds: &mut Seeds, begin: u64) -> Vec<(u64, SocketAddr)> {
         let mut greeted = Vec::new();
         seeds.sweep(at(begin), &mut Dice::new(7));
@@ -132,7 +132,7 @@ mod tests {
         for (millis, _) in &greeted {
             assert!(greeted.iter().filter(|(other, _)| other == millis).count() <= FEW);
         }
-        // Sweep after sweep, what the kernel keeps for three seconds stays within its buffer.
+        // Across repeated sweeps, three seconds of hellos must fit the send buffer.
         let mut all: Vec<u64> = greeted.iter().map(|(millis, _)| *millis).collect();
         for _ in 0..5 {
             let begin = all.last().unwrap() + 1_000;

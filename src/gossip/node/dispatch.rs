@@ -1,4 +1,4 @@
-//! The rules that are machines, and what the node does for them: it shows each the [`Scene`], and carries out what it wants.
+//! Runs the protocol components against a [`Context`] and applies their effects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,261 +9,267 @@ use super::Node;
 use crate::gossip::broadcast::first_hops::FirstHops;
 use crate::gossip::broadcast::outbox::Outbox;
 use crate::gossip::broadcast::relay::{Fanout, Relay};
-use crate::gossip::context::{Effect, Effects, Scene};
-use crate::gossip::diagnostics::Examining;
-use crate::gossip::failure::heartbeat::Watch;
-use crate::gossip::failure::indirect_probe::Inquiries;
+use crate::gossip::context::{Context, Effect, Effects};
+use crate::gossip::diagnostics::Diagnostics;
+use crate::gossip::failure::heartbeat::FailureDetector;
+use crate::gossip::failure::indirect_probe::IndirectProbes;
 use crate::gossip::failure::reachability::Reachability;
-use crate::gossip::failure::suspicion::Doubts;
-use crate::gossip::join::Join;
-use crate::gossip::join::initial_sync::Rounds;
-use crate::gossip::join::reconnect::Greet;
-use crate::gossip::local::OwnHost;
-use crate::gossip::repair::digests::Sync;
-use crate::gossip::repair::reports::Looks;
-use crate::gossip::repair::stale_owner::Owners;
-use crate::gossip::state::incarnation::Calendar;
-use crate::gossip::state::live_set::Census;
-use crate::gossip::state::roster::{Held, Roster};
-use crate::gossip::validate::address::Proofs;
-use crate::gossip::validate::corroboration::Voices;
-use crate::gossip::validate::signatures::{Authors, counts_for_all, is_to_renew};
+use crate::gossip::failure::suspicion::SuspicionChecks;
+use crate::gossip::join::Discovery;
+use crate::gossip::join::initial_sync::InitialSync;
+use crate::gossip::join::reconnect::Reconnect;
+use crate::gossip::local::LocalHost;
+use crate::gossip::repair::digests::DigestSync;
+use crate::gossip::repair::reports::ReportRepair;
+use crate::gossip::repair::stale_owner::StaleOwners;
+use crate::gossip::state::incarnation::IncarnationClock;
+use crate::gossip::state::live_set::LiveSet;
+use crate::gossip::state::roster::{Roster, Stored};
+use crate::gossip::validate::address::AddressValidator;
+use crate::gossip::validate::corroboration::Corroboration;
+use crate::gossip::validate::signatures::{RecordVerifier, counts_for_all, is_to_renew};
 use crate::gossip::{Output, Settings};
 
-/// Each owns its state, and no other writes it.
+/// The protocol components, each of which owns its state.
 #[derive(Clone, Debug)]
-pub(crate) struct Rules {
-    /// For those without dice of their own.
+pub(crate) struct Components {
+    /// Random generator shared by the components that have none.
     pub dice: Dice,
-    pub own: OwnHost,
-    pub authors: Authors,
-    pub owners: Owners,
-    pub watch: Watch,
-    pub inquiries: Inquiries,
-    pub doubts: Doubts,
+    pub own: LocalHost,
+    pub verifier: RecordVerifier,
+    pub owners: StaleOwners,
+    pub detector: FailureDetector,
+    pub indirect_probes: IndirectProbes,
+    pub suspicions: SuspicionChecks,
     pub reach: Reachability,
     pub first_hops: FirstHops,
-    pub greet: Greet,
-    pub join: Join,
-    pub rounds: Rounds,
-    pub examining: Examining,
-    pub looks: Looks,
-    pub proofs: Proofs,
-    pub voices: Voices,
-    pub sync: Sync,
+    pub reconnect: Reconnect,
+    pub join: Discovery,
+    pub initial_sync: InitialSync,
+    pub diagnostics: Diagnostics,
+    pub repair: ReportRepair,
+    pub validator: AddressValidator,
+    pub corroboration: Corroboration,
+    pub sync: DigestSync,
     pub relay: Relay,
     pub outbox: Outbox,
 }
 
-impl Rules {
-    pub fn new(now: Timestamp, own: OwnHost, interval: Duration, seed: u64) -> Self {
+impl Components {
+    pub fn new(now: Timestamp, own: LocalHost, interval: Duration, seed: u64) -> Self {
         let mut dice = Dice::new(seed);
-        // Some have dice of their own, so that what one of them draws changes nothing for another.
+        // Separate generators keep these components from disturbing each other's random sequences.
         let mut own_dice = || Dice::new(dice.number());
-        let (watch, doubts, reach) =
-            (Watch::new(own_dice()), Doubts::new(now, own_dice()), Reachability::new(own_dice()));
+        let (detector, suspicions, reach) =
+            (FailureDetector::new(own_dice()), SuspicionChecks::new(now, own_dice()), Reachability::new(own_dice()));
         let first_hops = FirstHops::new(&mut dice);
         Self {
             dice,
             own,
-            authors: Authors::default(),
-            owners: Owners::default(),
-            watch,
-            inquiries: Inquiries::default(),
-            doubts,
+            verifier: RecordVerifier::default(),
+            owners: StaleOwners::default(),
+            detector,
+            indirect_probes: IndirectProbes::default(),
+            suspicions,
             reach,
             first_hops,
-            greet: Greet::new(now),
-            join: Join::new(now, interval),
-            rounds: Rounds::new(now),
-            examining: Examining::default(),
-            looks: Looks::new(now),
-            proofs: Proofs::default(),
-            voices: Voices::new(now),
-            sync: Sync::new(now),
+            reconnect: Reconnect::new(now),
+            join: Discovery::new(now, interval),
+            initial_sync: InitialSync::new(now),
+            diagnostics: Diagnostics::default(),
+            repair: ReportRepair::new(now),
+            validator: AddressValidator::default(),
+            corroboration: Corroboration::new(now),
+            sync: DigestSync::new(now),
             relay: Relay::new(now),
             outbox: Outbox::default(),
         }
     }
 
-    /// When the first of them wants to be asked again.
+    /// The earliest deadline of any component.
     pub fn due(&self) -> Timestamp {
-        let always = [self.own.due(), self.looks.due(), self.sync.due(), self.join.due()];
-        let rare = [self.examining.due(), self.greet.due(), self.doubts.due(), self.reach.due(), self.proofs.due()];
+        let always = [self.own.due(), self.repair.due(), self.sync.due(), self.join.due()];
+        let rare = [
+            self.diagnostics.due(),
+            self.reconnect.due(),
+            self.suspicions.due(),
+            self.reach.due(),
+            self.validator.due(),
+        ];
         let sometimes = [
-            self.rounds.due(),
+            self.initial_sync.due(),
             self.outbox.due(),
             self.relay.due(),
-            self.watch.due(),
-            self.inquiries.due(),
-            self.voices.due(),
+            self.detector.due(),
+            self.indirect_probes.due(),
+            self.corroboration.due(),
         ];
         always.into_iter().chain(sometimes.into_iter().chain(rare).flatten()).min().unwrap_or_default()
     }
 
-    /// What they see of the rest of the node.
-    fn scene<'a>(
+    /// Builds the components' view of the node.
+    fn context<'a>(
         &self,
         now: Timestamp,
         settings: &'a Settings,
-        calendar: Calendar,
+        clock: IncarnationClock,
         roster: &'a Roster,
-        census: &'a Census,
-    ) -> Scene<'a> {
-        Scene {
+        live_set: &'a LiveSet,
+    ) -> Context<'a> {
+        Context {
             now,
             me: self.own.id(),
             endpoint: self.own.endpoint(),
             settings,
-            calendar,
+            clock,
             is_isolated: self.join.is_isolated(),
-            is_newcomer: self.rounds.is_newcomer(),
+            is_newcomer: self.initial_sync.is_newcomer(),
             roster,
-            census,
+            live_set,
         }
     }
 }
 
 impl Node {
-    /// What rules see.
-    pub(crate) fn see(&self, now: Timestamp) -> Scene<'_> {
-        self.rules.scene(now, &self.settings, self.calendar, &self.roster, &self.census)
+    /// The read-only view of this node at `now`.
+    pub(crate) fn context(&self, now: Timestamp) -> Context<'_> {
+        self.parts.context(now, &self.settings, self.clock, &self.roster, &self.live_set)
     }
 
-    /// Lets rules look and decide, and then does what they want.
-    pub(crate) fn rule<R>(
+    /// Calls `decide`, then applies the effects that it produced.
+    pub(crate) fn run<R>(
         &mut self,
         now: Timestamp,
-        decide: impl FnOnce(&mut Rules, &Scene<'_>, &mut Effects) -> R,
+        decide: impl FnOnce(&mut Components, &Context<'_>, &mut Effects) -> R,
     ) -> R {
-        let see = self.rules.scene(now, &self.settings, self.calendar, &self.roster, &self.census);
+        let cx = self.parts.context(now, &self.settings, self.clock, &self.roster, &self.live_set);
         let mut effects = Effects::new();
-        let decided = decide(&mut self.rules, &see, &mut effects);
+        let decided = decide(&mut self.parts, &cx, &mut effects);
         for effect in effects {
-            self.carry_out(now, effect);
+            self.apply(now, effect);
         }
         decided
     }
 
-    /// Lets the relay tell others something.
-    pub(crate) fn fan_out(&mut self, now: Timestamp, tell: impl FnOnce(&mut Relay, &Scene<'_>, &mut Fanout<'_>)) {
-        self.rule(now, |Rules { relay, dice, first_hops, reach, outbox, .. }, see, _| {
-            tell(relay, see, &mut Fanout { dice, first_hops, reach, outbox });
+    /// Runs a broadcast operation.
+    pub(crate) fn fan_out(&mut self, now: Timestamp, tell: impl FnOnce(&mut Relay, &Context<'_>, &mut Fanout<'_>)) {
+        self.run(now, |Components { relay, dice, first_hops, reach, outbox, .. }, cx, _| {
+            tell(relay, cx, &mut Fanout { dice, first_hops, reach, outbox });
         });
     }
 
-    pub(crate) fn carry_out(&mut self, now: Timestamp, effect: Effect) {
+    pub(crate) fn apply(&mut self, now: Timestamp, effect: Effect) {
         match effect {
             Effect::Send(to, message) => self.send(now, to, message),
             Effect::Answer(to, records) => self.send_found(now, to, records),
             Effect::Hello(to) => self.out.push(Output::Hello { to }),
-            Effect::Spread(record) => self.fan_out(now, |relay, see, by| relay.hand_over_urgent(see, &record, by)),
+            Effect::Broadcast(record) => self.fan_out(now, |relay, cx, by| relay.hand_over_urgent(cx, &record, by)),
             Effect::Event(event) => self.out.push(Output::Event(event)),
-            Effect::DoubtSession => self.rule(now, |rules, see, out| rules.own.doubt_session(see, out)),
-            Effect::LeaveSession => self.rule(now, |rules, see, out| rules.own.leave_session(see, out)),
-            Effect::Recount => self.census.outdate(),
+            Effect::SessionAtRisk => self.run(now, |parts, cx, out| parts.own.session_at_risk(cx, out)),
+            Effect::ReplaceSession => self.run(now, |parts, cx, out| parts.own.replace_session(cx, out)),
+            Effect::InvalidateLiveSet => self.live_set.invalidate(),
             Effect::Suspect(id) => self.suspect(now, id),
-            Effect::Unanswered(id, since) => self.rules.reach.note_silence(id, since),
-            Effect::Question(id) => self.rule(now, |rules, see, out| rules.reach.question(see.now, id, out)),
-            Effect::Lives(id) => self.note_life(now, id, now),
-            Effect::Disbelieve(id) => self.disbelieve(id),
-            Effect::NotHeardBy(id) => self.rule(now, |rules, see, out| rules.reach.is_not_heard_by(see, id, out)),
+            Effect::Unanswered(id, since) => self.parts.reach.note_silence(id, since),
+            Effect::CheckReachability(id) => self.run(now, |parts, cx, out| parts.reach.question(cx.now, id, out)),
+            Effect::Alive(id) => self.note_life(now, id, now),
+            Effect::ExpireContact(id) => self.expire_contact(id),
+            Effect::NotHeardBy(id) => self.run(now, |parts, cx, out| parts.reach.is_not_heard_by(cx, id, out)),
             Effect::Measure => self.out.push(Output::Measure),
             Effect::DrawSession => self.out.push(Output::DrawSession),
-            Effect::Say(record) => self.say(now, record),
+            Effect::StoreLocal(record) => self.store_local(now, record),
             Effect::HandOver => self.fan_out(now, Relay::hand_over_report),
-            Effect::Tell(kind) => self.tell_own(now, kind),
+            Effect::BroadcastLocal(kind) => self.broadcast_local(now, kind),
             Effect::Refute => {
-                let id = self.rules.own.id();
+                let id = self.parts.own.id();
                 let report = self.roster.get(id).and_then(|host| host.report.as_ref());
                 if let Some(record) = report.map(|held| Record::Report(held.record.clone())) {
-                    self.fan_out(now, |relay, see, by| relay.refute(see, &record, by));
+                    self.fan_out(now, |relay, cx, by| relay.refute(cx, &record, by));
                 }
             }
-            Effect::Show(mut witnesses) => {
-                witnesses.extend(self.rules.watch.watchers());
+            Effect::SendReport(mut witnesses) => {
+                witnesses.extend(self.parts.detector.watchers());
                 witnesses.sort_unstable();
                 witnesses.dedup();
-                let records = self.roster.news_about(now, self.rules.own.id());
+                let records = self.roster.news_about(now, self.parts.own.id());
                 for id in witnesses {
                     self.send(now, Destination::Member(id), Message::Bundle { records: records.clone() });
                 }
             }
             Effect::Depart(departure) => {
                 let record = Record::Departure(departure);
-                self.fan_out(now, |_, see, by| by.hand_over_departure(see, &record));
+                self.fan_out(now, |_, cx, by| by.hand_over_departure(cx, &record));
             }
             Effect::Renamed(before) => {
                 self.remove(before);
-                let id = self.rules.own.id();
+                let id = self.parts.own.id();
                 if self.remove(id).is_some() {
                     self.out.push(Output::Dismiss(id));
                 }
             }
-            Effect::BeginRounds => {
-                // The id of before is nobody any more: who knew nobody is alone still.
-                self.recount(now);
-                self.rules.rounds.begin(now);
+            Effect::StartInitialSync => {
+                // Refresh first, or the previous id would be counted as a peer.
+                self.refresh_live_set(now);
+                self.parts.initial_sync.begin(now);
             }
         }
     }
 
-    /// What this host says of itself stands in its table, as what others say does.
-    fn say(&mut self, now: Timestamp, record: Record) {
-        let id = self.rules.own.id();
+    /// Stores a local record in the table.
+    fn store_local(&mut self, now: Timestamp, record: Record) {
+        let id = self.parts.own.id();
         match record {
             Record::Card(card) => {
-                let card = Held { made: now, record: Arc::from(card) };
+                let card = Stored { made: now, record: Arc::from(card) };
                 self.roster.put_own(id, |host| host.card = Some(card));
-                self.census.outdate();
+                self.live_set.invalidate();
             }
             Record::Report(report) => {
-                self.roster.put_own(id, |host| host.report = Some(Held { made: now, record: report }));
+                self.roster.put_own(id, |host| host.report = Some(Stored { made: now, record: report }));
             }
             Record::Departure(_) | Record::Suspicion(_) | Record::Unknown(_) => {}
         }
     }
 
-    /// Tells everybody, in two hops, what this host says of itself.
-    fn tell_own(&mut self, now: Timestamp, kind: RecordKind) {
-        let Some(host) = self.roster.get(self.rules.own.id()) else { return };
+    /// Broadcasts the local card or report urgently.
+    fn broadcast_local(&mut self, now: Timestamp, kind: RecordKind) {
+        let Some(host) = self.roster.get(self.parts.own.id()) else { return };
         let card = host.card.as_ref().filter(|_| kind == RecordKind::Card);
         let report = host.report.as_ref().filter(|_| kind == RecordKind::Report);
         let card = card.map(|held| Record::Card(Box::new(held.record.as_ref().clone())));
         if let Some(record) = card.or_else(|| report.map(|held| Record::Report(held.record.clone()))) {
-            self.fan_out(now, |relay, see, by| relay.hand_over_urgent(see, &record, by));
+            self.fan_out(now, |relay, cx, by| relay.hand_over_urgent(cx, &record, by));
         }
     }
 
-    /// No answer of its own, a third host's no and no yes: this host suspects `id`, unless all have been told so.
+    /// Raises a suspicion after a failed probe, unless one that all hosts accept already exists.
     fn suspect(&mut self, now: Timestamp, id: NodeId) {
-        let see = self.see(now);
-        if !self.roster.doubted_by(id).is_some_and(|by| by == see.me || counts_for_all(&see, id, by)) {
+        let cx = self.context(now);
+        if !self.roster.suspected_by(id).is_some_and(|by| by == cx.me || counts_for_all(&cx, id, by)) {
             self.accuse(now, id);
         }
     }
 
-    /// Tells first `id` and then everybody that this host suspects it.
+    /// Sends a suspicion to `id`, then broadcasts it.
     fn accuse(&mut self, now: Timestamp, id: NodeId) {
-        let Some(host) = self.roster.get(id).filter(|_| !self.rules.join.is_isolated()) else { return };
-        let record = Record::Suspicion(self.rules.own.accuse(id, host.version()));
+        let Some(host) = self.roster.get(id).filter(|_| !self.parts.join.is_isolated()) else { return };
+        let record = Record::Suspicion(self.parts.own.accuse(id, host.version()));
         self.roster.merge(now, now, record.clone());
-        self.census.outdate();
+        self.live_set.invalidate();
         let told = vec![Aged { age: Age::default(), value: record.clone() }];
         self.send(now, Destination::Member(id), Message::Bundle { records: told });
-        self.rule(now, |rules, see, _| rules.doubts.note_accusation(see, id));
-        self.fan_out(now, |relay, see, by| relay.hand_over_urgent(see, &record, by));
+        self.run(now, |parts, cx, _| parts.suspicions.note_accusation(cx, id));
+        self.fan_out(now, |relay, cx, by| relay.hand_over_urgent(cx, &record, by));
     }
 
-    /// Whether this host can see for itself what is true of a suspicion of `id`.
-    pub(crate) fn can_look(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.rule(now, |rules, see, _| rules.doubts.can_look(see, id))
+    /// Whether this host can verify a suspicion of `id` directly.
+    pub(crate) fn can_verify(&mut self, now: Timestamp, id: NodeId) -> bool {
+        self.run(now, |parts, cx, _| parts.suspicions.can_verify(cx, id))
     }
 
-    /// Somebody who is not there to watch `id` suspects it. Whether this host is, and finds out: where it misses `id` too, it need not
-    /// ask any more.
+    /// Handles a stale or non-neighbour suspicion. If we watch `id`, probes it, suspects it immediately if its
+    /// heartbeat is overdue, and returns true.
     pub(crate) fn watches_for(&mut self, now: Timestamp, id: NodeId) -> bool {
-        match self.rule(now, |rules, see, _| rules.watch.hear_of_silence(see, id)) {
+        match self.run(now, |parts, cx, _| parts.detector.hear_of_silence(cx, id)) {
             Some(true) => self.suspect(now, id),
             Some(false) => {}
             None => return false,
@@ -271,111 +277,112 @@ impl Node {
         true
     }
 
-    /// Another suspicion of `id` came: one that counts only here makes room for it.
-    pub(crate) fn forget_a_strangers_word(&mut self, now: Timestamp, id: NodeId) {
-        let by = self.roster.doubted_by(id).filter(|by| *by != self.rules.own.id());
-        if by.is_some_and(|by| !counts_for_all(&self.see(now), id, by))
+    /// Drops a stored non-neighbour suspicion to make room for a new one.
+    pub(crate) fn drop_non_neighbour_suspicion(&mut self, now: Timestamp, id: NodeId) {
+        let by = self.roster.suspected_by(id).filter(|by| *by != self.parts.own.id());
+        if by.is_some_and(|by| !counts_for_all(&self.context(now), id, by))
             && let Some(host) = self.roster.get_mut(id)
         {
             host.suspicion = None;
         }
     }
 
-    /// From now on a suspect must be heard anew.
-    fn disbelieve(&mut self, id: NodeId) {
+    /// Discards contact made since the suspicion, so that the suspect must be heard again.
+    fn expire_contact(&mut self, id: NodeId) {
         let Some(host) = self.roster.get_mut(id).filter(|host| host.is_accused()) else { return };
         let raised = host.suspicion.as_ref().map(|held| held.made);
         if host.heard > raised {
             host.heard = raised;
-            self.census.outdate();
+            self.live_set.invalidate();
         }
     }
 
-    /// Something from `id` opened.
+    /// Records an authenticated datagram from `id`.
     pub(crate) fn heard_from(&mut self, now: Timestamp, id: NodeId) {
-        let doubted_by = self.roster.doubted_by(id);
+        let suspected_by = self.roster.suspected_by(id);
         if let Some(host) = self.roster.get_mut(id) {
             host.heard = Some(now);
         }
-        self.rule(now, |rules, see, out| rules.reach.spoke(see, id, out));
-        if let Some(by) = doubted_by {
-            self.census.outdate();
-            if by == self.rules.own.id() {
+        self.run(now, |parts, cx, out| parts.reach.spoke(cx, id, out));
+        if let Some(by) = suspected_by {
+            self.live_set.invalidate();
+            if by == self.parts.own.id() {
                 self.was_refuted(now, id);
             }
         }
-        self.rule(now, |rules, see, out| rules.doubts.heard(see, id, out));
-        self.rule(now, |rules, see, out| rules.inquiries.heard(see, id, out));
+        self.run(now, |parts, cx, out| parts.suspicions.heard(cx, id, out));
+        self.run(now, |parts, cx, out| parts.indirect_probes.heard(cx, id, out));
     }
 
-    /// Somebody asks about another host, or says that the other one does not hear this host.
+    /// Handles an indirect probe request, or a notice that another host cannot hear us.
     pub(crate) fn take_inquiry(&mut self, now: Timestamp, asker: Destination, inquiry: Inquiry) {
         let is_deaf = inquiry.silence == Age::default() && asker != Destination::Member(inquiry.suspect);
         if is_deaf {
-            self.carry_out(now, Effect::NotHeardBy(inquiry.suspect));
+            self.apply(now, Effect::NotHeardBy(inquiry.suspect));
             if let Destination::Member(asker) = asker {
-                self.rule(now, |rules, see, out| rules.own.show_life(see, asker, out));
+                self.run(now, |parts, cx, out| parts.own.show_life(cx, asker, out));
             }
         } else {
-            self.rule(now, |rules, see, out| rules.inquiries.take(see, asker, inquiry, out));
+            self.run(now, |parts, cx, out| parts.indirect_probes.take(cx, asker, inquiry, out));
         }
     }
 
-    /// This host was stopped for a while, or its clock jumped: all silences start anew.
+    /// Restarts all silence timers after a process stall or clock jump.
     pub(crate) fn forget_silences(&mut self, now: Timestamp) {
-        self.rules.watch.forget_silences(now);
-        self.rules.inquiries.forget();
+        self.parts.detector.forget_silences(now);
+        self.parts.indirect_probes.forget();
     }
 
-    /// A suspicion of this host's was wrong.
+    /// Doubles the silence timeout for `id` after it refuted our suspicion.
     pub(crate) fn was_refuted(&mut self, now: Timestamp, id: NodeId) {
-        self.rules.watch.was_refuted(now, id);
+        self.parts.detector.was_refuted(now, id);
     }
 
-    /// A suspicion of `id` came.
-    pub(crate) fn weigh_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        self.rule(now, |rules, see, out| {
-            rules.doubts.weigh(see, id, out);
-            // Where it lives and answers nobody, its watchers shall not find that out one after the other, each by a suspicion.
-            if rules.watch.watches(id) && see.roster.doubt(id).is_some() && !rules.reach.is_silent(id) {
-                out.push(Effect::Question(id));
+    /// Handles a received suspicion of `id`.
+    pub(crate) fn check_suspicion(&mut self, now: Timestamp, id: NodeId) {
+        self.run(now, |parts, cx, out| {
+            parts.suspicions.check(cx, id, out);
+            // Check reachability now, so that the watchers of an unreachable host do not each raise a suspicion in
+            // turn.
+            if parts.detector.watches(id) && cx.roster.active_suspicion(id).is_some() && !parts.reach.is_silent(id) {
+                out.push(Effect::CheckReachability(id));
             }
         });
     }
 
-    /// Something newer of `id` came: it refutes a suspicion, or was said before that.
+    /// Reassesses a suspicion after a newer record of `id`, which may refute or predate it.
     pub(crate) fn review_suspicion(&mut self, now: Timestamp, id: NodeId) {
-        if is_to_renew(&self.see(now), id) && self.rules.doubts.may_renew(now) {
+        if is_to_renew(&self.context(now), id) && self.parts.suspicions.may_renew(now) {
             self.accuse(now, id);
         }
-        self.rule(now, |rules, see, out| {
-            rules.doubts.news_came(see, id, out);
-            rules.inquiries.news_came(see, id, out);
+        self.run(now, |parts, cx, out| {
+            parts.suspicions.news_came(cx, id, out);
+            parts.indirect_probes.news_came(cx, id, out);
         });
     }
 
-    /// `id` said something that it made at `made`, here or elsewhere.
+    /// Records that `id` was alive at `made`.
     pub(crate) fn note_life(&mut self, now: Timestamp, id: NodeId, made: Timestamp) {
-        self.rule(now, |rules, see, out| rules.reach.lives(see, id, made, out));
+        self.run(now, |parts, cx, out| parts.reach.lives(cx, id, made, out));
     }
 
-    /// News of `id` came by another host.
-    pub(crate) fn note_hearsay(&mut self, now: Timestamp, id: NodeId) {
-        self.rule(now, |rules, see, out| rules.reach.hearsay(see, id, out));
+    /// Records that a report of `id` arrived indirectly.
+    pub(crate) fn note_indirect_report(&mut self, now: Timestamp, id: NodeId) {
+        self.run(now, |parts, cx, out| parts.reach.heard_indirectly(cx, id, out));
     }
 
-    /// `id` answered this host.
+    /// Records a response from `id`.
     pub(crate) fn note_answer(&mut self, id: NodeId) {
-        if self.rules.reach.answered(id) {
-            self.census.outdate();
+        if self.parts.reach.answered(id) {
+            self.live_set.invalidate();
         }
     }
 
-    /// `id` has a new session. No ping was sealed for it, so what was not answered says nothing.
+    /// Resets reachability after a session change, since `id` could not decrypt the earlier pings.
     pub(crate) fn note_session(&mut self, now: Timestamp, id: NodeId) {
         self.note_answer(id);
-        if self.rules.watch.watches(id) {
-            self.carry_out(now, Effect::Question(id));
+        if self.parts.detector.watches(id) {
+            self.apply(now, Effect::CheckReachability(id));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One host's part in the gossip: [`Node::step`] takes what the world says and answers what should happen.
+//! The gossip node, which routes inputs, timers and messages to the protocol components.
 
 pub(super) mod dispatch;
 pub(super) mod intake;
@@ -19,36 +19,35 @@ use crate::model::{
 use super::broadcast::first_hops::Peers;
 use super::broadcast::relay::Fanout;
 use super::context::Effect;
-use super::local::OwnHost;
-use super::repair::digests::{AskedCards, answer_card_hash};
+use super::local::LocalHost;
+use super::repair::digests::{CardRequest, answer_card_hash};
 use super::repair::reports::answer_look;
-use super::state::incarnation::Calendar;
-use super::state::live_set::Census;
+use super::state::incarnation::IncarnationClock;
+use super::state::live_set::LiveSet;
 use super::state::roster::Roster;
 use super::validate::address::compare;
 use super::{Identity, Input, Output, Settings, Summary};
-use dispatch::Rules;
+use dispatch::Components;
 
-/// A step this much later than it was asked for: the process was stopped, or the machine slept. What others
-/// did not say meanwhile says nothing about them.
+/// A step this late means that the process was stopped or suspended, so peers' silence is no evidence of failure.
 const LATE_STEP: Duration = Duration::from_millis(500);
 
-/// One host's part in the gossip.
+/// One host's gossip state machine.
 #[derive(Clone, Debug)]
 pub struct Node {
     pub(super) settings: Settings,
-    pub(super) calendar: Calendar,
+    pub(super) clock: IncarnationClock,
     pub(super) roster: Roster,
-    pub(super) census: Census,
-    pub(super) rules: Rules,
-    /// What the step at hand wants done.
+    pub(super) live_set: LiveSet,
+    pub(super) parts: Components,
+    /// Outputs of the current step.
     pub(super) out: Vec<Output>,
     deadline: Timestamp,
 }
 
 impl Node {
-    /// A host that knows nobody. `wall_seconds`: seconds since 1970, a hint for the incarnation. `seed`:
-    /// drawn by the shell from the system's entropy.
+    /// Creates a node without peers. `wall_seconds` is the Unix time, used as the first incarnation. `seed` should come
+    /// from system entropy.
     #[must_use]
     pub fn new(
         now: Timestamp,
@@ -59,147 +58,147 @@ impl Node {
         seed: u64,
     ) -> Self {
         let interval = settings.interval;
-        let own = OwnHost::new(now, identity, keys, wall_seconds, interval);
+        let own = LocalHost::new(now, identity, keys, wall_seconds, interval);
         let mut node = Self {
             settings,
-            calendar: Calendar::new(now, wall_seconds),
+            clock: IncarnationClock::new(now, wall_seconds),
             roster: Roster::default(),
-            census: Census::new(now, interval),
-            rules: Rules::new(now, own, interval, seed),
+            live_set: LiveSet::new(now, interval),
+            parts: Components::new(now, own, interval, seed),
             out: Vec::new(),
             deadline: now,
         };
-        node.rule(now, |rules, see, out| rules.own.renew_card(see, out));
+        node.run(now, |parts, cx, out| parts.own.renew_card(cx, out));
         node
     }
 
-    /// Takes one input at `now`, pushes what should happen. Cannot fail, never blocks.
+    /// Processes one input and appends the resulting actions to `out`. Never fails or blocks.
     pub fn step(&mut self, now: Timestamp, input: Input, out: &mut Vec<Output>) {
         if now.since(self.deadline) > LATE_STEP {
             self.forget_silences(now);
-            self.rules.join.wake(now);
+            self.parts.join.wake(now);
         }
-        self.take_census(now);
+        self.refresh_if_due(now);
         match input {
             Input::Tick => self.tick(now),
             Input::Measured(statement) => {
-                self.rule(now, |rules, see, out| rules.own.take_statement(see, statement, out));
+                self.run(now, |parts, cx, out| parts.own.take_statement(cx, statement, out));
             }
             Input::Received { sender, lag, message } => self.receive(now, &sender, lag, message),
             Input::Welcomed { address, session } => {
-                self.rules.examining.welcomed(address);
-                let waited = self.rule(now, |rules, see, out| rules.proofs.answered(see, address, session, out));
-                if let Some(waited) = waited {
-                    self.take_waited(now, waited);
+                self.parts.diagnostics.welcomed(address);
+                let released = self.run(now, |parts, cx, out| parts.validator.answered(cx, address, session, out));
+                if let Some(released) = released {
+                    self.take_released(now, released);
                 }
-                for id in self.rule(now, |_, see, out| compare(see, address, session, out)) {
+                for id in self.run(now, |_, cx, out| compare(cx, address, session, out)) {
                     self.prove(id);
                 }
                 self.take_welcome(now, address, session);
             }
             Input::Refused { address } => self.refused(now, address),
             Input::Strayed { from } => {
-                self.rule(now, |rules, see, out| rules.greet.stray(see, from, out));
+                self.run(now, |parts, cx, out| parts.reconnect.stray(cx, from, out));
             }
-            Input::Seeds(seeds) => self.rules.join.set_seeds(seeds, now),
+            Input::Seeds(seeds) => self.parts.join.set_seeds(seeds, now),
             Input::Reload { valid, slow, key_ids } => {
                 self.settings.valid = valid;
-                self.rules.sync.forget_refused();
+                self.parts.sync.forget_refused();
                 self.drop_invalid();
-                self.rule(now, |rules, see, out| rules.own.take_settings_and_keys(see, slow, key_ids, out));
+                self.run(now, |parts, cx, out| parts.own.take_settings_and_keys(cx, slow, key_ids, out));
             }
-            Input::Restate => self.rule(now, |rules, _, out| rules.own.restate(out)),
+            Input::Restate => self.run(now, |parts, _, out| parts.own.restate(out)),
             Input::Moved(identity) => {
-                if !self.rules.own.is_at(&identity) {
-                    self.rule(now, |rules, _, out| rules.own.say_goodbye(out));
+                if !self.parts.own.is_at(&identity) {
+                    self.run(now, |parts, _, out| parts.own.depart(out));
                 }
-                self.rule(now, |rules, see, out| rules.own.take_identity(see, identity, out));
+                self.run(now, |parts, cx, out| parts.own.take_identity(cx, identity, out));
             }
             Input::ClockJumped { wall_seconds } => {
-                let hint = self.calendar.jump(now, wall_seconds).unwrap_or_default();
-                self.rule(now, |rules, _, out| rules.own.begin_life(hint, out));
+                let hint = self.clock.jump(now, wall_seconds).unwrap_or_default();
+                self.run(now, |parts, _, out| parts.own.begin_incarnation(hint, out));
                 self.forget_silences(now);
-                self.rules.rounds.begin(now);
+                self.parts.initial_sync.begin(now);
             }
-            Input::SessionSpent => self.carry_out(now, Effect::LeaveSession),
+            Input::SessionSpent => self.apply(now, Effect::ReplaceSession),
             Input::SessionDrawn(keys) => {
-                self.rule(now, |rules, see, out| rules.own.take_session(see, keys, out));
+                self.run(now, |parts, cx, out| parts.own.take_session(cx, keys, out));
             }
             Input::Examine => {
-                // Whoever came a moment ago can be asked too.
-                self.recount(now);
-                self.rule(now, |rules, see, out| {
-                    rules.examining.begin(see, rules.join.seeds(), &mut rules.dice, out);
+                // Include peers that have only just joined.
+                self.refresh_live_set(now);
+                self.run(now, |parts, cx, out| {
+                    parts.diagnostics.begin(cx, parts.join.seeds(), &mut parts.dice, out);
                 });
             }
             Input::Leave => {
-                self.recount(now);
-                self.rule(now, |rules, _, out| rules.own.say_goodbye(out));
-                for (to, message) in self.rules.outbox.take_all(now) {
+                self.refresh_live_set(now);
+                self.run(now, |parts, _, out| parts.own.depart(out));
+                for (to, message) in self.parts.outbox.take_all(now) {
                     self.send(now, to, message);
                 }
             }
         }
-        for (to, message) in self.rules.outbox.take_due(now) {
+        for (to, message) in self.parts.outbox.take_due(now) {
             self.send(now, to, message);
         }
-        // Never in the past: who is woken at once for something overdue is not late.
-        self.deadline = self.rules.due().min(self.census.due()).max(now);
+        // A deadline in the past would make the next step look like a stall.
+        self.deadline = self.parts.due().min(self.live_set.due()).max(now);
         out.append(&mut self.out);
     }
 
-    /// When the next [`Input::Tick`] is wanted.
+    /// When the next [`Input::Tick`] is due.
     #[must_use]
     pub fn next_deadline(&self) -> Timestamp {
         self.deadline
     }
 
-    /// This host's id.
+    /// The local host's id.
     #[must_use]
     pub fn id(&self) -> NodeId {
-        self.rules.own.id()
+        self.parts.own.id()
     }
 
-    /// What it said last of itself; nothing before the first reading.
+    /// Contents of the latest local report and card. `None` before the first sample.
     #[must_use]
     pub fn said(&self) -> Option<&Statement> {
-        self.rules.own.said()
+        self.parts.own.said()
     }
 
-    /// What stands on its newest card.
+    /// The body of the latest local card.
     #[must_use]
     pub fn on_card(&self) -> Option<&Body> {
         Some(&self.roster.get(self.id())?.card.as_ref()?.record.slow)
     }
 
-    /// What its settings say of it.
+    /// The host metadata that comes from the configuration.
     #[must_use]
     pub fn as_set(&self) -> &Body {
-        self.rules.own.as_set()
+        self.parts.own.as_set()
     }
 
-    /// Whether it still compares its cards as a newcomer does (rule 4).
+    /// Whether the initial sync is still running.
     #[must_use]
     pub fn is_newcomer(&self) -> bool {
-        self.rules.rounds.is_newcomer()
+        self.parts.initial_sync.is_newcomer()
     }
 
-    /// How many hosts something is held about, shown or not: at most [`super::HOSTS_MAX`].
+    /// The number of table entries, including unverified ones. At most [`crate::gossip::HOSTS_MAX`].
     #[must_use]
     pub fn table_size(&self) -> usize {
         self.roster.len()
     }
 
-    /// Whether it has heard no member since then, or for so long that it is isolated.
+    /// Whether the node is isolated or has heard no member since `since`.
     #[must_use]
     pub fn is_alone_since(&self, since: Timestamp) -> bool {
-        self.rules.join.is_isolated() || self.rules.join.heard().is_none_or(|heard| heard < since)
+        self.parts.join.is_isolated() || self.parts.join.heard().is_none_or(|heard| heard < since)
     }
 
-    /// All members, as they were admitted.
+    /// All admitted peers.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
-        let others = self.roster.iter().filter(|(id, _)| *id != self.rules.own.id());
+        let others = self.roster.iter().filter(|(id, _)| *id != self.parts.own.id());
         let member = |id: NodeId, card: &Card| Member {
             id,
             address: card.endpoint.socket(),
@@ -210,70 +209,70 @@ impl Node {
         others.filter_map(|(id, host)| Some(member(id, &host.card.as_ref()?.record))).collect()
     }
 
-    /// Where others are, as their cards say: at most `most` of them.
+    /// Up to `most` advertised peer addresses.
     #[must_use]
     pub fn some_addresses(&self, most: usize) -> Vec<SocketAddr> {
-        let others = self.roster.iter().filter(|(id, _)| *id != self.rules.own.id());
+        let others = self.roster.iter().filter(|(id, _)| *id != self.parts.own.id());
         others.filter_map(|(_, host)| Some(host.card.as_ref()?.record.endpoint.socket())).take(most).collect()
     }
 
-    /// What `--status` shows of it.
+    /// Membership status for `--status`.
     #[must_use]
     pub fn summary(&self, now: Timestamp) -> Summary {
-        let first_key = self.rules.own.first_key();
+        let first_key = self.parts.own.first_key();
         let lacks = |id: &&NodeId| {
             let card = self.roster.get(**id).and_then(|host| host.card.as_ref());
             card.is_some_and(|held| first_key.is_some_and(|key| !held.record.key_ids.contains(&key)))
         };
-        let lacking = self.census.living.iter().filter(lacks).count();
+        let lacking = self.live_set.living.iter().filter(lacks).count();
         Summary {
-            hosts: self.census.counts,
-            last_heard: self.rules.join.heard().map(|heard| now.since(heard)),
-            isolated: self.rules.join.is_isolated(),
-            twin: self.rules.own.is_twin(),
+            hosts: self.live_set.counts,
+            last_heard: self.parts.join.heard().map(|heard| now.since(heard)),
+            isolated: self.parts.join.is_isolated(),
+            twin: self.parts.own.is_twin(),
             lacking_first_key: u32::try_from(lacking).unwrap_or(u32::MAX),
         }
     }
 
-    /// What came of the last examination so far; `None`: there was none.
+    /// Results so far of the latest connectivity check, if any.
     #[must_use]
     pub fn examination(&self, now: Timestamp) -> Option<Examination> {
-        self.rules.examining.found(now)
+        self.parts.diagnostics.found(now)
     }
 
     fn tick(&mut self, now: Timestamp) {
-        self.rule(now, |rules, see, out| rules.own.tick(see, &mut rules.dice, out));
-        self.rule(now, |rules, see, out| rules.watch.tick(see, out));
-        self.rule(now, |rules, see, out| rules.inquiries.tick(see, out));
-        self.rule(now, |rules, see, out| rules.doubts.tick(see, out));
-        self.rule(now, |rules, see, out| rules.reach.tick(see, out));
-        self.rule(now, |rules, see, _| {
-            let Rules { relay, proofs, dice, first_hops, reach, outbox, .. } = rules;
-            relay.tick(see, |id| proofs.is_waiting(id), &mut Fanout { dice, first_hops, reach, outbox });
+        self.run(now, |parts, cx, out| parts.own.tick(cx, &mut parts.dice, out));
+        self.run(now, |parts, cx, out| parts.detector.tick(cx, out));
+        self.run(now, |parts, cx, out| parts.indirect_probes.tick(cx, out));
+        self.run(now, |parts, cx, out| parts.suspicions.tick(cx, out));
+        self.run(now, |parts, cx, out| parts.reach.tick(cx, out));
+        self.run(now, |parts, cx, _| {
+            let Components { relay, validator, dice, first_hops, reach, outbox, .. } = parts;
+            relay.tick(cx, |id| validator.is_waiting(id), &mut Fanout { dice, first_hops, reach, outbox });
         });
         self.run_join(now);
-        for waited in self.rule(now, |rules, see, out| rules.proofs.tick(see, out)) {
-            self.take_waited(now, waited);
+        for released in self.run(now, |parts, cx, out| parts.validator.tick(cx, out)) {
+            self.take_released(now, released);
         }
-        for id in self.rule(now, |rules, see, out| rules.voices.tick(see, &mut rules.proofs, out)) {
+        for id in self.run(now, |parts, cx, out| parts.corroboration.tick(cx, &mut parts.validator, out)) {
             self.forget(id);
         }
-        self.rule(now, |rules, see, out| rules.greet.tick(see, out));
-        self.rule(now, |rules, see, out| {
-            let peers = Peers { first_hops: &rules.first_hops, reach: &rules.reach };
-            rules.looks.tick(see, &mut rules.dice, &peers, out);
+        self.run(now, |parts, cx, out| parts.reconnect.tick(cx, out));
+        self.run(now, |parts, cx, out| {
+            let peers = Peers { first_hops: &parts.first_hops, reach: &parts.reach };
+            parts.repair.tick(cx, &mut parts.dice, &peers, out);
         });
-        self.rule(now, |rules, see, out| {
-            let confirm = !rules.voices.is_quiet();
-            let peers = Peers { first_hops: &rules.first_hops, reach: &rules.reach };
-            rules.sync.tick(see, &mut rules.dice, &peers, confirm, out);
+        self.run(now, |parts, cx, out| {
+            let confirm = !parts.corroboration.is_quiet();
+            let peers = Peers { first_hops: &parts.first_hops, reach: &parts.reach };
+            parts.sync.tick(cx, &mut parts.dice, &peers, confirm, out);
         });
-        self.rule(now, |rules, see, out| rules.examining.tick(see, out));
+        self.run(now, |parts, cx, out| parts.diagnostics.tick(cx, out));
     }
 
     fn receive(&mut self, now: Timestamp, sender: &Sender, lag: Duration, message: Message) {
         if let Some(id) = sender.member {
-            // First, or it would seem to live without answering.
+            // Record the response first, or the peer would be classified as alive but unreachable.
             if matches!(message, Message::Pong { .. }) {
                 self.note_answer(id);
             }
@@ -283,10 +282,11 @@ impl Node {
         match message {
             Message::Handover { bits, urgency, records } => {
                 let mut taken = self.take(now, sender, lag, records);
-                self.rule(now, |rules, see, _| {
-                    // Its group has that card by the same way; who has not, asks for it when the report comes.
-                    taken.origins.retain(|item| !rules.rounds.have_brought(see, item));
-                    rules.relay.hold(see, sender.member, bits, urgency, &taken.origins);
+                self.run(now, |parts, cx, _| {
+                    // The group got this card by initial sync too. Any member that did not will request it on the next
+                    // report.
+                    taken.origins.retain(|item| !parts.initial_sync.have_brought(cx, item));
+                    parts.relay.hold(cx, sender.member, bits, urgency, &taken.origins);
                 });
             }
             Message::Bundle { records } => {
@@ -297,91 +297,91 @@ impl Node {
                 self.count_found(now, sender, taken.new_cards);
             }
             Message::Look { known } => {
-                // Who asks for others too wants whatever is old.
+                // Only a request for our report alone is a complaint about the relay.
                 let is_missed = matches!(&known[..], [known] if known.id == self.id());
                 if let Some(asker) = sender.member.filter(|_| is_missed) {
-                    self.rule(now, |rules, see, _| rules.first_hops.is_missed_by(see, asker));
+                    self.run(now, |parts, cx, _| parts.first_hops.is_missed_by(cx, asker));
                 }
-                let asker = self.see(now).reply_to(sender);
-                self.rule(now, |_, see, out| answer_look(see, asker, &known, out));
+                let asker = self.context(now).reply_to(sender);
+                self.run(now, |_, cx, out| answer_look(cx, asker, &known, out));
             }
             Message::CardHash { hash, confirm } => {
-                self.rule(now, |_, see, out| answer_card_hash(see, sender, hash, confirm, out));
+                self.run(now, |_, cx, out| answer_card_hash(cx, sender, hash, confirm, out));
             }
             Message::Agree => {
                 self.vouches_for_all(now, sender);
                 self.count_agreement(now);
             }
-            Message::Busy => self.rules.rounds.differ(),
+            Message::Busy => self.parts.initial_sync.differ(),
             Message::Buckets { hashes } => self.take_buckets(now, sender, &hashes),
             Message::AskCards { from, to, known } => {
-                let (asker, member) = (self.see(now).reply_to(sender), sender.member);
-                let asked = AskedCards { asker, member, from, to, known: &known };
-                self.rule(now, |rules, see, out| rules.sync.answer_cards(see, &mut rules.dice, &asked, out));
+                let (asker, member) = (self.context(now).reply_to(sender), sender.member);
+                let asked = CardRequest { asker, member, from, to, known: &known };
+                self.run(now, |parts, cx, out| parts.sync.answer_cards(cx, &mut parts.dice, &asked, out));
             }
             Message::WantCards { ids } => {
-                let asker = self.see(now).reply_to(sender);
-                self.rule(now, |rules, see, out| rules.sync.answer_wanted(see, asker, &ids, out));
+                let asker = self.context(now).reply_to(sender);
+                self.run(now, |parts, cx, out| parts.sync.answer_wanted(cx, asker, &ids, out));
             }
             Message::Heartbeat => {
                 if let Some(id) = sender.member {
-                    self.rule(now, |rules, see, out| rules.watch.heartbeat_came(see, id, out));
+                    self.run(now, |parts, cx, out| parts.detector.heartbeat_came(cx, id, out));
                 }
             }
-            // What somebody who goes there asks of a host is no gossip, and what was before neither.
+            // Pongs are handled above; reservations and history are handled outside gossip.
             Message::Pong { .. } | Message::Claim(_) | Message::Claimed { .. } | Message::Past(_) => {}
             Message::Ping { token } => {
                 if let Some(id) = sender.member {
-                    self.rule(now, |rules, see, _| rules.watch.note_heartbeat(see, id));
-                    self.rules.examining.pinged(id, token);
+                    self.run(now, |parts, cx, _| parts.detector.note_heartbeat(cx, id));
+                    self.parts.diagnostics.pinged(id, token);
                 }
-                self.send(now, self.see(now).reply_to(sender), Message::Pong { token });
+                self.send(now, self.context(now).reply_to(sender), Message::Pong { token });
             }
-            Message::Inquire(inquiry) => self.take_inquiry(now, self.see(now).reply_to(sender), inquiry),
+            Message::Inquire(inquiry) => self.take_inquiry(now, self.context(now).reply_to(sender), inquiry),
             Message::Answer { token, verdict } => {
                 if let Some(id) = sender.member {
-                    self.rule(now, |rules, _, out| rules.watch.take_verdict(now, id, token, verdict, out));
+                    self.run(now, |parts, _, out| parts.detector.take_verdict(now, id, token, verdict, out));
                 }
             }
             Message::YourVersion { version } => {
-                self.rule(now, |rules, see, out| rules.own.hear_version(see, version, out));
+                self.run(now, |parts, cx, out| parts.own.hear_version(cx, version, out));
             }
         }
     }
 
     fn refused(&mut self, now: Timestamp, address: SocketAddr) {
-        self.rules.examining.refused(address);
-        if let Some(id) = self.see(now).living_at(address) {
-            self.fan_out(now, |relay, see, by| relay.hand_over_elsewhere(see, id, by));
-            self.rules.watch.is_refused(now, id);
+        self.parts.diagnostics.refused(address);
+        if let Some(id) = self.context(now).living_at(address) {
+            self.fan_out(now, |relay, cx, by| relay.hand_over_elsewhere(cx, id, by));
+            self.parts.detector.is_refused(now, id);
         }
     }
 
-    /// Hosts that valid_ips no longer accepts leave the table.
+    /// Removes the hosts that `valid_ips` no longer allows.
     fn drop_invalid(&mut self) {
         let outside = |address| !self.settings.valid.accepts(address);
         let gone: Vec<NodeId> = self
             .roster
             .iter()
-            .filter(|(id, _)| *id != self.rules.own.id())
+            .filter(|(id, _)| *id != self.parts.own.id())
             .filter(|(_, host)| host.card.as_ref().is_some_and(|held| outside(held.record.endpoint.address)))
             .map(|(id, _)| id)
             .collect();
         for id in gone {
             self.forget(id);
         }
-        self.census.outdate();
+        self.live_set.invalidate();
     }
 
-    /// Sends now: what is small, or an answer that somebody waits for.
+    /// Sends a small or latency-sensitive message without pacing.
     pub(super) fn send(&mut self, now: Timestamp, to: Destination, message: Message) {
         if let Message::CardHash { .. } = message
             && let Some(session) = self.session_of(&to)
         {
-            self.rules.voices.compare(now, session);
+            self.parts.corroboration.compare(now, session);
         }
         if let Destination::Member(id) = to {
-            self.rules.watch.note_told(now, id);
+            self.parts.detector.note_told(now, id);
         }
         self.out.push(Output::Send { to, message });
     }
@@ -393,8 +393,8 @@ impl Node {
         }
     }
 
-    /// Sends when there is room: answers with many records.
+    /// Queues a large response in the outbox.
     pub(super) fn send_found(&mut self, now: Timestamp, to: Destination, records: Vec<Aged<Record>>) {
-        self.rules.outbox.push(now, Urgency::Urgent, to, Message::Found { records });
+        self.parts.outbox.push(now, Urgency::Urgent, to, Message::Found { records });
     }
 }

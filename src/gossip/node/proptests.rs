@@ -1,4 +1,4 @@
-//! Laws that hold whatever is heard, searched for counterexamples by proptest.
+//! Property tests for invariants that must hold under arbitrary input.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -14,11 +14,10 @@ use crate::model::{
     Report, Sender, SessionId, Statement, Suspicion, Timestamp, UnknownRecord, Urgency, Verdict, Version,
 };
 
-/// Cases per law, in CI too.
+/// Cases per property, including in CI.
 const CASES: u32 = 1_000;
 
-/// More outputs than this no step may have: what one datagram can ask for, a burst, and the hosts that one
-/// datagram can bring.
+/// Output bound for one step: the responses to one datagram, one burst, and the hosts that one datagram can add.
 const OUTPUTS_MAX: usize = 400;
 
 pub(crate) fn endpoint(host: u8) -> Endpoint {
@@ -69,7 +68,7 @@ fn tails() -> impl Strategy<Value = Body> {
     prop_oneof![3 => Just(Body::default()), 1 => any::<[u8; 4]>().prop_map(|bytes| Body(bytes.into()))]
 }
 
-/// Records about few hosts in few versions, so that they collide.
+/// Records with few distinct hosts and versions, so that they collide.
 fn records(hosts: u8) -> impl Strategy<Value = Record> {
     (0..hosts, versions(), tails(), 0u8..3, 0u32..5).prop_map(move |(host, version, tail, content, kind)| {
         let id = endpoint(host).id();
@@ -83,7 +82,7 @@ fn records(hosts: u8) -> impl Strategy<Value = Record> {
     })
 }
 
-/// Whatever a host may say, about these records and their hosts.
+/// Arbitrary messages about these hosts.
 fn messages(hosts: u8, records_max: usize) -> impl Strategy<Value = Message> {
     let aged = (records(hosts), prop_oneof![6 => Just(0u32), 2 => 0u32..10_000, 1 => any::<u32>()])
         .prop_map(|(value, age)| Aged { age: Age::from_hundredths(age), value });
@@ -129,7 +128,7 @@ pub(crate) fn settings(hosts_max: usize) -> Settings {
     }
 }
 
-/// A node, its clock, and all that it ever wanted done.
+/// A node, its clock, and the largest output count of any step.
 struct Bench {
     node: Node,
     now: Timestamp,
@@ -171,12 +170,12 @@ impl Bench {
         self.answers(host);
     }
 
-    /// Somebody is where the card of `host` says.
+    /// Delivers a welcome from `host`.
     fn answers(&mut self, host: u8) {
         self.step(Input::Welcomed { address: endpoint(host).socket(), session: session(host) });
     }
 
-    /// Runs for `span`, hearing nothing.
+    /// Runs for `span` without incoming traffic.
     fn run(&mut self, span: Duration) -> Vec<Output> {
         let end = self.now.after(span);
         let mut all = Vec::new();
@@ -186,7 +185,7 @@ impl Bench {
             let measured = all.iter().rev().take(self.widest).any(|output| *output == Output::Measure);
             if measured {
                 all.retain(|output| *output != Output::Measure);
-                // A life that begins with a reading wants another one.
+                // A sample that starts an incarnation requests another sample.
                 let mut again = true;
                 while again {
                     let mut out = self.step(Input::Measured(Statement::default()));
@@ -223,7 +222,7 @@ proptest! {
         let mut shuffled = heard.clone();
         crate::model::Dice::new(order).shuffle(&mut shuffled);
         let mut otherwise = Roster::default();
-        // Some twice, and what the first roster holds as a whole merged in afterwards.
+        // Merge half of the records twice.
         shuffled.iter().chain(&shuffled[..shuffled.len() / 2]).for_each(|one| merge(&mut otherwise, one));
         prop_assert_eq!(in_order.slots(), otherwise.slots());
     }
@@ -242,7 +241,7 @@ proptest! {
         }
         for host in 0..4 {
             prop_assert!(bench.state(host).is_some(), "host {} was forgotten", host);
-            // It goes above what was said in its name, where there is an above.
+            // The host supersedes the forged records if a higher incarnation exists.
             let held = bench.node.held_version(endpoint(host).id());
             if let Some(above) = held.next_life() {
                 bench.introduce(host, above);
@@ -287,7 +286,7 @@ proptest! {
     #[test]
     fn what_an_unknown_tail_holds_comes_out_of_a_relay_unchanged(bytes in any::<[u8; 9]>(), kind in 9u32..99) {
         let mut bench = Bench::new(HOSTS_MAX);
-        // Enough hosts that there are groups, and a relay for them.
+        // Add enough hosts to form groups.
         for host in 0..60 {
             bench.introduce(host, Version { incarnation: 4, sequence: 1 });
         }
@@ -301,7 +300,7 @@ proptest! {
             Record::Unknown(UnknownRecord { kind, id: endpoint(origin).id(), version, body: tail }),
         ]);
         let records = said.iter().map(|value| Aged { age: Age::default(), value: value.clone() }).collect();
-        bench.hear(origin, Message::Handover { bits: bench.node.census.bits, urgency: Urgency::Routine, records });
+        bench.hear(origin, Message::Handover { bits: bench.node.live_set.bits, urgency: Urgency::Routine, records });
         let told = bench.run(Duration::from_secs(8));
         let relayed: BTreeSet<Record> = told
             .into_iter()
@@ -370,7 +369,7 @@ fn at_the_end_of_a_life_comes_the_next_one_and_after_the_last_another_id() {
         let mut bench = Bench::new(HOSTS_MAX);
         bench.introduce(1, Version { incarnation: 1, sequence: 1 });
         let before = bench.node.id();
-        bench.node.rules.own.wear_out(Version { incarnation, sequence: u32::MAX - 2 });
+        bench.node.parts.own.wear_out(Version { incarnation, sequence: u32::MAX - 2 });
         let mut told = Vec::new();
         for _ in 0..8 {
             bench.run(Duration::from_secs(20));
@@ -381,7 +380,7 @@ fn at_the_end_of_a_life_comes_the_next_one_and_after_the_last_another_id() {
             assert!(told.is_sorted() && told.last().is_some_and(|last| last.incarnation == 8), "{told:?}");
         } else {
             assert_ne!(bench.node.id(), before);
-            // As late as the lives of others.
+            // The new incarnation is in line with the peers'.
             assert!(told.last().is_some_and(|last| last.incarnation <= 1 && last.sequence > 1), "{told:?}");
         }
         let own = bench.node.row(bench.now, bench.node.id()).expect("it knows itself");
@@ -420,10 +419,10 @@ fn a_card_whose_addresses_lead_nowhere_is_believed_by_nobody_whoever_brings_it()
         ("10.77.0.1", "10.77.0.2", &["224.0.0.1"], false),
         ("10.77.0.1", "10.77.0.2", &["255.255.255.255"], false),
         ("fd00::1", "fd00::2", &["::1"], false),
-        // Another daemon of this machine, which nobody elsewhere could reach.
+        // Another local daemon, which remote hosts could not reach.
         ("10.77.0.1", "127.0.0.2", &["127.0.0.2"], false),
         ("10.77.0.1", "::ffff:127.0.0.2", &["127.0.0.2"], false),
-        // A network of one machine.
+        // A single-machine cluster.
         ("127.0.0.1", "127.0.0.2", &["127.0.0.2"], true),
         ("127.0.0.1", "127.0.0.2", &["169.254.1.1"], false),
         ("127.0.0.1", "10.77.0.2", &["127.0.0.2"], false),

@@ -1,24 +1,22 @@
-//! The walk of rules 3 and 4: through a shuffled list of all members, so that nobody is forgotten and
-//! nobody is sought out.
+//! Randomised round-robin peer selection, which covers every member without favouring any.
 
 use crate::model::{Dice, NodeId};
 
 use crate::gossip::broadcast::first_hops::Peers;
-use crate::gossip::context::Scene;
+use crate::gossip::context::Context;
 
-/// Members that are passed over before a walk gives up for this time.
+/// Maximum unresponsive members skipped per selection.
 const SKIPS_MAX: usize = 64;
 
-/// A shuffled list of members and the place in it.
+/// A shuffled member list and a cursor.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Walk {
+pub(crate) struct PeerOrder {
     order: Vec<NodeId>,
     place: usize,
 }
 
-impl Walk {
-    /// Follows the membership: who is gone leaves the list, a newcomer gets a random place in it.
-    /// `living` is sorted.
+impl PeerOrder {
+    /// Removes departed members and inserts new ones at random positions. `living` must be sorted.
     fn follow(&mut self, living: &[NodeId], me: NodeId, dice: &mut Dice) {
         self.order.retain(|id| *id != me && living.binary_search(id).is_ok());
         if self.order.len() + 1 >= living.len() {
@@ -33,15 +31,15 @@ impl Walk {
         }
     }
 
-    /// Whom to ask now: one of those with whom this host speaks anyway, or the next member that answers, where one comes soon.
-    pub fn next_peer(&mut self, see: &Scene, dice: &mut Dice, peers: &Peers) -> Option<NodeId> {
-        peers.usual(see, dice).or_else(|| {
-            self.follow(&see.census.living, see.me, dice);
+    /// Picks one of our relays or the next responsive member.
+    pub fn next_peer(&mut self, cx: &Context, dice: &mut Dice, peers: &Peers) -> Option<NodeId> {
+        peers.usual(cx, dice).or_else(|| {
+            self.follow(&cx.live_set.living, cx.me, dice);
             (0..SKIPS_MAX).find_map(|_| self.next(dice).filter(|id| peers.answers(*id)))
         })
     }
 
-    /// The next member; after the last a new order begins.
+    /// The next member, reshuffling after each pass.
     fn next(&mut self, dice: &mut Dice) -> Option<NodeId> {
         if self.place >= self.order.len() {
             dice.shuffle(&mut self.order);
@@ -60,7 +58,7 @@ mod tests {
     #[test]
     fn a_walk_forgets_nobody_and_takes_in_newcomers() {
         let ids: Vec<NodeId> = (0..30u8).map(|i| NodeId::from_bytes([i, 0, 0, 0, 0, 0])).collect();
-        let (mut walk, mut dice) = (Walk::default(), Dice::new(1));
+        let (mut walk, mut dice) = (PeerOrder::default(), Dice::new(1));
         walk.follow(&ids[..20], ids[0], &mut dice);
         walk.next(&mut dice);
         walk.follow(&ids[5..], ids[5], &mut dice);

@@ -1,15 +1,15 @@
-//! The ages at which a host is late, dead and forgotten.
+//! The ages at which a host becomes late, dead and is removed.
 
 use std::time::Duration;
 
-/// What the ages of a host are compared with.
+/// Age thresholds for one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Horizon {
-    /// The larger of the host's own interval and the median of the living.
+pub(crate) struct Expiry {
+    /// The larger of the host's interval and the median of all live hosts.
     pub interval: Duration,
 }
 
-impl Horizon {
+impl Expiry {
     /// Fresh up to this age.
     pub fn fresh(self) -> Duration {
         (self.interval * 2).max(Duration::from_secs(1))
@@ -20,13 +20,13 @@ impl Horizon {
         (self.interval * 6).max(Duration::from_secs(3))
     }
 
-    /// A host that is not in the table enters it only when its news is younger: half the removal time, so
-    /// that no sync brings back a host which others are about to drop.
+    /// Maximum record age for adding a host. It is half the removal age, so that a sync cannot revive a host that peers
+    /// are about to drop.
     pub fn entry(self) -> Duration {
         self.removal() / 2
     }
 
-    /// Left and dead hosts are remembered this long, to keep old copies out.
+    /// How long departed and dead hosts are kept in order to reject old copies of their records.
     pub fn tombstone(self) -> Duration {
         self.removal() * 10
     }

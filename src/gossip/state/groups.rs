@@ -1,21 +1,20 @@
-//! Rule 1: affinity groups. A host's group is the first `bits` bits of its id; in a sorted list of ids
-//! each group is one stretch.
+//! Affinity groups. A group is the set of ids that share a prefix of `bits` bits, and is contiguous in a sorted list.
 
 use std::ops::Range;
 
 use crate::model::NodeId;
 
-/// Everybody is a group of its own: sending straight to all, no second hop.
+/// The prefix length of direct mode, in which each host is its own group and nothing is relayed.
 pub(crate) const DIRECT: u8 = 48;
 
-/// Up to this many hosts, sending straight to everyone costs fewer bytes than two hops.
+/// Up to this many hosts, direct mode uses fewer bytes than two hops.
 const DIRECT_HOSTS_MAX: usize = 20;
 
-/// A group needs this many members, so that one lossy or dying relay is not all that it has.
+/// Minimum group size, so that a failing relay can be replaced.
 const GROUP_MIN: usize = 3;
 
-/// How many bits name a group among the hosts of `living` (sorted): round(log2 sqrt(3 N)), less where that
-/// leaves a group with fewer than [`GROUP_MIN`] members.
+/// The prefix length for the sorted `living`: round(log2 sqrt(3 N)), reduced until every group has [`GROUP_MIN`]
+/// members.
 pub(crate) fn bits(living: &[NodeId]) -> u8 {
     let mut bits = group_bits(living.len());
     while bits > 0 && bits < DIRECT && !all_groups_have(living, bits, GROUP_MIN) {
@@ -24,7 +23,7 @@ pub(crate) fn bits(living: &[NodeId]) -> u8 {
     bits
 }
 
-/// The same where no group is too small.
+/// The prefix length for a cluster of this size, ignoring the minimum group size.
 #[must_use]
 pub fn group_bits(hosts: usize) -> u8 {
     if hosts <= DIRECT_HOSTS_MAX {
@@ -64,7 +63,7 @@ pub(crate) fn shared_bits(a: NodeId, b: NodeId) -> u8 {
     u8::try_from(differing.leading_zeros()).unwrap_or(DIRECT).min(DIRECT)
 }
 
-/// The stretches of `living` (sorted) that are groups, in order.
+/// The index range of each group in the sorted `living`.
 pub(crate) fn ranges(living: &[NodeId], bits: u8) -> impl Iterator<Item = Range<usize>> + '_ {
     let mut start = 0;
     std::iter::from_fn(move || {

@@ -1,72 +1,69 @@
-//! Who counts at this moment: the living in ring order, the bits of a group, the median interval. Also the
-//! place where changes of state become lines of the log, and where forgotten hosts leave the table.
+//! A cached summary of the table: live hosts in ring order, group size and median interval. A refresh also detects
+//! state changes and expired entries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::model::{Card, HostName, HostState, NodeId, StateCounts, Timestamp};
 
-use super::expiry::Horizon;
+use super::expiry::Expiry;
 use super::groups;
 use super::roster::Host;
-use crate::gossip::context::Scene;
+use crate::gossip::context::Context;
 use crate::gossip::failure::reachability::Reachability;
 use crate::gossip::node::Node;
 use crate::gossip::{Event, Omission, Output};
 
-/// A census older than a fifth of the median T, within these bounds, is taken again even when nobody came or
-/// went: hosts grow old by themselves, but no faster than that.
-const CENSUS_AGE_DIVISOR: u32 = 5;
-const CENSUS_AGE_MIN: Duration = Duration::from_millis(500);
-const CENSUS_AGE_MAX: Duration = Duration::from_secs(5);
+/// Hosts age without any input, so the set refreshes every fifth of the median T, clamped to this range.
+const REFRESH_DIVISOR: u32 = 5;
+const REFRESH_MIN: Duration = Duration::from_millis(500);
+const REFRESH_MAX: Duration = Duration::from_secs(5);
 
-/// After a change the next count waits this long, so that a thousand joins in a second are not a thousand
-/// counts.
-const CENSUS_PAUSE: Duration = Duration::from_millis(20);
+/// Minimum time between refreshes, which coalesces bursts of changes.
+const REFRESH_PAUSE: Duration = Duration::from_millis(20);
 
-/// A suspicion is told to the operator when it has lasted for this long: where hosts do not all reach each other some
-/// are refuted within a second, and say nothing of the suspect.
+/// A suspect is logged only after this delay. In a partial partition many suspicions are refuted within a second.
 const SUSPICION_TOLD_AFTER: Duration = Duration::from_millis(1_500);
 
-/// The result of the last count.
+/// The result of the latest refresh.
 #[derive(Clone, Debug)]
-pub(crate) struct Census {
-    /// Fresh, late and suspect hosts with a card, this one included, in ring order.
+pub(crate) struct LiveSet {
+    /// Verified fresh, late and suspect hosts, including the local one, in ring order.
     pub living: Vec<NodeId>,
-    /// The living but for the suspect and those out of reach: who watches and is asked about others.
+    /// `living` without suspect and unreachable hosts. Watchers and helpers come from here.
     pub ring: Vec<NodeId>,
-    /// How many leading bits of an id name a group.
+    /// The group prefix length.
     pub bits: u8,
-    /// The median T of the living.
+    /// The median interval of the live hosts.
     pub median: Duration,
-    /// Hosts with a card by state.
+    /// Counts of verified hosts by state.
     pub counts: StateCounts,
-    /// What it found of each host with a card, in order of ids.
+    /// Per-host state for change detection, sorted by id.
     marks: Vec<(NodeId, Mark)>,
     taken: Timestamp,
     due: Timestamp,
 }
 
-/// What a count finds of one host.
+/// A host's state at the last refresh.
 #[derive(Clone, Copy, Debug, Default)]
 struct Mark {
-    /// It is gone, and greeted for that.
+    /// Whether it is absent and being retried.
     is_missed: bool,
-    /// The state that the log last spoke of.
+    /// The last logged state.
     told: Option<HostState>,
 }
 
-/// What is otherwise than at the last count.
+/// Changes since the previous refresh.
 #[derive(Clone, Debug, Default)]
 struct Changes {
-    /// Who leaves the table.
+    /// Expired hosts to remove from the table.
     forgotten: Vec<NodeId>,
     events: Vec<Event>,
-    /// Who is gone since then, or here again.
+    /// Hosts that became absent (true) or returned (false).
     missed: Vec<(NodeId, bool)>,
 }
 
-impl Census {
+impl LiveSet {
     pub fn new(now: Timestamp, interval: Duration) -> Self {
         Self {
             living: Vec::new(),
@@ -75,87 +72,87 @@ impl Census {
             median: interval,
             counts: StateCounts::default(),
             marks: Vec::new(),
-            taken: now.before(CENSUS_PAUSE),
+            taken: now.before(REFRESH_PAUSE),
             due: now,
         }
     }
 
-    /// Somebody came, went or changed: count again before the result is used.
-    pub fn outdate(&mut self) {
-        self.due = self.due.min(self.taken.after(CENSUS_PAUSE));
+    /// Schedules a refresh after a membership change.
+    pub fn invalidate(&mut self) {
+        self.due = self.due.min(self.taken.after(REFRESH_PAUSE));
     }
 
     pub fn due(&self) -> Timestamp {
         self.due
     }
 
-    /// What the ages of `host` are compared with.
-    pub fn horizon(&self, host: &Host) -> Horizon {
-        Horizon { interval: host.interval().max(self.median) }
+    /// The age thresholds for `host`.
+    pub fn expiry(&self, host: &Host) -> Expiry {
+        Expiry { interval: host.interval().max(self.median) }
     }
 
     pub fn is_living(&self, id: NodeId) -> bool {
         self.living.binary_search(&id).is_ok()
     }
 
-    /// Counts all that `see` shows. `reach`: who is out of reach.
-    fn count(see: &Scene, reach: &Reachability) -> (Self, Changes) {
-        let mut census = Self::new(see.now, see.census.median);
+    /// Computes the next live set from the table. An isolated node expires no entries.
+    fn count(cx: &Context, reach: &Reachability) -> (Self, Changes) {
+        let mut live_set = Self::new(cx.now, cx.live_set.median);
         let mut changes = Changes::default();
-        let mut before = see.census.marks.iter().peekable();
-        let mut intervals = Vec::with_capacity(see.census.living.len());
+        let mut before = cx.live_set.marks.iter().peekable();
+        let mut intervals = Vec::with_capacity(cx.live_set.living.len());
         let mut graces_end = Timestamp::from_micros(i64::MAX);
-        for (id, host) in see.roster.iter() {
-            if id != see.me && host.forgotten(see.census.horizon(host)) < see.now && !see.is_isolated {
+        for (id, host) in cx.roster.iter() {
+            if id != cx.me && host.forgotten(cx.live_set.expiry(host)) < cx.now && !cx.is_isolated {
                 changes.forgotten.push(id);
                 continue;
             }
             while before.next_if(|(other, _)| *other < id).is_some() {}
             let mark = before.next_if(|(other, _)| *other == id).map(|(_, mark)| *mark);
             let Some(card) = host.card.as_ref().filter(|_| host.is_proven()) else {
-                // Who begins another life is no newcomer to the log.
-                census.marks.extend(mark.map(|mark| (id, mark)));
+                // Keep the mark so that a restart is not logged as a join.
+                live_set.marks.extend(mark.map(|mark| (id, mark)));
                 continue;
             };
             let mut mark = mark.unwrap_or_default();
-            let state = see.state_of(id, host);
-            *count_of(&mut census.counts, state) += 1;
+            let state = cx.state_of(id, host);
+            *count_of(&mut live_set.counts, state) += 1;
             let graces = host.grace_ends().into_iter().flat_map(|end| [end, end.after(SUSPICION_TOLD_AFTER)]);
-            let next = graces.filter(|end| *end > see.now).min();
+            let next = graces.filter(|end| *end > cx.now).min();
             graces_end = next.into_iter().fold(graces_end, Timestamp::min);
             if mark.told != Some(state) && !(state == HostState::Suspect && next.is_some()) {
                 let by = host.suspicion.as_ref().map(|held| held.record.by);
                 let told = mark.told.replace(state);
-                changes.events.extend(event(&card.record, told, state, by).filter(|_| id != see.me));
+                changes.events.extend(event(&card.record, told, state, by).filter(|_| id != cx.me));
             }
             let is_missed = matches!(state, HostState::Suspect | HostState::Left | HostState::Dead);
-            if mark.is_missed != is_missed && id != see.me {
+            if mark.is_missed != is_missed && id != cx.me {
                 mark.is_missed = is_missed;
                 changes.missed.push((id, is_missed));
             }
-            census.marks.push((id, mark));
+            live_set.marks.push((id, mark));
             if matches!(state, HostState::Fresh | HostState::Late | HostState::Suspect) {
-                census.living.push(id);
+                live_set.living.push(id);
                 if state != HostState::Suspect && !reach.is_lost(id) {
-                    census.ring.push(id);
+                    live_set.ring.push(id);
                 }
                 intervals.push(host.interval());
             }
         }
         if !intervals.is_empty() {
             let middle = intervals.len() / 2;
-            census.median = *intervals.select_nth_unstable(middle).1;
+            live_set.median = *intervals.select_nth_unstable(middle).1;
         }
-        let is_same = census.living == see.census.living;
-        census.bits = match see.settings.without {
+        let is_same = live_set.living == cx.live_set.living;
+        live_set.bits = match cx.settings.without {
             Some(Omission::Groups) => groups::DIRECT,
-            _ if is_same => see.census.bits,
-            _ => groups::bits(&census.living),
+            _ if is_same => cx.live_set.bits,
+            _ => groups::bits(&live_set.living),
         };
-        let age = census.median / CENSUS_AGE_DIVISOR;
-        census.taken = see.now;
-        census.due = see.now.after(age.clamp(CENSUS_AGE_MIN, CENSUS_AGE_MAX)).min(graces_end);
-        (census, changes)
+        let age = live_set.median / REFRESH_DIVISOR;
+        live_set.taken = cx.now;
+        live_set.due = cx.now.after(age.clamp(REFRESH_MIN, REFRESH_MAX)).min(graces_end);
+        (live_set, changes)
     }
 }
 
@@ -169,7 +166,7 @@ fn count_of(counts: &mut StateCounts, state: HostState) -> &mut u32 {
     }
 }
 
-/// What the log says of a host that is `state` now. `told`: what it said last. `by`: who suspects it.
+/// The event for a transition from `told`, the last logged state, to `state`. `by` is the accuser, if any.
 fn event(card: &Card, told: Option<HostState>, state: HostState, by: Option<NodeId>) -> Option<Event> {
     let (name, address) = (card.name.clone(), card.endpoint.socket());
     let was_here = matches!(told, Some(HostState::Fresh | HostState::Late | HostState::Suspect));
@@ -187,11 +184,11 @@ fn event(card: &Card, told: Option<HostState>, state: HostState, by: Option<Node
 }
 
 impl Node {
-    /// The intervals of all living hosts in hundredths of a second: how many hosts have each, and one of them.
+    /// Maps each interval in use, in hundredths of a second, to its number of live hosts and an example.
     #[must_use]
     pub fn intervals(&self) -> BTreeMap<u32, (u32, HostName)> {
         let mut intervals = BTreeMap::new();
-        let cards = self.census.living.iter().filter_map(|id| self.roster.get(*id)?.card.as_ref());
+        let cards = self.live_set.living.iter().filter_map(|id| self.roster.get(*id)?.card.as_ref());
         for card in cards.map(|held| &held.record) {
             let (hosts, _) = intervals.entry(card.interval.as_hundredths()).or_insert_with(|| (0, card.name.clone()));
             *hosts += 1;
@@ -199,36 +196,35 @@ impl Node {
         intervals
     }
 
-    /// Counts again, where the last result is out of date.
-    pub(crate) fn take_census(&mut self, now: Timestamp) {
-        if self.census.due() <= now {
-            self.recount(now);
+    /// Refreshes the live set if that is due.
+    pub(crate) fn refresh_if_due(&mut self, now: Timestamp) {
+        if self.live_set.due() <= now {
+            self.refresh_live_set(now);
         }
     }
 
-    /// Counts again without a pause: for what this host does once and for everybody, like telling all its card or
-    /// saying goodbye.
-    pub(crate) fn recount(&mut self, now: Timestamp) {
-        let (census, changes) = Census::count(&self.see(now), &self.rules.reach);
-        let before = std::mem::replace(&mut self.census, census);
+    /// Refreshes the live set immediately, as needed before a one-time broadcast such as a departure.
+    pub(crate) fn refresh_live_set(&mut self, now: Timestamp) {
+        let (live_set, changes) = LiveSet::count(&self.context(now), &self.parts.reach);
+        let before = std::mem::replace(&mut self.live_set, live_set);
         for id in changes.forgotten {
             self.forget(id);
         }
         self.out.extend(changes.events.into_iter().map(Output::Event));
         for (id, is_missed) in changes.missed {
             let Some(address) = self.roster.socket_of(id) else { continue };
-            // Who is gone is greeted until it is here again.
+            // Retry absent hosts until they return.
             if is_missed {
-                self.rules.greet.miss(now, id, address);
+                self.parts.reconnect.miss(now, id, address);
             } else {
-                self.rules.greet.found(address);
+                self.parts.reconnect.found(address);
             }
         }
-        if before.living != self.census.living {
-            self.rules.reach.retain(|id| self.roster.get(id).is_some());
+        if before.living != self.live_set.living {
+            self.parts.reach.retain(|id| self.roster.get(id).is_some());
         }
-        if before.ring != self.census.ring {
-            self.rule(now, |rules, see, out| rules.watch.follow_ring(see, out));
+        if before.ring != self.live_set.ring {
+            self.run(now, |parts, cx, out| parts.detector.follow_ring(cx, out));
         }
     }
 
@@ -238,13 +234,13 @@ impl Node {
         }
     }
 
-    /// Nothing is held about `id` any more.
+    /// Removes `id` from the table and the components.
     pub(crate) fn remove(&mut self, id: NodeId) -> Option<Host> {
-        self.rules.first_hops.forget(id);
-        self.rules.looks.forget(id);
-        self.rules.sync.forget(id);
-        self.rules.voices.forget(id);
-        self.rules.authors.forget(id);
+        self.parts.first_hops.forget(id);
+        self.parts.repair.forget(id);
+        self.parts.sync.forget(id);
+        self.parts.corroboration.forget(id);
+        self.parts.verifier.forget(id);
         self.roster.remove(id)
     }
 }

@@ -1,21 +1,21 @@
-//! What the roster says to others: records with the ages that they have now.
+//! Reads records from the table for sending, stamped with their current ages.
 
 use crate::model::{Aged, NodeId, Record, Timestamp};
 
 use super::roster::Roster;
 
-/// Records of kinds that this version doesn't know in one answer, in bytes: about a datagram.
+/// Maximum bytes of unknown record kinds per response: about one datagram.
 const UNKNOWN_BYTES_MAX: usize = 1_024;
 
 impl Roster {
-    /// The newest report of a host, and its records of kinds that this version doesn't know.
+    /// A host's latest report and its records of unknown kinds.
     pub fn news_about(&self, now: Timestamp, id: NodeId) -> Vec<Aged<Record>> {
         let Some(host) = self.get(id) else { return Vec::new() };
         let unknown = host.unknown.iter().map(|held| Aged::at(now, held.made, Record::Unknown(held.record.clone())));
         self.report_of(now, id).into_iter().chain(unknown).collect()
     }
 
-    /// The report alone.
+    /// A host's latest report.
     pub fn report_of(&self, now: Timestamp, id: NodeId) -> Option<Aged<Record>> {
         let held = self.get(id)?.report.as_ref()?;
         Some(Aged::at(now, held.made, Record::Report(held.record.clone())))
@@ -27,7 +27,7 @@ impl Roster {
         Some(Aged::at(now, held.made, Record::Card(Box::new(held.record.as_ref().clone()))))
     }
 
-    /// Cards, each with the report that belongs to it, of those that are known to be there.
+    /// Cards and reports of the verified hosts among `ids`.
     pub fn cards_of(&self, now: Timestamp, ids: impl IntoIterator<Item = NodeId>) -> Vec<Aged<Record>> {
         let mut records = Vec::new();
         for id in ids.into_iter().filter(|id| self.is_proven(*id)) {
@@ -40,13 +40,13 @@ impl Roster {
         records
     }
 
-    /// The suspicion that takes a host from the offer.
+    /// The suspicion of `id`, if it is active locally.
     pub fn suspicion_of(&self, now: Timestamp, id: NodeId) -> Option<Aged<Record>> {
-        self.get(id).filter(|host| host.is_doubted())?;
+        self.get(id).filter(|host| host.is_suspected())?;
         self.accusation_of(now, id)
     }
 
-    /// The suspicion that covers all that is held of a host, whether it counts here or not.
+    /// The unrefuted suspicion of `id`, even if direct contact overrides it locally.
     pub fn accusation_of(&self, now: Timestamp, id: NodeId) -> Option<Aged<Record>> {
         let host = self.get(id).filter(|host| host.is_accused())?;
         let held = host.suspicion.as_ref()?;
@@ -60,7 +60,7 @@ impl Roster {
     }
 }
 
-/// What newer versions say besides is told with each report anyway: an answer holds little of it.
+/// Limits unknown record kinds in a response. They are also broadcast with every report.
 pub(crate) fn bound_unknown(records: &mut Vec<Aged<Record>>) {
     let mut left = UNKNOWN_BYTES_MAX;
     records.retain(|record| {

@@ -1,9 +1,8 @@
-//! What is held about each host, and how what is heard is merged into it.
+//! The membership table and its merge function.
 //!
-//! Merging is a lattice: for each kind of record the newer version wins; of two copies of one version the
-//! older age; of equal versions with different content the smaller content. So the order of datagrams and
-//! their repetition don't matter. Whether a record may be taken at all (its age, the limits, valid_ips) is
-//! asked before, in [`crate::gossip::validate::admission`].
+//! Each record kind forms a lattice: the higher version wins, and equal versions keep the greater age and the smaller
+//! content. Reordering and duplication therefore have no effect. Records pass [`crate::gossip::validate::admission`]
+//! first.
 
 use std::borrow::BorrowMut;
 use std::collections::BTreeSet;
@@ -15,93 +14,88 @@ use crate::model::{
     Card, Departure, HostState, IdMap, NodeId, Record, Report, SessionId, Suspicion, Timestamp, UnknownRecord, Version,
 };
 
-use super::expiry::Horizon;
+use super::expiry::Expiry;
 
-/// Kinds of record that this version doesn't know, per host: what newer versions may add before this one is
-/// too old to take part.
+/// Maximum unknown record kinds stored per host, which bounds what later versions can add.
 const UNKNOWN_KINDS_MAX: usize = 4;
 
-/// Hosts of one address: people run a private network beside the machine's own; a forger may not fill the
-/// table from one machine.
+/// Allows private daemons alongside the system one, but stops one machine from filling the table.
 const HOSTS_PER_ADDRESS_MAX: usize = 8;
 
-/// A suspicion takes a host from the offer only after this long, so that a refutation can arrive first.
+/// Delay before a suspicion takes effect, so that a refutation can arrive first.
 pub(crate) const SUSPICION_GRACE: Duration = Duration::from_millis(700);
 
-/// A record made up to this long before a suspicion refutes it too: ages are rounded up at each hop, so a
-/// refutation that came over three hops looks a little older than it is. The silence that led to the
-/// suspicion is longer by far.
+/// A record up to this much older than a suspicion still refutes it, because each hop rounds ages up. The silence that
+/// causes a suspicion is much longer.
 const SUSPICION_SLACK: Duration = Duration::from_millis(300);
 
-/// A record and when it was made, on this host's clock.
+/// A record and its creation time on the local clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Held<R> {
+pub(crate) struct Stored<R> {
     pub made: Timestamp,
     pub record: R,
 }
 
-/// Who says that a host is where its card says, in the session that the card names.
+/// Evidence for the address and session on a host's card.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Vouched {
     #[default]
     ByNobody,
-    /// A member at that address.
+    /// One member, at this address, vouches for it.
     By(IpAddr),
-    /// Two members at two addresses, or itself.
+    /// The host completed a handshake, or members at two addresses vouch for it.
     Proven,
 }
 
-/// All that is held about one host.
+/// The table entry of one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Host {
-    pub card: Option<Held<Arc<Card>>>,
-    /// What the card says that is asked of every host several times a second: kept beside it, so that counting
-    /// the living follows no pointers.
-    facts: Facts,
-    pub report: Option<Held<Report>>,
-    /// When the report came here: whatever age it claims, its host is not forgotten at once.
+    pub card: Option<Stored<Arc<Card>>>,
+    /// Frequently read card fields, cached to avoid pointer chasing in table scans.
+    facts: CardCache,
+    pub report: Option<Stored<Report>>,
+    /// Arrival time of the report, so that a false age cannot expire the host immediately.
     report_came: Option<Timestamp>,
-    pub unknown: Vec<Held<UnknownRecord>>,
-    /// Boxed, as the next one: few hosts have either.
-    pub departure: Option<Box<Held<Departure>>>,
-    pub suspicion: Option<Box<Held<Suspicion>>>,
-    /// When the suspicion came here: the grace counts from then.
+    pub unknown: Vec<Stored<UnknownRecord>>,
+    /// Boxed, like `suspicion`, because few hosts have one.
+    pub departure: Option<Box<Stored<Departure>>>,
+    pub suspicion: Option<Box<Stored<Suspicion>>>,
+    /// Arrival time of the suspicion, which starts the grace period.
     pub suspicion_came: Timestamp,
-    /// The newest version that was held when somebody who knew it too suspected the host: whatever age is said of that report, it
-    /// refutes nothing.
+    /// The latest stored version that an accuser also knew. That report is no refutation, whatever age it claims.
     covered: Option<Version>,
-    /// When its present life (its session) was first heard of here.
-    life_came: Timestamp,
-    /// Who vouches for that life.
+    /// When the host's current session was first seen.
+    session_seen: Timestamp,
+    /// Evidence for the current session.
     vouched: Vouched,
-    /// When a datagram sealed by it opened here; `None`: never.
+    /// When an authenticated datagram last arrived from the host.
     pub heard: Option<Timestamp>,
 }
 
-/// Of a card; of none at all, nothing.
+/// Cached card fields, all zero without a card.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Facts {
+struct CardCache {
     version: Version,
     interval: Duration,
-    /// Of its session; zero without a card.
+    /// The session id.
     session: u64,
 }
 
-/// What merging a record changed.
+/// The result of merging a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Merged {
-    /// It was newer.
+    /// The record is new.
     News,
-    /// It was known.
+    /// The record was already known.
     Nothing,
-    /// A newer one is held, of this version.
+    /// This newer version is stored.
     Outdated(Version),
-    /// Another one of just this version is held: two hosts speak with one id.
+    /// Different content is stored under the same version, so two hosts share an id.
     Conflicting(Version),
 }
 
 impl Host {
-    /// When the newest news of the host was made: of its report, or of a card of a later life.
+    /// Creation time of the latest report, or of a card from a later incarnation.
     pub fn newest(&self) -> Option<Timestamp> {
         match (&self.report, &self.card) {
             (Some(report), Some(card)) if self.facts.version.incarnation > report.record.version.incarnation => {
@@ -113,49 +107,49 @@ impl Host {
         }
     }
 
-    /// Since when its present life is known here.
-    pub fn life_came(&self) -> Timestamp {
-        self.life_came
+    /// When the host's current session was first seen.
+    pub fn session_seen(&self) -> Timestamp {
+        self.session_seen
     }
 
-    /// Whether it is known to be where its card says. Only then it is shown, told on and counted on.
+    /// Whether the address and session are verified. Only verified hosts are listed, relayed and used as peers.
     pub fn is_proven(&self) -> bool {
         self.vouched == Vouched::Proven
     }
 
-    /// The newest version that is held of what it says about itself.
+    /// The latest report or departure version.
     pub fn version(&self) -> Version {
         let report = self.report.as_ref().map(|held| held.record.version);
         let departure = self.departure.as_ref().map(|held| held.record.version);
         report.max(departure).unwrap_or_default()
     }
 
-    /// The version of its card, or none.
+    /// The card's version, or zero without a card.
     pub fn card_version(&self) -> Version {
         self.facts.version
     }
 
-    /// What tells its card from all others when cards are compared.
+    /// Identifies the card in digests.
     pub fn card_mark(&self) -> (Version, u64) {
         (self.facts.version, self.facts.session)
     }
 
-    /// Whether `report`, which says that it was made at `made`, would make its host older than it can be: a report comes after the one
-    /// before it, and a copy is not much older than what came first. Somebody wants to have the host forgotten.
-    pub fn is_made_older(&self, made: Timestamp, report: &Report, horizon: Horizon) -> bool {
+    /// Detects an inflated age, which could expire a live host. A report cannot predate its predecessor, and a copy
+    /// cannot be much older than the first one received.
+    pub fn is_made_older(&self, made: Timestamp, report: &Report, expiry: Expiry) -> bool {
         let Some((held, came)) = self.report.as_ref().zip(self.report_came) else { return false };
         let is_next =
             report.version > held.record.version && report.version.incarnation == held.record.version.incarnation;
         let is_copy = report.version == held.record.version;
-        made < held.made && (is_next || is_copy && made < came.before(horizon.fresh()))
+        made < held.made && (is_next || is_copy && made < came.before(expiry.fresh()))
     }
 
-    /// T as its card says it; zero without a card.
+    /// The advertised interval, or zero without a card.
     pub fn interval(&self) -> Duration {
         self.facts.interval
     }
 
-    /// Whether the card belongs to the report's life and is as new as the report says.
+    /// Whether the card is at least as new as the one that the report refers to.
     pub fn card_is_current(&self) -> bool {
         match (&self.card, &self.report) {
             (Some(_), Some(report)) => {
@@ -174,9 +168,9 @@ impl Host {
         })
     }
 
-    /// Whether a suspicion covers the newest news.
+    /// Whether an unrefuted suspicion is stored.
     pub fn is_accused(&self) -> bool {
-        let covers = |held: &Held<Suspicion>| {
+        let covers = |held: &Stored<Suspicion>| {
             let is_known =
                 self.covered == Some(self.version()) && self.version().incarnation >= self.card_version().incarnation;
             is_known || self.newest().is_none_or(|made| made <= held.made.before(SUSPICION_SLACK))
@@ -184,43 +178,43 @@ impl Host {
         self.suspicion.as_deref().is_some_and(covers)
     }
 
-    /// Whether such a suspicion counts here: it does not where the host was heard since, whatever its accuser heard.
-    pub fn is_doubted(&self) -> bool {
+    /// Whether that suspicion is active locally. Later direct contact overrides it.
+    pub fn is_suspected(&self) -> bool {
         self.is_accused() && self.suspicion.as_ref().is_some_and(|held| self.heard <= Some(held.made))
     }
 
-    /// When the suspicion that covers the newest news takes the host from the offer.
+    /// When the active suspicion takes effect.
     pub fn grace_ends(&self) -> Option<Timestamp> {
-        self.is_doubted().then(|| self.suspicion_came.after(SUSPICION_GRACE))
+        self.is_suspected().then(|| self.suspicion_came.after(SUSPICION_GRACE))
     }
 
-    pub fn state(&self, now: Timestamp, horizon: Horizon) -> HostState {
+    pub fn state(&self, now: Timestamp, expiry: Expiry) -> HostState {
         if self.has_left() {
             return HostState::Left;
         }
         let age = self.newest().map_or(Duration::MAX, |made| now.since(made));
-        if age > horizon.removal() {
+        if age > expiry.removal() {
             HostState::Dead
         } else if self.grace_ends().is_some_and(|end| end <= now) {
             HostState::Suspect
-        } else if age > horizon.fresh() {
+        } else if age > expiry.fresh() {
             HostState::Late
         } else {
             HostState::Fresh
         }
     }
 
-    /// When the entry may be dropped: long after the last sign of the host; sooner where nobody ever showed
-    /// its card. News of it were no older than W when they came, unless somebody lied.
-    pub fn forgotten(&self, horizon: Horizon) -> Timestamp {
+    /// When the entry expires, which is sooner without a card. A report's age on arrival is capped at the removal age,
+    /// since a greater one must be false.
+    pub fn forgotten(&self, expiry: Expiry) -> Timestamp {
         let departed = self.departure.as_ref().map(|held| held.made);
-        let came = self.report_came.map(|came| came.before(horizon.removal()));
+        let came = self.report_came.map(|came| came.before(expiry.removal()));
         let newest = self.newest().max(departed).max(came).unwrap_or(Timestamp::from_micros(i64::MIN));
-        newest.after(if self.card.is_some() { horizon.tombstone() } else { horizon.removal() })
+        newest.after(if self.card.is_some() { expiry.tombstone() } else { expiry.removal() })
     }
 
     fn note_facts(&mut self) {
-        let facts = |held: &Held<Arc<Card>>| Facts {
+        let facts = |held: &Stored<Arc<Card>>| CardCache {
             version: held.record.version,
             interval: held.record.interval(),
             session: held.record.session.get(),
@@ -230,8 +224,8 @@ impl Host {
 
     fn merge(&mut self, now: Timestamp, made: Timestamp, record: Record) -> Merged {
         match record {
-            // Slots are merged one by one, so that the order of arrival leaves no trace; whether a departure
-            // outdates the rest is seen from the versions.
+            // Slots merge independently so that arrival order is irrelevant. Versions decide whether a departure
+            // supersedes the rest.
             Record::Report(report) => {
                 let gone = self.departure.as_ref().map(|held| held.record.version);
                 let outdated = gone.filter(|gone| *gone >= report.version).map(Merged::Outdated);
@@ -254,23 +248,23 @@ impl Host {
                 outdated.unwrap_or(merged)
             }
             Record::Suspicion(suspicion) => {
-                // The newest doubt covers most; of two made at once one is chosen by content.
-                let already_doubted = self.is_doubted();
+                // The latest suspicion wins, and content breaks ties.
+                let already_suspected = self.is_suspected();
                 let is_repeated = self.suspicion.as_ref().is_some_and(|held| held.record.version == suspicion.version);
                 if suspicion.version >= self.version() {
                     self.covered = Some(self.version());
                 }
                 let better = self.suspicion.as_ref().is_none_or(|held| (made, &suspicion) > (held.made, &held.record));
                 if better {
-                    self.suspicion = Some(Box::new(Held { made, record: suspicion }));
-                } else if already_doubted || !self.is_doubted() {
+                    self.suspicion = Some(Box::new(Stored { made, record: suspicion }));
+                } else if already_suspected || !self.is_suspected() {
                     return Merged::Nothing;
                 }
-                // One that has had its grace, and seems refuted, gets none anew for when that turns out to be untrue.
-                if !already_doubted && (self.is_doubted() || !is_repeated) {
+                // A repeated suspicion that appears refuted gets no second grace period.
+                if !already_suspected && (self.is_suspected() || !is_repeated) {
                     self.suspicion_came = now;
                 }
-                if self.is_doubted() { Merged::News } else { Merged::Nothing }
+                if self.is_suspected() { Merged::News } else { Merged::Nothing }
             }
             Record::Unknown(unknown) => {
                 let slot = self.unknown.iter_mut().find(|held| held.record.kind == unknown.kind);
@@ -285,8 +279,8 @@ impl Host {
                     }
                     None => {
                         let position = self.unknown.partition_point(|held| held.record.kind < unknown.kind);
-                        self.unknown.insert(position, Held { made, record: unknown });
-                        // The lowest kinds stay, whatever came first.
+                        self.unknown.insert(position, Stored { made, record: unknown });
+                        // Keep the lowest kinds, regardless of arrival order.
                         self.unknown.truncate(UNKNOWN_KINDS_MAX);
                         Merged::News
                     }
@@ -296,20 +290,20 @@ impl Host {
     }
 }
 
-/// The lattice of one slot.
+/// The lattice join for one slot.
 fn merge_slot<R: Ord>(
-    slot: &mut Option<impl BorrowMut<Held<R>> + From<Held<R>>>,
+    slot: &mut Option<impl BorrowMut<Stored<R>> + From<Stored<R>>>,
     made: Timestamp,
     record: R,
     version: impl Fn(&R) -> Version,
 ) -> Merged {
     let Some(held) = slot.as_mut().map(BorrowMut::borrow_mut) else {
-        *slot = Some(Held { made, record }.into());
+        *slot = Some(Stored { made, record }.into());
         return Merged::News;
     };
     match version(&record).cmp(&version(&held.record)) {
         std::cmp::Ordering::Greater => {
-            *held = Held { made, record };
+            *held = Stored { made, record };
             Merged::News
         }
         std::cmp::Ordering::Less => Merged::Outdated(version(&held.record)),
@@ -327,11 +321,11 @@ fn merge_slot<R: Ord>(
     }
 }
 
-/// The table: every host that is known, this one included.
+/// All known hosts, including the local one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Roster {
     hosts: IdMap<Host>,
-    /// Who is known at an address: at most [`HOSTS_PER_ADDRESS_MAX`], and this host.
+    /// Index of peers by address, with at most [`HOSTS_PER_ADDRESS_MAX`] each.
     per_address: BTreeSet<(IpAddr, NodeId)>,
 }
 
@@ -344,28 +338,28 @@ impl Roster {
         self.hosts.get_mut(id)
     }
 
-    /// Where a host listens, as its card says.
+    /// A host's advertised address and port.
     pub fn socket_of(&self, id: NodeId) -> Option<SocketAddr> {
         self.get(id)?.card.as_ref().map(|held| held.record.endpoint.socket())
     }
 
-    /// In which session it speaks, as its card says.
+    /// The session on a host's card.
     pub fn session_of(&self, id: NodeId) -> Option<SessionId> {
         SessionId::new(self.get(id)?.facts.session)
     }
 
-    /// The suspicion that takes it from the offer, where there is one.
-    pub fn doubt(&self, id: NodeId) -> Option<&Suspicion> {
-        let host = self.get(id).filter(|host| host.is_doubted())?;
+    /// The locally active suspicion of `id`.
+    pub fn active_suspicion(&self, id: NodeId) -> Option<&Suspicion> {
+        let host = self.get(id).filter(|host| host.is_suspected())?;
         host.suspicion.as_ref().map(|held| &held.record)
     }
 
-    /// Whose that is.
-    pub fn doubted_by(&self, id: NodeId) -> Option<NodeId> {
-        self.doubt(id).map(|suspicion| suspicion.by)
+    /// The accuser in that suspicion.
+    pub fn suspected_by(&self, id: NodeId) -> Option<NodeId> {
+        self.active_suspicion(id).map(|suspicion| suspicion.by)
     }
 
-    /// In order of ids.
+    /// All hosts, sorted by id.
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, &Host)> {
         self.hosts.iter()
     }
@@ -375,7 +369,7 @@ impl Roster {
         self.hosts.iter_from(from).take_while(move |(id, _)| *id <= to)
     }
 
-    /// Changes what this host says of itself.
+    /// Updates the local host's entry.
     pub fn put_own(&mut self, id: NodeId, put: impl FnOnce(&mut Host)) {
         let host = self.hosts.get_or_insert_with(id, Host::default);
         host.vouched = Vouched::Proven;
@@ -387,24 +381,25 @@ impl Roster {
         self.get(id).is_some_and(Host::is_proven)
     }
 
-    /// `id` has shown that it is there. Returns whether that is news.
+    /// Marks `id` as verified. Returns whether this is a change.
     pub fn prove(&mut self, id: NodeId) -> bool {
         let Some(host) = self.hosts.get_mut(id).filter(|host| host.card.is_some()) else { return false };
         std::mem::replace(&mut host.vouched, Vouched::Proven) != Vouched::Proven
     }
 
-    /// Whether a member at `voice` says something new by telling of `id`: that host is not proven, and not at that address.
-    pub fn is_news_from(&self, id: NodeId, voice: IpAddr) -> bool {
-        let is_new = |host: &Host| host.vouched != Vouched::Proven && host.vouched != Vouched::By(voice);
-        self.get(id).is_some_and(is_new) && self.socket_of(id).is_some_and(|address| address.ip() != voice)
+    /// Whether `voucher` adds evidence: `id` is unverified, is at another address, and has not been vouched for from
+    /// there.
+    pub fn is_news_from(&self, id: NodeId, voucher: IpAddr) -> bool {
+        let is_new = |host: &Host| host.vouched != Vouched::Proven && host.vouched != Vouched::By(voucher);
+        self.get(id).is_some_and(is_new) && self.socket_of(id).is_some_and(|address| address.ip() != voucher)
     }
 
-    /// A member at `voice` tells of `id`. Returns whether it is the second one, so that `id` counts from now on.
-    pub fn vouch(&mut self, id: NodeId, voice: IpAddr) -> bool {
-        let is_news = self.is_news_from(id, voice);
+    /// Records that a member at `voucher` vouches for `id`. Returns whether this verifies it.
+    pub fn vouch(&mut self, id: NodeId, voucher: IpAddr) -> bool {
+        let is_news = self.is_news_from(id, voucher);
         let Some(host) = self.hosts.get_mut(id).filter(|_| is_news) else { return false };
         let is_second = host.vouched != Vouched::ByNobody;
-        host.vouched = if is_second { Vouched::Proven } else { Vouched::By(voice) };
+        host.vouched = if is_second { Vouched::Proven } else { Vouched::By(voucher) };
         is_second
     }
 
@@ -418,12 +413,12 @@ impl Roster {
         from_there.take_while(move |(at, _)| *at == address).map(|(_, id)| *id)
     }
 
-    /// No further host finds a place there.
+    /// Whether `address` has reached its host limit.
     pub fn is_crowded(&self, address: IpAddr) -> bool {
         self.at_address(address).count() >= HOSTS_PER_ADDRESS_MAX
     }
 
-    /// Merges one record, made at `made`.
+    /// Merges one record created at `made`.
     pub fn merge(&mut self, now: Timestamp, made: Timestamp, record: Record) -> Merged {
         let id = record.id();
         let host = self.hosts.get_or_insert_with(id, Host::default);
@@ -435,7 +430,7 @@ impl Roster {
         let merged = host.merge(now, made, record);
         host.note_facts();
         if host.card.as_ref().map(|held| held.record.session) != life {
-            host.life_came = now;
+            host.session_seen = now;
             host.vouched = Vouched::ByNobody;
         }
         let after = host.card.as_ref().map(|held| held.record.endpoint.address);
@@ -451,7 +446,7 @@ impl Roster {
         Some(host)
     }
 
-    /// What merging decides: all but the marks of when and how it was heard.
+    /// The merged records without local arrival metadata.
     #[cfg(test)]
     pub fn slots(&self) -> Vec<Host> {
         let bare = |host: &Host| Host {

@@ -1,8 +1,8 @@
-//! Whether a host is where its card says: it has answered a hello of this host's there, in the session that the card
-//! names. Only that shows it, since whoever holds the key can say anything in anybody's name and from any address.
+//! Address validation: a host must answer a hello at the address and in the session on its card. A key holder can spoof
+//! any source address, so only a round trip is evidence.
 //!
-//! Where somebody is known, a card that says that another host lives there, or the same one in another session, waits
-//! until that address has answered. An owner that lives answers in its own session, so a forged card never counts.
+//! A card that would replace a known host or session is held until its address responds. A live owner responds in its
+//! own session, which exposes a forged card.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -10,131 +10,129 @@ use std::time::Duration;
 
 use crate::model::{Aged, Card, Destination, Message, NodeId, Record, Report, Sender, SessionId, Timestamp};
 
-use crate::gossip::context::{Effect, Effects, Scene};
-use crate::gossip::state::roster::Held;
+use crate::gossip::context::{Context, Effect, Effects};
+use crate::gossip::state::roster::Stored;
 
-/// Hellos to an address that was named on a card, and their distance: at 30 % loss all three are lost, or their
-/// answers, once in eight times, and then the card counts as it would if nobody were there.
+/// Attempts per validation. At 30% loss all three fail once in eight, and the address is treated as unresponsive.
 const HELLOS: u8 = 3;
 const HELLO_PAUSE: Duration = Duration::from_millis(150);
 
-/// An answer counts for so long: whatever cards say meanwhile, nobody there is asked again.
+/// How long a result is cached. No card triggers another hello during this time.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Addresses that are asked at once: a lab that starts. A card that finds no room is dropped, and comes again when cards are
-/// compared.
+/// Maximum concurrent validations, sized for a cold start. Excess cards are dropped and recovered by digest sync.
 const ASKED_MAX: usize = 4_096;
 
-/// Where more are asked no card waits, so that memory is bounded.
+/// Above this many validations no further cards are held, which bounds memory.
 const WAITING_MAX: usize = 1_024;
 
-/// So many neighbours on either side of the ring show a host what others say in its name.
+/// Ring neighbours on each side that echo a third-party card to its owner.
 const SHOWN_BY: usize = 3;
 
-/// What is known and asked about addresses.
+/// Pending validations and cached results.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Proofs {
-    asked: BTreeMap<SocketAddr, AskedAddress>,
+pub(crate) struct AddressValidator {
+    asked: BTreeMap<SocketAddr, Validation>,
     due: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
-struct AskedAddress {
+struct Validation {
     hellos: u8,
-    /// When to ask again, or to give up; of an address that answered, when to forget that.
+    /// Time of the next retry, the timeout, or the expiry of the result.
     next: Timestamp,
     answer: Option<Answer>,
-    /// Somebody asked when it had just answered: it may have begun another life since.
+    /// Revalidate when the result expires, since the host may have restarted.
     is_wanted_again: bool,
-    /// The card that waits for the answer,
-    card: Option<Held<Box<Card>>>,
-    /// and the report that came with it.
-    report: Option<Held<Report>>,
-    /// Where members are that brought it: two count where nobody answers.
-    voices: [Option<IpAddr>; 2],
+    /// The card awaiting the result.
+    card: Option<Stored<Box<Card>>>,
+    /// The report that accompanied it.
+    report: Option<Stored<Report>>,
+    /// Members that supplied the card. Two suffice if the address does not respond.
+    vouchers: [Option<IpAddr>; 2],
 }
 
-/// A card that waited, and that counts now.
+/// A held card that may now be merged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Waited {
+pub(crate) struct ReleasedCard {
     pub address: SocketAddr,
-    pub card: Held<Box<Card>>,
-    pub report: Option<Held<Report>>,
-    pub voices: [Option<IpAddr>; 2],
+    pub card: Stored<Box<Card>>,
+    pub report: Option<Stored<Report>>,
+    pub vouchers: [Option<IpAddr>; 2],
 }
 
-/// What came of asking.
+/// The result of a validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Answer {
     In(SessionId),
     Nobody,
 }
 
-impl Proofs {
+impl AddressValidator {
     pub fn due(&self) -> Option<Timestamp> {
         self.due
     }
 
-    /// Whether a card of `id` waits for an answer.
+    /// Whether a card of `id` is awaiting validation.
     pub fn is_waiting(&self, id: NodeId) -> bool {
         self.asked.values().any(|asked| asked.card.as_ref().is_some_and(|card| card.record.id == id))
     }
 
-    /// Whether `card` must wait, since somebody is known where it says that its host is, or too many are. Then those
-    /// addresses are asked.
+    /// Whether `card` must be held because it conflicts with a known host or its address is full. Starts the necessary
+    /// validations.
     pub fn must_wait(
         &mut self,
-        see: &Scene,
+        cx: &Context,
         made: Timestamp,
         card: &Card,
-        voice: Option<IpAddr>,
+        voucher: Option<IpAddr>,
         out: &mut Effects,
     ) -> bool {
         let address = card.endpoint.socket();
-        let held = see.roster.get(card.id).and_then(|host| Some((host, host.card.as_ref()?)));
+        let held = cx.roster.get(card.id).and_then(|host| Some((host, host.card.as_ref()?)));
         let is_contested = match held {
             Some((host, held)) => {
-                let is_offered = see.state_of(card.id, host).is_offered();
+                let is_offered = cx.state_of(card.id, host).is_offered();
                 held.record.session != card.session && card.version > held.record.version && is_offered
             }
-            None => see.others_at(address, card.id).next().is_some() || see.roster.is_crowded(address.ip()),
+            None => cx.others_at(address, card.id).next().is_some() || cx.roster.is_crowded(address.ip()),
         };
         if !is_contested {
             return false;
         }
         match self.asked.get(&address).and_then(|asked| asked.answer) {
             Some(Answer::In(session)) if session == card.session => false,
-            // Who is there and can't be asked is believed as long as its news comes.
+            // An unresponsive host keeps its entry while its reports arrive.
             Some(Answer::Nobody) => {
                 held.is_none()
-                    && (see.roster.is_crowded(address.ip())
-                        || see.others_at(address, card.id).any(|id| is_offered(see, id)))
+                    && (cx.roster.is_crowded(address.ip())
+                        || cx.others_at(address, card.id).any(|id| is_offered(cx, id)))
             }
             Some(Answer::In(_)) | None => {
-                self.ask_who_is_at(see.now, address, Some(Held { made, record: Box::new(card.clone()) }), out);
-                self.asked.get_mut(&address).into_iter().for_each(|asked| asked.add_voice(voice));
-                self.ask_the_unproven(see, address.ip(), out);
+                self.validate(cx.now, address, Some(Stored { made, record: Box::new(card.clone()) }), out);
+                self.asked.get_mut(&address).into_iter().for_each(|asked| asked.add_voucher(voucher));
+                self.ask_the_unproven(cx, address.ip(), out);
                 true
             }
         }
     }
 
-    /// Where places are few, those that are there must show it too.
-    fn ask_the_unproven(&mut self, see: &Scene, address: IpAddr, out: &mut Effects) {
-        if see.roster.is_crowded(address) {
-            let there = see.roster.at_address(address);
-            let unproven = there.filter(|id| !see.roster.is_proven(*id));
-            let addresses: Vec<SocketAddr> = unproven.filter_map(|id| see.roster.socket_of(id)).collect();
-            addresses.into_iter().for_each(|address| self.ask_who_is_at(see.now, address, None, out));
+    /// Validates the unverified hosts at a full address.
+    fn ask_the_unproven(&mut self, cx: &Context, address: IpAddr, out: &mut Effects) {
+        if cx.roster.is_crowded(address) {
+            let there = cx.roster.at_address(address);
+            let unproven = there.filter(|id| !cx.roster.is_proven(*id));
+            let addresses: Vec<SocketAddr> = unproven.filter_map(|id| cx.roster.socket_of(id)).collect();
+            addresses.into_iter().for_each(|address| self.validate(cx.now, address, None, out));
         }
     }
 
-    /// Says hello to `address`; if that was asked a moment ago, once the answer is old.
-    pub fn ask_who_is_at(
+    /// Starts validating `address`, or schedules it for when the cached result expires.
+    pub fn validate(
         &mut self,
         now: Timestamp,
         address: SocketAddr,
-        card: Option<Held<Box<Card>>>,
+        card: Option<Stored<Box<Card>>>,
         out: &mut Effects,
     ) {
         let card = card.filter(|_| self.asked.len() < WAITING_MAX);
@@ -147,14 +145,14 @@ impl Proofs {
             let next = now.after(HELLO_PAUSE);
             self.asked.insert(
                 address,
-                AskedAddress {
+                Validation {
                     hellos: 1,
                     next,
                     answer: None,
                     is_wanted_again: false,
                     card,
                     report: None,
-                    voices: [None; 2],
+                    vouchers: [None; 2],
                 },
             );
             self.wake_at(next);
@@ -162,97 +160,97 @@ impl Proofs {
         }
     }
 
-    /// Whether somebody answered at `address`, in `session`, a moment ago.
+    /// Whether `address` recently responded in `session`.
     pub fn answered_in(&self, address: SocketAddr, session: SessionId) -> bool {
         self.asked.get(&address).is_some_and(|asked| asked.answer == Some(Answer::In(session)))
     }
 
-    /// The same of who sent something, which leaves from the port where questions are taken, or from the one above.
+    /// Whether `sender` was recently validated. Its source port is its listening port or the next one.
     pub fn has_answered(&self, sender: &Sender) -> bool {
         let (ip, port) = (sender.address.ip().to_canonical(), sender.address.port());
         [port, port.saturating_sub(1)].iter().any(|port| self.answered_in(SocketAddr::new(ip, *port), sender.session))
     }
 
-    /// Of the hosts at a crowded address the one that has shown least that it is there; none where all have.
-    pub fn least_proven(see: &Scene, address: IpAddr) -> Option<NodeId> {
-        let unproven = see.roster.at_address(address).filter_map(|id| {
-            let host = see.roster.get(id).filter(|host| id != see.me && !host.is_proven())?;
-            Some((host.heard, host.life_came(), id))
+    /// The unverified host at `address` to evict first.
+    pub fn least_proven(cx: &Context, address: IpAddr) -> Option<NodeId> {
+        let unproven = cx.roster.at_address(address).filter_map(|id| {
+            let host = cx.roster.get(id).filter(|host| id != cx.me && !host.is_proven())?;
+            Some((host.heard, host.session_seen(), id))
         });
         unproven.min().map(|(.., id)| id)
     }
 
-    /// Whether `record` waits with the card to which it belongs. (The newest does, whichever came first.)
+    /// Holds the latest report with its pending card. Returns whether there is such a card.
     pub fn wait_with(&mut self, id: NodeId, made: Timestamp, record: &Record) -> bool {
         let Record::Report(report) = record else { return false };
         let mut waiting = self.asked.values_mut();
         let asked = waiting.find(|asked| asked.card.as_ref().is_some_and(|card| card.record.id == id));
-        let is_newer = |held: &Held<Report>| held.record.version < report.version;
+        let is_newer = |held: &Stored<Report>| held.record.version < report.version;
         asked
             .map(|asked| {
                 if asked.report.as_ref().is_none_or(is_newer) {
-                    asked.report = Some(Held { made, record: report.clone() });
+                    asked.report = Some(Stored { made, record: report.clone() });
                 }
             })
             .is_some()
     }
 
-    /// Somebody at `address` answered in `session`, whyever it was greeted. Returns the card that waited for just that; another one
-    /// is shown to whoever answered, in whose name somebody else speaks.
+    /// Handles any welcome. Releases the held card if its session matches; otherwise the card may be forged, and ring
+    /// neighbours echo it to the responder.
     pub fn answered(
         &mut self,
-        see: &Scene,
+        cx: &Context,
         address: SocketAddr,
         session: SessionId,
         out: &mut Effects,
-    ) -> Option<Waited> {
-        let (answer, next) = (Some(Answer::In(session)), see.now.after(ANSWER_AGE_MAX));
+    ) -> Option<ReleasedCard> {
+        let (answer, next) = (Some(Answer::In(session)), cx.now.after(ANSWER_AGE_MAX));
         if let Some(asked) = self.asked.get_mut(&address) {
             (asked.answer, asked.next, asked.is_wanted_again) = (answer, next, false);
             let card = asked.card.take()?;
             if card.record.session != session {
-                if is_beside(see, card.record.id) {
-                    let records = vec![Aged::at(see.now, card.made, Record::Card(card.record))];
+                if is_beside(cx, card.record.id) {
+                    let records = vec![Aged::at(cx.now, card.made, Record::Card(card.record))];
                     out.push(Effect::Send(Destination::Stranger { address, session }, Message::Bundle { records }));
                 }
                 return None;
             }
-            return Some(Waited { address, card, report: asked.report.take(), voices: [None; 2] });
+            return Some(ReleasedCard { address, card, report: asked.report.take(), vouchers: [None; 2] });
         }
         if self.asked.len() < ASKED_MAX {
-            let (card, report, voices) = (None, None, [None; 2]);
-            let asked = AskedAddress { hellos: 0, next, answer, is_wanted_again: false, card, report, voices };
+            let (card, report, vouchers) = (None, None, [None; 2]);
+            let asked = Validation { hellos: 0, next, answer, is_wanted_again: false, card, report, vouchers };
             self.asked.insert(address, asked);
             self.wake_at(next);
         }
         None
     }
 
-    /// Asks again where nobody answered, and where somebody wants to know it again. Returns the cards that count because nobody does.
-    pub fn tick(&mut self, see: &Scene, out: &mut Effects) -> Vec<Waited> {
+    /// Retries and restarts validations. Returns the cards released by a timeout.
+    pub fn tick(&mut self, cx: &Context, out: &mut Effects) -> Vec<ReleasedCard> {
         let mut unanswered = Vec::new();
-        if self.due.is_none_or(|due| due > see.now) {
+        if self.due.is_none_or(|due| due > cx.now) {
             return unanswered;
         }
-        for (address, asked) in self.asked.iter_mut().filter(|(_, asked)| asked.next <= see.now) {
+        for (address, asked) in self.asked.iter_mut().filter(|(_, asked)| asked.next <= cx.now) {
             if std::mem::take(&mut asked.is_wanted_again) {
                 (asked.answer, asked.hellos) = (None, 0);
             }
             if asked.answer.is_none() && asked.hellos < HELLOS {
                 asked.hellos += 1;
-                asked.next = see.now.after(HELLO_PAUSE);
+                asked.next = cx.now.after(HELLO_PAUSE);
                 out.push(Effect::Hello(*address));
             } else if asked.answer.is_none() {
-                (asked.answer, asked.next) = (Some(Answer::Nobody), see.now.after(ANSWER_AGE_MAX));
-                unanswered.extend(asked.card.take().map(|card| Waited {
+                (asked.answer, asked.next) = (Some(Answer::Nobody), cx.now.after(ANSWER_AGE_MAX));
+                unanswered.extend(asked.card.take().map(|card| ReleasedCard {
                     address: *address,
                     card,
                     report: asked.report.take(),
-                    voices: asked.voices,
+                    vouchers: asked.vouchers,
                 }));
             }
         }
-        self.asked.retain(|_, asked| asked.next > see.now);
+        self.asked.retain(|_, asked| asked.next > cx.now);
         self.due = self.asked.values().map(|asked| asked.next).min();
         unanswered
     }
@@ -262,144 +260,144 @@ impl Proofs {
     }
 }
 
-impl AskedAddress {
-    fn add_voice(&mut self, voice: Option<IpAddr>) {
-        if !self.voices.contains(&voice)
-            && let Some(free) = self.voices.iter_mut().find(|free| free.is_none())
+impl Validation {
+    fn add_voucher(&mut self, voucher: Option<IpAddr>) {
+        if !self.vouchers.contains(&voucher)
+            && let Some(free) = self.vouchers.iter_mut().find(|free| free.is_none())
         {
-            *free = voice;
+            *free = voucher;
         }
     }
 }
 
-/// Holds an answer against the cards of all who are said to be there. Returns whose it is.
-pub(crate) fn compare(see: &Scene, address: SocketAddr, session: SessionId, out: &mut Effects) -> Vec<NodeId> {
+/// Returns the hosts at `address` whose cards match the session in a welcome.
+pub(crate) fn compare(cx: &Context, address: SocketAddr, session: SessionId, out: &mut Effects) -> Vec<NodeId> {
     let (proven, others): (Vec<NodeId>, Vec<NodeId>) =
-        see.others_at(address, see.me).partition(|id| see.roster.session_of(*id) == Some(session));
+        cx.others_at(address, cx.me).partition(|id| cx.roster.session_of(*id) == Some(session));
     for id in others {
-        // Somebody else speaks in its name, or it has begun a new life: then this is no news to it.
-        show_card(see, id, Destination::Stranger { address, session }, out);
+        // The stored card is forged, or the host has restarted and will ignore it.
+        show_card(cx, id, Destination::Stranger { address, session }, out);
     }
     proven
 }
 
-fn is_offered(see: &Scene, id: NodeId) -> bool {
-    see.roster.get(id).is_some_and(|host| see.state_of(id, host).is_offered())
+fn is_offered(cx: &Context, id: NodeId) -> bool {
+    cx.roster.get(id).is_some_and(|host| cx.state_of(id, host).is_offered())
 }
 
-/// Shows a host what is held as its card: if that is not its own, it goes above.
-pub(crate) fn show_card(see: &Scene, id: NodeId, to: Destination, out: &mut Effects) {
-    let card = see.roster.card_of(see.now, id);
+/// Echoes the stored card to its owner, which supersedes it if it is forged.
+pub(crate) fn show_card(cx: &Context, id: NodeId, to: Destination, out: &mut Effects) {
+    let card = cx.roster.card_of(cx.now, id);
     out.extend(card.map(|card| Effect::Send(to, Message::Bundle { records: vec![card] })));
 }
 
-/// The card of `id` changed, and somebody else said so: its neighbours on the ring show it.
-pub(crate) fn let_owner_see_card(see: &Scene, id: NodeId, out: &mut Effects) {
-    if is_beside(see, id) {
-        show_card(see, id, Destination::Member(id), out);
+/// Echoes a card received from a third party if we are its owner's ring neighbour.
+pub(crate) fn let_owner_see_card(cx: &Context, id: NodeId, out: &mut Effects) {
+    if is_beside(cx, id) {
+        show_card(cx, id, Destination::Member(id), out);
     }
 }
 
-/// Whether this host is one of those that show `id` what others say in its name.
-fn is_beside(see: &Scene, id: NodeId) -> bool {
-    let ring = &see.census.ring;
-    let (Ok(place), Ok(own)) = (ring.binary_search(&id), ring.binary_search(&see.me)) else { return false };
+/// Whether we are responsible for echoing cards to `id`.
+fn is_beside(cx: &Context, id: NodeId) -> bool {
+    let ring = &cx.live_set.ring;
+    let (Ok(place), Ok(own)) = (ring.binary_search(&id), ring.binary_search(&cx.me)) else { return false };
     let steps = place.abs_diff(own);
-    steps.min(ring.len() - steps) <= SHOWN_BY && !see.is_newcomer
+    steps.min(ring.len() - steps) <= SHOWN_BY && !cx.is_newcomer
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gossip::context::stage::Stage;
+    use crate::gossip::context::fixture::Fixture;
     use crate::model::Version;
 
-    /// What a card says that comes after the one which is held of `host`, in another session.
-    fn next_card(stage: &Stage, host: usize) -> Card {
-        let held = stage.roster.get(stage.id(host)).and_then(|host| host.card.as_ref()).unwrap();
+    /// A newer card for `host` with a different session.
+    fn next_card(fixture: &Fixture, host: usize) -> Card {
+        let held = fixture.roster.get(fixture.id(host)).and_then(|host| host.card.as_ref()).unwrap();
         let session = SessionId::from_entropy(99);
         Card { session, version: Version { incarnation: 2, sequence: 1 }, ..held.record.as_ref().clone() }
     }
 
     #[test]
     fn a_card_with_another_session_waits_until_its_host_has_answered_in_that_one() {
-        let stage = Stage::new(3);
-        let (card, see) = (next_card(&stage, 1), stage.see());
-        let (address, mut proofs, mut out) = (card.endpoint.socket(), Proofs::default(), Effects::new());
-        assert!(proofs.must_wait(&see, stage.now, &card, None, &mut out));
-        assert_eq!((&out[..], proofs.is_waiting(card.id)), (&[Effect::Hello(address)][..], true));
-        // Who asks twice says hello once.
-        assert!(proofs.must_wait(&see, stage.now, &card, None, &mut out));
+        let fixture = Fixture::new(3);
+        let (card, cx) = (next_card(&fixture, 1), fixture.context());
+        let (address, mut validator, mut out) = (card.endpoint.socket(), AddressValidator::default(), Effects::new());
+        assert!(validator.must_wait(&cx, fixture.now, &card, None, &mut out));
+        assert_eq!((&out[..], validator.is_waiting(card.id)), (&[Effect::Hello(address)][..], true));
+        // A duplicate causes no second hello.
+        assert!(validator.must_wait(&cx, fixture.now, &card, None, &mut out));
         assert_eq!(out.len(), 1);
-        let proven = proofs.answered(&see, address, card.session, &mut out);
-        assert_eq!(proven.map(|waited| *waited.card.record), Some(card.clone()));
-        assert!(!proofs.must_wait(&see, stage.now, &card, None, &mut out) && !proofs.is_waiting(card.id));
+        let proven = validator.answered(&cx, address, card.session, &mut out);
+        assert_eq!(proven.map(|released| *released.card.record), Some(card.clone()));
+        assert!(!validator.must_wait(&cx, fixture.now, &card, None, &mut out) && !validator.is_waiting(card.id));
     }
 
     #[test]
     fn a_card_is_dropped_when_its_owner_answers_in_another_session_and_for_a_second_nobody_is_asked_again() {
-        let mut stage = Stage::new(3);
-        let card = next_card(&stage, 1);
-        let own = stage.roster.session_of(card.id).unwrap();
-        let (address, mut proofs, mut out) = (card.endpoint.socket(), Proofs::default(), Effects::new());
-        proofs.must_wait(&stage.see(), stage.now, &card, None, &mut out);
-        assert_eq!(proofs.answered(&stage.see(), address, own, &mut out), None);
+        let mut fixture = Fixture::new(3);
+        let card = next_card(&fixture, 1);
+        let own = fixture.roster.session_of(card.id).unwrap();
+        let (address, mut validator, mut out) = (card.endpoint.socket(), AddressValidator::default(), Effects::new());
+        validator.must_wait(&fixture.context(), fixture.now, &card, None, &mut out);
+        assert_eq!(validator.answered(&fixture.context(), address, own, &mut out), None);
         let shown = out.pop();
         assert!(matches!(shown, Some(Effect::Send(Destination::Stranger { .. }, _))), "its owner sees it: {shown:?}");
         for (millis, hellos) in [(0, 1), (999, 1), (1, 2)] {
-            stage.pass(millis);
-            assert_eq!(proofs.tick(&stage.see(), &mut out), []);
-            assert!(proofs.must_wait(&stage.see(), stage.now, &card, None, &mut out));
+            fixture.pass(millis);
+            assert_eq!(validator.tick(&fixture.context(), &mut out), []);
+            assert!(validator.must_wait(&fixture.context(), fixture.now, &card, None, &mut out));
             assert_eq!(out.len(), hellos, "{millis}");
         }
     }
 
     #[test]
     fn where_nobody_answers_three_hellos_a_card_counts_after_450_milliseconds() {
-        let mut stage = Stage::new(3);
-        let (start, card) = (stage.now, next_card(&stage, 1));
-        let (mut proofs, mut out) = (Proofs::default(), Effects::new());
-        proofs.must_wait(&stage.see(), stage.now, &card, None, &mut out);
+        let mut fixture = Fixture::new(3);
+        let (start, card) = (fixture.now, next_card(&fixture, 1));
+        let (mut validator, mut out) = (AddressValidator::default(), Effects::new());
+        validator.must_wait(&fixture.context(), fixture.now, &card, None, &mut out);
         let counts = loop {
-            stage.now = proofs.due().unwrap();
-            if let Some(waited) = proofs.tick(&stage.see(), &mut out).pop() {
-                break waited.card;
+            fixture.now = validator.due().unwrap();
+            if let Some(released) = validator.tick(&fixture.context(), &mut out).pop() {
+                break released.card;
             }
         };
-        assert_eq!((out.len(), stage.now.since(start).as_millis()), (3, 450));
+        assert_eq!((out.len(), fixture.now.since(start).as_millis()), (3, 450));
         assert_eq!((*counts.record, counts.made), (card.clone(), start));
-        assert!(!proofs.must_wait(&stage.see(), stage.now, &card, None, &mut out));
+        assert!(!validator.must_wait(&fixture.context(), fixture.now, &card, None, &mut out));
     }
 
     #[test]
     fn a_card_of_a_later_version_in_the_same_session_waits_for_nothing() {
-        let stage = Stage::new(3);
-        let session = stage.roster.session_of(stage.id(1)).unwrap();
-        let card = Card { session, ..next_card(&stage, 1) };
-        let (mut proofs, mut out) = (Proofs::default(), Effects::new());
-        assert!(!proofs.must_wait(&stage.see(), stage.now, &card, None, &mut out));
+        let fixture = Fixture::new(3);
+        let session = fixture.roster.session_of(fixture.id(1)).unwrap();
+        let card = Card { session, ..next_card(&fixture, 1) };
+        let (mut validator, mut out) = (AddressValidator::default(), Effects::new());
+        assert!(!validator.must_wait(&fixture.context(), fixture.now, &card, None, &mut out));
         assert_eq!(out, []);
     }
 
     #[test]
     fn an_answer_is_whose_card_names_its_session_and_another_card_is_shown_to_who_is_there() {
-        let stage = Stage::new(3);
-        let (id, see) = (stage.id(1), stage.see());
-        let address = see.roster.socket_of(id).unwrap();
+        let fixture = Fixture::new(3);
+        let (id, cx) = (fixture.id(1), fixture.context());
+        let address = cx.roster.socket_of(id).unwrap();
         let (session, mut out) = (SessionId::from_entropy(99), Effects::new());
-        assert_eq!(compare(&see, address, session, &mut out), []);
-        let records = vec![see.roster.card_of(see.now, id).unwrap()];
+        assert_eq!(compare(&cx, address, session, &mut out), []);
+        let records = vec![cx.roster.card_of(cx.now, id).unwrap()];
         let shown = Effect::Send(Destination::Stranger { address, session }, Message::Bundle { records });
         assert_eq!(out, [shown]);
-        assert_eq!(compare(&see, address, see.roster.session_of(id).unwrap(), &mut Effects::new()), [id]);
+        assert_eq!(compare(&cx, address, cx.roster.session_of(id).unwrap(), &mut Effects::new()), [id]);
     }
 
     #[test]
     fn three_neighbours_on_either_side_show_a_host_its_card() {
-        let stage = Stage::new(9);
+        let fixture = Fixture::new(9);
         let shown_by_this_host = |host: &usize| {
             let mut out = Effects::new();
-            let_owner_see_card(&stage.see(), stage.id(*host), &mut out);
+            let_owner_see_card(&fixture.context(), fixture.id(*host), &mut out);
             !out.is_empty()
         };
         assert_eq!((1..9).filter(shown_by_this_host).collect::<Vec<_>>(), [1, 2, 3, 6, 7, 8]);

@@ -1,9 +1,9 @@
 use super::*;
-use crate::gossip::context::stage::Stage;
+use crate::gossip::context::fixture::Fixture;
 
-/// A relay, and what it sees and speaks with.
+/// A relay and its dependencies.
 struct Bench {
-    stage: Stage,
+    fixture: Fixture,
     relay: Relay,
     dice: Dice,
     first_hops: FirstHops,
@@ -12,45 +12,45 @@ struct Bench {
 }
 
 impl Bench {
-    /// Among forty hosts there are groups.
+    /// Forty hosts are enough to form groups.
     fn new() -> Self {
-        let mut stage = Stage::new(40);
-        stage.census.bits = groups::bits(&stage.census.living);
-        assert!((1..groups::DIRECT).contains(&stage.census.bits));
-        let relay = Relay::new(stage.now);
+        let mut fixture = Fixture::new(40);
+        fixture.live_set.bits = groups::bits(&fixture.live_set.living);
+        assert!((1..groups::DIRECT).contains(&fixture.live_set.bits));
+        let relay = Relay::new(fixture.now);
         let first_hops = FirstHops::new(&mut Dice::new(3));
         let reach = Reachability::new(Dice::new(2));
-        Self { stage, relay, dice: Dice::new(1), first_hops, reach, outbox: Outbox::default() }
+        Self { fixture, relay, dice: Dice::new(1), first_hops, reach, outbox: Outbox::default() }
     }
 
-    /// To whom something is said when the relay does `what`.
-    fn says(&mut self, what: impl FnOnce(&mut Relay, &Scene, &mut Fanout)) -> Vec<(NodeId, Message)> {
+    /// Runs `what` and returns the messages that it queued.
+    fn says(&mut self, what: impl FnOnce(&mut Relay, &Context, &mut Fanout)) -> Vec<(NodeId, Message)> {
         let Self { dice, first_hops, reach, outbox, .. } = self;
         let by = &mut Fanout { dice, first_hops, reach, outbox };
-        what(&mut self.relay, &self.stage.see(), by);
-        let said = self.outbox.take_all(self.stage.now).into_iter();
+        what(&mut self.relay, &self.fixture.context(), by);
+        let said = self.outbox.take_all(self.fixture.now).into_iter();
         said.map(|(to, message)| (member(to), message)).collect()
     }
 
     fn tick(&mut self) -> Vec<(NodeId, Message)> {
-        self.says(|relay, see, by| relay.tick(see, |_| false, by))
+        self.says(|relay, cx, by| relay.tick(cx, |_| false, by))
     }
 
-    /// The group of number `host`, without this one.
+    /// The group of `host`, excluding the local host.
     fn group_of(&self, host: usize) -> Vec<NodeId> {
-        let census = &self.stage.census;
-        let group = groups::members(&census.living, self.stage.id(host), census.bits).iter().copied();
-        group.filter(|id| *id != self.stage.id(0)).collect()
+        let live_set = &self.fixture.live_set;
+        let group = groups::members(&live_set.living, self.fixture.id(host), live_set.bits).iter().copied();
+        group.filter(|id| *id != self.fixture.id(0)).collect()
     }
 
     fn report(&self, host: usize) -> Record {
-        self.stage.roster.news_about(self.stage.now, self.stage.id(host)).remove(0).value
+        self.fixture.roster.news_about(self.fixture.now, self.fixture.id(host)).remove(0).value
     }
 
-    /// Number `host` hands its newest report over.
+    /// Delivers a handover of the latest report of `host`.
     fn takes(&mut self, host: usize, urgency: Urgency) {
-        let (id, item) = (self.stage.id(host), Item::of(&self.report(host)));
-        self.relay.hold(&self.stage.see(), Some(id), self.stage.census.bits, urgency, &[item]);
+        let (id, item) = (self.fixture.id(host), Item::of(&self.report(host)));
+        self.relay.hold(&self.fixture.context(), Some(id), self.fixture.live_set.bits, urgency, &[item]);
     }
 }
 
@@ -59,7 +59,7 @@ fn member(to: Destination) -> NodeId {
     id
 }
 
-/// Whose news is in a message.
+/// The hosts whose records a message contains.
 fn about(message: &Message) -> Vec<NodeId> {
     let (Message::Bundle { records } | Message::Handover { records, .. }) = message else { panic!("{message:?}") };
     records.iter().map(|record| record.value.id()).collect()
@@ -70,32 +70,32 @@ fn a_report_goes_to_one_host_of_each_other_group_at_once_and_to_its_own_group_af
     let mut bench = Bench::new();
     let handed = bench.says(Relay::hand_over_report);
     let own = bench.group_of(0);
-    let groups: Vec<Vec<NodeId>> = groups::ranges(&bench.stage.census.living, bench.stage.census.bits)
-        .map(|range| bench.stage.census.living[range].to_vec())
-        .filter(|group| !group.contains(&bench.stage.id(0)))
+    let groups: Vec<Vec<NodeId>> = groups::ranges(&bench.fixture.live_set.living, bench.fixture.live_set.bits)
+        .map(|range| bench.fixture.live_set.living[range].to_vec())
+        .filter(|group| !group.contains(&bench.fixture.id(0)))
         .collect();
     assert_eq!(handed.len(), groups.len());
     for (group, (id, _)) in groups.iter().zip(&handed) {
         assert!(group.contains(id));
     }
-    assert_eq!(bench.relay.due(), Some(bench.stage.now.after(Duration::from_secs(5))));
-    bench.stage.pass(4_999);
+    assert_eq!(bench.relay.due(), Some(bench.fixture.now.after(Duration::from_secs(5))));
+    bench.fixture.pass(4_999);
     assert_eq!(bench.tick(), []);
-    bench.stage.pass(1);
+    bench.fixture.pass(1);
     assert_eq!(bench.tick().into_iter().map(|(id, _)| id).collect::<Vec<_>>(), own);
 }
 
 #[test]
 fn what_is_handed_over_late_leaves_with_the_bundle_that_waits_and_after_it_a_new_hold_begins() {
     let mut bench = Bench::new();
-    let end = bench.stage.now.after(Duration::from_secs(5));
+    let end = bench.fixture.now.after(Duration::from_secs(5));
     bench.takes(20, Urgency::Routine);
-    bench.stage.pass(4_900);
+    bench.fixture.pass(4_900);
     bench.takes(30, Urgency::Routine);
     assert_eq!(bench.relay.due(), Some(end));
-    bench.stage.now = end;
+    bench.fixture.now = end;
     let told = bench.tick();
-    let news = [20, 30].map(|host| bench.stage.id(host));
+    let news = [20, 30].map(|host| bench.fixture.id(host));
     assert_eq!(told.len(), bench.group_of(0).len());
     assert!(told.iter().all(|(_, message)| about(message) == news), "{told:?}");
     assert_eq!(bench.relay.due(), None);
@@ -107,40 +107,40 @@ fn what_is_handed_over_late_leaves_with_the_bundle_that_waits_and_after_it_a_new
 fn urgent_news_waits_a_tenth_of_a_second_and_is_told_once_however_often_it_comes() {
     let mut bench = Bench::new();
     bench.takes(20, Urgency::Urgent);
-    bench.stage.pass(60);
+    bench.fixture.pass(60);
     bench.takes(30, Urgency::Urgent);
-    bench.stage.pass(40);
+    bench.fixture.pass(40);
     let told = bench.tick();
     assert_eq!(told.len(), bench.group_of(0).len());
-    assert!(told.iter().all(|(_, message)| about(message) == [20, 30].map(|host| bench.stage.id(host))));
+    assert!(told.iter().all(|(_, message)| about(message) == [20, 30].map(|host| bench.fixture.id(host))));
     bench.takes(20, Urgency::Urgent);
     assert_eq!(bench.relay.due(), None);
-    bench.stage.publishes(20);
+    bench.fixture.publishes(20);
     bench.takes(20, Urgency::Urgent);
     assert!(bench.relay.due().is_some());
 }
 
-/// When a relay tells bundles that is handed an urgent report each 100 ms. `before`: what befalls its host first.
-fn bundles_in_a_storm(before: impl Fn(&mut Stage, NodeId)) -> Vec<u128> {
+/// Bundle send times when an urgent report arrives every 100 ms. `before` prepares each origin.
+fn bundles_in_a_storm(before: impl Fn(&mut Fixture, NodeId)) -> Vec<u128> {
     let mut bench = Bench::new();
-    let (start, mut told) = (bench.stage.now, Vec::new());
+    let (start, mut told) = (bench.fixture.now, Vec::new());
     for turn in 0..25 {
         if !bench.tick().is_empty() {
-            told.push(bench.stage.now.since(start).as_millis());
+            told.push(bench.fixture.now.since(start).as_millis());
         }
-        // Many origins, so that it is not the budget of one that runs dry.
-        let origin = bench.stage.id(10 + turn);
-        before(&mut bench.stage, origin);
-        bench.stage.publishes(10 + turn);
+        // Use many origins to stay within the per-origin rate limit.
+        let origin = bench.fixture.id(10 + turn);
+        before(&mut bench.fixture, origin);
+        bench.fixture.publishes(10 + turn);
         bench.takes(10 + turn, Urgency::Urgent);
-        bench.stage.pass(100);
+        bench.fixture.pass(100);
     }
     told
 }
 
 #[test]
 fn in_a_storm_of_news_a_relay_tells_three_bundles_at_once_and_then_two_a_second() {
-    let refutations = bundles_in_a_storm(|stage, origin| stage.accuse(origin, stage.id(1)));
+    let refutations = bundles_in_a_storm(|fixture, origin| fixture.accuse(origin, fixture.id(1)));
     assert_eq!(refutations, [100, 200, 300, 600, 1_100, 1_600, 2_100]);
 }
 
@@ -152,37 +152,37 @@ fn bundles_of_nothing_but_loads_leave_room_for_others() {
 #[test]
 fn the_urgent_news_of_one_origin_is_told_until_32_kilobytes_are_spent_and_then_two_a_second() {
     let mut bench = Bench::new();
-    let bits = bench.stage.census.bits;
-    let told_to = groups::members(&bench.stage.census.living, bench.stage.id(0), bits).len();
+    let bits = bench.fixture.live_set.bits;
+    let told_to = groups::members(&bench.fixture.live_set.living, bench.fixture.id(0), bits).len();
     let pieces = ((ENVELOPE + bench.report(20).wire_bytes()) * told_to).div_ceil(ORIGIN_PIECE);
     let is_taken = |bench: &mut Bench| {
-        bench.stage.publishes(20);
+        bench.fixture.publishes(20);
         bench.takes(20, Urgency::Urgent);
         bench.relay.was_told(Item::of(&bench.report(20)))
     };
     let taken = (0..100).take_while(|_| is_taken(&mut bench)).count();
     assert_eq!(taken, 32 / pieces);
-    // Others are heard all the same.
+    // Other origins are unaffected.
     bench.takes(30, Urgency::Urgent);
     assert!(bench.relay.was_told(Item::of(&bench.report(30))));
-    bench.stage.pass(512 * pieces as u64);
+    bench.fixture.pass(512 * pieces as u64);
     assert!(is_taken(&mut bench));
 }
 
 #[test]
 fn a_suspicion_is_handed_over_six_times_in_a_second_to_other_relays_each_time_as_long_as_there_are_any() {
     let mut bench = Bench::new();
-    bench.stage.pass(1_000);
-    let (start, suspect) = (bench.stage.now, bench.stage.id(20));
-    bench.stage.accuse(suspect, bench.stage.id(0));
-    let suspicion = bench.stage.roster.suspicion_of(start, suspect).unwrap().value;
+    bench.fixture.pass(1_000);
+    let (start, suspect) = (bench.fixture.now, bench.fixture.id(20));
+    bench.fixture.accuse(suspect, bench.fixture.id(0));
+    let suspicion = bench.fixture.roster.suspicion_of(start, suspect).unwrap().value;
     let is_handover = |(_, message): &(NodeId, Message)| matches!(message, Message::Handover { .. });
     let relays = |said: Vec<(NodeId, Message)>| -> Vec<NodeId> {
         said.into_iter().filter(is_handover).map(|(id, _)| id).collect()
     };
-    let mut told = vec![(0, relays(bench.says(|relay, see, by| relay.hand_over_urgent(see, &suspicion, by))))];
+    let mut told = vec![(0, relays(bench.says(|relay, cx, by| relay.hand_over_urgent(cx, &suspicion, by))))];
     while let Some(due) = bench.relay.due() {
-        bench.stage.now = due;
+        bench.fixture.now = due;
         let relays = relays(bench.tick());
         if !relays.is_empty() {
             told.push((due.since(start).as_millis(), relays));
@@ -196,23 +196,23 @@ fn a_suspicion_is_handed_over_six_times_in_a_second_to_other_relays_each_time_as
 fn where_a_first_hop_refuses_another_host_of_its_group_gets_the_report_once() {
     let mut bench = Bench::new();
     let (refused, _) = bench.says(Relay::hand_over_report).remove(0);
-    let again = bench.says(|relay, see, by| relay.hand_over_elsewhere(see, refused, by));
-    let place = bench.stage.census.living.binary_search(&refused).unwrap();
+    let again = bench.says(|relay, cx, by| relay.hand_over_elsewhere(cx, refused, by));
+    let place = bench.fixture.live_set.living.binary_search(&refused).unwrap();
     assert!(matches!(&again[..], [(id, _)] if *id != refused && bench.group_of(place).contains(id)), "{again:?}");
-    assert_eq!(bench.says(|relay, see, by| relay.hand_over_elsewhere(see, refused, by)), []);
+    assert_eq!(bench.says(|relay, cx, by| relay.hand_over_elsewhere(cx, refused, by)), []);
 }
 
 #[test]
 fn a_card_whose_host_is_still_being_asked_waits_and_holds_up_nothing_else() {
     let mut bench = Bench::new();
-    let card = bench.stage.roster.card_of(bench.stage.now, bench.stage.id(20)).unwrap().value;
-    let (id, bits) = (bench.stage.id(20), bench.stage.census.bits);
-    bench.relay.hold(&bench.stage.see(), Some(id), bits, Urgency::Urgent, &[Item::of(&card)]);
+    let card = bench.fixture.roster.card_of(bench.fixture.now, bench.fixture.id(20)).unwrap().value;
+    let (id, bits) = (bench.fixture.id(20), bench.fixture.live_set.bits);
+    bench.relay.hold(&bench.fixture.context(), Some(id), bits, Urgency::Urgent, &[Item::of(&card)]);
     bench.takes(30, Urgency::Urgent);
-    bench.stage.pass(100);
-    let told = bench.says(|relay, see, by| relay.tick(see, |asked| asked == id, by));
-    assert!(told.iter().all(|(_, message)| about(message) == [bench.stage.id(30)]));
-    assert_eq!((told.len(), bench.relay.due()), (bench.group_of(0).len(), Some(bench.stage.now.after(URGENT_HOLD))));
-    bench.stage.pass(100);
+    bench.fixture.pass(100);
+    let told = bench.says(|relay, cx, by| relay.tick(cx, |asked| asked == id, by));
+    assert!(told.iter().all(|(_, message)| about(message) == [bench.fixture.id(30)]));
+    assert_eq!((told.len(), bench.relay.due()), (bench.group_of(0).len(), Some(bench.fixture.now.after(URGENT_HOLD))));
+    bench.fixture.pass(100);
     assert!(bench.tick().iter().all(|(_, message)| about(message).contains(&id)));
 }
