@@ -54,7 +54,7 @@ impl Context<'_> {
 
     /// The state of a host. The local host is always fresh.
     pub fn state_of(&self, id: NodeId, host: &Host) -> HostState {
-        if id == self.me { HostState::Fresh } else { host.state(self.now, self.live_set.expiry(host)) }
+        self.live_set.state_of(self.now, host, id == self.me)
     }
 
     /// Whether `id` is in the suspect state.
@@ -155,7 +155,7 @@ pub(crate) mod fixture {
 
     use super::*;
     use crate::gossip::HOSTS_MAX;
-    use crate::gossip::node::proptests::{card, endpoint, report, settings};
+    use crate::gossip::test_records::{card, endpoint, report, settings};
     use crate::model::{Body, Suspicion, Version};
 
     /// Owns the state behind a [`Context`]. Hosts are indexed in ring order; the local host is 0.

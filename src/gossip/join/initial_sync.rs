@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::model::{Destination, Dice, Message, NodeId, Timestamp};
 
-use super::contacts;
 use crate::gossip::broadcast::relay::Item;
+use crate::gossip::contacts;
 use crate::gossip::context::{Context, Effect, Effects};
 use crate::gossip::repair::digests::card_hash;
 

@@ -9,17 +9,15 @@ use crate::model::{Age, Aged, Card, Member, Message, NodeId, Record, Sender, Ses
 use super::Node;
 use crate::gossip::Output;
 use crate::gossip::broadcast::relay::Item;
+use crate::gossip::repair::reports::WANTED_MAX;
 use crate::gossip::state::roster::Merged;
 use crate::gossip::validate::address::{AddressValidator, ReleasedCard, let_owner_see_card};
 use crate::gossip::validate::admission::{Admission, check_admission};
 use crate::gossip::validate::signatures::{Authenticity, Source};
 
-/// Maximum cards per request: the number of reports that fit the largest datagram.
-pub(crate) const WANTED_MAX: usize = 64;
-
 /// The result of processing one datagram's records.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Accepted {
+pub(super) struct Accepted {
     /// Current records that the sender originated, which may be relayed.
     pub origins: Vec<Item>,
     /// The number of new cards.
@@ -28,7 +26,7 @@ pub(crate) struct Accepted {
 
 impl Node {
     /// Merges the acceptable `records`.
-    pub(crate) fn take(
+    pub(super) fn take(
         &mut self,
         now: Timestamp,
         sender: &Sender,
@@ -187,7 +185,7 @@ impl Node {
     }
 
     /// Merges a card released by address validation as if its owner had sent it.
-    pub(crate) fn take_released(&mut self, now: Timestamp, released: ReleasedCard) {
+    pub(super) fn take_released(&mut self, now: Timestamp, released: ReleasedCard) {
         let ReleasedCard { address, card, report, vouchers } = released;
         let (id, session) = (card.record.id, card.record.session);
         let mut records = vec![Aged::at(now, card.made, Record::Card(card.record))];

@@ -1,20 +1,20 @@
 //! The gossip node, which routes inputs, timers and messages to the protocol components.
 
-pub(super) mod dispatch;
-pub(super) mod intake;
-pub(super) mod newcomer;
+mod dispatch;
+mod intake;
+mod liveness;
+mod membership;
+mod newcomer;
 #[cfg(test)]
-pub(super) mod proptests;
-pub(super) mod rows;
+mod proptests;
+mod queries;
+mod verification;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::authentic::SessionKeys;
-use crate::model::{
-    Aged, Body, Card, Destination, Examination, Member, Message, NodeId, Record, Sender, SessionId, Statement,
-    Timestamp, Urgency,
-};
+use crate::model::{Aged, Destination, Message, Record, Sender, SessionId, Timestamp, Urgency};
 
 use super::broadcast::first_hops::Peers;
 use super::broadcast::relay::Fanout;
@@ -26,7 +26,7 @@ use super::state::incarnation::IncarnationClock;
 use super::state::live_set::LiveSet;
 use super::state::roster::Roster;
 use super::validate::address::compare;
-use super::{Identity, Input, Output, Settings, Summary};
+use super::{Identity, Input, Output, Settings};
 use dispatch::Components;
 
 /// A step this late means that the process was stopped or suspended, so peers' silence is no evidence of failure.
@@ -35,13 +35,13 @@ const LATE_STEP: Duration = Duration::from_millis(500);
 /// One host's gossip state machine.
 #[derive(Clone, Debug)]
 pub struct Node {
-    pub(super) settings: Settings,
-    pub(super) clock: IncarnationClock,
-    pub(super) roster: Roster,
-    pub(super) live_set: LiveSet,
-    pub(super) parts: Components,
+    settings: Settings,
+    clock: IncarnationClock,
+    roster: Roster,
+    live_set: LiveSet,
+    parts: Components,
     /// Outputs of the current step.
-    pub(super) out: Vec<Output>,
+    out: Vec<Output>,
     deadline: Timestamp,
 }
 
@@ -151,93 +151,6 @@ impl Node {
     #[must_use]
     pub fn next_deadline(&self) -> Timestamp {
         self.deadline
-    }
-
-    /// The local host's id.
-    #[must_use]
-    pub fn id(&self) -> NodeId {
-        self.parts.own.id()
-    }
-
-    /// Contents of the latest local report and card. `None` before the first sample.
-    #[must_use]
-    pub fn said(&self) -> Option<&Statement> {
-        self.parts.own.said()
-    }
-
-    /// The body of the latest local card.
-    #[must_use]
-    pub fn on_card(&self) -> Option<&Body> {
-        Some(&self.roster.get(self.id())?.card.as_ref()?.record.slow)
-    }
-
-    /// The host metadata that comes from the configuration.
-    #[must_use]
-    pub fn as_set(&self) -> &Body {
-        self.parts.own.as_set()
-    }
-
-    /// Whether the initial sync is still running.
-    #[must_use]
-    pub fn is_newcomer(&self) -> bool {
-        self.parts.initial_sync.is_newcomer()
-    }
-
-    /// The number of table entries, including unverified ones. At most [`crate::gossip::HOSTS_MAX`].
-    #[must_use]
-    pub fn table_size(&self) -> usize {
-        self.roster.len()
-    }
-
-    /// Whether the node is isolated or has heard no member since `since`.
-    #[must_use]
-    pub fn is_alone_since(&self, since: Timestamp) -> bool {
-        self.parts.join.is_isolated() || self.parts.join.heard().is_none_or(|heard| heard < since)
-    }
-
-    /// All admitted peers.
-    #[must_use]
-    pub fn members(&self) -> Vec<Member> {
-        let others = self.roster.iter().filter(|(id, _)| *id != self.parts.own.id());
-        let member = |id: NodeId, card: &Card| Member {
-            id,
-            address: card.endpoint.socket(),
-            session: card.session,
-            key_ids: card.key_ids.clone(),
-            key: card.signed.as_ref().map(|signed| signed.key),
-        };
-        others.filter_map(|(id, host)| Some(member(id, &host.card.as_ref()?.record))).collect()
-    }
-
-    /// Up to `most` advertised peer addresses.
-    #[must_use]
-    pub fn some_addresses(&self, most: usize) -> Vec<SocketAddr> {
-        let others = self.roster.iter().filter(|(id, _)| *id != self.parts.own.id());
-        others.filter_map(|(_, host)| Some(host.card.as_ref()?.record.endpoint.socket())).take(most).collect()
-    }
-
-    /// Membership status for `--status`.
-    #[must_use]
-    pub fn summary(&self, now: Timestamp) -> Summary {
-        let first_key = self.parts.own.first_key();
-        let lacks = |id: &&NodeId| {
-            let card = self.roster.get(**id).and_then(|host| host.card.as_ref());
-            card.is_some_and(|held| first_key.is_some_and(|key| !held.record.key_ids.contains(&key)))
-        };
-        let lacking = self.live_set.living.iter().filter(lacks).count();
-        Summary {
-            hosts: self.live_set.counts,
-            last_heard: self.parts.join.heard().map(|heard| now.since(heard)),
-            isolated: self.parts.join.is_isolated(),
-            twin: self.parts.own.is_twin(),
-            lacking_first_key: u32::try_from(lacking).unwrap_or(u32::MAX),
-        }
-    }
-
-    /// Results so far of the latest connectivity check, if any.
-    #[must_use]
-    pub fn examination(&self, now: Timestamp) -> Option<Examination> {
-        self.parts.diagnostics.found(now)
     }
 
     fn tick(&mut self, now: Timestamp) {
@@ -357,24 +270,8 @@ impl Node {
         }
     }
 
-    /// Removes the hosts that `valid_ips` no longer allows.
-    fn drop_invalid(&mut self) {
-        let outside = |address| !self.settings.valid.accepts(address);
-        let gone: Vec<NodeId> = self
-            .roster
-            .iter()
-            .filter(|(id, _)| *id != self.parts.own.id())
-            .filter(|(_, host)| host.card.as_ref().is_some_and(|held| outside(held.record.endpoint.address)))
-            .map(|(id, _)| id)
-            .collect();
-        for id in gone {
-            self.forget(id);
-        }
-        self.live_set.invalidate();
-    }
-
     /// Sends a small or latency-sensitive message without pacing.
-    pub(super) fn send(&mut self, now: Timestamp, to: Destination, message: Message) {
+    fn send(&mut self, now: Timestamp, to: Destination, message: Message) {
         if let Message::CardHash { .. } = message
             && let Some(session) = self.session_of(&to)
         {
@@ -394,7 +291,7 @@ impl Node {
     }
 
     /// Queues a large response in the outbox.
-    pub(super) fn send_found(&mut self, now: Timestamp, to: Destination, records: Vec<Aged<Record>>) {
+    fn send_found(&mut self, now: Timestamp, to: Destination, records: Vec<Aged<Record>>) {
         self.parts.outbox.push(now, Urgency::Urgent, to, Message::Found { records });
     }
 }

@@ -12,7 +12,7 @@ use crate::gossip::repair::digests::{ANSWER_SMALL, buckets_with_news, card_hash,
 use crate::gossip::{Event, Output};
 
 impl Node {
-    pub(crate) fn run_join(&mut self, now: Timestamp) {
+    pub(super) fn run_join(&mut self, now: Timestamp) {
         self.run(now, |parts, cx, out| {
             parts.join.notice_isolation(cx, out);
             parts.initial_sync.ask_the_introduced(cx.now, out);
@@ -34,7 +34,7 @@ impl Node {
     }
 
     /// Records contact with a member, and resyncs if that ends isolation.
-    pub(crate) fn heard_a_member(&mut self, now: Timestamp) {
+    pub(super) fn heard_a_member(&mut self, now: Timestamp) {
         if self.parts.join.heard_a_member(now) {
             self.out.push(Output::Event(Event::Reconnected));
             self.parts.initial_sync.begin(now);
@@ -42,7 +42,7 @@ impl Node {
     }
 
     /// Compares a peer's bucket hashes and requests the cards that differ.
-    pub(crate) fn take_buckets(&mut self, now: Timestamp, sender: &Sender, hashes: &[u32]) {
+    pub(super) fn take_buckets(&mut self, now: Timestamp, sender: &Sender, hashes: &[u32]) {
         let different = different_buckets(&self.context(now), hashes);
         self.vouches_for_all_but(now, sender, &different);
         let different = buckets_with_news(&self.context(now), hashes, different);
@@ -62,7 +62,7 @@ impl Node {
     }
 
     /// Updates the sync state after a response.
-    pub(crate) fn count_found(&mut self, now: Timestamp, sender: &Sender, new_cards: usize) {
+    pub(super) fn count_found(&mut self, now: Timestamp, sender: &Sender, new_cards: usize) {
         if new_cards >= ANSWER_SMALL / 2 {
             self.parts.initial_sync.hasten(now);
         }
@@ -73,7 +73,7 @@ impl Node {
     }
 
     /// Records that a peer has no card that we lack.
-    pub(crate) fn count_agreement(&mut self, now: Timestamp) {
+    pub(super) fn count_agreement(&mut self, now: Timestamp) {
         if !self.parts.initial_sync.is_newcomer() {
             return;
         }
@@ -92,7 +92,7 @@ impl Node {
     }
 
     /// Handles the response to our hello.
-    pub(crate) fn take_welcome(&mut self, now: Timestamp, address: SocketAddr, session: SessionId) {
+    pub(super) fn take_welcome(&mut self, now: Timestamp, address: SocketAddr, session: SessionId) {
         self.parts.join.answered(address);
         let cx = self.context(now);
         let lives = |id: &NodeId| {

@@ -1,17 +1,18 @@
 //! Property tests for invariants that must hold under arbitrary input.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use proptest::prelude::*;
 
 use crate::gossip::state::roster::Roster;
+use crate::gossip::test_records::{card, endpoint, identity, report, session, settings};
 use crate::gossip::{HOSTS_MAX, Identity, Input, Node, Output, Settings};
 use crate::model::{
     Age, Aged, Body, Card, Departure, Endpoint, HostState, Inquiry, Known, Message, NetworkList, NodeId, Record,
-    Report, Sender, SessionId, Statement, Suspicion, Timestamp, UnknownRecord, Urgency, Verdict, Version,
+    Report, Sender, Statement, Suspicion, Timestamp, UnknownRecord, Urgency, Verdict, Version,
 };
 
 /// Cases per property, including in CI.
@@ -19,45 +20,6 @@ const CASES: u32 = 1_000;
 
 /// Output bound for one step: the responses to one datagram, one burst, and the hosts that one datagram can add.
 const OUTPUTS_MAX: usize = 400;
-
-pub(crate) fn endpoint(host: u8) -> Endpoint {
-    Endpoint { address: IpAddr::V4(Ipv4Addr::new(192, 0, 2, host)), port: 1288, salt: 0 }
-}
-
-fn session(host: u8) -> SessionId {
-    SessionId::from_entropy(u64::from(host) + 1)
-}
-
-fn identity(host: u8) -> Identity {
-    Identity {
-        name: format!("h{host}").parse().unwrap(),
-        endpoint: endpoint(host),
-        more_addresses: Vec::new(),
-        slow: Body::default(),
-        key_ids: vec![7],
-    }
-}
-
-pub(crate) fn card(host: u8, version: Version, tail: Body) -> Card {
-    Card {
-        id: endpoint(host).id(),
-        version,
-        name: identity(host).name,
-        endpoint: endpoint(host),
-        more_addresses: Vec::new(),
-        session: session(host),
-        key_ids: vec![7],
-        interval: Age::from_hundredths(2_000),
-        collector: false,
-        signed: None,
-        slow: tail,
-    }
-}
-
-pub(crate) fn report(host: u8, version: Version, content: u8, tail: Body) -> Report {
-    let tail = Body([&[content], &*tail.0].concat().into());
-    Report { id: endpoint(host).id(), version, card: 1, not_offered: false, link: None, quick: tail }
-}
 
 fn versions() -> impl Strategy<Value = Version> {
     let small = (0u64..4, 0u32..4).prop_map(|(incarnation, sequence)| Version { incarnation, sequence });
@@ -115,17 +77,6 @@ fn messages(hosts: u8, records_max: usize) -> impl Strategy<Value = Message> {
         }
     });
     prop_oneof![2 => told, 1 => asked]
-}
-
-pub(crate) fn settings(hosts_max: usize) -> Settings {
-    Settings {
-        interval: Duration::from_secs(20),
-        collector: false,
-        valid: NetworkList::default(),
-        hosts_max,
-        max_datagram: 1200,
-        without: None,
-    }
 }
 
 /// A node, its clock, and the largest output count of any step.

@@ -9,8 +9,8 @@ use crate::model::{Aged, Destination, Dice, HostState, Known, Message, NodeId, R
 use super::peer_order::PeerOrder;
 use crate::gossip::Omission;
 use crate::gossip::broadcast::first_hops::Peers;
+use crate::gossip::contacts;
 use crate::gossip::context::{Context, Effect, Effects};
-use crate::gossip::join::contacts;
 use crate::gossip::rate_limit::TokenBucket;
 use crate::gossip::state::roster::Host;
 

@@ -10,10 +10,12 @@ use super::peer_order::PeerOrder;
 use crate::gossip::Omission;
 use crate::gossip::broadcast::first_hops::Peers;
 use crate::gossip::context::{Context, Effect, Effects};
-use crate::gossip::node::intake::WANTED_MAX;
 use crate::gossip::state::groups;
 use crate::gossip::state::news::bound_unknown;
 use crate::gossip::state::roster::Host;
+
+/// Maximum cards per request: the number of reports that fit the largest datagram.
+pub(crate) const WANTED_MAX: usize = 64;
 
 /// Scans per T, so that a lost report is noticed within seconds.
 const LOOKS_PER_INTERVAL: u32 = 12;

@@ -1,18 +1,14 @@
 //! A cached summary of the table: live hosts in ring order, group size and median interval. A refresh also detects
 //! state changes and expired entries.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::{Card, HostName, HostState, NodeId, StateCounts, Timestamp};
+use crate::model::{Card, HostState, NodeId, StateCounts, Timestamp};
 
 use super::expiry::Expiry;
 use super::groups;
-use super::roster::Host;
-use crate::gossip::context::Context;
-use crate::gossip::failure::reachability::Reachability;
-use crate::gossip::node::Node;
-use crate::gossip::{Event, Omission, Output};
+use super::roster::{Host, Roster};
+use crate::gossip::{Event, Omission, Settings};
 
 /// Hosts age without any input, so the set refreshes every fifth of the median T, clamped to this range.
 const REFRESH_DIVISOR: u32 = 5;
@@ -55,12 +51,12 @@ struct Mark {
 
 /// Changes since the previous refresh.
 #[derive(Clone, Debug, Default)]
-struct Changes {
+pub(crate) struct Changes {
     /// Expired hosts to remove from the table.
-    forgotten: Vec<NodeId>,
-    events: Vec<Event>,
+    pub forgotten: Vec<NodeId>,
+    pub events: Vec<Event>,
     /// Hosts that became absent (true) or returned (false).
-    missed: Vec<(NodeId, bool)>,
+    pub missed: Vec<(NodeId, bool)>,
 }
 
 impl LiveSet {
@@ -91,19 +87,32 @@ impl LiveSet {
         Expiry { interval: host.interval().max(self.median) }
     }
 
+    /// The state of `host`. The local host is always fresh.
+    pub fn state_of(&self, now: Timestamp, host: &Host, is_local: bool) -> HostState {
+        if is_local { HostState::Fresh } else { host.state(now, self.expiry(host)) }
+    }
+
     pub fn is_living(&self, id: NodeId) -> bool {
         self.living.binary_search(&id).is_ok()
     }
 
     /// Computes the next live set from the table. An isolated node expires no entries.
-    fn count(cx: &Context, reach: &Reachability) -> (Self, Changes) {
-        let mut live_set = Self::new(cx.now, cx.live_set.median);
+    pub fn refreshed(
+        &self,
+        now: Timestamp,
+        me: NodeId,
+        roster: &Roster,
+        settings: &Settings,
+        is_isolated: bool,
+        is_unreachable: impl Fn(NodeId) -> bool,
+    ) -> (Self, Changes) {
+        let mut live_set = Self::new(now, self.median);
         let mut changes = Changes::default();
-        let mut before = cx.live_set.marks.iter().peekable();
-        let mut intervals = Vec::with_capacity(cx.live_set.living.len());
+        let mut before = self.marks.iter().peekable();
+        let mut intervals = Vec::with_capacity(self.living.len());
         let mut graces_end = Timestamp::from_micros(i64::MAX);
-        for (id, host) in cx.roster.iter() {
-            if id != cx.me && host.forgotten(cx.live_set.expiry(host)) < cx.now && !cx.is_isolated {
+        for (id, host) in roster.iter() {
+            if id != me && host.forgotten(self.expiry(host)) < now && !is_isolated {
                 changes.forgotten.push(id);
                 continue;
             }
@@ -115,25 +124,25 @@ impl LiveSet {
                 continue;
             };
             let mut mark = mark.unwrap_or_default();
-            let state = cx.state_of(id, host);
+            let state = self.state_of(now, host, id == me);
             *count_of(&mut live_set.counts, state) += 1;
             let graces = host.grace_ends().into_iter().flat_map(|end| [end, end.after(SUSPICION_TOLD_AFTER)]);
-            let next = graces.filter(|end| *end > cx.now).min();
+            let next = graces.filter(|end| *end > now).min();
             graces_end = next.into_iter().fold(graces_end, Timestamp::min);
             if mark.told != Some(state) && !(state == HostState::Suspect && next.is_some()) {
                 let by = host.suspicion.as_ref().map(|held| held.record.by);
                 let told = mark.told.replace(state);
-                changes.events.extend(event(&card.record, told, state, by).filter(|_| id != cx.me));
+                changes.events.extend(event(&card.record, told, state, by).filter(|_| id != me));
             }
             let is_missed = matches!(state, HostState::Suspect | HostState::Left | HostState::Dead);
-            if mark.is_missed != is_missed && id != cx.me {
+            if mark.is_missed != is_missed && id != me {
                 mark.is_missed = is_missed;
                 changes.missed.push((id, is_missed));
             }
             live_set.marks.push((id, mark));
             if matches!(state, HostState::Fresh | HostState::Late | HostState::Suspect) {
                 live_set.living.push(id);
-                if state != HostState::Suspect && !reach.is_lost(id) {
+                if state != HostState::Suspect && !is_unreachable(id) {
                     live_set.ring.push(id);
                 }
                 intervals.push(host.interval());
@@ -143,15 +152,15 @@ impl LiveSet {
             let middle = intervals.len() / 2;
             live_set.median = *intervals.select_nth_unstable(middle).1;
         }
-        let is_same = live_set.living == cx.live_set.living;
-        live_set.bits = match cx.settings.without {
+        let is_same = live_set.living == self.living;
+        live_set.bits = match settings.without {
             Some(Omission::Groups) => groups::DIRECT,
-            _ if is_same => cx.live_set.bits,
+            _ if is_same => self.bits,
             _ => groups::bits(&live_set.living),
         };
         let age = live_set.median / REFRESH_DIVISOR;
-        live_set.taken = cx.now;
-        live_set.due = cx.now.after(age.clamp(REFRESH_MIN, REFRESH_MAX)).min(graces_end);
+        live_set.taken = now;
+        live_set.due = now.after(age.clamp(REFRESH_MIN, REFRESH_MAX)).min(graces_end);
         (live_set, changes)
     }
 }
@@ -180,67 +189,5 @@ fn event(card: &Card, told: Option<HostState>, state: HostState, by: Option<Node
         HostState::Left if was_here => Some(Event::Left { name, address }),
         HostState::Dead if was_here => Some(Event::Lost { name, address }),
         HostState::Left | HostState::Dead => None,
-    }
-}
-
-impl Node {
-    /// Maps each interval in use, in hundredths of a second, to its number of live hosts and an example.
-    #[must_use]
-    pub fn intervals(&self) -> BTreeMap<u32, (u32, HostName)> {
-        let mut intervals = BTreeMap::new();
-        let cards = self.live_set.living.iter().filter_map(|id| self.roster.get(*id)?.card.as_ref());
-        for card in cards.map(|held| &held.record) {
-            let (hosts, _) = intervals.entry(card.interval.as_hundredths()).or_insert_with(|| (0, card.name.clone()));
-            *hosts += 1;
-        }
-        intervals
-    }
-
-    /// Refreshes the live set if that is due.
-    pub(crate) fn refresh_if_due(&mut self, now: Timestamp) {
-        if self.live_set.due() <= now {
-            self.refresh_live_set(now);
-        }
-    }
-
-    /// Refreshes the live set immediately, as needed before a one-time broadcast such as a departure.
-    pub(crate) fn refresh_live_set(&mut self, now: Timestamp) {
-        let (live_set, changes) = LiveSet::count(&self.context(now), &self.parts.reach);
-        let before = std::mem::replace(&mut self.live_set, live_set);
-        for id in changes.forgotten {
-            self.forget(id);
-        }
-        self.out.extend(changes.events.into_iter().map(Output::Event));
-        for (id, is_missed) in changes.missed {
-            let Some(address) = self.roster.socket_of(id) else { continue };
-            // Retry absent hosts until they return.
-            if is_missed {
-                self.parts.reconnect.miss(now, id, address);
-            } else {
-                self.parts.reconnect.found(address);
-            }
-        }
-        if before.living != self.live_set.living {
-            self.parts.reach.retain(|id| self.roster.get(id).is_some());
-        }
-        if before.ring != self.live_set.ring {
-            self.run(now, |parts, cx, out| parts.detector.follow_ring(cx, out));
-        }
-    }
-
-    pub(crate) fn forget(&mut self, id: NodeId) {
-        if self.remove(id).is_some_and(|host| host.card.is_some()) {
-            self.out.push(Output::Dismiss(id));
-        }
-    }
-
-    /// Removes `id` from the table and the components.
-    pub(crate) fn remove(&mut self, id: NodeId) -> Option<Host> {
-        self.parts.first_hops.forget(id);
-        self.parts.repair.forget(id);
-        self.parts.sync.forget(id);
-        self.parts.corroboration.forget(id);
-        self.parts.verifier.forget(id);
-        self.roster.remove(id)
     }
 }

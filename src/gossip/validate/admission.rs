@@ -76,7 +76,7 @@ mod tests {
 
     use super::*;
     use crate::gossip::context::fixture::Fixture;
-    use crate::gossip::node::proptests::{card, endpoint, report};
+    use crate::gossip::test_records::{card, endpoint, report};
     use crate::model::{Body, Departure, SessionId, Version};
 
     const NEXT: Version = Version { incarnation: 1, sequence: 9 };

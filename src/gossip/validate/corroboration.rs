@@ -8,14 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::model::{Destination, Dice, Known, Message, NodeId, Sender, SessionId, Timestamp, Version};
+use crate::model::{Destination, Dice, Known, Message, NodeId, SessionId, Timestamp, Version};
 
 use super::address::AddressValidator;
+use crate::gossip::contacts;
 use crate::gossip::context::{Context, Effects};
-use crate::gossip::join::contacts;
-use crate::gossip::node::Node;
 use crate::gossip::rate_limit::TokenBucket;
-use crate::gossip::repair::digests::is_in;
 use crate::gossip::state::groups;
 
 /// How long to wait for a second voucher before a handshake. This exceeds the relays' batching delay.
@@ -210,6 +208,16 @@ impl Corroboration {
         self.compared.insert(session, now.before(COMPARED_BEFORE));
     }
 
+    /// Ends the comparison with `session`, returning the time up to which our digest covered the table.
+    pub fn take_comparison(&mut self, session: SessionId) -> Option<Timestamp> {
+        self.compared.remove(&session)
+    }
+
+    /// The hosts awaiting verification, sorted by id.
+    pub fn unproven(&self) -> impl Iterator<Item = NodeId> {
+        self.unproven.keys().copied()
+    }
+
     fn put(&mut self, id: NodeId, probation: Probation) {
         self.unproven.insert(id, probation);
         self.steps.insert((probation.next, id));
@@ -222,65 +230,12 @@ fn ask(cx: &Context, validator: &mut AddressValidator, id: NodeId, out: &mut Eff
     }
 }
 
-impl Node {
-    /// The sender's address, if it is verified and may vouch for others.
-    pub(crate) fn voucher_of(&self, sender: &Sender) -> Option<IpAddr> {
-        let is_itself = |id: &NodeId| self.roster.is_proven(*id) && self.roster.session_of(*id) == Some(sender.session);
-        match sender.member.filter(is_itself) {
-            Some(id) => self.roster.socket_of(id).map(|address| address.ip()),
-            None => self.parts.validator.has_answered(sender).then(|| sender.address.ip().to_canonical()),
-        }
-    }
-
-    /// Records that a member at `voucher` reported `id`.
-    pub(crate) fn vouch(&mut self, now: Timestamp, id: NodeId, voucher: Option<IpAddr>) {
-        let Some(voucher) = voucher.filter(|voucher| self.roster.is_news_from(id, *voucher)) else { return };
-        if self.run(now, |parts, cx, _| parts.corroboration.may_vouch(cx, voucher)) && self.roster.vouch(id, voucher) {
-            self.mark_verified(id);
-        }
-    }
-
-    /// Marks `id` as verified by a handshake.
-    pub(crate) fn prove(&mut self, id: NodeId) {
-        if self.roster.prove(id) {
-            self.mark_verified(id);
-        }
-    }
-
-    fn mark_verified(&mut self, id: NodeId) {
-        self.parts.corroboration.forget(id);
-        self.live_set.invalidate();
-    }
-
-    /// Treats a matching digest as vouching for every card that it covered.
-    pub(crate) fn vouches_for_all(&mut self, now: Timestamp, sender: &Sender) {
-        if let Some(asked) = self.parts.corroboration.compared.remove(&sender.session) {
-            self.vouches_for(now, sender, |_, came| came <= asked);
-        }
-    }
-
-    /// Treats matching buckets as vouching for their cards.
-    pub(crate) fn vouches_for_all_but(&mut self, now: Timestamp, sender: &Sender, different: &[usize]) {
-        self.vouches_for(now, sender, |id, _| !is_in(id, different));
-    }
-
-    fn vouches_for(&mut self, now: Timestamp, sender: &Sender, is_meant: impl Fn(NodeId, Timestamp) -> bool) {
-        let voucher = self.voucher_of(sender).filter(|_| !self.parts.corroboration.is_quiet());
-        if voucher.is_some() {
-            let life = |id: NodeId| self.roster.get(id).map(|host| host.session_seen());
-            let unproven = self.parts.corroboration.unproven.keys().copied();
-            let meant: Vec<NodeId> = unproven.filter(|id| life(*id).is_some_and(|came| is_meant(*id, came))).collect();
-            meant.into_iter().for_each(|id| self.vouch(now, id, voucher));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::gossip::context::Effect;
     use crate::gossip::context::fixture::Fixture;
-    use crate::gossip::node::proptests::card;
+    use crate::gossip::test_records::card;
     use crate::model::{Body, Record, Version};
 
     /// Five hosts with groups enabled. The last one is unverified.
