@@ -89,10 +89,10 @@ pub struct Keyring {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// Nothing but comments and empty lines.
-    #[error("there is no key in it: a key is a line of {KEY_DIGITS} hex digits")]
+    #[error("no key found; expected a line of {KEY_DIGITS} hex digits")]
     Empty,
     /// Not the length of a key.
-    #[error("line {line}: a key is {KEY_DIGITS} hex digits, and this line has {found} characters")]
+    #[error("line {line}: expected {KEY_DIGITS} hex digits, found {found} characters")]
     Length {
         /// Which line, from 1.
         line: usize,
@@ -100,19 +100,19 @@ pub enum KeyError {
         found: usize,
     },
     /// As long as a key, but not written in hex.
-    #[error("line {line}: a key is {KEY_DIGITS} hex digits, and something else is among them")]
+    #[error("line {line}: expected {KEY_DIGITS} hex digits, found a non-hex character")]
     Digit {
         /// Which line, from 1.
         line: usize,
     },
     /// All its bytes are the same: a place holder, which anybody would guess.
-    #[error("line {line}: this is no random key")]
+    #[error("line {line}: the key is not random")]
     Guessable {
         /// Which line, from 1.
         line: usize,
     },
     /// The same key again.
-    #[error("line {line}: the same key as in line {first}")]
+    #[error("line {line}: duplicate of the key on line {first}")]
     Twice {
         /// Which line, from 1.
         line: usize,
@@ -120,7 +120,7 @@ pub enum KeyError {
         first: usize,
     },
     /// Two keys with one id: a host that has only one of them could not tell which was meant.
-    #[error("line {line}: this key happens to have the id of that in line {first}, so they cannot be told apart")]
+    #[error("line {line}: this key has the same id as the key on line {first}")]
     SameId {
         /// Which line, from 1.
         line: usize,
@@ -141,9 +141,9 @@ impl KeyError {
     pub const fn hint(&self) -> &'static str {
         match self {
             Self::Empty | Self::Length { .. } | Self::Digit { .. } | Self::Guessable { .. } => {
-                "peermon keygen FILE makes a key file; copy it to every host"
+                "generate a key with peermon keygen FILE and copy the file to every host"
             }
-            Self::SameId { .. } => "make another key with peermon keygen; this happens once in 256",
+            Self::SameId { .. } => "generate another key with peermon keygen (ids collide once in 256 keys)",
             Self::Twice { .. } | Self::TooMany { .. } => "remove the keys that are no longer used",
         }
     }
@@ -295,7 +295,7 @@ mod tests {
         check_refused("{\"k\": 1}", KeyError::Length { line: 1, found: 8 }, "hex digits");
         check_refused(&format!("{}g", &key[1..]), KeyError::Digit { line: 1 }, "something else");
         check_refused(&format!("{}é", &key[1..]), KeyError::Digit { line: 1 }, "something else");
-        check_refused(&"0".repeat(64), KeyError::Guessable { line: 1 }, "no random key");
+        check_refused(&"0".repeat(64), KeyError::Guessable { line: 1 }, "not random");
         check_refused(&format!("{key}\n\n{key}"), KeyError::Twice { line: 3, first: 1 }, "line 1");
         let five = (1..=5).map(digits).collect::<Vec<_>>().join("\n");
         check_refused(&five, KeyError::TooMany { line: 5 }, "more than 4");

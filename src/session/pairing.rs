@@ -44,7 +44,7 @@ pub enum JoinCodeError {
     #[error("a code has {CODE_DIGITS} digits, like 123-456-788")]
     Digits,
     /// The last digit does not fit the others.
-    #[error("a digit of this code is wrong, or two have changed places")]
+    #[error("the code is mistyped: a digit is wrong or two are swapped")]
     Slip,
 }
 
@@ -125,10 +125,10 @@ impl PairingRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PairingError {
     /// It is another program, or another version.
-    #[error("it speaks otherwise")]
+    #[error("the peer does not use this version of the join protocol")]
     Greeting,
     /// No element of the group, or one that this side would have said.
-    #[error("what it says was changed on its way")]
+    #[error("the message was altered in transit")]
     Element,
 }
 

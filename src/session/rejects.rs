@@ -99,31 +99,25 @@ impl Reject {
     #[must_use]
     pub const fn explain(self) -> &'static str {
         match self {
-            Self::Late => {
-                "waited here for more than a second: this host had no time, or slept; what it said is asked for again"
-            }
+            Self::Late => "queued for over a second because this host was overloaded or suspended",
             Self::Address => "the sender's address is not in valid_ips",
-            Self::NotOurs => "not a datagram of peermon: another program, or noise",
-            Self::NewerVersion => "sealed by a newer peermon that this one does not understand",
-            Self::UnknownKey => {
-                "sealed with a key that this host does not have (or a network with a key meets one without)"
-            }
-            Self::OwnSession => "came back to this host from itself (it is among its own seeds), or from its clone",
-            Self::Replay => "came before: a copy, made by the network or by somebody who recorded it",
+            Self::NotOurs => "not a peermon datagram; another program may be using this port",
+            Self::NewerVersion => "sent by a newer peermon with an incompatible protocol; upgrade this host",
+            Self::UnknownKey => "encrypted with a key that this host does not have, or only one side has a key",
+            Self::OwnSession => "sent by this host (it is in its own seed list) or by a clone of it",
+            Self::Replay => "duplicated by the network or replayed",
             Self::DoesNotOpen => {
-                "sealed for another network name, for an earlier life of this host, or damaged: these look alike"
+                "decryption failed: another network name, sent before this daemon restarted, or corrupted"
             }
-            Self::Unasked => "a welcome to a hello that this host did not send, or sent long ago",
-            Self::MemberBudget => "a member says far more than a healthy host does",
-            Self::StrangerBudget => "hosts that have answered no hello yet say more than may come from one address",
-            Self::HelloBudget => "more hellos than may come from one address",
-            Self::Crowded => "an unknown session while too many are remembered; this host is drawing a new session",
-            Self::Overtaken => {
-                "somebody else speaks in this host's session: a holder of the key, or a clone; this host draws a new one"
-            }
-            Self::Forged => "a member says in another's name what that one did not say: a hostile holder of the key",
-            Self::Malformed => "the seal fits and the content does not: a faulty or hostile holder of the key",
-            Self::NewerMessage => "a kind of message that a newer peermon sends",
+            Self::Unasked => "unsolicited or late handshake response",
+            Self::MemberBudget => "a member exceeded its rate limit",
+            Self::StrangerBudget => "unverified hosts at one address exceeded their rate limit",
+            Self::HelloBudget => "too many handshakes from one address",
+            Self::Crowded => "the session table is full; this host is starting a new session",
+            Self::Overtaken => "a clone or another key holder is using this host's session; starting a new one",
+            Self::Forged => "a key holder forged or altered another host's record",
+            Self::Malformed => "invalid message from a faulty or malicious key holder",
+            Self::NewerMessage => "unknown message type, sent by a newer peermon",
         }
     }
 }

@@ -72,7 +72,7 @@ fn systems_stand_side_by_side_and_are_drawn() {
     assert_eq!(output.code, Some(0), "{}", output.stderr);
     let heading = output.stdout.lines().nth(2).unwrap();
     assert!(systems.split(',').all(|system| heading.contains(system)), "{}", output.stdout);
-    assert!(output.stdout.contains("1 crashed: offered by nobody after"), "{}", output.stdout);
+    assert!(output.stdout.contains("crash detection time (1 crashed)"), "{}", output.stdout);
     let drawn = fs::read_to_string(&plot).unwrap();
     assert!(drawn.starts_with("<svg ") && drawn.trim_end().ends_with("</svg>"), "{drawn}");
     assert_eq!((drawn.matches("<polyline").count(), drawn.contains("NaN") || drawn.contains("inf")), (15, false));
@@ -80,8 +80,8 @@ fn systems_stand_side_by_side_and_are_drawn() {
 
 #[test]
 fn above_a_thousand_most_are_stand_ins_and_no_fault_is_simulated() {
-    check_failure(&peermon("simulate -n 1001 --loss 1%"), 2, "above 1000 hosts most are stand-ins", "-n 1000");
-    check_failure(&peermon("simulate --system swim --churn 3"), 2, "are for peermon alone", "leave them out");
+    check_failure(&peermon("simulate -n 1001 --loss 1%"), 2, "more than 1000 hosts", "-n 1000");
+    check_failure(&peermon("simulate --system swim --churn 3"), 2, "require --system peermon", "remove these options");
     for wrong in [
         "-n 1",
         "--hours -1",

@@ -9,15 +9,15 @@ use clap::{Args, ValueEnum};
 use crate::cmd::manual;
 use crate::config::values::{Count, Interval, Percent, Seed, WaitTime};
 
-/// Whose rules the hosts follow.
+/// The protocol to simulate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum SystemArg {
-    /// This program: its own gossip, bytes and sealing
+    /// This program's real protocol, encoding and encryption
     Peermon,
-    /// PeerMon 1.1 as it was measured
+    /// A model of the observed behaviour of PeerMon 1.1
     #[value(name = "peermon1.1")]
     Released,
-    /// PeerMon as its paper has it
+    /// A model of PeerMon as described in its paper
     Paper,
     /// SWIM with Lifeguard, as in Serf and Consul
     Swim,
@@ -25,7 +25,7 @@ pub enum SystemArg {
     Scuttlebutt,
 }
 
-/// How long a datagram takes: milliseconds, or from the least to the most.
+/// Minimum and maximum network delay, given in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DelayRange(pub Duration, pub Duration);
 
@@ -38,18 +38,18 @@ impl FromStr for DelayRange {
         let range = millis(least).zip(millis(most)).filter(|(least, most)| least <= most);
         range
             .map(|(least, most)| Self(least, most))
-            .ok_or_else(|| format!("'{text}' is no time in milliseconds, as 5 or 1..20"))
+            .ok_or_else(|| "expected milliseconds or a range, such as 5 or 1..20".to_owned())
     }
 }
 
-/// `A:B,FROM..TO`: two parts of that size do not hear each other in that time.
+/// `A:B,FROM..TO`: a temporary partition with sizes in the ratio A to B.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SplitRange {
-    /// The first part of all.
+    /// The fraction of hosts on the first side.
     pub share: f64,
-    /// Since the begin of the run.
+    /// Start, relative to the start of the run.
     pub from: Duration,
-    /// Likewise.
+    /// End, relative to the start of the run.
     pub to: Duration,
 }
 
@@ -66,11 +66,11 @@ impl FromStr for SplitRange {
             let share = f64::from(one) / f64::from(one.checked_add(other)?);
             (one > 0 && other > 0 && from < to).then_some(Self { share, from, to })
         };
-        read().ok_or_else(|| format!("'{text}' is not like 50:50,2m..4m (two parts, from when until when)"))
+        read().ok_or_else(|| "expected a size ratio and a time range, such as 50:50,2m..4m".to_owned())
     }
 }
 
-/// A number of hours, also a part of one.
+/// A possibly fractional number of hours.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct Hours(pub f64);
 
@@ -79,7 +79,7 @@ impl FromStr for Hours {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let hours = text.parse().ok().filter(|hours: &f64| hours.is_finite());
-        hours.map(Self).ok_or_else(|| format!("'{text}' is no number of hours, as 0.1"))
+        hours.map(Self).ok_or_else(|| "expected a number of hours, such as 0.1".to_owned())
     }
 }
 
@@ -87,46 +87,46 @@ impl FromStr for Hours {
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-simulate"))]
 pub struct SimulateArgs {
-    /// How many hosts, 2 to 16,384; above 1,000 a hundred are whole, and the others send what hosts send
+    /// Simulate this many hosts (2 to 16,384)
     #[arg(short = 'n', value_name = "HOSTS", default_value = "100")]
     pub hosts: Count,
-    /// Seconds between two reports of a host
+    /// Set the report interval
     #[arg(long, value_name = "SECS", default_value = "20")]
     pub interval: Interval,
-    /// How long they are looked at, in their time
+    /// Run for this many hours of virtual time
     #[arg(long, value_name = "HOURS", default_value = "0.1")]
     pub hours: Hours,
-    /// Datagrams that are lost
+    /// Drop this percentage of datagrams
     #[arg(long, value_name = "PERCENT", default_value = "0")]
     pub loss: Percent,
-    /// How long a datagram takes, as 5 or 1..20
+    /// Delay each datagram, for example by 5 or 1..20 ms
     #[arg(long, value_name = "MS", default_value = "0.1..0.5")]
     pub delay: DelayRange,
-    /// Hosts that crash at once, at the end; one at least
+    /// Crash this percentage of hosts at the end (at least one)
     #[arg(long, value_name = "PERCENT", default_value = "0")]
     pub kill: Percent,
-    /// Two parts that do not hear each other for a while, as 50:50,2m..4m
+    /// Partition the network temporarily, for example 50:50,2m..4m
     #[arg(long, value_name = "A:B,FROM..TO")]
     pub split: Option<SplitRange>,
-    /// Pairs of hosts between which nothing comes through
+    /// Block traffic between this percentage of host pairs
     #[arg(long, value_name = "PERCENT", default_value = "0")]
     pub cut: Percent,
-    /// Crashes in an hour; each host is started again after a minute
+    /// Crash COUNT hosts per hour and restart each after a minute
     #[arg(long, value_name = "COUNT", default_value = "0")]
     pub churn: u32,
-    /// Hosts that stand still for a second now and then
+    /// Make this percentage of hosts stall occasionally for a second
     #[arg(long, value_name = "PERCENT", default_value = "0")]
     pub slow: Percent,
-    /// The same seed gives the same run
+    /// Set the random seed
     #[arg(long, value_name = "NUMBER", default_value = "1")]
     pub seed: Seed,
-    /// Whose rules they follow; several stand side by side
+    /// Compare these protocols (comma-separated)
     #[arg(long, value_name = "NAME", value_delimiter = ',', default_value = "peermon")]
     pub system: Vec<SystemArg>,
-    /// All figures as JSON
+    /// Print all results as JSON
     #[arg(long)]
     pub json: bool,
-    /// Draw ages, bytes, and who knows of the crash when, as SVG
+    /// Write SVG charts of data age, traffic and crash detection
     #[arg(long, value_name = "FILE")]
     pub plot: Option<PathBuf>,
 }

@@ -1,21 +1,27 @@
-//! Manual text of `peermon simulate`.
+//! Manual text for `peermon simulate`.
 
 use crate::cmd::manual::{Page, Section};
 
 pub const SIMULATE: Page = Page {
     name: "peermon-simulate",
     description: &[
-        "Runs a lab of any size in virtual time, with this program's own gossip, bytes and sealing, and says what it would be like: what each host sends, how old the figures are, how soon \
-         all know of a crash. Nothing is sent, and no daemon is needed. The same options give the same run, datagram by datagram: the last line names it.",
-        "The other systems are models written from their papers, which are named in src/sim/rivals; their bytes are counted as if they had this program's reports and sealing. A hundred hosts \
-         take some seconds, a thousand some minutes.",
+        "Simulates a cluster in virtual time using peermon's real protocol, encoding and encryption. Reports the \
+         traffic per host, the age of the metrics and the time to detect a crash. It needs no daemon and sends no \
+         network traffic. The same options always give the same run, identified by its fingerprint.",
+        "The other systems are models based on their published descriptions, with peermon's report size and \
+         encryption overhead. They do not support --churn or --split. Above 1,000 hosts, only 100 are simulated in \
+         full and the rest are traffic generators; faults and other systems are then unavailable. A run takes \
+         seconds for 100 hosts and minutes for 1,000.",
     ],
     sections: &[Section {
         title: "EXAMPLES",
         items: &[
-            ("peermon simulate -n 500", "five hundred hosts, for six minutes"),
-            ("peermon simulate --loss 10% --kill 10%", "a bad network, and a tenth crashes at once"),
-            ("peermon simulate --system peermon,swim,scuttlebutt,paper --plot lab.svg", "beside others, and drawn"),
+            ("peermon simulate -n 500", "Simulate 500 hosts for six minutes"),
+            ("peermon simulate --loss 10% --kill 10%", "Crash a tenth of the hosts on a lossy network"),
+            (
+                "peermon simulate --system peermon,swim,scuttlebutt,paper --plot lab.svg",
+                "Compare four protocols and plot the results",
+            ),
         ],
     }],
     see_also: &["peermon-demo(1)", "peermon-query(1)"],

@@ -1,4 +1,4 @@
-//! `peermon simulate`: a lab in virtual time, so that nobody has to believe what the documents say of a larger one.
+//! `peermon simulate`: runs a cluster in virtual time.
 
 pub mod args;
 pub mod manual;
@@ -16,10 +16,10 @@ use crate::sim::{Findings, Scenario, SplitLab, SystemModel, WHOLE_MAX};
 use args::{Hours, SimulateArgs, SystemArg};
 use plot::PlottedRun;
 
-/// Longer runs have no end that anybody sees.
+/// A longer run would not finish in practice.
 const HOURS_MAX: f64 = 24.0 * 366.0;
 
-/// Runs the lab once for each system, and prints what it was like.
+/// Runs the scenario for each system and prints the results.
 pub fn run(args: &SimulateArgs, console: &Console) -> Result<Exit, Failure> {
     let scenarios = args.system.iter().map(|system| scenario(args, *system)).collect::<Result<Vec<_>, _>>()?;
     let mut found: Vec<Findings> = Vec::new();
@@ -43,7 +43,7 @@ pub fn run(args: &SimulateArgs, console: &Console) -> Result<Exit, Failure> {
             Failure::new(
                 Exit::Failed,
                 format_args!("cannot write {} ({error})", file.display()),
-                "--plot names the file",
+                "choose a writable path for --plot",
             )
         })?;
     }
@@ -54,32 +54,34 @@ fn scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Failure>
     let (Count(hosts), Hours(hours)) = (args.hosts, args.hours);
     let hosts = hosts as usize;
     if !(2..=HOSTS_MAX).contains(&hosts) {
-        let what = format!("-n {hosts} is no size of a lab that can be looked at");
-        return Err(Failure::new(Exit::Usage, what, format_args!("2 to {HOSTS_MAX} hosts")));
+        let what = format!("-n {hosts} is out of range");
+        return Err(Failure::new(Exit::Usage, what, format_args!("use 2 to {HOSTS_MAX} hosts")));
     }
     let share = |Percent(percent): Percent, what: &str| match percent <= 100.0 {
         true => Ok(percent / 100.0),
-        false => {
-            Err(Failure::new(Exit::Usage, format_args!("{what} {percent} is more than all"), "100 is all of them"))
-        }
+        false => Err(Failure::new(Exit::Usage, format_args!("{what} {percent} is out of range"), "use 0 to 100")),
     };
     let interval = args.interval.get();
     if !(interval.as_secs_f64() / 3_600.0..=HOURS_MAX).contains(&hours) {
-        let what = format!("--hours {} is no time that can be looked at", hours);
+        let what = format!("--hours {} is out of range", hours);
         return Err(Failure::new(
             Exit::Usage,
             what,
-            "a tenth of an hour shows most; T is the shortest, a year the longest",
+            "use a duration between one report interval and a year, such as 0.1",
         ));
     }
     let span = Duration::from_secs_f64(hours * 3_600.0);
     if let Some(split) = args.split.filter(|split| split.to > span) {
-        let what = format!("the split lasts until {} s, and the run {} s", split.to.as_secs(), span.as_secs());
-        return Err(Failure::new(Exit::Usage, what, "--hours makes the run longer"));
+        let what = format!("--split ends at {} s, but the run lasts only {} s", split.to.as_secs(), span.as_secs());
+        return Err(Failure::new(Exit::Usage, what, "increase --hours"));
     }
     let Percent(loss) = args.loss;
     if loss.fract() != 0.0 {
-        return Err(Failure::new(Exit::Usage, format_args!("--loss {loss} is no whole percentage"), "as 1 or 10"));
+        return Err(Failure::new(
+            Exit::Usage,
+            format_args!("--loss {loss} is not a whole percentage"),
+            "use an integer, such as 1 or 10",
+        ));
     }
     let scenario = Scenario {
         system: match system {
@@ -106,20 +108,19 @@ fn scenario(args: &SimulateArgs, system: SystemArg) -> Result<Scenario, Failure>
         seed: args.seed.0,
     };
     if system != SystemArg::Peermon {
-        // Their papers do not say how somebody comes back whom all have given up.
+        // The other models have no way for a host to rejoin after it was declared dead.
         if args.churn > 0 || args.split.is_some() {
-            let what =
-                "--churn and --split are for peermon alone: in the other models nobody comes back who was given up";
-            return Err(Failure::new(Exit::Usage, what, "leave them out, or the other systems"));
+            let what = "--churn and --split require --system peermon: the other models do not support rejoining";
+            return Err(Failure::new(Exit::Usage, what, "remove these options or the other systems"));
         }
         if hosts > WHOLE_MAX {
-            let what = format!("of the other systems there are only whole hosts, {WHOLE_MAX} at most");
-            return Err(Failure::new(Exit::Usage, what, format_args!("-n {WHOLE_MAX}, or --system peermon")));
+            let what = format!("the other systems support at most {WHOLE_MAX} hosts");
+            return Err(Failure::new(Exit::Usage, what, format_args!("use -n {WHOLE_MAX} or --system peermon")));
         }
     }
     if !scenario.is_whole() && !scenario.is_quiet() {
-        let what = format!("above {WHOLE_MAX} hosts most are stand-ins, which no fault befalls");
-        return Err(Failure::new(Exit::Usage, what, format_args!("-n {WHOLE_MAX} has whole ones only")));
+        let what = format!("faults cannot be simulated with more than {WHOLE_MAX} hosts");
+        return Err(Failure::new(Exit::Usage, what, format_args!("use -n {WHOLE_MAX} or remove the fault options")));
     }
     Ok(scenario)
 }

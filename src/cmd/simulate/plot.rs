@@ -1,32 +1,32 @@
-//! Runs of simulated labs as a picture (SVG 1.1), which a browser shows light or dark.
+//! SVG 1.1 charts of simulation results, legible on light and dark backgrounds.
 
 use crate::sim::Findings;
 
-/// Of one diagram, and what stands around it.
+/// Size and margins of one chart.
 const WIDTH: f64 = 300.0;
 const HEIGHT: f64 = 180.0;
 const LEFT: f64 = 62.0;
 const TOP: f64 = 44.0;
 const PANEL: f64 = WIDTH + LEFT + 24.0;
 
-/// That can be told apart by those who see no red or no green (Okabe and Ito, 2008).
+/// Colours that are safe for red-green colour blindness (Okabe and Ito, 2008).
 const COLOURS: [&str; 5] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#8b949e"];
 
-/// Lines in one diagram.
+/// One line chart.
 struct Diagram<'a> {
     title: &'a str,
     across: &'a str,
-    /// For each run.
+    /// One series per run.
     lines: Vec<Vec<(f64, f64)>>,
-    /// How a number on the left is written.
+    /// Suffix of the y-axis labels.
     unit: &'a str,
 }
 
-/// What is drawn of a lab, simulated or not: as in [`Findings`].
+/// The plotted data of a simulated or measured run. See [`Findings`] for the fields.
 #[derive(Clone, Copy, Debug)]
-#[allow(missing_docs, reason = "said above")]
+#[allow(missing_docs, reason = "documented in Findings")]
 pub struct PlottedRun<'a> {
-    /// What its lines are called.
+    /// The legend label.
     pub name: &'a str,
     pub interval_seconds: f64,
     pub seconds: f64,
@@ -51,7 +51,7 @@ impl<'a> From<&'a Findings> for PlottedRun<'a> {
     }
 }
 
-/// Three diagrams: how old the figures are, what is sent, and who still offers a host that has crashed.
+/// Draws three charts: data age, traffic and crash detection.
 #[must_use]
 pub fn runs(found: &[PlottedRun<'_>]) -> String {
     let ages = |one: &PlottedRun<'_>| {
@@ -66,7 +66,7 @@ pub fn runs(found: &[PlottedRun<'_>]) -> String {
         let step = one.seconds / one.bytes.len().max(1) as f64 / 60.0;
         one.bytes.iter().enumerate().map(|(place, bytes)| ((place + 1) as f64 * step, *bytes)).collect()
     };
-    // As long as it takes those who notice it: the others would squeeze them together.
+    // Scale to the systems that detect the crash, or the others would compress their curves.
     let noticed = found.iter().filter_map(|one| one.crash_seconds).fold(0.0, f64::max);
     let until = if noticed > 0.0 { 1.2 * noticed } else { f64::INFINITY };
     let offered = |one: &PlottedRun<'_>| {
@@ -75,19 +75,19 @@ pub fn runs(found: &[PlottedRun<'_>]) -> String {
     };
     let diagrams = [
         Diagram {
-            title: "figures that are younger",
+            title: "age of metrics, cumulative",
             across: "seconds",
             lines: found.iter().map(ages).collect(),
             unit: " %",
         },
         Diagram {
-            title: "sent by a host, a second",
+            title: "bytes sent per host and second",
             across: "minutes",
             lines: found.iter().map(bytes).collect(),
             unit: " B",
         },
         Diagram {
-            title: "still offer who has crashed",
+            title: "peers still listing a crashed host",
             across: "seconds",
             lines: found.iter().map(offered).collect(),
             unit: " %",
@@ -142,7 +142,7 @@ fn draw(diagram: &Diagram<'_>, left: f64) -> String {
     svg
 }
 
-/// The next round number that is no smaller, but for what adding up costs.
+/// Rounds up to an axis limit, tolerating floating-point error.
 fn round_up(value: f64) -> f64 {
     let mut power = 1.0;
     while value > 10.01 * power {

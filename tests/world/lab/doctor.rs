@@ -255,7 +255,7 @@ fn each_file_that_a_daemon_would_not_take_is_named_with_what_fixes_it() {
         only("FAIL", "gossip.key is open to others (mode 0644)", "chmod 600 ");
         mode("gossip.key", 0o600);
         host.write_config("gossip.key", "0123\n");
-        only("FAIL", "a key is 64 hex digits", "peermon keygen");
+        only("FAIL", "expected 64 hex digits", "peermon keygen");
         host.write_config("gossip.key", &key(1));
         all_is_well(host);
     });

@@ -171,7 +171,7 @@ fn bad_files_on_hup_leave_all_as_it_was_and_say_so_in_one_line() {
             ("peermon.toml", "[gossip\n", 0o644, "peermon.toml:1: "),
             ("valid_ips.txt", "256.256.256\n", 0o644, "valid_ips.txt is an address prefix"),
             ("gossip.key", &key(2), 0o644, "gossip.key is open to others (mode 0644)"),
-            ("gossip.key", "short\n", 0o600, "gossip.key: line 1: a key is 64 hex digits"),
+            ("gossip.key", "short\n", 0o600, "gossip.key: line 1: expected 64 hex digits"),
         ];
         for (round, (file, text, mode, why)) in (1..).zip(cases) {
             lab[0].write_config(file, text);

@@ -148,8 +148,8 @@ fn a_key_file_that_cannot_be_used_is_refused_with_what_fixes_it() {
         );
         refused(
             |host| write(host, "0123456789abcdef\n", 0o600),
-            "peermon daemon: FOLDER/gossip.key: line 1: a key is 64 hex digits, and this line has 16 characters\n\
-             hint: peermon keygen FILE makes a key file; copy it to every host\n",
+            "peermon daemon: FOLDER/gossip.key: line 1: expected 64 hex digits, found 16 characters\n\
+             hint: generate a key with peermon keygen FILE and copy the file to every host\n",
         );
         refused(
             |host| fs::create_dir(host.config("gossip.key")).unwrap(),
