@@ -15,6 +15,8 @@ pub enum Reject {
     NotOurs,
     /// A wire version above ours.
     NewerVersion,
+    /// A wire version below ours.
+    OlderVersion,
     /// Sealed with a key that is not in our ring.
     UnknownKey,
     /// Sealed by this host's own session: a hello to itself, a datagram that somebody sent back, a clone.
@@ -45,11 +47,12 @@ pub enum Reject {
 
 impl Reject {
     /// All reasons, in the order in which they are checked.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Late,
         Self::Address,
         Self::NotOurs,
         Self::NewerVersion,
+        Self::OlderVersion,
         Self::UnknownKey,
         Self::OwnSession,
         Self::Replay,
@@ -73,6 +76,7 @@ impl Reject {
             Self::Address => "address",
             Self::NotOurs => "not_ours",
             Self::NewerVersion => "newer_version",
+            Self::OlderVersion => "older_version",
             Self::UnknownKey => "unknown_key",
             Self::OwnSession => "own_session",
             Self::Replay => "replay",
@@ -102,6 +106,7 @@ impl Reject {
             Self::Late => "queued for over a second because this host was overloaded or suspended",
             Self::Address => "the sender's address is not in valid_ips",
             Self::NotOurs => "not a peermon datagram; another program may be using this port",
+            Self::OlderVersion => "sent by an older peermon (wire version 1); upgrade that host",
             Self::NewerVersion => "sent by a newer peermon with an incompatible protocol; upgrade this host",
             Self::UnknownKey => "encrypted with a key that this host does not have, or only one side has a key",
             Self::OwnSession => "sent by this host (it is in its own seed list) or by a clone of it",

@@ -60,6 +60,9 @@ impl Header {
         if magic != MAGIC || datagram.len() < SEAL_OVERHEAD {
             return Err(Reject::NotOurs);
         }
+        if (1..VERSION).contains(&version) {
+            return Err(Reject::OlderVersion);
+        }
         if version != VERSION {
             let is_newer = (VERSION + 1..=VERSION + VERSIONS_TO_COME).contains(&version);
             return Err(if is_newer { Reject::NewerVersion } else { Reject::NotOurs });

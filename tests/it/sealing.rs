@@ -237,6 +237,7 @@ fn the_first_check_that_fails_gives_the_reason() {
     let cases = [
         (change(0, b'G'), Reject::NotOurs),
         (change(1, 3), Reject::NewerVersion),
+        (change(1, 1), Reject::OlderVersion),
         (change(1, 0), Reject::NotOurs),
         (change(1, 200), Reject::NotOurs),
         (change(2, 0), Reject::NotOurs),
