@@ -1,4 +1,4 @@
-//! The arrows between modules: who may import whom. docs/ARCHITECTURE.md draws the same table.
+//! The arrows between modules: who may import whom. docs/internals/architecture.md gives an overview.
 //!
 //! The sources are read as tokens (comments and literals are dropped), `use` trees are expanded and `super` is followed, so
 //! that a path counts however it is spelled. A new module of the library must be entered here before anybody can import it.
@@ -146,7 +146,7 @@ fn an_arrow_that_is_added_is_found() {
 
 #[test]
 fn every_arrow_is_used() {
-    assert_eq!(idle(ARROWS), Vec::<String>::new(), "take them out of the table here and in docs/ARCHITECTURE.md");
+    assert_eq!(idle(ARROWS), Vec::<String>::new(), "take them out of the table");
     assert_eq!(idle(&[("model", Kind::Pure, &["os"]), ("gossip", Kind::Pure, &["model"])]), ["model -> os"]);
 }
 
@@ -199,6 +199,57 @@ fn facts() -> BTreeSet<String> {
     // The head of a report has it.
     facts.remove("not_offered");
     facts
+}
+
+/// The parts of `gossip`, lowest first. Each may import only earlier ones, which rules out cycles.
+const GOSSIP_LAYERS: &[&str] = &[
+    "settings",
+    "interface",
+    "rate_limit",
+    "test_records",
+    "state",
+    "context",
+    "contacts",
+    "diagnostics",
+    "failure",
+    "broadcast",
+    "validate",
+    "repair",
+    "join",
+    "local",
+    "node",
+];
+
+#[test]
+fn gossip_has_no_import_cycles() {
+    let root = sources();
+    for file in rust_files(&root.join("gossip")) {
+        let found = gossip_violations(file.strip_prefix(&root).unwrap(), &fs::read_to_string(&file).unwrap());
+        assert!(found.is_empty(), "{} must not use {found:?}", file.display());
+    }
+}
+
+#[test]
+fn gossip_cycle_is_detected() {
+    for (line, expected) in [
+        ("use crate::gossip::{state::groups, join::seeds};", "join"),
+        ("use super::super::context::Context;", "context"),
+        ("use crate::gossip::Node;", "Node"),
+        ("impl Node {}", "Node"),
+    ] {
+        assert_eq!(gossip_violations(Path::new("gossip/state/roster.rs"), line), [expected]);
+    }
+}
+
+/// The higher gossip layers that a file imports, and any use of `Node` outside `gossip/node`.
+fn gossip_violations(place: &Path, text: &str) -> Vec<String> {
+    let (home, tokens) = (module_path(place), tokens(text));
+    let Some(part) = home.get(1) else { return Vec::new() };
+    let rank = |name: &str| GOSSIP_LAYERS.iter().position(|layer| *layer == name);
+    assert!(rank(part).is_some(), "add {part} to GOSSIP_LAYERS");
+    let imports = paths(&tokens, &home).into_iter().filter(|path| starts_with(path, "crate::gossip"));
+    let higher = imports.filter_map(|path| path.get(2).cloned()).filter(|target| rank(target) > rank(part));
+    higher.chain(tokens.into_iter().find(|token| token == "Node" && part != "node")).collect()
 }
 
 fn sources() -> PathBuf {
