@@ -290,11 +290,11 @@ mod tests {
         let key = digits(1);
         check_refused("", KeyError::Empty, "no key");
         check_refused("# nothing\n\n", KeyError::Empty, "64 hex digits");
-        check_refused(&key[1..], KeyError::Length { line: 1, found: 63 }, "has 63");
+        check_refused(&key[1..], KeyError::Length { line: 1, found: 63 }, "found 63");
         check_refused(&format!("#\n{key}00"), KeyError::Length { line: 2, found: 66 }, "line 2");
         check_refused("{\"k\": 1}", KeyError::Length { line: 1, found: 8 }, "hex digits");
-        check_refused(&format!("{}g", &key[1..]), KeyError::Digit { line: 1 }, "something else");
-        check_refused(&format!("{}é", &key[1..]), KeyError::Digit { line: 1 }, "something else");
+        check_refused(&format!("{}g", &key[1..]), KeyError::Digit { line: 1 }, "non-hex");
+        check_refused(&format!("{}é", &key[1..]), KeyError::Digit { line: 1 }, "non-hex");
         check_refused(&"0".repeat(64), KeyError::Guessable { line: 1 }, "not random");
         check_refused(&format!("{key}\n\n{key}"), KeyError::Twice { line: 3, first: 1 }, "line 1");
         let five = (1..=5).map(digits).collect::<Vec<_>>().join("\n");
