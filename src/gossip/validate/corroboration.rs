@@ -260,7 +260,7 @@ mod tests {
         let own = fixture.roster.socket_of(id).unwrap().ip();
         let [one, other] = [1, 2].map(|host| fixture.roster.socket_of(fixture.id(host)).unwrap().ip());
         for (voucher, counts) in [(one, false), (one, false), (own, false), (other, true), (other, false)] {
-            assert_eq!(fixture.roster.vouch(id, voucher), counts, "{voice}");
+            assert_eq!(fixture.roster.vouch(id, voucher), counts, "{voucher}");
         }
         assert!(fixture.roster.is_proven(id));
     }
