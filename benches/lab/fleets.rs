@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use peermon::facts::{FACTS, HostFacts, Kind, Load};
 use peermon::model::HostView;
-use peermon::render::plot::PlottedRun;
 use peermon::sim::Fleet;
+use peermon::sim::plot::PlottedRun;
 
 use crate::resident_of;
 use crate::world::{Host, Lab};

@@ -35,7 +35,7 @@ use std::fs;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use peermon::render::plot;
+use peermon::sim::plot;
 
 use fleets::Figures;
 use world::{Host, Namespace};

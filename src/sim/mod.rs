@@ -39,6 +39,7 @@ mod neighbours;
 mod network;
 pub mod original;
 mod outsider;
+pub mod plot;
 mod rivals;
 mod scenario;
 mod world;

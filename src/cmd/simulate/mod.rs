@@ -2,7 +2,6 @@
 
 pub mod args;
 pub mod manual;
-mod plot;
 mod report;
 
 use std::time::Duration;
@@ -12,9 +11,9 @@ use crate::cli::exit::{Exit, Failure};
 use crate::config::values::{Count, Percent};
 use crate::gossip::HOSTS_MAX;
 use crate::os::new_file;
+use crate::sim::plot::{self, PlottedRun};
 use crate::sim::{Findings, Scenario, SplitLab, SystemModel, WHOLE_MAX};
 use args::{Hours, SimulateArgs, SystemArg};
-use plot::PlottedRun;
 
 /// A longer run would not finish in practice.
 const HOURS_MAX: f64 = 24.0 * 366.0;
