@@ -2,7 +2,7 @@
 //!
 //! The public face of this library is [`client`] and the rows that it returns ([`model::HostView`]).
 //! Everything else is open for the simulator, the benches and the tests, and may change at any time.
-//! docs/ARCHITECTURE.md is the map.
+//! docs/internals/architecture.md is the map.
 
 #[doc(hidden)]
 pub mod authentic;

@@ -11,7 +11,7 @@ use peermon::sim::Fleet;
 pub enum Effort {
     /// Small samples.
     Quick,
-    /// All that gossip.md promises.
+    /// All protocol targets.
     Whole,
 }
 

@@ -106,7 +106,7 @@ fn watch<W: Send>(lab: &Lab, work: impl FnOnce() -> W + Send) -> (W, Noticed) {
     })
 }
 
-/// Row 2: 20,000 garbage datagrams a second.
+/// 20,000 garbage datagrams a second.
 pub fn garbage(report: &mut Report, effort: Effort) {
     let Some(mut lab) = lab() else { return };
     let socket = lab[3].network.within(|| UdpSocket::bind(("0.0.0.0", 4_000))).unwrap();
@@ -138,7 +138,7 @@ pub fn garbage(report: &mut Report, effort: Effort) {
     report.row(&format!("{case}: its age 1 T afterwards, T"), Some(1.6), None, after);
 }
 
-/// Row 28: a thousand clients that say nothing, half of something, or never read.
+/// A thousand clients that say nothing, half of something, or never read.
 pub fn clients(report: &mut Report, effort: Effort) {
     let Some(lab) = lab() else { return };
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
@@ -171,7 +171,7 @@ pub fn clients(report: &mut Report, effort: Effort) {
     report.row(&format!("{case}: looks at which somebody was missing"), Some(0.0), None, noticed.missing as f64);
 }
 
-/// Row 7: a million hosts that a key holder invents, from addresses that it forges.
+/// A million hosts that a key holder invents, from addresses that it forges.
 pub fn invented(report: &mut Report, effort: Effort) {
     let Some(mut lab) = lab() else { return };
     let (first, attacker) = (v4(&lab[0]), v4(&lab[3]));
@@ -224,7 +224,7 @@ pub fn invented(report: &mut Report, effort: Effort) {
     );
 }
 
-/// Row 27: of 50 daemons one is killed and started every 200 ms, for a minute.
+/// Of 50 daemons one is killed and started every 200 ms, for a minute.
 pub fn restarts(report: &mut Report, effort: Effort) {
     if let Err(why) = Namespace::new() {
         println!("not measured here: {why}");

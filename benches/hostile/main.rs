@@ -1,4 +1,4 @@
-//! The promises of docs/faults.md that are figures: floods, crowds of clients, invented hosts, churn, storms.
+//! The promises of docs/internals/failures.md that are figures: floods, crowds of clients, invented hosts, churn, storms.
 //!
 //!     cargo bench --bench hostile                     everything, about ten minutes; needs root
 //!     cargo bench --bench hostile -- --quick          small samples, two minutes

@@ -56,7 +56,7 @@ struct Target {
 
 const NONE: f64 = f64::INFINITY;
 
-/// MUST and GOAL of docs/gossip.md for so many hosts with this interval.
+/// Required and target values for so many hosts with this interval.
 fn targets(hosts: usize, seconds: u64) -> [(&'static str, Target); 2] {
     let known = if hosts <= 10 {
         1.0

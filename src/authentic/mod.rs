@@ -8,7 +8,7 @@
 //! - [`HashChain`]: reports are too many for signatures. Each shows the next link of a chain of hashes, of which the card names the
 //!   beginning, and a code under the link that comes after it (as in TESLA, RFC 4082). The last link says goodbye.
 //!
-//! docs/security.md has the protocol, what it protects against, and what it does not.
+//! docs/internals/cryptography.md has the protocol, what it protects against, and what it does not.
 
 mod chain;
 mod keys;

@@ -1,7 +1,7 @@
 //! What a container allows: limits at the root of the control groups that this process can see, versions 1 and 2.
 //!
 //! Limits of the daemon's own service never count, for they say nothing about other processes of the host. A
-//! limit that is absent or unreadable is no limit (docs/faults.md, 22).
+//! limit that is absent or unreadable is no limit (docs/internals/failures.md).
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! What this host finds out about itself: how busy it is, how much room it has, who sits there.
 //!
 //! Each [`Figure`] is read by itself, since each can hang by itself, and at its own pace; a [`Reading`] makes
-//! [`HostFacts`](crate::facts::HostFacts) of them. What cannot be read or is odd is unknown, never zero (docs/faults.md, 21).
+//! [`HostFacts`](crate::facts::HostFacts) of them. What cannot be read or is odd is unknown, never zero (docs/internals/failures.md).
 #![allow(clippy::disallowed_methods, reason = "the shell: here the kernel is asked")]
 
 mod cgroup;

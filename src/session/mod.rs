@@ -1,7 +1,7 @@
 //! Who may speak: keys, sealing, replay windows, budgets. Pure.
 //!
 //! [`Session::open`] takes a datagram from outside to a message or to a counted reason, [`Session::seal`] a
-//! message to datagrams. docs/security.md says what each field and each check is for.
+//! message to datagrams. docs/internals/cryptography.md says what each field and each check is for.
 //!
 //! # Invariants
 //!

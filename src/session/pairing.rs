@@ -2,7 +2,7 @@
 //!
 //! SPAKE2 makes a secret of the code that nobody learns who only listens, and of which whoever stands between can try one code
 //! each time. Both sides show that they have it before anything is told: who does not know the code learns nothing, not even
-//! whether it was nearly right. The version, both roles and all that was said are part of the secret. docs/security.md has the
+//! whether it was nearly right. The version, both roles and all that was said are part of the secret. docs/internals/cryptography.md has the
 //! messages, one after the other.
 
 use std::fmt;

@@ -15,7 +15,7 @@ use super::world::Happening;
 /// A shell notices within this that its wall clock jumped against its boot clock.
 const JUMP_NOTICED: Duration = Duration::from_secs(1);
 
-/// A jump of the wall clock against the boot clock is one above this, in seconds (gossip.md, rule 6).
+/// A jump of the wall clock against the boot clock is one above this, in seconds.
 const JUMP_MIN: i64 = 10;
 
 /// The memory of a virtual machine at one moment.

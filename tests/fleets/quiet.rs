@@ -5,7 +5,7 @@ use peermon::sim::Fleet;
 
 use super::{seconds, settle, settled};
 
-/// Looks at all pairs for `rounds`, four times a round, and checks the promises of gossip.md.
+/// Looks at all pairs for `rounds`, four times a round, and checks the protocol targets.
 #[track_caller]
 fn check_quiet(hosts: usize, interval: f64, loss: u32, rounds: u32, mean: f64, p99: f64) {
     let mut fleet = settled(100 + hosts as u64 + u64::from(loss), hosts, interval, loss);

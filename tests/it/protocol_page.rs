@@ -1,4 +1,4 @@
-//! docs/protocol.md against the program: its examples are the golden bytes, its limits those of `wire::limits`.
+//! docs/internals/protocol.md against the program: its examples are the golden bytes, its limits those of `wire::limits`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -58,7 +58,7 @@ fn the_page_names_every_limit_with_its_value() {
         .filter_map(|line| line.strip_prefix("pub const ")?.split_once(':').map(|(name, _)| name))
         .collect();
     assert_eq!(values.map(|(name, _)| name).to_vec(), names, "this test knows every constant");
-    let page = read("docs/protocol.md");
+    let page = read("docs/internals/protocol.md");
     for (name, value) in values {
         let row = page.lines().find_map(|line| line.strip_prefix(&format!("| `{name}` | "))).unwrap_or_default();
         let shown = row.split('|').next().unwrap_or_default().trim().replace(',', "");
@@ -73,7 +73,7 @@ fn a_table_on_the_wire_holds_as_many_hosts_as_the_gossip() {
 
 /// The bytes of each fenced block ```` ```hex NAME ````; what follows a `#` is for people.
 fn examples() -> BTreeMap<String, Vec<u8>> {
-    let page = read("docs/protocol.md");
+    let page = read("docs/internals/protocol.md");
     let mut examples = BTreeMap::new();
     let mut open: Option<(String, String)> = None;
     for line in page.lines() {

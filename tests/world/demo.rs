@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use crate::command::binary;
 
-/// A crashed host is offered by nobody after this (docs/gossip.md, targets).
+/// A crashed host is offered by nobody after this.
 const CRASH: Duration = Duration::from_secs(6);
 
 /// Two noisy cores run all other tests beside this one.

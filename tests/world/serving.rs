@@ -18,7 +18,7 @@ use crate::demo::Demo;
 use crate::readme::blocks;
 use crate::skip;
 
-/// A crashed host is dead for others after this (docs/gossip.md, targets), and two noisy cores run all other tests.
+/// A crashed host is dead for others after this, and two noisy cores run all other tests.
 pub const SOON: Duration = Duration::from_secs(45);
 
 /// A demo of four, and what is served of it.

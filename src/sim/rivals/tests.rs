@@ -41,7 +41,7 @@ fn the_model_of_peermon_1_1_misses_as_many_hosts_as_the_program_did() {
 
 #[test]
 fn the_model_of_the_paper_costs_and_ages_as_it_did_round_by_round() {
-    // docs/gossip.md: 1,708 B/s, and 1.75 T where all three are drawn. So are two of them once nobody is new to anybody.
+    // Expected: 1,708 B/s, and 1.75 T where all three are drawn. So are two of them once nobody is new to anybody.
     let found = lab(SystemModel::Paper, 100, 10, 1);
     assert!((1_600.0..1_800.0).contains(&found.bytes_per_second), "{}", found.bytes_per_second);
     assert!((1.4..2.0).contains(&(found.age_mean_seconds.unwrap() / 5.0)), "{:?}", found.age_mean_seconds);
