@@ -1,4 +1,4 @@
-//! What all clients take: which daemon, which hosts.
+//! Options that client commands share: the daemon to query and the hosts to choose.
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser, ValueParser};
@@ -7,17 +7,18 @@ use crate::client::{Place, Port};
 use crate::config::choose::PolicyName;
 use crate::config::values::{Count, Delta, MemorySize, Seconds, Seed};
 use crate::facts::GpuWish;
+use crate::parse::hostlist::HostList;
 use crate::placement::{Filter, HostPattern};
 
-/// Which daemon a client asks.
+/// Selects the daemon.
 #[derive(Clone, Debug, Default, Args)]
-#[command(next_help_heading = "Which daemon")]
+#[command(next_help_heading = "Daemon connection")]
 pub struct ClientArgs {
-    /// The daemon's client port [default: 1981]
-    #[arg(short, long, value_name = "PORT", allow_hyphen_values = true)]
+    /// Use the local daemon with this client port [default: 1981]
+    #[arg(short, long, value_name = "PORT", allow_hyphen_values = true, hide_short_help = true)]
     pub port: Option<Port>,
-    /// Exactly this daemon: a socket's path, or HOST:PORT
-    #[arg(long, value_name = "PATH|HOST:PORT", conflicts_with = "port")]
+    /// Connect to the daemon at this Unix socket or TCP address
+    #[arg(long, value_name = "PATH|HOST:PORT", conflicts_with = "port", hide_short_help = true)]
     pub socket: Option<Place>,
 }
 
@@ -25,64 +26,64 @@ pub struct ClientArgs {
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Choosing hosts")]
 pub struct ChooseArgs {
-    /// Order by CPU load per core (with -m: the combination)
+    /// Rank by CPU load per core (with -m: by both)
     #[arg(short, long)]
     pub cpu: bool,
-    /// Order by available memory
+    /// Rank by available memory
     #[arg(short, long)]
     pub mem: bool,
-    /// Any order
-    #[arg(short, long)]
+    /// Rank in random order
+    #[arg(short, long, hide_short_help = true)]
     pub random: bool,
-    /// What makes a host good [default: balanced]
-    #[arg(long, value_parser = policy_parser())]
+    /// Select the ranking policy [default: balanced]
+    #[arg(long, value_parser = policy_parser(), ignore_case = true, hide_short_help = true)]
     pub policy: Option<PolicyName>,
-    /// Differences of cost below this do not count [default: 0.1]
-    #[arg(long, value_name = "COST", allow_hyphen_values = true)]
+    /// Treat costs that differ by at most COST as tied [default: 0.1]
+    #[arg(long, value_name = "COST", allow_hyphen_values = true, hide_short_help = true)]
     pub cpu_delta: Option<Delta>,
-    /// With -m: differences of memory below this do not count, like 512M or 2G [default: 1G]
-    #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
+    /// Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]
+    #[arg(long, value_name = "SIZE", allow_hyphen_values = true, hide_short_help = true)]
     pub mem_delta: Option<MemorySize>,
-    /// Leave these hosts out: names or addresses with commas between
-    #[arg(long, value_name = "HOSTS", value_delimiter = ',', allow_hyphen_values = true)]
-    pub exclude: Vec<HostPattern>,
-    /// Only hosts where this is so, as 'gpus_free >= 2 && !console'; may be given several times
+    /// Exclude hosts, such as login,node[1-3]
+    #[arg(long, value_name = "HOSTS", allow_hyphen_values = true)]
+    pub exclude: Vec<HostList<HostPattern>>,
+    /// Require EXPR, such as 'load < 2 && !console'
     #[arg(long = "where", value_name = "EXPR", allow_hyphen_values = true)]
     pub filters: Vec<Filter>,
-    /// Only hosts of this pool, which the settings name
+    /// Use only hosts in this pool from peermon.toml
     #[arg(long, value_name = "NAME")]
     pub pool: Option<String>,
-    /// Only hosts with so many free GPUs: 2, 24G (of memory), 2x24G or 2xh200
+    /// Require free GPUs: 2, 24G, 2x24G or a100:2
     #[arg(long, value_name = "[Nx]KIND")]
     pub gpu: Option<GpuWish>,
-    /// Only hosts with so much available memory, like 32G
+    /// Require SIZE of available memory, such as 32G
     #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
     pub mem_free: Option<MemorySize>,
-    /// Only hosts with so many cores
+    /// Require at least N cores
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     pub cores: Option<Count>,
-    /// Leave this host out
-    #[arg(long)]
+    /// Exclude this host
+    #[arg(long, hide_short_help = true)]
     pub exclude_self: bool,
-    /// Leave out hosts whose figures are older
-    #[arg(long, value_name = "SECS", allow_hyphen_values = true)]
+    /// Exclude hosts whose metrics are older than DURATION, such as 30s or 2m
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, hide_short_help = true)]
     pub max_age: Option<Seconds>,
-    /// Fewer eligible hosts than this are an error (exit 4)
-    #[arg(long, value_name = "N", allow_hyphen_values = true)]
+    /// Fail if fewer than N hosts are eligible (exit 4)
+    #[arg(long, value_name = "N", allow_hyphen_values = true, hide_short_help = true)]
     pub min: Option<Count>,
-    /// Fewer hosts than -n are an error (exit 5)
-    #[arg(long)]
+    /// Fail if fewer hosts are found than -n requests (exit 5)
+    #[arg(long, hide_short_help = true)]
     pub strict: bool,
-    /// Make the random part of the choice repeatable
-    #[arg(long, value_name = "N", allow_hyphen_values = true)]
+    /// Seed the random tie-breaking to make the order reproducible
+    #[arg(long, value_name = "N", allow_hyphen_values = true, hide_short_help = true)]
     pub seed: Option<Seed>,
-    /// Also say on stderr, for each host, its cost and the terms of it, or why it is left out
+    /// Show each host's cost, or why it is excluded
     #[arg(long)]
     pub explain: bool,
 }
 
 impl ChooseArgs {
-    /// All of them, for an option that goes with none.
+    /// The ids of all these options, for declaring conflicts.
     pub(crate) const OPTIONS: [&str; 18] = [
         "cpu",
         "mem",

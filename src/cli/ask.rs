@@ -1,5 +1,5 @@
-//! How every command begins that reads the table: what was typed and what the files say make a [`Question`], the daemon gives
-//! the [`TableAnswer`], and one ranking puts its hosts in order.
+//! The steps shared by commands that choose hosts: build a [`Question`] from options and settings, fetch the [`TableAnswer`]
+//! from the daemon, and rank its hosts.
 //!
 //! ```text
 //! let question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
@@ -26,37 +26,37 @@ use crate::placement::{Criteria, Filter, FilterError, HostPattern, LeftOut, Poli
 use crate::render::names::Naming;
 use crate::render::{self, Style};
 
-/// Which daemon is asked, and which of its hosts are good. All that can be wrong with what was typed was found.
+/// A validated request: the daemon to query and the criteria for choosing hosts.
 #[derive(Clone, Debug)]
 pub(crate) struct Question {
-    /// What the environment and the files say.
+    /// The environment and the settings files.
     pub settings: LoadedSettings,
-    /// Who is asked.
+    /// The daemon to query.
     pub daemon: Daemon,
     /// `--min`
     pub min: Option<Count>,
     flags: ChooseArgs,
-    /// Without `--exclude-self`: who this host is, the daemon says.
+    /// Lacks `--exclude-self`, which needs this host's id from the daemon.
     criteria: Criteria,
-    /// `--seed`, or drawn.
+    /// `--seed`, or a random number.
     seed: u64,
-    /// Whose turn it is.
+    /// If set, the hosts that were reserved for this request.
     only: Option<Vec<NodeId>>,
 }
 
-/// What the daemon knows.
+/// The daemon's reply.
 #[derive(Debug)]
 pub(crate) struct TableAnswer {
-    /// The connection: the daemon is told who goes where.
+    /// The open connection, for reporting placements.
     pub client: Client,
     /// All its hosts.
     pub table: HostTable,
-    /// What somebody should know of it, and what was typed and changes nothing.
+    /// Warnings for the user, including options that had no effect.
     pub warnings: Vec<String>,
 }
 
 impl Question {
-    /// Settles it. `classic_memory_step_kib` is the command's own: [`Policy::CLASSIC_MEMORY_STEP_KIB`], or
+    /// Validates the options and reads the settings. `classic_memory_step_kib` is [`Policy::CLASSIC_MEMORY_STEP_KIB`], or
     /// [`Policy::CLASSIC_MPIGEN_STEP_KIB`] for mpigen.
     pub fn read(
         flags: &ChooseArgs,
@@ -68,15 +68,19 @@ impl Question {
         let criteria = choose::criteria(flags, &settings.environment, &settings.files.choose, classic_memory_step_kib);
         let criteria = criteria.map_err(|error| {
             let hint = match &error {
-                ChooseError::TwoPolicies(_) => "give one of them; only --policy classic goes with letters".to_owned(),
-                ChooseError::Variable(error) => format!("unset {}, or give it such a value", error.variable),
+                ChooseError::TwoPolicies(_) => {
+                    "remove one of them; only --policy classic can be combined with these flags".to_owned()
+                }
+                ChooseError::Variable(error) => format!("correct or unset {}", error.variable),
             };
             Failure::new(Exit::Usage, error, hint)
         })?;
         let mut criteria = criteria;
         if let Some(name) = &flags.pool {
             let pools = &settings.files.pool.0;
-            let Some(filter) = pools.get(name) else { return Err(no_pool(name, pools.keys())) };
+            let in_other_case =
+                || pools.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, filter)| filter);
+            let Some(filter) = pools.get(name).or_else(in_other_case) else { return Err(no_pool(name, pools.keys())) };
             criteria.filters.push(filter.clone());
         }
         Ok(Self {
@@ -90,24 +94,24 @@ impl Question {
         })
     }
 
-    /// Of all hosts, in no order that anybody chose.
+    /// A request with the default criteria.
     pub fn of_all(client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
         Self::read(&ChooseArgs::default(), client, Policy::CLASSIC_MEMORY_STEP_KIB, console)
     }
 
-    /// What the daemon remembers.
+    /// Fetches history.
     pub fn past(&self, question: &PastQuestion) -> Result<LabPast, Failure> {
         Ok(self.settings.ask(&self.daemon, |client| client.past(question))?.1)
     }
 
-    /// Asks the daemon, and says at once what somebody should know of the answer.
+    /// Fetches the host table and prints its warnings.
     pub fn ask(&self, console: &Console) -> Result<TableAnswer, Failure> {
         let answer = self.look()?;
         answer.warnings.iter().for_each(|warning| console.warn(warning));
         Ok(answer)
     }
 
-    /// Asks the daemon and says nothing: for whoever asks again and again.
+    /// Fetches the host table without printing, for commands that poll.
     pub fn look(&self) -> Result<TableAnswer, Failure> {
         let (client, table, mut warnings) = self.settings.ask(&self.daemon, Client::hosts)?;
         know_names(&self.criteria.filters, &table)?;
@@ -115,7 +119,7 @@ impl Question {
         Ok(TableAnswer { client, table, warnings })
     }
 
-    /// The same for whoever waits: hosts whose GPUs are taken now count too, since they give them out.
+    /// Also accepts hosts whose matching GPUs are busy, so that the request can queue there.
     pub fn even_busy(mut self) -> Self {
         if let Some(wish) = &self.flags.gpu {
             let (now, some_day) = (Filter::of_gpus(wish.clone()), Filter::of_gpus(wish.clone().even_busy()));
@@ -128,7 +132,7 @@ impl Question {
         self
     }
 
-    /// What makes a host good.
+    /// The ranking policy.
     pub fn policy(&self) -> &Policy {
         &self.criteria.policy
     }
@@ -138,12 +142,12 @@ impl Question {
         self.flags.strict
     }
 
-    /// Whether some hosts are meant, or so many, and not the whole lab.
+    /// Whether a filter or `--min` was given.
     pub fn is_narrowed(&self) -> bool {
         !self.criteria.filters.is_empty() || self.min.is_some()
     }
 
-    /// All hosts of `table`, judged.
+    /// Ranks the hosts of `table`.
     pub fn rank<'a>(&self, table: &'a HostTable) -> Ranking<'a> {
         let mut ranking = rank(&table.hosts, &self.criteria_at(table), self.seed);
         if let Some(only) = &self.only {
@@ -152,28 +156,36 @@ impl Question {
         ranking
     }
 
-    /// Hosts that are not offered and are meant all the same by whoever wants to see all.
+    /// The unavailable hosts that match the filters, for `--all`.
     pub fn not_offered<'a>(&self, ranking: &Ranking<'a>, table: &HostTable) -> Vec<&'a HostView> {
         let criteria = self.criteria_at(table);
         let left_out = ranking.left_out.iter().map(|(host, _)| *host);
         left_out.filter(|host| criteria.passes_over(host).is_none()).collect()
     }
 
+    /// Whether `host` could become eligible. State, load and GPUs can change, so they are ignored.
+    pub fn could_match(&self, host: &HostView, table: &HostTable) -> bool {
+        let Criteria { exclude, filters, .. } = &self.criteria;
+        let is_excluded =
+            (self.flags.exclude_self && host.id == table.own) || exclude.iter().any(|name| name.matches(host));
+        !is_excluded && filters.iter().all(|filter| filter.could_match(host))
+    }
+
     fn criteria_at(&self, table: &HostTable) -> Criteria {
         Criteria { exclude_self: self.flags.exclude_self.then_some(table.own), ..self.criteria.clone() }
     }
 
-    /// One more condition, which is no user's: `expression` can be read.
+    /// Adds a built-in condition. Panics if `expression` is invalid.
     pub fn want(&mut self, expression: &str) {
         self.criteria.filters.push(expression.parse().expect("an expression of ours"));
     }
 
-    /// Only these hosts count from now on.
+    /// Excludes all other hosts from later rankings.
     pub fn limit_to(&mut self, hosts: Vec<NodeId>) {
         self.only = Some(hosts);
     }
 
-    /// `--explain`: why the order is as it is, where that was asked for.
+    /// The output of `--explain`, or an empty string without that option.
     pub fn explanation(&self, ranking: &Ranking<'_>, naming: Naming) -> String {
         if !self.flags.explain {
             return String::new();
@@ -181,43 +193,39 @@ impl Question {
         render::explain::ranking(ranking, self.policy(), self.seed, naming, Style::Plain)
     }
 
-    /// Which parts of `--where` keep how many out; empty where it says nothing.
+    /// A continuation line for each filter condition that excludes available hosts.
     fn missed(&self, table: &HostTable) -> String {
         let others = Criteria { filters: Vec::new(), ..self.criteria.clone() };
         let offered: Vec<&HostView> = table.hosts.iter().filter(|host| others.leaves_out(host).is_none()).collect();
         let parts = self.criteria.filters.iter().flat_map(|filter| filter.counts(&offered));
-        let said = parts.filter(|(_, out, unknown)| out + unknown > 0).map(|(part, out, unknown)| {
-            let unknown = if unknown > 0 { format!(", {unknown} unknown") } else { String::new() };
-            format!("\n    {part}: not at {out} of {}{unknown}", offered.len())
-        });
-        said.collect()
+        parts.map(|sentence| format!("\n    {sentence}")).collect()
     }
 
-    /// What was typed and changes nothing for these hosts.
+    /// Warnings about options that have no effect.
     fn idle(&self, table: &HostTable) -> Vec<String> {
         let fits_none = |pattern: &&HostPattern| !table.hosts.iter().any(|host| pattern.matches(host));
-        let stray: Vec<String> = self.flags.exclude.iter().filter(fits_none).map(ToString::to_string).collect();
+        let stray: Vec<String> =
+            self.flags.exclude.iter().flat_map(|list| &list.0).filter(fits_none).map(ToString::to_string).collect();
         let mut idle = Vec::new();
         if !stray.is_empty() {
-            let names = stray.join(", ");
-            idle.push(format!("--exclude: no host is called {names}: peermon query --all lists them"));
+            let names = render::fold::fold(stray.iter().map(String::as_str));
+            idle.push(format!("--exclude: unknown host {names}; run 'peermon query --all' to list the hosts"));
         }
         if self.flags.mem_delta.is_some() && !matches!(self.policy(), Policy::Memory { .. }) {
-            let what =
-                "--mem-delta counts with -m alone: else one cost is compared, in which memory is a term (--cpu-delta)";
+            let what = "--mem-delta has no effect unless hosts are ranked by memory alone (-m); use --cpu-delta";
             idle.push(what.to_owned());
         }
         idle
     }
 
-    /// For a command that takes only eligible hosts and needs one: a failure where there are not as many as were asked for.
+    /// Fails if no host is eligible, or fewer than `--min` or `--strict` require.
     pub fn has_enough(&self, ranking: &Ranking<'_>, table: &HostTable, wanted: Option<usize>) -> Result<(), Failure> {
         let eligible = ranking.eligible.len();
         let found = HostCounts { eligible, rows: eligible, least: 1, wanted };
         self.shortfall(&found, ranking, table).map_or(Ok(()), Err)
     }
 
-    /// The same for whoever waits: so many, or it is not over.
+    /// Like [`Self::has_enough`], but always requires `wanted` hosts.
     pub fn has_all(&self, ranking: &Ranking<'_>, table: &HostTable, wanted: usize) -> Result<(), Failure> {
         self.has_enough(ranking, table, None)?;
         let eligible = ranking.eligible.len();
@@ -228,7 +236,7 @@ impl Question {
         Err(nobody(what, table))
     }
 
-    /// What is missing of what was asked for.
+    /// The error to report if too few hosts were found.
     pub fn shortfall(&self, found: &HostCounts, ranking: &Ranking<'_>, table: &HostTable) -> Option<Failure> {
         let HostCounts { eligible, rows, least, wanted } = *found;
         let least = self.min.map_or(least, |Count(min)| min as usize);
@@ -245,81 +253,95 @@ impl Question {
         let wanted = wanted.filter(|_| self.is_strict()).unwrap_or(0);
         if rows < wanted {
             let what = format!("{rows} {}, fewer than -n {wanted}", if rows == 1 { "host" } else { "hosts" });
-            return Some(Failure::new(Exit::NotAll, what, "without --strict that is no error"));
+            return Some(Failure::new(Exit::NotAll, what, "omit --strict to accept fewer hosts"));
         }
-        (rows == 0).then(|| nobody("no host is known", table))
+        (rows == 0).then(|| nobody(if table.hosts.is_empty() { "no host is known" } else { "no host matches" }, table))
     }
 }
 
-/// A name in `--where` that no field and no label has.
+/// Fails if a filter uses a name that is neither a field nor any host's label.
 pub(crate) fn know_names(filters: &[Filter], table: &HostTable) -> Result<(), Failure> {
     let mut strangers = filters.iter().filter_map(|filter| Some((filter, filter.stranger(&table.hosts)?)));
     let Some((filter, (name, place))) = strangers.next() else { return Ok(()) };
-    let names: Vec<&str> = FIELDS.iter().flat_map(|field| [field.name, field.short_name()]).collect();
+    let labels = table.hosts.iter().flat_map(|host| &host.labels).map(|label| label.key());
+    let names: Vec<&str> = FIELDS.iter().flat_map(|field| [field.name, field.short_name()]).chain(labels).collect();
     let hint = nearest(name, &names).map_or_else(
-        || format!("peermon query --fields help lists the fields; of a label that no host has yet say label.{name}"),
+        || format!("run 'peermon query --fields help' to list the fields; write label.{name} for a label that no host has yet"),
         |meant| format!("did you mean '{meant}'?"),
     );
-    let what = FilterError::at(filter.text(), place, format!("--where: no field and no label is called '{name}'"));
+    let what = FilterError::at(filter.text(), place, format!("--where: unknown field or label '{name}'"));
     Err(Failure::new(Exit::Usage, what, hint))
+}
+
+/// The hint for a host name that is not in `table`.
+pub(crate) fn unknown_host_hint(name: &str, table: &HostTable) -> String {
+    let names: Vec<&str> = table.hosts.iter().flat_map(|host| [host.name.short(), host.name.as_str()]).collect();
+    // node9 is not a misspelling of node1.
+    let digits = |name: &str| name.replace(|char: char| !char.is_ascii_digit(), "").trim_start_matches('0').to_owned();
+    let names: Vec<&str> = names.into_iter().filter(|known| digits(known) == digits(name)).collect();
+    nearest(name, &names).map_or_else(
+        || "run 'peermon query --all' to list the hosts".to_owned(),
+        |meant| format!("did you mean '{meant}'?"),
+    )
 }
 
 fn no_pool<'a>(name: &str, pools: impl Iterator<Item = &'a String>) -> Failure {
     let known: Vec<&str> = pools.map(String::as_str).collect();
     let hint = match nearest(name, &known) {
         Some(meant) => format!("did you mean '{meant}'?"),
-        None if known.is_empty() => format!("in peermon.toml: [pool.{name}] and where = \"gpus_free >= 1\""),
-        None => format!("there are {}", known.join(", ")),
+        None if known.is_empty() => {
+            format!("no pools are defined; add [pool.{name}] with where = \"EXPR\" to peermon.toml")
+        }
+        None => format!("defined pools: {}", known.join(", ")),
     };
-    Failure::new(Exit::Usage, format_args!("no pool is called '{}'", name.escape_debug()), hint)
+    Failure::new(Exit::Usage, format_args!("unknown pool '{}'", name.escape_debug()), hint)
 }
 
-/// Tells the daemon how many jobs go to each host, so that the next one takes another.
+/// Reports how many jobs were sent to each host, so that later rankings account for them.
 pub(crate) fn place<'a>(client: &mut Client, jobs: impl IntoIterator<Item = (&'a HostView, u32)>) {
     let placements: Vec<Placement> = jobs.into_iter().map(|(host, count)| Placement { id: host.id, count }).collect();
-    // Somebody who places often is told so; what was chosen is right all the same.
+    // The daemon may refuse because of its rate limit. The choice is still valid.
     let _ = client.place(&placements);
 }
 
-/// What there is, and what was asked for.
+/// The numbers of hosts found and requested.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HostCounts {
     /// Hosts that may be chosen.
     pub eligible: usize,
     /// Hosts that are shown or taken.
     pub rows: usize,
-    /// Eligible hosts that there must be where `--min` says nothing.
+    /// The default for `--min`.
     pub least: usize,
     /// `-n`
     pub wanted: Option<usize>,
 }
 
-/// Nobody can be chosen.
+/// The error for too few eligible hosts, with a hint that suits the daemon's state.
 pub(crate) fn nobody(what: impl fmt::Display, table: &HostTable) -> Failure {
     let hint = if table.hosts.is_empty() && table.isolated {
-        "this host has no address yet that others could be told: peermon query --status says what it waits for"
-            .to_owned()
+        "this host has no address to advertise yet; run 'peermon status' for details".to_owned()
     } else if is_new(table) {
-        format!("the daemon started {} s ago and knows nobody yet: try again in a moment", table.up_seconds)
+        format!("the daemon started {} s ago and has not found any peers yet; try again in a moment", table.up_seconds)
     } else {
-        "the same command with --explain says why each host is left out".to_owned()
+        "add --explain to see why each host is excluded".to_owned()
     };
     Failure::new(Exit::NobodyEligible, what, hint)
 }
 
-/// Whether the daemon has had no time yet to hear of others.
+/// Whether the daemon started too recently to have found its peers.
 fn is_new(table: &HostTable) -> bool {
     table.hosts.len() <= 1 && table.up_seconds * 100 < u64::from(table.interval_hundredths) * 2
 }
 
-/// `left out: 2 dead, 1 collector`, as far as there are some.
+/// Counts excluded hosts by reason: `excluded: 2 dead, 1 collector`.
 fn counted(ranking: &Ranking<'_>) -> String {
     if ranking.left_out.is_empty() {
-        return "none is known".to_owned();
+        return (if ranking.eligible.is_empty() { "no hosts are known" } else { "none excluded" }).to_owned();
     }
     let mut reasons: Vec<&LeftOut> = ranking.left_out.iter().map(|(_, why)| why).collect();
     reasons.sort_unstable();
     let alike = reasons.chunk_by(|a, b| a.short() == b.short());
     let counts: Vec<String> = alike.map(|alike| format!("{} {}", alike.len(), alike[0].short())).collect();
-    format!("left out: {}", counts.join(", "))
+    format!("excluded: {}", counts.join(", "))
 }

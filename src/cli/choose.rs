@@ -1,28 +1,30 @@
-//! Which hosts are good: flags, environment and files to one [`Criteria`], the same for all commands.
+//! Builds the [`Criteria`] of a command from its flags, the environment and the settings files.
 
 use super::args::ChooseArgs;
 use crate::config::choose::PolicyName;
 use crate::config::client::{VariableError, variable};
 use crate::config::values::{Count, Delta, MemorySize, Seconds};
 use crate::config::{Environment, file};
+use crate::parse::hostlist::HostList;
+use crate::parse::size;
 use crate::placement::{ClassicKey, Criteria, Filter, Policy};
 
-/// Why no policy can be made of what was said.
+/// The options do not select a policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ChooseError {
-    /// Only `classic` goes with letters.
-    #[error("--policy {0} and -c, -m or -r say two things")]
+    /// `-c`, `-m` or `-r` was combined with a policy other than `classic`.
+    #[error("--policy {0} cannot be used with -c, -m or -r")]
     TwoPolicies(PolicyName),
     /// The environment.
     #[error(transparent)]
     Variable(#[from] VariableError),
 }
 
-/// What the flags say; where they say nothing, the environment; then the files; then the defaults. Who this host is, and so
-/// whom `--exclude-self` leaves out, only the daemon knows.
+/// Merges flags, environment, files and defaults, in that order of precedence. `--exclude-self` is applied later, because only the
+/// daemon knows this host's id.
 ///
-/// `classic_memory_step_kib` is the command's own, [`Policy::CLASSIC_MEMORY_STEP_KIB`] or that of mpigen. `classic`, wherever it
-/// was said, stays so under `-c`, `-m` and `-r`; other policies give way to them.
+/// `-c`, `-m` and `-r` override a configured policy, except that under `classic` they select its sort key.
+/// `classic_memory_step_kib` differs between mpigen and the other commands, as it did in PeerMon 1.1.
 pub(crate) fn criteria(
     flags: &ChooseArgs,
     environment: &Environment,
@@ -52,28 +54,26 @@ pub(crate) fn criteria(
         PolicyName::Classic => classic_key(flags)
             .map_or(Policy::Random, |key| Policy::Classic { key, memory_step_kib: classic_memory_step_kib }),
     };
-    let exclude = if flags.exclude.is_empty() { files.exclude.as_ref() } else { Some(&flags.exclude) };
+    let exclude =
+        if flags.exclude.is_empty() { files.exclude.clone() } else { Some(HostList::flatten(&flags.exclude)) };
     Ok(Criteria {
         filters: filters(flags),
-        exclude: exclude.cloned().unwrap_or_default(),
+        exclude: exclude.unwrap_or_default(),
         max_age: flags.max_age.or(files.max_age).map(|Seconds(span)| span),
         ..Criteria::all(policy)
     })
 }
 
-/// What `--where` and its short forms say.
+/// The filters of `--where`, `--gpu`, `--mem-free` and `--cores`.
 fn filters(flags: &ChooseArgs) -> Vec<Filter> {
     let least = |field: &str, least: String| format!("{field} >= {least}").parse().expect("a field and a number");
-    let memory = flags.mem_free.map(|MemorySize(bytes)| match bytes {
-        bytes if bytes.trailing_zeros() >= 30 => least("mem", format!("{}G", bytes >> 30)),
-        bytes => least("mem", bytes.to_string()),
-    });
+    let memory = flags.mem_free.map(|MemorySize(bytes)| least("mem", size::exact(bytes)));
     let cores = flags.cores.map(|Count(cores)| least("cores", cores.to_string()));
     let gpus = flags.gpu.clone().map(Filter::of_gpus);
     flags.filters.iter().cloned().chain(gpus).chain(memory).chain(cores).collect()
 }
 
-/// What `-c`, `-m` and `-r` say; `None` where there are none.
+/// The policy that `-c`, `-m` and `-r` select, if any is given.
 fn by_letters(flags: &ChooseArgs) -> Option<PolicyName> {
     match (flags.random, flags.cpu, flags.mem) {
         (true, _, _) => Some(PolicyName::Random),
@@ -84,7 +84,7 @@ fn by_letters(flags: &ChooseArgs) -> Option<PolicyName> {
     }
 }
 
-/// What PeerMon 1.1 sorts by where these letters are given to it. `None`: it does not sort.
+/// The sort key of PeerMon 1.1 for these flags; `None` for random order.
 fn classic_key(flags: &ChooseArgs) -> Option<ClassicKey> {
     match (flags.random, flags.cpu, flags.mem) {
         (true, _, _) => None,
@@ -161,7 +161,7 @@ mod tests {
     fn letters_beside_another_policy_are_two_policies() {
         for policy in ["balanced", "cpu", "mem", "random"] {
             let error = settle(["c", policy, "", ""]).expect_err("two policies");
-            assert_eq!(error.to_string(), format!("--policy {policy} and -c, -m or -r say two things"));
+            assert_eq!(error.to_string(), format!("--policy {policy} cannot be used with -c, -m or -r"));
         }
         let error = settle(["", "", "best", ""]).expect_err("no policy");
         assert_eq!(error.to_string(), "'best' is not a policy (balanced, cpu, mem, random, classic) (PEERMON_POLICY)");

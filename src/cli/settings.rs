@@ -1,4 +1,4 @@
-//! What the environment and the settings files say to a client, and the daemon that they lead to.
+//! Loads a client's settings, connects to its daemon, and turns connection errors into messages.
 
 use super::args::ClientArgs;
 use super::console::Console;
@@ -12,18 +12,18 @@ use crate::os::services::ServiceManager;
 /// The environment and the settings files, read once.
 #[derive(Clone, Debug)]
 pub struct LoadedSettings {
-    /// What the process was given.
+    /// The relevant environment variables.
     pub environment: Environment,
-    /// What the files say.
+    /// The merged settings files.
     pub files: FileSettings,
 }
 
 impl LoadedSettings {
-    /// Reads them. Unknown keys are warned of: they may be a newer version's.
+    /// Loads the settings. Unknown keys are only warnings, because they may belong to a newer version.
     pub fn read(console: &Console) -> Result<Self, Failure> {
         let environment = Environment::of_process();
         let (files, findings) = read_files(&environment).map_err(|error| {
-            Failure::new(Exit::Usage, error, "fix that line or take it away: man peermon-daemon lists the keys")
+            Failure::new(Exit::Usage, error, "correct the file; 'man peermon-daemon' lists the settings")
         })?;
         for finding in findings {
             console.warn(finding);
@@ -36,11 +36,11 @@ impl LoadedSettings {
         let flags = ClientLayer { port: args.port, socket: args.socket.clone() };
         Daemon::settle(flags, &self.environment, &self.files.client).map_err(|error| {
             let variable = error.variable;
-            Failure::new(Exit::Usage, error, format_args!("unset {variable}, or give it such a value"))
+            Failure::new(Exit::Usage, error, format_args!("correct or unset {variable}"))
         })
     }
 
-    /// Connects to `daemon` and asks it one thing. The warnings name those who only pretended to be it.
+    /// Connects to `daemon` and makes one request. The warnings name untrusted listeners that were skipped.
     pub fn ask<T>(
         &self,
         daemon: &Daemon,
@@ -50,49 +50,50 @@ impl LoadedSettings {
         let mut client = Client::connect(daemon, &self.environment).map_err(failed)?;
         let answer = question(&mut client).map_err(failed)?;
         let strangers =
-            client.passed_over().iter().map(|attempt| format!("passed over {attempt}: not root, peermon or you"));
+            client.passed_over().iter().map(|attempt| format!("ignored {attempt}: not run by root, peermon or you"));
         let strangers = strangers.collect();
         Ok((client, answer, strangers))
     }
 }
 
-/// Why the daemon was not asked or did not answer, and what to do about it.
+/// Adds an exit code and a hint to a client error.
 #[must_use]
 pub fn client_failure(error: &ClientError, daemon: &Daemon) -> Failure {
     let (exit, hint) = match error {
         ClientError::Settings(_) => {
-            (Exit::Usage, "give the address instead of the name, or fix the settings".to_owned())
+            (Exit::Usage, "use an IP address instead of the name, or correct the settings".to_owned())
         }
         ClientError::NoDaemon(_) => (Exit::NoDaemon, how_to_get_one(daemon)),
         ClientError::Untrusted(_) => (
             Exit::Refused,
             format!(
-                "only root, user {} and you are believed; ask who that is, or --socket asks it all the same",
+                "only daemons run by root, {} or you are trusted; use --socket to connect anyway",
                 privileges::USER
             ),
         ),
         ClientError::Timeout(_) => {
             let ask = ServiceManager::of("peermon").map(|manager| manager.command("status", "peermon"));
             let ask = ask.unwrap_or_else(|| "ps -C peermon -o pid,stat,etime,user".to_owned());
-            (Exit::NoDaemon, format!("is it stopped, or the host out of memory? {ask} says more"))
+            (Exit::NoDaemon, format!("the daemon may be suspended or the host out of memory; check with '{ask}'"))
         }
-        ClientError::Io { .. } => (Exit::NoDaemon, "it may just be restarting: try again".to_owned()),
+        ClientError::Io { .. } => (Exit::NoDaemon, "the daemon may be restarting; try again".to_owned()),
         ClientError::Protocol { .. } | ClientError::OtherReply(_) => (
             Exit::NoDaemon,
-            "is it another program, or a peermon of another version? after an upgrade, restart the daemon".to_owned(),
+            "restart the daemon if peermon was upgraded; otherwise check whether another program uses the port"
+                .to_owned(),
         ),
         ClientError::Refused(why) if why.starts_with(NOT_REMEMBERED) => {
-            let hint = "where its disk is full make room, then say it again: a restart forgets it until then";
+            let hint =
+                "free some disk space and repeat the command, or the change will be lost when the daemon restarts";
             return Failure::new(Exit::Failed, why, hint);
         }
-        ClientError::Refused(_) => {
-            (Exit::Refused, "the daemon says why; where it is older than this program, restart it".to_owned())
-        }
+        ClientError::Refused(why) if why.contains("root") => (Exit::Refused, "run the command with sudo".to_owned()),
+        ClientError::Refused(_) => (Exit::Refused, "if peermon was upgraded, restart the daemon".to_owned()),
     };
     Failure::new(exit, error, hint)
 }
 
-/// Whether this user's own systemd has the daemon: `install.sh --user` puts the unit into the data folder.
+/// Whether the user has a systemd unit for the daemon, as `install.sh --user` creates.
 pub(crate) fn has_user_unit() -> bool {
     let Environment { config_folder, data_folder, .. } = Environment::of_process();
     [config_folder, data_folder]
@@ -104,18 +105,22 @@ pub(crate) fn has_user_unit() -> bool {
 fn how_to_get_one(daemon: &Daemon) -> String {
     match daemon {
         Daemon::OfPort(Port::CLIENT) => {
-            let own = "peermon daemon --user for a network of your own";
+            let own = "'peermon daemon --user --detach' for a daemon of your own";
             match ServiceManager::of("peermon") {
                 Some(ServiceManager::Systemd) if has_user_unit() => {
-                    "systemctl --user start peermon; or, for the whole host, systemctl start peermon".to_owned()
+                    "run 'systemctl --user start peermon', or 'systemctl start peermon' for the system daemon"
+                        .to_owned()
                 }
-                Some(manager) => format!("{}, or {own}", manager.command("start", "peermon")),
-                None => format!("peermon daemon --detach as root, or {own}"),
+                Some(manager) => format!("run '{}', or {own}", manager.command("start", "peermon")),
+                None => format!("run 'peermon daemon --detach' as root, or {own}"),
             }
         }
         Daemon::OfPort(port) => {
-            format!("does it run? peermon daemon --user --detach starts your own; is {port} what it has as -l?")
+            format!("check that the daemon is running and that {port} is its client port (daemon -l)")
         }
-        Daemon::At(_) => "does a daemon run there? without --socket, clients look in the usual places".to_owned(),
+        Daemon::At(_) => {
+            "check that the daemon is running, or remove --socket or PEERMON_SOCKET to use the default daemon"
+                .to_owned()
+        }
     }
 }

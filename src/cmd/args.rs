@@ -23,6 +23,7 @@ use super::setup::args::SetupArgs;
 use super::show::args::ShowArgs;
 use super::simulate::args::SimulateArgs;
 use super::ssh::args::{SshArgs, SshConfigArgs};
+use super::status::args::StatusArgs;
 use super::top::args::TopArgs;
 use super::upgrade_check::args::UpgradeCheckArgs;
 
@@ -49,6 +50,8 @@ pub enum Command {
     Query(Box<QueryArgs>),
     /// Show a live view of all hosts
     Top(TopArgs),
+    /// Show the daemon's health and the hosts in each state
+    Status(StatusArgs),
     /// Serve a dashboard, a JSON API and Prometheus metrics
     Serve(ServeArgs),
     /// Show a host's recent metrics, even if it is down

@@ -48,6 +48,7 @@ pub const PAGES: &[Page] = &[
     super::daemon::manual::DAEMON,
     super::query::manual::QUERY,
     super::top::manual::TOP,
+    super::status::manual::STATUS,
     super::serve::manual::SERVE,
     super::inventory::manual::INVENTORY,
     super::history::manual::HISTORY,

@@ -34,6 +34,7 @@ mod show;
 mod simulate;
 pub(crate) mod ssh;
 pub(crate) mod ssh_config;
+mod status;
 pub(crate) mod top;
 mod upgrade_check;
 
@@ -79,6 +80,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
     match command {
         Command::Daemon(args) => daemon::run(&args),
         Command::Query(args) => query::run(*args, console),
+        Command::Status(args) => status::run(&args, console),
         Command::Top(args) => top::run(&args, console),
         Command::Inventory(args) => inventory::run(&args, console),
         Command::History(args) => history::run(&args, console),

@@ -48,7 +48,7 @@ impl FromStr for PolicyName {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        let found = Self::ALL.into_iter().find(|policy| policy.as_str() == text);
+        let found = Self::ALL.into_iter().find(|policy| policy.as_str().eq_ignore_ascii_case(text.trim()));
         found.ok_or_else(|| ValueError::of(text, "a policy (balanced, cpu, mem, random, classic)"))
     }
 }

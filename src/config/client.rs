@@ -11,12 +11,12 @@ use super::machines::Machine;
 use super::paths::{self, Environment};
 use super::values::{Port, ValueError};
 
-/// Which daemon a client asks.
+/// Selects the daemon that a client connects to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Daemon {
-    /// That of this client port, wherever on this host it is found, if its user is trusted.
+    /// The local daemon with this client port, if it runs as a trusted user.
     OfPort(Port),
-    /// Exactly this one, whoever it is.
+    /// The daemon at this address, whichever user runs it.
     At(Place),
 }
 
@@ -26,7 +26,7 @@ impl Default for Daemon {
     }
 }
 
-/// Where somebody said that a daemon is: `PATH` or `HOST:PORT`.
+/// The address of a daemon: `PATH` or `HOST:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
     /// A Unix socket.
@@ -38,7 +38,7 @@ pub enum Place {
 impl FromStr for Place {
     type Err = ValueError;
 
-    /// What has a slash in it is a path, what has a colon in it is a host and a port, all else is a path.
+    /// Text with a colon and no slash is `HOST:PORT`. Anything else is a path.
     fn from_str(text: &str) -> Result<Self, ValueError> {
         if text.is_empty() {
             return Err(ValueError::of(text, "the path of a socket or HOST:PORT"));
@@ -75,7 +75,7 @@ impl ClientLayer {
     }
 }
 
-/// An environment variable holds no value of its setting.
+/// An environment variable has an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{error} ({variable})")]
 pub struct VariableError {
@@ -95,7 +95,7 @@ pub fn variable<T: FromStr<Err = ValueError>>(
 }
 
 impl Daemon {
-    /// What the flags say; where they say nothing, the environment; then the files; then the default.
+    /// Selects the daemon from the flags, the environment, the settings files or the default, in that order.
     pub fn settle(flags: ClientLayer, environment: &Environment, files: &file::Client) -> Result<Self, VariableError> {
         if let Some(daemon) = flags.daemon() {
             return Ok(daemon);
@@ -109,12 +109,13 @@ impl Daemon {
     }
 }
 
-/// What the settings files of a client say, the user's before the host's, and their unknown keys.
+/// Reads a client's settings files and returns them with any warnings. The user's file overrides the system's.
 pub fn read_files(environment: &Environment) -> Result<(FileSettings, Vec<FileWarning>), FileError> {
     let mut settings = FileSettings::default();
     let mut findings = Vec::new();
     for path in paths::client_settings(environment) {
         let (more, found) = FileSettings::read(&path)?;
+        findings.extend(more.warnings.iter().cloned());
         settings = settings.or(more);
         findings.extend(found);
     }

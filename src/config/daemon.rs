@@ -96,6 +96,8 @@ pub struct DaemonSettings {
     pub has_checks: bool,
     /// How much to log.
     pub log: LogLevel,
+    /// Doubtful values in the settings file, for the log.
+    pub warnings: Vec<FileWarning>,
 }
 
 /// `[host]`: who is logged in.
@@ -113,7 +115,7 @@ pub struct PeopleSettings {
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonSettingsError {
     /// `-u` by a user without a home.
-    #[error("there is no config folder for a private network (neither XDG_CONFIG_HOME nor HOME is set)")]
+    #[error("cannot find the user configuration directory (neither XDG_CONFIG_HOME nor HOME is set)")]
     NoConfigFolder,
     /// The settings file cannot be used.
     #[error(transparent)]
@@ -130,7 +132,7 @@ pub enum DaemonSettingsError {
         error: ValueError,
     },
     /// More labels than a card holds.
-    #[error("too many labels ({0}; at most {max} fit a card)", max = crate::model::LABELS_MAX)]
+    #[error("too many labels ({0}; maximum {max})", max = crate::model::LABELS_MAX)]
     TooManyLabels(usize),
 }
 
@@ -169,7 +171,7 @@ impl DaemonSource {
             return Err(DaemonSettingsError::UnknownKeys(unknown));
         }
         let environment = self.environment_layer()?;
-        let FileSettings { gossip, host, client, sense, history, log, .. } =
+        let FileSettings { gossip, host, client, sense, history, log, warnings, .. } =
             self.flags.clone().or(environment).or(file);
         let mut labels = host.labels.unwrap_or_default();
         labels.sort();
@@ -217,6 +219,7 @@ impl DaemonSource {
             has_checks: sense.checks.as_ref().is_some_and(CheckWishes::are_some),
             folders: sense.paths.unwrap_or_default().0.into_iter().map(|(name, path)| (name.into(), path)).collect(),
             log: log.unwrap_or_default(),
+            warnings,
         })
     }
 

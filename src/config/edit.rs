@@ -36,7 +36,7 @@ impl fmt::Display for SettingName {
 
 /// No setting has that name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no setting is called '{typed}'{note}")]
+#[error("unknown setting '{typed}'{note}")]
 pub struct NoSuchSetting {
     typed: String,
     /// What may have been meant, in brackets.
@@ -50,7 +50,7 @@ impl FromStr for SettingName {
     type Err = NoSuchSetting;
 
     fn from_str(typed: &str) -> Result<Self, NoSuchSetting> {
-        if let Some(found) = Self::all().find(|name| name.to_string() == typed) {
+        if let Some(found) = Self::all().find(|name| name.to_string().eq_ignore_ascii_case(typed)) {
             return Ok(found);
         }
         let names: Vec<String> = Self::all().map(|name| name.to_string()).collect();
@@ -61,7 +61,7 @@ impl FromStr for SettingName {
         let is_own = |table: &&&str| typed.strip_prefix(**table).is_some_and(|rest| rest.starts_with('.'));
         let note = match (OWN_NAMES.iter().find(is_own), meant) {
             (Some(table), _) => {
-                format!(" that can be changed so: names in [{table}] are your own, and an editor writes them")
+                format!(": entries of [{table}] can only be changed by editing the file")
             }
             (None, Some(name)) => format!(" (did you mean '{name}'?)"),
             (None, None) => String::new(),
@@ -93,7 +93,12 @@ pub fn set(path: &Path, text: &str, name: SettingName, values: &[String]) -> Res
     for value in ways_to_write(values) {
         let text = with(document.clone(), name, value);
         match FileSettings::parse(path, &text) {
-            Ok((_, unknown)) => return unknown.into_iter().next().map_or(Ok(text), Err),
+            Ok((settings, unknown)) => {
+                // A doubtful value is tolerated in an existing file, but is never written to one.
+                let doubtful =
+                    settings.warnings.into_iter().filter(|found| found.what.starts_with(&format!("{name}:")));
+                return unknown.into_iter().chain(doubtful).next().map_or(Ok(text), Err);
+            }
             Err(finding) => refused = refused.or(Some(finding)),
         }
     }
@@ -184,7 +189,7 @@ mod tests {
     #[test]
     fn what_a_daemon_would_refuse_is_refused_with_its_line() {
         check_set("\n[gossip]\n", "gossip.port", &["70000"], "peermon.toml:3: '70000' is not a port (1 to 65534)");
-        let two = "peermon.toml:2: invalid type: sequence, expected a number or a text";
+        let two = "peermon.toml:2: invalid type: sequence, expected a number or a string";
         check_set("[gossip]\n", "gossip.port", &["1", "2"], two);
         let prot = "peermon.toml:2: unknown key 'prot' in [gossip] (did you mean 'port'?)";
         check_set("[gossip]\nprot = 1\n", "gossip.port", &["1288"], prot);
@@ -201,9 +206,9 @@ mod tests {
     #[test]
     fn a_name_that_no_setting_has_is_answered_with_the_nearest_one() {
         for (typed, said) in [
-            ("gossip.intervall", "no setting is called 'gossip.intervall' (did you mean 'gossip.interval'?)"),
-            ("interval", "no setting is called 'interval' (did you mean 'gossip.interval'?)"),
-            ("x", "no setting is called 'x'"),
+            ("gossip.intervall", "unknown setting 'gossip.intervall' (did you mean 'gossip.interval'?)"),
+            ("interval", "unknown setting 'interval' (did you mean 'gossip.interval'?)"),
+            ("x", "unknown setting 'x'"),
         ] {
             assert_eq!(typed.parse::<SettingName>().unwrap_err().to_string(), said);
         }

@@ -9,17 +9,18 @@ use toml::de::DeTable;
 
 use super::choose::PolicyName;
 use super::client::Place;
-use super::lines::{FileWarning, TextSource, line_of, read_text};
+use super::lines::{FileWarning, TextSource, WARNINGS_MAX, line_of, read_text};
 use super::name_pattern::NamePattern;
 use super::nearest;
 use super::pools::Pools;
 use super::sense::{ConsoleWish, HistorySettings, Sense};
 use super::values::{
     Count, Delta, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Percent, Port, Seconds, Ttl, WaitTime,
-    parsed, parsed_list,
+    host_lists, lenient_size, parsed, parsed_list,
 };
 use crate::model::{HostName, Label};
-use crate::placement::HostPattern;
+use crate::parse::{excerpt, size};
+use crate::placement::{Filter, HostPattern};
 
 /// One table of the file: every key may be missing, and each is named once, here.
 macro_rules! table {
@@ -88,7 +89,7 @@ table! {
         #[serde(deserialize_with = "parsed")]
         cores: Count,
         /// All memory that a process here can use, likewise.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "lenient_size")]
         memory: MemorySize,
         /// `KEY=VALUE`, each.
         #[serde(deserialize_with = "parsed_list")]
@@ -130,13 +131,13 @@ table! {
         #[serde(deserialize_with = "parsed")]
         cpu_delta: Delta,
         /// Differences of memory below this do not count.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "lenient_size")]
         mem_delta: MemorySize,
         /// Older figures are left out.
         #[serde(deserialize_with = "parsed")]
         max_age: Seconds,
         /// Hosts to leave out.
-        #[serde(deserialize_with = "parsed_list")]
+        #[serde(deserialize_with = "host_lists")]
         exclude: Vec<HostPattern>,
     }
 }
@@ -223,6 +224,9 @@ pub struct FileSettings {
     /// How much a daemon logs.
     #[serde(deserialize_with = "parsed")]
     pub log: Option<LogLevel>,
+    /// Values that are almost certainly mistakes. They are not errors, because earlier releases accepted them.
+    #[serde(skip)]
+    pub warnings: Vec<FileWarning>,
 }
 
 /// The tables and their keys.
@@ -240,6 +244,9 @@ const TABLES: &[(&str, &[&str])] = &[
 
 /// Tables in it have names that the user gives; their keys are looked at when they are read.
 const POOLS: &str = "pool";
+
+/// The TOML library quotes the offending value in its messages, however long it is.
+const MESSAGE_MAX: usize = 300;
 
 /// The keys outside of all tables.
 const ROOT_KEYS: &[&str] = &["log"];
@@ -277,13 +284,19 @@ impl FileSettings {
 
     /// The settings in `text`, which stands in the file at `path`, and its unknown keys.
     pub fn parse(path: &Path, text: &str) -> Result<(Self, Vec<FileWarning>), FileWarning> {
-        let finding = |offset, what| FileWarning { file: path.into(), line: line_of(text, offset), what };
+        let finding = |offset, what: String| FileWarning { file: path.into(), line: line_of(text, offset), what };
         let wrong = |error: toml::de::Error| {
-            finding(error.span().map_or(0, |span| span.start), error.message().replace('\n', ", "))
+            finding(
+                error.span().map_or(0, |span| span.start),
+                error.message().replace('\n', ", ").chars().take(MESSAGE_MAX).collect(),
+            )
         };
-        let settings = toml::from_str(text).map_err(wrong)?;
-        let unknown = unknown_keys(&DeTable::parse(text).map_err(wrong)?.into_inner());
-        Ok((settings, unknown.into_iter().map(|(offset, what)| finding(offset, what)).collect()))
+        let mut settings: Self = toml::from_str(text).map_err(wrong)?;
+        let root = DeTable::parse(text).map_err(wrong)?.into_inner();
+        let locate =
+            |found: Vec<(usize, String)>| found.into_iter().map(|(offset, what)| finding(offset, what)).collect();
+        settings.warnings = locate(doubtful_values(&root, &settings));
+        Ok((settings, locate(unknown_keys(&root))))
     }
 
     /// What is set here, and where nothing is, what is set in `other`.
@@ -301,6 +314,7 @@ impl FileSettings {
             dns: self.dns.or(other.dns),
             pool: self.pool.or(other.pool),
             log: self.log.or(other.log),
+            warnings: [self.warnings, other.warnings].concat(),
         }
     }
 
@@ -321,11 +335,36 @@ impl FileSettings {
     }
 }
 
-/// The keys that no setting has: where they stand and what to say of them.
+/// Sizes without a unit and pools with invalid values, as byte offsets and messages.
+fn doubtful_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(usize, String)> {
+    let entry = |table: &str, key: &str| root.get(table)?.get_ref().get(key);
+    let sizes = [("host", "memory", settings.host.memory), ("choose", "mem_delta", settings.choose.mem_delta)];
+    let sizes = sizes.into_iter().filter_map(|(table, key, parsed)| {
+        let (value, MemorySize(bytes)) = (entry(table, key)?, parsed?);
+        let text = value.get_ref().as_str().or_else(|| Some(value.get_ref().as_float()?.as_str()));
+        let problem = match size::memory(text.unwrap_or(&bytes.to_string())) {
+            Err(error) => error.to_string(),
+            Ok(bytes) if key == "memory" && bytes > 0 && bytes >> 20 == 0 => "sizes below 1M are ignored".to_owned(),
+            Ok(_) => return None,
+        };
+        Some((value.span().start, format!("{table}.{key}: {problem}")))
+    });
+    let pools = settings.pool.0.iter().filter_map(|(name, filter)| {
+        let error = filter.text().parse::<Filter>().err()?;
+        let offset = entry(POOLS, name)?.get_ref().get("where")?.span().start;
+        Some((offset, format!("pool {}: {}", excerpt(name), error.message())))
+    });
+    sizes.chain(pools).take(WARNINGS_MAX).collect()
+}
+
+/// Unknown tables and keys, as byte offsets and messages.
 fn unknown_keys(root: &DeTable<'_>) -> Vec<(usize, String)> {
     let mut unknown = Vec::new();
     let mut find = |offset: usize, what: String, known: &[&str], key: &str| {
-        let meant = nearest(key, known).map_or(String::new(), |name| format!(" (did you mean '{name}'?)"));
+        if unknown.len() == WARNINGS_MAX {
+            return;
+        }
+        let meant = nearest(&excerpt(key), known).map_or(String::new(), |name| format!(" (did you mean '{name}'?)"));
         unknown.push((offset, format!("{what}{meant}")));
     };
     let table_names: Vec<&str> = TABLES.iter().map(|(name, _)| *name).collect();
@@ -340,16 +379,16 @@ fn unknown_keys(root: &DeTable<'_>) -> Vec<(usize, String)> {
                 for key in table.keys() {
                     let inner = key.get_ref().as_ref();
                     if !known.contains(&inner) {
-                        let what = format!("unknown key '{}' in [{name}]", inner.escape_debug());
+                        let what = format!("unknown key '{}' in [{name}]", excerpt(inner));
                         find(key.span().start, what, known, inner);
                     }
                 }
             }
             (None, Some(_)) => {
-                find(key.span().start, format!("unknown table [{}]", name.escape_debug()), &table_names, name);
+                find(key.span().start, format!("unknown table [{}]", excerpt(name)), &table_names, name);
             }
             (_, None) if !ROOT_KEYS.contains(&name) => {
-                find(key.span().start, format!("unknown key '{}'", name.escape_debug()), ROOT_KEYS, name);
+                find(key.span().start, format!("unknown key '{}'", excerpt(name)), ROOT_KEYS, name);
             }
             (_, None) => {}
         }
@@ -398,6 +437,7 @@ mod tests {
             paths.scratch = "/scratch"
             gpu_idle_memory = 5
             gpu_idle_processes = 1
+            gpu_integrated = true
             checks.sshd = "drain"
             [history]
             hours = 12

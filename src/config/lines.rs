@@ -6,6 +6,9 @@ use std::path::PathBuf;
 pub(super) use crate::os::text_file::{TextSource, read_text};
 pub(super) use crate::parse::text::content_lines;
 
+/// The most problems reported for one file. With more than this, it is probably the wrong file.
+pub(super) const WARNINGS_MAX: usize = 50;
+
 /// A problem on one line of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileWarning {

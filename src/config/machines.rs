@@ -1,4 +1,4 @@
-//! `machines.txt`: a few peers to start from, one a line.
+//! `machines.txt`: the seed hosts. Each line has a host, a range or a comma-separated list.
 
 use std::fmt;
 use std::io;
@@ -6,19 +6,20 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::str::FromStr;
 
-use super::lines::{FileWarning, TextSource, content_lines, read_text};
+use super::lines::{FileWarning, TextSource, WARNINGS_MAX, content_lines, read_text};
 use super::values::{Port, ValueError};
 use crate::model::HostName;
+use crate::parse::{excerpt, hostlist};
 
 /// Most machines that are used: a few suffice, each is said hello to once a second at the start.
 pub const MACHINES_MAX: usize = 1000;
 
-/// Where a peer is.
+/// A host and a port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Machine {
-    /// At this address.
+    /// An IP address and port.
     Address(SocketAddr),
-    /// Wherever this name leads; it may do so only later.
+    /// A name, which is resolved when it is used, and a port.
     Name(HostName, u16),
 }
 
@@ -28,7 +29,7 @@ pub enum MachineError {
     /// The part before the port.
     #[error("'{0}' is neither an address nor a host name")]
     Host(String),
-    /// The part after it.
+    /// An invalid port or host range.
     #[error(transparent)]
     Port(#[from] ValueError),
 }
@@ -39,7 +40,7 @@ impl Machine {
         if let Ok(address) = IpAddr::from_str(text) {
             return Ok(Self::Address((address.to_canonical(), default.get()).into()));
         }
-        let wrong = || MachineError::Host(text.escape_debug().to_string());
+        let wrong = || MachineError::Host(excerpt(text));
         if let Some(rest) = text.strip_prefix('[') {
             let (address, port) = rest.split_once(']').ok_or_else(wrong)?;
             let address = IpAddr::V6(Ipv6Addr::from_str(address).map_err(|_| wrong())?).to_canonical();
@@ -76,7 +77,7 @@ impl fmt::Display for Machine {
     }
 }
 
-/// The machines in the file at `path`, and its lines that name none. `default` is the port where none is given.
+/// Reads the seed hosts at `path`, with a warning for each invalid line. `default` is the port for entries without one.
 pub fn read(path: &Path, source: TextSource, default: Port) -> io::Result<(Vec<Machine>, Vec<FileWarning>)> {
     Ok(parse(path, &read_text(path, source)?, default))
 }
@@ -87,21 +88,26 @@ pub fn parse(path: &Path, text: &str, default: Port) -> (Vec<Machine>, Vec<FileW
     let mut machines = Vec::new();
     let mut findings = Vec::new();
     for (line, content) in content_lines(text) {
-        let what = match Machine::parse(content, default) {
-            Ok(_) if machines.len() == MACHINES_MAX => {
-                format!("only the first {MACHINES_MAX} machines are used")
-            }
-            Ok(machine) => {
-                machines.push(machine);
-                continue;
-            }
-            Err(error) => format!("{error}; the line is passed over"),
+        let mut warn = |what| findings.push(FileWarning { file: path.into(), line, what });
+        let entries = hostlist::expand_line(content).map_err(MachineError::from);
+        let parse = |entries: Vec<String>| {
+            entries.iter().map(|entry| Machine::parse(entry, default)).collect::<Result<Vec<_>, _>>()
+        };
+        match entries.and_then(parse) {
+            Ok(more) => machines.extend(more),
+            Err(error) => warn(format!("{error}; line ignored")),
+        }
+        let what = if machines.len() > MACHINES_MAX {
+            format!("only the first {MACHINES_MAX} seed hosts are used")
+        } else if findings.len() == WARNINGS_MAX {
+            "too many invalid lines; the rest of the file is ignored".to_owned()
+        } else {
+            continue;
         };
         findings.push(FileWarning { file: path.into(), line, what });
-        if machines.len() == MACHINES_MAX {
-            break;
-        }
+        break;
     }
+    machines.truncate(MACHINES_MAX);
     (machines, findings)
 }
 
@@ -139,7 +145,7 @@ mod tests {
         assert_eq!(findings.iter().map(|finding| finding.line).collect::<Vec<_>>(), [1, 2, 4, 5, 6, 7]);
         assert_eq!(
             findings[0].to_string(),
-            "m.txt:1: '256.256.256.256:1288' is neither an address nor a host name; the line is passed over"
+            "m.txt:1: '256.256.256.256:1288' is neither an address nor a host name; line ignored"
         );
         assert!(findings[1].to_string().contains("'99999' is not a port"), "{}", findings[1]);
     }
@@ -164,6 +170,13 @@ mod tests {
             let machine = Machine::parse(text, Port::GOSSIP);
             assert_eq!(machine.map(|machine| machine.to_string()).ok().as_deref(), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn ranges_are_expanded() {
+        let (machines, findings) = parse(Path::new("m.txt"), "n[1-2]:7, m\nLab hosts\nn[1-99999999]\n", Port::GOSSIP);
+        assert_eq!(machines.iter().map(ToString::to_string).collect::<Vec<_>>(), ["n1:7", "n2:7", "m:1288"]);
+        assert_eq!(findings.iter().map(|finding| finding.line).collect::<Vec<_>>(), [2, 3]);
     }
 
     #[test]

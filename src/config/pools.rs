@@ -19,7 +19,9 @@ impl<'de> Deserialize<'de> for Pools {
         }
         let pools = BTreeMap::<String, Pool>::deserialize(deserializer)?;
         let read = |(name, pool): (String, Pool)| {
-            let filter = pool.r#where.parse().map_err(|why| de::Error::custom(format_args!("pool {name}: {why}")))?;
+            let (filter, _) = Filter::parse_lenient(&pool.r#where).map_err(|why| {
+                de::Error::custom(format_args!("pool {}: {}", crate::parse::excerpt(&name), why.message()))
+            })?;
             Ok((name, filter))
         };
         pools.into_iter().map(read).collect::<Result<_, _>>().map(Self)

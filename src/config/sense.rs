@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, de};
 use super::file::table;
 use super::values::{ValueError, parsed};
 use crate::facts::{ConsolePolicy, FOLDER_NAME_MAX, FOLDERS_MAX, is_folder_name};
+use crate::parse;
 
 /// How a host wants to be treated while somebody sits there: `avoid`, `exclude` or `ignore`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,23 +19,35 @@ impl FromStr for ConsoleWish {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text {
+        match text.trim().to_ascii_lowercase().as_str() {
             "avoid" => Ok(Self(ConsolePolicy::Avoid)),
             "exclude" => Ok(Self(ConsolePolicy::Exclude)),
             "ignore" => Ok(Self(ConsolePolicy::Ignore)),
-            _ => Err(ValueError::of(text, "a way to treat a host where somebody sits (avoid, exclude or ignore)")),
+            _ => Err(ValueError::of(text, "a console policy (avoid, exclude or ignore)")),
         }
     }
 }
 
 /// What follows from a check that finds something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(try_from = "String")]
 pub enum CheckWish {
     /// It is shown.
     Warn,
     /// The host takes no work either.
     Drain,
+}
+
+impl TryFrom<String> for CheckWish {
+    type Error = ValueError;
+
+    fn try_from(text: String) -> Result<Self, ValueError> {
+        match text.trim().to_ascii_lowercase().as_str() {
+            "warn" => Ok(Self::Warn),
+            "drain" => Ok(Self::Drain),
+            _ => Err(ValueError::of(&text, "a check action (warn or drain)")),
+        }
+    }
 }
 
 /// `[sense.checks]`: which of the checks that this program brings are made.
@@ -73,17 +86,17 @@ impl<'de> Deserialize<'de> for Folders {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let folders = BTreeMap::<String, PathBuf>::deserialize(deserializer)?;
         if folders.len() > FOLDERS_MAX {
-            return Err(de::Error::custom(format_args!("too many folders (at most {FOLDERS_MAX} fit a card)")));
+            return Err(de::Error::custom(format_args!("too many paths (maximum {FOLDERS_MAX})")));
         }
         for (name, path) in &folders {
             if !is_folder_name(name) {
                 let name = name.escape_debug();
                 return Err(de::Error::custom(format_args!(
-                    "'{name}' is not a name for a folder (1 to {FOLDER_NAME_MAX} of a-z, 0-9 and _; tmp is taken)"
+                    "'{name}' is not a valid name for a path (up to {FOLDER_NAME_MAX} characters from a-z, 0-9 and _; tmp is reserved)"
                 )));
             }
             if !path.is_absolute() {
-                return Err(de::Error::custom(format_args!("the folder of '{name}' does not begin with /")));
+                return Err(de::Error::custom(format_args!("the path of '{name}' must be absolute")));
             }
         }
         Ok(Self(folders))
@@ -99,6 +112,8 @@ table! {
         gpu_idle_memory: u8,
         /// So may be one on which so many processes compute.
         gpu_idle_processes: u32,
+        /// Whether integrated AMD graphics counts as a GPU.
+        gpu_integrated: bool,
         /// What is checked, and what follows from it.
         checks: CheckWishes,
     }
@@ -128,9 +143,12 @@ impl FromStr for HistoryHours {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match text.parse() {
-            Ok(hours @ 0..=Self::MAX) => Ok(Self(hours)),
-            Ok(_) | Err(_) => Err(ValueError::of(text, "a number of hours (0 to 24)")),
+        let with_unit = || Some(parse::duration::parse(text).ok()?.as_secs_f64() / 3_600.0);
+        match parse::number(text).or_else(with_unit) {
+            Some(hours) if hours.fract() == 0.0 && (0.0..=f64::from(Self::MAX)).contains(&hours) => {
+                Ok(Self(hours as u8))
+            }
+            Some(_) | None => Err(ValueError::of(text, "a whole number of hours (0 to 24)")),
         }
     }
 }

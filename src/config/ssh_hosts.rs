@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 use super::lines::{TextSource, content_lines, read_text};
 use crate::model::HostName;
+use crate::parse::{ValueError, excerpt, hostlist};
 
 /// Most hosts of one list: as many as a machines file has.
 pub const SSH_HOSTS_MAX: usize = super::machines::MACHINES_MAX;
@@ -30,11 +31,14 @@ enum HostPart {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SshHostError {
     /// What stands before the `@`.
-    #[error("'{0}' is no user's name")]
+    #[error("'{0}' is not a valid user name")]
     User(String),
     /// The rest.
     #[error("'{0}' is neither a host name nor an address")]
     Host(String),
+    /// An invalid host list.
+    #[error(transparent)]
+    List(ValueError),
 }
 
 /// Why a file gives no list.
@@ -48,7 +52,10 @@ pub enum SshHostsError {
         /// What the kernel said.
         error: io::Error,
     },
-    /// A line is no host.
+    /// The list is too long.
+    #[error("{} lists more than {SSH_HOSTS_MAX} hosts", .0.display())]
+    TooMany(PathBuf),
+    /// A line is invalid.
     #[error("{}:{line}: {error}", .path.display())]
     Line {
         /// The file.
@@ -84,7 +91,7 @@ pub fn parse_user(text: &str) -> Result<String, SshHostError> {
     let is_plain = |part: &str| !part.is_empty() && !part.starts_with('-') && part.chars().all(plain);
     let (user, domain) = text.split_once('@').or(text.split_once('\\')).map_or((text, None), |(a, b)| (a, Some(b)));
     if !is_plain(user) || !domain.is_none_or(is_plain) {
-        return Err(SshHostError::User(text.escape_debug().to_string()));
+        return Err(SshHostError::User(excerpt(text)));
     }
     Ok(text.to_owned())
 }
@@ -102,7 +109,7 @@ impl FromStr for SshHost {
         if let Ok(address) = host.parse() {
             return Ok(Self { user, host: HostPart::Address(address) });
         }
-        let wrong = || SshHostError::Host(host.escape_debug().to_string());
+        let wrong = || SshHostError::Host(excerpt(host));
         // What ends in a number after a dot is a mistyped address (RFC 3696, 2).
         let last = host.rsplit_once('.').map(|(_, last)| last);
         if last.is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit())) {
@@ -122,14 +129,22 @@ impl fmt::Display for SshHost {
     }
 }
 
-/// The hosts in the file at `path`, one a line; `#` begins a comment.
+/// Reads a file with a host, a range or a comma-separated list on each line. `#` starts a comment.
 pub fn read(path: &Path) -> Result<Vec<SshHost>, SshHostsError> {
     let text = read_text(path, TextSource::Anything)
         .map_err(|error| SshHostsError::Unreadable { path: path.into(), error })?;
-    let parse = |(line, content): (usize, &str)| {
-        content.parse().map_err(|error| SshHostsError::Line { path: path.into(), line, error })
-    };
-    content_lines(&text).map(parse).collect()
+    let mut hosts = Vec::new();
+    for (line, content) in content_lines(&text) {
+        let invalid = |error| SshHostsError::Line { path: path.into(), line, error };
+        for entry in hostlist::expand_line(content).map_err(|error| invalid(SshHostError::List(error)))? {
+            hosts.push(entry.parse().map_err(invalid)?);
+        }
+        // Duplicates count here, so this is looser than `SSH_HOSTS_MAX`, which the caller checks.
+        if hosts.len() > hostlist::HOSTS_MAX {
+            return Err(SshHostsError::TooMany(path.into()));
+        }
+    }
+    Ok(hosts)
 }
 
 #[cfg(test)]
@@ -205,9 +220,9 @@ mod tests {
     fn a_file_has_one_host_a_line_and_a_wrong_line_is_named() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("hosts");
-        fs::write(&path, "# the lab\nnode1\n\nada@node2 # her own\n").unwrap();
+        fs::write(&path, "# the lab\nnode1\n\nada@node[2-3] # her own\n").unwrap();
         let names: Vec<String> = read(&path).unwrap().iter().map(ToString::to_string).collect();
-        assert_eq!(names, ["node1", "ada@node2"]);
+        assert_eq!(names, ["node1", "ada@node2", "ada@node3"]);
         fs::write(&path, "node1\n-x\n").unwrap();
         let error = read(&path).unwrap_err().to_string();
         assert!(error.ends_with("hosts:2: '-x' is neither a host name nor an address"), "{error}");

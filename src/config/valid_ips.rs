@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::lines::{FileWarning, TextSource, content_lines, read_text};
+use super::lines::{FileWarning, TextSource, WARNINGS_MAX, content_lines, read_text};
 use crate::model::{INTERFACES, NetworkList};
 
 /// Most prefixes that are used: every datagram is compared with each of them.
@@ -49,19 +49,16 @@ pub fn parse(path: &Path, text: &str) -> Result<(NetworkList, Vec<FileWarning>),
     let mut findings = Vec::new();
     let mut names_interfaces = false;
     for (line, content) in content_lines(text) {
-        if content == INTERFACES {
+        if content.eq_ignore_ascii_case(INTERFACES) {
             names_interfaces = true;
             continue;
         }
         match NetworkList::parse_line(content) {
             Ok(_) if prefixes.len() == PREFIXES_MAX => return Err(ValidIpsError::TooMany(path.into())),
             Ok(prefix) => prefixes.push(prefix),
+            Err(_) if findings.len() == WARNINGS_MAX => {}
             Err(error) => {
-                findings.push(FileWarning {
-                    file: path.into(),
-                    line,
-                    what: format!("{error}; the line is passed over"),
-                });
+                findings.push(FileWarning { file: path.into(), line, what: format!("{error}; line ignored") });
             }
         }
     }
@@ -75,6 +72,16 @@ pub fn parse(path: &Path, text: &str) -> Result<(NetworkList, Vec<FileWarning>),
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reads_wildcards_and_netmasks() {
+        let read = |text: &str| parse(Path::new("v"), text).ok();
+        let expected = read("10.77.0.0/24\n10.1.0.0/16\n10.2.0.0/23\ninterfaces").unwrap();
+        assert_eq!(read("10.77.0.*\n10.1.*.*\n10.2.1.9/255.255.254.0\nInterfaces"), Some(expected));
+        for text in ["*", "*.*", "10.*.0.1", "10.7*", "10.0.0.1.*", "10.0.0.0/255.0.255.0"] {
+            assert_eq!(read(text), None, "{text}");
+        }
+    }
 
     #[test]
     fn the_old_manuals_impossible_prefix_is_found_and_the_other_line_is_used() {

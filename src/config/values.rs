@@ -1,5 +1,4 @@
-//! The types of single settings. A flag, an environment variable and a key in the file are all parsed by the
-//! `FromStr` here, so that they take the same values and complain in the same words.
+//! The types of individual settings. Flags, environment variables and settings files share these `FromStr` implementations.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -10,6 +9,7 @@ use serde::Deserializer;
 use serde::de::{self, Visitor};
 
 pub use crate::parse::ValueError;
+use crate::parse::hostlist::{HOSTS_MAX, HostList};
 use crate::parse::{self, duration, size};
 use crate::session::{DATAGRAM_DEFAULT, DATAGRAM_MAX, DATAGRAM_MIN};
 
@@ -21,17 +21,17 @@ fn seconds(text: &str) -> Result<f64, ValueError> {
     duration::parse(text).map(|span| span.as_secs_f64())
 }
 
-/// A port, 1 to 65534: the daemon uses the one above its gossip port too.
+/// A port from 1 to 65534. 65535 is excluded because the daemon also uses the port after its gossip port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(try_from = "u16", into = "u16")]
 pub struct Port(u16);
 
 impl Port {
-    /// Where daemons listen to each other unless told otherwise.
+    /// The default gossip port.
     pub const GOSSIP: Self = Self(1288);
-    /// Where clients find the daemon unless told otherwise.
+    /// The default client port.
     pub const CLIENT: Self = Self(1981);
-    /// Where name servers listen (RFC 1035, 4.2).
+    /// The DNS port.
     pub const DNS: Self = Self(53);
 
     /// The number.
@@ -40,7 +40,7 @@ impl Port {
         self.0
     }
 
-    /// The port above, from which unsolicited datagrams leave.
+    /// The next port, which is the source port of unsolicited datagrams.
     #[must_use]
     pub const fn above(self) -> u16 {
         self.0 + 1
@@ -78,7 +78,7 @@ impl fmt::Display for Port {
     }
 }
 
-/// T, in seconds: 0.2 to 300; 0 or less means the default, as in PeerMon 1.1.
+/// The reporting interval: 0.2 to 300 seconds. Zero or less selects the default, as in PeerMon 1.1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Interval(Duration);
 
@@ -159,7 +159,7 @@ impl FromStr for NetworkName {
         if (1..=NETWORK_NAME_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic()) {
             Ok(Self(text.into()))
         } else {
-            refuse(text, "a network's name (1 to 64 printable ASCII characters, no spaces)")
+            refuse(text, "a network name (1 to 64 printable ASCII characters, no spaces)")
         }
     }
 }
@@ -192,7 +192,7 @@ impl FromStr for LogLevel {
     }
 }
 
-/// A span in seconds, zero or more, fractions allowed.
+/// A duration. A number without a unit is seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Seconds(pub Duration);
 
@@ -204,7 +204,7 @@ impl FromStr for Seconds {
     }
 }
 
-/// How long something may take: a number of seconds, or one with `s`, `m`, `h` or `d`.
+/// A limit on waiting. A number without a unit is seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WaitTime(pub Duration);
 
@@ -226,13 +226,12 @@ impl FromStr for Delta {
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match text.trim().parse::<f64>() {
             Ok(number) if number.is_finite() && number >= 0.0 => Ok(Self(number)),
-            Ok(_) | Err(_) => refuse(text, "a difference (a number, zero or more)"),
+            Ok(_) | Err(_) => refuse(text, "a non-negative number"),
         }
     }
 }
 
-/// An amount of memory in bytes: a number, or one with `K`, `M`, `G` or `T` (powers of 1024; `KiB`, `MB` …
-/// mean the same).
+/// An amount of memory in bytes; see [`size::memory`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemorySize(pub u64);
 
@@ -240,11 +239,11 @@ impl FromStr for MemorySize {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        size::bytes(text).map(Self)
+        size::memory(text).map(Self)
     }
 }
 
-/// How many: a whole number from 1 up.
+/// A positive integer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Count(pub u32);
 
@@ -254,7 +253,7 @@ impl FromStr for Count {
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match text.trim().parse() {
             Ok(number @ 1..) => Ok(Self(number)),
-            Ok(_) | Err(_) => refuse(text, "a whole number from 1 up"),
+            Ok(_) | Err(_) => refuse(text, "a positive integer"),
         }
     }
 }
@@ -279,7 +278,7 @@ impl FromStr for Daemons {
     }
 }
 
-/// What a repeatable choice is drawn from.
+/// The seed of a reproducible random choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seed(pub u64);
 
@@ -287,7 +286,7 @@ impl FromStr for Seed {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        text.parse().map_or_else(|_| refuse(text, "a seed (a whole number)"), |number| Ok(Self(number)))
+        text.parse().map_or_else(|_| refuse(text, "a seed (a non-negative integer)"), |number| Ok(Self(number)))
     }
 }
 
@@ -328,7 +327,7 @@ impl FromStr for Ttl {
     }
 }
 
-/// How long a command waits for others, in seconds: 0.1 to 60, `5` or `5s`.
+/// A network timeout: 0.1 to 60 seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timeout(pub Duration);
 
@@ -368,13 +367,35 @@ where
     texts.iter().map(|text| text.parse().map_err(de::Error::custom)).collect::<Result<_, _>>().map(Some)
 }
 
+/// For serde: a size that may lack its unit. Earlier releases accepted that, so it is only a warning in a file.
+pub(super) fn lenient_size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<MemorySize>, D::Error> {
+    let text: Option<String> = parsed(deserializer)?;
+    text.map(|text| size::bytes(&text).map(MemorySize).map_err(de::Error::custom)).transpose()
+}
+
+/// For serde: an array of host lists, expanded.
+pub(super) fn host_lists<'de, D, T>(deserializer: D) -> Result<Option<Vec<T>>, D::Error>
+where
+    D: Deserializer<'de>,
+    T: FromStr<Err: fmt::Display>,
+{
+    let mut hosts = Vec::new();
+    for text in <Vec<String> as de::Deserialize>::deserialize(deserializer)? {
+        hosts.extend(text.parse::<HostList<T>>().map_err(de::Error::custom)?.0);
+        if hosts.len() > HOSTS_MAX {
+            return Err(de::Error::custom(format_args!("the list has more than {HOSTS_MAX} hosts")));
+        }
+    }
+    Ok(Some(hosts))
+}
+
 struct ParsedVisitor<T>(PhantomData<T>);
 
 impl<T: FromStr<Err: fmt::Display>> Visitor<'_> for ParsedVisitor<T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a number or a text")
+        f.write_str("a number or a string")
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<T, E> {
@@ -433,11 +454,11 @@ mod tests {
     #[test]
     fn sizes_are_read_with_and_without_units() {
         for (text, bytes) in
-            [("0", 0), ("1000", 1000), ("512M", 512 << 20), ("2G", 2 << 30), ("1.5KiB", 1536), ("1tb", 1 << 40)]
+            [("0", 0), ("1000B", 1000), ("512M", 512 << 20), ("2G", 2 << 30), ("1.5KiB", 1536), ("1tb", 1 << 40)]
         {
             assert_eq!(text.parse(), Ok(MemorySize(bytes)), "{text}");
         }
-        check_refused::<MemorySize>(&["", "G", "-1G", "2X", "nan", "1e30T"]);
+        check_refused::<MemorySize>(&["", "32", "G", "-1G", "2X", "nan", "1e30T"]);
     }
 
     #[test]

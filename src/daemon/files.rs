@@ -92,6 +92,7 @@ impl Files {
 
 /// A few peers to start from.
 pub(super) fn read_machines(settings: &DaemonSettings) -> Result<Vec<Machine>, FilesError> {
+    tell(&settings.warnings);
     let (machines, findings) = machines_in(&settings.machines, TextSource::Anything, settings.port)?;
     tell(&findings);
     match machines {

@@ -20,6 +20,9 @@ pub const INTERFACES: &str = "interfaces";
 const LINK_LOCAL: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0);
 const LINK_LOCAL_BITS: u8 = 10;
 
+/// Characters of an invalid line that an error repeats.
+const QUOTED_MAX: usize = 80;
+
 /// Why a line of `valid_ips.txt` is no prefix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is neither an address, a prefix like 130.58.68, nor CIDR like 10.0.0.0/8")]
@@ -47,19 +50,26 @@ impl NetworkList {
         self.follows_interfaces
     }
 
-    /// One line, comment and white space removed: whole components as PeerMon 1.1 had them (`130.58.68`),
-    /// CIDR, or one address of either family.
+    /// Parses an address, CIDR, an address with a netmask (`10.0.0.0/255.0.0.0`), or leading octets as in PeerMon 1.1
+    /// (`130.58.68`, optionally followed by `.*`).
     pub fn parse_line(text: &str) -> Result<IpNet, NetworkListError> {
-        let error = || NetworkListError(text.escape_default().to_string());
+        let error = || NetworkListError(text.escape_default().take(QUOTED_MAX).collect());
         if let Ok(net) = IpNet::from_str(text) {
             return Ok(canonical(net.trunc()));
         }
         if let Ok(address) = IpAddr::from_str(text) {
             return Ok(IpNet::from(address.to_canonical()));
         }
-        let parts: Vec<&str> = text.strip_suffix('.').unwrap_or(text).split('.').collect();
+        if let Some((address, mask)) = text.split_once('/') {
+            let (address, mask) = address.parse().ok().zip(mask.parse().ok()).ok_or_else(error)?;
+            return Ipv4Net::with_netmask(address, mask).map(|net| IpNet::V4(net.trunc())).map_err(|_| error());
+        }
+        let mut parts: Vec<&str> = text.strip_suffix('.').unwrap_or(text).split('.').collect();
         if parts.len() > 4 {
             return Err(error());
+        }
+        while parts.len() > 1 && parts.ends_with(&["*"]) {
+            parts.pop();
         }
         let mut octets = [0u8; 4];
         for (octet, part) in octets.iter_mut().zip(&parts) {

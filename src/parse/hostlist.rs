@@ -53,6 +53,14 @@ pub fn expand(text: &str) -> Result<Vec<String>, ValueError> {
     if hosts.is_empty() { Err(ValueError::because(&"a host list cannot be empty")) } else { Ok(hosts) }
 }
 
+/// Expands one line of a file. Here only commas separate hosts, so that a heading or `node1 slots=4` is not read as several names.
+pub fn expand_line(line: &str) -> Result<Vec<String>, ValueError> {
+    if line.split(',').any(|entry| entry.trim().contains(char::is_whitespace)) {
+        return Err(ValueError::about(line, "contains a space; separate hosts with commas or line breaks"));
+    }
+    expand(line)
+}
+
 fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
     let mut names = vec![String::new()];
     let mut rest = entry;

@@ -191,24 +191,24 @@ impl LeftOut {
     pub fn short(&self) -> &'static str {
         match self {
             Self::Collector => "collector",
-            Self::NotOffered => "not offered",
+            Self::NotOffered => "unavailable",
             Self::Drained(_) => "drained",
-            Self::Console => "where somebody sits",
+            Self::Console => "in use at the console",
             Self::Swaps(_) => "short of memory",
-            Self::LoadUnknown => "of unknown load",
-            Self::CoresUnknown => "of unknown cores",
-            Self::Own => "this host",
-            Self::Excluded(_) => "excluded",
-            Self::TooOld => "too old",
-            Self::Unfit(_) => "not as wanted",
+            Self::LoadUnknown => "with unknown load",
+            Self::CoresUnknown => "with unknown core count",
+            Self::Own => "by --exclude-self",
+            Self::Excluded(_) => "by --exclude",
+            Self::TooOld => "older than --max-age",
+            Self::Unfit(_) => "not matching",
             Self::Suspect => "suspect",
             Self::Left => "left",
             Self::Dead => "dead",
-            Self::Nowhere => "at an address that leads nowhere",
+            Self::Nowhere => "with an unusable address",
             Self::NoAddress => "without an address to publish",
             Self::OtherNetwork => "in other networks",
-            Self::OtherName => "of other names",
-            Self::OthersTurn => "for others first",
+            Self::OtherName => "not in [ssh] names",
+            Self::OthersTurn => "not reserved for this request",
         }
     }
 }
@@ -219,27 +219,25 @@ impl fmt::Display for LeftOut {
         let why = match self {
             Self::Excluded(pattern) => return write!(f, "excluded (--exclude {pattern})"),
             Self::Drained(reason) => return write!(f, "drained: {reason}"),
-            Self::Unfit(part) => return write!(f, "wanted {part}"),
+            Self::Unfit(part) => return write!(f, "does not match {part}"),
             Self::Swaps(percent) => {
-                return write!(f, "it does little but swap: all tasks wait for memory {percent} % of the time");
+                return write!(f, "short of memory: all tasks are stalled {percent}% of the time");
             }
-            Self::Collector => "a collector: offers no resources",
-            Self::NotOffered => "it says that it takes no work now",
-            Self::Console => "somebody sits there, and it takes no work then",
+            Self::Collector => "collector: does not accept work",
+            Self::NotOffered => "reports that it is unavailable",
+            Self::Console => "in use at the console ([host] console is set to exclude)",
             Self::LoadUnknown => "its load is unknown",
-            Self::CoresUnknown => "its cores are unknown",
+            Self::CoresUnknown => "its core count is unknown",
             Self::Own => "this host (--exclude-self)",
             Self::TooOld => "older than --max-age",
-            Self::Suspect => "suspect: it seems to have crashed",
+            Self::Suspect => "suspect: not responding",
             Self::Left => "left",
-            Self::Dead => "dead: not heard of for too long",
-            Self::Nowhere => "its address leads nowhere from here",
+            Self::Dead => "dead: stopped reporting",
+            Self::Nowhere => "its address is not usable from this host",
             Self::NoAddress => "none of its addresses can be published",
-            Self::OtherNetwork => {
-                "its address is in no network of valid_ips or of this host (--only-network says which are published)"
-            }
-            Self::OtherName => "its name fits none of [ssh] names",
-            Self::OthersTurn => "it was not needed, or others are before",
+            Self::OtherNetwork => "its address is outside valid_ips and this host's networks (see --only-network)",
+            Self::OtherName => "its name does not match [ssh] names",
+            Self::OthersTurn => "not needed, or reserved for an earlier request",
         };
         f.write_str(why)
     }

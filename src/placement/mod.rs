@@ -15,7 +15,7 @@ mod rank;
 mod slots;
 
 pub use criteria::{Criteria, HostPattern, LeftOut};
-pub use filter::{Filter, FilterError};
+pub use filter::{Filter, FilterError, SortKey};
 pub use policy::{ClassicKey, Cost, Policy};
 pub use rank::{Ranked, Ranking, pick, rank};
 pub use slots::{Share, Shares, Slots, Wanted, share};

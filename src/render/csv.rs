@@ -1,6 +1,6 @@
 //! CSV: a header, then a line for each host. Quoted as RFC 4180 has it; lines end as everywhere on Unix.
 
-use super::safe;
+use super::{one_line, safe};
 use crate::facts::{Field, Gpu, OwnValue, Value};
 use crate::model::HostView;
 
@@ -18,6 +18,8 @@ pub fn hosts(hosts: &[&HostView], fields: &[Field]) -> String {
 pub(super) fn cell(field: &Field, host: &HostView) -> String {
     match field.of(host) {
         Value::Unknown => String::new(),
+        // A reason may be in any script; other text is ASCII unless a peer is faulty.
+        Value::Text(text) if field.name == "drain_reason" => one_line(&text),
         Value::Text(text) => safe(&text),
         Value::Texts(texts) => texts.join(" "),
         Value::Labels(labels) => labels.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
@@ -39,7 +41,7 @@ fn device(gpu: &Gpu) -> String {
 }
 
 /// `licenses=12`, `room=B12`.
-fn fact((key, value): &(String, Option<OwnValue>)) -> String {
+pub(super) fn fact((key, value): &(String, Option<OwnValue>)) -> String {
     match value {
         Some(OwnValue::Number(number)) => format!("{key}={number}"),
         Some(OwnValue::Text(text)) => format!("{key}={text}"),
@@ -55,8 +57,13 @@ pub(super) fn amounts_of(amounts: Vec<(String, Option<u64>)>, number: impl Fn(u6
 }
 
 fn line(cells: impl Iterator<Item = String>) -> String {
-    let quoted: Vec<String> = cells.map(quoted).collect();
+    let quoted: Vec<String> = cells.map(as_text).map(quoted).collect();
     quoted.join(",") + "\n"
+}
+
+/// Keeps a spreadsheet from evaluating the cell as a formula. Numeric fields are never negative, so only text is affected.
+fn as_text(cell: String) -> String {
+    if cell.trim_start().starts_with(['=', '+', '-', '@']) { format!("'{cell}") } else { cell }
 }
 
 fn quoted(cell: String) -> String {

@@ -3,7 +3,7 @@
 use super::names::Naming;
 use super::table::{Cell, Side, Tone, lines};
 use super::{Style, units};
-use crate::facts::Presence;
+use crate::facts::{Presence, recent_load};
 use crate::placement::{ClassicKey, Cost, Policy, Ranked, Ranking};
 
 /// All hosts, best first, then those that are left out, then the rule and the seed that gives this order again.
@@ -13,13 +13,14 @@ pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming
     let mut rows = vec![["", "NAME", "COST", "WHY"].map(heading).to_vec()];
     for (place, ranked) in ranking.eligible.iter().enumerate() {
         let size =
-            uncounted(ranked).map(|told| format!("; of {told} cores {} count, 8 times the median", ranked.cores));
-        let size = size.unwrap_or_default();
+            uncounted(ranked).map(|told| format!("; {told} cores capped at {} (8 times the median)", ranked.cores));
+        let blocked = recent_load::explanation(ranked.host).map(|why| format!("; {why}"));
+        let notes: String = size.into_iter().chain(blocked).collect();
         rows.push(vec![
             (place + 1).to_string().into(),
             naming.of(ranked.host).into(),
             number(&ranked.cost).into(),
-            (terms(ranked, policy) + &size).into(),
+            (terms(ranked, policy) + &notes).into(),
         ]);
     }
     for (host, why) in &ranking.left_out {
@@ -27,7 +28,7 @@ pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming
         rows.push(vec![out, naming.of(host).into(), String::new().into(), why.to_string().into()]);
     }
     let table = lines(&rows, &[Side::Right, Side::Left, Side::Right, Side::Left], style);
-    format!("{table}\n{}\n--seed {seed} gives this order again.\n", rule(policy))
+    format!("{table}\n{}\n--seed {seed} reproduces this order.\n", rule(policy))
 }
 
 /// The cost as it is compared, in the unit in which people think.
@@ -46,7 +47,7 @@ pub(super) fn terms(ranked: &Ranked<'_>, policy: &Policy) -> String {
     let load = host.load1_hundredths.map_or("?".to_owned(), |load| units::hundredths(load.into()));
     let load = uncounted(ranked).map_or(load.clone(), |told| format!("{load} * {cores}/{told}"));
     let pending = units::hundredths(host.pending_hundredths.into());
-    let sits = if Presence::is_avoided_at(host) { " + 1, since somebody sits there" } else { "" };
+    let sits = if Presence::is_avoided_at(host) { " + 1 (console in use)" } else { "" };
     let memory = host.memory_available_mib;
     match *cost {
         Cost::Balanced { crowding, scarcity } => {
@@ -77,21 +78,21 @@ fn uncounted(ranked: &Ranked<'_>) -> Option<u32> {
 
 /// What is compared, in one line; in a second one how size is kept from deciding alone.
 fn rule(policy: &Policy) -> String {
-    let equal = "are equal: their order is drawn";
+    let equal = "are tied and ordered at random";
     match *policy {
         Policy::Balanced { delta } => {
-            let size = "\nWho is ahead for its size alone is drawn no more often than it has a share in the cores of all that are as idle.";
+            let size = "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.";
             let size = if delta > 0.0 { size } else { "" };
             format!(
-                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; the least is best; costs within {delta} {equal}.{size}"
+                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} {equal}.{size}"
             )
         }
         Policy::Cpu { delta } => {
-            format!("cpu: (load + pending) / cores; the least is best; costs within {delta} {equal}.")
+            format!("cpu: (load + pending) / cores; lower is better; costs within {delta} {equal}.")
         }
         Policy::Memory { delta_bytes } => {
             let delta = units::data(delta_bytes);
-            format!("mem: available memory; the most is best; amounts within {delta} {equal}.")
+            format!("mem: available memory; more is better; amounts within {delta} {equal}.")
         }
         Policy::Random => format!("random: all hosts {equal}."),
         Policy::Classic { key, .. } => {
@@ -100,7 +101,7 @@ fn rule(policy: &Policy) -> String {
                 ClassicKey::Memory => "mem",
                 ClassicKey::Both => "floor(mem / (1 + cpu))",
             };
-            format!("classic: {key}, as PeerMon 1.1; the least is best; the same costs {equal}.")
+            format!("classic: {key}, as in PeerMon 1.1; lower is better; equal costs {equal}.")
         }
     }
 }

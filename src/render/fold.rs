@@ -168,7 +168,9 @@ mod tests {
             names in prop::collection::btree_set("[a-c]{0,1}[0-9]{0,3}-?[a-b]?[0-9]{0,2}(\\.[a-b][0-2])?", 0..40),
         ) {
             let names: BTreeSet<String> = names.into_iter().filter(|name| !name.is_empty()).collect();
-            prop_assert_eq!(unfold(&fold(names.iter().map(String::as_str))), names);
+            let folded = fold(names.iter().map(String::as_str));
+            prop_assert_eq!(&BTreeSet::from_iter(crate::parse::hostlist::expand(&folded).unwrap_or_default()), &names);
+            prop_assert_eq!(unfold(&folded), names);
         }
     }
 }

@@ -75,8 +75,8 @@ impl CountedHosts {
         let more = missing.len().saturating_sub(NAMED_MAX);
         let missing = match (named.is_empty(), more) {
             (true, _) => String::new(),
-            (false, 0) => format!("; not heard: {named}"),
-            (false, more) => format!("; not heard: {named} and {more} more"),
+            (false, 0) => format!("; down: {named}"),
+            (false, more) => format!("; down: {named} and {more} more"),
         };
         line(format, self.state(), &format!("{found} of {all} hosts {what}{missing}"), Some(&figures))
     }
@@ -121,7 +121,7 @@ mod tests {
         let hosts = CountedHosts::living(98, 100);
         assert_eq!(
             hosts.line(MonitoringFormat::Nagios, &["node7", "node9"]),
-            "PEERMON OK - 98 of 100 hosts fresh; not heard: node7, node9|fresh=98;95:;90:;0;100\n"
+            "PEERMON OK - 98 of 100 hosts fresh; down: node7, node9|fresh=98;95:;90:;0;100\n"
         );
         let checkmk = "0 \"peermon hosts\" fresh=98;95:;90:;0;100 98 of 100 hosts fresh\n";
         assert_eq!(hosts.line(MonitoringFormat::Checkmk, &[]), checkmk);

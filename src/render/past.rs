@@ -5,6 +5,7 @@ use super::Style;
 use super::table::plain;
 use super::units;
 use crate::model::{HostPast, LabEvent, LabPast, PastSeries, PastSpan};
+use crate::parse::hostlist::natural_order;
 
 /// Signs of a line: the least is still seen.
 const SIGNS: [&str; 8] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
@@ -61,7 +62,7 @@ pub fn sparklines(span: &PastSpan, is_ascii: bool) -> String {
         };
         let drawn: String = folded(greatest, LINE_MAX).into_iter().map(sign).collect();
         let mean = known.iter().sum::<u64>() / (known.len() as u64).max(1);
-        Some(format!("{heading:<7} {drawn}  mean {mean}{unit}, most {most}{unit}\n"))
+        Some(format!("{heading:<7} {drawn}  mean {mean}{unit}, max {most}{unit}\n"))
     };
     span.figures.iter().filter_map(line).collect()
 }
@@ -81,7 +82,7 @@ pub fn host(past: &HostPast, span: &PastSpan, events: &[LabEvent], clock: Clock<
     if !matches!(&*past.state, "up" | "drained")
         && let Some(heard) = heard(&past.recent).or_else(|| heard(span))
     {
-        text += &format!(", last heard at {}", clock(heard));
+        text += &format!(", last seen at {}", clock(heard));
     }
     text.push('\n');
     text += &sparklines(span, is_ascii);
@@ -89,7 +90,7 @@ pub fn host(past: &HostPast, span: &PastSpan, events: &[LabEvent], clock: Clock<
     let mut rows = vec![vec!["TIME".to_owned()]];
     rows[0].extend(span.figures.iter().flat_map(|series| {
         let heading = label(&series.figure).0;
-        if series.max.is_empty() { vec![heading.to_owned()] } else { vec![heading.to_owned(), "MOST".to_owned()] }
+        if series.max.is_empty() { vec![heading.to_owned()] } else { vec![heading.to_owned(), "MAX".to_owned()] }
     }));
     for begin in (0..length).step_by(part) {
         let ago = span.ended_seconds + (length - 1 - begin) as u64 * u64::from(span.step_seconds);
@@ -135,7 +136,7 @@ pub fn then(hosts: &[HostPast]) -> String {
     let mut rows = vec![vec!["NAME".to_owned(), "STATE".to_owned()]];
     rows[0].extend(figures.iter().map(|figure| label(figure).0.to_owned()));
     let mut hosts: Vec<&HostPast> = hosts.iter().collect();
-    hosts.sort_by_key(|host| &host.name);
+    hosts.sort_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
     for host in hosts {
         let mut row = vec![host.name.to_string(), host.state.clone()];
         row.extend(
@@ -178,11 +179,12 @@ pub fn csv(span: &PastSpan) -> String {
 #[must_use]
 pub fn missing(past: &LabPast, seconds: u64) -> Option<String> {
     if past.without > 0 {
-        return Some(format!("there was no room to remember {} hosts", past.without));
+        return Some(format!("the history is full; {} hosts are not recorded", past.without));
     }
     let remembers = units::span(past.since_seconds);
     // A look more or less.
-    (past.since_seconds.saturating_add(10) < seconds).then(|| format!("this daemon remembers only {remembers}"))
+    (past.since_seconds.saturating_add(10) < seconds)
+        .then(|| format!("this daemon's history covers only the last {remembers}"))
 }
 
 /// Whether signs beyond ASCII are drawn.
@@ -218,8 +220,8 @@ mod tests {
         let event =
             LabEvent { ago_seconds: 9, name: "node7".parse().unwrap(), what: "dead".to_owned(), reason: String::new() };
         let text = host(&host_past, &day, &[event], &clock, false);
-        let expected = "node7: dead, last heard at -2\nLOAD    ▁ ▄█  mean 50 %, most 200 %\n\n\
-                        TIME  LOAD   MOST\n-902  0 %    0 %\n-602  -      -\n-302  50 %   100 %\n-2    100 %  200 %\n\n-9  node7  dead\n";
+        let expected = "node7: dead, last seen at -2\nLOAD    ▁ ▄█  mean 50 %, max 200 %\n\n\
+                        TIME  LOAD   MAX\n-902  0 %    0 %\n-602  -      -\n-302  50 %   100 %\n-2    100 %  200 %\n\n-9  node7  dead\n";
         assert_eq!(text, expected);
         assert_eq!(since(&day, 400).figures[0].mean, [Some(50), Some(100)]);
     }

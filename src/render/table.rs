@@ -1,8 +1,11 @@
 //! The table for people: human units, aligned columns.
 
+use std::collections::BTreeMap;
+
+use super::fold::fold;
 use super::names::Naming;
 use super::{Style, csv, units};
-use crate::facts::{FIELDS, Field, Gpus, Unit, Value, drain_of};
+use crate::facts::{FIELDS, Field, Gpus, Unit, Value, drain_of, own_text_of};
 use crate::model::{HostState, HostView};
 
 /// The columns that were chosen, or those that are usual in a network of `hosts`. Addresses stand for names where that is wished (`-I`).
@@ -43,6 +46,22 @@ pub fn hosts(hosts: &[&HostView], fields: &[Field], style: Style) -> String {
     lines(&rows, &sides, style)
 }
 
+/// One line for each state with the hosts in it, as `sinfo` prints.
+#[must_use]
+pub fn by_state(hosts: &[HostView], style: Style) -> String {
+    let mut groups: BTreeMap<String, Vec<&HostView>> = BTreeMap::new();
+    for host in hosts {
+        groups.entry(state(host).text).or_default().push(host);
+    }
+    let header = ["STATE", "HOSTS", "NODELIST"].map(|text| Cell { text: text.to_owned(), tone: Tone::Heading });
+    let mut rows = vec![header.to_vec()];
+    for group in groups.values() {
+        let names = fold(group.iter().map(|host| host.name.as_str()));
+        rows.push(vec![state(group[0]), group.len().to_string().into(), names.into()]);
+    }
+    lines(&rows, &[Side::Left, Side::Right, Side::Left], style)
+}
+
 /// On which side a column is flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
@@ -74,6 +93,13 @@ pub(super) struct Cell {
     pub tone: Tone,
 }
 
+impl Cell {
+    /// The width in terminal columns.
+    fn width(&self) -> usize {
+        if self.text.is_ascii() { self.text.len() } else { ratatui::text::Span::raw(&self.text).width() }
+    }
+}
+
 impl From<String> for Cell {
     fn from(text: String) -> Self {
         Self { text, tone: Tone::Plain }
@@ -90,14 +116,14 @@ pub fn plain(rows: &[Vec<String>]) -> String {
 
 /// Rows of cells as lines of aligned columns, without space at their ends.
 pub(super) fn lines(rows: &[Vec<Cell>], sides: &[Side], style: Style) -> String {
-    let width = |column: usize| rows.iter().map(|row| row[column].text.len()).max().unwrap_or(0);
+    let width = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..sides.len()).map(width).collect();
     let mut text = String::new();
     for row in rows {
         // Space is owed until something follows it.
         let mut owed = 0;
         for ((cell, side), width) in row.iter().zip(sides).zip(&widths) {
-            let fill = width - cell.text.len();
+            let fill = width - cell.width();
             let (before, after) = match side {
                 Side::Left => (0, fill),
                 Side::Right => (fill, 0),
@@ -162,7 +188,8 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
         // Without a blank, which stands between two of them.
         Value::Amounts(amounts) => csv::amounts_of(amounts, |bytes| units::data(bytes).replace(' ', "")),
         Value::Devices(_) => gpus(host),
-        Value::Text(_) | Value::Texts(_) | Value::Labels(_) | Value::Facts(_) => csv::cell(field, host),
+        Value::Text(_) | Value::Texts(_) | Value::Labels(_) => csv::cell(field, host),
+        Value::Facts(_) => own_text_of(host).iter().map(csv::fact).collect::<Vec<_>>().join(" "),
     };
     text.into()
 }

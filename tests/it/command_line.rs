@@ -26,8 +26,8 @@ fn no_daemon_or_a_wrong_port_is_exit_3_with_all_that_was_tried() {
     let last = format!("/tmp/peermon-{uid}/{free}.sock, /run/peermon/{free}.sock, 127.0.0.1:{free})");
     assert!(outcome.stderr.starts_with(&first) && outcome.stderr.contains(&last), "{outcome:?}");
     check_failure(&outcome, 3, "no daemon answers", &format!("is {free} what it has as -l?"));
-    check_refused("query --socket no/such.sock", 3, "no daemon answers (tried no/such.sock)", "without --socket");
-    check_refused("query --status --socket ./none", 3, "no daemon answers (tried ./none)", "without --socket");
+    check_refused("query --socket no/such.sock", 3, "no daemon answers (tried no/such.sock)", "remove --socket");
+    check_refused("query --status --socket ./none", 3, "no daemon answers (tried ./none)", "remove --socket");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_port_out_of_range_is_refused_with_the_range() {
 #[test]
 fn a_number_of_hosts_is_a_whole_number_from_1_up() {
     for number in ["abc", "-5", "0", "1.5", "4294967296"] {
-        let what = format!("'{number}' is not a whole number from 1 up (--num)");
+        let what = format!("'{number}' is not a positive integer (--num)");
         check_refused(&format!("query -n {number}"), 2, &what, "--help");
     }
     check_refused("query -n", 2, "a value is missing after --num", "--help");
@@ -99,27 +99,27 @@ fn other_values_are_refused_in_words_that_show_them() {
     for (arguments, what) in [
         ("query --policy best", "invalid value 'best' for --policy"),
         ("query --output xml", "invalid value 'xml' for --output"),
-        ("query --cpu-delta -1", "'-1' is not a difference"),
-        ("query --mem-delta 5X", "'5X' is not an amount of memory"),
-        ("query --max-age soon", "'soon' is not a number of seconds"),
+        ("query --cpu-delta -1", "'-1' is not a non-negative number"),
+        ("query --mem-delta 5X", "'5X' is not a size"),
+        ("query --max-age soon", "'soon' is not a duration"),
         ("query --min none", "'none' is not a whole number"),
         ("query --seed x", "'x' is not a seed"),
         ("query --exclude -oProxyCommand=x", "'-oProxyCommand=x': a host name has only"),
-        ("query --watch 0", "--watch pauses for 0.1 s at least"),
-        ("query --watch soon", "'soon' is not a number of seconds"),
+        ("query --watch 0", "--watch interval must be at least 0.1s"),
+        ("query --watch soon", "'soon' is not a duration"),
         ("query --socket :", "'' is not a port"),
         ("drain disk --until yesterday", "'yesterday' is no time to come"),
     ] {
         check_refused(arguments, 2, what, "");
     }
     let without_reason = Place::new().peermon("drain").arg(" ").output().unwrap();
-    check_failure(&without_reason.into(), 2, "say why", "peermon drain [HOST]... REASON");
+    check_failure(&without_reason.into(), 2, "a reason is required", "--reason");
 }
 
 #[test]
 fn options_that_contradict_each_other_are_named() {
     for (arguments, what) in [
-        ("query -c --policy mem", "--policy mem and -c, -m or -r say two things"),
+        ("query -c --policy mem", "--policy mem cannot be used with -c, -m or -r"),
         ("query --json --output csv", "--json cannot be used with --output"),
         ("query --fold --json", "--fold"),
         ("query --status --all", "--status cannot be used with --all"),

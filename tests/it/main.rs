@@ -47,6 +47,7 @@ mod steering;
 mod support;
 mod trust;
 mod upgrade_check;
+mod values;
 mod watching;
 mod where_expressions;
 mod wire_golden;

@@ -101,11 +101,11 @@ fn with_nobody_eligible_or_known_yet_the_file_stays_as_it_was() {
         place.peermon("mpigen hosts --socket").arg(daemon.socket()).output().unwrap().into()
     };
     let watcher = FakeDaemon::knowing(vec![HostView { collector: true, ..busy("watcher", 0.0, 4, 8) }]);
-    check_failure(&run(&watcher), 4, "no host is eligible (left out: 1 ", "--explain");
+    check_failure(&run(&watcher), 4, "no host is eligible (excluded: 1 ", "--explain");
     let own = HostView { load1_hundredths: None, ..busy("node1", 0.0, 4, 8) };
     let new = HostTable { up_seconds: 1, ..table(vec![own]) };
     let daemon = FakeDaemon::answering(Answer::Table(Box::new(new)));
-    check_failure(&run(&daemon), 4, "no host is eligible", "the daemon started 1 s ago and knows nobody yet");
+    check_failure(&run(&daemon), 4, "no host is eligible", "the daemon started 1 s ago and has not found any peers");
     assert_eq!(fs::read_to_string(&file).unwrap(), "old");
 }
 
@@ -223,11 +223,11 @@ fn explain_explains_on_stderr_and_the_work_is_done() {
 #[test]
 fn what_was_typed_and_counts_for_nothing_is_said() {
     for (arguments, said) in [
-        ("mpigen --exclude node1,nod2,10.1.1.1 -", "warning: --exclude: no host is called nod2, 10.1.1.1: "),
-        ("ssh -i --exclude nod2", "warning: --exclude: no host is called nod2: "),
-        ("query --exclude nod2.lab.test.", "warning: --exclude: no host is called nod2.lab.test: "),
-        ("query --mem-delta 2G", "warning: --mem-delta counts with -m alone: "),
-        ("mpigen -c --mem-delta 2G -", "warning: --mem-delta counts with -m alone: "),
+        ("mpigen --exclude node1,nod2,10.1.1.1 -", "warning: --exclude: unknown host 10.1.1.1,nod2; "),
+        ("ssh -i --exclude nod2", "warning: --exclude: unknown host nod2; "),
+        ("query --exclude nod2.lab.test.", "warning: --exclude: unknown host nod2.lab.test; "),
+        ("query --mem-delta 2G", "warning: --mem-delta has no effect "),
+        ("mpigen -c --mem-delta 2G -", "warning: --mem-delta has no effect "),
     ] {
         let outcome = ask(&FakeDaemon::knowing(lab()), arguments);
         assert!(outcome.stderr.contains(said) && outcome.code == Some(0), "{arguments}: {outcome:?}");
@@ -280,10 +280,10 @@ fn wrong_usage_leaves_the_file_as_it_was() {
     fs::write(&file, "old").unwrap();
     for (arguments, what) in [
         ("mpigen", "HOSTFILE"),
-        ("mpigen -n 0 hosts", "whole number from 1 up"),
-        ("mpigen -n -3 hosts", "whole number from 1 up"),
-        ("mpigen -n x hosts", "whole number from 1 up"),
-        ("mpigen -s 0 hosts", "whole number from 1 up"),
+        ("mpigen -n 0 hosts", "positive integer"),
+        ("mpigen -n -3 hosts", "positive integer"),
+        ("mpigen -n x hosts", "positive integer"),
+        ("mpigen -s 0 hosts", "positive integer"),
         ("mpigen -s 100000 hosts", "more than 65536"),
         ("mpigen -q -s 2 hosts", "cannot be used with"),
         ("mpigen -x hosts", "-x lets -n count CPUs, so it goes with both -n and -q"),

@@ -28,7 +28,7 @@ fn no_tool_goes_to_another_host_at_an_address_that_leads_to_whoever_asks() {
             assert!(!goes_there, "{command}: {outcome:?}");
         }
         let why = ask(&daemon, "query --explain");
-        assert!(why.stderr.contains("its address leads nowhere from here"), "{why:?}");
+        assert!(why.stderr.contains("its address is not usable"), "{why:?}");
         // Nor is it taken where nobody else is there.
         let nobody = ask(&daemon, "ssh --print --no-probe --exclude own,good");
         assert_eq!(nobody.code, Some(4), "{nobody:?}");

@@ -103,7 +103,7 @@ fn hosts_are_left_out_by_name_address_age_and_as_oneself() {
         "query --max-age 1.4",
         "",
         4,
-        "peermon query: no host is eligible (left out: 1 collector, 4 too old, 1 suspect, 1 dead)",
+        "peermon query: no host is eligible (excluded: 1 collector, 4 older than --max-age, 1 suspect, 1 dead)",
     );
 }
 
@@ -126,7 +126,7 @@ fn one_host_may_be_asked_for_itself() {
         "query --self",
         "",
         4,
-        "this host is not offered (a collector: offers no resources)",
+        "this host is not eligible (collector: does not accept work)",
     );
     let outcome = ask(&FakeDaemon::knowing(hosts), "query --self --all");
     assert_eq!((&*outcome.stdout, outcome.code), ("a\n", Some(0)));
@@ -208,7 +208,7 @@ fn an_empty_list_is_valid_json_with_exit_code_4() {
         "query --json",
         stdout,
         4,
-        "peermon query: no host is eligible (left out: 1 collector)",
+        "peermon query: no host is eligible (excluded: 1 collector)",
     );
     check_shortfall(nobody.clone(), "query", "", 4, "no host is eligible");
     check_shortfall(nobody.clone(), "query --fold", "", 4, "no host is eligible");
@@ -275,7 +275,7 @@ fn fields_are_listed_and_a_misspelt_one_is_recognised() {
         "invalid value 'nmae' for --fields",
         "did you mean 'name'?",
     );
-    check_failure(&Place::new().run("query --output names --fields name"), 2, "--fields does not go with", "csv");
+    check_failure(&Place::new().run("query --output names --fields name"), 2, "--fields cannot be used with", "csv");
 }
 
 #[test]
@@ -288,12 +288,12 @@ fn explain_shows_the_arithmetic_or_why_a_host_is_left_out() {
   2  c        0.227  crowding 0.219 = (6.00 + 0.00 + 1) / 32; memory 0.008 = 1 / 128.00
   3  a        0.425  crowding 0.300 = (0.20 + 0.00 + 1) / 4; memory 0.125 = 1 / 8.00
   4  b        1.000  crowding 0.500 = (0.00 + 0.00 + 1) / 2; memory 0.500 = 1 / 2.00
-out  watcher         a collector: offers no resources
-out  shaky           suspect: it seems to have crashed
-out  gone            dead: not heard of for too long
+out  watcher         collector: does not accept work
+out  shaky           suspect: not responding
+out  gone            dead: stopped reporting
 
-balanced: (load + pending + 1) / cores + 1 / GiB of available memory; the least is best; costs within 0 are equal: their order is drawn.
---seed 1 gives this order again.
+balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within 0 are tied and ordered at random.
+--seed 1 reproduces this order.
 "
     );
     for (policy, line) in [
@@ -316,8 +316,8 @@ fn explain_says_how_many_cores_of_a_large_host_count_and_that_size_alone_does_no
     let hosts = vec![busy("a", 0.0, 8, 64), busy("b", 0.0, 8, 64), busy("liar", 0.0, 65_536, 64)];
     let said = ask(&FakeDaemon::knowing(hosts), "query --explain").stderr;
     for line in [
-        "crowding 0.016 = (0.00 * 64/65536 + 0.00 + 1) / 64; memory 0.016 = 1 / 64.00; of 65536 cores 64 count, 8 times the median\n",
-        "\nWho is ahead for its size alone is drawn no more often than it has a share in the cores of all that are as idle.\n",
+        "crowding 0.016 = (0.00 * 64/65536 + 0.00 + 1) / 64; memory 0.016 = 1 / 64.00; 65536 cores capped at 64 (8 times the median)\n",
+        "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.\n",
     ] {
         assert!(said.contains(line), "{said}");
     }
@@ -330,7 +330,7 @@ fn explain_names_the_word_that_leaves_a_host_out_and_the_words_are_counted_as_on
         outcome.stderr.lines().filter_map(|line| line.split_once("excluded ")).map(|(_, why)| why).collect();
     assert_eq!(reasons, ["(--exclude a)", "(--exclude B.lab.test)", "(--exclude c)", "(--exclude d)"], "{outcome:?}");
     assert!(
-        outcome.stderr.contains("no host is eligible (left out: 1 collector, 4 excluded, 1 suspect, 1 dead)"),
+        outcome.stderr.contains("no host is eligible (excluded: 1 collector, 4 by --exclude, 1 suspect, 1 dead)"),
         "{outcome:?}"
     );
 }
@@ -435,7 +435,7 @@ fn a_daemon_that_hears_nobody_is_warned_of() {
     let isolated = peermon::wire::client::HostTable { isolated: true, ..table(lab()) };
     let outcome = ask(&FakeDaemon::answering(Answer::Table(Box::new(isolated))), "query -n 1 --exclude d");
     assert_eq!((&*outcome.stdout, outcome.code), ("c\n", Some(0)));
-    assert!(outcome.stderr.starts_with("peermon query: warning: the daemon hears no other host"), "{outcome:?}");
+    assert!(outcome.stderr.starts_with("peermon query: warning: the daemon has lost contact"), "{outcome:?}");
     assert_eq!(outcome.stderr.lines().count(), 1);
 }
 
@@ -506,9 +506,9 @@ fn what_watches_a_lab_is_told_one_line_with_its_own_exit_codes() {
         let outcome = ask(&daemon, &format!("query --output nagios {typed}"));
         assert_eq!((outcome.stdout.as_str(), outcome.code, outcome.stderr.as_str()), (said, Some(code), ""), "{typed}");
     };
-    check("", 2, "PEERMON CRITICAL - 5 of 7 hosts fresh; not heard: gone, shaky|fresh=5;7:;6:;0;7\n");
-    check("--where cores>8", 0, "PEERMON OK - 2 of 7 hosts offered; not heard: gone, shaky|offered=2;1:;1:;0;7\n");
-    check("--min 5", 2, "PEERMON CRITICAL - 4 of 7 hosts offered; not heard: gone, shaky|offered=4;5:;5:;0;7\n");
+    check("", 2, "PEERMON CRITICAL - 5 of 7 hosts fresh; down: gone, shaky|fresh=5;7:;6:;0;7\n");
+    check("--where cores>8", 0, "PEERMON OK - 2 of 7 hosts offered; down: gone, shaky|offered=2;1:;1:;0;7\n");
+    check("--min 5", 2, "PEERMON CRITICAL - 4 of 7 hosts offered; down: gone, shaky|offered=4;5:;5:;0;7\n");
     check("--foo", 3, "PEERMON UNKNOWN - unknown option or argument '--foo'\n");
     let nobody = Place::new().run("query --output nagios --socket /no/such.sock");
     assert!(nobody.stdout.starts_with("PEERMON UNKNOWN - no daemon answers") && nobody.code == Some(3), "{nobody:?}");

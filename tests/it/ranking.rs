@@ -386,7 +386,7 @@ fn a_host_that_does_little_but_swap_is_left_out_except_by_peermon_1_1s_rule() {
     let ranking = rank(&hosts, &Criteria::all(BALANCED), 1);
     assert_eq!((ranking.eligible[0].host.name.as_str(), ranking.eligible.len()), ("waits", 1));
     let why = ranking.left_out[0].1.to_string();
-    assert_eq!(why, "it does little but swap: all tasks wait for memory 20 % of the time");
+    assert_eq!(why, "short of memory: all tasks are stalled 20% of the time");
     let classic = Policy::Classic { key: ClassicKey::Cpu, memory_step_kib: 1 };
     assert_eq!(rank(&hosts, &Criteria::all(classic), 1).eligible.len(), 2);
 }

@@ -68,7 +68,7 @@ fn what_a_daemon_would_refuse_is_refused_in_the_same_words_and_not_written() {
     let place = place(TEXT);
     check_failure(&place.run("settings set -u gossip.port 70000"), 2, "peermon.toml:3: '70000' is not a port", "");
     check_failure(&place.run("settings set -u gossip.prot 1"), 2, "(did you mean 'gossip.port'?)", "");
-    let own = "names in [sense.paths] are your own, and an editor writes them";
+    let own = "entries of [sense.paths] can only be changed by editing";
     check_failure(&place.run("settings set -u sense.paths.scratch /scratch"), 2, own, "");
     check_failure(&place.run("settings get --file none.toml log"), 2, "cannot read none.toml", "");
     assert_eq!(written(&place), TEXT);

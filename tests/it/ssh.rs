@@ -293,10 +293,10 @@ fn a_host_that_calls_itself_otherwise_than_the_users_own_is_passed_over_with_a_w
     assert_eq!(outcome.stderr, "smarterSSH: passed over vm-7: no such name in [ssh] names\n");
     assert_eq!(beside_a_liar(own, "port 22", &["-i"]).stdout, "node2\n");
     let explained = beside_a_liar(own, "port 22", &["-i", "--explain"]).stderr;
-    assert!(explained.contains("its name fits none of [ssh] names"), "{explained}");
+    assert!(explained.contains("its name does not match [ssh] names"), "{explained}");
     let outcome = beside_a_liar("[ssh]\nnames = [\"other?\"]\n", "port 22", &[]);
     assert_eq!(outcome.code, Some(125), "{outcome:?}");
-    assert!(outcome.stderr.contains("no host is eligible (left out: 2 of other names)"), "{outcome:?}");
+    assert!(outcome.stderr.contains("no host is eligible (excluded: 2 not in [ssh] names)"), "{outcome:?}");
 }
 
 #[test]
@@ -425,8 +425,8 @@ fn with_nobody_eligible_it_says_why() {
     let hosts =
         vec![HostView { collector: true, ..host("watcher") }, HostView { state: HostState::Dead, ..host("gone") }];
     let daemon = FakeDaemon::knowing(hosts);
-    check_failure(&smarter_ssh(&daemon, 22, &[]), 125, "no host is eligible (left out: ", "--explain");
-    check_failure(&smarter_ssh(&daemon, 22, &["-i"]), 4, "no host is eligible (left out: ", "--explain");
+    check_failure(&smarter_ssh(&daemon, 22, &[]), 125, "no host is eligible (excluded: ", "--explain");
+    check_failure(&smarter_ssh(&daemon, 22, &["-i"]), 4, "no host is eligible (excluded: ", "--explain");
 }
 
 #[test]
@@ -481,10 +481,10 @@ fn a_missing_ssh_and_one_that_cannot_run_have_codes_of_their_own() {
 #[test]
 fn wrong_usage_has_sshs_code_where_ssh_would_have_been_started() {
     for (arguments, code, what) in [
-        ("ssh -n 0", 125, "whole number from 1 up"),
-        ("ssh -n -3", 125, "whole number from 1 up"),
-        ("ssh -n x", 125, "whole number from 1 up"),
-        ("ssh -i -n 0", 2, "whole number from 1 up"),
+        ("ssh -n 0", 125, "positive integer"),
+        ("ssh -n -3", 125, "positive integer"),
+        ("ssh -n x", 125, "positive integer"),
+        ("ssh -i -n 0", 2, "positive integer"),
         ("ssh --policy cpu -m", 125, "--policy"),
         ("ssh --nope", 125, "unknown option"),
         ("ssh make", 125, "USER@"),

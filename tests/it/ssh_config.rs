@@ -196,7 +196,7 @@ fn what_cannot_work_is_refused_and_changes_nothing() {
         ("install --explain", 2, "--explain shows"),
         ("install --socket here.sock", 2, "means something else in each folder"),
         ("install --socket /run/a%b.sock", 2, "cannot stand in an ssh_config"),
-        ("install -n 0", 2, "whole number from 1 up"),
+        ("install -n 0", 2, "positive integer"),
     ] {
         let home = Home::with_config(b"Host *\n");
         let before = home.files();

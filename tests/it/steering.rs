@@ -59,7 +59,7 @@ fn a_pool_may_stand_behind_the_at_sign() {
     fs::write(settings.join("peermon.toml"), "[pool.slow]\nwhere = \"load > 1\"\n").unwrap();
     assert_eq!(goes(&place, &equals(), "@slow").stdout, "busy");
     assert_eq!(goes(&place, &equals(), "ada@slow").stdout, "ada@busy");
-    check_failure(&goes(&place, &equals(), "ada@slwo"), 125, "no pool is called 'slwo'", "did you mean 'slow'?");
+    check_failure(&goes(&place, &equals(), "ada@slwo"), 125, "unknown pool 'slwo'", "did you mean 'slow'?");
     check_failure(&goes(&place, &equals(), "@"), 125, "a user's name is missing", "");
 }
 
@@ -77,7 +77,7 @@ fn a_script_can_ask_whether_something_is_so_here() {
     // GNU parallel kills a job where a limit ends with 2.
     assert_eq!(Place::new().run("query --check-limit load<2 --socket /nowhere").code, Some(1));
     let mistyped = ask(&daemon, "query --check-limit load<");
-    assert!(mistyped.code == Some(1) && mistyped.stderr.contains("here stands a value"), "{mistyped:?}");
+    assert!(mistyped.code == Some(1) && mistyped.stderr.contains("expected a value"), "{mistyped:?}");
     let misspelt = ask(&daemon, "query --check-limit lod<2");
     assert!(misspelt.code == Some(1) && misspelt.stderr.contains("did you mean 'load'?"), "{misspelt:?}");
 }
@@ -100,12 +100,7 @@ fn a_drain_that_a_full_disk_forgets_is_no_refusal() {
     let said = format!("{NOT_REMEMBERED}: No space left on device");
     let daemon = FakeDaemon::answering(Answer::Always(Reply::Refused(said)));
     let outcome = ask(&daemon, "undrain");
-    check_failure(
-        &outcome,
-        1,
-        "not remembered: No space left",
-        "make room, then say it again: a restart forgets it until then",
-    );
+    check_failure(&outcome, 1, "not remembered: No space left", "free some disk space");
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn a_stranger_at_the_socket_is_named_and_refused() {
     let _squatter = Squatter::at(STRANGER, &place, socket.to_str().unwrap());
     let outcome = query_as(CLIENT, &place, &executable, &format!("-p {port}"));
     let what = format!("no trusted daemon answers (tried {} which belongs to user {STRANGER}", socket.display());
-    check_failure(&outcome, 6, &what, "only root, user peermon and you are believed");
+    check_failure(&outcome, 6, &what, "root, peermon or you are trusted");
 }
 
 #[test]
@@ -100,10 +100,10 @@ fn a_stranger_at_the_tcp_port_is_named_and_refused() {
     let port = free_port();
     let _squatter = Squatter::at(STRANGER, &place, &port.to_string());
     let outcome = query_as(CLIENT, &place, &executable, &format!("-p {port}"));
-    check_failure(&outcome, 6, &format!("127.0.0.1:{port} which belongs to user {STRANGER})"), "only root");
+    check_failure(&outcome, 6, &format!("127.0.0.1:{port} which belongs to user {STRANGER})"), "are trusted");
     // Root believes a stranger as little.
     let outcome = query_as(0, &place, &executable, &format!("-p {port}"));
-    check_failure(&outcome, 6, &format!("127.0.0.1:{port} which belongs to user {STRANGER})"), "only root");
+    check_failure(&outcome, 6, &format!("127.0.0.1:{port} which belongs to user {STRANGER})"), "are trusted");
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn every_command_names_the_stranger_that_it_passes_over_where_a_daemon_of_roots_
         let outcome = run_as(CLIENT, &place, &executable, &format!("{command} -p {port} {arguments}"));
         assert_eq!((&*outcome.stdout, outcome.code), (stdout, Some(0)), "{outcome:?}");
         let said = format!(
-            "peermon {command}: warning: passed over {} which belongs to user {STRANGER}: not root, peermon or you",
+            "peermon {command}: warning: ignored {} which belongs to user {STRANGER}: not run by root, peermon or you",
             socket.display()
         );
         assert_eq!(outcome.stderr.lines().next(), Some(&*said), "{outcome:?}");
@@ -182,7 +182,7 @@ fn a_socket_in_a_strangers_folder_is_passed_over_without_a_connection() {
     fs::set_permissions(&socket, Permissions::from_mode(0o777)).unwrap();
     chown(&folder, Some(STRANGER), None).unwrap();
     let outcome = query_as(CLIENT, &place, &executable, &format!("-p {port}"));
-    check_failure(&outcome, 6, &format!("{} which belongs to user {STRANGER}", socket.display()), "only root");
+    check_failure(&outcome, 6, &format!("{} which belongs to user {STRANGER}", socket.display()), "are trusted");
     assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock, "nobody came");
 }
 

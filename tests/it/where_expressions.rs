@@ -37,10 +37,16 @@ fn where_nobody_fits_it_is_said_which_part_keeps_how_many_out() {
     let outcome = ask(&lab(), "query --where gpus_free>=2&&cores>=8");
     assert_eq!(outcome.code, Some(4));
     let said: Vec<&str> = outcome.stderr.lines().collect();
-    assert!(said[0].contains("no host is eligible (left out: 3 not as wanted)"), "{outcome:?}");
-    assert_eq!(said[1..3], ["    (gpus_free >= 2): not at 1 of 3, 2 unknown", "    (cores >= 8): not at 1 of 3"]);
+    assert!(said[0].contains("no host is eligible (excluded: 3 not matching)"), "{outcome:?}");
+    assert_eq!(
+        said[1..3],
+        [
+            "    none of the 3 available hosts matches gpus_free >= 2 (not reported by 2)",
+            "    2 of the 3 available hosts match cores >= 8"
+        ]
+    );
     let explained = ask(&lab(), "query --where cores>=8 --explain").stderr;
-    assert!(explained.contains("wanted (cores >= 8), and it has 4"), "{explained}");
+    assert!(explained.contains("does not match cores >= 8 (actual: 4)"), "{explained}");
 }
 
 #[test]
@@ -48,7 +54,7 @@ fn a_slip_is_shown_in_its_place_with_the_nearest_name() {
     let outcome = ask(&lab(), "query --where load<3&&gpus_fre>1");
     let said: Vec<&str> = outcome.stderr.lines().collect();
     assert_eq!((outcome.code, said.len()), (Some(2), 4), "{outcome:?}");
-    assert!(said[0].ends_with("--where: no field and no label is called 'gpus_fre'"));
+    assert!(said[0].ends_with("--where: unknown field or label 'gpus_fre'"));
     assert_eq!(said[1..], ["    load<3&&gpus_fre>1", "            ^", "hint: did you mean 'gpus_free'?"]);
     let outcome = Place::new().run("query --where (load<3");
     let said: Vec<&str> = outcome.stderr.lines().collect();
@@ -64,7 +70,7 @@ fn a_pool_of_the_settings_is_a_filter_with_a_name() {
     let outcome = run("query --pool lage");
     assert!(outcome.code == Some(2) && outcome.stderr.contains("did you mean 'large'?"), "{outcome:?}");
     let outcome = Place::new().with_settings("[pool.x]\nwhere = \"cores >=\"\n").run("query");
-    assert!(outcome.code == Some(2) && outcome.stderr.contains("pool x: here stands a value"), "{outcome:?}");
+    assert!(outcome.code == Some(2) && outcome.stderr.contains("pool x: expected a value"), "{outcome:?}");
 }
 
 #[test]
@@ -74,7 +80,7 @@ fn what_a_host_does_not_say_keeps_it_out_either_way() {
         cores: Some(4),
         ..without_figures(busy("a", 0.0, 4, 8))
     }]);
-    for wish in ["memory_total>1", "!(memory_total>1)", "!has(memory_total)&&mem>1"] {
+    for wish in ["memory_total>1B", "!(memory_total>1B)", "!has(memory_total)&&mem>1B"] {
         assert_eq!(ask(&daemon, &format!("query --where {wish}")).code, Some(4), "{wish}");
     }
     assert_eq!(ask(&daemon, "query --where !has(memory_total)").code, Some(0));

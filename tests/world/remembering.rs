@@ -44,7 +44,7 @@ fn a_dead_hosts_last_minutes_are_known_on_all_others() {
     wait_until("its end is in the diary", || said("events").contains("node1  dead"));
     let text = said("history node1");
     assert!(
-        text.starts_with("node1: dead, last heard at ") && text.contains("LOAD ") && text.contains("node1  dead"),
+        text.starts_with("node1: dead, last seen at ") && text.contains("LOAD ") && text.contains("node1  dead"),
         "{text}"
     );
     let then = said("query --at 1s");

@@ -166,7 +166,7 @@ exec /mnt/peermon "$@"
          for n in 1 2 3; do kill $(cat /tmp/sshd/pid$n); done; sleep 0.5\n\
          for n in 1 2 3; do /usr/sbin/sshd -f /tmp/sshd/config$n -E /tmp/sshd/log$n -o \"SetEnv=SERVER=node$n PATH=/tmp/own:/usr/bin:/bin\"; done"
     ));
-    lab.said("peermon drain node2 node3 \"it's the fan!\"");
+    lab.said("peermon drain 'node[2-3]' \"it's the fan!\"");
     let begin = Instant::now();
     while !lab.said("peermon drain").contains("node[2-3]") {
         assert!(begin.elapsed() < Duration::from_secs(10), "{}", lab.said("peermon drain"));
@@ -175,18 +175,18 @@ exec /mnt/peermon "$@"
     let listed = lab.said("peermon drain");
     assert!(listed.starts_with("REASON") && listed.contains("it's the fan!"), "{listed}");
     assert_eq!(lab.said("peermon query"), "node1\n");
-    lab.said("peermon undrain node2 node3");
+    lab.said("peermon undrain node2,node3");
     let Outcome { stderr, code, .. } = lab.shell("peermon drain new disk");
     assert!(
-        code == Some(2) && stderr.contains("no host is called 'new'") && stderr.contains("peermon drain \"new disk\""),
+        code == Some(2) && stderr.contains("unknown host 'new'") && stderr.contains("peermon drain \"new disk\""),
         "{stderr}"
     );
     for (typed, said) in [
-        ("drain node1 node9 gone", "no host is called 'node9'"),
-        ("drain node1 node2", "'node2' is a host, and no reason"),
-        ("drain node22", "no host is called 'node22'"),
+        ("drain node1 node9 gone", "unknown host 'node9'"),
+        ("drain node1 node2", "'node2' looks like a host list"),
+        ("drain node22", "unknown host 'node22'"),
         ("drain 'node2 is hot'", "peermon drain node2 \"is hot\""),
-        ("undrain node9", "no host is called 'node9'"),
+        ("undrain node9", "unknown host 'node9'"),
     ] {
         let outcome = lab.shell(&format!("peermon {typed}"));
         assert!(outcome.code == Some(2) && outcome.stderr.contains(said), "{typed}: {outcome:?}");
@@ -194,5 +194,8 @@ exec /mnt/peermon "$@"
     assert_eq!(lab.said("peermon drain").lines().count(), 1, "nobody is drained");
     lab.said("kill $(cat /tmp/sshd/pid3); sleep 0.5");
     let Outcome { stderr, code, .. } = lab.shell("peermon drain node1 node3 gone");
-    assert!(code == Some(1) && stderr.contains("not done on node3") && stderr.contains("ssh says why"), "{stderr}");
+    assert!(
+        code == Some(1) && stderr.contains("failed to drain node3") && stderr.contains("ssh HOST true"),
+        "{stderr}"
+    );
 }

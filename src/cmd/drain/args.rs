@@ -4,23 +4,28 @@ use clap::Args;
 
 use crate::cli::args::ClientArgs;
 use crate::cmd::manual;
-use crate::config::ssh_hosts::SshHost;
 
 /// `peermon drain`
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-drain"))]
 pub struct DrainArgs {
-    /// Hosts [default: this one], and why they take no work from now on; nothing: list those that take none
-    #[arg(value_name = "HOST]... [REASON")]
+    /// Hosts such as node7 or 'node[1-3]' [default: this host], then the reason unless --reason is given
+    #[arg(value_name = "HOSTS]... [REASON")]
     pub words: Vec<String>,
-    /// Until then, like 2h or 18:00
+    /// Record TEXT as the reason, and treat all arguments as hosts
+    #[arg(short, long, value_name = "TEXT")]
+    pub reason: Option<String>,
+    /// List drained hosts (the default without arguments)
+    #[arg(short, long, conflicts_with_all = ["reason", "until"])]
+    pub list: bool,
+    /// End the drain at TIME: 2h, 18:00, 'tomorrow 08:00', monday or a date
     #[arg(long, value_name = "TIME")]
     pub until: Option<String>,
-    /// The reason and its author come on stdin, as from another host
+    /// Read the request as JSON from stdin (used over ssh)
     #[arg(long, hide = true, conflicts_with = "words")]
     pub stdin: bool,
+    /// The local daemon.
     #[command(flatten)]
-    #[allow(missing_docs, reason = "said there")]
     pub client: ClientArgs,
 }
 
@@ -28,10 +33,10 @@ pub struct DrainArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-undrain"))]
 pub struct UndrainArgs {
-    /// These hosts instead of this one, through ssh and sudo
-    #[arg(value_name = "[USER@]HOST")]
-    pub hosts: Vec<SshHost>,
+    /// Hosts such as node7, root@node7 or 'node[1-3]' [default: this host]
+    #[arg(value_name = "HOSTS")]
+    pub hosts: Vec<String>,
+    /// The local daemon.
     #[command(flatten)]
-    #[allow(missing_docs, reason = "said there")]
     pub client: ClientArgs,
 }

@@ -5,18 +5,21 @@ use crate::cmd::manual::{CLIENT_FILES, DAEMON_ENVIRONMENT, Page, Section};
 pub const DRAIN: Page = Page {
     name: "peermon-drain",
     description: &[
-        "No tool sends work to a drained host, and all say why; who is logged in there goes on. It stays so when the daemon or the machine is started again.",
-        "Root may, whoever the daemon runs as, and group peermon-admin, where you make one with user peermon in it and restart the daemon. Other hosts are reached through ssh, as root or with sudo that asks for no password. Without \
-         arguments it lists the hosts that take no work, as sinfo -R does.",
-        "Files say it too, until they are gone: /etc/peermon/drain, whose first line is the reason, /etc/nologin and /run/nologin.",
+        "A drained host is not chosen for new work. Running jobs and logins are not affected. The drain survives restarts and reboots, \
+         and lasts until the --until time or peermon undrain. Reasons longer than 64 characters are shortened, with a warning.",
+        "Without --reason, the last argument is the reason. It is rejected if it looks like a host list or a command. Without any \
+         arguments, the drained hosts are listed with reason, user, start and expiry.",
+        "A host can be drained by root, by the user that runs the daemon, and by members of group peermon-admin. To use that group, \
+         create it, add user peermon to it and restart the daemon. Other hosts are contacted over ssh, as root or with passwordless sudo.",
+        "A host is also drained while /etc/peermon/drain, /etc/nologin or /run/nologin exists. The first line of /etc/peermon/drain is the reason.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("sudo peermon drain \"new disk\" --until 18:00", "this host takes no work until the evening"),
-                ("peermon drain node7 node8 \"fan is loud\"", "two others"),
-                ("peermon drain", "who takes none, and why"),
+                ("sudo peermon drain \"new disk\" --until 18:00", "Drain this host until 18:00"),
+                ("peermon drain 'node[1-3,7]' --reason exam --until 'tomorrow 08:00'", "Drain four hosts overnight"),
+                ("peermon drain --list", "List drained hosts"),
             ],
         },
         DAEMON_ENVIRONMENT,
@@ -27,10 +30,15 @@ pub const DRAIN: Page = Page {
 
 pub const UNDRAIN: Page = Page {
     name: "peermon-undrain",
-    description: &["Undoes peermon-drain(1)."],
+    description: &[
+        "Ends a drain that was set with peermon-drain(1). A drain caused by a file or a health check lasts until its cause is removed.",
+    ],
     sections: &[Section {
         title: "EXAMPLES",
-        items: &[("sudo peermon undrain", "this host takes work again"), ("peermon undrain node7 node8", "two others")],
+        items: &[
+            ("sudo peermon undrain", "Return this host to service"),
+            ("peermon undrain 'node[1-3,7]'", "Return four hosts to service"),
+        ],
     }],
     see_also: &["peermon-drain(1)"],
 };

@@ -9,13 +9,13 @@ use crate::placement::HostPattern;
 /// `--field`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum HistoryField {
-    /// Tasks that run or wait, of its cores
+    /// Running and waiting tasks as a percentage of the cores
     Load,
     /// Memory in use
     Memory,
-    /// GPUs on which somebody computes
+    /// GPUs in use
     Gpus,
-    /// People who are logged in, where the daemon keeps that
+    /// Logged-in users (needs people = true in [history])
     Users,
 }
 
@@ -23,19 +23,19 @@ pub enum HistoryField {
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-history"))]
 pub struct HistoryArgs {
-    /// A name or an address
+    /// Host name or IP address
     #[arg(value_name = "HOST")]
     pub host: HostPattern,
-    /// Only since then: 3h, 30m, or a time of the day like 03:00
+    /// Start at TIME, such as 3h (ago), 03:00 or 'yesterday 22:00'
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
-    /// Only this figure
-    #[arg(long, value_name = "FIELD")]
+    /// Show only this metric
+    #[arg(long, value_name = "FIELD", ignore_case = true)]
     pub field: Option<HistoryField>,
-    /// One object
+    /// Print JSON
     #[arg(long, conflicts_with = "csv")]
     pub json: bool,
-    /// A line for each step
+    /// Print CSV with one line per sample
     #[arg(long)]
     pub csv: bool,
     /// Which daemon.
@@ -47,10 +47,10 @@ pub struct HistoryArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-events"))]
 pub struct EventsArgs {
-    /// Only since then: 3h, 30m, or a time of the day like 03:00
+    /// Start at TIME, such as 3h (ago), 03:00 or 'yesterday 22:00'
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
-    /// One object
+    /// Print JSON
     #[arg(long)]
     pub json: bool,
     /// Which daemon.

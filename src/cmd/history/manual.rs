@@ -5,19 +5,20 @@ use crate::cmd::manual::{CLIENT_ENVIRONMENT, CLIENT_FILES, Page, Section};
 pub const HISTORY: Page = Page {
     name: "peermon-history",
     description: &[
-        "Each daemon remembers the last day of all hosts, since it hears them anyway: what a machine did before it died is known on every other one. Ten minutes are kept look by \
-         look, each 5 s; what is older as means and greatest values of five minutes. What was not heard is a gap. It lies in a file for the next daemon; what is missing there a neighbour tells, and its name is shown beside it.",
-        "load is the tasks that run or wait, as a share of the cores: above 100 % some wait. [history] hours in peermon.toml (24; 0: none) says how much is kept, people = true keeps how many \
-         were logged in too.",
+        "Every daemon records the last 24 hours of all hosts, so the history of a failed host is available on any other. The last ten \
+         minutes have one sample every 5 seconds; older data is kept as five-minute means and maxima. The history is saved across restarts. \
+         Periods that the daemon missed are fetched from a peer, which the output names.",
+        "Load is the number of running and waiting tasks as a percentage of the cores. In peermon.toml, [history] hours sets the retention \
+         (default 24; 0 disables it), and people = true also records the number of logged-in users.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon history node7", "its last day, and what happened to it"),
-                ("peermon history node7 --since 10m", "each look"),
-                ("peermon query --at 03:10", "all hosts as they were"),
-                ("peermon history node7 --csv --field load", "for programs"),
+                ("peermon history node7", "Show the last 24 hours of node7"),
+                ("peermon history node7 --since 10m", "Show the last ten minutes in detail"),
+                ("peermon query --at 03:10", "Show all hosts as they were at 03:10"),
+                ("peermon history node7 --csv --field load", "Export the load as CSV"),
             ],
         },
         CLIENT_ENVIRONMENT,
@@ -29,13 +30,16 @@ pub const HISTORY: Page = Page {
 pub const EVENTS: Page = Page {
     name: "peermon-events",
     description: &[
-        "The diary of the lab, as this host's daemon has kept it: who joined, was suspected, left (said goodbye), died, was drained, why, and came back. It looks each 5 s, and keeps the \
-         last 2,000 events of the last day, 40 of a host.",
+        "Lists when hosts joined, stopped responding, shut down, died, were drained or returned, as the local daemon observed it. The \
+         daemon checks every 5 seconds and keeps up to 2,000 events from the last 24 hours, at most 40 per host.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
-            items: &[("peermon events", "the last day"), ("peermon events --since 22:00", "tonight")],
+            items: &[
+                ("peermon events", "List the events of the last 24 hours"),
+                ("peermon events --since 22:00", "List the events since 22:00"),
+            ],
         },
         CLIENT_ENVIRONMENT,
         CLIENT_FILES,

@@ -9,22 +9,22 @@ use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cmd::manual;
 use crate::config::values::{Count, Seconds, WaitTime};
 use crate::facts::{FIELDS, Field};
-use crate::placement::Filter;
+use crate::placement::{Filter, SortKey};
 
 /// `--output`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
-    /// For people
+    /// Aligned columns
     Table,
-    /// One name a line, best first
+    /// One name per line
     Names,
-    /// One object; the names of its fields are stable
+    /// One JSON object with stable field names
     Json,
-    /// A header and a line for each host
+    /// A header and one line per host
     Csv,
-    /// A line for Nagios and Icinga, whose exit codes it has
+    /// A Nagios or Icinga plugin result
     Nagios,
-    /// A line for a local check of Checkmk
+    /// A Checkmk local check result
     Checkmk,
 }
 
@@ -33,7 +33,7 @@ pub enum OutputFormat {
 pub enum CompletedWords {
     /// Fields and labels.
     Where,
-    /// What the settings name.
+    /// Pool names.
     Pool,
 }
 
@@ -53,6 +53,7 @@ fn field_parser() -> ValueParser {
         short => PossibleValue::new(field.name).alias(short),
     });
     PossibleValuesParser::new(fields.chain([PossibleValue::new(HELP)]))
+        .map(|name| name.to_ascii_lowercase())
         .try_map(|name| if name == HELP { Ok(FieldArg::Help) } else { name.parse().map(FieldArg::Field) })
         .into()
 }
@@ -61,66 +62,75 @@ fn field_parser() -> ValueParser {
 #[derive(Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-query"))]
 pub struct QueryArgs {
-    /// How many hosts [default: all that are offered]
+    /// List at most N hosts
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
-    /// Also suspect, left and dead hosts, and collectors
+    /// Include drained, down and other unavailable hosts
     #[arg(long)]
     pub all: bool,
-    /// What to print [default: table on a terminal, names in a pipe]
-    #[arg(long, value_name = "FORMAT")]
+    /// Print table, names, json, csv, nagios or checkmk
+    ///
+    /// The default is a table on a terminal and names otherwise.
+    #[arg(long, value_name = "FORMAT", ignore_case = true, hide_possible_values = true)]
     pub output: Option<OutputFormat>,
-    /// Short for --output json
+    /// Print JSON (same as --output json)
     #[arg(long, conflicts_with = "output")]
     pub json: bool,
-    /// Which columns, with commas between; `help` lists them
-    #[arg(long, value_delimiter = ',', value_parser = field_parser(), hide_possible_values = true)]
+    /// Select columns, such as name,load; 'help' lists them
+    #[arg(long, value_delimiter = ',', value_parser = field_parser(), ignore_case = true, hide_possible_values = true)]
     pub fields: Vec<FieldArg>,
-    /// Addresses instead of names
-    #[arg(short = 'I', long = "ip", visible_alias = "IP")]
+    /// Sort by fields, such as name or -mem,load
+    ///
+    /// A leading - reverses the order. label.KEY, fact.KEY and free.NAME also work. Hosts are sorted before -n is applied.
+    #[arg(long, value_name = "FIELDS", value_delimiter = ',', allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["at", "status", "health", "check", "check_limit"])]
+    pub sort: Vec<SortKey>,
+    /// Print IP addresses instead of names
+    #[arg(short = 'I', long = "ip", visible_alias = "IP", hide_short_help = true)]
     pub ip: bool,
-    /// Names folded, as ClusterShell and Slurm both read them: node[1-3,7]; only a number at the end is folded
+    /// Print a compact host list, such as node[1-3,7]
+    ///
+    /// Slurm, ClusterShell and peermon accept this form. Only numbers at the end of a name are folded.
     #[arg(long, conflicts_with_all = ["output", "json", "fields", "count"])]
     pub fold: bool,
-    /// Only how many hosts there are
-    #[arg(long, conflicts_with_all = ["output", "json", "fields"])]
+    /// Print only the number of hosts
+    #[arg(long, conflicts_with_all = ["output", "json", "fields"], hide_short_help = true)]
     pub count: bool,
-    /// Only this host
-    #[arg(long = "self")]
+    /// Show only this host
+    #[arg(long = "self", hide_short_help = true)]
     pub only_self: bool,
-    /// All hosts as this one knew them then: 2h (ago), or a time of the day like 03:10; goes with --json alone
+    /// Show all hosts as they were at TIME, such as 03:10 or 2h (ago); --json is the only other output option
     #[arg(long, value_name = "TIME", visible_alias = "ago")]
     #[arg(conflicts_with_all = ["all", "num", "output", "fields", "ip", "fold", "count", "only_self", "watch", "write", "status", "health", "wait", "check"])]
-    #[arg(conflicts_with_all = ChooseArgs::OPTIONS)]
+    #[arg(conflicts_with_all = ChooseArgs::OPTIONS, hide_short_help = true)]
     pub at: Option<String>,
-    /// Again and again, each SECS seconds (with --json: one object a line)
-    #[arg(long, value_name = "SECS", num_args = 0..=1, default_missing_value = "2")]
+    /// Repeat every INTERVAL [default: 2s]; with --json, print one object per line
+    #[arg(long, value_name = "INTERVAL", num_args = 0..=1, default_missing_value = "2", hide_short_help = true)]
     pub watch: Option<Seconds>,
-    /// Keep this file so instead of printing: whole or as it was, and never empty; with --watch, for as long as it runs
-    #[arg(long, value_name = "FILE")]
+    /// Write the output to FILE atomically, unless it is empty; with --watch, keep the file up to date
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub write: Option<PathBuf>,
-    /// The daemon itself: is it well, who is refused, and why
+    /// Show the daemon's health and counters
     #[arg(long, conflicts_with_all = ["all", "num", "fields", "ip", "fold", "count", "only_self"])]
-    #[arg(conflicts_with_all = ChooseArgs::OPTIONS)]
+    #[arg(conflicts_with_all = ChooseArgs::OPTIONS, hide_short_help = true)]
     pub status: bool,
-    /// Whether the daemon is to be started again, for what watches it: reads no settings, prints nothing, exit code 3 where
-    /// nobody answers or the gossip stands still
+    /// Exit 3 if the daemon does not answer or has stalled (for watchdogs; reads no settings files)
     #[arg(long, conflicts_with_all = ["all", "num", "fields", "ip", "fold", "count", "only_self", "status", "watch", "write", "output", "json"])]
-    #[arg(conflicts_with_all = ChooseArgs::OPTIONS)]
+    #[arg(conflicts_with_all = ChooseArgs::OPTIONS, hide_short_help = true)]
     pub health: bool,
-    /// For completions: what may stand in an expression, or the names of pools
+    /// List field or pool names for shell completion
     #[arg(long, hide = true, value_name = "WHERE|POOL")]
     pub words: Option<CompletedWords>,
-    /// Wait until there are as many hosts as are wanted, no longer than TIME (like 10m)
-    #[arg(long, value_name = "TIME", num_args = 0..=1, conflicts_with_all = ["all", "watch"])]
+    /// Wait until enough hosts are eligible, for at most DURATION, such as 1h30m
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, conflicts_with_all = ["all", "watch"], hide_short_help = true)]
     pub wait: Option<Option<WaitTime>>,
-    /// Print nothing, and end with 0 where this is so of this host, else with 4
+    /// Exit 0 if this host matches EXPR, otherwise 4
     #[arg(long, value_name = "EXPR", conflicts_with_all = ["all", "num", "fields", "ip", "fold", "count", "only_self", "output", "json"])]
-    #[arg(conflicts_with_all = ["watch", "status"])]
+    #[arg(conflicts_with_all = ["watch", "status"], hide_short_help = true)]
     pub check: Option<Filter>,
-    /// The same for `parallel --limit`: 0 or 1, and 1 whatever goes wrong
+    /// Exit 0 if this host matches EXPR, otherwise 1, even on errors (for parallel --limit)
     #[arg(long, value_name = "EXPR", conflicts_with_all = ["check", "wait"])]
-    #[arg(conflicts_with_all = ["all", "num", "fields", "ip", "fold", "count", "only_self", "output", "json", "watch", "status"])]
+    #[arg(conflicts_with_all = ["all", "num", "fields", "ip", "fold", "count", "only_self", "output", "json", "watch", "status"], hide_short_help = true)]
     pub check_limit: Option<Filter>,
     /// Which hosts.
     #[command(flatten)]

@@ -17,43 +17,50 @@ const FIELDS_LISTED: [(&str, &str); FIELDS.len()] = {
 pub const QUERY: Page = Page {
     name: "peermon-query",
     description: &[
-        "A terminal gets a table, a pipe gets names, best first. Without --all only hosts are shown that any tool may send work to: fresh \
-         or late ones that are no collectors and say their load and cores. What is unknown is ? in the table, empty in CSV and null in \
-         JSON.",
-        "The cost of a host is, by policy: balanced, (load + pending + 1) / cores + 1 / GiB of available memory; cpu, (load + pending) / \
-         cores; mem, minus the available memory; random, none; classic, that of PeerMon 1.1. The least is best. Hosts whose costs \
-         differ by no more than the delta are equal, and their order is drawn, so that many users do not all go to one host. Pending is \
-         work that was sent there from this host in the last minute or two and that its load does not show yet. Where somebody sits at a host it \
-         costs 1 more, as if each of its cores had one job more, unless its settings say otherwise ([host] console).",
-        "A host is left out, and --explain says why, where it was drained, by somebody or by its own checks, where all tasks waited for memory for a fifth of the \
-         last 10 s, and where somebody sits and its settings say exclude.",
-        "A host tells its size itself, and may lie. So cores beyond 8 times the median of the hosts that may be chosen count for nothing, and \
-         under balanced a host that is ahead for its size alone comes first no more often than it has a share in the cores of all that are as \
-         idle; one that has more than four fifths stays the first. --cpu-delta 0 gives the exact order. classic believes all, as PeerMon 1.1 did.",
-        "-c, -m and -r choose the policies cpu, mem (both: balanced) and random; with --policy classic they choose what that sorts by.",
-        "--wait waits until as many hosts are good as are wanted (one, where -n says nothing), and says on stderr what is missing. Each host serves those who \
-         wait in the order of their coming; what it gives is kept for ten seconds. When the time is over the exit code is 4.",
-        "--output nagios and checkmk count the hosts that live: fewer than 95 % are a warning, fewer than 90 % are critical. With --min N, --where and the like they count those \
-         that may be chosen: fewer than N are critical.",
-        "Who looks at an open network on a terminal is told so, once a day (~/.local/state/peermon/told-open remembers when).",
+        "Prints the eligible hosts, best first: a table on a terminal, otherwise one name per line. An unknown value is ? in the table, \
+         empty in CSV and null in JSON. In CSV, text that starts with =, +, - or @ is prefixed with an apostrophe, so that spreadsheets \
+         do not run it as a formula.",
+        "A host is not eligible if it is down, drained or a collector, if its load or core count is unknown, if all its tasks were \
+         stalled on memory for 20% of the last 10 seconds, or if its console is in use and it has [host] console = \"exclude\". \
+         --explain gives the reason for each host. --all includes these hosts, and so does a filter that only they can match, such as \
+         state == drained.",
+        "The policy gives each host a cost, and lower is better. balanced uses (load + pending + 1) / cores + 1 / GiB of available memory. \
+         cpu uses (load + pending) / cores. mem prefers more available memory, random treats all hosts alike, and classic uses the formula \
+         of PeerMon 1.1. Pending is work that was recently sent from this host and does not show in the load yet. By default, a user at \
+         the console adds 1 to the cost.",
+        "Hosts whose costs differ by at most --cpu-delta or --mem-delta are ordered at random, which spreads simultaneous users over \
+         several hosts. --cpu-delta 0 gives the exact order.",
+        "Two limits keep a very large or misreporting host from attracting all work. Core counts are capped at 8 times the median of the \
+         eligible hosts. Under balanced, a large host's chance of coming first among equally idle hosts is limited to its share of their \
+         cores, unless that share exceeds 80%. classic applies neither limit.",
+        "-c, -m and -r select the policies cpu, mem and random; -c with -m selects balanced. With --policy classic they select its sort key.",
+        "--wait blocks until -n hosts (default 1) are eligible, and exits with 4 on timeout. Each host serves waiting requests in order of \
+         arrival and holds the result for ten seconds.",
+        "--output nagios and checkmk report a warning if fewer than 95% of the hosts are alive, and a critical state below 90%. With --min N \
+         or a filter they count eligible hosts instead, and fewer than N is critical.",
+        "If the network has no key, a warning is printed on terminals once a day (recorded in ~/.local/state/peermon/told-open).",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon query", "the table; in a pipe, names, best first"),
-                ("peermon query -n 3 -c", "the three hosts with the least load per core"),
-                ("peermon query --fold --min 8", "node[1-8,12]; exit code 4 where there are fewer than 8"),
-                ("peermon query --json | jq '.nodes[0]'", "all that is known of the best host"),
-                ("peermon query --explain", "why they come in this order, and who is left out"),
-                ("peermon query --status", "whether the daemon is well"),
-                ("peermon query --health || [ $? != 3 ]", "false where it is to be started again, and only then"),
-                ("peermon query --watch", "the table, every 2 seconds"),
-                ("peermon query -n 1 --gpu 24G --wait 1h", "the next host with such a GPU"),
-                ("peermon query --check 'load < 2' && make -j2", "only while this host is quiet"),
-                ("peermon query --watch --write slf", "keeps that file so: GNU parallel (--slf) reads it again"),
-                ("peermon query --output nagios", "one line, and the exit codes of a plugin: 0 to 3"),
-                ("parallel --limit \"peermon query --check-limit 'mem > 8G'\" ...", "no new job while memory is short"),
+                ("peermon query", "List eligible hosts, best first"),
+                ("peermon query --all --sort name", "List all hosts by name"),
+                ("peermon query -n 3 -c", "List the three hosts with the lowest load per core"),
+                ("peermon query --fold --min 8", "Print a host list; exit 4 if it has fewer than 8 hosts"),
+                ("peermon query --json | jq '.nodes[0]'", "Show every field of the best host"),
+                ("peermon query --explain", "Find out why a host is missing or ranked low"),
+                ("peermon query --status", "Check the daemon"),
+                ("peermon query --health || [ $? != 3 ]", "Fail only if the daemon needs a restart"),
+                ("peermon query --watch", "Refresh the table every 2 seconds"),
+                ("peermon query -n 1 --gpu 24G --wait 1h", "Wait up to an hour for a free 24 GB GPU"),
+                ("peermon query --check 'load < 2' && make -j2", "Build only if this host's load is low"),
+                ("peermon query --watch --write slf", "Maintain a host file for GNU parallel --slf"),
+                ("peermon query --output nagios", "Act as a Nagios plugin (exit codes 0 to 3)"),
+                (
+                    "parallel --limit \"peermon query --check-limit 'mem > 8G'\" ...",
+                    "Start jobs only while 8 GiB are available",
+                ),
             ],
         },
         Section {
@@ -61,10 +68,10 @@ pub const QUERY: Page = Page {
             items: &[
                 (
                     "--json",
-                    "One object on one line: schema (1), self (the name of this host), interval_seconds, nodes (best first). The names in a node \
-                     are those that --fields help lists, and stay as they are.",
+                    "One object on one line: schema (1), self (the name of this host), interval_seconds, nodes (best first). The keys of a node \
+                     are those that --fields help lists, and are stable across releases.",
                 ),
-                ("--status --json", "One object of the daemon itself."),
+                ("--status --json", "One object that describes the daemon."),
             ],
         },
         Section { title: "FIELDS", items: &FIELDS_LISTED },
@@ -82,21 +89,33 @@ pub const EXPRESSIONS: Section = Section {
     items: &[
         (
             "gpus_free >= 2 && !console",
-            "Names are those of --fields, where the unit at the end may be left out; load and mem are the 1-minute load and available memory. A name alone \
-             means yes, or more than nothing.",
+            "Use the field names from --fields help; the suffixes _bytes, _seconds and _percent are optional. load is the 1-minute load \
+             and mem the available memory. A name on its own tests for true or non-zero. Letter case is ignored.",
+        ),
+        ("&& || ! == != < <= > >= in (a, b) ( )", "The operators of C. The forms and, or, not, &, | and = also work."),
+        (
+            "mem > 512M, uptime < 1h30m",
+            "The field decides how a value is read. Sizes take K, M, G or T (powers of 1024), and need a unit below 1 MiB. Durations take \
+             s, m, h, d or w. A value of the wrong type is a usage error.",
         ),
         (
-            "&& || ! == != < <= > >= =~ !~ in (a, b) ( )",
-            "As in C; and, or, not, &, | and = do too. =~ compares with a glob, as in name =~ node*. Numbers take K M G T (of 1024), %, s m h d.",
+            "name == node[1-3,7], name =~ gpu*",
+            "Compare a name with a host list. =~ and !~ match any text against a shell pattern with *, ? and [...].",
+        ),
+        (
+            "state == up",
+            "The states are fresh, late, suspect, left, dead, drained and collector. up means fresh or late, and not drained. down means \
+             suspect, left or dead.",
         ),
         (
             "room == B12, label.room == B12",
-            "A label. Scripts write label., which goes on to mean the label when a field gets that name. fact.NAME is of facts.d, free.NAME of [sense] paths.",
+            "Test a label. Use the label. prefix in scripts, in case a later release adds a field of that name. fact.NAME is a fact from \
+             facts.d, and free.NAME the free space of an entry in [sense] paths.",
         ),
-        ("gpu(2x24G)", "As --gpu: so many free ones, each with so much free memory, or of that model."),
+        ("gpu(2x24G)", "Require free GPUs, as --gpu does."),
         (
             "has(memory_total)",
-            "What a host does not say is unknown, and so is what is compared with it, also behind a !: such a host is not taken. has() is whether it says it.",
+            "Test whether the host reports a value. A comparison with an unreported value does not match, even when negated.",
         ),
     ],
 };

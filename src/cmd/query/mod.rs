@@ -1,10 +1,10 @@
-//! `peermon query`: prints what the daemon on this host knows.
+//! `peermon query`: prints the local daemon's host table.
 
 pub mod args;
 mod health;
 pub mod manual;
 pub(super) mod monitoring;
-mod status;
+pub(super) mod status;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,18 +22,18 @@ use crate::client::HostTable;
 use crate::config::values::{Count, Seconds, WaitTime};
 use crate::facts::{self, FIELDS, Field};
 use crate::model::{Hanging, HostView};
-use crate::placement::{Filter, Policy, Ranking};
+use crate::placement::{Filter, Policy, Ranking, SortKey};
 use crate::render::monitoring::MonitoringFormat;
 use crate::render::names::Naming;
 use crate::render::{self, Style, table};
 use args::{CompletedWords, FieldArg, OutputFormat, QueryArgs};
 
-/// Shortest pause of `--watch`: a daemon has clients beside this one.
+/// The shortest `--watch` interval, which limits the load on the daemon.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
-/// What is printed of the hosts.
+/// The output format.
 enum Format {
-    /// These columns; none: the usual ones.
+    /// These columns, or the default ones if empty.
     Table(Vec<Field>),
     Names(Naming),
     Folded(Naming),
@@ -45,11 +45,12 @@ enum Format {
 /// Which hosts, and how they are printed.
 struct Query {
     format: Format,
-    /// What stands for a host.
+    /// Whether hosts are shown by name or address.
     naming: Naming,
     style: Style,
     question: Question,
     count: Option<usize>,
+    sort: Vec<SortKey>,
     all: bool,
     only_self: bool,
 }
@@ -93,7 +94,7 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
             let mut turns = Turns::new(args.choose.gpu.as_ref(), Some(wait.map(|WaitTime(span)| span)));
             turns.wait_for(&mut query.question, query.count.unwrap_or(1), console)?;
         }
-        // A person who looks once, and no script's log.
+        // Reminders are only for interactive use.
         let is_read = pause.is_none() && console.is_watched();
         Box::new(move || {
             let mut answer = query.question.look()?;
@@ -113,7 +114,7 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
     }
 }
 
-/// Whether `filter` is so of this host.
+/// Whether this host matches `filter`.
 fn holds_here(filter: &Filter, args: &QueryArgs, console: &Console) -> Result<bool, Failure> {
     let choose = ChooseArgs { filters: vec![filter.clone()], ..args.choose.clone() };
     let question = Question::read(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
@@ -122,7 +123,7 @@ fn holds_here(filter: &Filter, args: &QueryArgs, console: &Console) -> Result<bo
     Ok(own.is_some_and(|own| filter.accepts(own) == Some(true)))
 }
 
-/// What a shell offers: a line each.
+/// Completion candidates, one per line.
 fn completed(words: CompletedWords, args: &QueryArgs, console: &Console) -> Result<String, Failure> {
     let question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let words: BTreeSet<String> = match words {
@@ -139,7 +140,7 @@ fn completed(words: CompletedWords, args: &QueryArgs, console: &Console) -> Resu
 fn pause(Seconds(pause): Seconds) -> Result<Duration, Failure> {
     if pause < PAUSE_MIN {
         let least = PAUSE_MIN.as_secs_f64();
-        return Err(Failure::new(Exit::Usage, format_args!("--watch pauses for {least} s at least"), "--watch 1"));
+        return Err(Failure::new(Exit::Usage, format_args!("the --watch interval must be at least {least}s"), ""));
     }
     Ok(pause)
 }
@@ -153,7 +154,8 @@ impl Query {
             style: console.style(),
             question,
             count: args.num.map(|Count(count)| count as usize),
-            all: args.all,
+            sort: args.sort.clone(),
+            all: args.all || args.choose.filters.iter().any(Filter::requires_unavailable),
             only_self: args.only_self,
         })
     }
@@ -167,6 +169,7 @@ impl Query {
         if self.all {
             rows.extend(self.question.not_offered(&ranking, &table).into_iter().filter(is_meant));
         }
+        SortKey::sort(&self.sort, &mut rows);
         rows.truncate(self.count.unwrap_or(usize::MAX));
         let text = match &self.format {
             Format::Table(fields) => {
@@ -181,10 +184,10 @@ impl Query {
             Format::Csv(fields) => render::csv::hosts(&rows, fields),
             Format::Count => format!("{}\n", rows.len()),
         };
-        let isolated = "the daemon hears no other host, and its figures grow old: peermon query --status";
+        let isolated = "the daemon has lost contact with all peers, so its metrics may be stale; run 'peermon status'";
         let hangs = |hanging: &Hanging| {
             format!(
-                "{} hangs for {}: peermon query --status",
+                "{} has been blocked for {}; run 'peermon status'",
                 hanging.what,
                 render::units::age(hanging.since_hundredths)
             )
@@ -196,11 +199,11 @@ impl Query {
         Picture { text, explanation, warnings, shortfall }
     }
 
-    /// What is missing of what was asked for.
+    /// The error to report if too few hosts were found.
     fn shortfall(&self, rows: usize, eligible: usize, ranking: &Ranking<'_>, table: &HostTable) -> Option<Failure> {
         let own = ranking.left_out.iter().find(|(host, _)| self.only_self && !self.all && host.id == table.own);
         if let Some((_, why)) = own {
-            return Some(nobody(format_args!("this host is not offered ({why})"), table));
+            return Some(nobody(format_args!("this host is not eligible ({why})"), table));
         }
         let found = HostCounts { eligible, rows, least: usize::from(!self.all), wanted: self.count };
         self.question.shortfall(&found, ranking, table)
@@ -215,7 +218,7 @@ fn folded(rows: &[&HostView], naming: Naming) -> String {
     render::fold::fold(names.iter().map(String::as_str)) + "\n"
 }
 
-/// Whether something that watches the lab asks.
+/// The monitoring plugin format, if one was requested.
 fn monitoring_format(args: &QueryArgs) -> Option<MonitoringFormat> {
     match args.output? {
         OutputFormat::Nagios => Some(MonitoringFormat::Nagios),
@@ -256,13 +259,13 @@ fn format(args: &QueryArgs, console: &Console) -> Result<Format, Failure> {
         OutputFormat::Table => Ok(Format::Table(fields)),
         OutputFormat::Names if !fields.is_empty() => Err(Failure::new(
             Exit::Usage,
-            "--fields does not go with --output names",
-            "--output csv prints columns for programs",
+            "--fields cannot be used with --output names",
+            "use --output csv for machine-readable columns",
         )),
         OutputFormat::Names => Ok(Format::Names(naming)),
         OutputFormat::Json => Ok(Format::Json(or_all(fields))),
         OutputFormat::Csv => Ok(Format::Csv(or_all(fields))),
-        // Whoever wants these has been answered: `monitoring`.
+        // `monitoring::run` handles these before a query is built.
         OutputFormat::Nagios | OutputFormat::Checkmk => Ok(Format::Count),
     }
 }

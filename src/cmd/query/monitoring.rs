@@ -1,4 +1,4 @@
-//! `peermon query --output nagios` and `checkmk`: how the lab is, for what watches it.
+//! `peermon query --output nagios` and `--output checkmk`.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::model::{HostPast, HostState, PastQuestion};
 use crate::placement::Policy;
 use crate::render::monitoring::{CountedHosts, MonitoringFormat, MonitoringState, line};
 
-/// Prints the line, whatever happens: it is all that the program reads.
+/// Prints a result line even on errors, because monitoring systems read only stdout.
 pub(crate) fn run(format: MonitoringFormat, args: &QueryArgs, console: &Console) -> Result<Exit, Failure> {
     let (state, text) = look(format, args, console).unwrap_or_else(|failure| {
         (MonitoringState::Unknown, line(format, MonitoringState::Unknown, &failure.what, None))
@@ -26,7 +26,7 @@ pub(crate) fn run(format: MonitoringFormat, args: &QueryArgs, console: &Console)
     })
 }
 
-/// What was typed cannot be understood: that is no alarm.
+/// Reports a usage error as UNKNOWN. The usual exit code 2 would mean CRITICAL.
 pub(crate) fn mistaken(failure: &Failure, console: &Console) -> Result<Exit, Failure> {
     console.print(&line(MonitoringFormat::Nagios, MonitoringState::Unknown, &failure.what, None))?;
     Ok(Exit::NoDaemon)
@@ -34,13 +34,17 @@ pub(crate) fn mistaken(failure: &Failure, console: &Console) -> Result<Exit, Fai
 
 fn look(format: MonitoringFormat, args: &QueryArgs, console: &Console) -> Result<(MonitoringState, String), Failure> {
     if args.status || args.only_self || args.watch.is_some() || args.write.is_some() {
-        return Err(Failure::new(Exit::Usage, "what watches a lab is told of all of it, once", ""));
+        return Err(Failure::new(
+            Exit::Usage,
+            "monitoring output cannot be used with --status, --self, --watch or --write",
+            "",
+        ));
     }
     let question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let table = question.look()?.table;
     if table.isolated {
         let state = MonitoringState::Critical;
-        return Ok((state, line(format, state, "this host hears no other one", None)));
+        return Ok((state, line(format, state, "this host has lost contact with all peers", None)));
     }
     let living = table.hosts.iter().filter(|host| host.state.is_offered()).count();
     let mut missing: BTreeSet<String> = table

@@ -19,21 +19,21 @@ pub struct SettingsArgs {
 /// What `peermon settings` does.
 #[derive(Clone, Debug, Subcommand)]
 pub enum SettingsAction {
-    /// Print what the file says; nothing where it leaves it to the default
+    /// Print a setting's value, or nothing if the file does not set it
     Get(GetArgs),
-    /// Write a value, and leave all else as it is
+    /// Change one setting and keep the rest of the file
     Set(SetArgs),
-    /// Say what a daemon would refuse in the file
+    /// Check the file for errors
     Check(WhichFileArgs),
 }
 
 /// `peermon settings get`
 #[derive(Clone, Debug, Args)]
 pub struct GetArgs {
-    /// As in the file: gossip.interval
+    /// Setting name, such as gossip.interval
     #[arg(value_name = "KEY")]
     pub name: SettingName,
-    /// Of which file.
+    /// The file to read.
     #[command(flatten)]
     pub file: WhichFileArgs,
 }
@@ -41,24 +41,24 @@ pub struct GetArgs {
 /// `peermon settings set`
 #[derive(Clone, Debug, Args)]
 pub struct SetArgs {
-    /// As in the file: gossip.interval
+    /// Setting name, such as gossip.interval
     #[arg(value_name = "KEY")]
     pub name: SettingName,
-    /// Several make a list
+    /// New value; give several for a list
     #[arg(value_name = "VALUE", required = true)]
     pub values: Vec<String>,
-    /// In which file.
+    /// The file to change.
     #[command(flatten)]
     pub file: WhichFileArgs,
 }
 
-/// Whose settings.
+/// Selects the settings file.
 #[derive(Clone, Debug, Args)]
 pub struct WhichFileArgs {
-    /// Those of your private network, not the host's
+    /// Use your own settings file instead of the system's
     #[arg(short, long)]
     pub user: bool,
-    /// Those in this file [default: /etc/peermon/peermon.toml]
+    /// Use this settings file [default: /etc/peermon/peermon.toml]
     #[arg(short, long, value_name = "FILE", conflicts_with = "user")]
     pub file: Option<PathBuf>,
 }

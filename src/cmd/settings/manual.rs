@@ -2,25 +2,22 @@
 
 use crate::cmd::manual::{Page, Section};
 
-const KEYS: &str = "A KEY is written as in the file, its table before it: gossip.interval, host.labels, log. peermon-daemon(1) lists all.";
+const KEYS: &str = "KEY is the table and key joined by a dot, such as gossip.interval or host.labels. peermon-daemon(1) lists all settings.";
 
 const EXIT_STATUS: Section = Section {
     title: "EXIT STATUS",
     items: &[
-        ("0", "Done; also where nothing had to be changed."),
+        ("0", "Success, possibly with warnings."),
         ("1", "The file cannot be written."),
-        ("2", "Wrong usage, or a daemon would refuse the file: it says the line, and nothing was changed."),
+        ("2", "Usage error or invalid file. Nothing was changed."),
     ],
 };
 
 const FILES: Section = Section {
     title: "FILES",
     items: &[
-        (
-            "/etc/peermon/peermon.toml",
-            "The settings of the host's own network; PEERMON_CONFIG_DIR names another folder.",
-        ),
-        ("~/.config/peermon/peermon.toml", "With --user."),
+        ("/etc/peermon/peermon.toml", "System settings. PEERMON_CONFIG_DIR selects another directory."),
+        ("~/.config/peermon/peermon.toml", "User settings, selected by --user."),
     ],
 };
 
@@ -29,21 +26,18 @@ const SEE_ALSO: &[&str] = &["peermon-settings(1)", "peermon-daemon(1)"];
 pub const SETTINGS: Page = Page {
     name: "peermon-settings",
     description: &[
-        "Comments, order and whatever else stands in the file stay as they are. The file is there as a whole at any moment, and what a \
-         daemon would refuse is not written. A daemon reads its settings when it starts.",
+        "Changes keep the comments and layout of the file. The file is replaced atomically, and only if the result is valid. Restart the \
+         daemon to apply a change.",
         KEYS,
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                (
-                    "sudo peermon settings set gossip.interval 5",
-                    "a report of this host every 5 seconds, from the next start on",
-                ),
-                ("peermon settings set --user host.labels rack=7 gpu=a100", "a list, for a private network"),
-                ("peermon settings get gossip.port", "prints nothing where the default counts"),
-                ("peermon settings check --file new.toml", "before it goes to three hundred hosts"),
+                ("sudo peermon settings set gossip.interval 5", "Report every 5 seconds after the next restart"),
+                ("peermon settings set --user host.labels rack=7 gpu=a100", "Set a list in your own settings"),
+                ("peermon settings get gossip.port", "Print the port, if the file sets one"),
+                ("peermon settings check --file new.toml", "Check a file before deploying it"),
             ],
         },
         EXIT_STATUS,
@@ -54,14 +48,14 @@ pub const SETTINGS: Page = Page {
 
 pub const SETTINGS_GET: Page = Page {
     name: "peermon-settings-get",
-    description: &["Each value of a list has a line of its own; text has no quotes.", KEYS],
+    description: &["Strings are printed without quotes, and lists with one element per line.", KEYS],
     sections: &[EXIT_STATUS, FILES],
     see_also: SEE_ALSO,
 };
 
 pub const SETTINGS_SET: Page = Page {
     name: "peermon-settings-set",
-    description: &["The value takes the place of the old one, or comes into its table.", KEYS],
+    description: &["Replaces the value, or adds the key to its table.", KEYS],
     sections: &[EXIT_STATUS, FILES],
     see_also: SEE_ALSO,
 };
@@ -69,7 +63,7 @@ pub const SETTINGS_SET: Page = Page {
 pub const SETTINGS_CHECK: Page = Page {
     name: "peermon-settings-check",
     description: &[
-        "It needs no root and reads this file alone. peermon daemon --check reads the machines, addresses and key too, as the daemon's user.",
+        "Reports errors, and warns about likely mistakes such as a memory size without a unit. It does not need root. To check the seed hosts, address list and key as well, use peermon daemon --check.",
     ],
     sections: &[EXIT_STATUS, FILES],
     see_also: SEE_ALSO,

@@ -1,9 +1,8 @@
-//! `peermon settings`: `peermon.toml` for scripts, and for whoever wants no slip in it.
+//! `peermon settings`: reads, changes and checks `peermon.toml`.
 
 pub mod args;
 pub mod manual;
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +14,7 @@ use crate::config::edit::SettingName;
 use crate::config::file::{FileError, FileSettings};
 use crate::config::paths::{DaemonPaths, Realm};
 use crate::config::{DaemonSource, Environment, FileWarning, edit};
-use crate::os::new_file;
+use crate::os::{new_file, text_file};
 use args::{GetArgs, SetArgs, SettingsAction, WhichFileArgs};
 
 /// Reads, changes or checks the file.
@@ -29,7 +28,9 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
         SettingsAction::Set(SetArgs { name, values, file }) => {
             SettingsFile::open(file)?.set(*name, values)?;
         }
-        SettingsAction::Check(file) => drop(SettingsFile::open(file)?.check()?),
+        SettingsAction::Check(file) => {
+            SettingsFile::open(file)?.check()?.warnings.iter().for_each(|warning| console.warn(warning))
+        }
     }
     Ok(Exit::Done)
 }
@@ -43,13 +44,13 @@ pub(super) struct SettingsFile {
 }
 
 impl SettingsFile {
-    /// A missing one says nothing, unless it was named.
+    /// Reads the file. A missing file counts as empty unless `--file` names it.
     pub fn open(which: &WhichFileArgs) -> Result<Self, Failure> {
         let realm = if which.user { Realm::User } else { Realm::System };
         let source = DaemonSource { flags: FileSettings::default(), realm, environment: Environment::of_process() };
         let paths = source.paths().map_err(settings_failure)?;
         let path = which.file.clone().unwrap_or_else(|| paths.settings.clone());
-        let text = match fs::read_to_string(&path) {
+        let text = match text_file::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound && which.file.is_none() => String::new(),
             Err(error) => return Err(settings_failure(FileError::Unreadable { path, error }.into())),
@@ -57,14 +58,14 @@ impl SettingsFile {
         Ok(Self { path, text, source, paths })
     }
 
-    /// Whether a daemon would take it. The files that it names are looked at by `peermon daemon --check`.
+    /// Checks that a daemon would accept the file. Files that it refers to are not read.
     pub fn check(&self) -> Result<FileSettings, Failure> {
         let (file, unknown) = FileSettings::parse(&self.path, &self.text).map_err(wrong)?;
         self.source.settle(self.paths.clone(), file.clone(), unknown).map_err(settings_failure)?;
         Ok(file)
     }
 
-    /// Writes these values down, where they are not there already and a daemon would take them.
+    /// Sets `name` and saves the file, if that changes it and the result is valid.
     pub fn set(&mut self, name: SettingName, values: &[String]) -> Result<(), Failure> {
         let text = edit::set(&self.path, &self.text, name, values).map_err(wrong)?;
         if text != self.text {
@@ -84,9 +85,9 @@ impl SettingsFile {
 
 pub(super) fn cannot_write(path: &Path, error: &io::Error) -> Failure {
     let hint = match error.kind() {
-        io::ErrorKind::NotFound => "make that folder first (mkdir -p)",
-        io::ErrorKind::PermissionDenied => "do it as root; --user has the settings of your private network",
-        _ => "is the disk full, or read-only?",
+        io::ErrorKind::NotFound => "create the directory first (mkdir -p)",
+        io::ErrorKind::PermissionDenied => "run this as root, or use --user to change your own settings",
+        _ => "check whether the file system is full or read-only",
     };
     Failure::new(Exit::Failed, format_args!("cannot write {} ({error})", path.display()), hint)
 }

@@ -1,26 +1,33 @@
-//! `--where`: which hosts may be chosen, in the words of the fields.
+//! The expression language of `--where` and pools.
 //!
 //! ```text
 //! gpus_free >= 2 && !console && (room == "B12" || memory_total > 256G)
 //! ```
 //!
-//! What a host does not say is unknown, and so is all that rests on it: a comparison with something unknown is neither true nor false, and
-//! neither is its negation (three-valued logic, as SQL has it). A host is taken only where the whole is true.
+//! The logic has three values, as in SQL: a comparison with a value that the host does not report is unknown, and so is its negation.
+//! A host matches only if the whole expression is true.
 
+mod literal;
 mod parse;
+mod sort;
 #[cfg(test)]
 mod tests;
 mod values;
 
 use std::fmt;
 
-use super::filter::values::{Found, Literal};
-use crate::facts::{Field, GpuWish};
+use self::literal::Literal;
+use self::values::Found;
+use crate::facts::{Field, GpuWish, Unit};
 use crate::model::HostView;
 
 pub use parse::FilterError;
+pub use sort::SortKey;
 
-/// An expression that was typed.
+/// Fields that do not change while a host runs.
+const FIXED_FIELDS: [&str; 7] = ["name", "address", "addresses", "port", "cores", "memory_total_bytes", "labels"];
+
+/// A parsed expression.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Filter {
     expression: Expression,
@@ -28,7 +35,7 @@ pub struct Filter {
     text: String,
 }
 
-/// A part of one.
+/// A node of the syntax tree.
 #[derive(Clone, Debug, PartialEq)]
 enum Expression {
     /// All of them.
@@ -36,13 +43,13 @@ enum Expression {
     /// One of them.
     Any(Vec<Expression>),
     Not(Box<Expression>),
-    /// It is a flag, more than nothing, or a label that is there.
+    /// A name on its own; see [`Found::holds`].
     Is(Name),
     /// It is known.
     Has(Name),
     Compare(Name, Comparison, Literal),
     In(Name, Vec<Literal>),
-    /// So many free GPUs of this kind.
+    /// The host has free GPUs for this request.
     Gpus(GpuWish),
 }
 
@@ -50,12 +57,14 @@ enum Expression {
 #[derive(Clone, Debug)]
 enum Name {
     Field(Field),
-    /// Of `facts.d`
+    /// A field name typed with capitals. A label with exactly that key takes precedence.
+    Capitalised(String, Field),
+    /// A custom fact from `facts.d`.
     Fact(String),
-    /// A folder whose free space is told.
+    /// The free space in a directory of `[sense] paths`.
     Free(String),
     Label(String),
-    /// No field is called so: it may be a label that some host has. Beside it where it stands.
+    /// A word that is not a field and may be a label, with its position in the text.
     Bare(String, usize),
 }
 
@@ -72,14 +81,14 @@ enum Comparison {
 }
 
 impl PartialEq for Name {
-    /// Where it stands does not count.
+    /// Ignores the position in the text.
     fn eq(&self, other: &Self) -> bool {
         self.to_string() == other.to_string()
     }
 }
 
 impl Filter {
-    /// Free GPUs, as `--gpu` wants them.
+    /// The filter for `--gpu`.
     #[must_use]
     pub fn of_gpus(wish: GpuWish) -> Self {
         Self { text: format!("gpu({wish})"), expression: Expression::Gpus(wish) }
@@ -91,41 +100,70 @@ impl Filter {
         &self.text
     }
 
-    /// Whether `host` is meant. `None`: it says too little.
+    /// Whether `host` matches; `None` if that depends on an unknown value.
     #[must_use]
     pub fn accepts(&self, host: &HostView) -> Option<bool> {
         self.expression.of(host)
     }
 
-    /// The first part that keeps `host` out, with what it says; empty where none does.
+    /// Whether `host` could match once it is idle. Only its name, labels, cores and total memory can rule that out.
+    #[must_use]
+    pub fn could_match(&self, host: &HostView) -> bool {
+        self.expression.could_be(true, host)
+    }
+
+    /// Whether only unavailable hosts can match, as with `state == drained`.
+    #[must_use]
+    pub fn requires_unavailable(&self) -> bool {
+        self.expression.requires_unavailable()
+    }
+
+    /// The first condition that `host` fails, with the host's value. Empty if the host matches.
     #[must_use]
     pub fn why_not(&self, host: &HostView) -> String {
-        self.expression.failing(host).map_or_else(String::new, |part| match part.value(host) {
-            Some(value) => format!("{part}, and it has {value}"),
-            None => format!("{part}, and it does not say"),
+        self.expression.failing(host).map_or_else(String::new, |part| match (part.value(host), part.of(host)) {
+            (Some(value), _) => format!("{} (actual: {value})", part.shown()),
+            (None, None) => format!("{} (not reported)", part.shown()),
+            (None, Some(_)) => part.shown(),
         })
     }
 
-    /// The parts that must all hold, each with how many of `hosts` it keeps out, and of how many it is not known.
+    /// One sentence for each required condition that some of the available `hosts` fail.
     #[must_use]
-    pub fn counts(&self, hosts: &[&HostView]) -> Vec<(String, usize, usize)> {
+    pub fn counts(&self, hosts: &[&HostView]) -> Vec<String> {
         let parts = if let Expression::All(parts) = &self.expression {
             &parts[..]
         } else {
             std::slice::from_ref(&self.expression)
         };
-        let count =
-            |part: &Expression, wanted: Option<bool>| hosts.iter().filter(|host| part.of(host) == wanted).count();
-        parts.iter().map(|part| (part.to_string(), count(part, Some(false)), count(part, None))).collect()
+        let sentence = |part: &Expression| {
+            let count = |result: Option<bool>| hosts.iter().filter(|host| part.of(host) == result).count();
+            let (singular, plural, object) = match part {
+                Expression::Gpus(request) => ("has", "have", format!("free GPUs for the request '{request}'")),
+                _ => ("matches", "match", part.shown()),
+            };
+            let subject = match (count(Some(true)), hosts.len()) {
+                (matching, all) if matching == all => return None,
+                (_, 1) => format!("the only available host does not {plural}"),
+                (0, all) => format!("none of the {all} available hosts {singular}"),
+                (1, all) => format!("1 of the {all} available hosts {singular}"),
+                (matching, all) => format!("{matching} of the {all} available hosts {plural}"),
+            };
+            Some(match count(None) {
+                0 => format!("{subject} {object}"),
+                unknown => format!("{subject} {object} (not reported by {unknown})"),
+            })
+        };
+        parts.iter().filter_map(sentence).collect()
     }
 
-    /// A name that is neither a field nor a label of any of `hosts`, and where it stands.
+    /// The first name that is neither a field nor a label of any of `hosts`, and its position.
     #[must_use]
     pub fn stranger(&self, hosts: &[HostView]) -> Option<(&str, usize)> {
         let mut strangers = Vec::new();
         self.expression.visit_names(&mut |name| {
             if let Name::Bare(word, place) = name
-                && !hosts.iter().any(|host| host.labels.iter().any(|label| label.key() == word))
+                && !hosts.iter().any(|host| host.labels.iter().any(|label| label.key().eq_ignore_ascii_case(word)))
             {
                 strangers.push((word.as_str(), *place));
             }
@@ -135,6 +173,44 @@ impl Filter {
 }
 
 impl Expression {
+    /// Whether this could ever evaluate to `wanted` on `host`. In doubt, it could.
+    fn could_be(&self, wanted: bool, host: &HostView) -> bool {
+        match self {
+            Self::All(parts) | Self::Any(parts) if matches!(self, Self::All(_)) == wanted => {
+                parts.iter().all(|part| part.could_be(wanted, host))
+            }
+            Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.could_be(wanted, host)),
+            Self::Not(part) => part.could_be(!wanted, host),
+            Self::Compare(name, comparison @ (Comparison::More | Comparison::AtLeast), literal)
+                if wanted && name.is_field("memory_available_bytes") =>
+            {
+                let total = |mib: u32| Found::Number((u64::from(mib) << 20) as f64, Unit::Bytes);
+                host.memory_total_mib.is_none_or(|mib| total(mib).compare(*comparison, literal) == Some(true))
+            }
+            Self::Is(name) | Self::Has(name) | Self::Compare(name, ..) | Self::In(name, _) => {
+                !name.is_fixed() || name.of(host) == Found::Unknown || self.of(host) == Some(wanted)
+            }
+            Self::Gpus(_) => true,
+        }
+    }
+
+    fn requires_unavailable(&self) -> bool {
+        match self {
+            Self::All(parts) => parts.iter().any(Self::requires_unavailable),
+            Self::Any(parts) => parts.iter().all(Self::requires_unavailable),
+            Self::Compare(name, Comparison::Equal, literal) => name.is_field("state") && literal.is_unavailable_state(),
+            Self::In(name, literals) => name.is_field("state") && literals.iter().all(Literal::is_unavailable_state),
+            Self::Is(name) => name.is_field("drained") || name.is_field("collector"),
+            Self::Not(_) | Self::Has(_) | Self::Compare(..) | Self::Gpus(_) => false,
+        }
+    }
+
+    /// The expression without its outer parentheses.
+    fn shown(&self) -> String {
+        let text = self.to_string();
+        text.strip_prefix('(').and_then(|text| text.strip_suffix(')')).unwrap_or(&text).to_owned()
+    }
+
     fn of(&self, host: &HostView) -> Option<bool> {
         match self {
             Self::All(parts) => all(parts.iter().map(|part| part.of(host)), false),
@@ -151,7 +227,7 @@ impl Expression {
         }
     }
 
-    /// The innermost part that stands alone for its not being true.
+    /// The innermost condition that alone prevents a match.
     fn failing(&self, host: &HostView) -> Option<&Self> {
         if self.of(host) == Some(true) {
             return None;
@@ -162,7 +238,7 @@ impl Expression {
         }
     }
 
-    /// What `host` has where one thing is compared.
+    /// The host's value, if this condition tests a single one.
     fn value(&self, host: &HostView) -> Option<String> {
         match self {
             Self::Compare(name, ..) | Self::In(name, _) | Self::Is(name) => name.of(host).shown(),
@@ -182,7 +258,7 @@ impl Expression {
     }
 }
 
-/// `and` of all of them; where `decides` is true, `or`. One that decides does, whatever is unknown of the others.
+/// Three-valued AND, or OR if `decides` is true. One operand equal to `decides` settles the result.
 fn all(parts: impl Iterator<Item = Option<bool>>, decides: bool) -> Option<bool> {
     let mut result = Some(!decides);
     for part in parts {
@@ -196,9 +272,27 @@ fn all(parts: impl Iterator<Item = Option<bool>>, decides: bool) -> Option<bool>
 }
 
 impl Name {
-    fn of<'a>(&'a self, host: &'a HostView) -> Found<'a> {
+    fn field(&self) -> Option<&Field> {
         match self {
-            Self::Field(field) => Found::of_field(field, host),
+            Self::Field(field) | Self::Capitalised(_, field) => Some(field),
+            Self::Fact(_) | Self::Free(_) | Self::Label(_) | Self::Bare(..) => None,
+        }
+    }
+
+    fn is_field(&self, name: &str) -> bool {
+        self.field().is_some_and(|field| field.name == name)
+    }
+
+    fn is_fixed(&self) -> bool {
+        matches!(self, Self::Label(_) | Self::Bare(..)) || FIXED_FIELDS.iter().any(|name| self.is_field(name))
+    }
+
+    fn of(&self, host: &HostView) -> Found {
+        match self {
+            Self::Capitalised(key, _) if host.labels.iter().any(|label| label.key() == key) => {
+                Found::of_label(key, host)
+            }
+            Self::Field(field) | Self::Capitalised(_, field) => Found::of_field(field, host),
             Self::Label(key) | Self::Bare(key, _) => Found::of_label(key, host),
             Self::Fact(key) => Found::of_fact(key, host),
             Self::Free(name) => Found::of_folder(name, host),
@@ -213,7 +307,7 @@ impl fmt::Display for Name {
             Self::Label(key) => write!(f, "label.{key}"),
             Self::Fact(key) => write!(f, "fact.{key}"),
             Self::Free(name) => write!(f, "free.{name}"),
-            Self::Bare(word, _) => f.write_str(word),
+            Self::Bare(word, _) | Self::Capitalised(word, _) => f.write_str(word),
         }
     }
 }
@@ -230,6 +324,10 @@ impl Comparison {
         (Self::Like, "=~"),
         (Self::Unlike, "!~"),
     ];
+
+    fn is_ordering(self) -> bool {
+        matches!(self, Self::Less | Self::AtMost | Self::More | Self::AtLeast)
+    }
 }
 
 impl fmt::Display for Comparison {

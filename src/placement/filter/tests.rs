@@ -12,7 +12,11 @@ fn host() -> HostView {
     Presence { users: 2, console: true, is_avoided: true }.tell(&mut facts, &["ada".to_owned(), "bob".to_owned()]);
     Traits { tells_people: true, has_no_gpus: true, needs_reboot: None, ..Traits::default() }.tell(&mut facts);
     Space { swap_used: Some(0), free: vec![(TMP, Some(1 << 40)), ("scratch", Some(1 << 41))] }.tell(&mut facts);
-    tell_own(&["licences=3".parse().unwrap(), "site=north wing".parse().unwrap()], &mut facts);
+    tell_own(
+        &["licences=3", "site=north wing", "os=22.04", "ok=false", "disk=1G", "backup=2h"]
+            .map(|line| line.parse().unwrap()),
+        &mut facts,
+    );
     let mut further = facts.more_slow;
     facts.more_quick.iter().for_each(|(number, bytes)| further.put(number, bytes));
     let address = [10, 0, 0, 7].into();
@@ -66,7 +70,14 @@ fn what_is_so_is_taken() {
         "fact.licences >= 3 && fact.site == 'north wing'",
         "free.scratch > 1T && tmp_free >= 500G",
         "has(load) && !has(memory_total)",
-        "state == fresh",
+        "state == FRESH && state == up && state != down",
+        "mem > 23g && mem < 30000m && mem > 1.5 GiB",
+        "uptime == 120M && uptime > 1 h 59 min",
+        "LOAD < 3 AND NOT (drained != False) And Room == b12",
+        "name == NODE7 && name == node[1-3,7] && name != 'node1, node2'",
+        "name =~ node[5-8] && name !~ 'node[!7]' && address == 10.0.0.[1-9]",
+        "fact.os <= 22.04 && fact.os =~ 22.* && !fact.ok",
+        "fact.disk < 2000m && fact.backup > 30M",
     ] {
         assert_eq!(judged(text), Some(true), "{text}");
     }
@@ -75,22 +86,22 @@ fn what_is_so_is_taken() {
 #[test]
 fn what_is_unknown_is_neither_so_nor_not_so() {
     for text in [
-        "memory_total > 1",
-        "!(memory_total > 1)",
-        "memory_total != 5",
+        "memory_total > 1G",
+        "!(memory_total > 1G)",
+        "memory_total != 5G",
         "has(load) && reboot_required",
         "!reboot_required",
         "fact.temperature < 80",
         "label.gpu != a100",
-        "free.home > 1",
-        "load == many",
-        "memory_total > 1 || cores > 9",
+        "free.home > 1G",
+        "fact.disk > 2h",
+        "memory_total > 1G || cores > 9",
     ] {
         assert_eq!(judged(text), None, "{text}");
     }
     // Where the rest decides, it does.
-    assert_eq!(judged("memory_total > 1 || cores == 8"), Some(true));
-    assert_eq!(judged("memory_total > 1 && cores == 9"), Some(false));
+    assert_eq!(judged("memory_total > 1G || cores == 8"), Some(true));
+    assert_eq!(judged("memory_total > 1G && cores == 9"), Some(false));
     assert_eq!(judged("label.gpu"), Some(false), "a label is there or not");
 }
 
@@ -110,18 +121,30 @@ fn what_was_read_is_shown_with_all_its_parentheses() {
 #[test]
 fn what_cannot_be_read_is_said_with_its_place() {
     for (text, what, place) in [
-        ("load <", "here stands a value", 6),
-        ("load < 3 cores", "this follows an expression that has ended", 9),
-        ("(load < 3", "a ) is missing here", 9),
-        ("load < 3 && ", "here stands the name of a field", 12),
-        ("room == \"B", "this quote has no end", 8),
-        ("load $ 3", "this means nothing here", 5),
-        ("and", "'and' goes between expressions", 0),
-        ("gpu(99)", "is no wish for GPUs", 4),
-        ("load_per_core < 50%", "this is not told in percent: here stands a number", 16),
-        ("mem in (8G, 50%)", "this is not told in percent", 12),
-        ("free.home > 5%", "this is not told in percent", 12),
-        ("", "here stands the name of a field", 0),
+        ("load <", "expected a value", 6),
+        ("load < 3 cores", "expected && or ||", 9),
+        ("(load < 3", "expected ')'", 9),
+        ("load < 3 && ", "expected a field name", 12),
+        ("room == \"B", "unclosed quote", 8),
+        ("load $ 3", "unexpected character", 5),
+        ("and", "before 'and'", 0),
+        ("gpu(99)", "GPU count", 4),
+        ("load_per_core < 50%", "is not a percentage", 16),
+        ("mem > 32", "did you mean 32G?", 6),
+        ("mem > 2h", "not a size", 6),
+        ("uptime > 2G", "not a duration", 9),
+        ("cores > 8G", "not a number", 8),
+        ("room == 'a' && load == many", "not a number", 23),
+        ("racks > many", "not a number", 8),
+        ("state == bogus", "not a state", 9),
+        ("state =~ x*", "not a state", 9),
+        ("drained == maybe", "not true or false", 11),
+        ("name > a", "not numeric", 7),
+        ("name == node*", "is a pattern", 8),
+        ("name =~ node[1", "unclosed", 12),
+        ("mem in (8G, 50%)", "is not a size", 12),
+        ("free.home > 5%", "is not a size", 12),
+        ("", "expected a field name", 0),
     ] {
         let said = text.parse::<Filter>().expect_err(text).to_string();
         let lines: Vec<&str> = said.lines().collect();
@@ -129,7 +152,7 @@ fn what_cannot_be_read_is_said_with_its_place() {
         assert_eq!(lines[2].find('^'), Some(4 + place), "{text}: {said}");
     }
     let deep = "(".repeat(40) + "load" + &")".repeat(40);
-    assert!(deep.parse::<Filter>().unwrap_err().to_string().contains("no more than 32"));
+    assert!(deep.parse::<Filter>().unwrap_err().to_string().contains("more than 32"));
     assert!("x".repeat(513).parse::<Filter>().is_err());
 }
 
@@ -145,13 +168,19 @@ fn a_word_that_no_field_and_no_label_has_is_a_stranger() {
 fn it_is_said_which_part_keeps_a_host_out_and_how_many_each_does() {
     let why = |text: &str| text.parse::<Filter>().unwrap().why_not(&host());
     assert_eq!(why("load < 3"), "");
-    assert_eq!(why("load < 3 && cores > 8"), "(cores > 8), and it has 8");
-    assert_eq!(why("memory_total > 1"), "(memory_total_bytes > 1), and it does not say");
-    assert_eq!(why("!console"), "!console, and it has yes");
-    assert_eq!(why("gpu(2)"), "gpu(2), and it has 0/0 free");
-    let (host, filter) = (host(), "cores > 8 && memory_total > 1".parse::<Filter>().unwrap());
+    assert_eq!(why("load < 3 && cores > 8"), "cores > 8 (actual: 8)");
+    assert_eq!(why("memory_total > 1G"), "memory_total_bytes > 1G (not reported)");
+    assert_eq!(why("!console"), "!console (actual: true)");
+    assert_eq!(why("gpu(2)"), "gpu(2) (actual: 0/0 free)");
+    let (host, filter) = (host(), "cores > 8 && memory_total > 1G".parse::<Filter>().unwrap());
     let counts = filter.counts(&[&host, &host]);
-    assert_eq!(counts, [("(cores > 8)".to_owned(), 2, 0), ("(memory_total_bytes > 1)".to_owned(), 0, 2)]);
+    assert_eq!(
+        counts,
+        [
+            "none of the 2 available hosts matches cores > 8",
+            "none of the 2 available hosts matches memory_total_bytes > 1G (not reported by 2)"
+        ]
+    );
 }
 
 #[test]
@@ -166,7 +195,19 @@ fn a_glob_is_a_shells() {
         ("", "?", false),
         ("abcabd", "*abd", true),
     ] {
-        assert_eq!(values::is_like(text, glob), fits, "{text} {glob}");
+        assert_eq!(glob.parse::<crate::parse::pattern::Pattern>().unwrap().matches(text), fits, "{text} {glob}");
+    }
+}
+
+#[test]
+fn only_fixed_fields_rule_a_host_out() {
+    let host = HostView { memory_total_mib: Some(32 << 10), ..host() };
+    let could = |text: &str| text.parse::<Filter>().unwrap().could_match(&host);
+    for text in ["load < 1", "mem > 30G", "cores > 8 || !console", "!(room == B12 && load > 1)"] {
+        assert!(could(text), "{text}");
+    }
+    for text in ["mem > 33G", "cores > 8 && load < 1", "!room", "label.site == a"] {
+        assert!(!could(text), "{text}");
     }
 }
 
@@ -179,14 +220,22 @@ fn names() -> impl Strategy<Value = Name> {
 }
 
 fn expressions() -> impl Strategy<Value = Expression> {
-    let literal = prop_oneof!["[a-z0-9]{1,4}", "[ -~]{0,6}"].prop_map(|text| Literal::new(&text));
+    let literal = prop_oneof!["[a-z0-9]{1,4}", "[0-9]{1,2}G?", "[ -~]{0,6}"];
+    let read =
+        |name: &Name, sign, text: &str| Literal::parse(name, sign, text).unwrap_or_else(|_| Literal::unchecked(text));
     let comparison = prop::sample::select(&Comparison::SIGNS[..]).prop_map(|(comparison, _)| comparison);
     let leaf = prop_oneof![
         names().prop_map(Expression::Is),
         names().prop_map(Expression::Has),
-        (names(), comparison, literal.clone())
-            .prop_map(|(name, sign, literal)| Expression::Compare(name, sign, literal)),
-        (names(), prop::collection::vec(literal, 1..3)).prop_map(|(name, literals)| Expression::In(name, literals)),
+        (names(), comparison, literal.clone()).prop_map(move |(name, sign, text)| Expression::Compare(
+            name.clone(),
+            sign,
+            read(&name, sign, &text)
+        )),
+        (names(), prop::collection::vec(literal, 1..3)).prop_map(move |(name, texts)| {
+            let literals = texts.iter().map(|text| read(&name, Comparison::Equal, text)).collect();
+            Expression::In(name, literals)
+        }),
     ];
     leaf.prop_recursive(4, 24, 3, |inner| {
         let parts = prop::collection::vec(inner.clone(), 2..4);
@@ -222,7 +271,7 @@ proptest! {
     fn what_is_printed_is_read_as_the_same(expression in expressions()) {
         let text = expression.to_string();
         prop_assume!(text.chars().count() <= 512);
-        let read: Filter = text.parse().unwrap_or_else(|error| panic!("{error}"));
+        let (read, _) = Filter::parse_lenient(&text).unwrap_or_else(|error| panic!("{error}"));
         prop_assert_eq!(read.expression.to_string(), text);
         prop_assert_eq!(read.accepts(&host()), expression.of(&host()));
         prop_assert_eq!(naive(&expression, &host()), expression.of(&host()));

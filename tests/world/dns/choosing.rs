@@ -83,16 +83,13 @@ fn whoever_says_that_it_is_in_a_network_that_nobody_knows_is_not_published_unles
     let run = |arguments: &str| updater.run(&format!("--zone lab.test -n 3 --server {} {arguments}", server.address));
     check_changed(&run(""), "peermon.lab.test: added 10.0.0.1 (node1), 10.0.0.2 (node2); removed 192.0.2.99");
     let explained = run("--explain").stderr;
-    assert!(
-        explained.contains("its address is in no network of valid_ips or of this host (--only-network"),
-        "{explained}"
-    );
+    assert!(explained.contains("outside valid_ips and this host's networks (see --only-network"), "{explained}");
     check_changed(&run("--only-network 198.51.100,10.0.0.1"), "added 10.0.0.1 (node1), 198.51.100.7 (node7)");
     updater.place.accept("10.0.0\n198.51.100.0/24\n");
     check_changed(&run(""), "10.0.0.2 (node2), 198.51.100.7 (node7)");
     updater.now_knowing(vec![liar]);
     updater.place.accept("");
-    check_failure(&run(""), 4, "no host is eligible (left out: 1 in other networks)", "--explain");
+    check_failure(&run(""), 4, "no host is eligible (excluded: 1 in other networks)", "--explain");
 }
 
 #[test]

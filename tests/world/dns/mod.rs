@@ -140,16 +140,16 @@ fn check_never_emptied(updater: &Updater, arguments: &str, unchanged: impl Fn())
     };
     let good = table(lab());
     for (poor, what, hint) in [
-        (all(&state(HostState::Dead)), "no host is eligible (left out: 10 dead)", "--explain"),
-        (all(&state(HostState::Suspect)), "no host is eligible (left out: 10 suspect)", "--explain"),
-        (all(&state(HostState::Left)), "no host is eligible (left out: 10 left)", "--explain"),
-        (all(&collector), "no host is eligible (left out: 10 collector)", "--explain"),
-        (all(&|host| HostView { load1_hundredths: None, ..host }), "(left out: 10 of unknown load)", "--explain"),
-        (all(&|host| HostView { cores: None, ..host }), "(left out: 10 of unknown cores)", "--explain"),
+        (all(&state(HostState::Dead)), "no host is eligible (excluded: 10 dead)", "--explain"),
+        (all(&state(HostState::Suspect)), "no host is eligible (excluded: 10 suspect)", "--explain"),
+        (all(&state(HostState::Left)), "no host is eligible (excluded: 10 left)", "--explain"),
+        (all(&collector), "no host is eligible (excluded: 10 collector)", "--explain"),
+        (all(&|host| HostView { load1_hundredths: None, ..host }), "(excluded: 10 with unknown load)", "--explain"),
+        (all(&|host| HostView { cores: None, ..host }), "(excluded: 10 with unknown core count)", "--explain"),
         (all(&state(HostState::Late)), "all that the daemon knows is late", "records were not changed"),
-        (addressed("127.0.0.1"), "(left out: 10 without an address to publish)", "--explain"),
-        (addressed("169.254.1.1"), "(left out: 10 without an address to publish)", "--explain"),
-        (addressed("fe80::1"), "(left out: 10 without an address to publish)", "--explain"),
+        (addressed("127.0.0.1"), "(excluded: 10 without an address to publish)", "--explain"),
+        (addressed("169.254.1.1"), "(excluded: 10 without an address to publish)", "--explain"),
+        (addressed("fe80::1"), "(excluded: 10 without an address to publish)", "--explain"),
         (HostTable { isolated: true, ..good.clone() }, "the daemon hears no other host", "records were not changed"),
         (
             HostTable { up_seconds: 39, ..good.clone() },
@@ -165,8 +165,8 @@ fn check_never_emptied(updater: &Updater, arguments: &str, unchanged: impl Fn())
     let min = updater.run(&format!("{arguments} --min 11"));
     check_failure(&min, 4, "10 hosts are eligible, fewer than --min 11", "--explain");
     let strict = updater.run(&format!("{arguments} --strict -n 11"));
-    check_failure(&strict, 5, "10 hosts, fewer than -n 11", "without --strict");
+    check_failure(&strict, 5, "10 hosts, fewer than -n 11", "omit --strict");
     let excluded = updater.run(&format!("{arguments} --only-network 192.0.2"));
-    check_failure(&excluded, 4, "(left out: 10 without an address to publish)", "--explain");
+    check_failure(&excluded, 4, "(excluded: 10 without an address to publish)", "--explain");
     unchanged();
 }

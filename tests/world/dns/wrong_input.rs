@@ -36,21 +36,21 @@ fn a_zone_that_is_missing_or_is_no_name_is_refused() {
 fn numbers_out_of_range_are_refused() {
     let updater = Updater::knowing(lab());
     for (arguments, what) in [
-        ("--n 0", "'0' is not a whole number from 1 up"),
-        ("-n -1", "'-1' is not a whole number from 1 up"),
-        ("--num 1.5", "'1.5' is not a whole number from 1 up"),
+        ("--n 0", "'0' is not a positive integer"),
+        ("-n -1", "'-1' is not a positive integer"),
+        ("--num 1.5", "'1.5' is not a positive integer"),
         ("-n 501", "-n: too many hosts: 501 (maximum 500)"),
         ("--ttl 86401", "'86401' is not a time to live in seconds (0 to 86400)"),
         ("--ttl 1h", "'1h' is not a time to live"),
         ("--hysteresis -5", "'-5' is not a percentage"),
-        ("--min 0", "'0' is not a whole number from 1 up"),
+        ("--min 0", "'0' is not a positive integer"),
         ("--family 5", "invalid value '5' for --family"),
         ("--only-network 10.0.0.0/33", "is neither an address, a prefix"),
     ] {
         check(&updater, &format!("--zone lab.test {arguments}"), 2, what, "");
     }
     let server = FakeServer::with(Manners::good());
-    for (arguments, what) in [("--timeout 0", "'0' is not a time to wait"), ("--timeout 61", "(0.1 to 60)")] {
+    for (arguments, what) in [("--timeout 0", "'0' is not a timeout"), ("--timeout 61", "(0.1 to 60)")] {
         let outcome = updater.run(&format!("--zone lab.test --server {} {arguments}", server.address));
         check_failure(&outcome, 2, what, "");
     }
@@ -142,7 +142,7 @@ fn without_a_daemon_nobody_is_asked() {
     let server = FakeServer::with(Manners::good());
     let place = Place::new();
     let outcome = place.run(&format!("dns-update --zone lab.test --server {} --socket none.sock", server.address));
-    check_failure(&outcome, 3, "no daemon answers", "without --socket");
+    check_failure(&outcome, 3, "no daemon answers", "remove --socket");
     assert_eq!(server.came(), (0, 0));
 }
 

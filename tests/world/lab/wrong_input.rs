@@ -89,9 +89,9 @@ fn bad_lines_in_machines_are_warned_of_with_file_and_line_and_the_rest_is_used()
         let log = lab[0].log();
         let file = lab[0].config("machines.txt").display().to_string();
         for said in [
-            ":1: '256.256.256.256:1288' is neither an address nor a host name; the line is passed over",
-            ":3: '-oProxyCommand=x' is neither an address nor a host name; the line is passed over",
-            ":5: '99999' is not a port (1 to 65534); the line is passed over",
+            ":1: '256.256.256.256:1288' is neither an address nor a host name; line ignored",
+            ":3: '-oProxyCommand=x' is neither an address nor a host name; line ignored",
+            ":5: '99999' is not a port (1 to 65534); line ignored",
         ] {
             assert!(log.contains(&format!(" WARN {file}{said}\n")), "{said} is not in\n{log}");
         }
@@ -106,7 +106,7 @@ fn bad_lines_in_valid_ips_are_warned_of_with_file_and_line_and_the_rest_is_used(
         starts(
             |host| host.write_config("valid_ips.txt", text),
             &[
-                "WARN FOLDER/valid_ips.txt:2: '256.256.256' is neither an address, a prefix like 130.58.68, nor CIDR like 10.0.0.0/8; the line is passed over",
+                "WARN FOLDER/valid_ips.txt:2: '256.256.256' is neither an address, a prefix like 130.58.68, nor CIDR like 10.0.0.0/8; line ignored",
             ],
         );
     });
@@ -117,7 +117,7 @@ fn valid_ips_without_one_valid_line_are_refused() {
     in_a_lab(|| {
         refused(
             |host| host.write_config("valid_ips.txt", "# the lab\n256.256.256\n"),
-            "WARN FOLDER/valid_ips.txt:2: '256.256.256' is neither an address, a prefix like 130.58.68, nor CIDR like 10.0.0.0/8; the line is passed over\n\
+            "WARN FOLDER/valid_ips.txt:2: '256.256.256' is neither an address, a prefix like 130.58.68, nor CIDR like 10.0.0.0/8; line ignored\n\
              peermon daemon: no line of FOLDER/valid_ips.txt is an address prefix\n\
              hint: a line is a prefix like 130.58.68, or CIDR like 10.0.0.0/8\n",
         );
@@ -189,7 +189,7 @@ fn a_port_is_a_number_from_1_to_65534() {
 fn an_interval_is_seconds_from_a_fifth_to_five_minutes_and_zero_or_less_the_default() {
     in_a_lab(|| {
         for value in ["abc", "86400", "0.1", "300.5", "NaN", ""] {
-            let what = format!("'{value}' is not an interval in seconds (0.2 to 300; 0 or less: the default)");
+            let what = format!("'{value}' is not an interval between 0.2 and 300 seconds");
             let prepare = |host: &mut Host| {
                 host.take("-n");
                 host.give(&["-n", value]);
