@@ -1,6 +1,7 @@
-//! The thread that owns the gossip: sockets, membership, timers. It looks after what changes by itself, too: clocks, addresses,
-//! the host's name. It waits for no file and no client: figures are read by `sensors`, files by `reload`, and clients are
-//! shown snapshots.
+//! The core thread, which owns the gossip sockets, the membership and their timers.
+//!
+//! It also tracks changes of the clock, addresses and host name. It never blocks on a file or a client: `sensors`
+//! samples metrics, `reload` reads files, and clients get snapshots.
 
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -35,78 +36,78 @@ use crate::model::{Destination, Further, Message, NodeId, PastTalk, Row, Timesta
 use crate::os::clock::{self, JumpWatch};
 use crate::os::sockets::ReceiveBuffer;
 
-/// Longest wait. A timer of the kernel does not count suspend, so after it this is how late a report may be.
+/// Longest poll. Kernel timers stop during suspend, so this bounds the delay of the first report after a resume.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// How often this host's addresses are looked at: twice per T, within these bounds, since two looks must agree.
+/// Bounds on the time between address scans. There are two per gossip interval, because two scans must agree.
 const ADDRESSES_PAUSE_MIN: Duration = Duration::from_secs(1);
 const ADDRESSES_PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// How often refused datagrams are summed up in the log.
+/// How often rejected datagrams are summarised in the log.
 const SUMMARY_PAUSE: Duration = Duration::from_secs(60);
 
-/// Files are read again this often at most: who sends signals all the time gets no more of it.
+/// Minimum time between reloads, however often SIGHUP arrives.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 
-/// What other threads tell this one.
+/// A message from another thread to the core.
 #[derive(Debug)]
 pub(super) enum CoreCommand {
-    /// What came of reading the files again, or why that changes nothing.
+    /// The result of a reload.
     FilesRead(Result<Box<FilesRead>, String>),
-    /// What a sensor outside of this process has read.
+    /// Facts from a helper process.
     Sensed(Teller, Further),
-    /// This host takes no work, or does again.
+    /// The host was drained or undrained.
     Drained(Option<Drained>),
-    /// Clients have sent so many jobs to these hosts.
+    /// Local clients placed this many jobs on these hosts.
     Placed(Vec<(NodeId, u8)>),
-    /// What this host says to others about the last day.
+    /// History backfill messages to send.
     Past(Vec<(NodeId, PastTalk)>),
     /// The lines of machines.txt, resolved.
     Seeds(ResolvedSeeds),
-    /// Say goodbye (TERM, INT).
+    /// Announce the departure and stop (SIGTERM, SIGINT).
     Stop,
 }
 
-/// What the thread works with.
+/// The state of the core thread.
 #[derive(Debug)]
 pub(super) struct Core {
     pub talk: Talk,
     pub shared: Arc<Shared>,
     pub waker: Arc<Waker>,
     pub commands: Receiver<CoreCommand>,
-    /// What clients want, and where they are shown it.
+    /// Snapshot requests from the client thread; `shown` carries the replies.
     pub questions: Receiver<SnapshotRequest>,
     pub shown: Sender<Snapshot>,
-    /// Of the last snapshot.
+    /// The rows of the last snapshot, reused if unchanged.
     pub rows: Vec<Arc<Row>>,
-    /// Whether the files are to be read again.
+    /// Set when a reload is requested.
     pub wanted: Arc<AtomicBool>,
-    /// Where lists of machines are resolved.
+    /// Requests to the seed resolver.
     pub resolver: Sender<ResolverRequest>,
-    /// Where files are read again from.
+    /// Where the settings are reloaded from.
     pub source: DaemonSource,
     pub settings: DaemonSettings,
     pub files: Arc<Files>,
     pub place: Location,
     pub sensors: Sensors,
-    /// What was read outside of this process.
+    /// Facts from helper processes.
     pub sensed: Sensed,
-    /// Why this host takes no work.
+    /// The manual drain, if any.
     pub drained: Option<Drained>,
-    /// What follows from its checks.
+    /// The drain state caused by health checks.
     pub checked: Checked,
-    /// Where its clients went.
+    /// Jobs that local clients placed recently.
     pub on_the_way: OnTheWay,
-    /// Facts for which there is no room on the card.
+    /// Number of facts that do not fit in the host metadata.
     pub left_out: usize,
-    /// To this thread.
+    /// Lets worker threads report back to the core.
     pub to_self: WakingSender<CoreCommand>,
-    /// Set by the clients' thread whenever it has looked at its work.
+    /// Set by the client thread on every iteration, for the watchdog.
     pub clients_moved: Arc<AtomicBool>,
 }
 
 impl Core {
-    /// Runs until it is told to stop, and says goodbye.
+    /// Runs until [`CoreCommand::Stop`].
     pub fn run(mut self) {
         let mut buffer = ReceiveBuffer::default();
         let mut periodic = Periodic::new(clock::now(), self.settings.interval.get());
@@ -158,20 +159,20 @@ impl Core {
         }
     }
 
-    /// Until something arrives, somebody wakes it, or a timer is due. Whether something went wrong with datagrams of ours.
+    /// Waits for a datagram, a wake-up or a timer. Returns whether a socket has a pending error.
     fn wait(&self, periodic: &Periodic) -> bool {
         let now = clock::now();
         let mut most = periodic.addresses_due.since(now).min(WAIT_MAX);
         if let Some(patience) = self.sensors.patience(now) {
             most = most.min(patience);
         }
-        // Rounded up: who wakes too early waits again.
+        // Round up, or the poll returns just before the deadline.
         let millis = self.talk.patience(now, most).as_micros().div_ceil(1_000);
         let descriptors = self.talk.sockets.descriptors().chain([self.waker.as_fd()]);
         let mut waiting: Vec<PollFd<'_>> = descriptors.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
         match poll(&mut waiting, PollTimeout::from(u16::try_from(millis).unwrap_or(u16::MAX))) {
             Ok(_) | Err(Errno::EINTR) => {}
-            // Out of memory for a moment: the next wait may do.
+            // A temporary lack of memory; the next poll may succeed.
             Err(_) => return false,
         }
         if waiting.last().is_some_and(|waker| waker.any().unwrap_or(false)) {
@@ -180,7 +181,7 @@ impl Core {
         waiting.iter().filter_map(PollFd::revents).any(|events| events.contains(PollFlags::POLLERR))
     }
 
-    /// Has this host's figures read where they are wanted, and tells them when they are.
+    /// Starts a sample if one is due, and publishes a finished one.
     fn measure(&mut self) {
         while std::mem::take(&mut self.talk.wants_figures) {
             match self.sensors.first() {
@@ -206,11 +207,11 @@ impl Core {
             snapshot.claimed = self.talk.member.claim(clock::now(), host, claim);
             self.talk.carry_out();
         }
-        // Nobody takes it any more where whoever asked has lost patience.
+        // The requester may have timed out.
         let _ = self.shown.try_send(snapshot);
     }
 
-    /// What clients see.
+    /// Copies the state that clients can see.
     pub fn snapshot(&mut self, question: SnapshotRequest) -> Snapshot {
         let (now, member) = (clock::now(), &self.talk.member);
         let (node, session) = (member.node(), member.session());
@@ -245,7 +246,7 @@ impl Core {
             periodic.reload_due = now.after(RELOAD_PAUSE);
             notify::reloading();
             if !periodic.reload.begin(now, &self.source, &self.settings, &self.shared.board, &self.to_self) {
-                // Later, when the reading that has begun is over.
+                // Retry when the running reload has finished.
                 self.wanted.store(true, Ordering::Relaxed);
             }
         }
@@ -290,7 +291,7 @@ impl Core {
         let _ = self.resolver.send(ResolverRequest::Again);
     }
 
-    /// Tells others an address as soon as there is one that can be right, and a better one where there is one.
+    /// Starts advertising an address once a usable one exists, and follows address changes.
     fn look_where_it_is(&mut self, now: Timestamp, periodic: &mut Periodic) {
         let was_waiting = self.place.waits().is_some();
         let (was_lost, before) = (self.place.is_lost(), self.place.identity().endpoint.address);
@@ -313,16 +314,16 @@ impl Core {
                 }
             }
             if self.place.follows_interfaces() {
-                // Who is a neighbour now is said by the same file.
+                // The `interfaces` entry of valid_ips now means other subnets.
                 self.wanted.store(true, Ordering::Relaxed);
             }
             if is_elsewhere {
-                // Its network may have moved with it.
+                // The peers may have been renumbered too.
                 self.resolve_seeds();
             }
         }
         if self.place.is_lost() && !was_lost {
-            // Its machines may have moved too, and their names with them.
+            // The seed names may resolve to new addresses.
             self.talk.note_arrival();
             self.resolve_seeds();
         }
@@ -338,7 +339,7 @@ impl Core {
         periodic.was_alone = is_alone;
     }
 
-    /// What the administrator says of this host stands above what was read.
+    /// Applies configured overrides to a sample and adds external facts, drains and placements.
     fn as_set(&mut self, mut read: HostFacts) -> HostFacts {
         let DaemonSettings { cores, memory, people, .. } = &self.settings;
         Presence::as_wished(&mut read, people.are_shared, people.are_named, people.console);
@@ -361,7 +362,7 @@ impl Core {
         read
     }
 
-    /// A host name that changed, unless it was given: what a lease brings may come after the start.
+    /// Follows changes of the host name, which DHCP may set after startup. A configured name takes precedence.
     fn follow_name(&mut self) {
         match startup::host_name(&self.settings) {
             Ok(name) => {
@@ -370,12 +371,12 @@ impl Core {
                     self.talk.act(Input::Moved(identity));
                 }
             }
-            // As it is called until then.
+            // Keep the current name.
             Err(error) => debug!("{error}"),
         }
     }
 
-    /// HUP: what can be read anew is used, what can't leaves all as it was.
+    /// Applies a finished reload. After an error, the configuration stays unchanged.
     fn end_reload(&mut self, periodic: &mut Periodic, read: Result<Box<FilesRead>, String>) {
         periodic.reload = Reload::Idle;
         match read.and_then(|read| self.use_files(*read)) {
@@ -410,7 +411,7 @@ impl Core {
     }
 }
 
-/// What is done now and then.
+/// Deadlines and state of the housekeeping tasks.
 #[derive(Debug)]
 struct Periodic {
     jumps: JumpWatch,
@@ -432,7 +433,7 @@ impl Periodic {
         Self {
             jumps: JumpWatch::start(),
             summary: RejectSummary::default(),
-            // Twice within the time that systemd bears.
+            // Notify twice per watchdog timeout.
             watchdog: notify::watchdog().map(|limit| limit / 2),
             began: now,
             was_alone: true,

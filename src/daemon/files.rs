@@ -1,4 +1,4 @@
-//! The files of a daemon beside its settings: machines, prefixes, key. Read at the start, and again on HUP.
+//! Reads the seed hosts, allowed addresses and key, at startup and on SIGHUP.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -19,21 +19,21 @@ use crate::session::{KeyError, Keyring};
 /// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
-    /// The machines file that was named.
+    /// The machines file is unreadable.
     #[error("cannot read {}: {error}", .path.display())]
     Machines {
         /// The file.
         path: PathBuf,
-        /// What the kernel said.
+        /// The cause.
         error: io::Error,
     },
-    /// The accepted prefixes.
+    /// The list of allowed addresses is unusable.
     #[error(transparent)]
     ValidIps(#[from] ValidIpsError),
-    /// The key file may not be used.
+    /// The key file is unreadable or insecure.
     #[error(transparent)]
     Secret(#[from] SecretError),
-    /// The key file that was named is not there.
+    /// The configured key file does not exist.
     #[error("there is no key file {}", .0.display())]
     NoKeyFile(PathBuf),
     /// The key file holds no key.
@@ -49,7 +49,7 @@ pub enum FilesError {
     KeyRequired(PathBuf),
 }
 
-/// Where the files lie that a daemon reads.
+/// The paths of the configuration files in use.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Files {
     pub private: bool,
@@ -57,7 +57,7 @@ pub(super) struct Files {
     pub machines: FileInUse,
     pub valid_ips: FileInUse,
     pub key: FileInUse,
-    /// What is not looked up on this host.
+    /// Which values are configured rather than detected.
     pub given: Given,
 }
 
@@ -90,7 +90,7 @@ impl Files {
     }
 }
 
-/// A few peers to start from.
+/// Reads the seed hosts and logs any warnings.
 pub(super) fn read_machines(settings: &DaemonSettings) -> Result<Vec<Machine>, FilesError> {
     tell(&settings.warnings);
     let (machines, findings) = machines_in(&settings.machines, TextSource::Anything, settings.port)?;
@@ -105,7 +105,7 @@ pub(super) fn read_machines(settings: &DaemonSettings) -> Result<Vec<Machine>, F
     }
 }
 
-/// Which addresses may take part.
+/// Reads the allowed addresses and logs any warnings.
 pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, FilesError> {
     let read = valid_ips_in(&settings.valid_ips, TextSource::Anything);
     if let Err(FilesError::ValidIps(ValidIpsError::NoneValid { findings, .. })) = &read {
@@ -116,7 +116,7 @@ pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, F
     Ok(list)
 }
 
-/// The keys; without a key file those of an open network.
+/// Reads the keys. Without a key file, returns the keyring of an open network.
 pub(super) fn read_keyring(settings: &DaemonSettings) -> Result<Keyring, FilesError> {
     let keyring = keyring_in(&settings.key, trusted(settings.realm, privileges::own_uid()))?;
     match keyring {
@@ -126,18 +126,18 @@ pub(super) fn read_keyring(settings: &DaemonSettings) -> Result<Keyring, FilesEr
     }
 }
 
-/// Whose key file a daemon of user `uid` believes.
+/// The owner and group that a daemon running as `uid` accepts for its key file.
 #[must_use]
 pub fn trusted(realm: Realm, uid: u32) -> Trusted {
     let gid = match realm {
         Realm::System => privileges::group(),
-        // A private key is nobody else's; and whoever asks for groups loads the name service.
+        // A private key is never shared with a group, and a group lookup would load the name service.
         Realm::User => None,
     };
     Trusted { uid, gid }
 }
 
-/// The machines of that file and its odd lines; `None`: it is not there, and need not be.
+/// The seed hosts in `file` (`None` if the default file is absent), and warnings about invalid lines.
 pub fn machines_in(
     file: &FileSource,
     source: TextSource,
@@ -150,14 +150,14 @@ pub fn machines_in(
     }
 }
 
-/// The prefixes of that file, with the networks of this host where it names them, and its odd lines.
+/// The allowed networks in `file`, with `interfaces` expanded, and warnings about invalid lines.
 pub fn valid_ips_in(file: &FileSource, source: TextSource) -> Result<(NetworkList, Vec<FileWarning>), FilesError> {
     let (mut list, findings) = valid_ips::read(file.path(), source)?;
     if list.follows_interfaces() {
         list = list.with_interfaces(addresses::networks());
     }
     match file {
-        // A file that was named and is not there would accept everybody.
+        // A mistyped path must not allow all addresses.
         FileSource::Named(path) if !path.exists() => {
             let error = io::Error::from(io::ErrorKind::NotFound);
             Err(ValidIpsError::Unreadable { path: path.clone(), error }.into())
@@ -166,7 +166,7 @@ pub fn valid_ips_in(file: &FileSource, source: TextSource) -> Result<(NetworkLis
     }
 }
 
-/// The keys of that file; `None`: it is not there, and need not be.
+/// The keys in `file`, or `None` if the default file is absent.
 pub fn keyring_in(file: &FileSource, trusted: Trusted) -> Result<Option<Keyring>, FilesError> {
     let path = file.path();
     match (secret::read(path, trusted, |text| Keyring::parse(text).is_ok())?, file) {

@@ -1,10 +1,10 @@
-//! Threads and sockets around one [`crate::member::Membership`].
+//! The daemon: threads and sockets around one [`crate::member::Membership`].
 //!
-//! [`run`] takes ports, drops privileges and reads the files (`startup`), starts the threads (`threads`) and waits
-//! for signals. `core` alone has the gossip: it receives, ticks and sends (`talk`). Whatever may hang has threads of its own:
-//! `sensors` read figures, `reload` reads files, `seeds` waits for the name service, `log_queue` writes. `clients` answers
-//! from snapshots of the core and takes no lock that the core takes. Nothing that a peer or a client says ends a daemon; a
-//! panic ends the whole process, so that it is never half alive.
+//! [`run`] binds ports, drops privileges and reads the configuration (`startup`), starts the `threads` and waits for
+//! signals. Only `core` touches the gossip state. Work that can block has its own threads: `sensors`, `reload`,
+//! `net::seeds`, `log` and `store`. `clients` answers from snapshots and shares no lock with the core.
+//!
+//! No input from a peer or client stops the daemon. A panic in any thread aborts the whole process.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: starts threads")]
 
 mod clients;
@@ -55,17 +55,17 @@ use threads::Threads;
 pub struct Start {
     /// Where its settings come from, to read them again on HUP.
     pub source: DaemonSource,
-    /// What they are now.
+    /// The initial settings.
     pub settings: DaemonSettings,
-    /// Where this host's figures are read, usually `/proc`.
+    /// Where metrics are read, usually `/proc`.
     pub proc_root: PathBuf,
-    /// Whether it runs in the background, with its pid and its log beside its socket.
+    /// Whether the daemon runs in the background, with a pid file and log next to its socket.
     pub detached: bool,
     /// Whether its stderr is systemd's journal, which adds the time to each line and takes a priority.
     pub journal: bool,
 }
 
-/// Where the client socket of a daemon lies that is started like this: in the first of these folders that it can have.
+/// Candidate directories for the client socket, in order of preference.
 #[must_use]
 pub fn runtime_folders(source: &DaemonSource, detached: bool) -> Vec<PathBuf> {
     let folders = RuntimeFolders::of(&source.environment, privileges::own_uid());
@@ -121,8 +121,7 @@ fn run_with(start: Start, log: &Log, board: Board) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Reads all that a daemon with these settings would read at its start, as the user that it would be, and starts none. What
-/// would be warned of is.
+/// Validates the configuration as the daemon's user and logs any warnings, without starting a daemon.
 pub fn check(settings: &DaemonSettings) -> Result<(), StartError> {
     let log = Log::start(settings.log, LogStyle::Bare, &Board::default()).map_err(system("start a thread"))?;
     let checked = startup::check(settings);
@@ -139,7 +138,7 @@ fn wait_for_the_end(signals: &mut Signals, threads: &Threads) {
     }
 }
 
-/// An open network has no secret, and says so.
+/// Warns that gossip is unauthenticated.
 fn warn_of_an_open_network(key: &Path) {
     let key = shell::path(key);
     warn!(
@@ -148,7 +147,7 @@ fn warn_of_an_open_network(key: &Path) {
     );
 }
 
-/// A daemon without one of its threads would look alive and not be it.
+/// A daemon that lost a thread would appear healthy without working.
 fn end_the_process_on_panic(log: Log) {
     panic::set_hook(Box::new(move |panic| {
         error!("internal error: {panic}");
@@ -157,7 +156,7 @@ fn end_the_process_on_panic(log: Log) {
     }));
 }
 
-/// What every process may need and a kernel may refuse.
+/// Wraps the failure of a basic system call.
 fn system(what: &'static str) -> impl FnOnce(io::Error) -> StartError {
     move |error| StartError::System { what, error }
 }
@@ -177,7 +176,7 @@ mod tests {
     const PROBE: &str = "PEERMON_TESTS_PROBE_PANIC";
     const NAME: &str = "daemon::tests::a_panic_in_any_thread_ends_the_whole_process";
 
-    /// `SIGABRT`, as which systemd sees a process that aborts.
+    /// `SIGABRT`
     const ABORTED: i32 = 6;
 
     #[test]
@@ -185,7 +184,7 @@ mod tests {
         if env::var_os(PROBE).is_some() {
             let log = Log::start(LogLevel::Error, LogStyle::Bare, &Board::default()).unwrap();
             end_the_process_on_panic(log);
-            // Without the hook this test would end well, since nobody asks how the thread ended.
+            // Without the hook this process would succeed, because the thread's result is ignored.
             let _ = thread::spawn(|| panic!("a thread of a daemon")).join();
             thread::sleep(Duration::from_secs(1));
             return;

@@ -1,4 +1,4 @@
-//! Speaking to systemd (`Type=notify`), where it started us: ready, reloading, stopping, and the watchdog.
+//! systemd notifications (`Type=notify`): ready, reloading, stopping and the watchdog.
 
 use std::env;
 use std::ffi::OsStr;
@@ -8,10 +8,10 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// Where systemd listens; a name that begins with `@` is one without a file.
+/// Names the notification socket. A leading `@` means an abstract address.
 const SOCKET: &str = "NOTIFY_SOCKET";
 
-/// A systemd that does not read (it hangs, or was stopped) holds the gossip up for no longer.
+/// Write timeout, so that a hung systemd cannot block gossip.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 /// Clients are served and the gossip runs.
@@ -24,24 +24,24 @@ pub(super) fn reloading() {
     tell("RELOADING=1\n");
 }
 
-/// TERM or INT came.
+/// Shutdown has begun.
 pub(super) fn stopping() {
     tell("STOPPING=1\n");
 }
 
-/// All threads have looked at their work lately.
+/// The core and client threads are making progress.
 pub(super) fn alive() {
     tell("WATCHDOG=1\n");
 }
 
-/// How often systemd wants to hear [`alive`] at least; `None`: it does not watch.
+/// The watchdog timeout, if the watchdog is enabled.
 pub(super) fn watchdog() -> Option<Duration> {
     sd_notify::watchdog_enabled()
 }
 
 fn tell(state: &str) {
     if let Some(socket) = env::var_os(SOCKET) {
-        // A failure shows as a time-out there.
+        // systemd sees a failure as a timeout.
         let _ = send(&socket, state);
     }
 }
@@ -77,7 +77,7 @@ mod tests {
             let mut bytes = [0; 64];
             let length = systemd.recv(&mut bytes).unwrap();
             assert_eq!(&bytes[..length], b"READY=1\n");
-            // The kernel's queue of such a socket holds some ten datagrams, unless somebody raised that.
+            // By default the socket queues about ten datagrams.
             let refused = (0..10_000).find_map(|_| send(&address, "WATCHDOG=1\n").err());
             assert_eq!(refused.map(|error| error.kind()), Some(io::ErrorKind::WouldBlock));
             let begin = Instant::now();

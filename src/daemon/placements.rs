@@ -1,4 +1,4 @@
-//! Where clients of this daemon went of late: others are told, in this host's own reports.
+//! Recent job placements by local clients, advertised so that peers count them as pending load.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -6,24 +6,24 @@ use std::time::Duration;
 use crate::facts::{HostFacts, SENT_MAX, SentJobs};
 use crate::model::{NodeId, Timestamp};
 
-/// By then the load of the other host shows them.
+/// After this long, the target's own load average shows the job.
 const TOLD_FOR: Duration = Duration::from_secs(60);
 
-/// So many reports at once are made for nothing else, and then one in this time: each goes to all.
+/// Token bucket for the extra reports that placements trigger. Each report goes to all peers.
 const BURST: u32 = 8;
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// The last ones.
+/// The most recent placements.
 #[derive(Debug, Default)]
 pub(super) struct OnTheWay {
     sent: VecDeque<(Timestamp, NodeId, u8)>,
-    /// Reports that were made for them, as far as they count still, and since when.
+    /// Tokens in use; `since` is the time of the last refill.
     made: u32,
     since: Timestamp,
 }
 
 impl OnTheWay {
-    /// So many jobs go there. Whether others should hear of it at once.
+    /// Records a placement. Returns whether to send a report immediately.
     pub fn note(&mut self, now: Timestamp, to: NodeId, jobs: u8) -> bool {
         self.sent.retain(|(at, ..)| now.since(*at) < TOLD_FOR);
         match self.sent.iter_mut().find(|(at, id, _)| *id == to && now.since(*at) < PAUSE) {
@@ -42,7 +42,7 @@ impl OnTheWay {
         may
     }
 
-    /// This host says so.
+    /// Adds the recent placements to this host's facts.
     pub fn add_to(&self, now: Timestamp, facts: &mut HostFacts) {
         let lately = self.sent.iter().filter(|(at, ..)| now.since(*at) < TOLD_FOR);
         let sent = lately.map(|(at, to, jobs)| SentJobs {

@@ -1,5 +1,5 @@
-//! Reading the files again on HUP, in a thread of its own for as long as that takes: a file server that hangs holds nothing
-//! up. However often it is asked meanwhile, there is one such thread.
+//! Reloads the configuration on SIGHUP, in a separate thread so that a hung file server cannot block gossip. At most
+//! one reload runs at a time.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use crate::model::{NetworkList, Timestamp};
 use crate::os::fuse;
 use crate::session::Keyring;
 
-/// systemd is told that reading again is over after this, and the log that it hangs.
+/// After this long, the reload is logged as blocked and systemd is notified that the daemon is ready.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// All that HUP can change.
+/// The reloaded configuration.
 #[derive(Debug)]
 pub(super) struct FilesRead {
     pub settings: DaemonSettings,
@@ -37,12 +37,12 @@ pub(super) enum Reload {
     #[default]
     Idle,
     Begun(Timestamp),
-    /// It was said that it hangs.
+    /// Still running, and already logged as blocked.
     Late,
 }
 
 impl Reload {
-    /// Begins, unless it has begun already. Whether it does.
+    /// Starts a reload unless one is running. Returns whether it started.
     pub fn begin(
         &mut self,
         now: Timestamp,
@@ -56,7 +56,7 @@ impl Reload {
         }
         let (source, running, board, done) = (source.clone(), running.clone(), board.clone(), done.clone());
         let read = move || {
-            // The daemon stops where nobody listens any more.
+            // Fails only during shutdown.
             let _ = done.send(CoreCommand::FilesRead(read_again(&source, &running, &board).map(Box::new)));
         };
         let begun = thread::Builder::new().name("files".to_owned()).spawn(read).is_ok();
@@ -66,7 +66,7 @@ impl Reload {
         begun
     }
 
-    /// Whether it has lasted too long, once.
+    /// Returns true once when the reload becomes overdue.
     pub fn is_late(&mut self, now: Timestamp) -> bool {
         match self {
             Self::Begun(since) if now.since(*since) >= PATIENCE => {

@@ -1,4 +1,4 @@
-//! What the threads know of each other, beside what they tell each other.
+//! State shared between the daemon's threads.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Mutex, MutexGuard};
@@ -10,14 +10,14 @@ use super::stalls::Board;
 use crate::model::Timestamp;
 use crate::os::clock;
 
-/// Nothing of it makes the core wait: it has two numbers of its own here, and the lock is the resolver's and the clients'.
+/// The core uses only the atomics, so it never blocks here. The resolver and the client thread share the lock.
 #[derive(Debug)]
 pub(super) struct Shared {
     seeds: Mutex<Vec<SeedLine>>,
-    /// What has begun and may hang.
+    /// Calls in progress that may block.
     pub board: Board,
     pub log: Log,
-    /// When the core last looked at its work, in microseconds of the clock.
+    /// Time of the core's last iteration, in microseconds.
     moved: AtomicI64,
     is_alone: AtomicBool,
 }
@@ -28,23 +28,23 @@ impl Shared {
         Self { seeds: Mutex::default(), board, log, moved, is_alone: AtomicBool::new(true) }
     }
 
-    /// The lines of machines.txt, and where they lead.
+    /// The lines of machines.txt with their addresses.
     pub fn seeds(&self) -> MutexGuard<'_, Vec<SeedLine>> {
         self.seeds.lock().expect("a panic ends the process")
     }
 
-    /// The core looks at its work.
+    /// Records an iteration of the core.
     pub fn note_move(&self, is_alone: bool) {
         self.moved.store(clock::now().as_micros(), Ordering::Relaxed);
         self.is_alone.store(is_alone, Ordering::Relaxed);
     }
 
-    /// Whether this host hears nobody.
+    /// Whether this host has no contact with any peer.
     pub fn is_alone(&self) -> bool {
         self.is_alone.load(Ordering::Relaxed)
     }
 
-    /// How long ago the core last looked: a second at most, where all is well.
+    /// Time since the core's last iteration, normally at most a second.
     pub fn still_for(&self, now: Timestamp) -> Duration {
         now.since(Timestamp::from_micros(self.moved.load(Ordering::Relaxed)))
     }

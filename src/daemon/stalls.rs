@@ -1,5 +1,4 @@
-//! What may hang is begun and ended here, so that the daemon can say what it waits for: reads of figures and files, writes of
-//! the log.
+//! Tracks calls that may block (metric and file reads, log writes), so that the daemon can report stalls.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -7,10 +6,10 @@ use std::time::Duration;
 use crate::model::{Hanging, Timestamp};
 use crate::os::clock;
 
-/// What takes longer hangs: such reads and writes are over within milliseconds, and within this on a host that is very busy.
+/// A call counts as stalled after this long. It normally takes milliseconds, even on a busy host.
 pub(super) const HANGS_AFTER: Duration = Duration::from_secs(1);
 
-/// What has begun and is not over.
+/// The calls in progress.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Board(Arc<Mutex<Vec<Entry>>>);
 
@@ -29,16 +28,16 @@ pub(super) struct OngoingCall {
 }
 
 impl Board {
-    /// `what` begins, as `reading /proc/loadavg`.
+    /// Registers a call, described as in `reading /proc/loadavg`.
     pub fn begin(&self, what: &Arc<str>) -> OngoingCall {
         let mut entries = self.entries();
-        // Numbers ascend, and so does the time since which: the last one is the youngest.
+        // Entries are ordered by number, and therefore by start time.
         let number = entries.last().map_or(0, |last| last.number + 1);
         entries.push(Entry { number, what: Arc::clone(what), since: clock::now() });
         OngoingCall { board: self.clone(), number }
     }
 
-    /// What has lasted for [`HANGS_AFTER`], the oldest first.
+    /// Calls that have lasted at least [`HANGS_AFTER`], oldest first.
     pub fn hanging(&self, now: Timestamp) -> Vec<Hanging> {
         let entries = self.entries();
         let hangs = entries.iter().filter(|entry| now.since(entry.since) >= HANGS_AFTER);

@@ -1,5 +1,5 @@
-//! What a daemon stands on: ports and a folder, taken while that is still allowed; then all else, as the user
-//! that it will be from then on. What can't be read on HUP is so found missing at the start.
+//! Acquires the daemon's resources. Ports and the runtime directory are set up before privileges are dropped. Files are
+//! read afterwards, so that one that a reload could not read fails at startup.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -25,13 +25,13 @@ use crate::os::runtime::{self, Access, ClaimError, ClientSocket, PidFile};
 use crate::os::sockets::{BindError, GossipSockets};
 use crate::session::Keyring;
 
-/// Files that a daemon with its most clients has open.
+/// File descriptors needed for the maximum number of clients.
 const FILES_WANTED: u64 = 2_048;
 
 /// Why a daemon did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Root without `-u`, and nobody to become.
+    /// Started by root without `-u`, but user `peermon` does not exist.
     #[error("the system daemon runs as user {}, which does not exist", privileges::USER)]
     NoUser,
     /// Neither root nor `peermon`, without `-u`.
@@ -40,45 +40,45 @@ pub enum StartError {
     /// Root's privileges could not be given up.
     #[error(transparent)]
     Drop(#[from] DropError),
-    /// This host's name cannot be told to others.
+    /// The host name is invalid.
     #[error("this host's name '{name}' cannot be used: {error}")]
     Name {
-        /// As the kernel has it, escaped.
+        /// The name, escaped.
         name: String,
         /// What is wrong with it.
         error: HostNameError,
     },
-    /// A gossip port cannot be had.
+    /// A gossip port cannot be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
-    /// A port for clients cannot be had.
+    /// A client port cannot be bound.
     #[error("cannot listen on TCP port {port} of 127.0.0.1: {error}")]
     ClientPort {
-        /// Which.
+        /// The port.
         port: Port,
-        /// What the kernel said.
+        /// The cause.
         error: io::Error,
     },
-    /// The client socket cannot be had.
+    /// The client socket cannot be created.
     #[error(transparent)]
     Claim(#[from] ClaimError),
-    /// Others cannot be told who and where this host is.
+    /// This host's address or metadata cannot be advertised.
     #[error(transparent)]
     Place(#[from] PlaceError),
     /// A file cannot be used.
     #[error(transparent)]
     Files(#[from] FilesError),
-    /// The kernel refused what every process needs.
+    /// A basic system call failed.
     #[error("cannot {what}: {error}")]
     System {
         /// What was tried.
         what: &'static str,
-        /// What the kernel said.
+        /// The cause.
         error: io::Error,
     },
 }
 
-/// What a daemon stands on.
+/// Everything that is acquired at startup.
 #[derive(Debug)]
 pub(super) struct Resources {
     pub name: HostName,
@@ -92,11 +92,11 @@ pub(super) struct Resources {
     pub files: u64,
 }
 
-/// Where clients come in, as long as the value lives.
+/// The client listeners, closed on drop.
 #[derive(Debug)]
 pub(super) struct Listeners {
     pub unix: Option<ClientSocket>,
-    /// For those who may say that this host takes no work.
+    /// The socket for group `peermon-admin`, which may drain this host.
     pub admins: Option<ClientSocket>,
     pub tcp: Option<TcpListener>,
     pub legacy: Option<TcpListener>,
@@ -120,7 +120,7 @@ impl Resources {
         let tcp = if settings.tcp { Some(listen_tcp(settings.client_port)?) } else { None };
         let legacy = settings.legacy_port.map(listen_tcp).transpose()?;
         let folders = runtime_folders(&start.source, start.detached);
-        // Where there is no choice. The host's own folder is made by root.
+        // Create a sole candidate now: the system directory needs root.
         let only = if let [only] = &folders[..] { Some(only) } else { None };
         let made = only.map(|only| runtime::make_folder(only, access(settings.realm), becomes).map(|()| only));
         settle(settings.realm, becomes)?;
@@ -135,7 +135,7 @@ impl Resources {
     }
 }
 
-/// What a daemon reads before it starts, and the address that follows from it.
+/// The initial configuration files and the address derived from them.
 struct StartFiles {
     machines: Vec<Machine>,
     valid: NetworkList,
@@ -154,7 +154,7 @@ impl StartFiles {
     }
 }
 
-/// Reads what a daemon would read, as the user that it would be. Ports and folders, which another one may have, are not tried.
+/// Reads the configuration as the daemon's user. Ports and directories are not tried, because a daemon may be running.
 pub(super) fn check(settings: &DaemonSettings) -> Result<(), StartError> {
     let becomes = whom_to_become(settings.realm)?;
     let name = host_name(settings)?;
@@ -163,7 +163,7 @@ pub(super) fn check(settings: &DaemonSettings) -> Result<(), StartError> {
 }
 
 impl Listeners {
-    /// A socket that can't be made is no reason not to tell one's load, as long as clients find another way.
+    /// A failure to create the Unix socket is not fatal if clients can use TCP.
     fn open(
         start: &Start,
         log: &Log,
@@ -193,7 +193,7 @@ impl Listeners {
     }
 }
 
-/// Whom root becomes; `None`: nobody else.
+/// The account to switch to, if any.
 fn whom_to_become(realm: Realm) -> Result<Option<Account>, StartError> {
     let own = privileges::own_uid();
     match (realm, own) {
@@ -204,7 +204,7 @@ fn whom_to_become(realm: Realm) -> Result<Option<Account>, StartError> {
     }
 }
 
-/// From now on this process is who it will be. Only then it reads the key.
+/// Drops privileges and protects the process memory. Must precede reading the key.
 fn settle(realm: Realm, becomes: Option<Account>) -> Result<(), DropError> {
     becomes.map_or(Ok(()), privileges::drop_to)?;
     privileges::close_memory(match realm {
@@ -239,7 +239,7 @@ fn claim(settings: &DaemonSettings, folder: &Path) -> Result<ClientSocket, Claim
     ClientSocket::claim(folder, &settings.client_port.to_string(), access(settings.realm))
 }
 
-/// Beside `socket`, where there is such a group.
+/// Creates the administrators' socket next to `socket`, if their group exists.
 fn for_admins(socket: &ClientSocket) -> Option<ClientSocket> {
     let group = privileges::admins()?;
     let (folder, name) = (socket.path().parent()?, socket.path().with_extension("admin"));
@@ -249,7 +249,7 @@ fn for_admins(socket: &ClientSocket) -> Option<ClientSocket> {
         .ok()
 }
 
-/// As many files as are wanted, or as many as are allowed.
+/// Raises the descriptor limit towards [`FILES_WANTED`] and returns the result.
 fn raise_file_limit() -> u64 {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return FILES_WANTED };
     let wanted = FILES_WANTED.min(hard);

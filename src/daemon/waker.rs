@@ -1,4 +1,4 @@
-//! What wakes a thread that waits in `poll`, and a channel to such a thread.
+//! An eventfd that wakes a thread blocked in `poll`, and a channel built on it.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crossbeam::channel::{SendError, Sender};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-/// Can be read from the first wake until it is cleared.
+/// Readable from the first wake-up until it is cleared.
 #[derive(Debug)]
 pub(super) struct Waker {
     event: EventFd,
-    /// Whoever wakes it meanwhile need not.
+    /// Avoids redundant writes.
     is_woken: AtomicBool,
 }
 
@@ -22,15 +22,15 @@ impl Waker {
         Ok(Self { event, is_woken: AtomicBool::new(false) })
     }
 
-    /// Wakes the thread; what it is to find must be there before.
+    /// Wakes the thread. Queue its work first.
     pub fn wake(&self) {
         if !self.is_woken.swap(true, Ordering::AcqRel) {
-            // Fails only where it was woken 2^64 times.
+            // Fails only if the 64-bit counter overflows.
             let _ = self.event.write(1);
         }
     }
 
-    /// To be called when it can be read, and before it is looked what there is.
+    /// Resets the waker. Call this before checking for work.
     pub fn clear(&self) {
         let _ = self.event.read();
         self.is_woken.swap(false, Ordering::AcqRel);
@@ -43,7 +43,7 @@ impl AsFd for Waker {
     }
 }
 
-/// Tells something to a thread that waits in `poll`.
+/// A sender that wakes a receiver blocked in `poll`.
 #[derive(Debug)]
 pub(super) struct WakingSender<T> {
     pub sender: Sender<T>,
@@ -57,7 +57,7 @@ impl<T> Clone for WakingSender<T> {
 }
 
 impl<T> WakingSender<T> {
-    /// Fails where the thread has ended.
+    /// Fails if the receiving thread has exited.
     pub fn send(&self, told: T) -> Result<(), SendError<T>> {
         self.sender.send(told)?;
         self.waker.wake();

@@ -26,6 +26,8 @@ struct SensorState {
     lacks_persistence: bool,
     /// Scripts that are not run, with the reason.
     refused: Vec<(PathBuf, String)>,
+    /// The first problem that the daemon reports for the programs that do run.
+    facts_error: Option<String>,
     /// The helpers run as systemd units.
     is_service: bool,
 }
@@ -42,6 +44,7 @@ pub(crate) fn judge(facts: &CheckInput) -> Finding {
         told: own.and_then(Gpus::of),
         lacks_persistence: Path::new("/proc/driver/nvidia/version").exists() && !processes::is_running(PERSISTENCED),
         refused: programs::list(&folder).into_iter().filter_map(refused).collect(),
+        facts_error: own.and_then(crate::facts::own_error_of),
         is_service: facts.realm == Realm::System && has_systemd(),
     })
 }

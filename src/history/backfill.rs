@@ -1,8 +1,8 @@
-//! Hours in which this daemon was not there, as a neighbour remembers them.
+//! Backfill: fetches history from peers for the time when this daemon was not running.
 //!
-//! With each look it asks one neighbour for the next piece, and is told cells: which host, which figure, how long ago. They go where
-//! nothing was heard, and who told them is kept beside them. What somebody was told himself he does not tell on, nor who was logged in.
-//! A member that lies can so rewrite the last night of a newcomer, under its own name, and of nobody else.
+//! After each sample, the daemon asks one peer for the next pieces. Received cells only fill gaps, and their source is
+//! recorded. Backfilled data and user counts are never passed on, so a malicious member can falsify only the gaps of
+//! the hosts that ask it, and only under its own name.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::model::{HostName, NodeId, PastHearsay, PastTalk, Timestamp};
 /// A piece fits the smallest datagram.
 const PIECE_MAX: usize = 900;
 
-/// Pieces for all who ask, from one look to the next: below 1.5 kB/s, whoever comes.
+/// Pieces sent per sample interval to all requesters together, which keeps backfill below 1.5 kB/s.
 const PIECES_MAX: usize = 8;
 
 /// Unanswered requests after which a peer counts as silent, and silent peers after which backfill stops.
@@ -27,27 +27,27 @@ const NEIGHBOURS_MAX: u8 = 5;
 /// Complete answers after which backfill stops. A gap that is still open then was probably a cluster-wide outage.
 const ANSWERS_MAX: usize = 32;
 
-/// Absences of the last day that others have told of. Whoever is away more often has gaps.
+/// Maximum number of backfilled ranges. Further gaps stay unfilled.
 const HEARSAY_MAX: usize = 16;
 
-/// What neighbours tell: nobody is told by others who was logged in.
+/// The metrics that are shared. User counts are not.
 const TOLD: [PastFigure; 3] = [PastFigure::Load, PastFigure::Memory, PastFigure::Gpus];
 
-/// Of this host the figures from this one on, then the hosts behind it.
+/// A cursor: the next host and the index of its next metric.
 type Position = (NodeId, u8);
 
 const FIRST: Position = (NodeId::from_bytes([0; 6]), 0);
 
-/// Steps in which nobody looked here, and how far a neighbour has told of them.
+/// A range of steps without samples, and the progress of its backfill.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Absence {
     pub from: u64,
     pub to: u64,
     of: Option<NodeId>,
     next: Position,
-    /// Something that was not known, since the last question.
+    /// Whether the current peer has sent new data since the last request.
     has_told: bool,
-    /// Whether it has ever told such a thing.
+    /// Whether the current peer has sent any new data.
     is_of_use: bool,
     /// Whether the current peer has sent its last piece.
     is_finished: bool,
@@ -57,7 +57,7 @@ pub(super) struct Absence {
     answers: usize,
 }
 
-/// Steps of which somebody else told.
+/// A backfilled range of steps and its source.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Hearsay {
     by: String,
@@ -65,18 +65,18 @@ pub(super) struct Hearsay {
     to: u64,
 }
 
-/// What is asked: from so many seconds ago until so many, behind what is known already.
+/// A request for a range, in seconds ago, starting at a cursor.
 struct PastWanted {
     from: u32,
     until: u32,
     next: Position,
 }
 
-/// One figure of one host.
+/// One metric of one host.
 struct ToldColumn<'a> {
     host: NodeId,
     name: HostName,
-    /// It has left (1) or died (2), and was heard last so many seconds ago.
+    /// 1 if the host left, 2 if it died, otherwise 0. `heard` is the age of its last sample in seconds.
     gone: u8,
     heard: u32,
     figure: PastFigure,
@@ -87,7 +87,7 @@ struct ToldColumn<'a> {
 }
 
 impl Hearsay {
-    /// The first step of it.
+    /// The first step of the range.
     pub fn from(&self) -> u64 {
         self.from
     }
@@ -98,7 +98,7 @@ impl Hearsay {
 }
 
 impl Absence {
-    /// `None`: it was too short for a cell, or others have told of too many.
+    /// Returns `None` if the range holds no complete cell or too many ranges are backfilled already.
     pub fn between(from: u64, to: u64, hearsay: &[Hearsay]) -> Option<Self> {
         let has_cell = (to / CELL as u64) > from.div_ceil(CELL as u64);
         (has_cell && hearsay.len() < HEARSAY_MAX).then_some(Self {
@@ -117,7 +117,7 @@ impl Absence {
 }
 
 impl History {
-    /// What is to be asked now, and whom. `living`: all others that are there, in the order of ids.
+    /// The next request and its recipient. `living` lists the live peers, sorted by id.
     pub fn ask(
         &mut self,
         now: Timestamp,
@@ -129,7 +129,7 @@ impl History {
         let first = living.first()?;
         absence.silence = if std::mem::take(&mut absence.has_told) { 0 } else { absence.silence + 1 };
         if absence.of.is_none() || absence.is_finished || absence.silence > SILENCE_MAX {
-            // The next one on the ring: after a night without power not all ask the same.
+            // Ask the successor on the ring, which spreads the requests after a power failure.
             let before = absence.of.unwrap_or(own);
             let next = living.iter().find(|id| **id > before).unwrap_or(first);
             absence = Absence {
@@ -161,7 +161,7 @@ impl History {
         now.before(Duration::from_secs(seconds.into())).since(self.began).as_secs() / STEP.as_secs()
     }
 
-    /// Takes in what `by` says, and answers questions. `answered`: pieces that were told since the last look.
+    /// Handles a message from `by` and returns the replies. `answered` counts the pieces sent in this interval.
     pub fn hear(&mut self, now: Timestamp, by: NodeId, talk: &PastTalk, answered: &mut usize) -> Vec<PastTalk> {
         match talk {
             PastTalk::Asked(question) => {
@@ -171,7 +171,7 @@ impl History {
                 pieces.into_iter().map(|piece| PastTalk::Told(piece.into())).collect()
             }
             PastTalk::Told(piece) => {
-                // Of what is no piece the rest is left out.
+                // The rest of a malformed piece is ignored.
                 let _ = self.take(now, by, piece);
                 Vec::new()
             }
@@ -198,7 +198,7 @@ impl History {
         pieces
     }
 
-    /// As many columns as fit a piece, and where the next one begins.
+    /// The columns that fit in one piece, and the cursor for the next piece.
     fn columns(&self, now: Timestamp, from: Position, cells: std::ops::Range<u64>) -> (Vec<u8>, Option<Position>) {
         let mut columns = Vec::new();
         let mut length = 0;
@@ -261,7 +261,7 @@ impl History {
         let mut reader = Reader::new(piece);
         reader.array_of(4)?;
         let position = read_position(&mut reader)?;
-        // One that was lost is asked for again, and all behind it.
+        // A piece was lost. The next request resumes from it.
         if position != absence.next {
             return Ok(());
         }
@@ -310,7 +310,7 @@ impl History {
             .map(|remaining| Absence { of: absence.of, ..remaining })
     }
 
-    /// Puts cells where nothing is known. The first step of the first one; `None`: none of them was missing.
+    /// Fills gaps from `column`. Returns the first step covered, or `None` if nothing was new.
     fn fill(&mut self, now: Timestamp, absence: Absence, column: &ToldColumn) -> Option<u64> {
         let (begun, cells) = (self.step / CELL as u64, self.cells);
         let middle = STEP.as_secs() as u32 * CELL as u32 / 2;
@@ -338,7 +338,8 @@ impl History {
         is_new.then_some(first)
     }
 
-    /// Who left or died meanwhile is in no table. At most as many as there are in it: a neighbour may invent them.
+    /// Adds a host that left or died during the gap. A peer could invent these, so they may not outnumber the live
+    /// hosts.
     fn add_gone(&mut self, now: Timestamp, column: &ToldColumn) -> bool {
         let gone = self.hosts.values().filter(|ring| !ring.condition.is_heard()).count();
         if column.gone == 0 || gone * 2 >= self.hosts.len() || self.hosts.len() >= HOSTS_MAX / 2 {
@@ -353,7 +354,7 @@ impl History {
         true
     }
 
-    /// Of which hours others have told, and who.
+    /// The backfilled ranges and their sources.
     pub(super) fn heard_from(&self, now: Timestamp) -> Vec<PastHearsay> {
         let ago = |step: u64| now.since(self.time_of(step)).as_secs();
         let told = |told: &Hearsay| {

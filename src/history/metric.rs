@@ -1,16 +1,16 @@
-//! What is remembered of a host, each figure in a byte.
+//! The recorded metrics and their one-byte encodings.
 
 use crate::facts::{Gpus, Presence, recent_load};
 use crate::model::HostView;
 
-/// Nothing was heard, or it was not known.
+/// Marks a missing sample.
 pub(super) const GAP: u8 = u8::MAX;
 
-/// The greatest that is no gap.
+/// The largest encoded value.
 const BYTE_MAX: f64 = 254.0;
 
-/// The load's scale is nearly even up to this share of the cores in percent; above, 32 steps double it. (A logarithm would bring a mathematical
-/// library into each daemon's memory.)
+/// The load scale is nearly linear up to this percentage; above it, 32 steps double the value. Encoding uses a binary
+/// search because a logarithm would load libm into every daemon.
 const LOAD_KNEE: f64 = 6.25;
 const LOAD_STEP: f64 = 1.021_897_148_654_116_6;
 
@@ -18,7 +18,7 @@ fn load_of(byte: u8) -> f64 {
     LOAD_KNEE * (LOAD_STEP.powi(byte.into()) - 1.0)
 }
 
-/// The byte whose load is the nearest.
+/// The byte that encodes the nearest load.
 fn byte_of(load: f64) -> u8 {
     let (mut low, mut high) = (0, GAP - 1);
     while low < high {
@@ -32,24 +32,24 @@ fn byte_of(load: f64) -> u8 {
     if low > 0 && load - load_of(low - 1) < load_of(low) - load { low - 1 } else { low }
 }
 
-/// A figure of the past.
+/// A recorded metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PastFigure {
-    /// Tasks that run or wait, of the cores, in percent: up to 1,526 %, right to 1.1 % of itself and 0.07.
+    /// Runnable tasks as a percentage of CPUs, up to 1,526. The error is at most 1.1 % of the value plus 0.07.
     Load,
-    /// Memory in use, in percent: right to a quarter of one.
+    /// Percentage of memory in use, accurate to 0.25.
     Memory,
-    /// GPUs on which somebody computes, in percent: likewise.
+    /// Percentage of GPUs in use, accurate to 0.25.
     Gpus,
-    /// People who are logged in: up to 254.
+    /// Logged-in users, up to 254.
     Users,
 }
 
 impl PastFigure {
-    /// All there are.
+    /// All metrics.
     pub const ALL: [Self; 4] = [Self::Load, Self::Memory, Self::Gpus, Self::Users];
 
-    /// As it is told.
+    /// The name in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -60,7 +60,7 @@ impl PastFigure {
         }
     }
 
-    /// What `host` says of it; none for what it does not have.
+    /// The current value on `host`, if known.
     pub(super) fn of(self, host: &HostView) -> Option<f64> {
         let share = |part: f64, all: f64| (all > 0.0).then(|| 100.0 * part / all);
         match self {
@@ -80,7 +80,7 @@ impl PastFigure {
         }
     }
 
-    /// The nearest byte.
+    /// Encodes a value.
     pub(super) fn byte(self, value: f64) -> u8 {
         let byte = match self {
             Self::Load => return byte_of(value),
@@ -90,7 +90,7 @@ impl PastFigure {
         byte.round().clamp(0.0, BYTE_MAX) as u8
     }
 
-    /// What it means.
+    /// Decodes a value.
     pub(super) fn value(self, byte: u8) -> Option<f64> {
         let byte = Some(byte).filter(|byte| *byte != GAP)?;
         let scaled = f64::from(byte);
@@ -101,7 +101,7 @@ impl PastFigure {
         })
     }
 
-    /// The same, as it is told.
+    /// Decodes a value and rounds it for clients.
     pub(super) fn told(self, byte: u8) -> Option<u16> {
         self.value(byte).map(|value| value.round() as u16)
     }

@@ -1,8 +1,8 @@
-//! The last day of all hosts, as this one knew them: what was heard, and nothing that was guessed. Pure.
+//! The recent history of all hosts, without interpolation. This module does no I/O.
 //!
-//! Looks are [`STEP`] apart on the clock that also runs while a machine sleeps, so no wall clock can tear a ring, and a suspended
-//! machine has a gap. Those of the last ten minutes are kept one by one, all before them as means and greatest values of five minutes.
-//! A figure takes one byte ([`PastFigure`] has the scales).
+//! Samples are [`STEP`] apart on the boot clock, so wall-clock changes have no effect and a suspend leaves a gap. The
+//! last ten minutes are kept in full. Older data is reduced to five-minute cells of mean and maximum. Each value takes
+//! one byte; [`PastFigure`] describes the scales.
 
 mod backfill;
 mod metric;
@@ -24,35 +24,35 @@ pub use metric::PastFigure;
 pub use persistence::RestoreError;
 use ring::{HostRing, RING_BYTES_MAX};
 
-/// From one look to the next.
+/// The sample interval.
 pub const STEP: Duration = Duration::from_secs(5);
 
-/// Looks that are kept one by one: ten minutes.
+/// Samples kept at full resolution: ten minutes.
 const RECENT: usize = 120;
 
-/// Looks in a cell: five minutes.
+/// Samples per cell: five minutes.
 const CELL: usize = 60;
 
-/// Cells of an hour.
+/// Cells per hour.
 const CELLS_OF_HOUR: usize = 12;
 
-/// All rings together, however many hosts there are: beyond it the past of those who were there stays as it is, and newcomers get none.
+/// Memory limit for all hosts together. At the limit, new hosts get no history.
 const BYTES_MAX: usize = 16 << 20;
 
 const HOSTS_MAX: usize = BYTES_MAX / RING_BYTES_MAX;
 
-/// Events that are kept, and of one host, so that one that comes and goes leaves room for the others.
+/// Limits on events in total and per host, so that a flapping host cannot evict the others' events.
 const EVENTS_MAX: usize = 2_000;
 const EVENTS_OF_ONE_MAX: usize = 40;
 
-/// All who are there are known by then.
+/// Steps after startup by which all live hosts are known.
 const STEPS_OF_START: u64 = 6;
 
-/// How a host is, as far as that is remembered.
+/// The recorded state of a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum PastCondition {
     Up,
-    /// It takes no work, for this reason.
+    /// Drained for this reason.
     Drained(String),
     Suspected,
     Left,
@@ -89,7 +89,7 @@ struct PastEvent {
     step: u64,
     host: NodeId,
     name: HostName,
-    /// `None`: it came for the first time.
+    /// `None` if the host is new.
     before: Option<PastCondition>,
     now: PastCondition,
 }
@@ -105,29 +105,29 @@ impl PastEvent {
     }
 }
 
-/// The rings of all hosts, and the lab's diary.
+/// The ring buffers of all hosts and the event log.
 #[derive(Clone, Debug)]
 pub struct History {
-    /// Of step 0: longer ago than the oldest that is kept.
+    /// The time of step 0.
     began: Timestamp,
-    /// Of the first look.
+    /// The step of the first sample.
     first: u64,
-    /// Of the last look.
+    /// The step of the latest sample.
     step: u64,
     cells: usize,
     has_people: bool,
     hosts: BTreeMap<NodeId, HostRing>,
     events: VecDeque<PastEvent>,
     without: u32,
-    /// Whoever is seen for the first time until then was there before this daemon: it has not joined.
+    /// Hosts first seen before this step were already running and get no "joined" event.
     quiet_until: u64,
-    /// What a neighbour is still asked for.
+    /// The gap that is being backfilled.
     absence: Option<Absence>,
     hearsay: Vec<Hearsay>,
 }
 
 impl History {
-    /// It begins now, and keeps so many hours; who is logged in only where `has_people`.
+    /// An empty history that retains `hours`. User counts are recorded only if `has_people` is set.
     #[must_use]
     pub fn new(now: Timestamp, hours: u8, has_people: bool) -> Self {
         let cells = usize::from(hours) * CELLS_OF_HOUR;
@@ -147,7 +147,7 @@ impl History {
         }
     }
 
-    /// When it wants to look again.
+    /// When the next sample is due.
     #[must_use]
     pub fn due(&self) -> Timestamp {
         self.time_of(self.step + 1)
@@ -157,7 +157,7 @@ impl History {
         self.began.after(STEP * u32::try_from(step).unwrap_or(u32::MAX))
     }
 
-    /// Looks at all hosts in the table.
+    /// Records a sample of all hosts.
     pub fn note(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
         self.advance(now.since(self.began).as_secs() / STEP.as_secs());
         self.without = 0;
@@ -166,7 +166,7 @@ impl History {
         }
         self.miss();
         let oldest = self.step.saturating_sub((self.cells * CELL) as u64);
-        // Who was there for a moment may have been invented, and takes nobody's room for long.
+        // Short-lived hosts may be fake, so they expire early.
         let newest = self.step.saturating_sub(RECENT as u64);
         self.hosts.retain(|_, ring| ring.heard >= if ring.is_proven() { oldest } else { newest });
         while self.events.front().is_some_and(|event| event.step < oldest) {
@@ -175,7 +175,7 @@ impl History {
         self.hearsay.retain(|told| told.is_newer(oldest));
     }
 
-    /// Who died while this daemon was away is in no table, and in no state that this one saw.
+    /// Marks hosts as dead that vanished while this daemon was down.
     fn miss(&mut self) {
         if self.step < self.quiet_until {
             return;
@@ -188,7 +188,7 @@ impl History {
         }
     }
 
-    /// Makes room for what will be heard in that step; in those between nothing was.
+    /// Advances the ring buffers to step `to`, leaving gaps for skipped steps.
     fn advance(&mut self, to: u64) {
         let kept = ((self.cells + 1) * CELL) as u64;
         for step in (self.step + 1).max(to.saturating_sub(kept))..=to {
@@ -204,7 +204,7 @@ impl History {
         let room = self.hosts.len() < HOSTS_MAX;
         let ring = match self.hosts.entry(host.id) {
             Entry::Occupied(ring) => ring.into_mut(),
-            // Whoever was never heard here has no past.
+            // A host that was never seen alive has no history.
             Entry::Vacant(_) if !condition.is_heard() => return,
             Entry::Vacant(_) if !room => {
                 self.without += 1;
@@ -245,7 +245,7 @@ impl History {
         }
     }
 
-    /// What is remembered of that.
+    /// Answers a client's query.
     #[must_use]
     pub fn tell(&self, now: Timestamp, question: &PastQuestion) -> LabPast {
         let ended = |step: u64| now.since(self.time_of(step)).as_secs();
@@ -260,7 +260,7 @@ impl History {
         match question {
             PastQuestion::Events => {}
             PastQuestion::Host(name) => {
-                // A host that has moved was another one before.
+                // A host that changed its address has several ids.
                 let mut rings: Vec<&HostRing> = self.hosts.values().filter(|ring| ring.name == *name).collect();
                 rings.sort_by_key(|ring| std::cmp::Reverse(ring.heard));
                 past.hosts = rings.into_iter().map(|ring| ring.tell(self.step, self.cells, ended)).collect();
@@ -271,7 +271,7 @@ impl History {
             PastQuestion::Then(ago) => {
                 let then = now.before(Duration::from_secs((*ago).into())).since(self.began).as_secs() / STEP.as_secs();
                 let then = then.min(self.step);
-                // Of what is older other times stand in the cells.
+                // Older cells have been overwritten.
                 if self.step.saturating_sub(then) <= (self.cells * CELL) as u64 {
                     past.hosts = self.then(then, ended(then));
                 }
@@ -282,12 +282,12 @@ impl History {
         past
     }
 
-    /// All hosts that were known then.
+    /// All hosts known at `step`.
     fn then(&self, step: u64, ended_seconds: u64) -> Vec<HostPast> {
         let condition = |host: &NodeId| self.events.iter().rfind(|event| event.host == *host && event.step <= step);
         let known = self.hosts.iter().filter(|(_, ring)| ring.since <= step);
         let host = |(id, ring): (&NodeId, &HostRing)| {
-            // Before the first thing that happened to it, it was as that says.
+            // Before its first event, a host was in that event's previous state.
             let later = self
                 .events
                 .iter()
@@ -297,7 +297,7 @@ impl History {
             let state = condition(id).map(|event| event.now.as_str()).or(later).unwrap_or(ring.condition.as_str());
             let figures = ring.then(step, self.step, self.cells);
             let is_heard = figures.iter().any(|series| series.mean.iter().any(Option::is_some));
-            // Nobody looked then.
+            // There is no sample for that time.
             let state = if matches!(state, "up" | "drained") && !is_heard { "unknown" } else { state };
             HostPast {
                 name: ring.name.clone(),
@@ -310,7 +310,7 @@ impl History {
     }
 }
 
-/// The oldest make room, but the host's own before anybody else's.
+/// Appends an event. At a limit, evicts the oldest event of the same host, or else the oldest of all.
 fn keep(events: &mut VecDeque<PastEvent>, event: PastEvent) {
     let own = events.iter().filter(|other| other.host == event.host).count();
     if own >= EVENTS_OF_ONE_MAX

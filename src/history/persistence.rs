@@ -1,4 +1,4 @@
-//! The past as it stands in a file, so that a daemon that is started again has it.
+//! Serialises and restores the history.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,7 +40,7 @@ struct SavedPast {
     hosts: Vec<SavedHost>,
     events: Vec<SavedEvent>,
     first: u64,
-    /// What no neighbour has told yet.
+    /// The start of an unfinished backfill.
     absent_from: Option<u64>,
     hearsay: Vec<Hearsay>,
 }
@@ -52,7 +52,7 @@ struct SavedHost {
     since: u64,
     heard: u64,
     condition: PastCondition,
-    /// By figure: the looks, then the cells, two bytes each.
+    /// For each metric: the recent samples, then two bytes per cell.
     columns: Vec<Option<SavedColumn>>,
 }
 
@@ -69,7 +69,7 @@ struct SavedEvent {
 }
 
 impl History {
-    /// All of it.
+    /// Serialises the history.
     #[must_use]
     pub fn save(&self) -> Vec<u8> {
         let column = |column: &FigureRing| {
@@ -153,7 +153,7 @@ impl History {
         self.events = saved.events.into_iter().take(super::EVENTS_MAX).map(event).collect::<Option<_>>()?;
         (self.step, self.first, self.hearsay) = (saved.step, saved.first, saved.hearsay);
         self.began = now.before(ago + STEP * u32::try_from(saved.step).ok()?);
-        // Who is there in the first looks has been there before.
+        // Hosts in the first samples after a restart have not newly joined.
         let again = saved.step + ago.as_secs() / STEP.as_secs();
         self.quiet_until = again + super::STEPS_OF_START;
         self.absence = Absence::between(saved.absent_from.unwrap_or(saved.step + 1), again, &self.hearsay);

@@ -1,20 +1,21 @@
-//! What is remembered of one host.
+//! The ring buffers of one host.
 
 use super::metric::GAP;
 use super::{CELL, PastCondition, PastFigure, RECENT, STEP};
 use crate::model::{HostName, HostPast, PastSeries, PastSpan};
 
-/// Heard for so long a host gets cells: until then somebody may have invented it. All that it said by then is still among the recent looks.
+/// Steps before a host gets cells, which limits the cost of fake hosts. Until then, the recent samples hold all its
+/// data.
 const STEPS_PROVEN: u64 = CELL as u64;
 
-/// One host with all figures over 24 hours: 4 of 696 bytes, and what holds them. (Without GPUs and people it is half of that.)
+/// Size of one host over 24 hours: four metrics of 696 bytes, plus overhead.
 pub(super) const RING_BYTES_MAX: usize = 3 << 10;
 
-/// One figure.
+/// The samples of one metric.
 #[derive(Clone, Debug)]
 pub(super) struct FigureRing {
     pub recent: [u8; RECENT],
-    /// Mean and greatest of each cell; none for a newcomer.
+    /// Mean and maximum of each cell. Empty for a new host.
     pub cells: Box<[(u8, u8)]>,
 }
 
@@ -27,11 +28,11 @@ impl Default for FigureRing {
 #[derive(Clone, Debug)]
 pub(super) struct HostRing {
     pub name: HostName,
-    /// The steps in which it was heard for the first and for the last time.
+    /// The steps of the first and the latest sample.
     pub since: u64,
     pub heard: u64,
     pub condition: PastCondition,
-    /// In the order of [`PastFigure::ALL`]; none of what it never said.
+    /// In the order of [`PastFigure::ALL`]; `None` for metrics that the host never reported.
     pub columns: [Option<Box<FigureRing>>; PastFigure::ALL.len()],
 }
 
@@ -44,12 +45,12 @@ impl HostRing {
         Self { name, since: step, heard: step, condition, columns: Default::default() }
     }
 
-    /// Heard for long enough to be no invention.
+    /// Whether the host has lived long enough to get cells.
     pub fn is_proven(&self) -> bool {
         self.heard - self.since >= STEPS_PROVEN
     }
 
-    /// A new step, in which nothing was heard yet. Where it begins a cell the last one is over.
+    /// Starts an empty step. At a cell boundary, aggregates the finished cell.
     pub fn turn(&mut self, step: u64, cells: usize) {
         let is_proven = self.is_proven();
         for (figure, column) in PastFigure::ALL.into_iter().zip(&mut self.columns) {
@@ -59,7 +60,7 @@ impl HostRing {
                 if is_new {
                     column.cells = vec![(GAP, GAP); cells].into();
                 }
-                // The one that is over, and for a newcomer all that is still known.
+                // For a new host, aggregate all recent samples.
                 for back in 1..=if is_new { (RECENT / CELL) as u64 } else { 1 } {
                     let Some(cell) = (step / CELL as u64).checked_sub(back) else { break };
                     let known = column.cell(figure, cell * CELL as u64, (cell + 1) * CELL as u64);
@@ -79,7 +80,7 @@ impl HostRing {
         }
     }
 
-    /// The cells of a figure, the last look being that step. Where there were none all are gaps, but for the one that has just ended.
+    /// The cells of a metric at `step`. If they must be allocated, only the last finished cell is filled.
     pub fn cells_of(&mut self, figure: PastFigure, step: u64, cells: usize) -> &mut [(u8, u8)] {
         let column = self.columns[figure as usize].get_or_insert_with(Box::default);
         if column.cells.is_empty() {
@@ -92,7 +93,7 @@ impl HostRing {
         &mut column.cells
     }
 
-    /// All of it, where the last look was that step.
+    /// The full history up to `step`.
     pub fn tell(&self, step: u64, cells: usize, ended: impl Fn(u64) -> u64) -> HostPast {
         let first = self.since.max((step + 1).saturating_sub(RECENT as u64));
         let begun = step / CELL as u64;
@@ -124,7 +125,7 @@ impl HostRing {
         PastSpan { step_seconds, ended_seconds, figures }
     }
 
-    /// What was known in that step, `now` being the last one.
+    /// The values at `step`. `now` is the latest step.
     pub fn then(&self, step: u64, now: u64, cells: usize) -> Vec<PastSeries> {
         let is_recent = now.saturating_sub(step) < RECENT as u64;
         let series = |figure: PastFigure, column: &FigureRing| {
@@ -140,7 +141,7 @@ impl HostRing {
 }
 
 impl FigureRing {
-    /// Mean and greatest of those steps, which are all among the recent ones.
+    /// Mean and maximum of a range of recent steps.
     fn cell(&self, figure: PastFigure, from: u64, to: u64) -> (u8, u8) {
         let bytes = (from..to).map(|step| self.recent[place(step, RECENT)]).filter(|byte| *byte != GAP);
         let values: Vec<f64> = bytes.clone().filter_map(|byte| figure.value(byte)).collect();
@@ -150,7 +151,7 @@ impl FigureRing {
         (figure.byte(values.iter().sum::<f64>() / values.len() as f64), bytes.max().unwrap_or(GAP))
     }
 
-    /// The same of a cell, as it is told; `step` is the last one, and may be within it.
+    /// Decoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
     fn cell_of(&self, figure: PastFigure, cell: u64, step: u64, cells: usize) -> (Option<u16>, Option<u16>) {
         let (from, to) = (cell * CELL as u64, ((cell + 1) * CELL as u64).min(step + 1));
         let kept = self.cells.get(place(cell, cells.max(1))).copied();

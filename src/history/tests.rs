@@ -30,7 +30,7 @@ fn host(name: &str, load: f64) -> HostView {
 
 const BEGIN: Timestamp = Timestamp::from_micros(77);
 
-/// Looks at these hosts in each step of `steps`.
+/// Samples these hosts in each of `steps`.
 fn look(history: &mut History, steps: std::ops::RangeInclusive<u32>, hosts: &[HostView]) -> Timestamp {
     for step in steps.clone() {
         history.note(BEGIN.after(STEP * step), hosts.iter().cloned());
@@ -200,7 +200,7 @@ fn who_died_while_nobody_looked_is_dead_and_then_nobody_knew() {
     assert_eq!(of(&again, now, "a").day.figures[0].mean[0], Some(49));
 }
 
-/// Two daemons that look at the same hosts, from `start` on, and speak with each other after each look. How many pieces went over.
+/// Runs backfill between two daemons that sample the same hosts. Returns the number of pieces and the end time.
 fn meet(
     asker: &mut History,
     teller: &mut History,
@@ -253,14 +253,14 @@ fn a_new_machine_is_told_the_last_day_by_one_neighbour_and_says_so() {
         events.iter().map(|event| (event.name.as_str(), event.what.as_str())).collect::<Vec<_>>(),
         [("ddd", "dead")]
     );
-    // Nothing of it counts as heard now, and nothing is told on.
+    // Backfilled data is not recent data, and is not passed on.
     assert_eq!(lab.hosts[0].recent.figures[0].mean.iter().flatten().count(), 60);
     let later = now.after(STEP);
     let mut third = History::new(later, 24, false);
     let (_, now) = meet(&mut third, &mut asker, later, 60, &there(2.0));
     let known = of(&third, now, "a").day.figures[0].mean.iter().flatten().count();
     assert!(known <= 3, "five minutes of the second, and its own: {known}");
-    // It stands in the file too, with its source.
+    // The source is saved too.
     let again = History::new(now, 24, false).restored(now, &asker.save(), Duration::ZERO).unwrap();
     assert_eq!(again.tell(now, &PastQuestion::Events).heard_from.len(), 1);
 }
@@ -277,7 +277,7 @@ fn who_was_away_for_hours_is_told_of_them_and_keeps_what_it_knew() {
     let (_, now) = meet(&mut asker, &mut teller, start, 120, &there(2.0));
     let day = &of(&asker, now, "a").day.figures[0].mean;
     assert_eq!((day[3], day[15], day[21]), (Some(49), Some(100), Some(198)), "{day:?}");
-    // An upgrade takes a moment, and nobody is asked.
+    // A short restart needs no backfill.
     let start = now.after(STEP);
     let mut upgraded = History::new(start, 24, false).restored(start, &asker.save(), STEP).unwrap();
     assert_eq!(meet(&mut upgraded, &mut teller, start, 60, &there(2.0)).0, 0);
@@ -322,7 +322,7 @@ fn a_neighbour_that_is_silent_is_left_for_the_next_one_and_after_five_nobody_is_
     assert_eq!(asked, [9, 1, 2, 3, 4]);
 }
 
-/// One that has just begun, and has asked somebody who may say anything.
+/// A new daemon that has sent a request to a malicious peer.
 fn beside_a_liar() -> (History, Timestamp, NodeId) {
     let mut history = History::new(BEGIN.after(STEP * 200), 24, false);
     let now = look(&mut history, 200..=210, &[host("a", 0.5), host("b", 0.5)]);

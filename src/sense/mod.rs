@@ -2,7 +2,7 @@
 //!
 //! Each [`Figure`] is read by itself, since each can hang by itself, and at its own pace; a [`Reading`] makes
 //! [`HostFacts`](crate::facts::HostFacts) of them. What cannot be read or is odd is unknown, never zero (docs/internals/failures.md).
-#![allow(clippy::disallowed_methods, reason = "the shell: here the kernel is asked")]
+#![allow(clippy::disallowed_methods, reason = "I/O layer: reads kernel interfaces")]
 
 mod cgroup;
 pub mod checks;

@@ -185,7 +185,7 @@ fn option_i_shows_what_the_file_would_hold_and_writes_none() {
 fn option_v_alone_shows_the_table_and_writes_the_file() {
     let outcome = ask(&FakeDaemon::knowing(lab()), "mpigen -v -n 2 -");
     assert!(outcome.stderr.starts_with("NAME"), "{outcome:?}");
-    assert!(outcome.stderr.contains("by address"), "and why the file has no names: {outcome:?}");
+    assert!(outcome.stderr.contains("using addresses"), "and why the file has no names: {outcome:?}");
     assert_eq!(outcome.stdout, by_address("node1\nnode2\n"));
 }
 
@@ -265,7 +265,7 @@ fn fewer_hosts_than_asked_for_are_written_with_a_warning_or_not_at_all_when_stri
     let run = |arguments: &str| place.ask(&daemon, arguments);
     let file = place.home.path().join("hosts");
     let outcome = run("mpigen -n 9 hosts");
-    assert!(outcome.stderr.contains("warning: only 3 of 9 hosts are there"), "{outcome:?}");
+    assert!(outcome.stderr.contains("warning: only 3 of 9 hosts are available"), "{outcome:?}");
     assert_eq!(fs::read_to_string(&file).unwrap(), by_address("node1\nnode2\nnode3\n"));
     fs::write(&file, "old").unwrap();
     check_failure(&run("mpigen -n 9 --strict hosts"), 5, "3 hosts, fewer than -n 9", "--strict");
@@ -286,8 +286,8 @@ fn wrong_usage_leaves_the_file_as_it_was() {
         ("mpigen -s 0 hosts", "positive integer"),
         ("mpigen -s 100000 hosts", "more than 65536"),
         ("mpigen -q -s 2 hosts", "cannot be used with"),
-        ("mpigen -x hosts", "-x lets -n count CPUs, so it goes with both -n and -q"),
-        ("mpigen -x -n 4 hosts", "it goes with both -n and -q"),
+        ("mpigen -x hosts", "-x requires -n"),
+        ("mpigen -x -n 4 hosts", "-x requires -n"),
         ("mpigen --exact hosts", "missing"),
         ("mpigen --format lam hosts", "'lam'"),
         ("mpigen --policy cpu -m hosts", "--policy"),
@@ -314,7 +314,7 @@ fn the_file_is_replaced_whole_with_its_mode_and_through_its_link() {
     assert_eq!(fs::read_to_string(&file).unwrap(), by_address("node1\n"));
     assert_eq!(fs::metadata(&file).unwrap().mode() & 0o7777, 0o664);
     assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
-    check_failure(&run(place.home.path()), 1, "cannot write", "name a file in it");
+    check_failure(&run(place.home.path()), 1, "cannot write", "specify a file");
     check_failure(&run(&place.home.path().join("no/such")), 1, "cannot write", "mkdir -p");
     check_failure(&run(Path::new("/dev/full")), 1, "cannot write /dev/full", "");
 }

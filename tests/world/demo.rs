@@ -349,7 +349,7 @@ fn a_folder_in_which_there_can_be_no_demo_is_named() {
     // No socket has so long a name.
     let long = folder.path().join("x".repeat(100));
     fs::create_dir(&long).unwrap();
-    check_no_demo(&long, "the daemon of login ended at once: peermon daemon: cannot make", "hint: those are its own");
+    check_no_demo(&long, "the daemon of login ended at once: peermon daemon: cannot create", "hint: those are its own");
     check_nothing_left_in(&long);
 }
 

@@ -163,7 +163,7 @@ fn check_under_the_unit(machine: &Machine, tracer: &str) {
         "install -d /srv/facts && printf '#!/bin/sh\necho licences=99\n' >/srv/facts/a && chmod 755 /srv/facts/a",
     );
     let told = machine.shell("setpriv --reuid=4001 --regid=4001 --clear-groups env -i PATH=$PATH HOME=/ peermon sense --programs /srv/facts --once");
-    check_contains(&told.stderr, &["only this host's own sensors can tell its daemon of it"]);
+    check_contains(&told.stderr, &["only this host's own sensors may submit metrics"]);
     let daemons = machine.daemons();
     let process = daemons[0].trim_start_matches("/proc/").trim_end_matches("/exe");
     let status = machine.said(&format!("cat /proc/{process}/status"));

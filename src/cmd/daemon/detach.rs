@@ -1,5 +1,4 @@
-//! `peermon daemon --detach`, for init scripts that know no systemd: the daemon starts itself again in the background, and the
-//! one that was typed returns when that one answers, or with its exit code.
+//! `peermon daemon --detach`: re-executes the daemon in the background and waits until it responds or exits.
 
 use std::env;
 use std::io::{self, BufRead, BufReader};
@@ -20,13 +19,13 @@ use crate::config::values::Port;
 use crate::daemon;
 use crate::os::privileges;
 
-/// Says to a daemon that it is the one in the background.
+/// Set in the environment of the background process.
 const DETACHED: &str = "PEERMON_DETACHED";
 
-/// A daemon answers within a second; a machine that swaps takes longer.
+/// Startup takes under a second, but much longer on a host that is swapping.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// How often it is asked.
+/// Poll interval during startup.
 const ASK_PAUSE: Duration = Duration::from_millis(20);
 
 /// Whether this process is the one in the background. If so, it leaves the terminal.
@@ -34,7 +33,7 @@ pub(crate) fn is_detached() -> bool {
     if env::var_os(DETACHED).is_none() {
         return false;
     }
-    // Fails only where this process leads a group already, and then no terminal's signals reach it either.
+    // Fails only for a process group leader, which the terminal's signals do not reach either.
     let _ = setsid();
     let _ = chdir("/");
     true
@@ -62,7 +61,7 @@ pub(crate) fn run(source: &DaemonSource, client_port: Port) -> Result<Exit, Fail
     let relay = thread::spawn(move || words.map(relay_words));
     let folders = daemon::runtime_folders(source, true);
     let tcp = Machine::Address(([127, 0, 0, 1], client_port.get()).into());
-    // Anybody can have taken the one in /tmp.
+    // Another user may own the directory in /tmp.
     let may_be_its = |folder: &&PathBuf| source.realm == Realm::System || privileges::owns(folder);
     let places = || {
         let sockets = folders.iter().filter(may_be_its).map(|folder| Place::Socket(socket_in(folder, client_port)));
@@ -71,7 +70,7 @@ pub(crate) fn run(source: &DaemonSource, client_port: Port) -> Result<Exit, Fail
     let patience = Instant::now();
     loop {
         if let Some(status) = daemon.try_wait().map_err(failed)? {
-            // What it said is its own account of why.
+            // The daemon has printed its own error.
             let _ = relay.join();
             let code = status.code().unwrap_or(128 + status.signal().unwrap_or(0));
             std::process::exit(code);
@@ -95,7 +94,7 @@ fn answers(mut places: impl Iterator<Item = Daemon>, source: &DaemonSource, daem
     })
 }
 
-/// Hands on what the daemon says while it starts; later it writes to its log.
+/// Forwards the daemon's stderr during startup.
 fn relay_words(words: std::process::ChildStderr) {
     for line in BufReader::new(words).lines().map_while(Result::ok) {
         eprintln!("{line}");

@@ -1,4 +1,4 @@
-//! `peermon daemon`: what was typed to settings, and why a daemon did not start to words.
+//! `peermon daemon`: turns options into settings and startup errors into messages.
 
 pub mod args;
 mod detach;
@@ -49,7 +49,7 @@ pub(super) fn run(args: &DaemonArgs) -> Result<Exit, Failure> {
     daemon::run(start).map(|()| Exit::Done).map_err(start_failure)
 }
 
-/// What is known of starts of this daemon that failed, where `command` starts one for a service manager.
+/// The record of failed starts, if `command` runs a daemon under a service manager.
 pub(super) fn failed_starts(command: &Command) -> Option<FailedStarts> {
     match command {
         Command::Daemon(args) if !args.check && !args.detach => FailedStarts::of_this_service(),
@@ -57,7 +57,7 @@ pub(super) fn failed_starts(command: &Command) -> Option<FailedStarts> {
     }
 }
 
-/// When stdin closes this process ends, as after TERM.
+/// Raises SIGTERM when stdin closes.
 pub(super) fn end_with_stdin() {
     thread::spawn(|| {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
@@ -65,10 +65,10 @@ pub(super) fn end_with_stdin() {
     });
 }
 
-/// What was typed, as the uppermost layer of the settings.
+/// The options, as the settings layer with the highest priority.
 fn flags(args: &DaemonArgs) -> FileSettings {
     let absolute = |path: &Option<PathBuf>| {
-        // A detached daemon runs elsewhere, and HUP may come after any change of folder.
+        // A detached daemon changes its directory before it reloads these paths.
         path.as_ref().map(|path| std::path::absolute(path).unwrap_or_else(|_| path.clone()))
     };
     FileSettings {
@@ -103,7 +103,7 @@ fn flags(args: &DaemonArgs) -> FileSettings {
     }
 }
 
-/// Why there are no settings for a daemon, and what to do.
+/// Adds a hint to a settings error.
 pub(super) fn settings_failure(error: DaemonSettingsError) -> Failure {
     let hint = settings_hint(&error);
     Failure::new(Exit::Usage, error, hint)

@@ -1,5 +1,4 @@
-//! `peermon mpigen`, `autoMPIgen`: a host file of the best hosts. Chooses first, writes then, and on any failure the
-//! old file stays.
+//! `peermon mpigen` and `autoMPIgen`: write a host file of the best hosts. After any failure the old file is unchanged.
 
 pub mod args;
 pub mod manual;
@@ -29,16 +28,16 @@ use crate::render::spelling::{self, NameDoubt, Surroundings};
 use crate::render::{self, table};
 use args::{MpigenArgs, SlotsArg};
 
-/// Most slots with one host: formats that repeat names would fill the disk. No machine has that many processors.
+/// Maximum slots per host. Formats that repeat names could otherwise fill the disk.
 const SLOTS_MAX: u32 = 65_536;
 
-/// A name service that takes longer is not waited for: then addresses are written, which the gossip brought.
+/// Timeout for name lookups, after which addresses are written.
 const PATIENCE: Duration = Duration::from_millis(300);
 
-/// Most hosts that one message names: it stays a line or two.
+/// Maximum number of hosts named in one message.
 const NAMED_MAX: usize = 8;
 
-/// Does what was typed.
+/// Runs the command.
 pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let mut question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MPIGEN_STEP_KIB, console)?;
     let format = format(args, &question.settings)?;
@@ -158,7 +157,7 @@ fn wanted(args: &MpigenArgs) -> Result<Wanted, Failure> {
     }
 }
 
-/// What stands for each of `hosts`, and on stderr what somebody should know of it.
+/// The name or address to write for each host. Warns about those that a launcher may mishandle.
 fn spelled(
     hosts: &[&HostView],
     table: &HostTable,
@@ -239,7 +238,7 @@ fn cannot_be_held(hosts: &[&HostView], format: HostfileFormat, doubt: Option<Nam
     }
 }
 
-/// Their names, of many the first.
+/// A list of host names, truncated if it is long.
 fn some(hosts: &[&HostView]) -> String {
     let names: Vec<String> = hosts.iter().take(NAMED_MAX).map(|host| host.name.to_string()).collect();
     let more = hosts.len() - names.len();

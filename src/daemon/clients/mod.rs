@@ -1,4 +1,4 @@
-//! The thread that answers clients: all of them, nonblocking, in one loop. Whoever is slow or silent waits alone.
+//! The client thread: one nonblocking loop serves all connections, so a slow client delays only itself.
 
 pub(super) mod requests;
 pub(super) mod row_cache;
@@ -22,43 +22,41 @@ use crate::placement::pending::{ClientProcess, User};
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, request_len};
 use requests::{Answers, SharedReply};
 
-/// Most clients at once: the thousand of a busy login host, and room. When it is full, the one whose time ends
-/// first makes room.
+/// Maximum connections, enough for a busy login host. At the limit, the one with the earliest deadline is closed.
 const CLIENTS_MAX: usize = 1_200;
 
-/// Files that this process needs beside its clients.
+/// File descriptors reserved for other uses.
 const FILES_RESERVED: u64 = 32;
 
-/// A client that says nothing is let go after this.
+/// Timeout for an idle connection.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// A request must be whole this long after its first byte.
+/// Timeout for completing a request after its first byte.
 const REQUEST_TIME: Duration = Duration::from_secs(2);
 
-/// A reply must be taken within this: the largest has 8 MiB.
+/// Timeout for reading a reply, which can be up to 8 MiB.
 const REPLY_TIME: Duration = Duration::from_secs(5);
 
-/// Replies that wait to be taken, in bytes over all clients: whoever asks and does not read may not fill the
-/// memory.
+/// Limit on unsent reply bytes across all clients, so that clients that never read cannot exhaust memory.
 const WAITING_REPLIES_MAX: usize = 32 << 20;
 
-/// Clients that are let in before the others are looked at again.
+/// Connections accepted before existing ones are served again.
 const ACCEPTS_AT_ONCE: usize = 64;
 
-/// Longest wait, in milliseconds: the watchdog wants to see this thread move.
+/// Longest poll in milliseconds. The watchdog needs to see this thread make progress.
 const WAIT_MAX_MILLIS: u16 = 2_000;
 
-/// When this process has no files left, nobody is let in for this long.
+/// How long accepting pauses when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Where clients come in.
+/// A listening socket.
 #[derive(Debug)]
 pub(super) enum ClientListener<'a> {
     Unix(&'a UnixListener),
-    /// Only those can who may drain this host.
+    /// Accessible only to users who may drain this host.
     Admins(&'a UnixListener),
     Tcp(&'a TcpListener),
-    /// Who comes in here asks nothing, and is told the table as PeerMon 1.1 told it.
+    /// Sends the PeerMon 1.1 table on connect, without a request.
     Legacy(&'a TcpListener),
 }
 
@@ -93,7 +91,7 @@ enum Stream {
 }
 
 impl Stream {
-    /// Who is at the other end, as of now.
+    /// Identifies the client.
     fn client(&self) -> ClientProcess {
         match self {
             Self::Unix(stream) => match getsockopt(stream, sockopt::PeerCredentials) {
@@ -103,7 +101,7 @@ impl Stream {
             Self::Tcp(stream) => {
                 let ends = stream.peer_addr().and_then(|theirs| Ok((theirs, stream.local_addr()?))).ok();
                 let user = ends.and_then(|(theirs, ours)| socket_owner::uid(theirs, ours));
-                // Which process it is cannot be seen; process ids end below 2^32.
+                // TCP does not reveal the pid. Use the port, offset beyond the range of pids.
                 let process = ends.map_or(0, |(theirs, _)| 1 << 32 | u64::from(theirs.port()));
                 ClientProcess { user: user.map_or(User::UNKNOWN, User), process }
             }
@@ -132,22 +130,22 @@ impl Stream {
     }
 }
 
-/// One client: asks, is answered, may ask again.
+/// A client connection, which alternates requests and replies.
 #[derive(Debug)]
 struct Connection {
     stream: Stream,
-    /// It came in where only those can who may drain this host.
+    /// Whether it arrived on the administrators' socket.
     is_admin: bool,
-    /// Looked up with the first request: most that come in over TCP to do harm send none.
+    /// Looked up on the first request, which keeps connection floods cheap.
     client: Option<ClientProcess>,
     request: Vec<u8>,
     reply: Option<(SharedReply, usize)>,
-    /// After the reply it is over.
+    /// Close after this reply.
     last: bool,
     ends: Timestamp,
 }
 
-/// Whether a connection goes on.
+/// Whether a connection stays open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     Goes,
@@ -167,7 +165,7 @@ impl Connection {
         }
     }
 
-    /// One that is told something at once, and no more.
+    /// A connection that is sent one reply and then closed.
     fn telling(now: Timestamp, stream: Stream, told: SharedReply) -> Self {
         let ends = now.after(REPLY_TIME);
         Self { reply: Some((told, 0)), last: true, ends, ..Self::new(now, stream) }
@@ -181,7 +179,7 @@ impl Connection {
         self.reply.as_ref().map_or(0, |(bytes, written)| bytes.len() - written)
     }
 
-    /// Reads and writes as far as that goes without waiting.
+    /// Reads and writes as much as possible without blocking.
     fn go_on(&mut self, now: Timestamp, answers: &mut Answers) -> Next {
         if self.reply.is_some() {
             return self.write(now);
@@ -205,7 +203,7 @@ impl Connection {
         let Some((header, rest)) = self.request.split_first_chunk::<FRAME_HEADER_LEN>() else { return Next::Goes };
         let reply = match request_len(*header) {
             Ok(length) if rest.len() < length => return Next::Goes,
-            // Whoever talks on before it was answered speaks another protocol.
+            // The protocol does not allow pipelining.
             Ok(length) if rest.len() > length => Err(FrameError::Malformed),
             Ok(_) => {
                 let client = *self.client.get_or_insert_with(|| self.stream.client());
@@ -245,7 +243,7 @@ fn is_for_later(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
-/// How many clients may be there at once, where this process may have `files` open.
+/// The connection limit for a limit of `files` descriptors.
 pub(super) fn clients_max(files: u64) -> usize {
     usize::try_from(files.saturating_sub(FILES_RESERVED)).unwrap_or(CLIENTS_MAX).clamp(1, CLIENTS_MAX)
 }
@@ -349,7 +347,7 @@ fn let_in(
                     ClientListener::Admins(_) => {
                         connections.push(Connection { is_admin: true, ..Connection::new(now, stream) });
                     }
-                    // PeerMon 1.1 had no words for a refusal.
+                    // The PeerMon 1.1 protocol has no error reply.
                     ClientListener::Legacy(_) if !answers.are_for(stream.client().user) => {}
                     ClientListener::Legacy(_) => {
                         connections.push(Connection::telling(now, stream, answers.legacy(now)))
@@ -357,7 +355,7 @@ fn let_in(
                 }
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-            // It went away before it was let in.
+            // The client disconnected before the accept.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => return Err(error),
         }
@@ -365,7 +363,7 @@ fn let_in(
     Ok(())
 }
 
-/// Lets go of those that don't take their replies, where too much waits for them.
+/// Closes connections while too many reply bytes are unsent.
 fn shed(connections: &mut Vec<Connection>) {
     while connections.iter().map(Connection::waiting_bytes).sum::<usize>() > WAITING_REPLIES_MAX {
         drop_first_to_end(connections);

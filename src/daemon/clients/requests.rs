@@ -1,4 +1,4 @@
-//! What clients are answered.
+//! Handles client requests.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -29,10 +29,10 @@ use crate::wire::client::{
 };
 use crate::wire::legacy;
 
-/// A table that was made a moment ago answers again, so that a crowd of clients costs what one does.
+/// How long an encoded table is reused, so that a burst of clients costs no more than one.
 const TABLE_AGE_MAX: Duration = Duration::from_millis(20);
 
-/// Most intervals of which a checkup tells: a lab has a few.
+/// Maximum number of distinct gossip intervals in a checkup.
 const INTERVALS_TOLD_MAX: usize = 1_000;
 
 /// Claims of one user in this time, at most: each is a datagram to somebody. A session looks for its answer a hundred times a second for a
@@ -40,10 +40,10 @@ const INTERVALS_TOLD_MAX: usize = 1_000;
 const CLAIMS_MAX: u32 = 2_000;
 const CLAIMS_SPAN: Duration = Duration::from_secs(1);
 
-/// The bytes of a reply, which many clients may be sent. Not a slice: that would be a copy, of a megabyte for 10,000 hosts.
+/// An encoded reply shared between clients. `Arc<[u8]>` would need a copy, of a megabyte for 10,000 hosts.
 pub(crate) type SharedReply = Arc<Vec<u8>>;
 
-/// What does not change while a daemon runs.
+/// Values that are fixed at startup.
 #[derive(Debug)]
 pub(crate) struct DaemonInfo {
     pub name: HostName,
@@ -53,33 +53,33 @@ pub(crate) struct DaemonInfo {
     pub started: Timestamp,
     pub proc_root: PathBuf,
     pub bound: Option<IpAddr>,
-    /// As whom it runs.
+    /// The daemon's user.
     pub own: User,
-    /// Where it is remembered that this host takes no work.
+    /// The path of the drain file.
     pub drained: PathBuf,
-    /// As whom programs in facts.d run, where it is somebody else.
+    /// The user that runs facts.d, if there is a separate one.
     pub programs: Option<User>,
-    /// Whose private daemon it is.
+    /// The owner of a private daemon.
     pub private_to: Option<User>,
 }
 
-/// Makes replies.
+/// Builds replies to requests.
 #[derive(Debug)]
 pub(crate) struct Answers {
     shared: Arc<Shared>,
     window: SnapshotReader,
     rows: WrittenRows,
-    /// Of this moment, not of the snapshot's: whoever chooses sees all who chose before.
+    /// Kept outside the snapshot, so that each client sees all earlier placements.
     pending: Pending,
     facts: DaemonInfo,
     core: WakingSender<CoreCommand>,
-    /// By whom it was made for; for everybody where nothing is pending.
+    /// Cached tables by user. With no pending jobs, all users share the entry for `None`.
     tables: BTreeMap<Option<User>, (Timestamp, SharedReply)>,
     legacy: Option<(Timestamp, SharedReply)>,
     /// Claims of each user in the second that began then.
     claims_since: Timestamp,
     claims: BTreeMap<User, u32>,
-    /// `None`: nothing is to be remembered.
+    /// `None` if history is disabled.
     past: Option<Remembered>,
 }
 
@@ -107,7 +107,7 @@ impl Answers {
         }
     }
 
-    /// Looks at all hosts where it is time for that, and says when it will be again.
+    /// Records a history sample if one is due, and returns the time of the next.
     pub fn remember(&mut self, now: Timestamp) -> Option<Timestamp> {
         let past = self.past.as_mut()?;
         if past.due() <= now {
@@ -123,7 +123,7 @@ impl Answers {
         Some(past.due())
     }
 
-    /// The daemon ends.
+    /// Saves state at shutdown.
     pub fn end(&self) {
         self.past.iter().for_each(Remembered::end);
     }
@@ -155,13 +155,13 @@ impl Answers {
         Ok(encode_reply(&reply).into())
     }
 
-    /// Whether who comes in over TCP is served: a private daemon serves its own user, and root. (Its Unix socket lies in a
-    /// folder that others cannot enter.)
+    /// Whether `user` may connect over TCP. A private daemon serves only its owner and root; directory permissions
+    /// protect its Unix socket.
     pub fn are_for(&self, user: User) -> bool {
         self.facts.private_to.is_none_or(|own| user == own || user == User(0))
     }
 
-    /// What others are told.
+    /// The refusal sent to other users.
     pub fn not_for(&self, user: User) -> SharedReply {
         let whose = self.facts.private_to.map_or_else(String::new, |User(uid)| format!(" of user {uid}"));
         let who = match user {
@@ -171,7 +171,7 @@ impl Answers {
         encode_reply(&Reply::Refused(format!("the private daemon{whose} does not serve {who}"))).into()
     }
 
-    /// What somebody is told who speaks otherwise.
+    /// The reply to a malformed request.
     pub fn not_understood(why: FrameError) -> SharedReply {
         encode_reply(&Reply::Refused(why.to_string())).into()
     }
@@ -212,7 +212,7 @@ impl Answers {
             interval_hundredths: hundredths_of(self.facts.interval),
             isolated: snapshot.is_isolated(),
             up_seconds: now.since(self.facts.started).as_secs(),
-            // As old as they are by now: the core may have been waited for.
+            // Read the clock again, because the snapshot may have taken time.
             hosts: self.rows.at(clock::now(), pending),
             hanging: self.shared.board.hanging(now),
         })
@@ -254,8 +254,8 @@ impl Answers {
         }
     }
 
-    /// What somebody else has read of this host. Whom the daemon runs as, and root, may say all of it, and whoever runs the programs in
-    /// facts.d what those print.
+    /// Accepts facts from a helper. Root and the daemon's user may submit any; the facts.d user only custom facts and
+    /// checks.
     fn hear(&self, user: User, facts: Further) -> Reply {
         let programs = [Teller::Programs]
             .into_iter()
@@ -266,7 +266,7 @@ impl Answers {
         if !may_say {
             return Reply::Refused("only this host's own sensors may submit metrics".to_owned());
         }
-        // Nothing is said of nothing: whose it would be is not known.
+        // An empty message does not identify its helper.
         if facts.iter().len() > 0 {
             // The core is gone only when this process ends.
             let _ = self.core.send(CoreCommand::Sensed(teller, facts));
@@ -274,7 +274,7 @@ impl Answers {
         Reply::Told
     }
 
-    /// Over TCP nobody is asked who he is as surely as over the socket.
+    /// Drains or undrains this host. Requires the Unix socket, where the client's identity is reliable.
     fn drain(&self, client: ClientProcess, is_admin: bool, order: Option<DrainOrder>) -> Reply {
         if !is_admin && (![self.facts.own, User(0)].contains(&client.user) || !client.is_seen()) {
             return Reply::Refused(
@@ -324,7 +324,7 @@ impl Answers {
         }
     }
 
-    /// What this daemon stands on, and what came of looking for others: begun now, or a moment ago.
+    /// The configuration in use, and the results of the current or latest reachability probe.
     fn checkup(&mut self) -> Result<Checkup, TooBusy> {
         let snapshot = self.window.examine()?;
         let ExaminationResult { examination, intervals } = snapshot.found.clone().ok_or(TooBusy)?;
@@ -353,7 +353,7 @@ impl Answers {
     }
 }
 
-/// What came of a line of machines.txt: of several addresses one that answers suffices.
+/// The probe result for a line of machines.txt. One responding address is enough.
 fn seed(line: &SeedLine, examination: &Examination) -> SeedFinding {
     let asked = |address: &SocketAddr| examination.seeds.iter().find(|(asked, _)| asked == address);
     let states = line.addresses.iter().map(|address| asked(address).map_or(SeedState::NotAsked, |(_, state)| *state));
@@ -361,7 +361,7 @@ fn seed(line: &SeedLine, examination: &Examination) -> SeedFinding {
     SeedFinding { machine: line.machine.to_string(), state }
 }
 
-/// A table that need not be made again.
+/// The cached table, if it is still fresh.
 fn still_new(now: Timestamp, made: Option<&(Timestamp, SharedReply)>) -> Option<SharedReply> {
     made.filter(|(made, _)| now.since(*made) < TABLE_AGE_MAX).map(|(_, table)| Arc::clone(table))
 }
@@ -374,7 +374,7 @@ fn hundredths_of(interval: Duration) -> u32 {
     u32::try_from(hundredths(interval)).unwrap_or(u32::MAX)
 }
 
-/// Facts in the table that cannot be read, and who said the last of them. They are unknown; what else that host says counts.
+/// Counts the facts in the table that cannot be decoded, and names one sender.
 fn unreadable_facts(rows: &[Arc<Row>]) -> Option<RejectCount> {
     let counts = rows.iter().map(|row| (facts::unreadable(row), row.card.endpoint.address));
     let (count, last) = counts

@@ -1,4 +1,4 @@
-//! The rows of the table as clients are sent them: each is written when something new came of its host, not for each client.
+//! Caches encoded table rows, so that a row is encoded once per change rather than once per client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use crate::wire::client::{PresentRow, WrittenRow};
 #[derive(Debug, Default)]
 pub(crate) struct WrittenRows(Vec<ShownHost>);
 
-/// One of them, and what is asked of it for each client.
+/// An encoded row and the values needed to update it for each reply.
 #[derive(Debug)]
 struct ShownHost {
     row: Arc<Row>,
     cores: Option<u32>,
-    /// When its card was made.
+    /// Uptime when the host metadata was created.
     uptime_seconds: Option<u64>,
     written: WrittenRow,
-    /// Where its clients went.
+    /// Recent placements by this host's clients.
     sent: Vec<SentJobs>,
 }
 
@@ -35,10 +35,10 @@ impl ShownHost {
 }
 
 impl WrittenRows {
-    /// Writes those of `rows` that have changed.
+    /// Re-encodes the rows that have changed.
     pub fn follow(&mut self, rows: &[Arc<Row>]) {
         if self.0.iter().map(|host| host.row.card.id).eq(rows.iter().map(|row| row.card.id)) {
-            // Nobody came or went: no second list is needed, which is a megabyte for 10,000.
+            // Same hosts: update in place, which saves a megabyte for 10,000 hosts.
             let changed = self.0.iter_mut().zip(rows).filter(|(host, row)| !Arc::ptr_eq(&host.row, row));
             return changed.for_each(|(host, row)| *host = ShownHost::new(row));
         }
@@ -50,7 +50,7 @@ impl WrittenRows {
         self.0 = written.collect();
     }
 
-    /// What others but `own` say that they have sent to each host.
+    /// Pending jobs per host, as advertised by peers other than `own`.
     pub fn on_the_way(&self, now: Timestamp, own: NodeId) -> BTreeMap<NodeId, f64> {
         let mut sums = BTreeMap::new();
         for host in self.0.iter().filter(|host| !host.sent.is_empty() && host.row.card.id != own) {
@@ -62,7 +62,7 @@ impl WrittenRows {
         sums
     }
 
-    /// All of them as of `now`. `pending`: what is on the way to a host with so many cores.
+    /// All rows at `now`. `pending` computes a host's pending load from its id and CPU count.
     pub fn at(&self, now: Timestamp, pending: impl Fn(NodeId, Option<u32>) -> u32) -> Vec<PresentRow<'_>> {
         let rows = self.0.iter().map(|host| {
             let ShownHost { row, cores, uptime_seconds, written, .. } = host;

@@ -1,5 +1,4 @@
-//! What clients are shown of the core: a snapshot, made when one of them asks. The clients' thread reads it as long as it
-//! likes and takes no lock that the core takes.
+//! On-demand snapshots of the core's state, which the client thread reads without locks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,22 +14,21 @@ use crate::gossip::Summary;
 use crate::model::{Claim, ClaimAnswer, Examination, Family, HostName, HostView, NodeId, RejectCount, Row, Timestamp};
 use crate::os::clock;
 
-/// A snapshot that is younger answers again: a crowd of clients costs the core what one does.
+/// How long a snapshot is reused, which bounds the load that clients put on the core.
 const RENEWED_AFTER: Duration = Duration::from_millis(100);
 
-/// A core that does not answer within this stands still: clients are shown what it said last, and for how long it has not moved.
+/// If the core does not respond within this time, clients get the last snapshot.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Questions that wait for the core. Whoever asks waits for the answer, so a second one waits
-/// only where the core stands still.
+/// Queue capacity. Requests are synchronous, so the queue is full only if the core has stalled.
 pub(crate) const QUESTIONS_MAX: usize = 1;
 
-/// What clients want of the core.
+/// A request from the client thread to the core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SnapshotRequest {
-    /// To see it.
+    /// Take a snapshot.
     Look,
-    /// To have it look who answers, and to see what is known of that.
+    /// Start a reachability probe and include its results so far.
     Examine,
     /// To have it ask that host for somebody who wants to go there, and to see what it has answered.
     Claim(NodeId, Claim),
@@ -40,17 +38,17 @@ pub(crate) enum SnapshotRequest {
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
     pub made: Timestamp,
-    /// What it answers.
+    /// The request that this snapshot answers.
     pub question: SnapshotRequest,
     pub own: NodeId,
-    /// All hosts in order of ids, this one only where it has an address.
+    /// All hosts, sorted by id. This host is included once it has an address.
     pub rows: Vec<Arc<Row>>,
     pub summary: Summary,
     pub keyed: bool,
     pub rejects: Vec<RejectCount>,
-    /// Why others are told nothing yet, in words.
+    /// Why no address is advertised yet.
     pub waits_for: Option<String>,
-    /// The family that brings no answer, and that gave way to the other one.
+    /// The address family that was abandoned for lack of replies.
     pub silent: Option<Family>,
     pub traffic: Traffic,
     pub kernel_drops: u64,
@@ -60,7 +58,7 @@ pub(crate) struct Snapshot {
     pub claimed: Option<ClaimAnswer>,
 }
 
-/// What only [`SnapshotRequest::Examine`] brings.
+/// The results of [`SnapshotRequest::Examine`].
 #[derive(Clone, Debug)]
 pub(crate) struct ExaminationResult {
     pub examination: Examination,
@@ -68,7 +66,7 @@ pub(crate) struct ExaminationResult {
 }
 
 impl Snapshot {
-    /// Whether this host hears nobody, or has no address and takes nothing in.
+    /// Whether this host has no contact with peers or no address.
     pub fn is_isolated(&self) -> bool {
         self.summary.isolated || self.waits_for.is_some()
     }
@@ -84,12 +82,12 @@ impl Snapshot {
     }
 }
 
-/// The core stands still, and somebody waits for it already.
+/// The core did not respond in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the daemon is too busy; try again in a moment")]
 pub(crate) struct TooBusy;
 
-/// Through which the clients' thread sees the core.
+/// Requests and caches snapshots for the client thread.
 #[derive(Debug)]
 pub(crate) struct SnapshotReader {
     questions: WakingSender<SnapshotRequest>,
@@ -98,22 +96,21 @@ pub(crate) struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    /// `shown`: where the answers to `questions` come. `first` is shown only where the core never answers: nothing was read
-    /// for it.
+    /// `shown` carries the replies to `questions`. `first` has no metrics and is used only if the core never responds.
     pub fn new(questions: WakingSender<SnapshotRequest>, shown: Receiver<Snapshot>, first: Snapshot) -> Self {
         Self { questions, shown, last: Snapshot { made: Timestamp::from_micros(i64::MIN), ..first } }
     }
 
-    /// The core as it is, or was a moment ago.
+    /// A recent snapshot.
     pub fn look(&mut self) -> &Snapshot {
         if clock::now().since(self.last.made) >= RENEWED_AFTER {
-            // Where it stands still, clients are shown that: see `PATIENCE`.
+            // If the core has stalled, the last snapshot is used.
             let _ = self.ask(SnapshotRequest::Look);
         }
         &self.last
     }
 
-    /// Has the core look who answers; what is known of that so far.
+    /// Starts a reachability probe and returns its results so far.
     pub fn examine(&mut self) -> Result<&Snapshot, TooBusy> {
         self.ask(SnapshotRequest::Examine)?;
         Ok(&self.last)
@@ -134,7 +131,7 @@ impl SnapshotReader {
         let until = asked.after(PATIENCE);
         loop {
             self.last = self.shown.recv_timeout(until.since(clock::now())).map_err(|_| TooBusy)?;
-            // An answer to an earlier question may have been late.
+            // Skip late replies to earlier requests.
             if self.last.made >= asked && (question == SnapshotRequest::Look || question == self.last.question) {
                 return Ok(());
             }
@@ -152,7 +149,7 @@ mod tests {
     use crate::daemon::waker::Waker;
     use crate::model::StateCounts;
 
-    /// Which one is seen from `kernel_drops`.
+    /// A snapshot that is identified by `kernel_drops`.
     fn snapshot(number: u64, question: SnapshotRequest) -> Snapshot {
         let hosts = StateCounts::default();
         Snapshot {

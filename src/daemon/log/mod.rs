@@ -1,7 +1,7 @@
-//! What the log says, and where it goes.
+//! The daemon's log.
 //!
-//! Nobody outside may make it long: refused datagrams are counted, and told of once a minute at most; what happens to
-//! other hosts is told within the bounds of [`rate_limit`].
+//! Remote input cannot flood it: rejected datagrams are summarised once a minute, and [`rate_limit`] bounds the lines
+//! about peers.
 
 pub(super) mod queue;
 pub(super) mod rate_limit;
@@ -20,29 +20,29 @@ use crate::gossip::Event;
 use crate::model::RejectCount;
 use queue::{LogFile, LogQueue};
 
-/// What was said last is waited for no longer when the daemon ends: nobody may read it.
+/// Flush timeout at exit, in case the output is blocked.
 const LAST_WORDS_TAKE: Duration = Duration::from_millis(150);
 
-/// Where the log goes: to stderr, until a detached daemon turns to a file. Whoever logs never waits.
+/// Writes to stderr, or to a file once the daemon has detached. Logging never blocks.
 #[derive(Clone, Debug)]
 pub(super) struct Log {
     queue: LogQueue,
     style: LogStyle,
 }
 
-/// What stands before each line.
+/// The prefix of each line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LogStyle {
     /// The time.
     Stamped,
-    /// Nothing: a person just started it.
+    /// No prefix, for interactive use.
     Bare,
-    /// The priority, as sd-daemon(3) has it: the journal adds the time.
+    /// The sd-daemon(3) priority. The journal adds the time.
     Journal,
 }
 
 impl Log {
-    /// From now on everything that is traced in this process goes here.
+    /// Installs the log as the global tracing subscriber.
     pub fn start(level: LogLevel, style: LogStyle, board: &Board) -> io::Result<Self> {
         let log = Self { queue: LogQueue::start(board)?, style };
         let level = match level {
@@ -57,7 +57,7 @@ impl Log {
             .with_ansi(false)
             .log_internal_errors(false)
             .with_writer(log.clone());
-        // Only a test that starts two daemons in one process finds a log there already; it stays.
+        // Fails only if a test starts two daemons in one process; the first subscriber stays.
         let _ = match style {
             LogStyle::Stamped => lines.try_init(),
             LogStyle::Bare | LogStyle::Journal => lines.without_time().try_init(),
@@ -65,24 +65,24 @@ impl Log {
         Ok(log)
     }
 
-    /// A detached daemon writes to a file beside its socket: nobody reads its stderr.
+    /// Redirects the log to a file.
     pub fn turn_to(&self, path: &Path) -> io::Result<()> {
         self.queue.turn_to(LogFile::open(path)?);
         Ok(())
     }
 
-    /// How many lines nobody took in time.
+    /// Number of lines dropped because the output was blocked.
     pub fn dropped(&self) -> u64 {
         self.queue.dropped()
     }
 
-    /// Waits until all is written, and not long.
+    /// Flushes the log, with a short timeout.
     pub fn finish(&self) {
         self.queue.wait_until_written(LAST_WORDS_TAKE);
     }
 }
 
-/// One line on its way.
+/// The writer for a single line.
 #[derive(Debug)]
 pub(super) struct LogLine<'a> {
     queue: &'a LogQueue,
@@ -90,7 +90,7 @@ pub(super) struct LogLine<'a> {
 }
 
 impl io::Write for LogLine<'_> {
-    /// Is called once with all of it.
+    /// Called once with the complete line.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.queue.put([self.prefix.as_bytes(), bytes].concat());
         Ok(bytes.len())
@@ -117,7 +117,7 @@ impl<'a> MakeWriter<'a> for Log {
     }
 }
 
-/// A level as syslog(3) counts it.
+/// The syslog(3) priority prefix of a level.
 fn priority(level: Level) -> &'static str {
     match level {
         Level::ERROR => "<3>",
@@ -127,8 +127,7 @@ fn priority(level: Level) -> &'static str {
     }
 }
 
-/// Tells what happened to the network, as far as this host knows. `may_tell`: whether there is room for one more line
-/// of so many letters about another host.
+/// Logs a membership event. `may_tell` applies the rate limit to a line of the given length.
 pub(super) fn tell(event: &Event, may_tell: impl FnOnce(usize) -> bool) {
     let line = match event {
         Event::Joined { name, address } => format!("joined: {name} ({address})"),
@@ -153,21 +152,21 @@ pub(super) fn tell(event: &Event, may_tell: impl FnOnce(usize) -> bool) {
     }
 }
 
-/// Says how much was left out in the last minute.
+/// Logs how many lines the rate limit suppressed.
 pub(super) fn tell_left_out(lines: u64) {
     if lines > 0 {
         info!("suppressed {lines} more host events in the last minute; see peermon events");
     }
 }
 
-/// Sums up what was refused since it was last asked.
+/// Summarises rejected datagrams.
 #[derive(Debug, Default)]
 pub(super) struct RejectSummary {
     before: Vec<RejectCount>,
 }
 
 impl RejectSummary {
-    /// One line for all that came to `rejects` since the last call, or none.
+    /// Logs the increase in `rejects` since the last call, if any.
     pub fn tell(&mut self, rejects: Vec<RejectCount>) {
         let counted = |reason: &str| self.before.iter().find(|one| one.reason == reason).map_or(0, |one| one.count);
         let mut parts = Vec::new();

@@ -1,5 +1,5 @@
-//! The way of the log from whoever says something to where it is written: a bounded queue, and a thread that alone waits
-//! where nobody reads (a full pipe, a terminal that was stopped, a file system that hangs). What finds no room is counted.
+//! A bounded log queue and its writer thread. Only that thread blocks on a full pipe, a stopped terminal or a hung file
+//! system. Lines that do not fit are dropped and counted.
 
 use std::collections::VecDeque;
 use std::fs::{self, File, OpenOptions};
@@ -18,15 +18,15 @@ use tracing::warn;
 
 use crate::daemon::stalls::Board;
 
-/// Bytes that wait to be written: an hour of a busy daemon's log, and nothing beside its table.
+/// Queue capacity in bytes, about an hour of a busy daemon's log.
 const WAITING_MAX: usize = 128 << 10;
 
-/// A detached daemon's log is set aside as `PORT.log.old` when it is this long: a year of lines.
+/// Size at which a detached daemon's log is rotated to `PORT.log.old`.
 const FILE_MAX: u64 = 4 << 20;
 
 const NEVER_POISONED: &str = "a panic ends the process";
 
-/// What waits to be written.
+/// A handle to the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct LogQueue(Arc<LogQueueState>);
 
@@ -34,7 +34,7 @@ pub(crate) struct LogQueue(Arc<LogQueueState>);
 struct LogQueueState {
     waiting: Mutex<QueuedLines>,
     changed: Condvar,
-    /// Lines that nobody took, since the start. Beside the lock, so that whoever asks holds up nobody who says something.
+    /// Lines dropped since startup. Atomic, so that reading it does not block logging.
     dropped: AtomicU64,
 }
 
@@ -43,14 +43,14 @@ struct QueuedLines {
     items: VecDeque<LogItem>,
     bytes: usize,
     is_writing: bool,
-    /// Lines that nobody took, since that was last said.
+    /// Lines dropped since the last warning about it.
     unsaid: u64,
 }
 
 #[derive(Debug)]
 enum LogItem {
     Line(Vec<u8>),
-    /// What follows goes there.
+    /// Write all later lines to this file.
     Turn(LogFile),
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct LogFile {
 }
 
 impl LogQueue {
-    /// Writes to stderr what it is given. What is being written stands on `board`.
+    /// Starts the writer on stderr. Writes in progress are registered on `board`.
     pub fn start(board: &Board) -> io::Result<Self> {
         let queue = Self(Arc::default());
         let (shared, board) = (Arc::clone(&queue.0), board.clone());
@@ -78,7 +78,7 @@ impl LogQueue {
         Ok(queue)
     }
 
-    /// One line, if there is room for it.
+    /// Queues a line, or drops it if the queue is full.
     pub fn put(&self, line: Vec<u8>) {
         let mut waiting = self.0.waiting();
         if waiting.bytes + line.len() > WAITING_MAX {
@@ -91,18 +91,18 @@ impl LogQueue {
         self.0.changed.notify_all();
     }
 
-    /// What is put in from now on goes to that file.
+    /// Redirects later lines to `file`.
     pub fn turn_to(&self, file: LogFile) {
         self.0.waiting().items.push_back(LogItem::Turn(file));
         self.0.changed.notify_all();
     }
 
-    /// Lines that nobody took, since the start.
+    /// Lines dropped since startup.
     pub fn dropped(&self) -> u64 {
         self.0.dropped.load(Ordering::Relaxed)
     }
 
-    /// Until nothing waits any more, at most for `most`.
+    /// Waits up to `most` for the queue to empty.
     pub fn wait_until_written(&self, most: Duration) {
         let is_busy = |waiting: &mut QueuedLines| waiting.is_writing || !waiting.items.is_empty();
         let waited = self.0.changed.wait_timeout_while(self.0.waiting(), most, is_busy);
@@ -122,7 +122,7 @@ impl LogQueueState {
         waiting.items.pop_front().expect("waited for")
     }
 
-    /// An item is dealt with. How many lines before the next one were dropped, once.
+    /// Completes an item. Returns the number of dropped lines to report now.
     fn end(&self, item: &LogItem, is_written: bool) -> u64 {
         let mut waiting = self.waiting();
         waiting.is_writing = false;
@@ -152,7 +152,7 @@ fn write_for_ever(shared: &LogQueueState, board: &Board) {
             what = format!("writing the log to {}", file.path.display()).into();
             target = LogSink::File(file);
         }
-        // Behind all that waits: there they would stand.
+        // The warning goes to the end of the queue, where the dropped lines would have been.
         if dropped > 0 {
             warn!("{dropped} log lines were dropped because the output was blocked");
         }
@@ -174,7 +174,7 @@ impl LogSink {
     }
 }
 
-/// Not through `io::stderr()`: its lock would be held for as long as nobody reads. Somebody who shares it may have made it
+/// Bypasses the lock of `io::stderr()`, which a blocked write would hold. Another process may have made the descriptor
 /// nonblocking.
 fn write_to_stderr(mut line: &[u8]) -> io::Result<()> {
     let stderr = io::stderr();
@@ -193,7 +193,7 @@ fn write_to_stderr(mut line: &[u8]) -> io::Result<()> {
 }
 
 impl LogFile {
-    /// A new one; the one before is set aside.
+    /// Rotates any existing log and creates a new one.
     pub fn open(path: &Path) -> io::Result<Self> {
         let _ = fs::rename(path, path.with_extension("log.old"));
         let file = OpenOptions::new().append(true).create_new(true).mode(0o600).open(path)?;

@@ -1,17 +1,15 @@
-//! How much the log says about other hosts. What happens to them is told by themselves, so a member that invents
-//! hosts which come and go could make it as long as it likes, and push out what stood there before.
+//! Limits log lines about peers. Otherwise a member could flood the log by inventing hosts that join and leave.
 
-/// Lines about others in a minute: nobody reads more, and who starts a whole lab reads `peermon query`.
+/// Lines per minute.
 const LINES_MAX: u32 = 20;
 
-/// And their letters: names may have 253. With the line that counts, and the one about refused datagrams, an hour of
-/// it stays below 200 kB.
+/// Bytes per minute, since a name can have 253. Including the summaries, an hour stays below 200 kB.
 const LETTERS_MAX: usize = 2_048;
 
-/// What the time and the level before each line take.
+/// Length of the timestamp and level before each line.
 const STAMP: usize = 36;
 
-/// The lines about others since the last count.
+/// Usage in the current minute.
 #[derive(Debug, Default)]
 pub(crate) struct LineLimit {
     lines: u32,
@@ -20,10 +18,10 @@ pub(crate) struct LineLimit {
 }
 
 impl LineLimit {
-    /// Whether a line of so many letters about another host may be told; one that may not is counted.
+    /// Whether a line of this length may be logged. Suppressed lines are counted.
     pub fn may_tell(&mut self, letters: usize) -> bool {
         let (lines, letters) = (self.lines + 1, self.letters + STAMP + letters);
-        // The first is told however long it is.
+        // The first line is allowed at any length.
         if lines > LINES_MAX || letters > LETTERS_MAX && self.lines > 0 {
             self.left_out += 1;
             return false;
@@ -32,7 +30,7 @@ impl LineLimit {
         true
     }
 
-    /// A minute is over: how many lines were left out in it.
+    /// Starts a new minute and returns the number of lines suppressed in the last.
     pub fn count(&mut self) -> u64 {
         std::mem::take(self).left_out
     }
@@ -52,7 +50,7 @@ mod tests {
 
     #[test]
     fn an_hour_of_a_flood_stays_below_200_kb_however_long_the_names_are() {
-        // What the line that counts takes, and what the one about refused datagrams takes with ten reasons.
+        // The suppression summary, plus a rejection summary with ten reasons.
         let rest = 100 + 10 * 70;
         for letters in [30, 70, 150, 360, 4_000] {
             let mut line_limit = LineLimit::default();

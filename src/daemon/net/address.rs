@@ -1,4 +1,4 @@
-//! Where this host is: the address that others are told, and whether it changed.
+//! Chooses the address that this host advertises and detects when it changes.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -13,46 +13,44 @@ use crate::os::addresses::{self, AddressNeeds, AdvertiseError, Advertised, Wish}
 use crate::os::sockets::Listen;
 use crate::wire::datagram::{CardError, check_card};
 
-/// Where to listen: a loopback address that was asked for is the only one that is bound.
+/// The addresses to listen on. A configured loopback address is bound exclusively.
 pub(crate) fn listen(settings: &DaemonSettings) -> Listen {
     bound(settings).map_or(Listen::Everywhere, Listen::At)
 }
 
-/// The only address that is bound, where it is not all of them.
+/// The single address to bind, or `None` for all.
 pub(crate) fn bound(settings: &DaemonSettings) -> Option<IpAddr> {
     settings.advertise.filter(IpAddr::is_loopback).map(|address| address.to_canonical())
 }
 
-/// Why others cannot be told who this host is.
+/// Why this host cannot be advertised.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlaceError {
-    /// The address.
+    /// There is no usable address.
     #[error(transparent)]
     Advertise(#[from] AdvertiseError),
-    /// The card.
+    /// The host metadata is invalid or too large.
     #[error(transparent)]
     Card(#[from] CardError),
 }
 
-/// Between two looks while there is no address or the one that is told leads nowhere, and for so long after it was told as
-/// answers may take.
+/// Scan interval while the address is missing or unroutable, and for [`SETTLED_AFTER`] after a change.
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
 
-/// A name that is looked up for the first time leads somewhere within this, or it is waited for: meanwhile this host's own
-/// users see it at its only address, where it has just one.
+/// If the seed names take longer to resolve, local clients see this host at its only address, provided it has just one.
 const NAMES_PATIENCE: Duration = Duration::from_secs(1);
 
-/// A family of addresses in which nobody answers gives way to one in which somebody does after this; later, when it has worked
-/// before, after 3 T, 5 s at least.
+/// Time without replies before switching to the other address family, if that one works. A family that has worked
+/// before gets three gossip intervals, and at least 5 s.
 const SILENCE_AT_FIRST: Duration = Duration::from_secs(3);
 const SILENCE_LATER_MIN: Duration = Duration::from_secs(5);
 const SILENCE_LATER_INTERVALS: u32 = 3;
 
-/// Machines that are known beside the lines of the file, which show the way where those do not.
+/// Maximum number of known peers that supplement the seeds when choosing a route.
 pub(crate) const OTHERS_MAX: usize = 64;
 
-/// Where this host is, and what is needed to look again.
+/// This host's advertised identity and the inputs needed to re-evaluate it.
 #[derive(Debug)]
 pub(crate) struct Location {
     wish: Wish,
@@ -62,37 +60,37 @@ pub(crate) struct Location {
     identity: Identity,
     told: Told,
     silent: Option<Family>,
-    /// The address that is told leads to none of the machines that are known: it is gone, or they are elsewhere.
+    /// No local address has a route to any known peer.
     is_lost: bool,
-    /// Seen once and not yet believed: an interface that is just being set up shows addresses one by one.
+    /// A candidate that awaits a second scan, because an interface gains its addresses one by one.
     seen: Option<Identity>,
 }
 
-/// The machines to start from, as far as their names lead somewhere.
+/// The seed addresses resolved so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ResolvedSeeds {
     pub addresses: Vec<SocketAddr>,
-    /// Some of them are names that lead nowhere yet.
+    /// Whether some names do not resolve yet.
     pub is_unresolved: bool,
 }
 
-/// Whether others are told where this host is.
+/// Whether an address is being advertised.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Told {
-    /// They are not, and this is why.
+    /// Not yet, for this reason.
     Nothing(AdvertiseError),
-    /// Since then.
+    /// Advertised since this time.
     Since(Timestamp),
 }
 
-/// What the daemon has heard, as far as it bears on the address.
+/// Observations of peers that affect the choice of address.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Heard {
-    /// Machines that this host knows beside those of the file.
+    /// Known peers, in addition to the seeds.
     pub others: Vec<SocketAddr>,
-    /// When a datagram last opened that somebody sent to this host alone, over IPv4 and over IPv6.
+    /// When a valid datagram addressed to this host last arrived over IPv4.
     pub v4: Option<Timestamp>,
-    /// The same.
+    /// The same for IPv6.
     pub v6: Option<Timestamp>,
 }
 
@@ -106,7 +104,7 @@ impl Heard {
 }
 
 impl Location {
-    /// Looks for the first time. Without an address that could be right there is none yet ([`Location::waits`]).
+    /// Performs the first scan. If no address is usable yet, [`Self::waits`] gives the reason.
     pub fn find(
         now: Timestamp,
         settings: &DaemonSettings,
@@ -133,7 +131,7 @@ impl Location {
                 place.told = Told::Since(now);
             }
             Err(why) if why.may_pass() || !settings.address_is_typed => {
-                // Whether the card fits does not wait for the network.
+                // Check the metadata size now, even though the network is down.
                 place.at(Advertised { address: Ipv6Addr::LOCALHOST.into(), more: Vec::new() })?;
                 place.told = Told::Nothing(why);
                 place.identity.endpoint.address = place.for_own_users(Duration::ZERO);
@@ -143,12 +141,12 @@ impl Location {
         Ok(place)
     }
 
-    /// Who this host is; without an address that others are told its address is none.
+    /// This host's identity. Its address is a placeholder until one is advertised.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// What it waits for before it tells others anything.
+    /// Why no address is advertised yet.
     pub fn waits(&self) -> Option<&AdvertiseError> {
         match &self.told {
             Told::Nothing(why) => Some(why),
@@ -156,24 +154,24 @@ impl Location {
         }
     }
 
-    /// Whoever said where the address comes from is told where that brings none.
+    /// Warns if the configured address or interface is unavailable.
     pub fn warn_of_no_address(&self) {
         if let Some(why) = self.waits().filter(|_| self.wish != Wish::Any) {
             warn!("waiting for an address before joining the network: {why}");
         }
     }
 
-    /// Whether the address that is told leads to none of the machines that are known.
+    /// Whether this host has lost its routes to all known peers.
     pub fn is_lost(&self) -> bool {
         self.is_lost
     }
 
-    /// The family that brings no answer, and that gave way to the other one.
+    /// The address family that was abandoned for lack of replies.
     pub fn silent(&self) -> Option<Family> {
         self.silent
     }
 
-    /// Says so where the others would refuse this host, if their file is this one.
+    /// Warns if peers with the same valid_ips file would reject this host.
     pub fn warn_of_refusal(&self, valid_ips: &FileSource) {
         let address = self.identity.endpoint.address;
         if self.waits().is_none() && !self.valid.accepts(address) {
@@ -185,17 +183,17 @@ impl Location {
         }
     }
 
-    /// The machines to start from, which show the way to the network.
+    /// Updates the seeds, whose routes determine the address.
     pub fn set_seeds(&mut self, seeds: ResolvedSeeds) {
         self.seeds = seeds;
     }
 
-    /// The machines to start from.
+    /// The current seeds.
     pub fn seeds(&self) -> &ResolvedSeeds {
         &self.seeds
     }
 
-    /// What was read again, if it fits the card.
+    /// Applies reloaded labels and keys if they fit in the host metadata.
     pub fn set_labels(&mut self, labels: Vec<Label>, key_ids: Vec<u8>) -> Result<(), PlaceError> {
         let mut identity = Identity { slow: slow(labels), key_ids, ..self.identity.clone() };
         fit(&mut identity, self.interval)?;
@@ -203,17 +201,17 @@ impl Location {
         Ok(())
     }
 
-    /// Bytes on the card that nothing takes which the settings say.
+    /// Bytes of host metadata that remain for facts.
     pub fn room_on_card(&self) -> usize {
         let mut identity = self.identity.clone();
         if identity.endpoint.address == NOWHERE {
-            // Any takes as many bytes at most.
+            // Assume the longest kind of address.
             identity.endpoint.address = Ipv6Addr::LOCALHOST.into();
         }
         check_card(&card_of(&identity, self.interval)).unwrap_or(0)
     }
 
-    /// Another name, where it is another one and fits the card.
+    /// Adopts `name` and returns the new identity, unless the name is unchanged or does not fit.
     pub fn renamed(&mut self, name: HostName) -> Option<Identity> {
         if name == self.identity.name {
             return None;
@@ -224,17 +222,17 @@ impl Location {
         Some(identity)
     }
 
-    /// Whether valid_ips means the networks that this host is in.
+    /// Whether valid_ips contains `interfaces`.
     pub fn follows_interfaces(&self) -> bool {
         self.valid.follows_interfaces()
     }
 
-    /// valid_ips was read again.
+    /// Applies a reloaded valid_ips.
     pub fn set_valid(&mut self, valid: NetworkList) {
         self.valid = valid;
     }
 
-    /// How long until the next look, where `usual` is the pause of a host that is settled.
+    /// Time until the next scan. `usual` applies once the address is stable.
     pub fn pause(&self, now: Timestamp, usual: Duration) -> Duration {
         let is_settled = match self.told {
             Told::Nothing(_) => false,
@@ -243,7 +241,7 @@ impl Location {
         if is_settled { usual } else { LOOK_PAUSE.min(usual) }
     }
 
-    /// Looks again. Who this host is now, where that changed and the last look saw the same.
+    /// Rescans the addresses. Returns the new identity when a change is confirmed.
     pub fn look(&mut self, now: Timestamp, up: Duration, heard: &Heard) -> Option<Identity> {
         if matches!((&self.wish, &self.told), (Wish::Address(_), Told::Since(_))) {
             return None;
@@ -257,7 +255,7 @@ impl Location {
         let identity = self.at(advertised).ok()?;
         let is_same = identity == self.identity;
         let is_sure = match self.told {
-            // The network was up before; it was a name that had to lead somewhere.
+            // The network was already up; only name resolution was missing.
             Told::Nothing(AdvertiseError::Unresolved) => true,
             Told::Nothing(_) => false,
             Told::Since(_) => gives_way,
@@ -278,7 +276,7 @@ impl Location {
         Some(identity)
     }
 
-    /// An address that is gone for a moment (a cable, a lease) is still the best that is known.
+    /// Handles a scan that found no address. The old one is kept, because a cable or lease often comes back.
     fn look_in_vain(&mut self, up: Duration, why: AdvertiseError) -> Option<Identity> {
         self.seen = None;
         match &mut self.told {
@@ -296,7 +294,7 @@ impl Location {
         Some(self.identity.clone())
     }
 
-    /// Where this host's own users see it, while nobody else hears of it.
+    /// The address shown to local clients while none is advertised.
     fn for_own_users(&self, up: Duration) -> IpAddr {
         if addresses::is_without_network() {
             return Ipv4Addr::LOCALHOST.into();
@@ -318,7 +316,7 @@ impl Location {
         addresses::choose(&self.wish, &purpose, self.identity.endpoint.port)
     }
 
-    /// This host there.
+    /// This host's identity with the given addresses.
     fn at(&self, Advertised { address, more }: Advertised) -> Result<Identity, PlaceError> {
         let endpoint = Endpoint { address, ..self.identity.endpoint };
         let mut identity = Identity { endpoint, more_addresses: more, ..self.identity.clone() };
@@ -326,7 +324,7 @@ impl Location {
         Ok(identity)
     }
 
-    /// Whether the family of the told address brings no answer while the other one does: from now on it counts as silent.
+    /// Marks the advertised family as silent if only the other family gets replies. Returns whether it did.
     fn gives_way(&mut self, now: Timestamp, heard: &Heard) -> bool {
         let Told::Since(since) = self.told else { return false };
         let family = Family::of(self.identity.endpoint.address);
@@ -348,10 +346,10 @@ impl Location {
     }
 }
 
-/// The address of who has none yet.
+/// Placeholder for a host without an address.
 const NOWHERE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
-/// What the settings say of the address.
+/// The configured choice of address.
 pub fn wish(settings: &DaemonSettings) -> Wish {
     match (settings.advertise, &settings.interface) {
         (Some(address), _) => Wish::Address(address.to_canonical()),
@@ -360,7 +358,7 @@ pub fn wish(settings: &DaemonSettings) -> Wish {
     }
 }
 
-/// Leaves out as many of the other addresses as do not fit a card beside the name and the labels.
+/// Drops secondary addresses until the host metadata fits.
 fn fit(identity: &mut Identity, interval: Duration) -> Result<(), CardError> {
     loop {
         match check_card(&card_of(identity, interval)) {
@@ -370,7 +368,7 @@ fn fit(identity: &mut Identity, interval: Duration) -> Result<(), CardError> {
     }
 }
 
-/// The card that others will be sent, as far as the shell knows it.
+/// A provisional metadata record, for size checks.
 fn card_of(identity: &Identity, interval: Duration) -> Card {
     Card {
         id: identity.endpoint.id(),
@@ -387,7 +385,7 @@ fn card_of(identity: &Identity, interval: Duration) -> Card {
     }
 }
 
-/// What the settings say on the card.
+/// The configured part of the host metadata.
 fn slow(labels: Vec<Label>) -> Body {
     HostFacts { labels, software: env!("CARGO_PKG_VERSION").into(), ..HostFacts::default() }.slow()
 }

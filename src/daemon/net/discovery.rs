@@ -1,5 +1,5 @@
-//! A machine that was told of nobody finds its network by itself: the name that `peermon dns-update` keeps leads to some of its hosts,
-//! and SRV records may. Only with a key: whoever answers there must have it too.
+//! Finds peers through DNS when there are no seeds: first the name that `peermon dns-update` maintains, then SRV
+//! records. Discovery requires a key, so DNS alone cannot admit a host.
 
 use std::fs;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -9,7 +9,7 @@ use crate::dns::Resolvers;
 use crate::model::HostName;
 use crate::os::entropy;
 
-/// Looked up in the domains that this machine searches, as any short name.
+/// Resolved in the DNS search domains.
 const NAME: &str = "peermon";
 
 /// RFC 2782.
@@ -17,15 +17,15 @@ const SERVICE: &str = "_peermon._udp";
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// As many as help: `dns-update` publishes a few.
+/// Maximum number of addresses used. `dns-update` publishes only a few.
 const FOUND_MAX: usize = 64;
 
-/// What stands for it among the lines of machines.txt.
+/// The entry that represents discovery in the seed list.
 pub(crate) fn machine(port: u16) -> Option<Machine> {
     Some(Machine::Name(NAME.parse::<HostName>().ok()?, port))
 }
 
-/// Where hosts of this network may be.
+/// Candidate peer addresses.
 pub(crate) fn look_up(port: u16) -> Vec<SocketAddr> {
     let found = addresses(NAME, port);
     if !found.is_empty() {

@@ -1,5 +1,5 @@
-//! What left in the last second. Anybody can say that nobody listens somewhere (ICMP port unreachable, with any sender): that
-//! counts only where it quotes a datagram that this host has just sent there, which none can do who did not see it.
+//! Remembers recent datagrams to validate ICMP port-unreachable errors. ICMP can be spoofed, so an error counts only if
+//! it quotes a datagram that was just sent to that address.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -8,22 +8,21 @@ use std::time::Duration;
 use crate::model::Timestamp;
 use crate::wire::limits::SEAL_OVERHEAD;
 
-/// An answer of the kernel at the other end comes within a round trip.
+/// An ICMP error arrives within one round trip.
 const REMEMBERED: Duration = Duration::from_secs(1);
 
-/// Datagrams that are remembered, at most: what a host sends within a second where everybody starts at once. Where there were
-/// more, a port that nobody has is found out by waiting.
+/// One second of datagrams during a mass start. Beyond this, a closed port is detected by timeout.
 const SENT_MAX: usize = 1_024;
 
-/// So much of each is compared. No datagram is shorter, and what follows the header nobody can guess. Linux quotes 500 bytes.
+/// Bytes compared. Every datagram has at least this many, and they are unpredictable. Linux quotes about 500.
 const QUOTE: usize = SEAL_OVERHEAD;
 
-/// The beginnings of datagrams, and where they went.
+/// Prefixes and destinations of recent datagrams.
 #[derive(Debug, Default)]
 pub(crate) struct SentDatagrams(VecDeque<(Timestamp, SocketAddr, [u8; QUOTE])>);
 
 impl SentDatagrams {
-    /// `datagram` has left.
+    /// Records a sent datagram.
     pub fn note(&mut self, now: Timestamp, to: SocketAddr, datagram: &[u8]) {
         let Some(beginning) = datagram.first_chunk() else { return };
         while self.0.len() >= SENT_MAX || self.0.front().is_some_and(|(sent, ..)| now.since(*sent) > REMEMBERED) {
@@ -32,7 +31,7 @@ impl SentDatagrams {
         self.0.push_back((now, to, *beginning));
     }
 
-    /// Whether `quoted` begins as something does that went there a moment ago.
+    /// Whether `quoted` matches a datagram recently sent to `to`.
     pub fn has(&self, now: Timestamp, to: SocketAddr, quoted: &[u8]) -> bool {
         let Some(quoted) = quoted.first_chunk::<QUOTE>() else { return false };
         let recent = self.0.iter().rev().take_while(|(sent, ..)| now.since(*sent) <= REMEMBERED);

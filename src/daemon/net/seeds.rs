@@ -1,5 +1,4 @@
-//! The lines of machines.txt, as addresses. A thread of its own: a name service that hangs holds nothing up, and
-//! names that don't resolve yet are tried again.
+//! Resolves the seed hosts, with retries. Runs in its own thread because the name service can hang.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,28 +22,28 @@ use crate::os::{addresses, clock};
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 
-/// Names that lead somewhere are looked up again after this where all is well.
+/// Refresh interval when all names resolve and peers are reachable.
 const REFRESH: Duration = Duration::from_secs(300);
 
-/// Addresses that are used of one name: a machine has a few in both families.
+/// Addresses used per name, enough for a dual-stack host.
 const ADDRESSES_PER_NAME_MAX: usize = 4;
 
-/// Names that are looked up at once: one whose name server hangs holds up no other.
+/// Concurrent lookups, so that one slow name does not delay the others.
 const LOOK_UPS_MAX: usize = 4;
 
-/// What was found is told this often, so that many names are no storm.
+/// Results are delivered in batches at this interval.
 const TELL_PAUSE: Duration = Duration::from_millis(250);
 
-/// What the thread is asked to do.
+/// A request to the resolver thread.
 #[derive(Clone, Debug)]
 pub(crate) enum ResolverRequest {
     /// Use these machines from now on.
     Machines(Vec<Machine>),
-    /// Look where the names lead now: nobody is heard any more, or this host has moved and the others may have, too.
+    /// Resolve again now, because this host lost its peers or changed its address.
     Again,
 }
 
-/// What is known of the machines before any name was looked up.
+/// The seeds that need no lookup.
 pub(crate) fn at_first(machines: &[Machine]) -> ResolvedSeeds {
     let address = |machine: &Machine| match machine {
         Machine::Address(address) => Some(*address),
@@ -54,17 +53,17 @@ pub(crate) fn at_first(machines: &[Machine]) -> ResolvedSeeds {
     ResolvedSeeds { is_unresolved: addresses.len() < machines.len(), addresses }
 }
 
-/// A line of machines.txt, and where it leads.
+/// A line of machines.txt with its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SeedLine {
     pub machine: Machine,
-    /// None: the name does not resolve (yet).
+    /// Empty if the name has not resolved yet.
     pub addresses: Vec<SocketAddr>,
     /// One of the addresses is this host's.
     pub is_own: bool,
 }
 
-/// Which machine is this host itself.
+/// Recognises this daemon among the seeds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Own {
     pub listen: Listen,
@@ -75,7 +74,7 @@ impl Own {
     fn is_at(self, seed: SocketAddr) -> bool {
         match self.listen {
             Listen::Everywhere => addresses::is_me(seed, self.port),
-            // Many daemons share the loopback network, an address each.
+            // Several daemons can share loopback, each with its own address.
             Listen::At(address) => seed == SocketAddr::new(address, self.port),
         }
     }
@@ -94,8 +93,8 @@ impl Own {
     }
 }
 
-/// Resolves lists of machines until nobody sends one any more. This host itself is left out. `is_alone`: whether it hears
-/// nobody. `tell` hears of each line where it leads. `discovers`: where the list is empty, DNS is asked for hosts of this network.
+/// Resolves seed lists until the request channel closes, and sends the core all addresses except this host's. `tell`
+/// receives the result for each line. If `discovers` is set, an empty list triggers DNS discovery.
 pub(crate) fn resolve(
     asks: &Receiver<ResolverRequest>,
     commands: &WakingSender<CoreCommand>,
@@ -119,7 +118,7 @@ pub(crate) fn resolve(
     let mut lines: Vec<SeedLine> = Vec::new();
     let mut is_new_list = true;
     loop {
-        // Whoever needs no name service need not wait for it.
+        // Deliver literal addresses before any lookup.
         if std::mem::take(&mut is_new_list) {
             lines = machines.iter().map(plain).collect();
             if !say(&lines, true) {
@@ -129,7 +128,7 @@ pub(crate) fn resolve(
         let mut is_heard = true;
         look_up_all(&machines, |found| {
             for (place, addresses) in found {
-                // A name service that has gone takes no machine away.
+                // Keep the last known addresses if a lookup fails.
                 if !addresses.is_empty() {
                     lines[*place] = own.line(&machines[*place], addresses.clone());
                 }
@@ -175,7 +174,7 @@ pub(crate) fn resolve(
     }
 }
 
-/// Where these machines are, as far as their names lead somewhere within `patience`; and whether some lead nowhere.
+/// Returns the addresses resolved within `patience`, and whether any name remains unresolved.
 #[must_use]
 pub fn look_up_within(machines: Vec<Machine>, patience: Duration) -> (Vec<SocketAddr>, bool) {
     let ResolvedSeeds { mut addresses, is_unresolved } = at_first(&machines);
@@ -196,8 +195,7 @@ pub fn look_up_within(machines: Vec<Machine>, patience: Duration) -> (Vec<Socket
     (addresses, missing > 0)
 }
 
-/// Looks up all names, a few at a time. `tell` hears of what was found since the last time, soon after it was: a name whose
-/// server hangs holds up no other.
+/// Resolves all names, a few at a time, and passes batches of results to `tell` as they arrive.
 fn look_up_all(machines: &[Machine], mut tell: impl FnMut(&[(usize, Vec<SocketAddr>)])) {
     let names: Vec<(usize, &HostName, u16)> = (0..)
         .zip(machines)
@@ -210,7 +208,7 @@ fn look_up_all(machines: &[Machine], mut tell: impl FnMut(&[(usize, Vec<SocketAd
     let (results, found) = channel::unbounded();
     let work = |results: Sender<(usize, Vec<SocketAddr>)>| {
         while let Some((place, name, port)) = names.get(next.fetch_add(1, Ordering::Relaxed)) {
-            // Received until all are told.
+            // The receiver outlives the workers.
             let _ = results.send((*place, look_up(name, *port)));
         }
     };
@@ -240,7 +238,7 @@ fn look_up_all(machines: &[Machine], mut tell: impl FnMut(&[(usize, Vec<SocketAd
     });
 }
 
-/// Where it leads; nowhere, where the name does not resolve.
+/// The addresses of `name`; empty if it does not resolve.
 fn look_up(name: &HostName, port: u16) -> Vec<SocketAddr> {
     match (name.as_str(), port).to_socket_addrs() {
         Ok(found) => found.take(ADDRESSES_PER_NAME_MAX).collect(),

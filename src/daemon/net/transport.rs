@@ -1,4 +1,4 @@
-//! What this host says and hears: its membership and the sockets that carry it. The core thread alone has it.
+//! Connects the membership state machine to the UDP sockets. Owned by the core thread.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use crate::os::clock;
 use crate::os::entropy;
 use crate::os::sockets::{Arrival, GossipSockets, ReceiveBuffer};
 
-/// Arrivals that are taken of each socket before timers are looked at again.
+/// Datagrams read from each socket before timers are checked again.
 const ARRIVALS_AT_ONCE: usize = 256;
 
-/// What went in and out since the start.
+/// Traffic counters since startup.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Traffic {
     pub datagrams_in: u64,
@@ -33,25 +33,25 @@ pub(crate) struct Traffic {
     pub send_errors: u64,
 }
 
-/// A membership that sends and receives.
+/// The membership with its sockets.
 #[derive(Debug)]
 pub(crate) struct Talk {
     pub member: Membership,
     pub sockets: Arc<GossipSockets>,
     pub traffic: Traffic,
     sent: SentDatagrams,
-    /// What the log has said about others in this minute.
+    /// Rate limit for log lines about peers.
     pub line_limit: LineLimit,
-    /// This host's figures are to be read.
+    /// A sample of this host's metrics is due.
     pub wants_figures: bool,
-    /// Somebody said hello to a host without an address: it is to look again.
+    /// An address scan is due, because a peer reached this host before it had an address.
     pub wants_look: bool,
     witness: Option<SocketAddr>,
-    /// When something opened last that was sent to this host alone, over IPv4 and over IPv6.
+    /// When a valid datagram addressed to this host last arrived over IPv4 and over IPv6.
     heard: [Option<Timestamp>; 2],
-    /// Since when it is where it is.
+    /// Time of the last address change.
     arrived: Timestamp,
-    /// What others say of the last day, for whoever remembers it.
+    /// Forwards backfill messages to the history store.
     past: Sender<(NodeId, PastTalk)>,
 }
 
@@ -72,19 +72,19 @@ impl Talk {
         }
     }
 
-    /// Something happened: does what comes of it.
+    /// Feeds `input` to the membership and performs the resulting actions.
     pub fn act(&mut self, input: Input) {
         self.member.step(clock::now(), input);
         self.carry_out();
     }
 
-    /// This host's figures were read.
+    /// Publishes a new sample of this host.
     pub fn publish(&mut self, read: &HostFacts) {
         self.member.publish(clock::now(), read);
         self.carry_out();
     }
 
-    /// Takes in what has arrived, then looks at the timers: a datagram that lies in a socket is no silence.
+    /// Receives datagrams, then runs timers. In this order, a queued heartbeat is not counted as missed.
     pub fn go_on(&mut self, buffer: &mut ReceiveBuffer) {
         let sockets = Arc::clone(&self.sockets);
         sockets.receive(buffer, ARRIVALS_AT_ONCE, |arrival| self.take(arrival));
@@ -93,7 +93,7 @@ impl Talk {
         }
     }
 
-    /// Takes in what went wrong with datagrams of ours.
+    /// Processes ICMP errors for sent datagrams.
     pub fn receive_errors(&mut self, buffer: &mut ReceiveBuffer) {
         let sockets = Arc::clone(&self.sockets);
         sockets.receive_errors(buffer, ARRIVALS_AT_ONCE, |arrival| self.take(arrival));
@@ -106,7 +106,7 @@ impl Talk {
                 self.traffic.bytes_in += bytes.len() as u64;
                 let now = clock::now();
                 match (self.member.receive(now, from, to, lag, bytes), self.member.is_mute()) {
-                    // Who reaches this host before it knows its address shows where it can be reached.
+                    // The route back to this peer reveals a usable local address.
                     (Receipt::Ours | Receipt::Hello, true) => {
                         self.wants_look |= self.witness.replace(from).is_none();
                     }
@@ -124,12 +124,12 @@ impl Talk {
         }
     }
 
-    /// Does all that the membership wants done.
+    /// Performs all pending actions of the membership.
     pub fn carry_out(&mut self) {
         while let Some(action) = self.member.poll(clock::now()) {
             match action {
                 Action::Transmit(transmit) => self.transmit(&transmit),
-                // Where too many ask, they ask again.
+                // If the queue is full, the requester retries.
                 Action::Past(by, talk) => drop(self.past.try_send((by, talk))),
                 Action::Measure => self.wants_figures = true,
                 Action::DrawSession => {
@@ -161,17 +161,17 @@ impl Talk {
         }
     }
 
-    /// This host is somewhere else from now on: whoever it heard before says nothing of that.
+    /// Records an address change. Earlier contact with peers no longer proves connectivity.
     pub fn note_arrival(&mut self) {
         self.arrived = clock::now();
     }
 
-    /// Whether nobody was heard since it is where it is, or for long.
+    /// Whether this host is isolated or has had no contact since its last address change.
     pub fn is_alone(&self) -> bool {
         self.member.node().is_alone_since(self.arrived)
     }
 
-    /// What bears on the address.
+    /// The observations that affect the choice of address.
     pub fn heard(&self) -> Heard {
         let [v4, v6] = self.heard;
         let mut others = self.member.node().some_addresses(OTHERS_MAX);
@@ -180,7 +180,7 @@ impl Talk {
         Heard { others, v4, v6 }
     }
 
-    /// How long until the timers are to be looked at, at most `most`.
+    /// Time until the next timer, capped at `most`.
     pub fn patience(&self, now: Timestamp, most: Duration) -> Duration {
         self.member.deadline().since(now).min(most)
     }

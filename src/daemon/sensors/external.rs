@@ -1,4 +1,4 @@
-//! What sensors outside of this process say of this host: the daemon is kept from devices, and their drivers hang.
+//! Facts from helper processes. The daemon itself has no device access, because drivers can hang.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,23 +6,22 @@ use std::time::Duration;
 use crate::facts::{HostFacts, Kind, Teller, kind_of_told};
 use crate::model::{Further, Timestamp};
 
-/// A sensor speaks every few seconds, or each minute where nothing happens. Who is silent for longer has ended, and what it said is
-/// no longer known.
+/// Helpers report at least once a minute. Their facts expire after this long.
 const SILENCE_MAX: Duration = Duration::from_secs(150);
 
-/// The newest that was said, by number of the fact.
+/// The latest value of each fact, by number.
 #[derive(Debug, Default)]
 pub(crate) struct Sensed(BTreeMap<u32, (Timestamp, Teller, Box<[u8]>)>);
 
 impl Sensed {
-    /// Takes in what somebody says; what it cannot know is passed over, and what it does not say any more is not known.
+    /// Replaces all facts from `teller`, ignoring any that it may not report.
     pub fn take(&mut self, now: Timestamp, teller: Teller, facts: &Further) {
         self.0.retain(|_, (_, by, _)| *by != teller);
         let known = facts.iter().filter(|(number, _)| kind_of_told(teller, *number).is_some());
         self.0.extend(known.map(|(number, bytes)| (number, (now, teller, bytes.into()))));
     }
 
-    /// Adds what is known now.
+    /// Adds the unexpired facts.
     pub fn add_to(&mut self, now: Timestamp, facts: &mut HostFacts) {
         self.0.retain(|_, (said, ..)| now.since(*said) < SILENCE_MAX);
         for (number, (_, teller, bytes)) in &self.0 {

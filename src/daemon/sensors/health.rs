@@ -1,18 +1,18 @@
-//! What checks have found here, and whether this host takes no work for it. A person's drain stands beside that: neither lifts the other.
+//! Drains this host when a health check fails. This is independent of a manual drain: neither lifts the other.
 
 use std::time::Duration;
 
 use crate::facts::{CheckLevel, CheckResult, Drain, HostFacts};
 use crate::model::Timestamp;
 
-/// So long a host says that it is failing before it takes no work, in intervals and at least: by then all know who else is failing.
+/// How long a failure is advertised before draining, so that every host knows which others are failing too.
 const SAID_INTERVALS: u32 = 2;
 const SAID_MIN: Duration = Duration::from_secs(5);
 
-/// Who is named as having said it.
+/// The value of `drained_by`.
 const AUTHOR: &str = "a check";
 
-/// Since when, and what came of it.
+/// When the failure and the resulting drain began.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Checked {
     failing: Option<Timestamp>,
@@ -20,7 +20,7 @@ pub(crate) struct Checked {
 }
 
 impl Checked {
-    /// Looks at what the checks say in `facts`, and adds what follows from it. `may_drain`: not too many others are out for theirs.
+    /// Adds a drain to `facts` if their check result calls for one and the cluster-wide limit, `may_drain`, allows it.
     pub fn judge(
         &mut self,
         now: Timestamp,
@@ -39,7 +39,7 @@ impl Checked {
         }
         let Some(drained) = self.drained else { return };
         CheckResult { level: CheckLevel::Drained, ..found.clone() }.tell(facts);
-        // What a person said of it is said.
+        // The reason of a manual drain takes precedence.
         if !facts.not_offered {
             Drain::new(AUTHOR, &found.reason, now.since(drained).as_secs(), facts.uptime_seconds).tell(facts);
         }

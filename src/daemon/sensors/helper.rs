@@ -1,4 +1,4 @@
-//! Helpers of a private daemon: what reads GPUs, and what runs programs, is a process of its own. Beside the machine's daemon they have units.
+//! Starts a private daemon's helper processes, for GPUs and `facts.d`, and copies their stderr to the log.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
@@ -8,26 +8,25 @@ use std::{io, thread};
 
 use tracing::warn;
 
-/// Set for a process that must not outlive whoever started it: when its stdin closes it ends, as politely as after TERM. The
-/// kernel closes the pipe however the other process ended.
+/// Makes a process shut down cleanly when its stdin closes, so that it cannot outlive its parent.
 pub const ENDS_WITH_STDIN: &str = "PEERMON_ENDS_WITH_STDIN";
 
-/// Beside `peermon.toml`.
+/// The directory of custom fact programs, next to `peermon.toml`.
 pub(crate) const PROGRAMS_FOLDER: &str = "facts.d";
 
-/// Beside that.
+/// The directory of health checks, next to `peermon.toml`.
 pub const CHECKS_FOLDER: &str = "checks.d";
 
-/// What one reads.
+/// A kind of helper.
 #[derive(Clone, Debug)]
 pub(crate) enum Helper {
-    /// GPUs, as that `/proc` and what lies beside it show them.
+    /// Reads GPUs, using this `/proc`.
     Gpus(PathBuf),
-    /// What programs in this folder print.
+    /// Runs the programs in this directory.
     Programs(PathBuf),
 }
 
-/// Starts one for the daemon at `socket`; it ends with this process.
+/// Starts a helper for the daemon at `socket`. It exits with this process.
 pub(crate) fn start(socket: &Path, helper: Helper) -> io::Result<()> {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("peermon").args(["sense", "--socket"]).arg(socket);

@@ -1,5 +1,5 @@
-//! This host's figures, read where a read that hangs holds up nothing else: one thread reads them all, and where a file does
-//! not answer, another one reads the rest. Its figure is unknown until it does.
+//! Samples this host's metrics in a background thread. If a read hangs, that metric becomes unknown and another thread
+//! takes over the rest.
 
 pub(super) mod external;
 pub(super) mod health;
@@ -18,19 +18,19 @@ use crate::model::Timestamp;
 use crate::os::clock;
 use crate::sense::{Figure, Reading, ThisMachine};
 
-/// How often it is looked whether the first reading is over.
+/// Poll interval while waiting for the first sample.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 
-/// A thread that has read the rest is there at once.
+/// Time allowed for a replacement thread to read the remaining metrics.
 const REST_TAKES: Duration = Duration::from_millis(250);
 
-/// Reads this host's figures, each by itself.
+/// The core's handle to the sampling threads.
 #[derive(Debug)]
 pub(super) struct Sensors {
     shared: Arc<SharedReadings>,
-    /// Until when a reading that was asked for is waited for, and whether another thread was started for it.
+    /// The deadline of the requested sample, and whether a replacement thread was started for it.
     asked: Option<(Timestamp, bool)>,
-    /// What was read before anybody was served.
+    /// The sample taken at startup.
     first: Option<HostFacts>,
 }
 
@@ -40,7 +40,7 @@ struct SharedReadings {
     machine: ThisMachine,
     figures: Vec<Figure>,
     board: Board,
-    /// Woken when all is read that can be.
+    /// Woken when a sample is complete.
     done: Arc<Waker>,
     work: Mutex<Work>,
     wanted: Condvar,
@@ -48,15 +48,15 @@ struct SharedReadings {
 
 #[derive(Debug, Default)]
 struct Work {
-    /// In the order of the figures.
+    /// One per metric.
     slots: Vec<Slot>,
     reading: Reading,
     threads: usize,
-    /// Somebody waits for what was asked for.
+    /// Whether the core is waiting for a sample.
     is_awaited: bool,
 }
 
-/// How far a figure is.
+/// The progress of one metric.
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
     state: State,
@@ -69,7 +69,7 @@ enum State {
     #[default]
     Idle,
     Wanted,
-    /// A thread reads it, since then.
+    /// Being read since this time.
     Begun(Timestamp),
 }
 
@@ -80,7 +80,7 @@ impl SharedReadings {
 }
 
 impl Work {
-    /// Whether nothing more comes for now: what is still being read hangs.
+    /// Whether every read has either finished or stalled.
     fn is_over(&self, now: Timestamp) -> bool {
         self.slots.iter().all(|slot| match slot.state {
             State::Idle => true,
@@ -91,7 +91,7 @@ impl Work {
 }
 
 impl Sensors {
-    /// Reads these figures of `machine`, and wakes when it has.
+    /// Starts sampling and waits for the first result.
     pub fn start(machine: ThisMachine, figures: Vec<Figure>, board: Board, done: Arc<Waker>) -> std::io::Result<Self> {
         let work = Work { slots: figures.iter().map(|_| Slot::default()).collect(), threads: 1, ..Work::default() };
         let (work, wanted) = (Mutex::new(work), Condvar::new());
@@ -106,12 +106,12 @@ impl Sensors {
         Ok(sensors)
     }
 
-    /// What was read at the start, once: a daemon that says that it is ready knows its own figures.
+    /// Returns the startup sample once, so that the daemon has metrics as soon as it is ready.
     pub fn first(&mut self) -> Option<HostFacts> {
         self.first.take()
     }
 
-    /// Begins to read all figures but those whose last reading is not over, or is new enough.
+    /// Requests every metric that is due and not already being read.
     pub fn measure(&mut self) {
         let (mut work, now) = (self.shared.work(), clock::now());
         for (slot, figure) in work.slots.iter_mut().zip(&self.shared.figures) {
@@ -125,12 +125,12 @@ impl Sensors {
         self.shared.wanted.notify_one();
     }
 
-    /// How long the reading that was asked for is waited for.
+    /// Time until the deadline of the requested sample.
     pub fn patience(&self, now: Timestamp) -> Option<Duration> {
         self.asked.map(|(until, _)| until.since(now))
     }
 
-    /// The figures, when all are read that can be; each once. What hangs is unknown.
+    /// Returns the requested sample once it is complete. Stalled metrics are unknown.
     pub fn take(&mut self, now: Timestamp) -> Option<HostFacts> {
         let (until, helped) = self.asked?;
         let mut work = self.shared.work();
@@ -139,7 +139,7 @@ impl Sensors {
         }
         if !work.is_over(now) && !helped {
             self.asked = Some((now.after(REST_TAKES), true));
-            // One for each figure that hangs, and one that reads the others; never more.
+            // At most one thread per stalled metric, plus one for the rest.
             if work.threads <= self.shared.figures.len() && spawn(&self.shared).is_ok() {
                 work.threads += 1;
             }
@@ -161,7 +161,7 @@ fn spawn(shared: &Arc<SharedReadings>) -> std::io::Result<()> {
     thread::Builder::new().name("sensors".to_owned()).spawn(move || read_for_ever(&shared)).map(drop)
 }
 
-/// Reads what is wanted; ends where another thread has taken over while a read hung.
+/// Reads requested metrics. Exits if another thread took over during a stall.
 fn read_for_ever(shared: &SharedReadings) {
     let name = |figure: &Figure| -> Arc<str> { format!("reading {}", figure.place(&shared.machine)).into() };
     let names: Vec<Arc<str>> = shared.figures.iter().map(name).collect();

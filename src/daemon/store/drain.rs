@@ -1,4 +1,4 @@
-//! What somebody said of this host with `peermon drain`: it outlives the daemon, in a small file.
+//! Persists the drain set by `peermon drain`.
 
 use std::fs;
 use std::io;
@@ -15,10 +15,10 @@ use crate::facts::{Drain, HostFacts};
 use crate::os::{clock, new_file};
 use crate::wire::client::DrainOrder;
 
-/// A disk that takes longer hangs, and no client waits for it.
+/// Write timeout, so that a hung disk does not block clients.
 const WRITING_MAX: Duration = Duration::from_secs(1);
 
-/// As it stands in the file. Times are seconds since 1970.
+/// The contents of the drain file. Times are Unix seconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Drained {
     pub by: String,
@@ -33,7 +33,7 @@ impl Drained {
         Self { by, reason, since: clock::wall_seconds(), until }
     }
 
-    /// Adds to what this host says that it takes no work, as long as that holds.
+    /// Adds the drain to this host's facts unless it has expired.
     pub fn add_to(&self, facts: &mut HostFacts) {
         let now = clock::wall_seconds();
         if self.until.is_none_or(|until| now < until) {

@@ -1,4 +1,4 @@
-//! The last day of all hosts, in memory and in a file: whoever starts the daemon again loses nothing of it.
+//! Keeps the history of all hosts in memory and saves it across restarts.
 
 use std::fs;
 use std::io;
@@ -15,13 +15,13 @@ use crate::history::{History, RestoreError};
 use crate::model::{HostView, LabPast, NodeId, PastQuestion, PastTalk, Timestamp};
 use crate::os::{clock, new_file};
 
-/// A daemon that is killed loses no more than that.
+/// Time between saves, and so the most history that a crash loses.
 const SAVED_EACH: Duration = Duration::from_secs(3_600);
 
-/// A disk that takes longer at the end hangs.
+/// Time allowed for the final save.
 const WRITING_MAX: Duration = Duration::from_millis(250);
 
-/// What stands in the file. The boot clock begins anew with the machine, so the wall clock says how long ago it was.
+/// The contents of the history file. Its age comes from the wall clock, because the monotonic clock resets at boot.
 #[derive(Serialize, Deserialize)]
 struct SavedFile {
     wall_seconds: u64,
@@ -38,12 +38,12 @@ pub(crate) struct Remembered {
     /// `None` if saving would overwrite an unreadable file that could not be moved.
     path: Option<PathBuf>,
     saved: Timestamp,
-    /// What others say of the last day.
+    /// Incoming backfill messages.
     heard: Receiver<(NodeId, PastTalk)>,
 }
 
 impl Remembered {
-    /// What was remembered when the last daemon ended, or nothing yet.
+    /// Restores the saved history, or starts empty.
     pub fn begin(
         now: Timestamp,
         path: PathBuf,
@@ -76,7 +76,7 @@ impl Remembered {
         }
     }
 
-    /// What this host says to others about the last day: answers, and a question where it was not there. `living` are all others.
+    /// Processes backfill messages and returns those to send. `living` lists the live peers.
     pub fn talk(
         &mut self,
         now: Timestamp,
@@ -95,14 +95,14 @@ impl Remembered {
         self.history.tell(now, question)
     }
 
-    /// The daemon ends.
+    /// Saves the history at shutdown.
     pub fn end(&self) {
         if self.write().recv_timeout(WRITING_MAX) == Err(mpsc::RecvTimeoutError::Timeout) {
             warn!("saving history timed out; up to an hour of it may be lost");
         }
     }
 
-    /// Writes in a thread of its own: a disk may hang, or be full, and nobody waits for the past.
+    /// Saves in a separate thread, because the disk may hang.
     fn write(&self) -> mpsc::Receiver<()> {
         let (sender, written) = mpsc::channel();
         let Some(path) = self.path.clone() else { return written };

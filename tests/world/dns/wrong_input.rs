@@ -110,7 +110,7 @@ fn key_files_that_are_missing_no_files_open_to_others_or_somebody_elses_are_refu
         with("k.key", "is open to others", "chmod 600 k.key");
     }
     symlink(&path, home.join("link")).unwrap();
-    with("link", "is a symbolic link", "the file itself");
+    with("link", "is a symbolic link", "the link's target");
     if getuid().is_root() {
         fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
         chown(&path, Some(12_345), None).unwrap();

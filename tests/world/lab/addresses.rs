@@ -91,7 +91,7 @@ fn an_interface_or_address_of_the_settings_that_is_not_there_yet_is_waited_for()
             lab[2].write_config("peermon.toml", settings);
             lab.start();
             assert_eq!(seen(&lab, "host-3", SECOND * 2), Vec::<IpAddr>::new(), "{settings}");
-            assert!(told(&lab[2]).is_err_and(|why| why.contains("no interface")), "{settings}: {:?}", told(&lab[2]));
+            assert!(told(&lab[2]).is_err_and(|why| why.contains("interface")), "{settings}: {:?}", told(&lab[2]));
             lab[2].network.ip(after);
             lab.expect("it is known", SECOND * 3, Instant::now(), |lab| lab.all_offer(&[0, 1, 2]));
             assert_eq!(told(&lab[2]), Ok(address.parse().unwrap()), "{settings}");
@@ -188,7 +188,7 @@ fn a_host_whose_names_lead_nowhere_yet_is_told_nowhere_until_they_do_or_somebody
         for name in ["host-2", "host-3"] {
             assert_eq!(seen(&lab, name, SECOND), Vec::<IpAddr>::new());
         }
-        assert_eq!(told(&lab[1]).unwrap_err(), "no name in the machines file leads to an address yet");
+        assert_eq!(told(&lab[1]).unwrap_err(), "no name in the machines file resolves yet");
         // The name leads somewhere now; and somebody else says hello to the other one.
         let first = lab[0].address;
         fs::write(lab[1].folder.join("etc/hosts"), format!("{first} late.lab.test\n")).unwrap();
@@ -411,14 +411,10 @@ fn doctor_says_where_a_daemon_would_be_told_and_what_a_running_one_waits_for() {
             ("[host]\ninterface = \"eth1\"\n", "", "ok    address      10.78.0.1 on eth1"),
             ("[host]\nadvertise = \"10.78.0.1\"\n", "", "ok    address      10.78.0.1 on eth1"),
             ("[host]\nadvertise = \"192.168.122.1\"\n", "", "warn  address      192.168.122.1 is on virbr0, "),
-            ("[host]\ninterface = \"eth7\"\n", "", "FAIL  address      there is no interface 'eth7'"),
+            ("[host]\ninterface = \"eth7\"\n", "", "FAIL  address      interface 'eth7' does not exist"),
             ("", "10.78.0.9\n", "ok    address      10.78.0.1 on eth1"),
-            (
-                "",
-                "10.99.0.9\n",
-                "FAIL  address      no interface leads to a machine of the machines file, like 10.99.0.9:1288",
-            ),
-            ("", "localhost.lab.test\n", "FAIL  address      no name in the machines file leads to an address yet"),
+            ("", "10.99.0.9\n", "FAIL  address      no route to any seed host, such as 10.99.0.9:1288"),
+            ("", "localhost.lab.test\n", "FAIL  address      no name in the machines file resolves yet"),
         ] {
             lab[0].write_config("peermon.toml", settings);
             lab[0].write_config("machines.txt", machines);
@@ -432,8 +428,7 @@ fn doctor_says_where_a_daemon_would_be_told_and_what_a_running_one_waits_for() {
             other => Err(format!("{other:?}")),
         });
         let said = doctor(&lab[0]);
-        let expected =
-            "FAIL  address      no address is advertised yet: no interface leads to a machine of the machines file";
+        let expected = "FAIL  address      no address is advertised yet: no route to any seed host";
         assert!(said.starts_with(expected) && said.contains("fix: "), "{said}");
         let said = String::from_utf8(lab[0].run(&["query"]).stderr).unwrap();
         assert!(said.contains("peermon query --status"), "{said}");

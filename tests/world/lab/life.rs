@@ -181,7 +181,7 @@ fn bad_files_on_hup_leave_all_as_it_was_and_say_so_in_one_line() {
                 let log = lab[0].log();
                 let errors: Vec<&str> = log.lines().filter(|line| line.contains("ERROR")).collect();
                 match errors.last() {
-                    Some(last) if last.contains("HUP changes nothing: ") && last.contains(why) => {
+                    Some(last) if last.contains("reload failed") && last.contains(why) => {
                         assert_eq!(errors.len(), round, "one line for each");
                         Ok(())
                     }
@@ -196,9 +196,7 @@ fn bad_files_on_hup_leave_all_as_it_was_and_say_so_in_one_line() {
         // A key that is gone does not open what it closed.
         fs::remove_file(lab[0].config("gossip.key")).unwrap();
         lab[0].daemon().signal(Signal::SIGHUP);
-        lab.expect("it says so", SECOND, Instant::now(), |lab| {
-            lab[0].has_logged("gossip.key is gone, and a key closes")
-        });
+        lab.expect("it says so", SECOND, Instant::now(), |lab| lab[0].has_logged("gossip.key is missing"));
         thread::sleep(SECOND * 3);
         lab.all_offer(&[0, 1]).unwrap();
         let view = lab[1].view_of("host-1").unwrap();
@@ -225,7 +223,7 @@ fn root_becomes_user_peermon_wholly() {
         lab[0].start();
         let pid = lab[0].daemon().pid();
         let socket = format!("/proc/{pid}/root/run/peermon/1981.sock");
-        lab.expect("it runs", SECOND, Instant::now(), |lab| lab[0].has_logged("closed by a key"));
+        lab.expect("it runs", SECOND, Instant::now(), |lab| lab[0].has_logged(", encrypted"));
         let mode = fs::metadata(&socket).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode, 0o666, "everybody may ask it");
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
@@ -261,7 +259,7 @@ fn a_key_that_only_root_can_read_is_refused_by_the_hosts_daemon_with_what_fixes_
         fs::set_permissions(&key_file, Permissions::from_mode(0o600)).unwrap();
         let said = format!(
             "peermon daemon: cannot read /etc/peermon/gossip.key: Permission denied (os error 13)\n\
-             hint: it must be readable for the daemon's user: chown {USER} /etc/peermon/gossip.key\n"
+             hint: make it readable by the daemon's user: chown {USER} /etc/peermon/gossip.key\n"
         );
         check_refused_start(&lab[0], &said);
     });
@@ -277,8 +275,8 @@ fn user_peermon_itself_may_start_the_hosts_daemon_and_anybody_else_is_told_of_u(
         let mounted = lab[0].wrapper.clone();
         let as_user = |user: u32| [mounted.clone(), become_user(user).to_vec()].concat();
         lab[0].wrapper = as_user(USER + 1);
-        let said = "peermon daemon: only root or user peermon may start the host's own daemon\n\
-                    hint: peermon daemon -u runs a private network of your own\n";
+        let said = "peermon daemon: only root or user peermon may start the system daemon\n\
+                    hint: use peermon daemon -u to run a private network as yourself\n";
         check_refused_start(&lab[0], said);
 
         lab[0].wrapper = as_user(USER);
@@ -295,7 +293,7 @@ fn root_without_a_user_peermon_is_told_how_to_make_one() {
         let etc = lab[0].folder.join("etc");
         fs::write(etc.join("passwd"), "root:x:0:0:root:/root:/bin/sh\n").unwrap();
         fs::write(etc.join("group"), "root:x:0:\nadm:x:4:root,peermon\n").unwrap();
-        let said = "peermon daemon: there is no user peermon, as whom the host's own daemon runs\n\
+        let said = "peermon daemon: the system daemon runs as user peermon, which does not exist\n\
                     hint: adduser --system --group peermon; or peermon daemon -u for a private network\n";
         check_refused_start(&lab[0], said);
     });

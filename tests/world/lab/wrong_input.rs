@@ -119,7 +119,7 @@ fn valid_ips_without_one_valid_line_are_refused() {
             |host| host.write_config("valid_ips.txt", "# the lab\n256.256.256\n"),
             "WARN FOLDER/valid_ips.txt:2: '256.256.256' is neither an address, a prefix like 130.58.68, nor CIDR like 10.0.0.0/8; line ignored\n\
              peermon daemon: no line of FOLDER/valid_ips.txt is an address prefix\n\
-             hint: a line is a prefix like 130.58.68, or CIDR like 10.0.0.0/8\n",
+             hint: write one prefix (130.58.68) or CIDR block (10.0.0.0/8) per line\n",
         );
     });
 }
@@ -153,7 +153,7 @@ fn a_key_file_that_cannot_be_used_is_refused_with_what_fixes_it() {
         );
         refused(
             |host| fs::create_dir(host.config("gossip.key")).unwrap(),
-            "peermon daemon: FOLDER/gossip.key is not a regular file\nhint: peermon keygen FILE makes a key file\n",
+            "peermon daemon: FOLDER/gossip.key is not a regular file\nhint: create a key file with peermon keygen FILE\n",
         );
         refused(
             |host| host.give(&["--key-file", "config/peermon/none.key"]),
@@ -161,7 +161,7 @@ fn a_key_file_that_cannot_be_used_is_refused_with_what_fixes_it() {
         );
         refused(
             |host| host.write_config("peermon.toml", "[gossip]\nrequire_key = true\n"),
-            "peermon daemon: there is no key, and require_key is set (tried FOLDER/gossip.key)\n\
+            "peermon daemon: require_key is set, but FOLDER/gossip.key does not exist\n\
              hint: peermon keygen FOLDER/gossip.key\n",
         );
     });
@@ -213,11 +213,11 @@ fn a_machines_file_that_was_named_must_be_there_and_the_usual_one_need_not() {
         refused(
             |host| host.give(&["-f", "config/peermon/none"]),
             "peermon daemon: cannot read FOLDER/none: No such file or directory (os error 2)\n\
-             hint: a machines file has one IP:PORT or name a line; -f FILE names another one\n",
+             hint: create the file with one name or IP:PORT per line, or choose another with -f FILE\n",
         );
         starts(
             |host| fs::remove_file(host.config("machines.txt")).unwrap(),
-            &["WARN there is no FOLDER/machines.txt: this host waits until another one says hello"],
+            &["WARN no seed hosts: FOLDER/machines.txt does not exist; waiting for a peer to contact this host"],
         );
     });
 }
@@ -246,15 +246,15 @@ fn a_runtime_folder_that_is_read_only_leaves_tcp_to_clients_and_without_tcp_is_a
             }
         });
         let said = format!(
-            "WARN no client socket (cannot make {folder}: Permission denied (os error 13)): clients use 127.0.0.1:1990\n"
+            "WARN no client socket (cannot create {folder}: Permission denied (os error 13)): clients use 127.0.0.1:1990\n"
         );
         assert!(without_times(&lab[0].log()).contains(&said), "{}", lab[0].log());
         lab[0].kill();
         lab[0].give(&["--no-tcp"]);
         let output = lab[0].run_daemon();
         let said = format!(
-            "peermon daemon: cannot make {folder}: Permission denied (os error 13)\n\
-             hint: without --no-tcp clients can use TCP instead\n"
+            "peermon daemon: cannot create {folder}: Permission denied (os error 13)\n\
+             hint: omit --no-tcp so that clients can use TCP instead\n"
         );
         assert_eq!(String::from_utf8(output.stderr).unwrap(), said);
         assert_eq!((output.status.code(), &output.stdout[..]), (Some(1), &b""[..]));
@@ -277,14 +277,14 @@ fn a_datagram_size_is_a_number_from_1000_to_1400() {
 #[test]
 fn an_address_that_no_interface_has_cannot_be_advertised() {
     in_a_lab(|| {
-        let hint = "hint: ip address lists the interfaces and their addresses\n";
+        let hint = "hint: run ip address to list the interfaces and their addresses\n";
         refused(
             |host| host.give(&["--advertise", "192.0.2.7"]),
             &format!("peermon daemon: no interface has the address 192.0.2.7\n{hint}"),
         );
         refused(
             |host| host.give(&["--interface", "eth7"]),
-            &format!("peermon daemon: there is no interface 'eth7' that is up\n{hint}"),
+            &format!("peermon daemon: interface 'eth7' does not exist or is down\n{hint}"),
         );
     });
 }
@@ -293,8 +293,7 @@ fn an_address_that_no_interface_has_cannot_be_advertised() {
 fn an_address_that_this_host_has_not_is_warned_of_by_the_check_and_at_the_start() {
     in_a_lab(|| {
         let settings = "[host]\ninterface = \"eth9\"\n";
-        let said =
-            "WARN others are told nothing before this host has an address: there is no interface 'eth9' that is up";
+        let said = "WARN waiting for an address before joining the network: interface 'eth9' does not exist or is down";
         let mut lab = Lab::new(1);
         lab[0].write_config("machines.txt", "");
         lab[0].write_config("peermon.toml", settings);

@@ -232,7 +232,7 @@ fn who_lost_the_key_brings_the_network_up_with_a_new_one_and_no_daemon_is_restar
     assert_eq!(village.daemons(1, "ada"), before);
     let status = village.does("ada", "peermon net status");
     assert_eq!(status.matches("sees 1 peer\n").count(), 2, "{status}");
-    assert!(village.does("ada", "peermon net logs node1").contains("read again"));
+    assert!(village.does("ada", "peermon net logs node1").contains("reloaded"));
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn a_network_comes_up_whoever_has_taken_the_folder_in_tmp_and_where_there_is_no_
     village.did_on(1, "mkdir -p /home/ada/.local; touch /home/ada/.local/state");
     let up = village.types("ada", "peermon net up node1 node2");
     assert_eq!(up.code, Some(5), "{up:?}");
-    assert!(up.stderr.contains("/tmp/peermon-4242 belongs to somebody else"), "{up:?}");
+    assert!(up.stderr.contains("/tmp/peermon-4242 belongs to another user"), "{up:?}");
     assert_eq!((village.daemons(1, "ada").len(), village.daemons(2, "ada").len()), (0, 1));
     assert_eq!(village.did_on(1, "ls -A /tmp/peermon-4242"), "");
 }
