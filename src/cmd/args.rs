@@ -10,6 +10,7 @@ use super::completions::args::CompletionsArgs;
 use super::dns_update::args::DnsUpdateArgs;
 use super::doctor::args::DoctorArgs;
 use super::drain::args::{DrainArgs, UndrainArgs};
+use super::gpus::args::GpusArgs;
 use super::history::args::{EventsArgs, HistoryArgs};
 use super::inventory::args::InventoryArgs;
 use super::invite::args::{InviteArgs, JoinArgs};
@@ -62,6 +63,8 @@ pub enum Command {
     Inventory(InventoryArgs),
     /// Show the details of one host
     Show(ShowArgs),
+    /// List GPUs and their state
+    Gpus(Box<GpusArgs>),
     /// Log in to the best host
     Ssh(Box<SshArgs>),
     /// Make 'ssh lab', scp, rsync and git use the best host

@@ -15,6 +15,7 @@ mod demo;
 mod dns_update;
 pub mod doctor;
 mod drain;
+mod gpus;
 mod help;
 mod history;
 mod inventory;
@@ -86,6 +87,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::History(args) => history::run(&args, console),
         Command::Events(args) => history::events(&args, console),
         Command::Serve(args) => serve::run(&args, console),
+        Command::Gpus(args) => gpus::run(&args, console),
         Command::Show(args) => show::run(&args, console),
         Command::Ssh(args) => ssh::run(&args, console),
         Command::SshConfig(args) => ssh_config::run(&args.action, console),

@@ -175,7 +175,7 @@ impl Threads {
             })?;
         }
         if let Some(socket) = helped {
-            let gpus = gpu::is_there(&machine).then(|| Helper::Gpus(proc_root.clone()));
+            let gpus = gpu::is_any_there(&machine).then(|| Helper::Gpus(proc_root.clone()));
             let folder = paths.map(|paths| paths.settings.with_file_name(PROGRAMS_FOLDER));
             let is_needed = |folder: &PathBuf| {
                 let has_some = |folder: &Path| !programs::list(folder).is_empty();

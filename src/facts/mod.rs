@@ -11,7 +11,6 @@ mod cores;
 mod drain;
 mod fact;
 mod fields;
-mod gpu_wish;
 mod gpus;
 mod labels;
 #[cfg(test)]
@@ -39,8 +38,10 @@ pub use checks::{CheckLevel, CheckResult, may_drain};
 pub use drain::{AUTHOR_MAX, Drain, REASON_MAX, clean_reason, of as drain_of};
 pub use fact::{FURTHER, Fact, Kind};
 pub use fields::{FIELDS, Field, Unit, UnknownField, Value, help};
-pub use gpu_wish::{GpuWish, GpuWishError};
-pub use gpus::{GPUS_MAX, Gpu, GpuMaker, GpuTrouble, Gpus};
+pub use gpus::{
+    GPUS_MAX, Gpu, GpuPublisher, GpuReservation, GpuState, GpuTrouble, GpuUnusable, GpuVendor, GpuWish, GpuWishError,
+    Gpus, gpu_inventory,
+};
 pub use own::{
     OwnFact, OwnFactError, OwnValue, error_of as own_error_of, of as own_of, quantity, tell_own, tell_own_error,
     text_of as own_text_of,
@@ -66,16 +67,22 @@ pub const FACTS: &[Fact] = &[
     recent_load::FACT,
     pressure::FACT,
     people::FACT,
-    gpus::FACT,
+    gpus::USAGE,
     own::FACT,
     traits::FACT,
     space::FACT,
-    gpus::CARD,
+    gpus::MODELS,
     people::WHO,
     own::CARD,
     drain::FACT,
     sent::FACT,
     checks::FACT,
+    gpus::STATUS,
+    gpus::LAYOUT,
+    gpus::EXACT_MODELS,
+    gpus::TEMPERATURES,
+    gpus::DURATIONS,
+    gpus::USERS,
     physical_cores::FACT,
     drain::DETAILS,
     own::PRINTED,
@@ -97,7 +104,7 @@ pub enum Teller {
 #[must_use]
 pub fn kind_of_told(teller: Teller, number: u32) -> Option<Kind> {
     let theirs: &[Fact] = match teller {
-        Teller::Sensor => &[gpus::FACT, gpus::CARD],
+        Teller::Sensor => gpus::SENSED,
         Teller::Programs => &[own::FACT, own::CARD, own::PRINTED, own::ERROR, checks::FACT],
     };
     theirs.iter().find(|fact| fact.number == number).map(|fact| fact.kind)

@@ -8,6 +8,7 @@ pub mod csv;
 pub mod doctor;
 pub mod explain;
 pub mod fold;
+pub mod gpus;
 pub mod hostfile;
 pub mod inventory;
 pub mod json;

@@ -1,4 +1,4 @@
-//! `peermon sense`: started by service managers and daemons, not by people.
+//! Arguments of `peermon sense`, which the daemon or a service manager starts.
 
 use std::path::PathBuf;
 
@@ -9,22 +9,22 @@ use crate::cli::args::ClientArgs;
 /// `peermon sense`
 #[derive(Clone, Debug, Args)]
 pub struct SenseArgs {
-    /// Where this host's figures are read
+    /// Read this host's metrics from DIR
     #[arg(long, value_name = "DIR", default_value = "/proc")]
     pub proc_root: PathBuf,
-    /// Read the GPUs and print them, a line each time; what calls it ends it when it hangs
+    /// Print GPU readings as JSON lines instead of sending them to the daemon
     #[arg(long)]
     pub read: bool,
-    /// With --read: once, unless somebody computes
+    /// Exit after one reading unless a GPU is busy
     #[arg(long, requires = "read")]
     pub glance: bool,
-    /// Run the programs in this folder instead, and tell what they print
+    /// Run the programs in DIR and publish their output instead of reading GPUs
     #[arg(long, value_name = "DIR", conflicts_with = "read")]
     pub programs: Option<PathBuf>,
-    /// With --programs: each of them once
+    /// Run each program once and exit
     #[arg(long, requires = "programs")]
     pub once: bool,
     #[command(flatten)]
-    #[allow(missing_docs, reason = "said there")]
+    #[allow(missing_docs, reason = "documented on the type")]
     pub client: ClientArgs,
 }

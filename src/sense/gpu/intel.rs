@@ -1,32 +1,36 @@
-//! Intel's GPUs that have memory of their own: model and memory as the kernel gives them. How busy they are it does not say, and who shares the
-//! processor's memory is no GPU to compute on.
+//! Discrete Intel GPUs under Intel's out-of-tree drivers.
+//!
+//! Mainline kernels do not have these sysfs files, so no Intel GPU is found there.
 
 use std::path::Path;
 
-use super::{FreeRule, INTEL, is_asleep, number_in, sleeper, word};
-use crate::facts::Gpu;
+use super::idle::Activity;
+use super::{FreeRule, asleep, is_asleep, read_number, read_text};
+use crate::facts::{Gpu, GpuVendor};
+use crate::sense::machine::ThisMachine;
 
-/// Where the size of its memory stands: xe, then i915.
-fn memory(card: &Path) -> Option<u64> {
-    let xe = number_in(&card.join("device/tile0/physical_vram_size_bytes"));
-    xe.or_else(|| number_in(&card.join("lmem_total_bytes"))).filter(|bytes| *bytes > 0)
+const PCI_VENDOR: u64 = 0x8086;
+
+fn total_memory(card: &Path) -> Option<u64> {
+    let xe = read_number(&card.join("device/tile0/physical_vram_size_bytes"));
+    xe.or_else(|| read_number(&card.join("lmem_total_bytes"))).filter(|bytes| *bytes > 0)
 }
 
-pub(super) fn is_one(card: &Path) -> bool {
-    word(&card.join("device/vendor")).as_deref() == Some(INTEL) && memory(card).is_some()
+pub(super) fn is_card(card: &Path) -> bool {
+    read_number(&card.join("device/vendor")) == Some(PCI_VENDOR) && total_memory(card).is_some()
 }
 
-pub(super) fn read_card(card: &Path, rule: FreeRule) -> Option<Gpu> {
-    if !is_one(card) {
+pub(super) fn read_card(machine: &ThisMachine, card: &Path, rule: FreeRule) -> Option<Gpu> {
+    if !is_card(card) {
         return None;
     }
-    let device = card.join("device");
-    let model = format!("Intel {}", word(&device.join("device")).unwrap_or_default().trim_start_matches("0x"));
+    let (device, total) = (card.join("device"), total_memory(card)?);
+    let model = format!("Intel {}", read_text(&device.join("device")).unwrap_or_default().trim_start_matches("0x"));
+    let gpu = Gpu { model, vendor: GpuVendor::Intel, memory_total_bytes: Some(total), ..Gpu::default() };
     if is_asleep(&device) {
-        return Some(sleeper(model, memory(card)));
+        return Some(asleep(gpu));
     }
-    let memory_free_bytes = number_in(&card.join("lmem_avail_bytes"));
-    let mut gpu = Gpu { model, memory_total_bytes: memory(card), memory_free_bytes, ..Gpu::default() };
-    gpu.free = rule.judge(&gpu, None);
-    Some(gpu)
+    let free = read_number(&card.join("lmem_avail_bytes"));
+    let activity = Activity { used_bytes: free.map(|free| total.saturating_sub(free)), ..Activity::default() };
+    Some(rule.apply(machine, Gpu { memory_free_bytes: free, ..gpu }, &activity))
 }

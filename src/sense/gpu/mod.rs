@@ -1,94 +1,81 @@
-//! The GPUs of this machine. Their drivers hang, and asking wakes them: only a process of its own reads them (`peermon sense`), and whoever
-//! sleeps is not asked.
+//! Reads the GPUs of this machine.
+//!
+//! Drivers can hang, so only a separate process (`peermon sense --read`) queries them. Suspended cards are not
+//! queried, because that would wake them.
 
 mod amd;
+mod idle;
 mod intel;
+mod kfd;
+mod known_cards;
 mod nvidia;
+mod nvml;
 mod smi;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::machine::{ThisMachine, read};
-use crate::facts::{GPUS_MAX, Gpu, GpuTrouble, Gpus};
+use crate::facts::{Gpu, Gpus};
+pub use idle::FreeRule;
+pub use known_cards::KnownCards;
 
-/// Vendors' numbers on the bus.
-const NVIDIA: &str = "0x10de";
-const AMD: &str = "0x1002";
-const INTEL: &str = "0x8086";
-
-/// When a GPU counts as free.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FreeRule {
-    /// No more of its memory is in use, in percent: desktops and forgotten contexts hold a little.
-    pub memory_percent: u8,
-    /// No more processes compute on it, whoever owns them.
-    pub processes: u32,
-}
-
-impl Default for FreeRule {
-    fn default() -> Self {
-        Self { memory_percent: 10, processes: 0 }
-    }
-}
-
-impl FreeRule {
-    /// `None`: too little is known.
-    fn judge(self, gpu: &Gpu, processes: Option<u32>) -> Option<bool> {
-        let (total, free) = gpu.memory_total_bytes.zip(gpu.memory_free_bytes)?;
-        let is_empty = total.saturating_sub(free) / 100 <= total / 10_000 * u64::from(self.memory_percent);
-        Some(is_empty && processes.is_none_or(|processes| processes <= self.processes))
-    }
-}
-
-/// Whether there are any, as far as nobody must be woken to know it.
+/// Whether the machine has a GPU other than integrated graphics. Wakes no card.
 #[must_use]
 pub fn is_there(machine: &ThisMachine) -> bool {
-    nvidia::is_there(machine) || cards(machine).iter().any(|card| amd::is_one(card) || intel::is_one(card))
+    nvidia::is_loaded(machine) || drm_cards(machine).iter().any(|card| amd::is_discrete(card) || intel::is_card(card))
 }
 
-/// All of them. What one vendor's driver does not tell hides no other's.
+/// Like [`is_there`], but including integrated graphics, which `[sense] gpu_integrated` can enable.
 #[must_use]
-pub fn read_all(machine: &ThisMachine, rule: FreeRule) -> Gpus {
+pub fn is_any_there(machine: &ThisMachine) -> bool {
+    is_there(machine) || drm_cards(machine).iter().any(|card| amd::is_card(card))
+}
+
+/// All GPUs, grouped by vendor and in each vendor's device order.
+#[must_use]
+pub fn read_all(machine: &ThisMachine, rule: FreeRule, use_integrated: bool) -> Gpus {
+    let cards = drm_cards(machine);
     let mut gpus = nvidia::read_all(machine, rule);
-    for card in cards(machine) {
-        gpus.list.extend(amd::read_card(machine, &card, rule));
-        gpus.list.extend(intel::read_card(&card, rule));
-    }
-    gpus.list.truncate(GPUS_MAX);
+    gpus.list.extend(amd::read_all(machine, &cards, rule, use_integrated));
+    gpus.list.extend(cards.iter().filter_map(|card| intel::read_card(machine, card, rule)));
     gpus
 }
 
-/// Folders like `/sys/class/drm/card0`, in order.
-fn cards(machine: &ThisMachine) -> Vec<PathBuf> {
-    let there = fs::read_dir(machine.sys.join("class/drm")).into_iter().flatten().flatten();
-    let number = |path: &Path| path.file_name()?.to_str()?.strip_prefix("card")?.parse::<u32>().ok();
-    let mut cards: Vec<(u32, PathBuf)> =
-        there.filter_map(|entry| Some((number(&entry.path())?, entry.path()))).collect();
-    cards.sort_unstable();
-    cards.into_iter().map(|(_, path)| path).collect()
+fn drm_cards(machine: &ThisMachine) -> Vec<PathBuf> {
+    numbered(&machine.sys.join("class/drm"), "card").into_iter().map(|(_, path)| path).collect()
 }
 
-fn word(path: &Path) -> Option<String> {
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// The entries of `directory` whose name is `prefix` and a number, in numeric order.
+fn numbered(directory: &Path, prefix: &str) -> Vec<(u32, PathBuf)> {
+    let number = |path: &Path| path.file_name()?.to_str()?.strip_prefix(prefix)?.parse().ok();
+    let mut found: Vec<(u32, PathBuf)> = entries(directory).filter_map(|path| Some((number(&path)?, path))).collect();
+    found.sort_unstable();
+    found
+}
+
+fn read_text(path: &Path) -> Option<String> {
     Some(read(path)?.trim().to_owned()).filter(|text| !text.is_empty())
 }
 
-fn number_in(path: &Path) -> Option<u64> {
-    let text = word(path)?;
+fn read_number(path: &Path) -> Option<u64> {
+    let text = read_text(path)?;
     text.strip_prefix("0x").map_or_else(|| text.parse().ok(), |digits| u64::from_str_radix(digits, 16).ok())
 }
 
-/// Whoever sleeps would be woken by a question, and use ten watts for it.
+/// The rest of the first line of a file that starts with `key`.
+fn read_value(path: &Path, key: &str) -> Option<String> {
+    read(path)?.lines().find_map(|line| line.strip_prefix(key)).map(|value| value.trim().to_owned())
+}
+
 fn is_asleep(device: &Path) -> bool {
-    word(&device.join("power/runtime_status")).as_deref() == Some("suspended")
+    read_text(&device.join("power/runtime_status")).as_deref() == Some("suspended")
 }
 
-fn sleeper(model: String, memory_total_bytes: Option<u64>) -> Gpu {
-    Gpu { model, memory_total_bytes, asleep: true, free: Some(true), ..Gpu::default() }
-}
-
-/// GPUs whose driver does not answer.
-#[must_use]
-pub fn stuck(before: Gpus) -> Gpus {
-    Gpus { trouble: Some(GpuTrouble::Stuck), ..before }
+fn asleep(gpu: Gpu) -> Gpu {
+    Gpu { asleep: true, free: Some(true), ..gpu }
 }

@@ -1,127 +1,86 @@
-//! NVIDIA's GPUs, through NVML, the driver's own library. It is loaded while the program runs: nothing is linked. Where it is missing or too
-//! old (before driver R510), and in a static program, `nvidia-smi` is asked.
+//! NVIDIA GPUs: finds the cards on the PCI bus and reads them through NVML, or else through `nvidia-smi`.
 
-use std::collections::BTreeSet;
-use std::ffi::OsStr;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use nvml_wrapper::enum_wrappers::device::ComputeMode;
 use nvml_wrapper::error::NvmlError;
-use nvml_wrapper::{Device, Nvml};
 
-use super::{FreeRule, NVIDIA, is_asleep, sleeper, smi, word};
-use crate::facts::{Gpu, GpuTrouble, Gpus};
+use super::{FreeRule, asleep, entries, is_asleep, nvml, read_number, read_value, smi};
+use crate::facts::{Gpu, GpuTrouble, GpuUnusable, Gpus};
 use crate::sense::machine::{ThisMachine, read};
+use crate::sense::procfs::Memory;
 
-/// The driver brings it under this name; the one without a number comes with what is needed to build programs.
-const LIBRARY: &str = "libnvidia-ml.so.1";
+const PCI_VENDOR: u64 = 0x10de;
+const PCI_CLASS_DISPLAY: u64 = 0x03;
 
-/// The driver is loaded. Nothing is asked that would load it.
-pub(super) fn is_there(machine: &ThisMachine) -> bool {
+const UNKNOWN_MODEL: &str = "GPU";
+
+/// Whether the kernel module is loaded. This check does not load it.
+pub(super) fn is_loaded(machine: &ThisMachine) -> bool {
     machine.proc.join("driver/nvidia/version").exists()
 }
 
 pub(super) fn read_all(machine: &ThisMachine, rule: FreeRule) -> Gpus {
-    if !is_there(machine) {
+    if !is_loaded(machine) {
         return Gpus::default();
     }
-    // To begin with NVML wakes all of them.
-    let devices = devices(machine);
-    if devices.iter().any(|device| is_asleep(device)) {
-        let list = devices.iter().map(|device| unasked(machine, device));
-        return Gpus { trouble: None, list: list.collect() };
+    let cards: Vec<Gpu> =
+        (0..=u8::MAX).zip(bound_devices(machine)).map(|(index, device)| unqueried(machine, index, &device)).collect();
+    // Initialising NVML can wake every card, so it is done only if one is awake and may be in use.
+    if !cards.is_empty() && cards.iter().all(|card| card.asleep) {
+        return Gpus { trouble: None, list: cards };
     }
-    match Nvml::builder().lib_path(OsStr::new(LIBRARY)).init().and_then(|nvml| of_library(machine, &nvml, rule)) {
-        Ok(list) => Gpus { trouble: None, list },
-        Err(NvmlError::LibRmVersionMismatch) => {
-            let list = devices.iter().map(|device| Gpu { model: model(machine, device), ..Gpu::default() });
-            Gpus { trouble: Some(GpuTrouble::NeedsReboot), list: list.collect() }
-        }
-        Err(_) => smi::read_all(rule),
-    }
+    let list = match nvml::read_all(machine, &cards, rule) {
+        Ok(list) => list,
+        Err(NvmlError::LibRmVersionMismatch) => return Gpus { trouble: Some(GpuTrouble::NeedsReboot), list: cards },
+        Err(error) => match smi::read_all(machine, &cards, rule) {
+            list if list.is_empty() && nvml::is_card_failure(&error) => {
+                cards.iter().map(|card| failed(Some(card))).collect()
+            }
+            list => list,
+        },
+    };
+    Gpus { trouble: None, list }
 }
 
-/// Its GPUs on the bus.
-fn devices(machine: &ThisMachine) -> Vec<PathBuf> {
-    let there = fs::read_dir(machine.sys.join("bus/pci/devices")).into_iter().flatten().flatten();
-    let is_gpu = |device: &Path| {
-        let is_display = word(&device.join("class")).is_some_and(|class| class.starts_with("0x03"));
-        is_display && word(&device.join("vendor")).as_deref() == Some(NVIDIA)
+/// The cards that NVIDIA's driver controls, in bus order. A card bound to vfio-pci or nouveau is not among them.
+pub(super) fn bound_devices(machine: &ThisMachine) -> Vec<PathBuf> {
+    let is_bound = |device: &PathBuf| {
+        read_number(&device.join("vendor")) == Some(PCI_VENDOR)
+            && read_number(&device.join("class")).is_some_and(|class| class >> 16 == PCI_CLASS_DISPLAY)
+            && read_value(&device.join("uevent"), "DRIVER=")
+                .map_or_else(|| information(machine, device).exists(), |driver| driver == "nvidia")
     };
-    let mut devices: Vec<PathBuf> = there.map(|entry| entry.path()).filter(|device| is_gpu(device)).collect();
+    let mut devices: Vec<PathBuf> = entries(&machine.sys.join("bus/pci/devices")).filter(is_bound).collect();
     devices.sort_unstable();
     devices
 }
 
-/// What is known of one without a question.
-fn unasked(machine: &ThisMachine, device: &Path) -> Gpu {
-    let model = model(machine, device);
-    if is_asleep(device) { sleeper(model, None) } else { Gpu { model, ..Gpu::default() } }
+fn information(machine: &ThisMachine, device: &Path) -> PathBuf {
+    machine.proc.join("driver/nvidia/gpus").join(device.file_name().unwrap_or_default()).join("information")
 }
 
-fn model(machine: &ThisMachine, device: &Path) -> String {
-    let place = device.file_name().unwrap_or_default();
-    let text = read(&machine.proc.join("driver/nvidia/gpus").join(place).join("information")).unwrap_or_default();
-    let name = text.lines().find_map(|line| line.strip_prefix("Model:"));
-    short(name.unwrap_or("NVIDIA GPU").trim())
+/// What the kernel reports about a card without NVML.
+fn unqueried(machine: &ThisMachine, index: u8, device: &Path) -> Gpu {
+    let name = read_value(&information(machine, device), "Model:");
+    let gpu =
+        Gpu { model: model(name.as_deref().unwrap_or(UNKNOWN_MODEL)), driver_index: Some(index), ..Gpu::default() };
+    if is_asleep(device) { asleep(gpu) } else { gpu }
 }
 
-pub(super) fn short(name: &str) -> String {
+pub(super) fn model(name: &str) -> String {
     name.trim_start_matches("NVIDIA ").to_owned()
 }
 
-fn of_library(machine: &ThisMachine, nvml: &Nvml, rule: FreeRule) -> Result<Vec<Gpu>, NvmlError> {
-    let mut gpus = Vec::new();
-    for index in 0..nvml.device_count()? {
-        let device = match nvml.device_by_index(index) {
-            Ok(device) => device,
-            // It fell off its bus, or is not for this container: the others count.
-            Err(NvmlError::GpuLost | NvmlError::NoPermission) => continue,
-            Err(error) => return Err(error),
-        };
-        let is_cut = device.mig_mode().is_ok_and(|mode| mode.current == 1);
-        let parts = if is_cut { device.mig_device_count().unwrap_or(0) } else { 0 };
-        let before = gpus.len();
-        for part in (0..parts).filter_map(|part| device.mig_device_by_index(part).ok()) {
-            gpus.extend(read_device(machine, &part, rule)?);
-        }
-        if gpus.len() == before {
-            gpus.extend(read_device(machine, &device, rule)?);
-        }
-    }
-    Ok(gpus)
+/// The entry for a failed card, named after `card` if the kernel lists it.
+pub(super) fn failed(card: Option<&Gpu>) -> Gpu {
+    let model = card.map_or(UNKNOWN_MODEL, |card| &card.model).to_owned();
+    Gpu { model, ..Gpu::default() }.into_unusable(GpuUnusable::Failed)
 }
 
-/// `None`: it is lost.
-fn read_device(machine: &ThisMachine, device: &Device<'_>, rule: FreeRule) -> Result<Option<Gpu>, NvmlError> {
-    let name = match device.name() {
-        Err(NvmlError::GpuLost) => return Ok(None),
-        name => name?,
-    };
-    let memory = device.memory_info()?;
-    let processes = device.running_compute_processes().ok();
-    let owners = processes.as_ref().and_then(|processes| {
-        let owner = |pid: u32| fs::metadata(machine.proc.join(pid.to_string())).ok().map(|process| process.uid());
-        let owners: BTreeSet<u32> = processes.iter().filter_map(|process| owner(process.pid)).collect();
-        // In a container the numbers are the host's: somebody is there, and nobody knows who.
-        (processes.is_empty() || !owners.is_empty()).then(|| u8::try_from(owners.len()).unwrap_or(u8::MAX))
-    });
-    let count = processes.map(|processes| u32::try_from(processes.len()).unwrap_or(u32::MAX));
-    let mut gpu = Gpu {
-        model: short(&name),
-        memory_total_bytes: Some(memory.total),
-        memory_free_bytes: Some(memory.free),
-        utilization_percent: device.utilization_rates().ok().and_then(|rates| u8::try_from(rates.gpu).ok()),
-        users: owners,
-        closed: match device.compute_mode() {
-            Ok(ComputeMode::Prohibited) => true,
-            Ok(ComputeMode::ExclusiveProcess | ComputeMode::ExclusiveThread) => count.is_some_and(|count| count > 0),
-            Ok(ComputeMode::Default) | Err(_) => false,
-        },
-        ..Gpu::default()
-    };
-    gpu.free = rule.judge(&gpu, count).map(|is_free| is_free && !gpu.closed);
-    Ok(Some(gpu))
+/// Gives a GPU without memory of its own, such as a GB10, the machine's.
+pub(super) fn use_system_memory(machine: &ThisMachine, gpu: &mut Gpu) {
+    let memory = Memory::parse(&read(&machine.proc.join("meminfo")).unwrap_or_default());
+    gpu.unified_memory = true;
+    gpu.memory_total_bytes = memory.total_kib.map(|kib| kib << 10);
+    gpu.memory_free_bytes = memory.available_kib.map(|kib| kib << 10);
 }

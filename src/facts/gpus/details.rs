@@ -1,0 +1,126 @@
+//! Facts 29 and 32 to 34: reservations, faults, temperatures, durations and user names.
+
+use std::collections::BTreeMap;
+
+use super::{GPUS_MAX, Gpu, GpuUnusable, pack, unpack};
+use crate::model::Further;
+
+pub(super) const STATUS: u32 = 29;
+pub(super) const TEMPERATURES: u32 = 32;
+pub(super) const DURATIONS: u32 = 33;
+pub(super) const USERS: u32 = 34;
+
+/// The bits of a status byte.
+const UNUSABLE: u8 = 0x0f;
+const RESERVED: u8 = 0x10;
+
+const NO_TEMPERATURE: u8 = u8::MAX;
+
+/// A duration has two bits that select one of these units, in seconds, and a 14-bit count.
+const DURATION_UNITS: [u64; 4] = [1, 60, 3_600, 86_400];
+const DURATION_BITS: u32 = 14;
+const DURATION_COUNT_MAX: u16 = (1 << DURATION_BITS) - 1;
+
+/// The longest user name that utmp allows. Longer names are cut.
+const USER_NAME_MAX: usize = 32;
+
+/// Enough for eight users with names of nine characters.
+const USERS_BYTES_MAX: usize = 96;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Status {
+    pub reserved: bool,
+    pub unusable: Option<GpuUnusable>,
+}
+
+/// The status of every possible slot.
+pub(super) fn statuses(report: &Further) -> impl Iterator<Item = Status> {
+    let entries = report.get(STATUS).and_then(|bytes| bytes.get(1..)).unwrap_or_default();
+    (0..GPUS_MAX).map(move |slot| {
+        let [byte] = unpack(entries, slot).unwrap_or([0]);
+        let unusable = GpuUnusable::ALL.into_iter().find(|reason| *reason as u8 == byte & UNUSABLE);
+        Status { reserved: byte & RESERVED != 0, unusable }
+    })
+}
+
+pub(super) fn apply(report: &Further, list: &mut [Gpu]) {
+    let [temperatures, durations, users] =
+        [TEMPERATURES, DURATIONS, USERS].map(|number| report.get(number).unwrap_or_default());
+    let users = read_users(users).unwrap_or_default();
+    for (gpu, status) in list.iter_mut().zip(statuses(report)) {
+        let slot = gpu.slot;
+        (gpu.reserved, gpu.unusable) = (status.reserved, status.unusable);
+        gpu.temperature_celsius = unpack(temperatures, slot).map(|[byte]| byte).filter(|byte| *byte != NO_TEMPERATURE);
+        gpu.state_seconds = unpack(durations, slot).map(read_duration);
+        let own = users.iter().filter(|(mask, _)| mask & (1 << slot) != 0);
+        gpu.user_names = own.map(|(_, name)| (*name).to_owned()).collect();
+    }
+}
+
+pub(super) fn write_status(list: &[Gpu], waiting: usize, report: &mut Further) {
+    let status = |gpu: &Gpu| [gpu.unusable.map_or(0, |reason| reason as u8) | (u8::from(gpu.reserved) * RESERVED)];
+    let mut bytes = vec![u8::try_from(waiting).unwrap_or(u8::MAX)];
+    bytes.extend(pack(list.iter().map(status)));
+    if bytes.iter().any(|byte| *byte != 0) {
+        report.put(STATUS, &bytes);
+    }
+}
+
+pub(super) fn write_temperatures(list: &[Gpu], report: &mut Further) {
+    let bytes = pack(list.iter().map(|gpu| [gpu.temperature_celsius.unwrap_or(NO_TEMPERATURE)]));
+    if bytes != [NO_TEMPERATURE] {
+        report.put(TEMPERATURES, &bytes);
+    }
+}
+
+pub(super) fn write_durations(seconds: impl Iterator<Item = u64>, report: &mut Further) {
+    report.put(DURATIONS, &pack(seconds.map(write_duration)));
+}
+
+fn write_duration(seconds: u64) -> [u8; 2] {
+    let encoded = (0_u16..).zip(DURATION_UNITS).find_map(|(code, unit)| {
+        let count = u16::try_from(seconds / unit).ok().filter(|count| *count <= DURATION_COUNT_MAX)?;
+        Some((code << DURATION_BITS) | count)
+    });
+    encoded.unwrap_or(u16::MAX).to_be_bytes()
+}
+
+fn read_duration(bytes: [u8; 2]) -> u64 {
+    let encoded = u16::from_be_bytes(bytes);
+    u64::from(encoded & DURATION_COUNT_MAX) * DURATION_UNITS[usize::from(encoded >> DURATION_BITS)]
+}
+
+/// Writes a slot mask, a length and a name for as many users as fit into `room` bytes.
+pub(super) fn write_users(list: &[Gpu], room: usize, report: &mut Further) {
+    let mut masks: BTreeMap<Vec<u8>, u16> = BTreeMap::new();
+    for (slot, gpu) in list.iter().enumerate() {
+        for name in gpu.user_names.iter().filter(|name| !name.is_empty()) {
+            let safe = name.chars().map(|char| if char.is_ascii_graphic() { char as u8 } else { b'_' });
+            *masks.entry(safe.take(USER_NAME_MAX).collect()).or_default() |= 1 << slot;
+        }
+    }
+    let mut bytes = Vec::new();
+    for (name, mask) in masks {
+        let entry = [&mask.to_be_bytes()[..], &[name.len() as u8], &name].concat();
+        if bytes.len() + entry.len() <= room.min(USERS_BYTES_MAX) {
+            bytes.extend(entry);
+        }
+    }
+    if !bytes.is_empty() {
+        report.put(USERS, &bytes);
+    }
+}
+
+pub(super) fn read_users(mut bytes: &[u8]) -> Option<Vec<(u16, &str)>> {
+    let mut users = Vec::new();
+    while !bytes.is_empty() {
+        let (&[high, low, len], rest) = bytes.split_first_chunk::<3>()?;
+        let (name, rest) = rest.split_at_checked(len.into())?;
+        if !(1..=USER_NAME_MAX).contains(&name.len()) || !name.iter().all(u8::is_ascii_graphic) {
+            return None;
+        }
+        users.push((u16::from_be_bytes([high, low]), str::from_utf8(name).ok()?));
+        bytes = rest;
+    }
+    Some(users)
+}

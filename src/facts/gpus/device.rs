@@ -1,0 +1,190 @@
+//! One GPU or MIG instance.
+
+use serde::{Deserialize, Serialize};
+
+const GIB: u64 = 1 << 30;
+
+/// One GPU or MIG instance. Its serialised form is an element of the `gpu_list` field.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Gpu {
+    /// The model name, usually without the vendor.
+    pub model: String,
+    /// Total memory.
+    pub memory_total_bytes: Option<u64>,
+    /// Unused memory.
+    pub memory_free_bytes: Option<u64>,
+    /// The share of the driver's last sample period in which the GPU was working.
+    pub utilization_percent: Option<u8>,
+    /// The number of users with compute processes on it; 6 means 6 or more.
+    pub users: Option<u8>,
+    /// Whether it is idle by its host's rule and not reserved.
+    pub free: Option<bool>,
+    /// Whether the kernel has suspended it to save power.
+    pub asleep: bool,
+    /// Whether it accepts no further compute process.
+    pub closed: bool,
+    /// Its position among all slots of the host. Set when facts are decoded.
+    #[serde(skip)]
+    pub slot: usize,
+    /// Its position among the slots of its vendor, as in `PEERMON_GPUS`. Set when facts are decoded.
+    pub index: usize,
+    /// The vendor.
+    pub vendor: GpuVendor,
+    /// Whether it is a MIG instance.
+    pub mig: bool,
+    /// Whether it uses system memory instead of its own.
+    pub unified_memory: bool,
+    /// Whether a job has reserved it.
+    pub reserved: bool,
+    /// The core temperature.
+    pub temperature_celsius: Option<u8>,
+    /// Why it cannot run jobs.
+    pub unusable: Option<GpuUnusable>,
+    /// The number that `nvidia-smi` gives the physical card.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub driver_index: Option<u8>,
+    /// The UUID of the physical card. Only the sensor knows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub card_uuid: Option<String>,
+    /// The users who have reserved it or run compute processes on it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub user_names: Vec<String>,
+    /// How long it had been in its state when the report was made.
+    #[serde(skip)]
+    pub state_seconds: Option<u64>,
+}
+
+impl Gpu {
+    /// Marks it as unable to run jobs, in a way that older versions read as taken.
+    #[must_use]
+    pub fn into_unusable(self, reason: GpuUnusable) -> Self {
+        Self { unusable: Some(reason), free: Some(false), closed: true, ..self }
+    }
+
+    /// Its state. A reserved GPU stays `Reserved` while its job computes.
+    #[must_use]
+    pub fn state(&self) -> GpuState {
+        match (self.unusable, self.reserved, self.free) {
+            (Some(GpuUnusable::Failed), ..) => GpuState::Failed,
+            (Some(_), ..) => GpuState::Unavailable,
+            (None, true, _) => GpuState::Reserved,
+            (None, false, Some(true)) => GpuState::Free,
+            (None, false, Some(false)) => GpuState::Busy,
+            (None, false, None) => GpuState::Unknown,
+        }
+    }
+
+    /// The memory size that the card is sold with, which drivers understate.
+    ///
+    /// Firmware takes up to 0.75 GiB (an RTX 4090 reports 24,564 MiB). ECC on GDDR cards takes a further sixteenth (a
+    /// 48 GB L40S reports 46,068 MiB), and such cards come in multiples of 4 GiB.
+    #[must_use]
+    pub fn nominal_memory_bytes(&self) -> Option<u64> {
+        let total = self.memory_total_bytes?;
+        if self.unified_memory {
+            return Some(total);
+        }
+        let without_ecc = total.checked_next_multiple_of(4 * GIB)?;
+        let has_ecc = (0.92..0.945).contains(&(total as f64 / without_ecc as f64));
+        Some(if has_ecc { without_ecc } else { total.max((total + GIB * 3 / 4) / GIB * GIB) })
+    }
+}
+
+/// A GPU vendor. Each has its own device numbering and environment variables.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum GpuVendor {
+    /// NVIDIA.
+    #[default]
+    Nvidia = 0,
+    /// AMD.
+    Amd = 1,
+    /// Intel.
+    Intel = 2,
+}
+
+impl GpuVendor {
+    /// All vendors by wire code, which is also the order of preference on a host that has several.
+    pub const ALL: [Self; 3] = [Self::Nvidia, Self::Amd, Self::Intel];
+
+    /// The vendor's name.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Nvidia => "NVIDIA",
+            Self::Amd => "AMD",
+            Self::Intel => "Intel",
+        }
+    }
+}
+
+/// Why a GPU cannot run jobs. The values are wire codes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GpuUnusable {
+    /// The driver returns errors for it or no longer lists it.
+    Failed = 1,
+    /// MIG mode is enabled, but no instance has been created.
+    NoMigInstances = 2,
+    /// The compute mode is "prohibited", or the compute driver does not support the card.
+    ComputeDisabled = 3,
+    /// Integrated graphics, which has a slot only to keep the device numbers of later cards right.
+    Integrated = 4,
+}
+
+impl GpuUnusable {
+    pub(super) const ALL: [Self; 4] = [Self::Failed, Self::NoMigInstances, Self::ComputeDisabled, Self::Integrated];
+
+    /// A short description.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::NoMigInstances => "MIG enabled without instances",
+            Self::ComputeDisabled => "compute disabled",
+            Self::Integrated => "integrated graphics",
+        }
+    }
+
+    /// Whether the GPU is still included in the `gpus` field.
+    pub(super) fn is_counted(self) -> bool {
+        match self {
+            Self::Failed | Self::Integrated => false,
+            Self::NoMigInstances | Self::ComputeDisabled => true,
+        }
+    }
+}
+
+/// The state of a GPU, as `peermon gpus` shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum GpuState {
+    /// Idle and not reserved.
+    Free,
+    /// Reserved through peermon.
+    Reserved,
+    /// In use without a reservation.
+    Busy,
+    /// The card or its driver has failed.
+    Failed,
+    /// Working, but not open to jobs.
+    Unavailable,
+    /// The host does not report enough to decide.
+    Unknown,
+}
+
+impl GpuState {
+    /// The name used in tables and JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Free => "free",
+            Self::Reserved => "reserved",
+            Self::Busy => "busy",
+            Self::Failed => "failed",
+            Self::Unavailable => "unavailable",
+            Self::Unknown => "unknown",
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Fact 30: the vendor, kind and physical card of each slot.
+//!
+//! The first byte counts the GPUs that got no slot. Runs of three bytes follow: length, flags and the driver's index of
+//! the first card. A run is either the MIG instances of one card or whole cards with consecutive indices.
+
+use super::{GPUS_MAX, Gpu, GpuVendor};
+use crate::model::Further;
+
+pub(super) const NUMBER: u32 = 30;
+
+const VENDOR: u8 = 0x0f;
+const MIG: u8 = 0x10;
+const UNIFIED_MEMORY: u8 = 0x20;
+const NO_INDEX: u8 = u8::MAX;
+
+pub(super) fn write(list: &[Gpu], omitted: usize, metadata: &mut Further) {
+    let mut runs: Vec<[u8; 3]> = Vec::new();
+    for gpu in list {
+        let flags = gpu.vendor as u8 | (u8::from(gpu.mig) * MIG) | (u8::from(gpu.unified_memory) * UNIFIED_MEMORY);
+        let index = gpu.driver_index.unwrap_or(NO_INDEX);
+        match runs.last_mut() {
+            Some([len, run_flags, first]) if *run_flags == flags && nth_index(flags, *first, *len) == index => {
+                *len += 1
+            }
+            _ => runs.push([1, flags, index]),
+        }
+    }
+    metadata.put(NUMBER, &[&[u8::try_from(omitted).unwrap_or(u8::MAX)], runs.as_flattened()].concat());
+}
+
+fn nth_index(flags: u8, first: u8, nth: u8) -> u8 {
+    if flags & MIG == 0 { first.saturating_add(nth) } else { first }
+}
+
+/// The flags and driver index of each slot.
+fn slots(bytes: &[u8]) -> impl Iterator<Item = (u8, u8)> {
+    let (runs, _) = bytes.get(1..).unwrap_or_default().as_chunks::<3>();
+    runs.iter().flat_map(|&[len, flags, first]| (0..len).map(move |nth| (flags, nth_index(flags, first, nth))))
+}
+
+pub(super) fn is_valid(bytes: &[u8]) -> bool {
+    bytes.len() % 3 == 1 && slots(bytes).nth(GPUS_MAX).is_none()
+}
+
+pub(super) fn apply(metadata: &Further, list: &mut [Gpu]) {
+    for (gpu, (flags, index)) in list.iter_mut().zip(slots(metadata.get(NUMBER).unwrap_or_default())) {
+        gpu.vendor = GpuVendor::ALL.get(usize::from(flags & VENDOR)).copied().unwrap_or(gpu.vendor);
+        gpu.mig = flags & MIG != 0;
+        gpu.unified_memory = flags & UNIFIED_MEMORY != 0;
+        gpu.driver_index = (index != NO_INDEX).then_some(index);
+    }
+}
+
+/// The number of GPUs beyond [`GPUS_MAX`].
+pub(super) fn omitted(metadata: &Further) -> u8 {
+    metadata.get(NUMBER).and_then(|bytes| bytes.first().copied()).unwrap_or(0)
+}

@@ -1,0 +1,199 @@
+//! Facts 23 and 31: the model name and memory size of each slot.
+//!
+//! Fact 23 is small and may be lossy. Older versions infer the vendor and MIG from markers in its names, so shortening
+//! preserves those. Fact 31 is sent only if fact 23 lost something.
+
+use super::{GPUS_MAX, Gpu, GpuVendor};
+use crate::model::Further;
+
+pub(super) const SHORT: u32 = 23;
+pub(super) const EXACT: u32 = 31;
+
+const SHORT_BYTES_MAX: usize = 56;
+
+/// Enough for 16 instances of seven different MIG profiles.
+const EXACT_BYTES_MAX: usize = 136;
+
+/// An entry of either fact is a tag byte, MiB (4 bytes), the name's length, and then the name.
+const HEAD: usize = 6;
+
+/// The size of NVML's name buffer.
+const NAME_MAX: usize = 96;
+
+const MIG_MARKER: &str = " MIG ";
+const VENDOR_PREFIXES: [(&str, GpuVendor); 5] = [
+    ("Instinct", GpuVendor::Amd),
+    ("Radeon", GpuVendor::Amd),
+    ("AMD", GpuVendor::Amd),
+    ("FirePro", GpuVendor::Amd),
+    ("Intel", GpuVendor::Intel),
+];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Model {
+    name: String,
+    /// Zero if unknown.
+    mib: u32,
+}
+
+impl Model {
+    /// The model of `gpu`, with any marker that its name lacks.
+    fn of(gpu: &Gpu) -> Self {
+        let name = gpu.model.bytes().filter(is_printable).take(NAME_MAX).map(char::from).collect();
+        let mib = gpu.memory_total_bytes.and_then(|bytes| u32::try_from(bytes >> 20).ok()).unwrap_or(0);
+        Self { name, mib }.marked(gpu.vendor, gpu.mig)
+    }
+
+    fn marked(mut self, vendor: GpuVendor, mig: bool) -> Self {
+        if vendor != GpuVendor::Nvidia && self.vendor() != vendor {
+            self.name = format!("{} {}", vendor.as_str(), self.name);
+        }
+        if mig && !self.is_mig() {
+            self.name += MIG_MARKER;
+        }
+        self
+    }
+
+    fn vendor(&self) -> GpuVendor {
+        let found = VENDOR_PREFIXES.iter().find(|(prefix, _)| self.name.starts_with(prefix));
+        found.map_or(GpuVendor::Nvidia, |(_, vendor)| *vendor)
+    }
+
+    fn is_mig(&self) -> bool {
+        self.name.contains(MIG_MARKER)
+    }
+
+    /// The length to which the name can shrink without losing its marker.
+    fn shortest(&self) -> usize {
+        let prefix = VENDOR_PREFIXES.iter().find(|(prefix, _)| self.name.starts_with(prefix));
+        prefix.map_or(0, |(prefix, _)| prefix.len()) + if self.is_mig() { MIG_MARKER.len() } else { 0 }
+    }
+
+    /// Removes the last character that is not part of the MIG marker.
+    fn shorten(&mut self) {
+        let end = self.name.strip_suffix(MIG_MARKER).unwrap_or(&self.name).len();
+        self.name.remove(end - 1);
+    }
+
+    /// A description that overstates neither of two models of one vendor.
+    fn merged(&self, other: &Self) -> Self {
+        let name = self.name[..common_prefix(&self.name, &other.name)].to_owned();
+        Self { name, mib: self.mib.min(other.mib) }.marked(self.vendor(), self.is_mig() || other.is_mig())
+    }
+}
+
+fn is_printable(byte: &u8) -> bool {
+    (b' '..=b'~').contains(byte)
+}
+
+fn common_prefix(a: &str, b: &str) -> usize {
+    a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count()
+}
+
+pub(super) fn write(list: &[Gpu], metadata: &mut Further) {
+    let models: Vec<Model> = list.iter().map(Model::of).collect();
+    let (short, exact) = (write_short(&models), write_exact(&models));
+    metadata.put(SHORT, &short);
+    if read_short(&short) != Some(models) && exact.len() <= EXACT_BYTES_MAX {
+        metadata.put(EXACT, &exact);
+    }
+}
+
+/// One GPU per slot, with the vendor and MIG flag that its name implies.
+pub(super) fn read(metadata: &Further) -> Option<Vec<Gpu>> {
+    let short = read_short(metadata.get(SHORT)?)?;
+    let exact = metadata.get(EXACT).and_then(read_exact).filter(|exact| exact.len() == short.len());
+    let gpu = |model: Model| Gpu {
+        vendor: model.vendor(),
+        mig: model.is_mig(),
+        memory_total_bytes: (model.mib > 0).then_some(u64::from(model.mib) << 20),
+        model: model.name,
+        ..Gpu::default()
+    };
+    Some(exact.unwrap_or(short).into_iter().map(gpu).collect())
+}
+
+pub(super) fn slot_count(metadata: &Further) -> Option<usize> {
+    let (mut rest, mut slots) = (metadata.get(SHORT)?, 0);
+    while let Some(([count, .., len], after)) = rest.split_first_chunk::<HEAD>() {
+        (slots, rest) = (slots + usize::from(*count), after.get(usize::from(*len)..)?);
+    }
+    (slots <= GPUS_MAX).then_some(slots)
+}
+
+/// One entry per run of equal models, tagged with the length of the run.
+fn write_short(models: &[Model]) -> Vec<u8> {
+    let mut runs: Vec<(usize, Model)> = models.chunk_by(Model::eq).map(|run| (run.len(), run[0].clone())).collect();
+    while runs.iter().map(|(_, model)| HEAD + model.shortest()).sum::<usize>() > SHORT_BYTES_MAX {
+        let mergeable = (1..runs.len()).filter(|at| runs[at - 1].1.vendor() == runs[*at].1.vendor());
+        match mergeable.min_by_key(|at| runs[at - 1].1.mib.abs_diff(runs[*at].1.mib)) {
+            Some(at) => {
+                let (count, model) = runs.remove(at);
+                runs[at - 1] = (runs[at - 1].0 + count, runs[at - 1].1.merged(&model));
+            }
+            // The sensor groups GPUs by vendor, so its readings never get here.
+            None => drop(runs.pop()),
+        }
+    }
+    while runs.iter().map(|(_, model)| HEAD + model.name.len()).sum::<usize>() > SHORT_BYTES_MAX {
+        let longest = runs.iter_mut().max_by_key(|(_, model)| model.name.len() - model.shortest());
+        longest.expect("an empty list fits").1.shorten();
+    }
+    runs.iter().flat_map(|(count, model)| write_entry(*count, model.mib, &model.name)).collect()
+}
+
+pub(super) fn read_short(mut bytes: &[u8]) -> Option<Vec<Model>> {
+    let mut models = Vec::new();
+    while !bytes.is_empty() {
+        let (count, model) = read_entry(&mut bytes)?;
+        if count == 0 || models.len() + count > GPUS_MAX {
+            return None;
+        }
+        models.extend(std::iter::repeat_n(model, count));
+    }
+    (!models.is_empty()).then_some(models)
+}
+
+/// The slot count, an entry number per slot, and one entry per distinct model. The tag is the length of the prefix
+/// that the name shares with the previous one, which is not repeated.
+fn write_exact(models: &[Model]) -> Vec<u8> {
+    let mut distinct: Vec<&Model> = Vec::new();
+    let mut bytes = vec![models.len() as u8];
+    for model in models {
+        let number = distinct.iter().position(|known| *known == model).unwrap_or(distinct.len());
+        if number == distinct.len() {
+            distinct.push(model);
+        }
+        bytes.push(number as u8);
+    }
+    let mut previous = "";
+    for model in distinct {
+        let shared = common_prefix(previous, &model.name);
+        bytes.extend(write_entry(shared, model.mib, &model.name[shared..]));
+        previous = &model.name;
+    }
+    bytes
+}
+
+pub(super) fn read_exact(bytes: &[u8]) -> Option<Vec<Model>> {
+    let (slots, rest) = bytes.split_first().filter(|(slots, _)| usize::from(**slots) <= GPUS_MAX)?;
+    let (numbers, mut rest) = rest.split_at_checked(usize::from(*slots))?;
+    let mut distinct: Vec<Model> = Vec::new();
+    while !rest.is_empty() {
+        let (shared, mut model) = read_entry(&mut rest)?;
+        model.name.insert_str(0, distinct.last().map_or("", |last| &last.name).get(..shared)?);
+        distinct.push(model);
+    }
+    numbers.iter().map(|number| distinct.get(usize::from(*number)).cloned()).collect()
+}
+
+fn write_entry(tag: usize, mib: u32, name: &str) -> Vec<u8> {
+    [&[tag as u8], &mib.to_be_bytes()[..], &[name.len() as u8], name.as_bytes()].concat()
+}
+
+fn read_entry(bytes: &mut &[u8]) -> Option<(usize, Model)> {
+    let (&[tag, a, b, c, d, len], rest) = bytes.split_first_chunk::<HEAD>()?;
+    let (name, rest) = rest.split_at_checked(len.into()).filter(|(name, _)| name.iter().all(is_printable))?;
+    *bytes = rest;
+    Some((tag.into(), Model { name: str::from_utf8(name).ok()?.to_owned(), mib: u32::from_be_bytes([a, b, c, d]) }))
+}

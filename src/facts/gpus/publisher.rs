@@ -1,0 +1,66 @@
+//! Combines the sensor's reading with the reservation ledger before a report is sent.
+
+use super::{GpuState, Gpus, details, usage};
+use crate::codec::limits::REPORT_MAX;
+use crate::facts::HostFacts;
+use crate::model::Timestamp;
+
+/// The room in a report after its largest header: id, chain link, sequence, flag and metadata version.
+const BODY_MAX: usize = REPORT_MAX - 32;
+
+/// The encoded number and length of the user names fact.
+const FACT_HEADER: usize = 4;
+
+/// GPUs that one job has reserved.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GpuReservation {
+    /// One bit per slot.
+    pub gpus: u32,
+    /// The owner. Must be `None` unless this host shares user names.
+    pub user: Option<String>,
+    /// When the reservation began.
+    pub since: Timestamp,
+}
+
+/// Tracks when each slot entered its current state.
+#[derive(Clone, Debug, Default)]
+pub struct GpuPublisher {
+    states: Vec<(GpuState, Timestamp)>,
+}
+
+impl GpuPublisher {
+    /// Marks reserved GPUs as taken, and adds owners, durations and the number of waiting requests.
+    ///
+    /// Call this after all other facts are set. An oversized report would not be sent at all, so durations,
+    /// temperatures and user names get only the room that is left.
+    pub fn publish(&mut self, now: Timestamp, facts: &mut HostFacts, reservations: &[GpuReservation], waiting: usize) {
+        let mut list = Gpus::decode(&facts.more_quick, &facts.more_slow).unwrap_or_default().list;
+        self.states.resize(list.len(), (GpuState::Unknown, now));
+        if list.is_empty() {
+            return;
+        }
+        for (gpu, (state, since)) in list.iter_mut().zip(&mut self.states) {
+            let reservation = reservations.iter().find(|reservation| reservation.gpus & (1 << gpu.slot) != 0);
+            gpu.reserved = reservation.is_some();
+            gpu.user_names.extend(reservation.and_then(|reservation| reservation.user.clone()));
+            if *state != gpu.state() {
+                (*state, *since) = (gpu.state(), now);
+            }
+            if let (GpuState::Reserved, Some(reservation)) = (*state, reservation) {
+                *since = reservation.since;
+            }
+        }
+        let report = &mut facts.more_quick;
+        usage::mark_reserved(&list, report);
+        details::write_status(&list, waiting, report);
+        details::write_durations(self.states.iter().map(|(_, since)| now.since(*since).as_secs()), report);
+        report.remove(details::USERS);
+        for optional in [details::DURATIONS, details::TEMPERATURES, details::STATUS] {
+            if facts.quick().0.len() > BODY_MAX {
+                facts.more_quick.remove(optional);
+            }
+        }
+        let room = BODY_MAX.saturating_sub(facts.quick().0.len() + FACT_HEADER);
+        details::write_users(&list, room, &mut facts.more_quick);
+    }
+}

@@ -1,0 +1,233 @@
+//! The value of `--gpu`: how many GPUs a job needs on one host, and of which size or model.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use super::{GPUS_MAX, Gpu, GpuVendor, Gpus};
+use crate::model::HostView;
+use crate::parse::size;
+
+/// A card with at most this share of its memory in use matches the size that it is sold with.
+const IDLE_MEMORY_PERCENT: u64 = 10;
+
+/// A request such as `2`, `24G`, `2x24G`, `2xa100` or `a100:2`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GpuWish {
+    /// The number of GPUs.
+    pub count: usize,
+    kind: GpuKind,
+    /// Whether busy and reserved GPUs match too, because the caller will wait for them.
+    even_busy: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum GpuKind {
+    Any,
+    /// The bytes needed on each GPU, and the size as typed.
+    Memory(u64, String),
+    /// A lowercase pattern for [`matches_model`].
+    Model(String),
+}
+
+/// Why a GPU request is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GpuWishError {
+    /// The count is out of range or not a number.
+    #[error("invalid GPU count '{0}' (expected 1 to {GPUS_MAX})")]
+    Count(String),
+    /// A lone number is too large for a count.
+    #[error("invalid GPU count '{0}' (maximum {GPUS_MAX}); did you mean {0}G?")]
+    CountOrSize(String),
+    /// A number is too short for a model.
+    #[error("GPU memory size '{0}' needs a unit; did you mean {0}G?")]
+    NoUnit(String),
+    /// Anything else.
+    #[error("invalid GPU request '{0}' (examples: 2, 24G, 2x24G, 2xa100, a100:2)")]
+    Syntax(String),
+}
+
+impl FromStr for GpuWish {
+    type Err = GpuWishError;
+
+    fn from_str(text: &str) -> Result<Self, GpuWishError> {
+        let syntax = || GpuWishError::Syntax(text.escape_debug().to_string());
+        // Slurm's --gres syntax is gpu:MODEL:COUNT.
+        let request = text.trim().strip_prefix("gpu:").unwrap_or(text.trim());
+        // Four digits are a model number, such as 4090.
+        if is_number(request) && request.len() != 4 {
+            let count = parse_count(request).map_err(|error| match request.parse::<u16>() {
+                Ok(1..1_000) => GpuWishError::CountOrSize(request.to_owned()),
+                _ => error,
+            })?;
+            return Ok(Self { count, kind: GpuKind::Any, even_busy: false });
+        }
+        // In "7900xtx" the x belongs to the model.
+        let prefixed =
+            request.split_once(['x', 'X']).filter(|(count, _)| is_number(count.trim()) && count.trim().len() < 4);
+        let (count, kind) = match (prefixed, request.split_once(':')) {
+            (Some((count, kind)), None) | (None, Some((kind, count))) => (parse_count(count.trim())?, kind.trim()),
+            (None, None) => (1, request),
+            (Some(_), Some(_)) => return Err(syntax()),
+        };
+        if is_number(kind) && kind.len() < 3 {
+            return Err(GpuWishError::NoUnit(kind.to_owned()));
+        }
+        Ok(Self { count, kind: parse_kind(kind).ok_or_else(syntax)?, even_busy: false })
+    }
+}
+
+fn is_number(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn parse_count(text: &str) -> Result<usize, GpuWishError> {
+    let count = text.parse().ok().filter(|count| (1..=GPUS_MAX).contains(count));
+    count.ok_or_else(|| GpuWishError::Count(text.escape_debug().to_string()))
+}
+
+fn parse_kind(text: &str) -> Option<GpuKind> {
+    let model = text.to_ascii_lowercase();
+    // "3080ti" is a model, not 3,080 TiB.
+    if text.ends_with(|char: char| char.is_ascii_alphabetic())
+        && !model.ends_with("ti")
+        && let Ok(bytes) = size::bytes(text)
+    {
+        return Some(GpuKind::Memory(bytes, text.replace(' ', "")));
+    }
+    let is_printable = text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+    // This rejects "-1", "0.5" and device lists such as "0,1".
+    let is_name = is_number(text) || text.contains(|char: char| char.is_ascii_alphabetic() || char == '*');
+    (is_printable && is_name && !text.starts_with('-') && !text.contains(',')).then_some(GpuKind::Model(model))
+}
+
+impl fmt::Display for GpuWish {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.kind {
+            GpuKind::Any => write!(f, "{}", self.count),
+            GpuKind::Memory(_, kind) | GpuKind::Model(kind) => write!(f, "{}x{kind}", self.count),
+        }
+    }
+}
+
+impl GpuWish {
+    /// Whether `host` has enough matching GPUs of one vendor, or `None` if that depends on unknown values.
+    #[must_use]
+    pub fn fits(&self, host: &HostView) -> Option<bool> {
+        let gpus = Gpus::slots(host)?.list;
+        let verdict = |gpu: &Gpu| if self.even_busy { self.could_use(gpu) } else { self.can_use_now(gpu) };
+        let has_enough = |if_unknown: bool| {
+            let masks = masks_by_vendor(&gpus, |gpu| verdict(gpu).unwrap_or(if_unknown));
+            masks.iter().any(|mask| self.is_enough(*mask))
+        };
+        if has_enough(false) { Some(true) } else { (!has_enough(true)).then_some(false) }
+    }
+
+    /// The same request, but matching busy and reserved GPUs too.
+    #[must_use]
+    pub fn even_busy(self) -> Self {
+        Self { even_busy: true, ..self }
+    }
+
+    /// The mask of the matching slots of `host`. All belong to one vendor, because a job cannot mix vendors.
+    #[must_use]
+    pub fn places(&self, host: &HostView) -> u32 {
+        let gpus = Gpus::slots(host).unwrap_or_default().list;
+        let is_ready = |gpu: &Gpu| self.can_use_now(gpu) == Some(true);
+        // A free GPU that is short of memory must not be asked for: the host would grant it at once.
+        let is_awaited = |gpu: &Gpu| self.even_busy && gpu.free != Some(true) && self.could_use(gpu) == Some(true);
+        let ready = masks_by_vendor(&gpus, is_ready);
+        let matching = masks_by_vendor(&gpus, |gpu| is_ready(gpu) || is_awaited(gpu));
+        let best = ready.into_iter().zip(matching).min_by_key(|(ready, matching)| {
+            (!self.is_enough(*ready), self.count.saturating_sub(matching.count_ones() as usize))
+        });
+        best.map_or(0, |(_, matching)| matching)
+    }
+
+    /// Whether `gpu` has the requested model or size, whatever its state. `None` if its size is unknown.
+    #[must_use]
+    pub fn describes(&self, gpu: &Gpu) -> Option<bool> {
+        // A CUDA process sees only one MIG instance, so several are granted only if the request names them.
+        if gpu.mig && self.count > 1 && !self.names_instance(gpu) {
+            return Some(false);
+        }
+        match &self.kind {
+            GpuKind::Any => Some(true),
+            GpuKind::Memory(bytes, _) => gpu.nominal_memory_bytes().map(|nominal| nominal >= *bytes),
+            GpuKind::Model(pattern) => Some(matches_model(pattern, gpu.vendor, &gpu.model)),
+        }
+    }
+
+    /// Whether the request is more specific than the name of the card that `instance` belongs to.
+    fn names_instance(&self, instance: &Gpu) -> bool {
+        let card = instance.model.split(" MIG").next().unwrap_or_default();
+        matches!(&self.kind, GpuKind::Model(pattern) if !matches_model(pattern, instance.vendor, card))
+    }
+
+    fn is_enough(&self, mask: u32) -> bool {
+        mask.count_ones() as usize >= self.count
+    }
+
+    fn could_use(&self, gpu: &Gpu) -> Option<bool> {
+        if gpu.unusable.is_some() { Some(false) } else { self.describes(gpu) }
+    }
+
+    fn can_use_now(&self, gpu: &Gpu) -> Option<bool> {
+        let has_memory = match &self.kind {
+            GpuKind::Memory(bytes, _) => available_memory(gpu).map(|available| available >= *bytes),
+            GpuKind::Any | GpuKind::Model(_) => Some(true),
+        };
+        let conditions = [self.could_use(gpu), gpu.free, Some(!gpu.closed), has_memory];
+        if conditions.contains(&Some(false)) { Some(false) } else { (!conditions.contains(&None)).then_some(true) }
+    }
+}
+
+fn masks_by_vendor(gpus: &[Gpu], is_included: impl Fn(&Gpu) -> bool) -> [u32; GpuVendor::ALL.len()] {
+    GpuVendor::ALL.map(|vendor| {
+        gpus.iter().filter(|gpu| gpu.vendor == vendor && is_included(gpu)).map(|gpu| 1_u32 << gpu.slot).sum()
+    })
+}
+
+/// The largest size request that `gpu` satisfies now.
+fn available_memory(gpu: &Gpu) -> Option<u64> {
+    if gpu.asleep {
+        return gpu.nominal_memory_bytes();
+    }
+    let (total, free) = gpu.memory_total_bytes.zip(gpu.memory_free_bytes)?;
+    let is_idle = !gpu.unified_memory && total.saturating_sub(free) <= total / 100 * IDLE_MEMORY_PERCENT;
+    if is_idle { gpu.nominal_memory_bytes() } else { Some(free) }
+}
+
+/// Whether the words of `pattern` occur in order in the vendor and model name, ignoring case and punctuation.
+///
+/// Numbers must match whole, so `a10` does not match an A100, unless the pattern contains `*`.
+fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
+    let name = format!("{} {model}", vendor.as_str()).to_ascii_lowercase().into_bytes();
+    let (offsets, letters): (Vec<usize>, Vec<u8>) =
+        name.iter().copied().enumerate().filter(|(_, byte)| byte.is_ascii_alphanumeric()).unzip();
+    let is_boundary = |at: usize| {
+        let around = at.checked_sub(1).and_then(|before| name.get(before..=at));
+        pattern.contains('*') || !around.is_some_and(|pair| pair.iter().all(u8::is_ascii_digit))
+    };
+    let mut words = pattern.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let end = words.try_fold(0, |from, word| {
+        let is_match = |at: &usize| {
+            letters[*at..].starts_with(word.as_bytes())
+                && is_boundary(offsets[*at])
+                && is_boundary(offsets[at + word.len() - 1] + 1)
+        };
+        (from..letters.len()).find(is_match).map(|at| at + word.len())
+    });
+    end.is_some()
+}
+
+/// Lists the usable GPUs of `hosts`, as in `8 x A100 (40G), 2 x T4 (16G)`. Empty if there are none.
+#[must_use]
+pub fn gpu_inventory<'a>(hosts: impl IntoIterator<Item = &'a HostView>) -> String {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for gpu in hosts.into_iter().filter_map(Gpus::of).flat_map(|gpus| gpus.list).filter(|gpu| gpu.unusable.is_none()) {
+        let size = gpu.nominal_memory_bytes().map(|bytes| format!(" ({}G)", bytes >> 30)).unwrap_or_default();
+        *counts.entry(gpu.model + &size).or_default() += 1;
+    }
+    counts.iter().map(|(model, count)| format!("{count} x {model}")).collect::<Vec<_>>().join(", ")
+}

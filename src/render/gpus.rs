@@ -1,0 +1,165 @@
+//! One row per GPU, shared by `peermon gpus`, `top` and the web page.
+
+use serde::Serialize;
+
+use super::table::{Cell, Side, Tone, lines};
+use super::{Style, units};
+use crate::facts::{Gpu, GpuState, GpuTrouble, GpuUnusable, GpuVendor, Gpus, drain_of};
+use crate::model::{HostState, HostView};
+
+/// The headings of [`GpuRow::cells`].
+pub const HEADINGS: [&str; 11] =
+    ["HOST", "GPU", "MODEL", "MEMORY", "UTIL", "TEMP", "STATE", "FOR", "USER", "WAITING", "NOTE"];
+
+/// Raised when a name or a meaning in the JSON changes.
+const SCHEMA: u32 = 1;
+
+/// One GPU or MIG instance. The field names are the JSON names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct GpuRow {
+    /// The host's name.
+    pub host: String,
+    /// The index among the host's GPUs of this vendor, as in `PEERMON_GPUS`.
+    pub index: usize,
+    /// The vendor.
+    pub vendor: GpuVendor,
+    /// The model name.
+    pub model: String,
+    /// Whether it is a MIG instance.
+    pub mig: bool,
+    /// Total memory.
+    pub memory_total_bytes: Option<u64>,
+    /// Memory in use, rounded up.
+    pub memory_used_bytes: Option<u64>,
+    /// Utilisation.
+    pub utilization_percent: Option<u8>,
+    /// The core temperature.
+    pub temperature_celsius: Option<u8>,
+    /// The state, taking the host's own into account.
+    pub state: GpuState,
+    /// How long it has been in that state.
+    pub state_seconds: Option<u64>,
+    /// Its users, if the host shares names. Clear this before showing rows to anyone who may not see presence.
+    pub user_names: Vec<String>,
+    /// The number of requests queued at the host.
+    pub host_waiting: Option<u8>,
+    /// An explanation of the state.
+    pub note: Option<&'static str>,
+}
+
+/// The rows of `host`. Empty if it has no GPUs or is down.
+#[must_use]
+pub fn rows(host: &HostView) -> Vec<GpuRow> {
+    rows_where(host, |_| true)
+}
+
+/// The rows of those GPUs of `host` that `is_wanted` accepts.
+#[must_use]
+pub fn rows_where(host: &HostView, is_wanted: impl Fn(&Gpu) -> bool) -> Vec<GpuRow> {
+    let is_up = !matches!(host.state, HostState::Dead | HostState::Left);
+    let Gpus { trouble, list } = Gpus::slots(host).filter(|_| is_up).unwrap_or_default();
+    let listed = list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusable::Integrated) && is_wanted(gpu));
+    listed.map(|gpu| GpuRow::new(host, trouble, gpu)).collect()
+}
+
+fn why_no_work(host: &HostView) -> Option<&'static str> {
+    if host.state == HostState::Suspect {
+        Some("host not responding")
+    } else if host.not_offered && drain_of(host).is_some() {
+        Some("host drained")
+    } else {
+        (host.not_offered || host.collector).then_some("host accepts no work")
+    }
+}
+
+impl GpuRow {
+    fn new(host: &HostView, trouble: Option<GpuTrouble>, gpu: Gpu) -> Self {
+        let (state, note) = match (trouble, gpu.state(), why_no_work(host)) {
+            (Some(GpuTrouble::Stuck), ..) => (GpuState::Failed, Some("driver not responding")),
+            (Some(GpuTrouble::NeedsReboot), ..) => (GpuState::Failed, Some("driver upgraded; reboot needed")),
+            (None, GpuState::Unavailable, _) => (GpuState::Unavailable, gpu.unusable.map(GpuUnusable::as_str)),
+            (None, GpuState::Free, Some(why)) => (GpuState::Unavailable, Some(why)),
+            (None, state, why) => (state, why.or(gpu.asleep.then_some("asleep"))),
+        };
+        let state_seconds = gpu.state_seconds.filter(|_| state == gpu.state());
+        Self {
+            host: host.name.to_string(),
+            index: gpu.index,
+            vendor: gpu.vendor,
+            model: gpu.model,
+            mig: gpu.mig,
+            memory_total_bytes: gpu.memory_total_bytes,
+            memory_used_bytes: gpu.memory_total_bytes.zip(gpu.memory_free_bytes).map(|(total, free)| total - free),
+            utilization_percent: gpu.utilization_percent,
+            temperature_celsius: gpu.temperature_celsius,
+            state,
+            state_seconds: state_seconds.map(|seconds| seconds + host.age_hundredths / 100),
+            user_names: gpu.user_names,
+            host_waiting: Gpus::waiting(host),
+            note,
+        }
+    }
+
+    /// The printable ASCII text under each of [`HEADINGS`]: `-` if unknown, empty if there is nothing to show.
+    #[must_use]
+    pub fn cells(&self) -> [String; HEADINGS.len()] {
+        let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+        let gib = |bytes: u64| format!("{:.1}", bytes as f64 / f64::from(1 << 30));
+        let used = known(self.memory_used_bytes.map(gib));
+        [
+            self.host.clone(),
+            self.index.to_string(),
+            self.model.clone(),
+            known(self.memory_total_bytes.map(|total| format!("{used}/{} GiB", gib(total)))),
+            known(self.utilization_percent.map(|percent| format!("{percent}%"))),
+            known(self.temperature_celsius.map(|celsius| format!("{celsius} C"))),
+            self.state.as_str().to_owned(),
+            known(self.state_seconds.map(units::span)),
+            self.user_names.join(","),
+            self.host_waiting.filter(|count| *count > 0).map(|count| count.to_string()).unwrap_or_default(),
+            self.note.unwrap_or_default().to_owned(),
+        ]
+    }
+}
+
+/// An aligned table without the columns that are empty in every row. Empty if there are no rows.
+#[must_use]
+pub fn table(rows: &[GpuRow], style: Style) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let texts: Vec<_> = rows.iter().map(GpuRow::cells).collect();
+    let columns: Vec<usize> =
+        (0..HEADINGS.len()).filter(|column| texts.iter().any(|row| !row[*column].is_empty())).collect();
+    let heading = |column: &usize| Cell { text: HEADINGS[*column].to_owned(), tone: Tone::Heading };
+    let mut cells: Vec<Vec<Cell>> = vec![columns.iter().map(heading).collect()];
+    for (row, texts) in rows.iter().zip(&texts) {
+        let tone = |column: usize| if HEADINGS[column] == "STATE" { state_tone(row.state) } else { Tone::Plain };
+        cells.push(columns.iter().map(|column| Cell { text: texts[*column].clone(), tone: tone(*column) }).collect());
+    }
+    let side = |column: &usize| match HEADINGS[*column] {
+        "HOST" | "MODEL" | "STATE" | "USER" | "NOTE" => Side::Left,
+        _ => Side::Right,
+    };
+    lines(&cells, &columns.iter().map(side).collect::<Vec<_>>(), style)
+}
+
+fn state_tone(state: GpuState) -> Tone {
+    match state {
+        GpuState::Free => Tone::Plain,
+        GpuState::Reserved | GpuState::Busy => Tone::Caution,
+        GpuState::Failed => Tone::Alarm,
+        GpuState::Unavailable | GpuState::Unknown => Tone::Faint,
+    }
+}
+
+/// `{"schema":1,"gpus":[…]}` as one line.
+#[must_use]
+pub fn json(rows: &[GpuRow]) -> String {
+    #[derive(Serialize)]
+    struct Listing<'a> {
+        schema: u32,
+        gpus: &'a [GpuRow],
+    }
+    serde_json::to_string(&Listing { schema: SCHEMA, gpus: rows }).expect("plain data serialises") + "\n"
+}

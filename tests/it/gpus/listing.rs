@@ -1,0 +1,90 @@
+//! `peermon gpus`.
+
+use peermon::facts::{GpuPublisher, GpuReservation, GpuUnusable};
+use peermon::model::{HostState, HostView, Timestamp};
+use serde_json::{Value, json};
+
+use super::{busy, facts, idle, view};
+use crate::command::ask;
+use crate::fake_daemon::FakeDaemon;
+
+fn lab() -> FakeDaemon {
+    let a100 = || idle("A100", 40_960);
+    let mut server =
+        facts(vec![a100().into_unusable(GpuUnusable::Failed), busy("A100", 40_960, "ada"), a100(), a100()]);
+    let job = GpuReservation { gpus: 0b100, user: Some("bob".to_owned()), since: Timestamp::from_micros(0) };
+    GpuPublisher::default().publish(Timestamp::from_micros(124_000_000), &mut server, &[job], 3);
+    let desktop = facts(vec![idle("T4", 15_360)]);
+    FakeDaemon::knowing(vec![
+        view("node10", &desktop),
+        view("node2", &server),
+        HostView { not_offered: true, ..view("node11", &desktop) },
+        HostView { state: HostState::Dead, ..view("node12", &desktop) },
+        crate::rows::host("login"),
+    ])
+}
+
+#[test]
+fn table_has_one_line_per_gpu() {
+    let outcome = ask(&lab(), "gpus");
+    let lines: Vec<String> =
+        outcome.stdout.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+    let expected = [
+        "HOST GPU MODEL MEMORY UTIL TEMP STATE FOR USER WAITING NOTE",
+        "node2 0 A100 0.2/40.0 GiB 0% - failed 1 s 3",
+        "node2 1 A100 20.0/40.0 GiB 97% 71 C busy 1 s ada 3",
+        "node2 2 A100 0.2/40.0 GiB 0% - reserved 2 min 5 s bob 3",
+        "node2 3 A100 0.2/40.0 GiB 0% - free 1 s 3",
+        "node10 0 T4 0.1/15.0 GiB 0% - free -",
+        "node11 0 T4 0.1/15.0 GiB 0% - unavailable - host accepts no work",
+    ];
+    assert_eq!(lines, expected, "{}", outcome.stderr);
+    assert_eq!(outcome.code, Some(0));
+}
+
+#[test]
+fn json_names_are_stable() {
+    let daemon = lab();
+    let listing: Value = serde_json::from_str(&ask(&daemon, "gpus --json").stdout).unwrap();
+    let expected = json!({
+        "host": "node2", "index": 1, "vendor": "nvidia", "model": "A100", "mig": false,
+        "memory_total_bytes": 40_u64 << 30, "memory_used_bytes": 20_u64 << 30, "utilization_percent": 97,
+        "temperature_celsius": 71, "state": "busy", "state_seconds": 1, "user_names": ["ada"], "host_waiting": 3,
+        "note": null,
+    });
+    assert_eq!((&listing["schema"], &listing["gpus"][1]), (&json!(1), &expected));
+    // `serve` publishes gpu_list without --people.
+    let field = ask(&daemon, "query --json --fields gpu_list").stdout;
+    assert!(field.contains("A100") && !field.contains("bob"), "{field}");
+}
+
+#[test]
+fn filters_select_rows() {
+    let daemon = lab();
+    for (options, expected) in [
+        ("--free", "node2:3 node10:0"),
+        ("--gpu t4", "node10:0 node11:0"),
+        ("--gpu 2", "node2:0 node2:1 node2:2 node2:3"),
+        ("--gpu 24G --free", "node2:3"),
+        ("node[10-11] --exclude node10", "node11:0"),
+        ("--where gpus==1 --free", "node10:0"),
+    ] {
+        let table = ask(&daemon, &format!("gpus {options}")).stdout;
+        let rows = table.lines().skip(1).map(|line| line.split_whitespace().take(2).collect::<Vec<_>>().join(":"));
+        assert_eq!(rows.collect::<Vec<_>>().join(" "), expected, "{options}");
+    }
+}
+
+#[test]
+fn empty_listing_exits_4_and_explains() {
+    let (lab, no_gpus) = (lab(), FakeDaemon::knowing(vec![crate::rows::host("login")]));
+    for (daemon, line, message) in [
+        (&lab, "gpus --gpu h100", "3 x A100 (40G)"),
+        (&lab, "gpus ndoe2", "no host matches 'ndoe2'"),
+        (&no_gpus, "gpus", "no host reports"),
+    ] {
+        let outcome = ask(daemon, line);
+        assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(4), ""));
+        assert!(outcome.stderr.contains(message), "{}", outcome.stderr);
+    }
+}
