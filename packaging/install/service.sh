@@ -54,7 +54,7 @@ service() {
     if systemd_runs; then
         systemctl daemon-reload
         [ "$1" != enable ] || systemctl enable --quiet peermon.service
-        [ "$1" != disable ] || systemctl disable --now --quiet peermon.service peermon-dns.timer
+        [ "$1" != disable ] || systemctl disable --now --quiet peermon.service peermon-dns.timer peermon-serve.service
     elif openrc_runs || { has rc-update && ! has update-rc.d; }; then
         case $1 in enable) rc-update -q add peermon default ;; disable) rc-update -q del peermon default ;; esac
     elif has update-rc.d; then

@@ -64,7 +64,7 @@ if [ $1 -eq 0 ]; then
     for link in /usr/lib/python3*/*-packages/peermonlib; do
         [ "$(readlink "$link")" != /usr/share/peermon/python/peermonlib ] || rm -f "$link"
     done
-    systemctl disable --now peermon.service peermon-dns.timer >/dev/null 2>&1 || :
+    systemctl disable --now peermon.service peermon-dns.timer peermon-serve.service >/dev/null 2>&1 || :
 fi
 
 %postun

@@ -629,7 +629,10 @@ fn where_systemd_is_process_1_its_unit_is_enabled_and_started() {
         "nobody is disturbed"
     );
     assert_eq!(install(&machine, "--uninstall --purge").code, Some(0));
-    check_contains(&machine.said("cat /mnt/calls"), &["disable --now --quiet peermon.service "]);
+    check_contains(
+        &machine.said("cat /mnt/calls"),
+        &["disable --now --quiet peermon.service peermon-dns.timer peermon-serve.service"],
+    );
     assert_eq!(machine.daemons(), Vec::<String>::new());
 }
 
