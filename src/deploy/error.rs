@@ -182,7 +182,7 @@ impl HostError {
                 }
                 "run" => "install any missing library, or build on that host with cargo build --release --locked",
                 "daemon" => match words.iter().find_map(|line| line.strip_prefix("hint: ")) {
-                    Some(hint) if hint.contains("choose another") => {
+                    Some(hint) if hint.contains("choose another one") => {
                         "choose different ports with peermon net up -p PORT -l PORT"
                     }
                     Some(hint) => return format!("the remote daemon suggests: {}", excerpt(hint, WORDS_MAX)),

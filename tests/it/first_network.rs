@@ -46,7 +46,7 @@ fn who_is_to_join_and_has_neither_key_nor_code_is_told_where_codes_come_from_and
 #[test]
 fn an_open_network_is_for_the_neighbours_says_so_and_stays_open() {
     let place = Place::new();
-    let said = "install.sh: this network is open: anyone on this host's local networks can join it";
+    let said = "install.sh: this network is open: anyone on this host's local networks can join it, read metrics and forge them\n";
     for options in ["--open -- node1", "", "--upgrade"] {
         let outcome = settle(&place, options);
         assert_eq!((outcome.stderr.as_str(), outcome.code), (said, Some(0)), "{options}");

@@ -268,7 +268,7 @@ fn three_wrong_codes_end_it_and_a_slip_is_none() {
             &second.place.run(&format!("join --user {wrong}@{}", first.address)),
             6,
             "rejected the code",
-            "between",
+            "intercepted",
         );
     }
     let end = invitation.end();

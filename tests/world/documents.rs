@@ -66,3 +66,17 @@ fn what_the_page_on_releases_says_can_be_typed() {
     }
     check_page("internals/releasing.md");
 }
+
+#[test]
+fn troubleshooting_examples_run() {
+    let install = format!("PEERMON_BINARY=/mnt/peermon '{SOURCE}/install.sh'");
+    let wait = "for try in $(seq 100); do peermon query && exit; sleep 0.2; done; exit 1";
+    check_page_after("troubleshooting.md", &format!("{install} && {wait}"));
+}
+
+#[test]
+fn dns_page_has_valid_commands_and_links() {
+    let text = page("dns.md");
+    check_mentioned(&text);
+    check_links(&text, "docs");
+}

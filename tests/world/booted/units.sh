@@ -86,7 +86,7 @@ as_ada systemctl --user enable --now peermon.service
 
 expect peermon.service '^node1$' peermon query
 expect peermon-serve.service node1 curl -fsS http://127.0.0.1:9180/api/v1/hosts
-expect peermon-serve.service node1 curl -fsS http://127.0.0.1:9180/metrics
+expect peermon-serve.service '^peermon_alive 1' curl -fsS http://127.0.0.1:9180/metrics
 expect peermon-sense.service A100 peermon query --all --json
 expect peermon-facts.service '"licences":12' peermon query --all --json
 expect peermon-dns.service '^10.9.8.7$' dig +short @127.0.0.1 peermon.cs.example.edu

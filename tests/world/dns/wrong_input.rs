@@ -41,7 +41,7 @@ fn numbers_out_of_range_are_refused() {
         ("--num 1.5", "'1.5' is not a positive integer"),
         ("-n 501", "-n: too many hosts: 501 (maximum 500)"),
         ("--ttl 86401", "'86401' is not a time to live in seconds (0 to 86400)"),
-        ("--ttl 1h", "'1h' is not a time to live"),
+        ("--ttl 25h", "'25h' is not a time to live"),
         ("--hysteresis -5", "'-5' is not a percentage"),
         ("--min 0", "'0' is not a positive integer"),
         ("--family 5", "invalid value '5' for --family"),

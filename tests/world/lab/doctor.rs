@@ -184,14 +184,14 @@ fn without_a_daemon_the_doctor_says_so_and_looks_at_the_rest() {
     in_a_lab(|| {
         let (lab, _sshd) = lab(|_| {});
         let said = Said::of(&lab[0], &["--user"]);
-        let found = said.only(DoctorCheck::Daemon, "FAIL", "no daemon answers, and nobody has its UDP port 1288");
+        let found = said.only(DoctorCheck::Daemon, "FAIL", "no daemon answers, and UDP port 1288 is not in use");
         assert_eq!(found.fix.as_deref(), Some("peermon daemon --user --detach"));
         let skipped = said.bad().len() - 1;
         assert_eq!(skipped, 6, "reached, seeds, twins, mixture, drops, sensors: {said:#?}");
         // Somebody else has the port.
         let other = lab[0].network.within(|| UdpSocket::bind("0.0.0.0:1289")).unwrap();
         let said = Said::of(&lab[0], &["--user"]);
-        let found = said.only(DoctorCheck::Daemon, "FAIL", "UDP port 1289 is taken by ");
+        let found = said.only(DoctorCheck::Daemon, "FAIL", "UDP port 1289 is in use by ");
         assert!(found.says.contains(&format!("(process {})", std::process::id())), "{found:?}");
         assert!(found.fix.as_ref().unwrap().starts_with(&format!("kill {}", std::process::id())), "{found:?}");
         drop(other);
@@ -206,7 +206,7 @@ fn the_last_error_of_a_detached_daemons_log_is_told() {
         fs::create_dir_all(log.parent().unwrap()).unwrap();
         fs::write(log, "2026-01-01T00:00:00Z ERROR a bug: too tired\n2026-01-01T00:00:01Z  INFO stopping\n").unwrap();
         let said = Said::of(&lab[0], &["--user"]);
-        said.only(DoctorCheck::Daemon, "FAIL", "the log's last error: a bug: too tired");
+        said.only(DoctorCheck::Daemon, "FAIL", "last error in the log: a bug: too tired");
     });
 }
 
@@ -244,7 +244,7 @@ fn each_file_that_a_daemon_would_not_take_is_named_with_what_fixes_it() {
         only("warn", "machines.txt:4: '300.1.2.3.4' is neither", "fix line 4");
         host.write_config("machines.txt", &machines);
         mode("machines.txt", 0o666);
-        only("FAIL", "machines.txt can be changed by everybody (mode 0666)", "chmod go-w ");
+        only("FAIL", "machines.txt is world-writable (mode 0666)", "chmod go-w ");
         mode("machines.txt", 0o644);
 
         host.write_config("valid_ips.txt", "lab\n");
@@ -283,7 +283,7 @@ fn an_address_that_no_interface_has_any_more_is_found() {
         lab[0].network.ip("address del 10.77.0.1/16 dev eth0\naddress add 10.77.0.1/32 dev eth0 scope host\n");
         lab[0].network.ip("address del 10.77.0.1/32 dev eth0\nroute add local 10.77.0.0/31 dev eth0\n");
         let said = Said::of(&lab[0], &[]);
-        said.only(DoctorCheck::Address, "FAIL", "others are told 10.77.0.1, and no interface of this host has it");
+        said.only(DoctorCheck::Address, "FAIL", "advertises 10.77.0.1, but no interface of this host has it");
     });
 }
 
@@ -302,7 +302,7 @@ fn a_firewall_on_this_host_shows_and_the_command_that_is_named_opens_the_port() 
             let found = said.only(
                 DoctorCheck::Reached,
                 "FAIL",
-                "what they send unasked does not arrive: UDP port 1288 is closed here",
+                "traffic they initiate does not arrive: UDP port 1288 is blocked",
             );
             let fix = found.fix.clone().unwrap();
             assert_eq!(fix, "nft insert rule inet lab incoming udp dport 1288-1289 accept");
@@ -331,11 +331,7 @@ fn a_firewall_on_a_machine_that_never_heard_another_shows_too() {
         lab[0].start();
         thread::sleep(Duration::from_secs(5));
         let said = Said::of(&lab[0], &[]);
-        let found = said.only(
-            DoctorCheck::Reached,
-            "FAIL",
-            "machines to start from answer this host, and what they send unasked",
-        );
+        let found = said.only(DoctorCheck::Reached, "FAIL", "seed hosts reply, but traffic they initiate");
         type_in(&lab[0], &found.fix.clone().unwrap());
         let begin = Instant::now();
         lab.expect("its port is open, so it joins", Duration::from_secs(20), begin, |lab| {
@@ -354,8 +350,11 @@ fn a_firewall_that_lets_nothing_out_shows_too() {
         let said = Said::of(&lab[0], &[]);
         let found = &said.checks.iter().find(|(name, _)| name == DoctorCheck::Reached.name()).unwrap().1;
         assert_eq!(found.verdict, "FAIL");
-        assert!(found.says.starts_with("no answer comes from host-"), "{found:?}");
-        assert!(found.fix.as_ref().unwrap().contains("open UDP 1288-1289 in the firewall on the way"), "{found:?}");
+        assert!(found.says.starts_with("no reply from host-"), "{found:?}");
+        assert!(
+            found.fix.as_ref().unwrap().contains("open UDP 1288-1289 in the firewall between the hosts"),
+            "{found:?}"
+        );
     });
 }
 
@@ -374,16 +373,13 @@ fn each_seed_that_does_not_answer_is_told_with_how_it_does_not() {
             Said::of(&lab[0], &[])
         };
         let said = seeds("no-such-host.invalid\n");
-        let found = said.only(
-            DoctorCheck::Seeds,
-            "warn",
-            "2 of 3 machines to start from answer: no-such-host.invalid:1288 does not",
-        );
+        let found =
+            said.only(DoctorCheck::Seeds, "warn", "2 of 3 seed hosts respond: no-such-host.invalid:1288 does not");
         assert!(found.fix.as_ref().unwrap().starts_with("getent hosts no-such-host.invalid;"), "{found:?}");
         let said = seeds("10.77.0.2:1500\n");
-        said.only(DoctorCheck::Seeds, "warn", "10.77.0.2:1500 refuses (no daemon there)");
+        said.only(DoctorCheck::Seeds, "warn", "10.77.0.2:1500 has no daemon listening");
         let said = seeds("10.77.0.99\n");
-        said.only(DoctorCheck::Seeds, "warn", "10.77.0.99:1288 is silent (a firewall, no such machine, or");
+        said.only(DoctorCheck::Seeds, "warn", "10.77.0.99:1288 does not respond (firewall, host down, or");
         assert_eq!(seeds("").bad().len(), 0);
     });
 }
@@ -397,7 +393,7 @@ fn a_seed_with_another_key_is_told_from_one_that_is_not_there() {
             lab[0].refused("unknown_key").map(drop).ok_or_else(|| "not yet".to_owned())
         });
         let said = Said::of(&lab[0], &[]);
-        said.only(DoctorCheck::Seeds, "warn", "10.77.0.3:1288 is silent (it has another key, or none)");
+        said.only(DoctorCheck::Seeds, "warn", "10.77.0.3:1288 does not respond (it has a different key, or none)");
     });
 }
 
@@ -431,7 +427,7 @@ fn two_hosts_of_one_name_and_one_host_twice_are_found() {
         second.kill().unwrap();
         second.wait().unwrap();
         lab[0].kill();
-        said.only(DoctorCheck::Twins, "warn", "one machine is there 2 times (host-2 at 10.77.0.2:");
+        said.only(DoctorCheck::Twins, "warn", "one machine appears 2 times (host-2 at 10.77.0.2:");
     });
 }
 
@@ -455,11 +451,7 @@ fn a_cloned_machine_that_speaks_with_this_hosts_address_is_found() {
         lab.expect("this host hears of it", SECOND * 5, Instant::now(), |lab| lab[0].reports(|status| status.twin));
         assert!(lab[1].view_of("host-3").is_none(), "whoever answers at that address is believed");
         let said = Said::of(&lab[0], &[]);
-        said.only(
-            DoctorCheck::Twins,
-            "FAIL",
-            "another daemon speaks with this host's address and port: a cloned machine",
-        );
+        said.only(DoctorCheck::Twins, "FAIL", "another daemon uses this host's address and port: a cloned machine");
     });
 }
 
@@ -472,8 +464,8 @@ fn intervals_that_differ_are_found() {
         });
         let said = Said::of(&lab[0], &[]);
         let found = said.only(DoctorCheck::Mixture, "warn", "1 s on 2 hosts");
-        assert!(found.says.contains("2 s on 1 host (as host-3)"), "{found:?}");
-        assert!(found.fix.as_ref().unwrap().starts_with("interval = 1 in [gossip]"), "{found:?}");
+        assert!(found.says.contains("2 s on 1 host (e.g. host-3)"), "{found:?}");
+        assert!(found.fix.as_ref().unwrap().starts_with("set interval = 1 under [gossip]"), "{found:?}");
     });
 }
 
@@ -505,7 +497,7 @@ fn versions_that_differ_are_found() {
             return skip::because("this processor's compiler has taken the version apart");
         }
         let said = Said::of(&lab[0], &[]);
-        let found = said.only(DoctorCheck::Mixture, "warn", &format!("{other} on 1 host (as host-2)"));
+        let found = said.only(DoctorCheck::Mixture, "warn", &format!("{other} on 1 host (e.g. host-2)"));
         assert!(found.says.contains(&format!("{own} on 2 hosts")), "{found:?}");
     });
 }
@@ -543,7 +535,7 @@ fn figures_that_cannot_be_read_are_found() {
             fs::rename(&there, &gone).unwrap();
             let said = Said::of(&lab[0], &[]);
             fs::rename(&gone, &there).unwrap();
-            let found = said.only(DoctorCheck::Figures, "FAIL", &format!("proc/{file} does not say this host's "));
+            let found = said.only(DoctorCheck::Figures, "FAIL", &format!("proc/{file} does not report this host's "));
             assert!(found.fix.as_ref().unwrap().starts_with("cat "), "{found:?}");
         }
     });
@@ -560,12 +552,12 @@ fn an_sshd_that_takes_no_connections_is_found() {
             lab[0].network.within(dial).map_or(Ok(()), |_| Err("it is there".to_owned()))
         });
         let said = Said::of(&lab[0], &[]);
-        said.only(DoctorCheck::Sshd, "FAIL", "sshd takes no connection at 10.77.0.1:22");
+        said.only(DoctorCheck::Sshd, "FAIL", "sshd is not listening at 10.77.0.1:22");
         // Something is there that accepts nobody, as an sshd that was stopped.
         let _mute = lab[0].network.within(|| TcpListener::bind("0.0.0.0:22")).unwrap();
         let _waiting = lab[0].network.within(|| std::net::TcpStream::connect_timeout(&address, SECOND)).unwrap();
         let said = Said::of(&lab[0], &[]);
-        said.only(DoctorCheck::Sshd, "FAIL", "accepts nobody: 1 connections wait");
+        said.only(DoctorCheck::Sshd, "FAIL", "not accepting connections (1 queued)");
     });
 }
 
@@ -615,9 +607,9 @@ fn a_user_of_the_hosts_own_daemon_need_not_see_its_key() {
         for (uid, seen) in [(STRANGER, "a key that only the daemon may read"), (0, "a key"), (USER, "a key")] {
             // There is no other host yet.
             let said = as_user(uid);
-            said.only(DoctorCheck::Seeds, "warn", "names no other machine: after a restart this host is alone");
+            said.only(DoctorCheck::Seeds, "warn", "lists no other host");
             let files = &said.checks.iter().find(|(name, _)| name == DoctorCheck::Files.name()).unwrap().1;
-            assert_eq!(files.says, format!("/etc/peermon: 0 machines, no valid_ips (all are accepted), {seen}"));
+            assert_eq!(files.says, format!("/etc/peermon: 0 seed hosts, no valid_ips (all are accepted), {seen}"));
         }
         // What the daemon's group may read is as it should be, though not everybody may; what only root may read is not.
         let machines = lab[0].folder.join("etc/peermon/machines.txt");
@@ -664,7 +656,7 @@ fn root_shows_no_line_of_a_file_that_only_another_users_daemon_names_and_reads_n
         lab[0].give(&["-f", "/etc/peermon/named.txt"]);
         lab[0].start();
         answers(&mut lab);
-        for (uid, says) in [(0, "the line is odd and passed over"), (STRANGER, "'secret' is not a port")] {
+        for (uid, says) in [(0, "invalid line ignored"), (STRANGER, "'secret' is not a port")] {
             let found = files(&lab, uid);
             assert!(found.says.starts_with(&format!("/etc/peermon/named.txt:2: {says}")), "{found:?}");
             assert_eq!(found.fix.unwrap().split(',').next(), Some("fix line 2 of /etc/peermon/named.txt"));
@@ -699,14 +691,15 @@ fn another_users_process_on_the_client_port_is_found() {
         let said = Said::of(&lab[0], &[]);
         stranger.kill().unwrap();
         stranger.wait().unwrap();
-        let found = said.only(DoctorCheck::ClientPort, "FAIL", "a process of user 64335 listens on TCP 127.0.0.1:1981");
+        let found =
+            said.only(DoctorCheck::ClientPort, "FAIL", "a process owned by user 64335 listens on TCP 127.0.0.1:1981");
         assert!(found.fix.as_ref().unwrap().starts_with("ss -ltnp 'sport = :1981'"), "{found:?}");
     });
 }
 
 #[test]
 fn the_page_has_a_row_for_each_check() {
-    let page = fs::read_to_string(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("docs/doctor.md")).unwrap();
+    let page = fs::read_to_string(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("docs/troubleshooting.md")).unwrap();
     for check in DoctorCheck::ALL {
         assert!(page.lines().any(|line| line.starts_with(&format!("| `{}` | ", check.name()))), "{check:?}");
     }

@@ -68,7 +68,7 @@ fn twenty_hosts_come_up_and_go_down() {
     assert_eq!(up.code, Some(0), "{up:?}");
     assert_eq!(up.stdout.lines().count(), 21, "{}", up.stdout);
     let status = village.does("ada", "peermon net status");
-    assert_eq!(status.matches("sees 19 others\n").count(), 20, "{status}");
+    assert_eq!(status.matches("sees 19 peers\n").count(), 20, "{status}");
     let down = village.types("ada", "peermon net down");
     assert_eq!(down.stderr, "peermon net: 2stopped 0 daemons\n");
 }
