@@ -79,6 +79,12 @@ fn judge_state(state: &SensorState) -> Finding {
         let fix = format!("check the owner and permissions: ls -ld {}", crate::os::shell::path(path));
         return check.warn(format!("a script in facts.d is not run: {why}"), fix);
     }
+    if let Some(error) = &state.facts_error {
+        return check.warn(
+            format!("facts.d/{error}"),
+            "run the script and check its output; man peermon-daemon gives the format",
+        );
+    }
     if state.lacks_persistence {
         return check.warn(
             "nvidia-persistenced is not running, so each sample reinitialises the driver, which takes seconds",

@@ -6,7 +6,7 @@
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Unit, Value, number, text};
-use crate::model::{Further, HostView};
+use crate::model::{Further, HostView, is_unprintable};
 
 /// Layout: uptime at the start (4 bytes), length of the author (1), author, reason in ASCII.
 const NUMBER: u32 = 26;
@@ -77,9 +77,7 @@ pub struct Drain {
 /// The reason as it is published: trimmed, truncated, and without characters that control a terminal or reorder text.
 #[must_use]
 pub fn clean_reason(reason: &str) -> String {
-    let is_layout =
-        |char| matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let printable = reason.trim().chars().filter(|char| !char.is_control() && !is_layout(*char));
+    let printable = reason.trim().chars().filter(|char| !is_unprintable(*char));
     let mut clean: String = printable.take(REASON_MAX).collect();
     while clean.len() > REASON_BYTES_MAX {
         clean.pop();

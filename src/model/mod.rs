@@ -40,3 +40,5 @@ pub use record::{
 pub use row::Row;
 pub use time::{Age, Aged, Timestamp};
 pub use view::{DaemonStatus, Hanging, HostState, HostView, RejectCount, StateCounts};
+
+pub(crate) use told::is_unprintable;

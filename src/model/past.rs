@@ -113,6 +113,6 @@ pub struct LabEvent {
     #[serde(deserialize_with = "told::plain")]
     pub what: String,
     /// The reason, or an empty string if none was given.
-    #[serde(deserialize_with = "told::plain")]
+    #[serde(deserialize_with = "told::printable")]
     pub reason: String,
 }

@@ -120,6 +120,8 @@ impl Serialize for FieldObject<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match (self.field.of(self.host), self.field.unit.steps()) {
             (Value::Unknown, _) => serializer.serialize_unit(),
+            // A reason may be in any script. Control characters were rejected when it was decoded.
+            (Value::Text(text), _) if self.field.name == "drain_reason" => serializer.serialize_str(&text),
             (Value::Text(text), _) => serializer.serialize_str(&safe(&text)),
             (Value::Texts(texts), _) => serializer.collect_seq(texts),
             (Value::Labels(labels), _) => {

@@ -40,11 +40,11 @@ pub enum NameDoubt {
 impl fmt::Display for NameDoubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Unreadable => "the launcher does not take such a name",
-            Self::Shared => "the launcher cannot tell it from another chosen host's name",
-            Self::Caller => "to the launcher it means the machine that it runs on",
-            Self::LeadsElsewhere => "the name leads elsewhere from here",
-            Self::LeadsNowhere => "the name leads nowhere from here",
+            Self::Unreadable => "the launcher does not accept this name",
+            Self::Shared => "the launcher would confuse the name with another chosen host",
+            Self::Caller => "the launcher treats this name as the local host",
+            Self::LeadsElsewhere => "the name resolves to a different address",
+            Self::LeadsNowhere => "the name does not resolve",
             Self::NoAnswer => "the name service does not answer",
         })
     }

@@ -215,7 +215,12 @@ fn an_address_that_a_format_cannot_hold_gives_way_or_is_an_error_with_the_way_ou
     let both = HostView { addresses: vec![six, four], ..only_six.clone() };
     for format in ["mpich", "intel"] {
         let outcome = ask(&FakeDaemon::knowing(vec![only_six.clone()]), &format!("mpigen --format {format} -"));
-        check_failure(&outcome, 2, "cannot hold the IPv6 address of nowhere, and the name leads nowhere", "/etc/hosts");
+        check_failure(
+            &outcome,
+            2,
+            "cannot hold the IPv6 address of nowhere, and the name does not resolve",
+            "/etc/hosts",
+        );
         assert_eq!(
             ask(&FakeDaemon::knowing(vec![both.clone()]), &format!("mpigen --format {format} -")).stdout,
             "10.7.7.7\n"

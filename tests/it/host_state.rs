@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::command::{Outcome, binary};
+use crate::support::trusted;
 
 /// A host with two cores of two threads each, booted 100 seconds ago.
 struct Host {
@@ -25,7 +26,10 @@ struct Host {
 
 impl Host {
     fn new() -> Self {
-        let home = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        Self::at(tempfile::tempdir().unwrap())
+    }
+
+    fn at(home: TempDir) -> Self {
         let host = Self { home, runtime: tempfile::tempdir().unwrap(), daemon: None };
         host.write("proc/loadavg", "0.00 0.00 0.00 1/100 7\n");
         host.write("proc/uptime", "100.00 100.00\n");
@@ -156,8 +160,12 @@ fn drain_keeps_its_age_expiry_and_text() {
     let row = host.row();
     assert!((5_000..5_100).contains(&row["drained_seconds"].as_u64().unwrap()), "{row}");
     assert_eq!(row["drained_until"], now + 900);
-    assert_eq!(host.run("drain Lüfter故障").code, Some(0));
+    host.wait(|| host.json("history n1 --json")["hosts"][0]["state"] == "drained");
+    assert_eq!(host.run("drain --reason Lüfter故障").code, Some(0));
     host.wait_for("drain_reason", json!("Lüfter故障"));
+    for words in ["query --all --output csv", "drain --list", "events"] {
+        host.wait(|| host.run(words).stdout.contains("Lüfter故障"));
+    }
 }
 
 #[test]
@@ -208,7 +216,7 @@ fn reload_names_settings_that_need_a_restart() {
 
 #[test]
 fn custom_facts_keep_good_lines_and_their_spelling() {
-    let mut host = Host::new();
+    let Some(mut host) = trusted::directory().map(Host::at) else { return };
     let script = "#!/bin/sh\nprintf '%s\\n' os=22.04 MATLAB=3 cuda=12.10 room=3d 'desk=\"B12\"' id=123456789012\n";
     host.write(".config/peermon/facts.d/site", script);
     host.restart();
@@ -227,7 +235,7 @@ fn custom_facts_keep_good_lines_and_their_spelling() {
 
 #[test]
 fn ninth_fact_is_reported() {
-    let mut host = Host::new();
+    let Some(mut host) = trusted::directory().map(Host::at) else { return };
     host.write(".config/peermon/facts.d/many", "#!/bin/sh\nprintf 'k%s=1\\n' 1 2 3 4 5 6 7 8 9\n");
     host.restart();
     host.wait_for_log("many: 'k9' is dropped");
@@ -259,4 +267,15 @@ fn inventory_has_empty_groups_and_no_reserved_keys() {
     assert_eq!(inventory["drained"]["hosts"], json!([]));
     assert_eq!(inventory["_meta"]["hostvars"]["n1"]["peermon_labels"], json!({ "rack": { "__ansible_unsafe": "3" } }));
     assert!(host.run("inventory").stderr.contains("__ansible"));
+}
+
+#[test]
+fn explain_mentions_blocked_tasks() {
+    let mut host = Host::new();
+    for (running, is_blocked) in [(1, true), (10, false)] {
+        host.write("proc/loadavg", &format!("9.10 9.00 9.00 {running}/100 7\n"));
+        host.restart();
+        let outcome = host.run("query --explain");
+        assert_eq!((outcome.stdout + &outcome.stderr).contains("blocked tasks"), is_blocked);
+    }
 }

@@ -73,7 +73,8 @@ pub fn talkative(host: HostView) -> HostView {
         ..Gpu::default()
     };
     Gpus { trouble: None, list: vec![gpu] }.tell(&mut facts);
-    Drain::default().tell(&mut facts);
+    Drain { until: Some(4_000_000_000), ..Drain::default() }.tell(&mut facts);
+    peermon::facts::physical_cores::tell(&mut facts, host.cores.unwrap_or(1));
     let mut further = facts.more_slow;
     facts.more_quick.iter().for_each(|(number, bytes)| further.put(number, bytes));
     HostView { further, ..host }

@@ -68,7 +68,7 @@ pub struct MpigenArgs {
     #[arg(long, requires = "cpus")]
     pub exact: bool,
     /// Write the format of this launcher [default: openmpi]
-    #[arg(long, value_parser = format_parser())]
+    #[arg(long, value_parser = format_parser(), ignore_case = true)]
     pub format: Option<HostfileFormat>,
     /// Do not count the job as pending load on the chosen hosts
     #[arg(long, hide_short_help = true)]
@@ -86,5 +86,5 @@ pub struct MpigenArgs {
 
 fn format_parser() -> ValueParser {
     let names = HostfileFormat::ALL.map(HostfileFormat::as_str);
-    PossibleValuesParser::new(names).try_map(|name| name.parse::<HostfileFormat>()).into()
+    PossibleValuesParser::new(names).try_map(|name| name.to_ascii_lowercase().parse::<HostfileFormat>()).into()
 }
