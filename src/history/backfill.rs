@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::metric::GAP;
 use super::ring::{HostRing, place};
-use super::{CELL, HOSTS_MAX, History, PastCondition, PastEvent, PastFigure, STEP, keep};
+use super::{CELL, HOSTS_MAX, History, Metric, RecordedState, STEP, StateChange, keep};
 use crate::codec::{Fault, Reader, Writer};
 use crate::model::{HostName, NodeId, PastHearsay, PastTalk, Timestamp};
 
@@ -22,16 +22,16 @@ const PIECES_MAX: usize = 8;
 
 /// Unanswered requests after which a peer counts as silent, and silent peers after which backfill stops.
 const SILENCE_MAX: u8 = 3;
-const NEIGHBOURS_MAX: u8 = 5;
+const SILENT_PEERS_MAX: u8 = 5;
 
 /// Complete answers after which backfill stops. A gap that is still open then was probably a cluster-wide outage.
 const ANSWERS_MAX: usize = 32;
 
 /// Maximum number of backfilled ranges. Further gaps stay unfilled.
-const HEARSAY_MAX: usize = 16;
+const RANGES_MAX: usize = 16;
 
 /// The metrics that are shared. User counts are not.
-const TOLD: [PastFigure; 3] = [PastFigure::Load, PastFigure::Memory, PastFigure::Gpus];
+const SHARED_METRICS: [Metric; 3] = [Metric::Load, Metric::Memory, Metric::Gpus];
 
 /// A cursor: the next host and the index of its next metric.
 type Position = (NodeId, u8);
@@ -40,13 +40,13 @@ const FIRST: Position = (NodeId::from_bytes([0; 6]), 0);
 
 /// A range of steps without samples, and the progress of its backfill.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Absence {
+pub(super) struct Gap {
     pub from: u64,
     pub to: u64,
     of: Option<NodeId>,
     next: Position,
     /// Whether the current peer has sent new data since the last request.
-    has_told: bool,
+    has_new_data: bool,
     /// Whether the current peer has sent any new data.
     is_of_use: bool,
     /// Whether the current peer has sent its last piece.
@@ -59,34 +59,34 @@ pub(super) struct Absence {
 
 /// A backfilled range of steps and its source.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Hearsay {
+pub(super) struct BackfilledRange {
     by: String,
     from: u64,
     to: u64,
 }
 
 /// A request for a range, in seconds ago, starting at a cursor.
-struct PastWanted {
+struct BackfillRequest {
     from: u32,
     until: u32,
     next: Position,
 }
 
 /// One metric of one host.
-struct ToldColumn<'a> {
+struct ReceivedColumn<'a> {
     host: NodeId,
     name: HostName,
     /// 1 if the host left, 2 if it died, otherwise 0. `heard` is the age of its last sample in seconds.
     gone: u8,
     heard: u32,
-    figure: PastFigure,
+    figure: Metric,
     /// How long ago the last cell ended.
     ended: u32,
     /// Two bytes each.
     cells: &'a [u8],
 }
 
-impl Hearsay {
+impl BackfilledRange {
     /// The first step of the range.
     pub fn from(&self) -> u64 {
         self.from
@@ -97,16 +97,16 @@ impl Hearsay {
     }
 }
 
-impl Absence {
+impl Gap {
     /// Returns `None` if the range holds no complete cell or too many ranges are backfilled already.
-    pub fn between(from: u64, to: u64, hearsay: &[Hearsay]) -> Option<Self> {
+    pub fn between(from: u64, to: u64, hearsay: &[BackfilledRange]) -> Option<Self> {
         let has_cell = (to / CELL as u64) > from.div_ceil(CELL as u64);
-        (has_cell && hearsay.len() < HEARSAY_MAX).then_some(Self {
+        (has_cell && hearsay.len() < RANGES_MAX).then_some(Self {
             from,
             to,
             of: None,
             next: FIRST,
-            has_told: false,
+            has_new_data: false,
             is_of_use: false,
             is_finished: false,
             silence: 0,
@@ -124,33 +124,33 @@ impl History {
         own: NodeId,
         living: impl FnOnce() -> Vec<NodeId>,
     ) -> Option<(NodeId, PastTalk)> {
-        let mut absence = self.absence.filter(|_| self.step >= self.quiet_until)?;
+        let mut gap = self.gap.filter(|_| self.step >= self.quiet_until)?;
         let living = living();
         let first = living.first()?;
-        absence.silence = if std::mem::take(&mut absence.has_told) { 0 } else { absence.silence + 1 };
-        if absence.of.is_none() || absence.is_finished || absence.silence > SILENCE_MAX {
+        gap.silence = if std::mem::take(&mut gap.has_new_data) { 0 } else { gap.silence + 1 };
+        if gap.of.is_none() || gap.is_finished || gap.silence > SILENCE_MAX {
             // Ask the successor on the ring, which spreads the requests after a power failure.
-            let before = absence.of.unwrap_or(own);
+            let before = gap.of.unwrap_or(own);
             let next = living.iter().find(|id| **id > before).unwrap_or(first);
-            absence = Absence {
+            gap = Gap {
                 of: Some(*next),
                 next: FIRST,
                 silence: 0,
                 is_of_use: false,
                 is_finished: false,
-                given_up: absence.given_up + 1,
-                ..absence
+                given_up: gap.given_up + 1,
+                ..gap
             };
         }
-        self.absence = Some(absence)
-            .filter(|absence| absence.given_up <= NEIGHBOURS_MAX && absence.answers < living.len().min(ANSWERS_MAX));
-        self.absence?;
+        self.gap =
+            Some(gap).filter(|gap| gap.given_up <= SILENT_PEERS_MAX && gap.answers < living.len().min(ANSWERS_MAX));
+        self.gap?;
         let mut out = Writer::default();
         out.array(3);
-        out.uint(self.seconds_since(now, absence.from));
-        out.uint(self.seconds_since(now, absence.to));
-        write_position(&mut out, absence.next);
-        Some((absence.of?, PastTalk::Asked(out.into_bytes().into())))
+        out.uint(self.seconds_since(now, gap.from));
+        out.uint(self.seconds_since(now, gap.to));
+        write_position(&mut out, gap.next);
+        Some((gap.of?, PastTalk::Asked(out.into_bytes().into())))
     }
 
     fn seconds_since(&self, now: Timestamp, step: u64) -> u32 {
@@ -178,7 +178,7 @@ impl History {
         }
     }
 
-    fn pieces(&self, now: Timestamp, wanted: &PastWanted, most: usize) -> Vec<Vec<u8>> {
+    fn pieces(&self, now: Timestamp, wanted: &BackfillRequest, most: usize) -> Vec<Vec<u8>> {
         let begun = self.step / CELL as u64;
         let from = self.step_ago(now, wanted.from).div_ceil(CELL as u64);
         let from = from.max((begun + 1).saturating_sub(self.cells as u64));
@@ -204,7 +204,7 @@ impl History {
         let mut length = 0;
         for (id, ring) in self.hosts.range(from.0..) {
             let begin = if *id == from.0 { from.1 } else { 0 };
-            for (number, figure) in (0..).zip(TOLD).filter(|(number, _)| *number >= begin) {
+            for (number, figure) in (0..).zip(SHARED_METRICS).filter(|(number, _)| *number >= begin) {
                 let Some(column) = self.column(now, *id, ring, figure, cells.clone()) else { continue };
                 if length + column.len() > PIECE_MAX {
                     return (listed(&columns), Some((*id, number)));
@@ -221,7 +221,7 @@ impl History {
         now: Timestamp,
         id: NodeId,
         ring: &HostRing,
-        figure: PastFigure,
+        figure: Metric,
         cells: std::ops::Range<u64>,
     ) -> Option<Vec<u8>> {
         let kept = &ring.columns[figure as usize].as_ref()?.cells;
@@ -235,9 +235,9 @@ impl History {
         let is_known = |cell: &u64| known(*cell).is_some_and(|(mean, _)| mean != GAP);
         let (first, last) = (cells.clone().find(is_known)?, cells.rev().find(is_known)?);
         let gone = match ring.condition {
-            PastCondition::Left => 1_u8,
-            PastCondition::Dead => 2,
-            PastCondition::Up | PastCondition::Drained(_) | PastCondition::Suspected => 0,
+            RecordedState::Left => 1_u8,
+            RecordedState::Dead => 2,
+            RecordedState::Up | RecordedState::Drained(_) | RecordedState::Suspected => 0,
         };
         let bytes_of = |cell| known(cell).map_or([GAP, GAP], |(mean, greatest)| [mean, greatest]);
         let bytes: Vec<u8> = (first..=last).flat_map(bytes_of).collect();
@@ -254,7 +254,7 @@ impl History {
     }
 
     fn take(&mut self, now: Timestamp, by: NodeId, piece: &[u8]) -> Result<(), Fault> {
-        let Some(absence) = self.absence.filter(|absence| absence.of == Some(by) && !absence.is_finished) else {
+        let Some(gap) = self.gap.filter(|gap| gap.of == Some(by) && !gap.is_finished) else {
             return Ok(());
         };
         let Some(teller) = self.hosts.get(&by).map(|ring| ring.name.clone()) else { return Ok(()) };
@@ -262,56 +262,56 @@ impl History {
         reader.array_of(4)?;
         let position = read_position(&mut reader)?;
         // A piece was lost. The next request resumes from it.
-        if position != absence.next {
+        if position != gap.next {
             return Ok(());
         }
         let (is_last, next) = (reader.bool()?, read_position(&mut reader)?);
-        let mut has_told = false;
+        let mut has_new_data = false;
         for _ in 0..reader.array()? {
             let column = read_column(&mut reader)?;
-            if let Some(from) = self.fill(now, absence, &column) {
-                has_told = true;
-                let known = self.hearsay.iter_mut().find(|told| told.to == absence.to && told.by == teller.as_str());
+            if let Some(from) = self.fill(now, gap, &column) {
+                has_new_data = true;
+                let known = self.hearsay.iter_mut().find(|told| told.to == gap.to && told.by == teller.as_str());
                 match known {
                     Some(told) => told.from = told.from.min(from),
-                    None => self.hearsay.push(Hearsay { by: teller.to_string(), from, to: absence.to }),
+                    None => self.hearsay.push(BackfilledRange { by: teller.to_string(), from, to: gap.to }),
                 }
             }
         }
-        let (is_over, is_of_use) = (is_last || next <= position, absence.is_of_use || has_told);
-        let has_told = absence.has_told || has_told;
-        self.absence = if is_over {
-            let remaining = if is_of_use { self.uncovered(absence) } else { Some(absence) };
+        let (is_over, is_of_use) = (is_last || next <= position, gap.is_of_use || has_new_data);
+        let has_new_data = gap.has_new_data || has_new_data;
+        self.gap = if is_over {
+            let remaining = if is_of_use { self.uncovered(gap) } else { Some(gap) };
             // Move on to the next peer without counting this one as silent.
-            remaining.map(|remaining| Absence {
+            remaining.map(|remaining| Gap {
                 is_finished: true,
-                given_up: absence.given_up.saturating_sub(1),
-                answers: absence.answers + 1,
+                given_up: gap.given_up.saturating_sub(1),
+                answers: gap.answers + 1,
                 ..remaining
             })
         } else {
-            Some(Absence { next, has_told, is_of_use, ..absence })
+            Some(Gap { next, has_new_data, is_of_use, ..gap })
         };
         Ok(())
     }
 
-    /// Narrows `absence` to the cells for which no host has data. One cell at either end does not count, because the
+    /// Narrows `gap` to the cells for which no host has data. One cell at either end does not count, because the
     /// cell boundaries of two daemons differ.
-    fn uncovered(&self, absence: Absence) -> Option<Absence> {
+    fn uncovered(&self, gap: Gap) -> Option<Gap> {
         const STEPS: u64 = CELL as u64;
         let oldest = (self.step / STEPS + 1).saturating_sub(self.cells as u64);
-        let cells = absence.from.div_ceil(STEPS).max(oldest) + 1..(absence.to / STEPS).saturating_sub(1);
+        let cells = gap.from.div_ceil(STEPS).max(oldest) + 1..(gap.to / STEPS).saturating_sub(1);
         let is_empty = |cell: &u64| {
             let mut columns = self.hosts.values().flat_map(|ring| ring.columns.iter().flatten());
             columns.all(|column| column.cells.get(place(*cell, self.cells)).is_none_or(|(mean, _)| *mean == GAP))
         };
         let (first, last) = (cells.clone().find(is_empty)?, cells.rev().find(is_empty)?);
-        Absence::between((first - 1) * STEPS, (last + 2) * STEPS, &self.hearsay)
-            .map(|remaining| Absence { of: absence.of, ..remaining })
+        Gap::between((first - 1) * STEPS, (last + 2) * STEPS, &self.hearsay)
+            .map(|remaining| Gap { of: gap.of, ..remaining })
     }
 
     /// Fills gaps from `column`. Returns the first step covered, or `None` if nothing was new.
-    fn fill(&mut self, now: Timestamp, absence: Absence, column: &ToldColumn) -> Option<u64> {
+    fn fill(&mut self, now: Timestamp, gap: Gap, column: &ReceivedColumn) -> Option<u64> {
         let (begun, cells) = (self.step / CELL as u64, self.cells);
         let middle = STEP.as_secs() as u32 * CELL as u32 / 2;
         let step = |back: u32| self.step_ago(now, column.ended.saturating_add(middle + back * 2 * middle));
@@ -319,7 +319,7 @@ impl History {
             .zip(column.cells.chunks_exact(2).rev())
             .filter(|(_, cell)| cell[0] != GAP)
             .map(|(back, cell)| (step(back), (cell[0], cell[1])))
-            .filter(|(step, _)| (absence.from..absence.to).contains(step))
+            .filter(|(step, _)| (gap.from..gap.to).contains(step))
             .map(|(step, cell)| (step / CELL as u64, cell))
             .filter(|(cell, _)| *cell < begun && cell + cells as u64 > begun)
             .collect();
@@ -340,16 +340,16 @@ impl History {
 
     /// Adds a host that left or died during the gap. A peer could invent these, so they may not outnumber the live
     /// hosts.
-    fn add_gone(&mut self, now: Timestamp, column: &ToldColumn) -> bool {
+    fn add_gone(&mut self, now: Timestamp, column: &ReceivedColumn) -> bool {
         let gone = self.hosts.values().filter(|ring| !ring.condition.is_heard()).count();
         if column.gone == 0 || gone * 2 >= self.hosts.len() || self.hosts.len() >= HOSTS_MAX / 2 {
             return false;
         }
-        let condition = if column.gone == 1 { PastCondition::Left } else { PastCondition::Dead };
+        let condition = if column.gone == 1 { RecordedState::Left } else { RecordedState::Dead };
         let step = self.step_ago(now, column.heard).min(self.step);
         self.hosts.insert(column.host, HostRing::new(column.name.clone(), step, condition.clone()));
         let (host, name) = (column.host, column.name.clone());
-        keep(&mut self.events, PastEvent { step, host, name, before: Some(PastCondition::Up), now: condition });
+        keep(&mut self.events, StateChange { step, host, name, before: Some(RecordedState::Up), now: condition });
         self.events.make_contiguous().sort_by_key(|event| event.step);
         true
     }
@@ -357,7 +357,7 @@ impl History {
     /// The backfilled ranges and their sources.
     pub(super) fn heard_from(&self, now: Timestamp) -> Vec<PastHearsay> {
         let ago = |step: u64| now.since(self.time_of(step)).as_secs();
-        let told = |told: &Hearsay| {
+        let told = |told: &BackfilledRange| {
             Some(PastHearsay { name: told.by.parse().ok()?, from_seconds: ago(told.from), until_seconds: ago(told.to) })
         };
         self.hearsay.iter().filter_map(told).collect()
@@ -382,22 +382,22 @@ fn read_position(reader: &mut Reader<'_>) -> Result<Position, Fault> {
     Ok((reader.id()?, reader.uint()?))
 }
 
-fn read_wanted(question: &[u8]) -> Result<PastWanted, Fault> {
+fn read_wanted(question: &[u8]) -> Result<BackfillRequest, Fault> {
     let mut reader = Reader::new(question);
     reader.array_of(3)?;
-    let wanted = PastWanted { from: reader.uint()?, until: reader.uint()?, next: read_position(&mut reader)? };
+    let wanted = BackfillRequest { from: reader.uint()?, until: reader.uint()?, next: read_position(&mut reader)? };
     reader.finish()?;
     Ok(wanted)
 }
 
-fn read_column<'a>(reader: &mut Reader<'a>) -> Result<ToldColumn<'a>, Fault> {
+fn read_column<'a>(reader: &mut Reader<'a>) -> Result<ReceivedColumn<'a>, Fault> {
     reader.array_of(7)?;
-    Ok(ToldColumn {
+    Ok(ReceivedColumn {
         host: reader.id()?,
         name: reader.name()?,
         gone: reader.uint()?,
         heard: reader.uint()?,
-        figure: *TOLD.get(reader.uint::<usize>()?).ok_or(Fault::OutOfRange)?,
+        figure: *SHARED_METRICS.get(reader.uint::<usize>()?).ok_or(Fault::OutOfRange)?,
         ended: reader.uint()?,
         cells: reader.bytes()?,
     })

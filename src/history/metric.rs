@@ -34,7 +34,7 @@ fn byte_of(load: f64) -> u8 {
 
 /// A recorded metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PastFigure {
+pub enum Metric {
     /// Runnable tasks as a percentage of CPUs, up to 1,526. The error is at most 1.1 % of the value plus 0.07.
     Load,
     /// Percentage of memory in use, accurate to 0.25.
@@ -45,7 +45,7 @@ pub enum PastFigure {
     Users,
 }
 
-impl PastFigure {
+impl Metric {
     /// All metrics.
     pub const ALL: [Self; 4] = [Self::Load, Self::Memory, Self::Gpus, Self::Users];
 

@@ -2,7 +2,7 @@
 //!
 //! Samples are [`STEP`] apart on the boot clock, so wall-clock changes have no effect and a suspend leaves a gap. The
 //! last ten minutes are kept in full. Older data is reduced to five-minute cells of mean and maximum. Each value takes
-//! one byte; [`PastFigure`] describes the scales.
+//! one byte; [`Metric`] describes the scales.
 
 mod backfill;
 mod metric;
@@ -19,8 +19,8 @@ use crate::facts::drain_of;
 use crate::model::{
     HostName, HostPast, HostState, HostView, LabEvent, LabPast, NodeId, PastQuestion, PastSpan, Timestamp,
 };
-use backfill::{Absence, Hearsay};
-pub use metric::PastFigure;
+use backfill::{BackfilledRange, Gap};
+pub use metric::Metric;
 pub use persistence::RestoreError;
 use ring::{HostRing, RING_BYTES_MAX};
 
@@ -50,7 +50,7 @@ const STEPS_OF_START: u64 = 6;
 
 /// The recorded state of a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum PastCondition {
+enum RecordedState {
     Up,
     /// Drained for this reason.
     Drained(String),
@@ -59,7 +59,7 @@ enum PastCondition {
     Dead,
 }
 
-impl PastCondition {
+impl RecordedState {
     fn of(host: &HostView) -> Self {
         match host.state {
             HostState::Fresh | HostState::Late => drain_of(host).map_or(Self::Up, |drain| Self::Drained(drain.reason)),
@@ -85,21 +85,21 @@ impl PastCondition {
 }
 
 #[derive(Clone, Debug)]
-struct PastEvent {
+struct StateChange {
     step: u64,
     host: NodeId,
     name: HostName,
     /// `None` if the host is new.
-    before: Option<PastCondition>,
-    now: PastCondition,
+    before: Option<RecordedState>,
+    now: RecordedState,
 }
 
-impl PastEvent {
+impl StateChange {
     fn what(&self) -> &'static str {
         match (&self.before, &self.now) {
             (None, _) => "joined",
-            (Some(PastCondition::Drained(_)), PastCondition::Up) => "undrained",
-            (Some(_), PastCondition::Up) => "back",
+            (Some(RecordedState::Drained(_)), RecordedState::Up) => "undrained",
+            (Some(_), RecordedState::Up) => "back",
             (Some(_), now) => now.as_str(),
         }
     }
@@ -117,13 +117,13 @@ pub struct History {
     cells: usize,
     has_people: bool,
     hosts: BTreeMap<NodeId, HostRing>,
-    events: VecDeque<PastEvent>,
+    events: VecDeque<StateChange>,
     without: u32,
     /// Hosts first seen before this step were already running and get no "joined" event.
     quiet_until: u64,
     /// The gap that is being backfilled.
-    absence: Option<Absence>,
-    hearsay: Vec<Hearsay>,
+    gap: Option<Gap>,
+    hearsay: Vec<BackfilledRange>,
 }
 
 impl History {
@@ -142,7 +142,7 @@ impl History {
             events: VecDeque::new(),
             without: 0,
             quiet_until: first + STEPS_OF_START,
-            absence: Absence::between(0, first, &[]),
+            gap: Gap::between(0, first, &[]),
             hearsay: Vec::new(),
         }
     }
@@ -182,9 +182,12 @@ impl History {
         }
         let latest = self.step.saturating_sub(STEPS_OF_START);
         for (id, ring) in self.hosts.iter_mut().filter(|(_, ring)| ring.condition.is_heard() && ring.heard < latest) {
-            let before = std::mem::replace(&mut ring.condition, PastCondition::Dead);
+            let before = std::mem::replace(&mut ring.condition, RecordedState::Dead);
             let (step, name) = (self.step, ring.name.clone());
-            keep(&mut self.events, PastEvent { step, host: *id, name, before: Some(before), now: PastCondition::Dead });
+            keep(
+                &mut self.events,
+                StateChange { step, host: *id, name, before: Some(before), now: RecordedState::Dead },
+            );
         }
     }
 
@@ -200,7 +203,7 @@ impl History {
     }
 
     fn note_host(&mut self, host: &HostView) {
-        let condition = PastCondition::of(host);
+        let condition = RecordedState::of(host);
         let room = self.hosts.len() < HOSTS_MAX;
         let ring = match self.hosts.entry(host.id) {
             Entry::Occupied(ring) => ring.into_mut(),
@@ -213,7 +216,7 @@ impl History {
             Entry::Vacant(place) => {
                 let ring = place.insert(HostRing::new(host.name.clone(), self.step, condition.clone()));
                 if self.step >= self.quiet_until {
-                    let event = PastEvent {
+                    let event = StateChange {
                         step: self.step,
                         host: host.id,
                         name: host.name.clone(),
@@ -227,7 +230,7 @@ impl History {
         };
         if ring.condition != condition {
             let before = std::mem::replace(&mut ring.condition, condition.clone());
-            let event = PastEvent {
+            let event = StateChange {
                 step: self.step,
                 host: host.id,
                 name: host.name.clone(),
@@ -239,7 +242,7 @@ impl History {
         if ring.condition.is_heard() {
             ring.name.clone_from(&host.name);
             ring.heard = self.step;
-            for figure in PastFigure::ALL.into_iter().filter(|figure| self.has_people || *figure != PastFigure::Users) {
+            for figure in Metric::ALL.into_iter().filter(|figure| self.has_people || *figure != Metric::Users) {
                 ring.put(self.step, figure, figure.of(host));
             }
         }
@@ -250,13 +253,13 @@ impl History {
     pub fn tell(&self, now: Timestamp, question: &PastQuestion) -> LabPast {
         let ended = |step: u64| now.since(self.time_of(step)).as_secs();
         let mut past = LabPast {
-            since_seconds: ended(self.hearsay.iter().map(Hearsay::from).fold(self.first, u64::min)),
+            since_seconds: ended(self.hearsay.iter().map(BackfilledRange::from).fold(self.first, u64::min)),
             without: self.without,
             hosts: Vec::new(),
             events: Vec::new(),
             heard_from: self.heard_from(now),
         };
-        let mut events: Vec<&PastEvent> = self.events.iter().collect();
+        let mut events: Vec<&StateChange> = self.events.iter().collect();
         match question {
             PastQuestion::Events => {}
             PastQuestion::Host(name) => {
@@ -293,7 +296,7 @@ impl History {
                 .iter()
                 .find(|event| event.host == *id)
                 .and_then(|event| event.before.as_ref())
-                .map(PastCondition::as_str);
+                .map(RecordedState::as_str);
             let state = condition(id).map(|event| event.now.as_str()).or(later).unwrap_or(ring.condition.as_str());
             let figures = ring.then(step, self.step, self.cells);
             let is_heard = figures.iter().any(|series| series.mean.iter().any(Option::is_some));
@@ -311,7 +314,7 @@ impl History {
 }
 
 /// Appends an event. At a limit, evicts the oldest event of the same host, or else the oldest of all.
-fn keep(events: &mut VecDeque<PastEvent>, event: PastEvent) {
+fn keep(events: &mut VecDeque<StateChange>, event: StateChange) {
     let own = events.iter().filter(|other| other.host == event.host).count();
     if own >= EVENTS_OF_ONE_MAX
         && let Some(place) = events.iter().position(|other| other.host == event.host)
@@ -323,9 +326,9 @@ fn keep(events: &mut VecDeque<PastEvent>, event: PastEvent) {
     events.push_back(event);
 }
 
-fn told(event: &PastEvent, ago_seconds: u64) -> LabEvent {
+fn told(event: &StateChange, ago_seconds: u64) -> LabEvent {
     let reason = match &event.now {
-        PastCondition::Drained(reason) => reason.clone(),
+        RecordedState::Drained(reason) => reason.clone(),
         _ => String::new(),
     };
     LabEvent { ago_seconds, name: event.name.clone(), what: event.what().to_owned(), reason }

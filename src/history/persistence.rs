@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::backfill::{Absence, Hearsay};
+use super::backfill::{BackfilledRange, Gap};
 use super::metric::GAP;
-use super::ring::{FigureRing, HostRing, place};
-use super::{CELL, History, PastCondition, PastEvent, PastFigure, RECENT, STEP};
+use super::ring::{HostRing, MetricRing, place};
+use super::{CELL, History, Metric, RECENT, RecordedState, STEP, StateChange};
 use crate::codec::{Reader, Writer};
 use crate::model::{NodeId, Timestamp};
 
@@ -33,7 +33,7 @@ struct Header {
 }
 
 #[derive(Serialize, Deserialize)]
-struct SavedPast {
+struct SavedHistory {
     form: u8,
     step: u64,
     cells: usize,
@@ -42,7 +42,7 @@ struct SavedPast {
     first: u64,
     /// The start of an unfinished backfill.
     absent_from: Option<u64>,
-    hearsay: Vec<Hearsay>,
+    hearsay: Vec<BackfilledRange>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -51,7 +51,7 @@ struct SavedHost {
     name: String,
     since: u64,
     heard: u64,
-    condition: PastCondition,
+    condition: RecordedState,
     /// For each metric: the recent samples, then two bytes per cell.
     columns: Vec<Option<SavedColumn>>,
 }
@@ -64,15 +64,15 @@ struct SavedEvent {
     step: u64,
     host: [u8; 6],
     name: String,
-    before: Option<PastCondition>,
-    now: PastCondition,
+    before: Option<RecordedState>,
+    now: RecordedState,
 }
 
 impl History {
     /// Serialises the history.
     #[must_use]
     pub fn save(&self) -> Vec<u8> {
-        let column = |column: &FigureRing| {
+        let column = |column: &MetricRing| {
             SavedColumn(
                 column.recent.iter().copied().chain(column.cells.iter().flat_map(|cell| [cell.0, cell.1])).collect(),
             )
@@ -85,7 +85,7 @@ impl History {
             condition: ring.condition.clone(),
             columns: ring.columns.iter().map(|one| one.as_deref().map(column)).collect(),
         };
-        let event = |event: &PastEvent| SavedEvent {
+        let event = |event: &StateChange| SavedEvent {
             step: event.step,
             host: *event.host.as_bytes(),
             name: event.name.to_string(),
@@ -93,14 +93,14 @@ impl History {
             now: event.now.clone(),
         };
         let mut out = Writer::default();
-        out.object(&SavedPast {
+        out.object(&SavedHistory {
             form: FORM,
             step: self.step,
             cells: self.cells,
             hosts: self.hosts.iter().map(host).collect(),
             events: self.events.iter().map(event).collect(),
             first: self.first,
-            absent_from: self.absence.map(|absence| absence.from),
+            absent_from: self.gap.map(|gap| gap.from),
             hearsay: self.hearsay.clone(),
         });
         out.into_bytes()
@@ -112,7 +112,7 @@ impl History {
         if form != u64::from(FORM) {
             return Err(RestoreError::Format(form));
         }
-        let saved: SavedPast = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
+        let saved: SavedHistory = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
         if ago.as_secs() >= STEP.as_secs() * (self.cells * CELL) as u64 {
             return Ok(self);
         }
@@ -120,19 +120,19 @@ impl History {
     }
 
     /// Returns `None` if `saved` is inconsistent.
-    fn with_saved(mut self, now: Timestamp, saved: SavedPast, ago: Duration) -> Option<Self> {
+    fn with_saved(mut self, now: Timestamp, saved: SavedHistory, ago: Duration) -> Option<Self> {
         let column = |SavedColumn(bytes): SavedColumn| {
             let (recent, cells) = bytes.split_at_checked(RECENT)?;
             let cells: Box<[(u8, u8)]> = cells.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
             let fits = cells.is_empty() || cells.len() == saved.cells;
             let cells = resized(&cells, saved.step, self.cells);
-            fits.then(|| Some(Box::new(FigureRing { recent: recent.try_into().ok()?, cells })))?
+            fits.then(|| Some(Box::new(MetricRing { recent: recent.try_into().ok()?, cells })))?
         };
         let host = |host: SavedHost| {
             let mut ring = HostRing::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
             ring.heard = host.heard.clamp(ring.since, saved.step);
-            let columns = ring.columns.iter_mut().zip(host.columns).zip(PastFigure::ALL);
-            for ((place, saved), _) in columns.filter(|(_, figure)| self.has_people || *figure != PastFigure::Users) {
+            let columns = ring.columns.iter_mut().zip(host.columns).zip(Metric::ALL);
+            for ((place, saved), _) in columns.filter(|(_, figure)| self.has_people || *figure != Metric::Users) {
                 if let Some(saved) = saved {
                     *place = Some(column(saved)?);
                 }
@@ -141,7 +141,7 @@ impl History {
         };
         let event = |event: SavedEvent| {
             let name = event.name.parse().ok()?;
-            Some(PastEvent {
+            Some(StateChange {
                 step: event.step,
                 host: NodeId::from_bytes(event.host),
                 name,
@@ -156,7 +156,7 @@ impl History {
         // Hosts in the first samples after a restart have not newly joined.
         let again = saved.step + ago.as_secs() / STEP.as_secs();
         self.quiet_until = again + super::STEPS_OF_START;
-        self.absence = Absence::between(saved.absent_from.unwrap_or(saved.step + 1), again, &self.hearsay);
+        self.gap = Gap::between(saved.absent_from.unwrap_or(saved.step + 1), again, &self.hearsay);
         Some(self)
     }
 }

@@ -1,7 +1,7 @@
 //! The ring buffers of one host.
 
 use super::metric::GAP;
-use super::{CELL, PastCondition, PastFigure, RECENT, STEP};
+use super::{CELL, Metric, RECENT, RecordedState, STEP};
 use crate::model::{HostName, HostPast, PastSeries, PastSpan};
 
 /// Steps before a host gets cells, which limits the cost of fake hosts. Until then, the recent samples hold all its
@@ -13,13 +13,13 @@ pub(super) const RING_BYTES_MAX: usize = 3 << 10;
 
 /// The samples of one metric.
 #[derive(Clone, Debug)]
-pub(super) struct FigureRing {
+pub(super) struct MetricRing {
     pub recent: [u8; RECENT],
     /// Mean and maximum of each cell. Empty for a new host.
     pub cells: Box<[(u8, u8)]>,
 }
 
-impl Default for FigureRing {
+impl Default for MetricRing {
     fn default() -> Self {
         Self { recent: [GAP; RECENT], cells: Box::default() }
     }
@@ -31,9 +31,9 @@ pub(super) struct HostRing {
     /// The steps of the first and the latest sample.
     pub since: u64,
     pub heard: u64,
-    pub condition: PastCondition,
-    /// In the order of [`PastFigure::ALL`]; `None` for metrics that the host never reported.
-    pub columns: [Option<Box<FigureRing>>; PastFigure::ALL.len()],
+    pub condition: RecordedState,
+    /// In the order of [`Metric::ALL`]; `None` for metrics that the host never reported.
+    pub columns: [Option<Box<MetricRing>>; Metric::ALL.len()],
 }
 
 pub(super) fn place(step: u64, places: usize) -> usize {
@@ -41,7 +41,7 @@ pub(super) fn place(step: u64, places: usize) -> usize {
 }
 
 impl HostRing {
-    pub fn new(name: HostName, step: u64, condition: PastCondition) -> Self {
+    pub fn new(name: HostName, step: u64, condition: RecordedState) -> Self {
         Self { name, since: step, heard: step, condition, columns: Default::default() }
     }
 
@@ -53,7 +53,7 @@ impl HostRing {
     /// Starts an empty step. At a cell boundary, aggregates the finished cell.
     pub fn turn(&mut self, step: u64, cells: usize) {
         let is_proven = self.is_proven();
-        for (figure, column) in PastFigure::ALL.into_iter().zip(&mut self.columns) {
+        for (figure, column) in Metric::ALL.into_iter().zip(&mut self.columns) {
             let Some(column) = column else { continue };
             if step.is_multiple_of(CELL as u64) && cells > 0 {
                 let is_new = column.cells.is_empty() && is_proven;
@@ -73,7 +73,7 @@ impl HostRing {
         }
     }
 
-    pub fn put(&mut self, step: u64, figure: PastFigure, value: Option<f64>) {
+    pub fn put(&mut self, step: u64, figure: Metric, value: Option<f64>) {
         let column = &mut self.columns[figure as usize];
         if let Some(value) = value {
             column.get_or_insert_with(Box::default).recent[place(step, RECENT)] = figure.byte(value);
@@ -81,7 +81,7 @@ impl HostRing {
     }
 
     /// The cells of a metric at `step`. If they must be allocated, only the last finished cell is filled.
-    pub fn cells_of(&mut self, figure: PastFigure, step: u64, cells: usize) -> &mut [(u8, u8)] {
+    pub fn cells_of(&mut self, figure: Metric, step: u64, cells: usize) -> &mut [(u8, u8)] {
         let column = self.columns[figure as usize].get_or_insert_with(Box::default);
         if column.cells.is_empty() {
             column.cells = vec![(GAP, GAP); cells].into();
@@ -118,9 +118,9 @@ impl HostRing {
         &self,
         step_seconds: u32,
         ended_seconds: u64,
-        series: impl Fn(PastFigure, &FigureRing) -> PastSeries,
+        series: impl Fn(Metric, &MetricRing) -> PastSeries,
     ) -> PastSpan {
-        let columns = PastFigure::ALL.into_iter().zip(&self.columns);
+        let columns = Metric::ALL.into_iter().zip(&self.columns);
         let figures = columns.filter_map(|(figure, column)| Some(series(figure, column.as_deref()?))).collect();
         PastSpan { step_seconds, ended_seconds, figures }
     }
@@ -128,7 +128,7 @@ impl HostRing {
     /// The values at `step`. `now` is the latest step.
     pub fn then(&self, step: u64, now: u64, cells: usize) -> Vec<PastSeries> {
         let is_recent = now.saturating_sub(step) < RECENT as u64;
-        let series = |figure: PastFigure, column: &FigureRing| {
+        let series = |figure: Metric, column: &MetricRing| {
             let (mean, max) = if is_recent {
                 (figure.told(column.recent[place(step, RECENT)]), None)
             } else {
@@ -140,9 +140,9 @@ impl HostRing {
     }
 }
 
-impl FigureRing {
+impl MetricRing {
     /// Mean and maximum of a range of recent steps.
-    fn cell(&self, figure: PastFigure, from: u64, to: u64) -> (u8, u8) {
+    fn cell(&self, figure: Metric, from: u64, to: u64) -> (u8, u8) {
         let bytes = (from..to).map(|step| self.recent[place(step, RECENT)]).filter(|byte| *byte != GAP);
         let values: Vec<f64> = bytes.clone().filter_map(|byte| figure.value(byte)).collect();
         if values.is_empty() {
@@ -152,7 +152,7 @@ impl FigureRing {
     }
 
     /// Decoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
-    fn cell_of(&self, figure: PastFigure, cell: u64, step: u64, cells: usize) -> (Option<u16>, Option<u16>) {
+    fn cell_of(&self, figure: Metric, cell: u64, step: u64, cells: usize) -> (Option<u16>, Option<u16>) {
         let (from, to) = (cell * CELL as u64, ((cell + 1) * CELL as u64).min(step + 1));
         let kept = self.cells.get(place(cell, cells.max(1))).copied();
         let (mean, max) = match kept.filter(|_| (cell + 1) * CELL as u64 <= step) {

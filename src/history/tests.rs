@@ -386,10 +386,10 @@ fn invented_hosts_take_no_room_from_those_who_were_there() {
 proptest! {
     #[test]
     fn each_value_comes_back_within_what_its_scale_promises(value in 0.0_f64..1_500.0) {
-        let back = |figure: PastFigure, value| figure.value(figure.byte(value)).unwrap();
-        prop_assert!((back(PastFigure::Load, value) - value).abs() <= 0.011 * value + 0.07);
+        let back = |figure: Metric, value| figure.value(figure.byte(value)).unwrap();
+        prop_assert!((back(Metric::Load, value) - value).abs() <= 0.011 * value + 0.07);
         let share = value / 15.0;
-        prop_assert!((back(PastFigure::Memory, share) - share).abs() <= 0.25);
+        prop_assert!((back(Metric::Memory, share) - share).abs() <= 0.25);
     }
 
     #[test]
