@@ -22,7 +22,19 @@ use_program() {
     export PEERMON_BINARY
 }
 
+# Debian 12 has Open MPI 4, but version 5 binds ranks differently.
+use_open_mpi_5() {
+    local prefix=$tools/openmpi-5
+    if [ -x "$prefix/bin/mpirun" ] || micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge openmpi=5; then
+        PEERMON_TESTS_MPIRUN=$(realpath "$prefix")/bin/mpirun
+        export PEERMON_TESTS_MPIRUN
+    else
+        echo "cannot install Open MPI 5; testing only the mpirun in PATH" >&2
+    fi
+}
+
 stage_system() {
+    use_open_mpi_5
     use_program
     nextest system --test world
 }

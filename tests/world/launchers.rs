@@ -207,3 +207,28 @@ fn what_no_launcher_here_reads_is_as_its_manual_says() {
     let [first, second] = [0, 1].map(|place| lab()[place].address);
     assert_eq!(read("-n 2 -q --format intel"), format!("{first}:16\n{second}:8\n"));
 }
+
+/// Set `PEERMON_TESTS_MPIRUN` to test another Open MPI than the one in PATH.
+#[test]
+fn open_mpi_binds_core_slots_on_a_hyperthreaded_host() {
+    let mpirun = std::env::var("PEERMON_TESTS_MPIRUN").unwrap_or_else(|_| "mpirun".to_owned());
+    if !has(&mpirun) {
+        return;
+    }
+    let mut facts = peermon::facts::HostFacts::default();
+    peermon::facts::physical_cores::tell(&mut facts, 4);
+    let host = HostView { cores: Some(8), further: facts.more_slow, ..here().remove(0) };
+    let launch = |slots: &str, options: &[&str]| -> Outcome {
+        let place = with_host_file(vec![host.clone()], slots);
+        let mut command = place.program(&mpirun, "--allow-run-as-root --hostfile hosts");
+        command.env("HWLOC_SYNTHETIC", "pack:1 core:4 pu:2").env("TMPDIR", place.home.path());
+        command.args(options).args(["echo", "started"]).output().unwrap().into()
+    };
+    for (outcome, ranks) in [(launch("-s cores", &[]), 4), (launch("-q", &["--use-hwthread-cpus"]), 8)] {
+        assert_eq!(outcome.stdout.matches("started").count(), ranks, "{outcome:?}");
+    }
+    // The failure that -q warns about. Open MPI 4 does not bind to cores by default.
+    if Outcome::from(Command::new(&mpirun).arg("--version").output().unwrap()).stdout.contains("(Open MPI) 5.") {
+        assert_ne!(launch("-q", &[]).code, Some(0));
+    }
+}
