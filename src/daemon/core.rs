@@ -349,6 +349,7 @@ impl Core {
             read.load.memory_available_mib = read.load.memory_available_mib.map(|available| available.min(*total));
         }
         self.sensed.add_to(clock::now(), &mut read);
+        facts::Gpus::apply_privacy(&mut read, people.are_shared, people.are_named);
         self.drained.iter().for_each(|drained| drained.add_to(&mut read));
         let (now, member) = (clock::now(), &self.talk.member);
         self.checked.judge(now, self.settings.interval.get(), &mut read, || {
