@@ -38,7 +38,7 @@ impl FromStr for DelayRange {
         let range = millis(least).zip(millis(most)).filter(|(least, most)| least <= most);
         range
             .map(|(least, most)| Self(least, most))
-            .ok_or_else(|| "expected milliseconds or a range, such as 5 or 1..20".to_owned())
+            .ok_or_else(|| format!("invalid value '{text}': expected milliseconds or a range, such as 5 or 1..20"))
     }
 }
 
@@ -66,7 +66,9 @@ impl FromStr for SplitRange {
             let share = f64::from(one) / f64::from(one.checked_add(other)?);
             (one > 0 && other > 0 && from < to).then_some(Self { share, from, to })
         };
-        read().ok_or_else(|| "expected a size ratio and a time range, such as 50:50,2m..4m".to_owned())
+        read().ok_or_else(|| {
+            format!("invalid value '{text}': expected a size ratio and a time range, such as 50:50,2m..4m")
+        })
     }
 }
 
@@ -79,7 +81,7 @@ impl FromStr for Hours {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let hours = text.parse().ok().filter(|hours: &f64| hours.is_finite());
-        hours.map(Self).ok_or_else(|| "expected a number of hours, such as 0.1".to_owned())
+        hours.map(Self).ok_or_else(|| format!("invalid value '{text}': expected a number of hours, such as 0.1"))
     }
 }
 
@@ -121,7 +123,7 @@ pub struct SimulateArgs {
     #[arg(long, value_name = "NUMBER", default_value = "1")]
     pub seed: Seed,
     /// Compare these protocols (comma-separated)
-    #[arg(long, value_name = "NAME", value_delimiter = ',', default_value = "peermon")]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', default_value = "peermon", ignore_case = true)]
     pub system: Vec<SystemArg>,
     /// Print all results as JSON
     #[arg(long)]
