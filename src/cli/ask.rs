@@ -26,6 +26,8 @@ use crate::placement::{Criteria, Filter, FilterError, HostPattern, LeftOut, Poli
 use crate::render::names::Naming;
 use crate::render::{self, Style};
 
+const EXPLAIN_HINT: &str = "add --explain to see why each host is excluded";
+
 /// A validated request: the daemon to query and the criteria for choosing hosts.
 #[derive(Clone, Debug)]
 pub(crate) struct Question {
@@ -233,7 +235,16 @@ impl Question {
             return Ok(());
         }
         let what = format!("{eligible} of {wanted} hosts are eligible ({}){}", counted(ranking), self.missed(table));
-        Err(nobody(what, table))
+        Err(self.too_few(what, table))
+    }
+
+    /// Like [`nobody`], but does not suggest `--explain` if it was given.
+    fn too_few(&self, what: String, table: &HostTable) -> Failure {
+        let mut failure = nobody(what, table);
+        if self.flags.explain && failure.hint == EXPLAIN_HINT {
+            failure.hint.clear();
+        }
+        failure
     }
 
     /// The error to report if too few hosts were found.
@@ -243,12 +254,12 @@ impl Question {
         let left_out = || counted(ranking);
         if eligible == 0 && least > 0 {
             let what = format!("no host is eligible ({}){}", left_out(), self.missed(table));
-            return Some(nobody(what, table));
+            return Some(self.too_few(what, table));
         }
         if eligible < least {
             let (have, are) = if eligible == 1 { ("1 host", "is") } else { (&*format!("{eligible} hosts"), "are") };
             let what = format!("{have} {are} eligible, fewer than --min {least} ({})", left_out());
-            return Some(nobody(what, table));
+            return Some(self.too_few(what, table));
         }
         let wanted = wanted.filter(|_| self.is_strict()).unwrap_or(0);
         if rows < wanted {
@@ -324,7 +335,7 @@ pub(crate) fn nobody(what: impl fmt::Display, table: &HostTable) -> Failure {
     } else if is_new(table) {
         format!("the daemon started {} s ago and has not found any peers yet; try again in a moment", table.up_seconds)
     } else {
-        "add --explain to see why each host is excluded".to_owned()
+        EXPLAIN_HINT.to_owned()
     };
     Failure::new(Exit::NobodyEligible, what, hint)
 }

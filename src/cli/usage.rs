@@ -43,10 +43,10 @@ fn mistake(error: &Error, command: &Command, path: &str) -> Failure {
             // A multi-line error already quotes the value, with a marker under the error.
             if let Some((first, picture)) = why.split_once('\n') {
                 format!("{argument}: {first}\n{picture}")
-            } else if why.contains(&value) {
+            } else if why.contains(&value) || why.starts_with('\'') {
                 format!("{why} ({argument})")
             } else {
-                format!("'{value}': {why} ({argument})")
+                format!("'{}': {why} ({argument})", crate::parse::excerpt(&value))
             }
         }
         ErrorKind::ArgumentConflict => match context(ContextKind::PriorArg) {
@@ -97,7 +97,7 @@ fn suggest<'a>(typed: &str, mut names: Vec<&'a str>) -> Option<&'a str> {
 
 /// Joins the values with commas, dropping the value name from `--flag <VALUE>`.
 fn text(value: &ContextValue) -> String {
-    let flag = |text: &String| text.split(" <").next().unwrap_or(text).to_owned();
+    let flag = |text: &String| text.replace(" [<", " <").split(" <").next().unwrap_or(text).to_owned();
     match value {
         ContextValue::String(text) => flag(text),
         ContextValue::Strings(texts) => texts.iter().map(flag).collect::<Vec<_>>().join(", "),

@@ -59,7 +59,7 @@ impl Program {
     /// The program's command-line definition.
     #[must_use]
     pub fn command(self) -> clap::Command {
-        let all = with_version(Cli::command(), Self::Peermon.name());
+        let all = with_version(ignoring_case(Cli::command()), Self::Peermon.name());
         let subcommand = match self {
             Self::Peermon => return super::help::grouped(all),
             Self::SmarterSsh => "ssh",
@@ -70,12 +70,21 @@ impl Program {
     }
 }
 
+/// Makes every option with a fixed set of values accept them in any letter case.
+fn ignoring_case(command: clap::Command) -> clap::Command {
+    command.mut_subcommands(ignoring_case).mut_args(|argument| {
+        let has_choices = argument.get_action().takes_values() && !argument.get_possible_values().is_empty();
+        argument.ignore_case(has_choices)
+    })
+}
+
 /// Adds `--version` to `command` and all its subcommands.
 fn with_version(command: clap::Command, program: &'static str) -> clap::Command {
     let has_one = command.get_arguments().any(|argument| argument.get_id() == "version");
     let command = command.version(env!("CARGO_PKG_VERSION")).display_name(program).disable_version_flag(true);
     let command = command.mut_subcommands(|subcommand| with_version(subcommand, program));
-    let version = Arg::new("version").long("version").action(ArgAction::Version).help("Print the version");
+    let version =
+        Arg::new("version").long("version").action(ArgAction::Version).help("Print the version").help_heading(None);
     if has_one { command } else { command.arg(version) }
 }
 

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
 use super::file::FileSettings;
-use super::lines::{FileWarning, line_of};
+use super::lines::{FileWarning, toml_error};
 use super::nearest;
 
 /// The name of a setting, as in `gossip.interval`. There is one of that name.
@@ -106,11 +106,7 @@ pub fn set(path: &Path, text: &str, name: SettingName, values: &[String]) -> Res
 }
 
 fn parse(path: &Path, text: &str) -> Result<DocumentMut, FileWarning> {
-    text.parse().map_err(|error: toml_edit::TomlError| FileWarning {
-        file: path.into(),
-        line: line_of(text, error.span().map_or(0, |span| span.start)),
-        what: error.message().replace('\n', ", "),
-    })
+    text.parse().map_err(|error: toml_edit::TomlError| toml_error(path, text, error.span(), error.message()))
 }
 
 /// As somebody would type it: text without its quotes.

@@ -9,7 +9,7 @@ use toml::de::DeTable;
 
 use super::choose::PolicyName;
 use super::client::Place;
-use super::lines::{FileWarning, TextSource, WARNINGS_MAX, line_of, read_text};
+use super::lines::{FileWarning, TextSource, WARNINGS_MAX, line_of, read_text, toml_error};
 use super::name_pattern::NamePattern;
 use super::nearest;
 use super::pools::Pools;
@@ -245,9 +245,6 @@ const TABLES: &[(&str, &[&str])] = &[
 /// Tables in it have names that the user gives; their keys are looked at when they are read.
 const POOLS: &str = "pool";
 
-/// The TOML library quotes the offending value in its messages, however long it is.
-const MESSAGE_MAX: usize = 300;
-
 /// The keys outside of all tables.
 const ROOT_KEYS: &[&str] = &["log"];
 
@@ -285,12 +282,7 @@ impl FileSettings {
     /// The settings in `text`, which stands in the file at `path`, and its unknown keys.
     pub fn parse(path: &Path, text: &str) -> Result<(Self, Vec<FileWarning>), FileWarning> {
         let finding = |offset, what: String| FileWarning { file: path.into(), line: line_of(text, offset), what };
-        let wrong = |error: toml::de::Error| {
-            finding(
-                error.span().map_or(0, |span| span.start),
-                error.message().replace('\n', ", ").chars().take(MESSAGE_MAX).collect(),
-            )
-        };
+        let wrong = |error: toml::de::Error| toml_error(path, text, error.span(), error.message());
         let mut settings: Self = toml::from_str(text).map_err(wrong)?;
         let root = DeTable::parse(text).map_err(wrong)?.into_inner();
         let locate =

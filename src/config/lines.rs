@@ -1,7 +1,8 @@
 //! Messages that name a file and a line.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 
 pub(super) use crate::os::text_file::{TextSource, read_text};
 pub(super) use crate::parse::text::content_lines;
@@ -24,6 +25,27 @@ impl fmt::Display for FileWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}: {}", self.file.display(), self.line, self.what)
     }
+}
+
+/// The TOML library quotes the offending value in its messages, however long it is.
+const MESSAGE_MAX: usize = 300;
+
+/// Characters that come from pasting formatted text and look like plain spaces and quotes.
+const LOOKALIKES: [(&str, &str); 2] = [
+    ("\u{a0}\u{202f}\u{200b}", "a non-breaking or invisible space"),
+    ("\u{2018}\u{2019}\u{201c}\u{201d}", "a typographic quote"),
+];
+
+/// Locates an error of the TOML parser, and points out a character that is likely to have caused it.
+pub(super) fn toml_error(path: &Path, text: &str, span: Option<Range<usize>>, message: &str) -> FileWarning {
+    let line = line_of(text, span.map_or(0, |span| span.start));
+    let mut what: String = message.replace('\n', ", ").chars().take(MESSAGE_MAX).collect();
+    let mut code = text.lines().nth(line - 1).unwrap_or("").chars().take_while(|char| *char != '#');
+    what.extend(code.find_map(|char| {
+        let (_, name) = LOOKALIKES.iter().find(|(chars, _)| chars.contains(char))?;
+        Some(format!(" (the line contains {name}, U+{:04X})", u32::from(char)))
+    }));
+    FileWarning { file: path.into(), line, what }
 }
 
 /// The number, from 1, of the line that contains byte `offset`.

@@ -1,5 +1,7 @@
 //! Hints for configuration errors, shared by `peermon daemon` and `peermon doctor`.
 
+use std::io::ErrorKind;
+
 use super::FilesError;
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::FileError;
@@ -9,6 +11,11 @@ use crate::os::shell;
 pub(crate) fn settings_hint(error: &DaemonSettingsError) -> String {
     match error {
         DaemonSettingsError::NoConfigFolder => "HOME=/home/you peermon daemon -u".to_owned(),
+        DaemonSettingsError::File(FileError::Unreadable { error, .. })
+            if matches!(error.kind(), ErrorKind::FileTooLarge | ErrorKind::NotFound) =>
+        {
+            "check that this is the right path".to_owned()
+        }
         DaemonSettingsError::File(FileError::Unreadable { path, .. }) => {
             format!("check its permissions (ls -l {0}) and its file system (df {0})", shell::path(path))
         }

@@ -14,9 +14,15 @@ const UNITS: [(&[&str], f64); 6] = [
     (&["w", "week", "weeks"], 604_800.0),
 ];
 
+/// About 30,000 years. Any longer, and adding the duration to a clock could overflow.
+const SECONDS_MAX: f64 = 1e12;
+
 /// Parses a duration. A number without a unit is seconds.
 pub fn parse(text: &str) -> Result<Duration, ValueError> {
-    let duration = number(text).or_else(|| sum(text)).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let duration = number(text)
+        .or_else(|| sum(text))
+        .filter(|seconds| *seconds <= SECONDS_MAX)
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     duration.ok_or_else(|| ValueError::of(text, "a duration (such as 30s, 10m or 1h30m)"))
 }
 
@@ -55,7 +61,7 @@ mod tests {
         {
             assert_eq!(parse(text), Ok(Duration::from_secs(seconds)), "{text}");
         }
-        for text in ["", "s", "-1", "-1s", "nan", "inf", "1h30", "2G", "5%", "1mo", "1,5h", "1e99", "1:30"] {
+        for text in ["", "s", "-1", "-1s", "nan", "inf", "1h30", "2G", "5%", "1mo", "1,5h", "1e19", "1:30"] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

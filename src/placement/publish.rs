@@ -140,10 +140,10 @@ pub struct Witness {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TableDoubt {
     /// The figures grow old.
-    #[error("the daemon hears no other host")]
+    #[error("the daemon has no contact with any peer")]
     Isolated,
     /// It may not have heard of all yet.
-    #[error("the daemon started {} s ago, and knows all hosts after {} s", .up.as_secs(), .wanted.as_secs_f64())]
+    #[error("the daemon started {} s ago and needs {} s to discover all hosts", .up.as_secs(), .wanted.as_secs_f64())]
     Young {
         /// Since it started.
         up: Duration,
@@ -151,7 +151,7 @@ pub enum TableDoubt {
         wanted: Duration,
     },
     /// No host has been heard of for 2 T.
-    #[error("all that the daemon knows is late")]
+    #[error("the metrics of all hosts are stale")]
     OnlyLate,
 }
 

@@ -4,6 +4,7 @@ use super::names::Naming;
 use super::table::{Cell, Side, Tone, lines};
 use super::{Style, units};
 use crate::facts::{Presence, recent_load};
+use crate::parse::hostlist::natural_order;
 use crate::placement::{ClassicKey, Cost, Policy, Ranked, Ranking};
 
 /// All hosts, best first, then those that are left out, then the rule and the seed that gives this order again.
@@ -23,7 +24,9 @@ pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming
             (terms(ranked, policy) + &notes).into(),
         ]);
     }
-    for (host, why) in &ranking.left_out {
+    let mut excluded: Vec<_> = ranking.left_out.iter().collect();
+    excluded.sort_by(|(a, _), (b, _)| natural_order(a.name.as_str(), b.name.as_str()));
+    for (host, why) in excluded {
         let out = Cell { text: "out".to_owned(), tone: Tone::Faint };
         rows.push(vec![out, naming.of(host).into(), String::new().into(), why.to_string().into()]);
     }

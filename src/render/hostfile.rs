@@ -77,7 +77,7 @@ impl FromStr for HostfileFormat {
     type Err = NoSuchFormat;
 
     fn from_str(text: &str) -> Result<Self, NoSuchFormat> {
-        Self::ALL.into_iter().find(|format| format.as_str() == text).ok_or(NoSuchFormat)
+        Self::ALL.into_iter().find(|format| format.as_str().eq_ignore_ascii_case(text.trim())).ok_or(NoSuchFormat)
     }
 }
 

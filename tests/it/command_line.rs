@@ -25,7 +25,7 @@ fn no_daemon_or_a_wrong_port_is_exit_3_with_all_that_was_tried() {
     let uid = nix::unistd::getuid();
     let last = format!("/tmp/peermon-{uid}/{free}.sock, /run/peermon/{free}.sock, 127.0.0.1:{free})");
     assert!(outcome.stderr.starts_with(&first) && outcome.stderr.contains(&last), "{outcome:?}");
-    check_failure(&outcome, 3, "no daemon answers", &format!("is {free} what it has as -l?"));
+    check_failure(&outcome, 3, "no daemon answers", &format!("{free} is its client port"));
     check_refused("query --socket no/such.sock", 3, "no daemon answers (tried no/such.sock)", "remove --socket");
     check_refused("query --status --socket ./none", 3, "no daemon answers (tried ./none)", "remove --socket");
 }
@@ -102,13 +102,13 @@ fn other_values_are_refused_in_words_that_show_them() {
         ("query --cpu-delta -1", "'-1' is not a non-negative number"),
         ("query --mem-delta 5X", "'5X' is not a size"),
         ("query --max-age soon", "'soon' is not a duration"),
-        ("query --min none", "'none' is not a whole number"),
+        ("query --min none", "'none' is not a positive integer"),
         ("query --seed x", "'x' is not a seed"),
         ("query --exclude -oProxyCommand=x", "'-oProxyCommand=x': a host name has only"),
         ("query --watch 0", "--watch interval must be at least 0.1s"),
         ("query --watch soon", "'soon' is not a duration"),
         ("query --socket :", "'' is not a port"),
-        ("drain disk --until yesterday", "'yesterday' is no time to come"),
+        ("drain disk --until yesterday", "'yesterday' is in the past"),
     ] {
         check_refused(arguments, 2, what, "");
     }
@@ -352,7 +352,7 @@ fn what_a_terminal_would_act_on_never_comes_back_from_an_argument() {
     let outcome = Outcome::from(Place::new().peermon("query").arg("--\x1b[31mred\nline\u{9b}").output().unwrap());
     check_failure(&outcome, 2, "unknown option or argument '--\\u{1b}[31mred\\nline\\u{9b}'", "--help");
     let outcome = ask(&FakeDaemon::knowing(vec![host("a")]), "query -n \u{7}");
-    check_failure(&outcome, 2, "is not a whole number", "--help");
+    check_failure(&outcome, 2, "is not a positive integer", "--help");
 }
 
 #[test]

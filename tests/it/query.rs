@@ -435,7 +435,7 @@ fn a_daemon_that_hears_nobody_is_warned_of() {
     let isolated = peermon::wire::client::HostTable { isolated: true, ..table(lab()) };
     let outcome = ask(&FakeDaemon::answering(Answer::Table(Box::new(isolated))), "query -n 1 --exclude d");
     assert_eq!((&*outcome.stdout, outcome.code), ("c\n", Some(0)));
-    assert!(outcome.stderr.starts_with("peermon query: warning: the daemon has lost contact"), "{outcome:?}");
+    assert!(outcome.stderr.starts_with("peermon query: warning: the daemon has no contact"), "{outcome:?}");
     assert_eq!(outcome.stderr.lines().count(), 1);
 }
 

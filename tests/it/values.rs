@@ -60,6 +60,7 @@ fn options_accept_common_spellings() {
     ] {
         assert_eq!(words(&format!("query {options}")), expected, "{options}");
     }
+    assert_eq!(words("mpigen -n 1 -I --format MPICH -").split(' ').count(), 1);
     check_failure(&peermon("query --mem-free 32"), 2, "did you mean 32G?", "");
     check_failure(&peermon("query --at '2999-01-01 08:00'"), 2, "in the future", "");
 }
@@ -93,6 +94,7 @@ fn drain_rejects_mistaken_reasons() {
         ("node1,node2", "host list", "--reason"),
         ("'node[1-3]'", "host list", "--reason"),
         ("\"$(peermon query)\"", "host list", "--reason"),
+        ("--until tomorrow 08:00", "looks like a time", "quotes"),
         ("list", "command", "--list"),
         ("nod2 'new disk'", "unknown host 'nod2'", "did you mean 'node2'?"),
         ("'node[4-6]' --reason fan", "unknown host 'node6'", "--all"),
@@ -129,6 +131,12 @@ fn doubtful_settings_load_with_warnings() {
     assert_eq!(shell(&place, "peermon query").stdout, "node10\n");
     check_failure(&place.run("settings set -u host.memory 32"), 2, "did you mean 32G?", "");
     assert_eq!(place.run("settings set -u gossip.interval 5s").code, Some(0));
+}
+
+#[test]
+fn invisible_characters_are_named() {
+    let outcome = Place::new().with_settings("log =\u{a0}'warn'\n").run("query");
+    check_failure(&outcome, 2, "U+00A0", "");
 }
 
 #[test]

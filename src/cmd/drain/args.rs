@@ -8,9 +8,10 @@ use crate::cmd::manual;
 /// `peermon drain`
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-drain"))]
+#[command(override_usage = "peermon drain [OPTIONS] [HOSTS]... [REASON]")]
 pub struct DrainArgs {
     /// Hosts such as node7 or 'node[1-3]' [default: this host], then the reason unless --reason is given
-    #[arg(value_name = "HOSTS]... [REASON")]
+    #[arg(value_name = "HOSTS")]
     pub words: Vec<String>,
     /// Record TEXT as the reason, and treat all arguments as hosts
     #[arg(short, long, value_name = "TEXT")]

@@ -7,6 +7,7 @@ use std::net::IpAddr;
 
 use crate::cli::ask::unknown_host_hint;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::time;
 use crate::client::HostTable;
 use crate::config::nearest;
 use crate::config::ssh_hosts::SshHost;
@@ -26,7 +27,9 @@ const COMMANDS: [(&[&str], &str); 4] = [
 /// Expands host lists and removes duplicates.
 pub(super) fn parse(words: &[String]) -> Result<Vec<SshHost>, Failure> {
     let lists: Result<Vec<HostList<SshHost>>, _> = words.iter().map(|word| word.parse()).collect();
-    let mut hosts = HostList::flatten(&lists.map_err(|error| Failure::new(Exit::Usage, error, ""))?);
+    let hint = "put quotes around a reason or time that has spaces";
+    let hint = if words.iter().any(|word| word.contains('[')) { "" } else { hint };
+    let mut hosts = HostList::flatten(&lists.map_err(|error| Failure::new(Exit::Usage, error, hint))?);
     let mut seen = BTreeSet::new();
     hosts.retain(|host| seen.insert(host.clone()));
     Ok(hosts)
@@ -59,6 +62,10 @@ pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostT
     if let Some((_, command)) = COMMANDS.iter().find(|(words, _)| words.contains(&&*reason.to_ascii_lowercase())) {
         let hint = format!("did you mean '{command}'? To use the word as the reason, pass --reason {reason}");
         return fail(format!("'{reason}' looks like a command, not a reason"), hint);
+    }
+    if reason.starts_with(is_digit) && time::to_come(reason).is_ok() {
+        let hint = "use --until, with quotes around a time that has spaces: --until 'tomorrow 08:00' --reason TEXT";
+        return fail(format!("'{reason}' looks like a time, not a reason"), hint.to_owned());
     }
     let given: Vec<String> = hosts.iter().map(SshHost::host).collect();
     let mut names = table.map(names).unwrap_or_default();

@@ -48,9 +48,9 @@ pub enum FieldArg {
 
 fn field_parser() -> ValueParser {
     const HELP: &str = "help";
-    let fields = FIELDS.iter().map(|field| match field.short_name() {
-        short if short == field.name => PossibleValue::new(field.name),
-        short => PossibleValue::new(field.name).alias(short),
+    let fields = FIELDS.iter().map(|field| {
+        let aliases = [Some(field.short_name()), field.name.strip_suffix("_bytes")].into_iter().flatten();
+        PossibleValue::new(field.name).aliases(aliases.filter(|alias| *alias != field.name))
     });
     PossibleValuesParser::new(fields.chain([PossibleValue::new(HELP)]))
         .map(|name| name.to_ascii_lowercase())

@@ -18,7 +18,7 @@ use std::fmt;
 
 use self::literal::Literal;
 use self::values::Found;
-use crate::facts::{Field, GpuWish, Unit};
+use crate::facts::{Field, GpuWish, Gpus, Unit, gpu_inventory};
 use crate::model::HostView;
 
 pub use parse::FilterError;
@@ -139,7 +139,11 @@ impl Filter {
         let sentence = |part: &Expression| {
             let count = |result: Option<bool>| hosts.iter().filter(|host| part.of(host) == result).count();
             let (singular, plural, object) = match part {
-                Expression::Gpus(request) => ("has", "have", format!("free GPUs for the request '{request}'")),
+                Expression::Gpus(request) => ("has", "have", {
+                    let installed = gpu_inventory(hosts.iter().copied());
+                    let installed = if installed.is_empty() { "none" } else { &installed };
+                    format!("free GPUs for the request '{request}'; installed: {installed}")
+                }),
                 _ => ("matches", "match", part.shown()),
             };
             let subject = match (count(Some(true)), hosts.len()) {
@@ -243,7 +247,11 @@ impl Expression {
         match self {
             Self::Compare(name, ..) | Self::In(name, _) | Self::Is(name) => name.of(host).shown(),
             Self::Not(part) => part.value(host),
-            Self::Gpus(_) => crate::facts::Gpus::of(host).map(|gpus| gpus.summary()),
+            Self::Gpus(_) => Gpus::of(host).map(|gpus| match gpu_inventory([host]) {
+                _ if gpus.list.is_empty() && gpus.trouble.is_none() => "no GPUs".to_owned(),
+                models if models.is_empty() => gpus.summary(),
+                models => format!("{models}; {}", gpus.summary()),
+            }),
             Self::All(_) | Self::Any(_) | Self::Has(_) => None,
         }
     }

@@ -171,7 +171,7 @@ fn it_is_said_which_part_keeps_a_host_out_and_how_many_each_does() {
     assert_eq!(why("load < 3 && cores > 8"), "cores > 8 (actual: 8)");
     assert_eq!(why("memory_total > 1G"), "memory_total_bytes > 1G (not reported)");
     assert_eq!(why("!console"), "!console (actual: true)");
-    assert_eq!(why("gpu(2)"), "gpu(2) (actual: 0/0 free)");
+    assert_eq!(why("gpu(2)"), "gpu(2) (actual: no GPUs)");
     let (host, filter) = (host(), "cores > 8 && memory_total > 1G".parse::<Filter>().unwrap());
     let counts = filter.counts(&[&host, &host]);
     assert_eq!(

@@ -234,7 +234,7 @@ fn expressions() -> Vec<(&'static str, Vec<u8>)> {
     let texts = [
         ("numbers", "load < 3 && cores >= 8 || mem > 24.5G"),
         ("words", "not collector and name =~ node* or label.room in (B12, \"C 1\")"),
-        ("unknown", "!(memory_total != 5) && has(gpus_free)"),
+        ("unknown", "!(memory_total != 5G) && has(gpus_free)"),
         ("gpus", "gpu(2x24G) & fact.licences > 0 | free.scratch >= 1T"),
     ];
     texts.map(|(name, text)| (name, text.as_bytes().to_vec())).to_vec()

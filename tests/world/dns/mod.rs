@@ -146,14 +146,14 @@ fn check_never_emptied(updater: &Updater, arguments: &str, unchanged: impl Fn())
         (all(&collector), "no host is eligible (excluded: 10 collector)", "--explain"),
         (all(&|host| HostView { load1_hundredths: None, ..host }), "(excluded: 10 with unknown load)", "--explain"),
         (all(&|host| HostView { cores: None, ..host }), "(excluded: 10 with unknown core count)", "--explain"),
-        (all(&state(HostState::Late)), "all that the daemon knows is late", "records were not changed"),
+        (all(&state(HostState::Late)), "metrics of all hosts are stale", "records were not changed"),
         (addressed("127.0.0.1"), "(excluded: 10 without an address to publish)", "--explain"),
         (addressed("169.254.1.1"), "(excluded: 10 without an address to publish)", "--explain"),
         (addressed("fe80::1"), "(excluded: 10 without an address to publish)", "--explain"),
-        (HostTable { isolated: true, ..good.clone() }, "the daemon hears no other host", "records were not changed"),
+        (HostTable { isolated: true, ..good.clone() }, "no contact with any peer", "records were not changed"),
         (
             HostTable { up_seconds: 39, ..good.clone() },
-            "the daemon started 39 s ago, and knows all hosts after 40 s",
+            "the daemon started 39 s ago and needs 40 s",
             "records were not changed",
         ),
     ] {
