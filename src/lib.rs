@@ -28,6 +28,7 @@ pub mod facts;
 pub mod gossip;
 #[doc(hidden)]
 pub mod history;
+mod job;
 #[doc(hidden)]
 pub mod member;
 pub mod model;

@@ -1,181 +1,352 @@
-//! What is asked of a host before somebody goes there: GPUs (`--gpu`), or its turn (`--wait`). The host itself gives them out, so that
-//! two who saw the same free GPU do not both take it.
+//! Drives a reservation [`Waiter`] for a command with `--gpu` or `--wait`: talks to the daemon, sleeps and reports progress.
 
 use std::thread;
 use std::time::Duration;
 
-use super::ask::{Question, TableAnswer, nobody};
+use super::ask::{Question, TableAnswer};
 use super::console::Console;
 use super::exit::{Exit, Failure};
-use crate::client::{Client, HostTable};
-use crate::facts::GpuWish;
+use crate::client::notifications::Subscription;
+use crate::client::{Client, ClientError, HostTable};
+use crate::config::values::WaitTime;
+use crate::facts::{GpuWish, Gpus, gpu_inventory};
 use crate::model::{Claim, ClaimAnswer, HostView, NodeId, Timestamp};
 use crate::os::{clock, entropy};
+use crate::placement::{Ranked, Ranking};
+use crate::reservation::protocol::{RequestId, Topic, lowest};
+use crate::reservation::waiter::{Obstacle, Patience, Verdict, Waiter};
 
-/// A host that does not answer within this is older, or gone: then one goes there as if nobody gave anything out.
-const ANSWER_MAX: Duration = Duration::from_millis(200);
+/// The pause between polls for a host's answer doubles from the first value to the second.
+const POLL_MIN: Duration = Duration::from_millis(1);
+const POLL_MAX: Duration = Duration::from_millis(32);
 
-/// How often it is looked whether it has answered.
-const ANSWER_PAUSE: Duration = Duration::from_millis(10);
+/// Minimum time between two progress messages.
+const REPORT_GAP: Duration = Duration::from_secs(10);
 
-/// Who waits looks this often,
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+/// A daemon that has run for fewer seconds may not know all hosts yet.
+const JOINING_SECONDS: u64 = 5;
 
-/// stands in line at so many hosts at most,
-const LINES_MAX: usize = 16;
+/// A host whose GPUs are unknown is assumed to match for this long, in case its sensor is starting.
+const SENSOR_STARTUP: Duration = Duration::from_secs(15);
 
-/// and says again what is missing after this.
-const SAY_PAUSE: Duration = Duration::from_secs(60);
-
-/// What one command wants of hosts, from its first question to the last.
-#[derive(Debug)]
-pub(crate) struct Turns {
-    request: u64,
-    gpus: Option<GpuWish>,
-    waits: Option<Waits>,
-    /// Where it has been given something, or stands in line.
-    asked: Vec<NodeId>,
+/// Converts the value of `--wait [TIME]`.
+pub(crate) fn patience(wait: Option<Option<WaitTime>>) -> Patience {
+    match wait {
+        None => Patience::None,
+        Some(None) => Patience::Forever,
+        Some(Some(WaitTime(limit))) => Patience::For(limit),
+    }
 }
 
-#[derive(Debug)]
-struct Waits {
-    until: Option<Timestamp>,
-    said: Option<(Timestamp, String)>,
-}
-
-/// What a host says.
+/// What the reservation is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TurnAnswer {
-    /// Go, with these GPUs: a bit for each.
-    Ours(u32),
-    /// Not now: so many are before.
-    NotNow(u32),
+pub(crate) enum Purpose {
+    /// The user starts the work, so there will be no holder.
+    Listing,
+    /// An ssh session.
+    Session,
+    /// A job of `peermon run`. It waits by default, so an impossible request is an error, and without GPUs it queues only
+    /// if no host is eligible at first.
+    Job,
 }
 
-impl Turns {
-    /// `wait`: for how long, where it waits at all.
-    pub fn new(gpus: Option<&GpuWish>, wait: Option<Option<Duration>>) -> Self {
-        let waits = wait.map(|span| Waits { until: span.map(|span| clock::now().after(span)), said: None });
-        Self { request: entropy::draw(), gpus: gpus.cloned(), waits, asked: Vec::new() }
+/// Permission to start on a host.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Grant {
+    pub claim: Claim,
+    /// One bit per GPU.
+    pub devices: u32,
+}
+
+/// One command's request, from the first claim to the last.
+#[derive(Debug)]
+pub(crate) struct Reserver {
+    waiter: Waiter,
+    topic: Topic,
+    gpus: Option<GpuWish>,
+    patience: Patience,
+    purpose: Purpose,
+    started: Timestamp,
+    has_waited: bool,
+    is_feasibility_known: bool,
+    /// Why this round's connection is unusable. After a timeout its next reply could belong to an earlier claim.
+    broken: Option<ClientError>,
+    subscription: Option<Subscription>,
+    reported: Option<(Timestamp, String)>,
+}
+
+impl Reserver {
+    pub fn new(gpus: Option<&GpuWish>, patience: Patience, purpose: Purpose) -> Self {
+        let expects_holder = gpus.is_some() && purpose != Purpose::Listing;
+        let id = RequestId { expects_holder, waiter: entropy::draw() as u32, attempt: 0 };
+        let count = gpus.map_or(1, |request| u8::try_from(request.count).unwrap_or(u8::MAX));
+        let started = clock::now();
+        Self {
+            waiter: Waiter::new(started, id, count, patience),
+            topic: Topic::Waiter(id.waiter),
+            gpus: gpus.cloned(),
+            patience,
+            purpose,
+            started,
+            has_waited: false,
+            is_feasibility_known: false,
+            broken: None,
+            subscription: None,
+            reported: None,
+        }
     }
 
-    /// Whether hosts are asked at all.
-    pub fn are_asked_for(&self) -> bool {
-        self.gpus.is_some() || self.waits.is_some()
+    /// Whether a host has to agree before the work starts.
+    pub fn needs_grant(&self) -> bool {
+        self.gpus.is_some() || self.patience != Patience::None && (self.has_waited || self.purpose != Purpose::Job)
     }
 
-    /// Asks `host`. Where nothing need be asked, one may go.
-    pub fn ask(&mut self, client: &mut Client, host: &HostView) -> TurnAnswer {
-        let fitting = match &self.gpus {
-            Some(wish) if self.waits.is_some() => wish.clone().even_busy().places(host),
-            Some(wish) => wish.places(host),
-            None if self.waits.is_some() => Claim::PLACE,
-            None => return TurnAnswer::Ours(0),
+    /// Whether this is the first round.
+    pub fn is_first_round(&self) -> bool {
+        !self.has_waited
+    }
+
+    /// Starts a round by fetching the table. Once waiting has begun, it outlasts a restart of the daemon.
+    pub fn begin_round(&mut self, question: &Question, console: &Console) -> Result<TableAnswer, Failure> {
+        self.broken = None;
+        loop {
+            match if self.has_waited { question.look() } else { question.ask(console) } {
+                Ok(answer) => return self.check_feasible(question, &answer.table, console).map(|()| answer),
+                // This includes an unknown label in `--where`: a restarted daemon knows no labels at first.
+                Err(why) if self.has_waited => self.pause(question, why, console)?,
+                Err(why) => return Err(why),
+            }
+        }
+    }
+
+    /// Orders the eligible hosts for asking: all that seem to have free GPUs, then a shortlist of the busy ones.
+    pub fn order<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
+        let seems_free = |host: &&HostView| self.gpus.as_ref().is_none_or(|request| request.fits(host) == Some(true));
+        let (mut hosts, busy): (Vec<_>, Vec<_>) = ranked.into_iter().partition(seems_free);
+        let shortlist = self.waiter.shortlist(busy.iter().map(|host| host.id).collect());
+        hosts.extend(busy.into_iter().filter(|host| shortlist.contains(&host.id)));
+        hosts
+    }
+
+    /// Asks `host` for a grant.
+    pub fn ask(&mut self, client: &mut Client, host: &HostView, console: &Console) -> Option<Grant> {
+        let fitting = self.gpus.as_ref().map_or(Claim::PLACE, |request| request.clone().even_busy().places(host));
+        let (claim, mut pause) = (self.waiter.ask(clock::now(), host.id, fitting), POLL_MIN);
+        loop {
+            let answer = self.send(client, host.id, claim);
+            match self.waiter.interpret(clock::now(), host.id, answer) {
+                Some(Verdict::Granted(devices)) => return Some(Grant { claim, devices }),
+                Some(Verdict::Unreserved) => return self.unreserved(host, claim, console),
+                Some(Verdict::Blocked(_)) => return None,
+                None if self.broken.is_some() => return None,
+                None => thread::sleep(pause),
+            }
+            pause = (pause * 2).min(POLL_MAX);
+        }
+    }
+
+    /// Returns grants and leaves the queues at the selected hosts.
+    pub fn cancel(&mut self, client: &mut Client, is_meant: impl Fn(NodeId) -> bool) {
+        for (host, claim) in self.waiter.cancel(false, is_meant) {
+            self.send(client, host, claim);
+        }
+    }
+
+    /// Whether a host asked in this round may grant the request later.
+    pub fn has_prospect(&self) -> bool {
+        self.waiter.best_prospect().is_some()
+    }
+
+    /// Explains why this round brought no grant.
+    pub fn refusal(&self, table: &HostTable) -> Failure {
+        if let Some(error) = &self.broken {
+            return Failure::new(Exit::NobodyEligible, format_args!("cannot reserve: {error}"), "try again");
+        }
+        let name = |id| table.hosts.iter().find(|host| host.id == id).map_or("a host", |host| host.name.as_str());
+        let (taken, hint) = match (&self.gpus, self.patience) {
+            (None, _) => ("all matching hosts are reserved", ""),
+            (Some(_), Patience::None) => {
+                ("all matching GPUs are reserved or busy", "use --wait to queue; 'peermon gpus' lists reservations")
+            }
+            (Some(_), _) => ("all matching GPUs are reserved or busy", "'peermon gpus' lists reservations"),
         };
-        let asked = clock::now();
-        loop {
-            match self.claim(client, host.id, fitting) {
-                Some(ClaimAnswer::Given(given)) => return TurnAnswer::Ours(given & !Claim::PLACE),
-                Some(ClaimAnswer::NotNow(before)) => return TurnAnswer::NotNow(before),
-                None if clock::now().since(asked) < ANSWER_MAX => thread::sleep(ANSWER_PAUSE),
-                Some(ClaimAnswer::Open) | None => return self.by_its_figures(host),
+        let doctor = "run 'peermon doctor' on that host";
+        let (what, hint) = match self.waiter.best_prospect() {
+            Some((Obstacle::Settling, id)) => (format!("{} is not ready to reserve GPUs", name(id)), doctor),
+            Some((Obstacle::Silent, id)) => (format!("{} does not answer reservation requests", name(id)), doctor),
+            Some((Obstacle::Queued(ahead), id)) if self.patience != Patience::None => {
+                (format!("{taken} (queue position {} on {})", ahead + 1, name(id)), hint)
             }
-        }
+            Some((Obstacle::Queued(_), _)) | None => (taken.to_owned(), hint),
+        };
+        Failure::new(Exit::NobodyEligible, what, hint)
     }
 
-    fn claim(&mut self, client: &mut Client, host: NodeId, fitting: u32) -> Option<ClaimAnswer> {
-        let count = self.gpus.as_ref().map_or(1, |wish| u8::try_from(wish.count).unwrap_or(u8::MAX));
-        let claim = Claim { request: self.request, fitting, count, waits: self.waits.is_some() };
-        if !self.asked.contains(&host) {
-            self.asked.push(host);
-        }
-        // A daemon that is older than this program refuses.
-        client.claim(host, claim).unwrap_or(Some(ClaimAnswer::Open))
-    }
-
-    /// Where `host` gives nothing out.
-    fn by_its_figures(&self, host: &HostView) -> TurnAnswer {
-        let Some(wish) = &self.gpus else { return TurnAnswer::Ours(0) };
-        let free = wish.places(host);
-        let taken: u32 = (0..u32::BITS).map(|place| free & (1 << place)).filter(|bit| *bit != 0).take(wish.count).sum();
-        if taken.count_ones() as usize == wish.count { TurnAnswer::Ours(taken) } else { TurnAnswer::NotNow(0) }
-    }
-
-    /// `--wait`: until there are as many hosts as are wanted, and it is this one's turn at them. From then on `question` is about these.
-    pub fn wait_for(&mut self, question: &mut Question, wanted: usize, console: &Console) -> Result<(), Failure> {
-        loop {
-            let TableAnswer { mut client, table, .. } = question.look()?;
-            let ranking = question.rank(&table);
-            let taken = question
-                .has_all(&ranking, &table, wanted)
-                .and_then(|()| self.take(&mut client, &ranking.best(usize::MAX), wanted, &table));
-            match taken {
-                Ok(ours) => {
-                    question.limit_to(ours);
-                    return Ok(());
-                }
-                Err(why) => self.wait(&mut client, ranking.not_as_wanted(), why, console)?,
-            }
-        }
-    }
-
-    /// As many of `hosts` as are wanted, best first, all of whose turn it is: all at once, or none, so that nobody keeps what he cannot use yet.
-    fn take(
+    /// Ends a round that failed with `why`. Sleeps until the next round, or returns the error if there will be none.
+    pub fn end_round(
         &mut self,
+        question: &Question,
         client: &mut Client,
-        hosts: &[&HostView],
-        wanted: usize,
-        table: &HostTable,
-    ) -> Result<Vec<NodeId>, Failure> {
-        let mut ours = Vec::new();
-        for host in hosts {
-            if ours.len() < wanted && matches!(self.ask(client, host), TurnAnswer::Ours(_)) {
-                ours.push(host.id);
-            }
-        }
-        if ours.len() < wanted {
-            self.give_back(client, |host| ours.contains(&host));
-            return Err(nobody("others are before at the hosts that fit", table));
-        }
-        Ok(ours)
-    }
-
-    /// Gives back what `host` gave, or all but what that one did.
-    pub fn give_back(&mut self, client: &mut Client, is_meant: impl Fn(NodeId) -> bool) {
-        let claim = Claim { request: self.request, fitting: 0, count: 0, waits: false };
-        for host in self.asked.extract_if(.., |host| is_meant(*host)) {
-            let _ = client.claim(host, claim);
-        }
-    }
-
-    /// Nothing could be had: fails with `why`, or waits for a moment. `hosts`: those that may become good.
-    pub fn wait<'a>(
-        &mut self,
-        client: &mut Client,
-        hosts: impl Iterator<Item = &'a HostView>,
+        ranking: &Ranking<'_>,
         why: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
+        let can_change = matches!(why.exit, Exit::NobodyEligible | Exit::NotAll);
+        if can_change && self.patience != Patience::None {
+            let unfit = ranking.not_as_wanted().filter(|host| self.has_hardware(host) == Some(true));
+            for host in self.waiter.shortlist(unfit.map(|host| host.id).collect()) {
+                let claim = self.waiter.ask(clock::now(), host, 0);
+                // The first call may only collect the previous round's answer.
+                self.send(client, host, claim).and_then(|_| self.send(client, host, claim));
+            }
+        }
+        let result = if can_change { self.pause(question, why, console) } else { Err(why) };
+        result.inspect_err(|_| self.cancel(client, |_| true))
+    }
+
+    /// Waits until at least `hosts` hosts with no CPUs `missing` have agreed, and limits `question` to them. The returned
+    /// table predates the grants, so it does not show them as taken.
+    pub fn wait_for(
+        &mut self,
+        question: &mut Question,
+        hosts: usize,
+        missing: impl Fn(&[Ranked<'_>]) -> u32,
+        console: &Console,
+    ) -> Result<TableAnswer, Failure> {
+        *question = question.clone().even_busy();
+        let least = question.min.map_or(1, |min| min.0 as usize).max(hosts);
+        let is_enough = |hosts: &[Ranked<'_>]| hosts.len() >= least && missing(hosts) == 0;
+        loop {
+            let TableAnswer { mut client, table, .. } = self.begin_round(question, console)?;
+            let ranking = question.rank(&table);
+            let taken = question.has_all(&ranking, &table, hosts).and_then(|()| match missing(&ranking.eligible) {
+                0 => self.take_all(&mut client, &ranking, is_enough, console).ok_or_else(|| self.refusal(&table)),
+                short => {
+                    let wanted = missing(&[]);
+                    let what = format!("{} of {wanted} CPUs are eligible", wanted.saturating_sub(short));
+                    Err(Failure::new(Exit::NobodyEligible, what, "run with --explain and without --wait to see why"))
+                }
+            });
+            match taken {
+                Ok(hosts) => {
+                    question.limit_to(hosts.iter().map(|(host, _)| *host).collect());
+                    return Ok(TableAnswer { client, table, warnings: Vec::new() });
+                }
+                Err(why) => self.end_round(question, &mut client, &ranking, why, console)?,
+            }
+        }
+    }
+
+    /// Takes enough hosts or none, so that two competing requests cannot deadlock.
+    fn take_all(
+        &mut self,
+        client: &mut Client,
+        ranking: &Ranking<'_>,
+        is_enough: impl Fn(&[Ranked<'_>]) -> bool,
+        console: &Console,
+    ) -> Option<Vec<(NodeId, Grant)>> {
+        let (mut taken, mut grants) = (Vec::new(), Vec::new());
+        for host in self.order(ranking.best(usize::MAX)) {
+            let Some(grant) = self.ask(client, host, console) else { continue };
+            grants.push((host.id, grant));
+            taken.extend(ranking.eligible.iter().find(|ranked| ranked.host.id == host.id).copied());
+            if is_enough(&taken) {
+                self.cancel(client, |host| grants.iter().all(|(id, _)| *id != host));
+                return Some(grants);
+            }
+        }
+        for (host, claim) in self.waiter.cancel(true, |host| grants.iter().any(|(id, _)| *id == host)) {
+            self.send(client, host, claim);
+        }
+        None
+    }
+
+    fn send(&mut self, client: &mut Client, host: NodeId, claim: Claim) -> Option<ClaimAnswer> {
+        match &self.broken {
+            // The first release has no reservations at all.
+            Some(error) => error.is_from_older_daemon().then_some(ClaimAnswer::Open),
+            None => client.claim(host, claim).unwrap_or_else(|error| {
+                self.broken = Some(error);
+                self.send(client, host, claim)
+            }),
+        }
+    }
+
+    /// Chooses from the host's metrics if an older daemon makes no reservation.
+    fn unreserved(&self, host: &HostView, claim: Claim, console: &Console) -> Option<Grant> {
+        let devices = self.gpus.as_ref().map(|request| lowest(request.places(host), claim.count));
+        if devices.is_some_and(|devices| devices.count_ones() < u32::from(claim.count)) {
+            return None;
+        }
+        console
+            .warn(format_args!("an older daemon made no reservation on {}; other jobs may start there too", host.name));
+        Some(Grant { claim, devices: devices.unwrap_or(0) })
+    }
+
+    fn has_hardware(&self, host: &HostView) -> Option<bool> {
+        self.gpus.as_ref().map_or(Some(true), |request| request.clone().even_busy().fits(host))
+    }
+
+    /// Fails or warns, once, if no known host could ever satisfy the request.
+    fn check_feasible(&mut self, question: &Question, table: &HostTable, console: &Console) -> Result<(), Failure> {
+        if self.is_feasibility_known || self.gpus.is_none() && self.purpose != Purpose::Job {
+            return Ok(());
+        }
+        let allowed = || table.hosts.iter().filter(|host| !host.collector && question.could_match(host, table));
+        self.is_feasibility_known = allowed().any(|host| self.has_hardware(host) == Some(true));
+        let waits = self.patience != Patience::None;
+        let awaits_sensor =
+            clock::now().since(self.started) < SENSOR_STARTUP && allowed().any(|host| Gpus::of(host).is_none());
+        if self.is_feasibility_known || waits && (table.up_seconds < JOINING_SECONDS || awaits_sensor) {
+            return Ok(());
+        }
+        self.is_feasibility_known = true;
+        let (what, hint) = match self.gpus.as_ref().filter(|_| allowed().next().is_some()) {
+            Some(request) => {
+                let known = Some(gpu_inventory(allowed())).filter(|list| !list.is_empty());
+                let known = known.as_deref().unwrap_or("none");
+                (
+                    format!("no host can satisfy --gpu {request} (known GPUs: {known})"),
+                    "'peermon gpus' lists them by host",
+                )
+            }
+            None => {
+                let largest =
+                    |size: fn(&HostView) -> Option<u32>| table.hosts.iter().filter_map(size).max().unwrap_or(0);
+                let (cores, gib) = (largest(|host| host.cores), largest(|host| host.memory_total_mib) >> 10);
+                let known =
+                    format!("known hosts: {}, with up to {cores} cores and {gib}G of memory", table.hosts.len());
+                (format!("no host can satisfy this request ({known})"), "'peermon query --all' lists the hosts")
+            }
+        };
+        if !waits || self.purpose == Purpose::Job {
+            return Err(Failure::new(Exit::NobodyEligible, what, hint));
+        }
+        console.warn(what);
+        Ok(())
+    }
+
+    /// Sleeps until the next round or a wake-up, or fails with `why` if the time is up.
+    fn pause(&mut self, question: &Question, why: Failure, console: &Console) -> Result<(), Failure> {
         let now = clock::now();
-        let Some(waits) = &mut self.waits else { return Err(why) };
-        if why.exit != Exit::NobodyEligible && why.exit != Exit::NotAll {
-            return Err(why);
-        }
-        if waits.until.is_some_and(|until| until <= now) {
-            let what = format!("waited for as long as was said: {}", why.what);
-            self.give_back(client, |_| true);
-            return Err(Failure { what, ..why });
-        }
-        let is_news = waits.said.as_ref().is_none_or(|(said, what)| *what != why.what && now.since(*said) >= SAY_PAUSE);
-        if is_news {
+        let is_brief = matches!(self.waiter.best_prospect(), Some((Obstacle::Settling | Obstacle::Silent, _)))
+            && now.since(self.started) < REPORT_GAP;
+        let Some(pause) = self.waiter.end_round(now) else {
+            let Patience::For(limit) = self.patience else { return Err(why) };
+            return Err(Failure { what: format!("timed out after {limit:?}: {}", why.what), ..why });
+        };
+        self.has_waited = true;
+        let is_news = self.reported.as_ref().is_none_or(|(at, what)| *what != why.what && now.since(*at) >= REPORT_GAP);
+        if is_news && !is_brief && self.patience != Patience::None {
             console.say(format_args!("waiting: {}", why.what));
-            waits.said = Some((now, why.what));
+            self.reported = Some((now, why.what));
         }
-        let pause = waits.until.map_or(LOOK_PAUSE, |until| until.since(now).min(LOOK_PAUSE));
-        for host in hosts.take(LINES_MAX) {
-            self.claim(client, host.id, 0);
+        let open = || Subscription::open(&question.daemon, &question.settings.environment, self.topic).ok();
+        let subscription = self.subscription.take().or_else(open);
+        self.subscription = subscription.and_then(|mut events| events.wait(pause).is_ok().then_some(events));
+        if self.subscription.is_none() {
+            thread::sleep(now.after(pause).since(clock::now()));
         }
-        thread::sleep(pause);
         Ok(())
     }
 }

@@ -16,6 +16,8 @@
 #![allow(clippy::disallowed_methods, reason = "the shell: a client has deadlines and waits")]
 
 mod discover;
+mod holding;
+pub(crate) mod notifications;
 
 use std::io;
 use std::time::Duration;
@@ -252,6 +254,7 @@ impl Client {
             | Reply::Checkup(_)
             | Reply::Told
             | Reply::Claimed(_)
+            | Reply::Held(_)
             | Reply::Past(_) => ClientError::OtherReply(self.daemon.clone()),
         }
     }

@@ -12,18 +12,21 @@ use super::doctor::args::DoctorArgs;
 use super::drain::args::{DrainArgs, UndrainArgs};
 use super::gpus::args::GpusArgs;
 use super::history::args::{EventsArgs, HistoryArgs};
+use super::hold::args::HoldArgs;
 use super::inventory::args::InventoryArgs;
 use super::invite::args::{InviteArgs, JoinArgs};
 use super::mpigen::args::MpigenArgs;
 use super::net::args::NetArgs;
 use super::query::args::QueryArgs;
+use super::run::args::RunArgs;
 use super::sense::args::SenseArgs;
 use super::serve::args::ServeArgs;
 use super::settings::args::SettingsArgs;
 use super::setup::args::SetupArgs;
 use super::show::args::ShowArgs;
 use super::simulate::args::SimulateArgs;
-use super::ssh::args::{SshArgs, SshConfigArgs};
+use super::ssh::args::SshArgs;
+use super::ssh_config::args::SshConfigArgs;
 use super::status::args::StatusArgs;
 use super::top::args::TopArgs;
 use super::upgrade_check::args::UpgradeCheckArgs;
@@ -67,6 +70,11 @@ pub enum Command {
     Gpus(Box<GpusArgs>),
     /// Log in to the best host
     Ssh(Box<SshArgs>),
+    /// Run a command on the best host or the next free GPU
+    Run(Box<RunArgs>),
+    /// Start a job and hold its reservation (internal)
+    #[command(hide = true)]
+    Hold(HoldArgs),
     /// Make 'ssh lab', scp, rsync and git use the best host
     SshConfig(SshConfigArgs),
     /// Write an MPI host file of the best hosts

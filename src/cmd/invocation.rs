@@ -159,6 +159,7 @@ impl Invocation {
         let typed = self.arguments.first().and_then(|first| first.to_str());
         let is_ssh = match self.program {
             Program::SmarterSsh => true,
+            Program::Peermon if typed == Some("run") => return true,
             Program::Peermon => typed == Some("ssh"),
             Program::AutoMpigen => false,
         };

@@ -58,6 +58,7 @@ pub const PAGES: &[Page] = &[
     super::show::manual::SHOW,
     super::gpus::manual::GPUS,
     super::ssh::manual::SSH,
+    super::run::manual::RUN,
     super::ssh_config::manual::SSH_CONFIG,
     super::ssh_config::manual::SSH_CONFIG_INSTALL,
     super::ssh_config::manual::SSH_CONFIG_REMOVE,

@@ -18,6 +18,7 @@ mod drain;
 mod gpus;
 mod help;
 mod history;
+mod hold;
 mod inventory;
 mod invite;
 pub mod invocation;
@@ -27,6 +28,7 @@ pub mod manual;
 mod mpigen;
 mod net;
 mod query;
+mod run;
 mod sense;
 mod serve;
 mod settings;
@@ -89,6 +91,8 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::Serve(args) => serve::run(&args, console),
         Command::Gpus(args) => gpus::run(&args, console),
         Command::Show(args) => show::run(&args, console),
+        Command::Run(args) => run::run(&args, console),
+        Command::Hold(args) => hold::run(&args.step, console),
         Command::Ssh(args) => ssh::run(&args, console),
         Command::SshConfig(args) => ssh_config::run(&args.action, console),
         Command::Mpigen(args) => mpigen::run(&args, console),

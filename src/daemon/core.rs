@@ -22,6 +22,7 @@ use super::net::transport::Talk;
 use super::notify;
 use super::placements::OnTheWay;
 use super::reload::{FilesRead, Reload};
+use super::reservations::{Call, ReservationService};
 use super::sensors::Sensors;
 use super::sensors::external::Sensed;
 use super::sensors::health::Checked;
@@ -56,6 +57,8 @@ pub(super) enum CoreCommand {
     FilesRead(Result<Box<FilesRead>, String>),
     /// Facts from a helper process.
     Sensed(Teller, Further),
+    /// A client's reservation request.
+    Reservation(Call),
     /// The host was drained or undrained.
     Drained(Option<Drained>),
     /// Local clients placed this many jobs on these hosts.
@@ -90,6 +93,7 @@ pub(super) struct Core {
     pub files: Arc<Files>,
     pub place: Location,
     pub sensors: Sensors,
+    pub reservations: ReservationService,
     /// Facts from helper processes.
     pub sensed: Sensed,
     /// The manual drain, if any.
@@ -121,7 +125,11 @@ impl Core {
             while let Ok(command) = self.commands.try_recv() {
                 match command {
                     CoreCommand::FilesRead(read) => self.end_reload(&mut periodic, read),
-                    CoreCommand::Sensed(teller, facts) => self.sensed.take(clock::now(), teller, &facts),
+                    CoreCommand::Sensed(teller, facts) => self.record_sample(teller, &facts),
+                    CoreCommand::Reservation(call) => {
+                        let people = &self.settings.people;
+                        self.reservations.answer(&mut self.talk, call, people.are_shared && people.are_named);
+                    }
                     CoreCommand::Drained(drained) => {
                         self.drained = drained;
                         self.talk.act(Input::Restate);
@@ -152,6 +160,7 @@ impl Core {
                 }
             }
             self.run_periodic(&mut periodic);
+            self.reservations.run(&mut self.talk);
             self.measure();
             while let Ok(question) = self.questions.try_recv() {
                 self.show(question);
@@ -163,6 +172,9 @@ impl Core {
     fn wait(&self, periodic: &Periodic) -> bool {
         let now = clock::now();
         let mut most = periodic.addresses_due.since(now).min(WAIT_MAX);
+        if let Some(deadline) = self.reservations.deadline(&self.talk) {
+            most = most.min(deadline.since(now));
+        }
         if let Some(patience) = self.sensors.patience(now) {
             most = most.min(patience);
         }
@@ -198,15 +210,22 @@ impl Core {
         }
     }
 
+    /// Stores an external sensor's facts. The ledger sees a GPU sample at once, without waiting for the next report.
+    fn record_sample(&mut self, teller: Teller, facts: &Further) {
+        let now = clock::now();
+        self.sensed.take(now, teller, facts);
+        if teller == Teller::Sensor {
+            let mut sample = HostFacts::default();
+            self.sensed.add_to(now, &mut sample);
+            self.talk.member.observe_gpus(now, &sample);
+        }
+    }
+
     fn show(&mut self, question: SnapshotRequest) {
         if question == SnapshotRequest::Examine {
             self.talk.act(Input::Examine);
         }
-        let mut snapshot = self.snapshot(question);
-        if let SnapshotRequest::Claim(host, claim) = question {
-            snapshot.claimed = self.talk.member.claim(clock::now(), host, claim);
-            self.talk.carry_out();
-        }
+        let snapshot = self.snapshot(question);
         // The requester may have timed out.
         let _ = self.shown.try_send(snapshot);
     }
@@ -236,7 +255,6 @@ impl Core {
             kernel_drops: self.talk.sockets.kernel_drops(),
             files: Arc::clone(&self.files),
             found: (question == SnapshotRequest::Examine).then(found),
-            claimed: None,
         }
     }
 

@@ -16,6 +16,7 @@ mod net;
 mod notify;
 mod placements;
 mod reload;
+mod reservations;
 mod sensors;
 mod shared;
 mod stalls;

@@ -28,7 +28,7 @@ use super::startup::{Listeners, Resources, StartError};
 use super::store::history::Remembered;
 use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
-use super::{Start, system};
+use super::{Start, reservations, system};
 use crate::authentic::SessionKeys;
 use crate::config::paths::{Realm, RuntimeFolders};
 use crate::config::{DaemonSettings, DaemonSource};
@@ -109,7 +109,9 @@ impl Threads {
         let (asked, questions) = channel::bounded(QUESTIONS_MAX);
         let (shown, views) = channel::bounded(QUESTIONS_MAX);
         let (clients_moved, reload) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
+        let (reservations, link) = reservations::link(commands.clone()).map_err(system("create an eventfd"))?;
         let mut core = Core {
+            reservations,
             talk,
             shared: Arc::clone(&shared),
             waker: Arc::clone(&waker),
@@ -154,7 +156,7 @@ impl Threads {
                 programs: privileges::runner_of_programs().map(User),
                 private_to: (settings.realm == Realm::User).then(|| User(privileges::own_uid())),
             };
-            let answers = Answers::new(Arc::clone(&shared), window, facts, commands.clone(), past);
+            let answers = Answers::new(Arc::clone(&shared), window, facts, commands.clone(), past, link);
             let most = clients::clients_max(most_files);
             let (held, tidied) = channel::bounded::<()>(0);
             let stop = Arc::clone(&stop);

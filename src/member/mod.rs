@@ -18,31 +18,24 @@ mod held;
 #[cfg(test)]
 mod laws;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::authentic::SessionKeys;
-use crate::facts::{self, Gpus, HostFacts};
+use crate::facts::{self, GpuPublisher, GpuReservation, Gpus, HostFacts};
 use crate::gossip::{Event, Identity, Input, Node, Output, Settings};
 use crate::model::{
     Body, Claim, ClaimAnswer, Destination, Family, HostView, Member, Message, NetworkList, NodeId, PastTalk, Timestamp,
 };
 use crate::session::{Keyring, Opened, Reject, Sealed, Session};
 
-use crate::reservation::ledger::Grants;
+use crate::reservation::endpoint::Endpoint;
+use crate::reservation::protocol::Topic;
 use held::UnsentMessages;
 
 /// A datagram that lay in the socket for longer is dropped: this process was stopped, and what is in it is asked for again.
 const LAG_MAX: Duration = Duration::from_secs(1);
-
-/// Claims of this host's own clients whose answers are remembered, at most, and for how long.
-const CLAIMS_MAX: usize = 1_024;
-const CLAIM_KEPT: Duration = Duration::from_secs(10);
-
-/// One that is not answered is said again after this, and "not now" is no longer so.
-const CLAIM_AGAIN: Duration = Duration::from_millis(50);
-const NOT_NOW_KEPT: Duration = Duration::from_millis(500);
 
 /// What the shell draws and reads for each start.
 #[derive(Clone, Debug)]
@@ -127,14 +120,6 @@ enum Todo {
     Past(NodeId, PastTalk),
 }
 
-/// What a client of this host wants of another one.
-#[derive(Clone, Copy, Debug)]
-struct AskedClaim {
-    asked: Timestamp,
-    /// When that one said it.
-    answer: Option<(Timestamp, ClaimAnswer)>,
-}
-
 /// One host's part in the network.
 #[derive(Clone, Debug)]
 pub struct Membership {
@@ -148,9 +133,8 @@ pub struct Membership {
     /// It says goodbye: nothing can wait for an answer any more.
     is_leaving: bool,
     silent: Option<Family>,
-    grants: Grants,
-    /// What was asked of others.
-    claims: BTreeMap<(NodeId, u64), AskedClaim>,
+    reservations: Endpoint,
+    gpus: GpuPublisher,
 }
 
 impl Membership {
@@ -176,8 +160,8 @@ impl Membership {
             is_mute: false,
             is_leaving: false,
             silent: None,
-            grants: Grants::default(),
-            claims: BTreeMap::new(),
+            reservations: Endpoint::new(now),
+            gpus: GpuPublisher::default(),
         }
     }
 
@@ -266,9 +250,12 @@ impl Membership {
 
     /// The answer to [`Action::Measure`]: this host's figures. Labels and software are those of its identity.
     pub fn publish(&mut self, now: Timestamp, read: &HostFacts) {
-        self.grants.see(now, Gpus::places(read));
         let (HostFacts { labels, software, .. }, _) = HostFacts::heard(None, self.node.as_set());
-        let facts = HostFacts { labels, software, ..read.clone() };
+        let mut facts = HostFacts { labels, software, ..read.clone() };
+        let ledger = &self.reservations.ledger;
+        let reserved =
+            ledger.reserved().map(|(gpus, since, user)| GpuReservation { gpus, since, user: user.map(str::to_owned) });
+        self.gpus.publish(now, &mut facts, &reserved.collect::<Vec<_>>(), ledger.waiting());
         let told = self.node.said().map(|said| {
             // What changes little by little is compared with what others have, not with the last reading.
             let (told, _) = HostFacts::heard(Some(&said.quick), self.node.on_card().unwrap_or(&said.slow));
@@ -277,39 +264,47 @@ impl Membership {
         self.step(now, Input::Measured(facts.statement(&told.unwrap_or_default())));
     }
 
-    /// Asks `host` for what a client of this one wants; what it has answered so far. `None`: nothing yet. To be asked again until there is
-    /// an answer, and by who waits every few seconds.
+    /// Records a sample from the GPU sensor. Unlike [`Membership::publish`], it must not be given a cached one.
+    pub fn observe_gpus(&mut self, now: Timestamp, sample: &HostFacts) {
+        self.reserve(now, |endpoint| endpoint.ledger.observe(now, Gpus::places(sample)));
+    }
+
+    /// Sends a claim to `host` and returns the answer, if one has arrived.
     pub fn claim(&mut self, now: Timestamp, host: NodeId, claim: Claim) -> Option<ClaimAnswer> {
-        if host == self.node.id() {
-            return Some(self.grants.answer(now, host, claim));
+        let own = self.node.id();
+        self.reserve(now, |endpoint| endpoint.claim(now, own, host, claim, None))
+    }
+
+    /// Changes the reservation state and queues the resulting messages.
+    pub fn reserve<T>(&mut self, now: Timestamp, change: impl FnOnce(&mut Endpoint) -> T) -> T {
+        let result = change(&mut self.reservations);
+        for (host, message) in self.reservations.flush(now, self.node.id()) {
+            self.speak(Destination::Member(host), message);
         }
-        self.claims.retain(|_, claim| now.since(claim.asked) <= CLAIM_KEPT);
-        if self.claims.len() >= CLAIMS_MAX {
-            return Some(ClaimAnswer::Open);
-        }
-        let known = self.claims.get(&(host, claim.request)).copied();
-        let answer = known.and_then(|known| known.answer).filter(|(said, answer)| match answer {
-            ClaimAnswer::NotNow(_) => now.since(*said) <= NOT_NOW_KEPT,
-            ClaimAnswer::Given(_) | ClaimAnswer::Open => claim.count > 0,
-        });
-        if answer.is_none() && known.is_none_or(|known| now.since(known.asked) >= CLAIM_AGAIN || claim.count == 0) {
-            self.claims.insert((host, claim.request), AskedClaim { asked: now, answer: None });
-            self.speak(Destination::Member(host), Message::Claim(claim));
-        }
-        answer.map(|(_, answer)| answer)
+        result
+    }
+
+    /// The reservation state. The caller runs its timers, because they check local processes.
+    #[must_use]
+    pub fn reservations(&self) -> &Endpoint {
+        &self.reservations
+    }
+
+    /// Returns the reservation events for local subscribers.
+    pub fn take_reservation_events(&mut self) -> BTreeSet<Topic> {
+        self.reservations.take_events()
     }
 
     /// What is no gossip: a host is asked for something by another one.
     fn take_question(&mut self, now: Timestamp, asked: Option<IpAddr>, sender: Option<NodeId>, message: &Message) {
         match (sender, message) {
             (Some(by), Message::Claim(claim)) => {
-                let message = Message::Claimed { request: claim.request, answer: self.grants.answer(now, by, *claim) };
+                let answer = self.reserve(now, |endpoint| endpoint.ledger.answer(now, by, *claim));
+                let message = Message::Claimed { request: claim.request, answer };
                 self.todo.push_back(Todo::Output(asked, Output::Send { to: Destination::Member(by), message }));
             }
             (Some(by), Message::Claimed { request, answer }) => {
-                if let Some(claim) = self.claims.get_mut(&(by, *request)) {
-                    claim.answer = Some((now, *answer));
-                }
+                self.reservations.receive_answer(by, *request, *answer);
             }
             (Some(by), Message::Past(talk)) => self.todo.push_back(Todo::Past(by, talk.clone())),
             _ => {}

@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use nix::unistd::{Uid, User};
+use nix::errno::Errno;
+use nix::sys::signal::kill;
+use nix::unistd::{Pid, Uid, User};
 
 /// Processes that are looked at in search of one: a busy login host has fewer.
 const PROCESSES_MAX: usize = 20_000;
@@ -63,6 +65,14 @@ pub fn is_stopped(pid: u32) -> bool {
 pub fn user_name(uid: u32) -> String {
     let known = User::from_uid(Uid::from_raw(uid)).ok().flatten();
     known.map_or_else(|| format!("user {uid}"), |user| user.name)
+}
+
+/// Whether a process exists and is not a zombie. If `/proc` hides it, a zombie counts until its parent reaps it.
+#[must_use]
+pub fn is_alive(pid: u32) -> bool {
+    let exists = kill(Pid::from_raw(pid.cast_signed()), None) != Err(Errno::ESRCH);
+    // Unlike `stat`, `status` does not block while the process is stuck in exec.
+    exists && !fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| status.contains("\nState:\tZ"))
 }
 
 #[cfg(test)]

@@ -327,6 +327,7 @@ impl SimHost {
                 Action::Measure => {
                     let figures = world.number(self.figures.clone(), self);
                     if let Some(daemon) = &mut self.daemon {
+                        daemon.observe_gpus(now, &figures);
                         daemon.publish(now, &figures);
                     }
                 }

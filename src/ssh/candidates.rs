@@ -22,11 +22,11 @@ const NAMED_MAX: usize = 8;
 
 /// Leaves out all whose names fit none of `[ssh] names`, where that is set: a host chooses its name itself, and ssh's settings go by
 /// names. Those that would have been better than the best that is left are named.
-pub(crate) fn keep_own_names(question: &Question, ranking: &mut Ranking<'_>, console: &Console) {
+pub(crate) fn keep_own_names(question: &Question, ranking: &mut Ranking<'_>, console: Option<&Console>) {
     let Some(names) = &question.settings.files.ssh.names else { return };
     let is_own = |host: &HostView| names.iter().any(|pattern| pattern.fits(&host.name));
     let better = ranking.eligible.iter().take_while(|ranked| !is_own(ranked.host)).count();
-    if let Some(first) = ranking.eligible.first().filter(|_| better > 0) {
+    if let Some((first, console)) = ranking.eligible.first().filter(|_| better > 0).zip(console) {
         let others = if better == 1 { String::new() } else { format!(" and {} more", better - 1) };
         console.say(format_args!("passed over {}{others}: no such name in [ssh] names", first.host.name));
     }

@@ -1,14 +1,30 @@
 //! The ssh command: what goes on to it, and the one host, which stands only after `--`.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::fmt;
 use std::process::Command;
 
-use super::devices::Devices;
+use super::options::SshOptions;
 use super::route::Way;
 use crate::cli::settings::LoadedSettings;
-use crate::cmd::ssh::args::{SshArgs, SshOptions};
 use crate::os::shell;
+use crate::render::names::Naming;
+
+/// The parts of an ssh command that do not depend on the host.
+#[derive(Clone, Debug)]
+pub(crate) struct Login {
+    pub program: OsString,
+    pub options: SshOptions,
+    pub user: Option<String>,
+    /// Whether the destination is a name or an address.
+    pub naming: Naming,
+}
+
+impl Login {
+    pub fn new(settings: &LoadedSettings, options: SshOptions) -> Self {
+        Self { program: program(settings), options, user: None, naming: Naming::Names }
+    }
+}
 
 /// A program and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,23 +70,30 @@ pub(crate) fn passed_on(options: &SshOptions) -> Vec<OsString> {
 }
 
 impl SshCommand {
-    /// On `way`, with `devices` of that host and no others.
-    pub fn on(program: &OsStr, args: &SshArgs, way: &Way, devices: Option<&Devices>) -> Self {
-        let mut words = vec![program.to_owned()];
-        words.extend(passed_on(&args.ssh));
+    /// Builds the command up to the destination.
+    pub fn new(login: &Login, way: &Way) -> Self {
+        let mut words = vec![login.program.clone()];
+        words.extend(passed_on(&login.options));
         words.extend(way.options.iter().cloned());
-        let devices = devices.filter(|_| !args.ssh.no_command && !args.ssh.background);
-        if devices.is_some() && args.command.is_empty() && args.ssh.terminal == 0 && !args.ssh.no_terminal {
-            // ssh asks for a terminal by itself only where no command is named.
-            words.push("-t".into());
-        }
-        words.push("--".into());
-        words.push(way.destination.clone().into());
-        match devices {
-            Some(devices) => words.push(devices.command(&args.command).into()),
-            None => words.extend(args.command.iter().cloned()),
-        }
+        words.extend(["--".into(), way.destination.clone().into()]);
         Self(words)
+    }
+
+    /// Adds a flag after all other options. Call it before [`SshCommand::running`].
+    pub fn with_flag(mut self, flag: &str) -> Self {
+        self.0.insert(self.0.len() - 2, flag.into());
+        self
+    }
+
+    /// Appends the remote command.
+    pub fn running(mut self, command: &[OsString]) -> Self {
+        self.0.extend_from_slice(command);
+        self
+    }
+
+    /// The program and its arguments.
+    pub fn words(&self) -> &[OsString] {
+        &self.0
     }
 
     /// The same with more options, which come first: of each ssh takes the first that it is told.

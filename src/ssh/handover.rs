@@ -16,7 +16,6 @@ use std::time::Duration;
 use socket2::SockRef;
 
 use crate::cli::exit::{Exit, Failure};
-use crate::cmd::invocation::Program;
 use crate::cmd::ssh_config::for_ssh;
 use crate::os::handover;
 use crate::os::probe::{self, ProbeTarget};
@@ -83,15 +82,17 @@ impl Drop for Handover {
     }
 }
 
-/// This program, as a shell and ssh take it.
-fn own_program() -> Option<String> {
+/// The path of an executable that accepts peermon's subcommands.
+pub(crate) fn own_executable() -> Option<PathBuf> {
     let program = env::current_exe().ok()?;
-    // A copy that is called smarterSSH takes no commands; whoever made it has the other one beside it.
-    let program = match Program::called(program.as_os_str()) {
-        Program::Peermon => program,
-        Program::SmarterSsh | Program::AutoMpigen => program.with_file_name(Program::Peermon.name()),
-    };
-    Some(for_ssh(&program).ok().filter(|_| program.exists())?.to_owned())
+    // A copy named smarterSSH accepts none, but is installed next to `peermon`.
+    let is_alias = program.file_stem().is_some_and(|name| name.eq_ignore_ascii_case("smarterSSH"));
+    Some(if is_alias { program.with_file_name("peermon") } else { program }).filter(|program| program.exists())
+}
+
+/// The same path, if it is safe inside a ProxyCommand.
+fn own_program() -> Option<String> {
+    Some(for_ssh(&own_executable()?).ok()?.to_owned())
 }
 
 /// Whether `shell`, which ssh has run a ProxyCommand, writes nothing but what the command does.

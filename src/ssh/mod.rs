@@ -7,5 +7,7 @@ pub mod devices;
 pub mod effective;
 pub mod handover;
 pub mod last_host;
+pub mod launcher;
+pub mod options;
 pub mod resolve;
 pub mod route;

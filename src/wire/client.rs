@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{CLIENT_VERSION, PLACEMENTS_MAX, REFUSAL_MAX, REPLY_MAX, REQUEST_MAX};
 pub use super::table::{PresentRow, WrittenRow};
-use super::{claim, first_release, table};
+use super::{claim, first_release, hold, table};
 use crate::codec::check_unique;
 use crate::codec::{Fault, Reader, Writer};
+use crate::reservation::protocol::{Hold, HoldAnswer, Topic};
 
 /// Bytes of a frame before its body.
 pub const FRAME_HEADER_LEN: usize = 4;
@@ -43,6 +44,12 @@ pub enum Request {
     Claim(NodeId, Claim),
     /// What the daemon remembers.
     Past(PastQuestion),
+    /// Takes over, renews or restores a reservation on this host.
+    Hold(Hold),
+    /// Ends the reservation with this request number.
+    Release(u64),
+    /// Asks for one [`Reply::Told`] now and one for each later event.
+    Subscribe(Topic),
 }
 
 /// Why a host takes no work.
@@ -99,6 +106,8 @@ pub enum Reply {
     Claimed(Option<ClaimAnswer>),
     /// To [`Request::Past`].
     Past(Box<LabPast>),
+    /// To [`Request::Hold`].
+    Held(HoldAnswer),
     /// The request was not understood or not granted.
     Refused(String),
 }
@@ -149,6 +158,10 @@ mod request {
     pub const PAST_OF_HOST: u64 = 8;
     pub const PAST_OF_ALL: u64 = 9;
     pub const EVENTS: u64 = 10;
+    pub const HOLD: u64 = 16;
+    pub const RELEASE: u64 = 17;
+    pub const SUBSCRIBE_SAMPLE: u64 = 18;
+    pub const SUBSCRIBE_WAITER: u64 = 19;
 }
 
 /// The same of replies. A refusal has this number, and its text next, in every version.
@@ -161,6 +174,7 @@ mod reply {
     pub const TOLD: u64 = 5;
     pub const CLAIMED: u64 = 6;
     pub const PAST: u64 = 7;
+    pub const HELD: u64 = 16;
 }
 
 /// How many bytes of body follow this header of a request.
@@ -186,6 +200,10 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::Status => frame(0, request::STATUS, |_| {}),
         Request::Checkup => frame(0, request::CHECKUP, |_| {}),
         Request::Tell(facts) => frame(1, request::TELL, |out| table::write_further(out, facts)),
+        Request::Hold(wanted) => frame(hold::FIELDS, request::HOLD, |out| hold::write(out, wanted)),
+        Request::Release(number) => frame(1, request::RELEASE, |out| out.uint(*number)),
+        Request::Subscribe(Topic::Sample) => frame(0, request::SUBSCRIBE_SAMPLE, |_| {}),
+        Request::Subscribe(Topic::Waiter(id)) => frame(1, request::SUBSCRIBE_WAITER, |out| out.uint(*id)),
         Request::Drain(None) => frame(0, request::UNDRAIN, |_| {}),
         Request::Claim(host, wanted) => frame(5, request::CLAIM, |out| {
             out.id(*host);
@@ -229,6 +247,10 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
         request::STATUS => fields.read(0, |_| Ok(Request::Status)),
         request::CHECKUP => fields.read(0, |_| Ok(Request::Checkup)),
         request::TELL => fields.read(1, |reader| Ok(Request::Tell(table::read_further(reader)?))),
+        request::HOLD => fields.read(hold::FIELDS, hold::read).map(Request::Hold),
+        request::RELEASE => fields.read(1, |reader| reader.uint()).map(Request::Release),
+        request::SUBSCRIBE_SAMPLE => fields.read(0, |_| Ok(Request::Subscribe(Topic::Sample))),
+        request::SUBSCRIBE_WAITER => fields.read(1, |reader| Ok(Request::Subscribe(Topic::Waiter(reader.uint()?)))),
         request::UNDRAIN => fields.read(0, |_| Ok(Request::Drain(None))),
         request::CLAIM => fields.read(5, |reader| Ok(Request::Claim(reader.id()?, claim::read(reader)?))),
         request::PAST_OF_HOST => fields.read(1, |reader| Ok(Request::Past(PastQuestion::Host(reader.name()?)))),
@@ -248,6 +270,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
         Reply::Hosts(hosts) => frame(table::FIELDS, reply::HOSTS, |out| table::write(out, hosts, table::write_row)),
         Reply::Status(daemon) => frame(1, reply::STATUS, |out| out.object(daemon)),
         Reply::Placed => frame(0, reply::PLACED, |_| {}),
+        Reply::Held(answer) => frame(hold::ANSWER_FIELDS, reply::HELD, |out| hold::write_answer(out, *answer)),
         Reply::Told => frame(0, reply::TOLD, |_| {}),
         Reply::Claimed(answer) => frame(2, reply::CLAIMED, |out| claim::write_answer(out, *answer)),
         Reply::Past(past) => frame(1, reply::PAST, |out| out.object(past)),
@@ -285,6 +308,7 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::HOSTS => fields.read(table::FIELDS, |reader| Ok(Reply::Hosts(table::read(reader)?))),
         reply::STATUS => fields.read(1, |reader| Ok(Reply::Status(reader.object()?))),
         reply::PLACED => fields.read(0, |_| Ok(Reply::Placed)),
+        reply::HELD => fields.read(hold::ANSWER_FIELDS, hold::read_answer).map(Reply::Held),
         reply::TOLD => fields.read(0, |_| Ok(Reply::Told)),
         reply::CLAIMED => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
         reply::PAST => fields.read(1, |reader| Ok(Reply::Past(reader.object()?))),

@@ -7,6 +7,7 @@ mod claim;
 pub mod client;
 pub mod datagram;
 mod first_release;
+mod hold;
 #[cfg(test)]
 mod hostile;
 #[cfg(test)]

@@ -110,7 +110,7 @@ fn who_waits_is_told_what_is_missing_and_ends_when_the_time_is_over() {
     assert_eq!(outcome.code, Some(4));
     let said: Vec<&str> = outcome.stderr.lines().collect();
     assert!(said[0].starts_with("peermon query: waiting: no host is eligible"), "{outcome:?}");
-    assert!(outcome.stderr.contains("waited for as long as was said: no host is eligible"), "{outcome:?}");
+    assert!(outcome.stderr.contains("timed out after 1s: no host is eligible"), "{outcome:?}");
     check_failure(&ask(&daemon, "query --wait soon"), 2, "'soon' is not a duration", "");
 }
 

@@ -43,7 +43,7 @@ fn wait_for(lab: &Lab, free: usize) {
 fn two_who_log_in_at_once_get_different_gpus_and_a_third_is_told_that_there_are_none() {
     let Some(lab) = lab(3) else { return };
     let said = lab.said(
-        "for n in 1 2; do smarterSSH --gpu 1 -- 'echo $ROCR_VISIBLE_DEVICES $PEERMON_GPUS $SERVER' 2>/tmp/err$n & done; wait",
+        "for n in 1 2; do smarterSSH --gpu 1 -- 'echo $ROCR_VISIBLE_DEVICES $PEERMON_GPUS $SERVER; sleep 99 >/dev/null 2>&1 &' 2>/tmp/err$n & done; wait",
     );
     let got: BTreeSet<&str> = said.lines().collect();
     assert_eq!(got.len(), 2, "two different ones: {said}");
@@ -56,7 +56,7 @@ fn two_who_log_in_at_once_get_different_gpus_and_a_third_is_told_that_there_are_
     // Two are kept for those who came, though nothing computes on them yet.
     let Outcome { stderr, code, .. } = lab.shell("smarterSSH --gpu 2 -- true");
     assert_eq!(code, Some(125), "{stderr}");
-    assert!(stderr.contains("others were faster at all hosts that fit"), "{stderr}");
+    assert!(stderr.contains("reserved or busy") && stderr.contains("--wait"), "{stderr}");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn what_was_typed_arrives_whole_in_every_shell_with_its_exit_code_and_a_login_ha
             "umount /etc/passwd 2>/dev/null; sed 's#^\\(root:.*\\):[^:]*$#\\1:{shell}#' /etc/passwd >/tmp/passwd\n\
              mount --bind /tmp/passwd /etc/passwd"
         ));
-        // Printed, so that no GPU is kept for it. Plain ssh shows what the shell itself makes of it.
+        // Plain ssh shows what the shell itself makes of it.
         // tcsh looks for an earlier command there unless it is told not to.
         let mark = if shell.ends_with("tcsh") { r"a\!b" } else { "a!b" };
         let typed = format!(r#"printf '%s|' '{mark}' "it's" 'back\slash' "$SERVER"; exit 7"#);
@@ -78,6 +78,12 @@ fn what_was_typed_arrives_whole_in_every_shell_with_its_exit_code_and_a_login_ha
         let plain = lab.shell("eval \"$(smarterSSH --where 'gpus > 0' --print -- \"$(cat /tmp/typed)\")\"");
         let ours = lab.shell("eval \"$(smarterSSH --gpu 1 --print -- \"$(cat /tmp/typed)\")\"");
         assert_eq!((&ours.stdout, ours.code), (&plain.stdout, plain.code), "{shell}: {ours:?}");
+        let held = lab.shell("smarterSSH --gpu 1 -- \"$(cat /tmp/typed)\"");
+        assert_eq!((&held.stdout, held.code), (&plain.stdout, plain.code), "{shell}: {held:?}");
+        assert!(!held.stderr.contains("warning"), "{shell}: {held:?}");
+        let exact = lab.said(r#"peermon run -- printf '%s|' 'a b' '' '$x' "it's!" '*' "$(printf 'a\n\\')""#);
+        assert_eq!(exact, "a b||$x|it's!|*|a\n\\|", "{shell}");
+        wait_for(&lab, 4);
         assert!(plain.stdout.ends_with("node2|") && plain.code == Some(7), "{shell}: {plain:?}");
         assert_eq!(
             lab.said("eval \"$(smarterSSH --gpu 1 --print -- 'echo $ROCR_VISIBLE_DEVICES')\""),
@@ -85,7 +91,7 @@ fn what_was_typed_arrives_whole_in_every_shell_with_its_exit_code_and_a_login_ha
             "{shell}"
         );
         // A login has a terminal of the same kind and size.
-        let login = "stty rows 33 cols 99; eval \"exec $(smarterSSH --gpu 1 --print)\"";
+        let login = "stty rows 33 cols 99; exec smarterSSH --gpu 1";
         let lines = r#"(sleep 2; echo 'echo "got:"$ROCR_VISIBLE_DEVICES":$TERM"; stty size'; echo 'exit 3')"#;
         let shown = lab
             .shell(&format!("{lines} | env TERM=vt220 timeout 30 script -qec '{login}' /dev/null; echo code $?"))
@@ -99,7 +105,7 @@ fn what_was_typed_arrives_whole_in_every_shell_with_its_exit_code_and_a_login_ha
 fn who_waits_gets_the_next_gpu_in_the_order_of_coming() {
     let Some(lab) = lab(0) else { return };
     lab.said(
-        "smarterSSH --gpu 1 --wait 90 -- 'echo first $ROCR_VISIBLE_DEVICES >>/tmp/order' >/tmp/first 2>&1 &\n\
+        "smarterSSH --gpu 1 --wait 90 -- 'echo first $ROCR_VISIBLE_DEVICES >>/tmp/order; sleep 99' >/tmp/first 2>&1 &\n\
          sleep 3; smarterSSH --gpu 1 --wait 90 -- 'echo second $ROCR_VISIBLE_DEVICES >>/tmp/order' >/tmp/second 2>&1 & sleep 3",
     );
     let told = lab.said("cat /tmp/first");
@@ -119,7 +125,7 @@ fn who_waits_gets_the_next_gpu_in_the_order_of_coming() {
     assert_eq!(lab.said("cat /tmp/order"), "first 2\nsecond 1\n");
     let Outcome { stderr, code, .. } = lab.shell("smarterSSH --gpu 4 --wait 1 -- true");
     assert_eq!(code, Some(125), "{stderr}");
-    assert!(stderr.contains("waited for as long as was said"), "{stderr}");
+    assert!(stderr.contains("timed out after 1s"), "{stderr}");
 }
 
 #[test]

@@ -13,10 +13,10 @@ use nix::unistd::gethostname;
 use crate::cli::ask::{Question, TableAnswer, place};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::reserve::Turns;
+use crate::cli::reserve::{Purpose, Reserver, patience};
 use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
-use crate::config::values::{Count, WaitTime};
+use crate::config::values::Count;
 use crate::facts::physical_cores;
 use crate::model::HostView;
 use crate::os::addresses::is_here;
@@ -46,12 +46,13 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     if slots == Slots::PerFreeGpu {
         question.want("gpus_free >= 1");
     }
-    if let Some(wait) = args.wait {
-        let mut turns = Turns::new(args.choose.gpu.as_ref(), Some(wait.map(|WaitTime(span)| span)));
-        let hosts = if let Wanted::Hosts(count) = wanted { count } else { 1 };
-        turns.wait_for(&mut question, hosts, console)?;
-    }
-    let TableAnswer { mut client, table: known, .. } = question.ask(console)?;
+    let TableAnswer { mut client, table: known, .. } = if args.wait.is_some() {
+        let count = if let Wanted::Hosts(count) = wanted { count } else { 1 };
+        let mut reserver = Reserver::new(args.choose.gpu.as_ref(), patience(args.wait), Purpose::Listing);
+        reserver.wait_for(&mut question, count, |hosts| share(hosts, wanted, slots).missing, console)?
+    } else {
+        question.ask(console)?
+    };
     let ranking = question.rank(&known);
     let naming = if args.ip { Naming::Addresses } else { Naming::Names };
     console.explain(&question.explanation(&ranking, naming));

@@ -6,6 +6,7 @@ pub mod manual;
 pub(super) mod monitoring;
 pub(super) mod status;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -15,11 +16,11 @@ use crate::cli::ask::{HostCounts, Question, TableAnswer, nobody};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::reminder;
-use crate::cli::reserve::Turns;
+use crate::cli::reserve::{Purpose, Reserver, patience};
 use crate::cli::settings::LoadedSettings;
 use crate::cli::watch::{self, Picture};
 use crate::client::HostTable;
-use crate::config::values::{Count, Seconds, WaitTime};
+use crate::config::values::{Count, Seconds};
 use crate::facts::{self, FIELDS, Field};
 use crate::model::{Hanging, HostView};
 use crate::placement::{Filter, Policy, Ranking, SortKey};
@@ -90,14 +91,16 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
         Box::new(move || status::picture(&settings, &daemon, form))
     } else {
         let mut query = Query::new(&args, console)?;
-        if let Some(wait) = args.wait {
-            let mut turns = Turns::new(args.choose.gpu.as_ref(), Some(wait.map(|WaitTime(span)| span)));
-            turns.wait_for(&mut query.question, query.count.unwrap_or(1), console)?;
+        let awaited = Cell::new(None);
+        if args.wait.is_some() {
+            let mut reserver = Reserver::new(args.choose.gpu.as_ref(), patience(args.wait), Purpose::Listing);
+            let wanted = query.count.unwrap_or(1);
+            awaited.set(Some(reserver.wait_for(&mut query.question, wanted, |_| 0, console)?));
         }
         // Reminders are only for interactive use.
         let is_read = pause.is_none() && console.is_watched();
         Box::new(move || {
-            let mut answer = query.question.look()?;
+            let mut answer = awaited.take().map_or_else(|| query.question.look(), Ok)?;
             let environment = &query.question.settings.environment;
             answer
                 .warnings

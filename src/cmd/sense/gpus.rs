@@ -18,6 +18,7 @@ use nix::unistd::Pid;
 use super::{Speaker, say};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::client::notifications::on_sample_request;
 use crate::config::sense::Sense;
 use crate::daemon::ENDS_WITH_STDIN;
 use crate::facts::{GpuState, GpuTrouble, Gpus, HostFacts};
@@ -89,6 +90,10 @@ pub(super) fn supervise(machine: &ThisMachine, proc_root: &Path, speaker: &Speak
     let use_integrated = speaker.settings.files.sense.gpu_integrated.unwrap_or(false);
     let has_gpus = if use_integrated { gpu::is_any_there } else { gpu::is_there };
     let (sender, events) = mpsc::channel();
+    let wake = sender.clone();
+    on_sample_request(speaker.daemon.clone(), speaker.settings.environment.clone(), move || {
+        drop(wake.send(Event::Request))
+    });
     let mut supervisor =
         Supervisor { machine, proc_root, speaker, sender, events, known: KnownCards::default(), last: Gpus::default() };
     let (mut retry, mut glance) = (RETRY_MIN, false);

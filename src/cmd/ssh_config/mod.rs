@@ -5,6 +5,7 @@
 //! *pick*. Each ssh has a pick of its own, which counts for no other: its `Match` asks for the mark of the ssh process
 //! that reads it. Without a pick, as where no daemon answers, ssh goes on with the plain name.
 
+pub mod args;
 mod folder;
 pub mod manual;
 mod pick;
@@ -14,7 +15,6 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use super::ssh::args::{LabArgs, RemoveArgs, SshConfigAction};
 use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -22,6 +22,7 @@ use crate::client::Place;
 use crate::config::client::Daemon;
 use crate::os::new_file;
 use crate::placement::Policy;
+use args::{LabArgs, RemoveArgs, SshConfigAction};
 
 use folder::SshFolder;
 pub(crate) use folder::for_ssh;

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use super::args::{LabArgs, PickArgs};
 use super::folder::{READ, SshFolder, for_ssh};
 use super::not_changed;
 use crate::cli::ask::{Question, TableAnswer, place};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cmd::ssh::args::{LabArgs, PickArgs};
 use crate::model::HostView;
 use crate::os::new_file;
 use crate::os::parent::{self, Parent};
@@ -67,7 +67,7 @@ fn pick(args: &LabArgs, folder: &SshFolder, console: &Console) -> Result<Exit, F
     let question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let TableAnswer { mut client, table, .. } = question.ask(console)?;
     let mut ranking = question.rank(&table);
-    keep_own_names(&question, &mut ranking, console);
+    keep_own_names(&question, &mut ranking, Some(console));
     let candidates = to_try(&question, &table, &ranking, args.num)?;
     let connects = !only_asks(&parent.arguments);
     let picked = if connects && probes(&question.settings) && !args.no_probe && !says_how(&parent.arguments) {

@@ -19,7 +19,8 @@ use crate::model::Timestamp;
 use crate::os::clock;
 use crate::os::socket_owner;
 use crate::placement::pending::{ClientProcess, User};
-use crate::wire::client::{FRAME_HEADER_LEN, FrameError, request_len};
+use crate::reservation::protocol::Topic;
+use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, encode_reply, request_len};
 use requests::{Answers, SharedReply};
 
 /// Maximum connections, enough for a busy login host. At the limit, the one with the earliest deadline is closed.
@@ -139,6 +140,7 @@ struct Connection {
     /// Looked up on the first request, which keeps connection floods cheap.
     client: Option<ClientProcess>,
     request: Vec<u8>,
+    subscription: Option<Topic>,
     reply: Option<(SharedReply, usize)>,
     /// Close after this reply.
     last: bool,
@@ -159,6 +161,7 @@ impl Connection {
             is_admin: false,
             client: None,
             request: Vec::new(),
+            subscription: None,
             reply: None,
             last: false,
             ends: now.after(IDLE_MAX),
@@ -209,7 +212,9 @@ impl Connection {
                 let client = *self.client.get_or_insert_with(|| self.stream.client());
                 match &self.stream {
                     Stream::Tcp(_) if !answers.are_for(client.user) => Ok(answers.not_for(client.user)),
-                    Stream::Unix(_) | Stream::Tcp(_) => answers.to(now, client, self.is_admin, rest),
+                    Stream::Unix(_) | Stream::Tcp(_) => {
+                        answers.to(now, client, self.is_admin, rest, &mut self.subscription)
+                    }
                 }
             }
             Err(error) => Err(error),
@@ -262,7 +267,14 @@ pub(super) fn serve(
         let now = clock::now();
         let open: &[ClientListener<'_>] = if closed_until <= now { listeners } else { &[] };
         let looks = answers.remember(now);
-        let ready = match wait(now, open, &stop, &connections, closed_until, looks) {
+        let ready = match wait(
+            now,
+            open,
+            [stop.as_fd(), answers.reservations.waker.as_fd()],
+            &connections,
+            closed_until,
+            looks,
+        ) {
             Ok(ready) => ready,
             Err(Errno::EINTR) => continue,
             Err(_) => Ready::default(),
@@ -280,6 +292,9 @@ pub(super) fn serve(
             let next = if is_ready { connection.go_on(now, &mut answers) } else { Next::Goes };
             next == Next::Goes && connection.ends > now
         });
+        if ready.events {
+            notify(&mut connections, &answers.reservations.take_events());
+        }
         shed(&mut connections);
         for listener in ready.listeners.iter().filter_map(|place| open.get(*place)) {
             if let Err(error) = let_in(now, listener, &mut connections, &mut answers, most)
@@ -292,9 +307,19 @@ pub(super) fn serve(
     }
 }
 
+/// Queues a frame for each subscriber to one of `topics`, unless one is already queued.
+fn notify(connections: &mut [Connection], topics: &[Topic]) {
+    for connection in connections {
+        if connection.subscription.is_some_and(|topic| topics.contains(&topic)) {
+            connection.reply.get_or_insert_with(|| (encode_reply(&Reply::Told).into(), 0));
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct Ready {
     stop: bool,
+    events: bool,
     listeners: Vec<usize>,
     connections: Vec<bool>,
 }
@@ -302,12 +327,12 @@ struct Ready {
 fn wait(
     now: Timestamp,
     listeners: &[ClientListener<'_>],
-    stop: &impl AsFd,
+    [stop, events]: [BorrowedFd<'_>; 2],
     connections: &[Connection],
     closed_until: Timestamp,
     looks: Option<Timestamp>,
 ) -> nix::Result<Ready> {
-    let mut waiting = vec![PollFd::new(stop.as_fd(), PollFlags::POLLIN)];
+    let mut waiting = vec![PollFd::new(stop, PollFlags::POLLIN), PollFd::new(events, PollFlags::POLLIN)];
     waiting.extend(listeners.iter().map(|listener| PollFd::new(listener.fd(), PollFlags::POLLIN)));
     waiting.extend(connections.iter().map(|one| PollFd::new(one.stream.fd(), one.wants())));
     let first_end = connections.iter().map(|one| one.ends).min();
@@ -319,6 +344,7 @@ fn wait(
     let mut ready = waiting.iter().map(|fd| fd.any().unwrap_or(true));
     Ok(Ready {
         stop: ready.next().unwrap_or(false),
+        events: ready.next().unwrap_or(false),
         listeners: ready
             .by_ref()
             .take(listeners.len())

@@ -12,17 +12,19 @@ use super::snapshot::{ExaminationResult, Snapshot, SnapshotReader, TooBusy};
 use crate::daemon::core::CoreCommand;
 use crate::daemon::files::Files;
 use crate::daemon::net::seeds::SeedLine;
+use crate::daemon::reservations::{Operation, ReservationLink};
 use crate::daemon::shared::Shared;
 use crate::daemon::store::drain::{self, Drained};
 use crate::daemon::store::history::Remembered;
 use crate::daemon::waker::WakingSender;
 use crate::facts::{self, Teller, kind_of_told};
 use crate::model::{
-    Checkup, Claim, DaemonStatus, Examination, Further, HostName, HostState, IntervalInUse, NodeId, PeerFinding, Reach,
+    Checkup, DaemonStatus, Examination, Further, HostName, HostState, IntervalInUse, NodeId, PeerFinding, Reach,
     RejectCount, Row, SeedFinding, SeedState, Timestamp,
 };
 use crate::os::clock;
 use crate::placement::pending::{ClientProcess, Pending, Placed, User};
+use crate::reservation::protocol::Topic;
 use crate::wire::client::{
     DrainOrder, FrameError, HostTable, NOT_REMEMBERED, Placement, Reply, Request, decode_request, encode_reply,
     encode_table,
@@ -35,9 +37,8 @@ const TABLE_AGE_MAX: Duration = Duration::from_millis(20);
 /// Maximum number of distinct gossip intervals in a checkup.
 const INTERVALS_TOLD_MAX: usize = 1_000;
 
-/// Claims of one user in this time, at most: each is a datagram to somebody. A session looks for its answer a hundred times a second for a
-/// moment, and a hundred that wait each stand in line at sixteen hosts.
-const CLAIMS_MAX: u32 = 2_000;
+/// Reservation requests allowed per user and second: enough for a hundred commands that each wait at sixteen hosts.
+const CLAIMS_MAX: u32 = 5_000;
 const CLAIMS_SPAN: Duration = Duration::from_secs(1);
 
 /// An encoded reply shared between clients. `Arc<[u8]>` would need a copy, of a megabyte for 10,000 hosts.
@@ -78,9 +79,10 @@ pub(crate) struct Answers {
     legacy: Option<(Timestamp, SharedReply)>,
     /// Claims of each user in the second that began then.
     claims_since: Timestamp,
-    claims: BTreeMap<User, u32>,
+    claims: BTreeMap<(User, bool), u32>,
     /// `None` if history is disabled.
     past: Option<Remembered>,
+    pub(super) reservations: ReservationLink,
 }
 
 impl Answers {
@@ -90,6 +92,7 @@ impl Answers {
         facts: DaemonInfo,
         core: WakingSender<CoreCommand>,
         past: Option<Remembered>,
+        reservations: ReservationLink,
     ) -> Self {
         let (rows, pending) = (WrittenRows::default(), Pending::default());
         Self {
@@ -104,6 +107,7 @@ impl Answers {
             claims_since: Timestamp::default(),
             claims: BTreeMap::new(),
             past,
+            reservations,
         }
     }
 
@@ -135,6 +139,7 @@ impl Answers {
         client: ClientProcess,
         is_admin: bool,
         request: &[u8],
+        subscription: &mut Option<Topic>,
     ) -> Result<SharedReply, FrameError> {
         let reply = match decode_request(request)? {
             Request::Hosts => return Ok(self.table(now, client.user)),
@@ -142,7 +147,10 @@ impl Answers {
             Request::Place(placements) => self.place(now, client, &placements),
             Request::Tell(facts) => self.hear(client.user, facts),
             Request::Drain(order) => self.drain(client, is_admin, order),
-            Request::Claim(host, claim) => self.claim(now, client.user, host, claim),
+            Request::Claim(host, claim) => self.reserve(now, client, Operation::Claim(host, claim)),
+            Request::Hold(hold) => self.reserve(now, client, Operation::Hold(hold)),
+            Request::Release(number) => self.reserve(now, client, Operation::Release(number)),
+            Request::Subscribe(topic) => self.reserve(now, client, Operation::Subscribe(*subscription.insert(topic))),
             Request::Past(question) => match &self.past {
                 Some(past) => Reply::Past(Box::new(past.tell(now, &question))),
                 None => Reply::Refused("history is disabled ([history] hours = 0)".to_owned()),
@@ -239,19 +247,17 @@ impl Answers {
         }
     }
 
-    fn claim(&mut self, now: Timestamp, user: User, host: NodeId, claim: Claim) -> Reply {
+    fn reserve(&mut self, now: Timestamp, client: ClientProcess, operation: Operation) -> Reply {
         if now.since(self.claims_since) >= CLAIMS_SPAN {
             (self.claims_since, self.claims) = (now, BTreeMap::new());
         }
-        let claims = self.claims.entry(user).or_default();
+        // Claims have their own allowance, so that a user's waiting jobs cannot lock out the holders of running ones.
+        let claims = self.claims.entry((client.user, matches!(operation, Operation::Claim(..)))).or_default();
         *claims += 1;
         if *claims > CLAIMS_MAX {
             return Reply::Refused("too many claims in a second".to_owned());
         }
-        match self.window.claim(host, claim) {
-            Ok(answer) => Reply::Claimed(answer),
-            Err(why) => Reply::Refused(why.to_string()),
-        }
+        self.reservations.call(client, operation)
     }
 
     /// Accepts facts from a helper. Root and the daemon's user may submit any; the facts.d user only custom facts and

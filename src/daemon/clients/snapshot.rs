@@ -11,7 +11,7 @@ use crate::daemon::net::transport::Traffic;
 use crate::daemon::waker::WakingSender;
 use crate::facts;
 use crate::gossip::Summary;
-use crate::model::{Claim, ClaimAnswer, Examination, Family, HostName, HostView, NodeId, RejectCount, Row, Timestamp};
+use crate::model::{Examination, Family, HostName, HostView, NodeId, RejectCount, Row, Timestamp};
 use crate::os::clock;
 
 /// How long a snapshot is reused, which bounds the load that clients put on the core.
@@ -30,8 +30,6 @@ pub(crate) enum SnapshotRequest {
     Look,
     /// Start a reachability probe and include its results so far.
     Examine,
-    /// To have it ask that host for somebody who wants to go there, and to see what it has answered.
-    Claim(NodeId, Claim),
 }
 
 /// The core at one moment.
@@ -54,8 +52,6 @@ pub(crate) struct Snapshot {
     pub kernel_drops: u64,
     pub files: Arc<Files>,
     pub found: Option<ExaminationResult>,
-    /// What only [`SnapshotRequest::Claim`] brings.
-    pub claimed: Option<ClaimAnswer>,
 }
 
 /// The results of [`SnapshotRequest::Examine`].
@@ -116,12 +112,6 @@ impl SnapshotReader {
         Ok(&self.last)
     }
 
-    /// Has the core ask `host` for what somebody wants there; what it has answered so far.
-    pub fn claim(&mut self, host: NodeId, claim: Claim) -> Result<Option<ClaimAnswer>, TooBusy> {
-        self.ask(SnapshotRequest::Claim(host, claim))?;
-        Ok(self.last.claimed)
-    }
-
     fn ask(&mut self, question: SnapshotRequest) -> Result<(), TooBusy> {
         let asked = clock::now();
         match self.questions.sender.try_send(question) {
@@ -167,7 +157,6 @@ mod tests {
             files: Arc::default(),
             found: (question == SnapshotRequest::Examine)
                 .then(|| ExaminationResult { examination: Examination::default(), intervals: BTreeMap::new() }),
-            claimed: None,
         }
     }
 

@@ -58,7 +58,7 @@ pub fn reply(bytes: &[u8]) -> bool {
         }
         Reply::Status(daemon) => check_status(daemon),
         Reply::Refused(why) => check_one_line(why),
-        Reply::Placed | Reply::Told | Reply::Claimed(_) => {}
+        Reply::Placed | Reply::Told | Reply::Claimed(_) | Reply::Held(_) => {}
         Reply::Past(past) => past.events.iter().for_each(|event| check_one_line(&event.reason)),
         Reply::Checkup(checkup) => check_checkup(checkup),
     }

@@ -1,0 +1,55 @@
+//! Subscriptions to a daemon's reservation events.
+
+use std::thread;
+use std::time::Duration;
+
+use super::{Client, ClientError, Daemon};
+use crate::config::Environment;
+use crate::os::clock;
+use crate::reservation::protocol::Topic;
+use crate::wire::client::{Reply, Request, encode_reply};
+
+/// Longer than the daemon keeps a silent connection, so that only a hung daemon reaches it.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// Minimum time between two connection attempts.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+
+/// Calls `wake` on a new thread whenever the daemon needs a fresh GPU sample.
+pub(crate) fn on_sample_request(daemon: Daemon, environment: Environment, mut wake: impl FnMut() + Send + 'static) {
+    thread::spawn(move || {
+        loop {
+            let next_attempt = clock::now().after(RECONNECT_PAUSE);
+            if let Ok(mut subscription) = Subscription::open(&daemon, &environment, Topic::Sample) {
+                while subscription.wait(SILENCE_MAX).is_ok_and(|has_event| has_event) {
+                    wake();
+                }
+            }
+            thread::sleep(next_attempt.since(clock::now()));
+        }
+    });
+}
+
+/// A connection on which the daemon sends a frame for each event. Events are hints: some can be lost.
+#[derive(Debug)]
+pub(crate) struct Subscription(Client);
+
+impl Subscription {
+    pub fn open(daemon: &Daemon, environment: &Environment, topic: Topic) -> Result<Self, ClientError> {
+        let mut client = Client::connect(daemon, environment)?;
+        match client.exchange(&Request::Subscribe(topic))? {
+            Reply::Told => Ok(Self(client)),
+            other => Err(client.unexpected(other)),
+        }
+    }
+
+    /// Returns whether an event arrived within `timeout`. After an error, subscribe again.
+    pub fn wait(&mut self, timeout: Duration) -> Result<bool, ClientError> {
+        let mut frame = encode_reply(&Reply::Told);
+        match self.0.fill(&mut frame, clock::now().after(timeout)) {
+            Ok(()) => Ok(true),
+            Err(ClientError::Timeout(_)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Arguments of `peermon hold`.
+
+use std::ffi::OsString;
+
+use clap::{Args, Subcommand};
+
+/// `peermon hold`
+#[derive(Debug, Args)]
+pub struct HoldArgs {
+    /// The step to run.
+    #[command(subcommand)]
+    pub step: HoldStep,
+}
+
+/// The processes that `smarterSSH --gpu` and `peermon run` start on the target host.
+#[derive(Debug, Subcommand)]
+pub enum HoldStep {
+    /// Print the supported protocol versions
+    Protocol,
+    /// Take over a reservation and execute the user's shell
+    Shell {
+        /// The grant, as JSON
+        ticket: String,
+        /// The shell command; empty for a login
+        command: OsString,
+        /// The sh command to run if the daemon belongs to another user
+        unheld: OsString,
+    },
+    /// Run the job described on standard input
+    Supervise,
+    /// Start a holder in a new session
+    Detach {
+        /// The holder's instructions, as JSON
+        assignment: String,
+    },
+    /// Hold a reservation until its job ends
+    Watch {
+        /// The holder's instructions, as JSON
+        assignment: String,
+    },
+}

@@ -1,0 +1,168 @@
+//! Connects reservations to local clients. The core thread owns the ledger; the client thread calls it through a channel.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use std::{io, thread};
+
+use crossbeam::channel::{self, Receiver, Sender};
+
+use super::clients::snapshot::TooBusy;
+use super::core::CoreCommand;
+use super::net::transport::Talk;
+use super::waker::{Waker, WakingSender};
+use crate::gossip::Input;
+use crate::model::{Claim, NodeId, Timestamp};
+use crate::os::{clock, processes};
+use crate::placement::pending::{ClientProcess, User};
+use crate::reservation::ledger::Owner;
+use crate::reservation::protocol::{Hold, HoldAnswer, Topic};
+use crate::wire::client::Reply;
+
+/// A core thread that takes longer to answer is stalled.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Minimum time between two reports caused by reservations. Each report goes to all hosts.
+const REPORT_GAP: Duration = Duration::from_secs(1);
+
+/// Number of user names cached.
+const NAMES_MAX: usize = 256;
+
+/// What a client asks of the ledger or the forwarder.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Operation {
+    Claim(NodeId, Claim),
+    Hold(Hold),
+    Release(u64),
+    Subscribe(Topic),
+}
+
+/// An operation on its way to the core thread.
+#[derive(Debug)]
+pub(super) struct Call {
+    operation: Operation,
+    client: ClientProcess,
+    reply: Sender<Reply>,
+}
+
+/// Creates the two ends.
+pub(super) fn link(core: WakingSender<CoreCommand>) -> io::Result<(ReservationService, ReservationLink)> {
+    let ((sender, events), waker) = (channel::unbounded(), Arc::new(Waker::new()?));
+    let service = ReservationService {
+        events: WakingSender { sender, waker: Arc::clone(&waker) },
+        names: BTreeMap::new(),
+        reported: (0, 0),
+        next_report: clock::now(),
+        is_report_due: false,
+    };
+    Ok((service, ReservationLink { core, events, waker, unanswered: None }))
+}
+
+/// The client thread's end.
+#[derive(Debug)]
+pub(crate) struct ReservationLink {
+    core: WakingSender<CoreCommand>,
+    events: Receiver<Topic>,
+    /// Readable when there are events.
+    pub(super) waker: Arc<Waker>,
+    /// A call that timed out. Until it is answered, further calls fail at once.
+    unanswered: Option<Receiver<Reply>>,
+}
+
+impl ReservationLink {
+    pub(super) fn call(&mut self, client: ClientProcess, operation: Operation) -> Reply {
+        if self.unanswered.as_ref().is_none_or(|earlier| !earlier.is_empty()) {
+            let (reply, replies) = channel::bounded(1);
+            // The core thread ends only with the process.
+            let _ = self.core.send(CoreCommand::Reservation(Call { operation, client, reply }));
+            match replies.recv_timeout(CALL_TIMEOUT) {
+                Ok(reply) => return reply,
+                Err(_) => self.unanswered = Some(replies),
+            }
+        }
+        Reply::Refused(TooBusy.to_string())
+    }
+
+    pub fn take_events(&self) -> Vec<Topic> {
+        self.waker.clear();
+        self.events.try_iter().collect()
+    }
+}
+
+/// The core thread's end.
+#[derive(Debug)]
+pub(super) struct ReservationService {
+    events: WakingSender<Topic>,
+    names: BTreeMap<u32, Arc<OnceLock<String>>>,
+    /// The reserved GPUs in the last report, and those of them that had a user name.
+    reported: (u32, u32),
+    next_report: Timestamp,
+    is_report_due: bool,
+}
+
+impl ReservationService {
+    /// Answers a client.
+    pub fn answer(&mut self, talk: &mut Talk, call: Call, shares_names: bool) {
+        let (now, own, User(uid)) = (clock::now(), talk.member.node().id(), call.client.user);
+        let pid = u32::try_from(call.client.process).ok().filter(|_| call.client.is_seen());
+        let reply = talk.member.reserve(now, |endpoint| match call.operation {
+            Operation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, own, host, claim, pid)),
+            // A running job is not checked, because the host's id changes with its address.
+            Operation::Hold(hold) if hold.host != own && hold.running_on == 0 => Reply::Held(HoldAnswer::WrongDaemon),
+            Operation::Hold(hold) => {
+                let name = shares_names.then(|| self.name(uid)).flatten();
+                Reply::Held(endpoint.ledger.hold(now, hold, Owner { uid, pid, name }))
+            }
+            Operation::Release(request) => {
+                endpoint.ledger.release(now, request, uid);
+                Reply::Told
+            }
+            Operation::Subscribe(topic) => {
+                if topic == Topic::Sample && !endpoint.ledger.has_sample() {
+                    let _ = self.events.send(topic);
+                }
+                Reply::Told
+            }
+        });
+        // The client thread may have stopped waiting.
+        let _ = call.reply.send(reply);
+    }
+
+    /// Runs timers, sends messages and events, and reports changed reservations to other hosts.
+    pub fn run(&mut self, talk: &mut Talk) {
+        let now = clock::now();
+        talk.member.reserve(now, |endpoint| endpoint.tick(now, processes::is_alive));
+        talk.carry_out();
+        for topic in talk.member.take_reservation_events() {
+            let _ = self.events.send(topic);
+        }
+        let state = talk.member.reservations().ledger.reserved().fold((0, 0), |(all, named), (devices, _, user)| {
+            (all | devices, if user.is_some() { named | devices } else { named })
+        });
+        self.is_report_due |= std::mem::replace(&mut self.reported, state) != state;
+        if self.is_report_due && self.next_report <= now {
+            (self.is_report_due, self.next_report) = (false, now.after(REPORT_GAP));
+            talk.act(Input::Restate);
+        }
+    }
+
+    /// When [`ReservationService::run`] is next due.
+    pub fn deadline(&self, talk: &Talk) -> Option<Timestamp> {
+        talk.member.reservations().deadline().into_iter().chain(self.is_report_due.then_some(self.next_report)).min()
+    }
+
+    /// Looks the name up on another thread, because a name service can hang. The holder's next renewal finds the result.
+    fn name(&mut self, uid: u32) -> Option<String> {
+        if self.names.len() >= NAMES_MAX {
+            self.names.pop_first();
+        }
+        let name = self.names.entry(uid).or_insert_with(|| {
+            let name = Arc::new(OnceLock::new());
+            let result = Arc::clone(&name);
+            let _ =
+                thread::Builder::new().name("names".to_owned()).spawn(move || result.set(processes::user_name(uid)));
+            name
+        });
+        name.get().cloned()
+    }
+}

@@ -1,0 +1,14 @@
+//! Runs a command on another host and keeps its GPUs reserved. docs/internals/reservations.md describes the design.
+//!
+//! On the caller's host, [`bootstrap`] builds the remote command line and [`remote`] controls a job through ssh. On the
+//! target, [`supervisor`] runs that job, and [`takeover`] starts the [`holder`] of its reservation.
+#![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
+
+pub mod bootstrap;
+pub mod environment;
+pub mod frames;
+pub mod holder;
+mod processes;
+pub mod remote;
+pub mod supervisor;
+pub mod takeover;

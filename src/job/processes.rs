@@ -1,0 +1,104 @@
+//! Finds a job's processes without being their parent.
+//!
+//! A process belongs to the job if it has the holder's pipe open, is in the leader's session, or has the marker in its
+//! environment. Each test alone misses a common case: Python's `subprocess`, `setsid` and `env -i` respectively.
+
+use std::os::fd::AsFd;
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use procfs::process::{Process, Stat, all_processes};
+use serde::{Deserialize, Serialize};
+
+use crate::os::clock;
+
+/// The environment variable that marks a job's processes.
+pub(super) const MARKER: &str = "PEERMON_RESERVATION";
+
+/// After the pipe has closed, the pause between checks doubles from the first value to the second.
+const POLL_MIN: Duration = Duration::from_millis(1);
+const POLL_MAX: Duration = Duration::from_millis(250);
+
+/// The job's first process. The start time guards against a reused process id.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Leader {
+    pid: i32,
+    started: u64,
+}
+
+impl Leader {
+    pub fn this_process() -> io::Result<Self> {
+        let stat = Process::myself().and_then(|process| process.stat()).map_err(io::Error::other)?;
+        Ok(Self { pid: stat.pid, started: stat.starttime })
+    }
+
+    pub fn is_running(self) -> bool {
+        is_running(self.pid, self.started)
+    }
+}
+
+/// Watches for the end of a job.
+#[derive(Debug)]
+pub(super) struct JobProcesses {
+    leader: Leader,
+    marker: String,
+    /// Id and start time of one process of the job. `/proc` is searched only when it ends.
+    watched: (i32, u64),
+    pause: Duration,
+}
+
+impl JobProcesses {
+    pub fn new(leader: Leader, request: u64) -> Self {
+        Self { leader, marker: format!("{MARKER}={request}"), watched: (leader.pid, leader.started), pause: POLL_MIN }
+    }
+
+    /// Waits for `period`, or returns false as soon as the job has ended.
+    pub fn outlasts(&mut self, period: Duration) -> bool {
+        let (until, pipe) = (clock::now().after(period), io::stdin());
+        // With no events requested, only a hang-up ends the poll.
+        let timeout = PollTimeout::try_from(period).unwrap_or(PollTimeout::MAX);
+        if poll(&mut [PollFd::new(pipe.as_fd(), PollFlags::empty())], timeout) != Ok(1) {
+            return true;
+        }
+        while clock::now() < until {
+            if !is_running(self.watched.0, self.watched.1) {
+                // One pass can miss a process that forks and exits while the pass runs.
+                let Some(next) = self.find_member().or_else(|| self.find_member()) else { return false };
+                self.watched = (next.pid, next.starttime);
+            }
+            thread::sleep(self.pause);
+            self.pause = (self.pause * 2).min(POLL_MAX);
+        }
+        true
+    }
+
+    fn find_member(&self) -> Option<Stat> {
+        let has_marker = |pid: i32| {
+            let variables = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+            variables.split(|byte| *byte == 0).any(|variable| variable == self.marker.as_bytes())
+        };
+        let Leader { pid, started } = self.leader;
+        running().find(|stat| stat.starttime >= started && (stat.session == pid || has_marker(stat.pid)))
+    }
+}
+
+/// Whether a process group has a member other than a zombie.
+pub(super) fn group_is_running(group: i32) -> bool {
+    running().any(|stat| stat.pgrp == group)
+}
+
+fn running() -> impl Iterator<Item = Stat> {
+    all_processes().into_iter().flatten().flatten().flat_map(|process| process.stat()).filter(has_threads)
+}
+
+fn is_running(pid: i32, started: u64) -> bool {
+    Process::new(pid)
+        .and_then(|process| process.stat())
+        .is_ok_and(|stat| stat.starttime == started && has_threads(&stat))
+}
+
+/// A process whose main thread has exited shows as a zombie while its other threads run.
+fn has_threads(stat: &Stat) -> bool {
+    !matches!(stat.state, 'Z' | 'X') || stat.num_threads > 1
+}

@@ -1,0 +1,109 @@
+//! Reservation messages, and the flags carried inside claims and their answers.
+//!
+//! Older daemons reject unknown datagrams, so the flags use bits that those daemons forward unchanged.
+
+use crate::model::NodeId;
+
+/// Set in a `NotNow` answer if the obstacle is brief: the host is sampling its GPUs or has just restarted.
+pub const SETTLING: u32 = 1 << 31;
+
+/// Set in an unsolicited `NotNow` answer, which tells a waiter to ask again now.
+pub const WAKE_UP: u32 = 1 << 30;
+
+/// The bits of a `NotNow` answer that count the requests ahead.
+pub const AHEAD: u32 = WAKE_UP - 1;
+
+/// The top 19 bits of a structured request number. Older clients choose all 64 bits at random.
+const TAG: u64 = 0x5_A3C7;
+
+/// A structured request number: tag (19 bits), holder flag (1), waiter (32), attempt (12).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequestId {
+    /// A holder will take over the grant.
+    pub expects_holder: bool,
+    /// Identifies the command, and with it a queue position.
+    pub waiter: u32,
+    /// Increases whenever a grant is returned, so that a delayed answer cannot match a later claim. Wraps around.
+    pub attempt: u16,
+}
+
+impl RequestId {
+    /// Returns `None` for the request number of an older client.
+    #[must_use]
+    pub fn decode(request: u64) -> Option<Self> {
+        (request >> 45 == TAG).then_some(Self {
+            expects_holder: (request >> 44) & 1 == 1,
+            waiter: (request >> 12) as u32,
+            attempt: (request & 0xfff) as u16,
+        })
+    }
+
+    /// Returns the number to send in a claim.
+    #[must_use]
+    pub fn encode(self) -> u64 {
+        (TAG << 45)
+            | (u64::from(self.expects_holder) << 44)
+            | (u64::from(self.waiter) << 12)
+            | u64::from(self.attempt & 0xfff)
+    }
+}
+
+/// Whether a holder will take over the grant for `request`.
+#[must_use]
+pub fn expects_holder(request: u64) -> bool {
+    RequestId::decode(request).is_some_and(|id| id.expects_holder)
+}
+
+/// Returns the lowest `count` set bits of `bits`, or all of them if there are fewer.
+#[must_use]
+pub fn lowest(bits: u32, count: u8) -> u32 {
+    let mut rest = bits;
+    for _ in 0..count {
+        rest &= rest.wrapping_sub(1);
+    }
+    bits ^ rest
+}
+
+/// A holder's request to take over, renew or restore a reservation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Hold {
+    /// The daemon that made the grant. One machine can run the daemons of several networks.
+    pub host: NodeId,
+    /// The request number of the claim.
+    pub request: u64,
+    /// The acceptable GPUs, in case the grant has expired.
+    pub fitting: u32,
+    /// The number of GPUs needed.
+    pub count: u8,
+    /// The GPUs on which the job is running; zero before it starts.
+    pub running_on: u32,
+    /// The age of the reservation, which a restarted daemon does not know.
+    pub age_seconds: u32,
+}
+
+/// The answer to a [`Hold`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HoldAnswer {
+    /// The reservation is held.
+    Held {
+        /// One bit per GPU.
+        devices: u32,
+        /// Time since any of them was last seen in use.
+        idle_seconds: u32,
+    },
+    /// The daemon is sampling or has just restarted. Ask again.
+    Settling,
+    /// The grant has expired and too few GPUs are free.
+    Unavailable,
+    /// Another daemon made the grant.
+    WrongDaemon,
+}
+
+/// An event to which a client can subscribe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Topic {
+    /// The daemon needs a fresh GPU sample.
+    Sample,
+    /// A host can now satisfy this waiter.
+    Waiter(u32),
+}

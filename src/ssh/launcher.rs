@@ -1,0 +1,248 @@
+//! Chooses a host, obtains its grant and prepares the ssh command that connects to it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::candidates::{Tried, keep_own_names, probes, tell_wait, to_try};
+use super::command::{Login, SshCommand};
+use super::handover::Handover;
+use super::last_host;
+use super::route::Way;
+use crate::cli::args::ClientArgs;
+use crate::cli::ask::{Question, TableAnswer, place};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::reserve::{Grant, Reserver};
+use crate::client::{Client, HostTable};
+use crate::config::values::Count;
+use crate::model::{HostName, HostView, NodeId, Timestamp};
+use crate::os::{clock, privileges, probe};
+use crate::placement::Ranking;
+use crate::render::{self, table};
+use crate::reservation::waiter::QUEUES_MAX;
+
+/// While waiting for other hosts, one whose sshd did not answer is left alone for this long.
+const UNREACHABLE_PAUSE: Duration = Duration::from_secs(60);
+
+/// How the host is chosen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Selection {
+    Best,
+    /// The user's usual host among the nearly best.
+    Sticky,
+    Last,
+    Named(HostName),
+}
+
+/// A chosen host.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub host: HostView,
+    pub grant: Option<Grant>,
+    /// The ssh command up to the destination. The remote command follows.
+    pub ssh: SshCommand,
+}
+
+/// Finds hosts for one command.
+#[derive(Debug)]
+pub(crate) struct Launcher<'a> {
+    pub question: Question,
+    pub login: Login,
+    pub selection: Selection,
+    /// The number of hosts to try.
+    pub tries: Option<Count>,
+    pub probes: bool,
+    pub counts_as_pending: bool,
+    pub verbose: bool,
+    /// Hosts that failed, with the reason and the time of the next attempt, if any.
+    excluded: BTreeMap<NodeId, (Failure, Option<Timestamp>)>,
+    console: &'a Console,
+}
+
+impl<'a> Launcher<'a> {
+    pub fn new(question: Question, login: Login, console: &'a Console) -> Self {
+        Self {
+            probes: probes(&question.settings),
+            question,
+            login,
+            selection: Selection::Best,
+            tries: None,
+            counts_as_pending: true,
+            verbose: false,
+            excluded: BTreeMap::new(),
+            console,
+        }
+    }
+
+    /// Returns the best host that grants the request and whose sshd answers, waiting as long as `reserver` allows.
+    pub fn connect(&mut self, reserver: &mut Reserver) -> Result<Connection, Failure> {
+        // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
+        let question = self.question.clone().even_busy();
+        loop {
+            let TableAnswer { mut client, table, .. } = reserver.begin_round(&question, self.console)?;
+            let ranking = self.rank(&question, &table, reserver.is_first_round());
+            let found = self.candidates(&table, &ranking, Some(reserver)).and_then(|hosts| {
+                if reserver.needs_grant() {
+                    self.first_granted(&hosts, reserver, &mut client, &table)
+                } else {
+                    self.first_reachable(&hosts)
+                }
+            });
+            match found {
+                Ok(connection) => {
+                    reserver.cancel(&mut client, |host| host != connection.host.id);
+                    if self.counts_as_pending {
+                        place(&mut client, [(&connection.host, 1)]);
+                    }
+                    return Ok(connection);
+                }
+                Err(why) => reserver.end_round(&question, &mut client, &ranking, why, self.console)?,
+            }
+        }
+    }
+
+    /// Returns the best host without contacting it.
+    pub fn preview(&self) -> Result<Connection, Failure> {
+        let table = self.question.ask(self.console)?.table;
+        let host = self.candidates(&table, &self.rank(&self.question, &table, true), None)?[0];
+        let way = if self.probes { Way::of(&self.login, host) } else { Way::unseen(&self.login, host) };
+        if self.probes && self.verbose {
+            let why = way.connects.as_ref().err().map_or("--print does not connect", String::as_str);
+            self.console.say(format_args!("no probe: {why}"));
+        }
+        Ok(self.connection(host, way))
+    }
+
+    /// Returns a grant that no job took over. If the daemon is down, the grant expires instead.
+    pub fn abandon(&self, reserver: &mut Reserver) {
+        if let Ok(mut client) = Client::connect(&self.question.daemon, &self.question.settings.environment) {
+            reserver.cancel(&mut client, |_| true);
+        }
+    }
+
+    /// Stops choosing `host`. If no other host is eligible, [`Launcher::connect`] fails with `why`.
+    pub fn exclude(&mut self, host: NodeId, why: Failure) {
+        self.console.warn(format_args!("{}; looking for another host", why.what));
+        self.excluded.insert(host, (why, None));
+    }
+
+    fn rank<'t>(&self, question: &Question, table: &'t HostTable, explains: bool) -> Ranking<'t> {
+        let mut ranking = question.rank(table);
+        keep_own_names(question, &mut ranking, explains.then_some(self.console));
+        if self.selection == Selection::Sticky {
+            ranking.stick(&privileges::own_uid().to_string());
+        }
+        if explains {
+            self.console.explain(&question.explanation(&ranking, self.login.naming));
+        }
+        ranking
+    }
+
+    /// Returns at least one host, best first.
+    fn candidates<'t>(
+        &self,
+        table: &'t HostTable,
+        ranking: &Ranking<'t>,
+        reserver: Option<&Reserver>,
+    ) -> Result<Vec<&'t HostView>, Failure> {
+        let (mut hosts, limit) = match &self.selection {
+            Selection::Named(name) => (vec![last_host::living(name.as_str(), "the selected host", table)?], 1),
+            Selection::Last => (vec![last_host::find(&self.question.settings.environment, table)?], 1),
+            Selection::Best | Selection::Sticky => {
+                (ranking.best(usize::MAX), to_try(&self.question, table, ranking, self.tries)?.len())
+            }
+        };
+        let now = clock::now();
+        let failure =
+            |host: &HostView| self.excluded.get(&host.id).filter(|(_, retry)| retry.is_none_or(|at| now < at));
+        let first_failure = hosts.iter().find_map(|host| failure(host));
+        hosts.retain(|host| failure(host).is_none());
+        if let Some((why, _)) = first_failure.filter(|_| hosts.is_empty()) {
+            return Err(why.clone());
+        }
+        match reserver.filter(|reserver| reserver.needs_grant()) {
+            Some(reserver) => {
+                hosts = reserver.order(hosts);
+                hosts.truncate(if self.tries.is_some() { limit } else { limit.max(QUEUES_MAX) });
+            }
+            None => hosts.truncate(limit),
+        }
+        if self.verbose && reserver.is_none_or(Reserver::is_first_round) {
+            let fields = table::columns(&[], self.login.naming, &table.hosts);
+            self.console.explain(&table::hosts(&hosts, &fields, render::Style::Plain));
+        }
+        Ok(hosts)
+    }
+
+    fn first_granted(
+        &mut self,
+        hosts: &[&HostView],
+        reserver: &mut Reserver,
+        client: &mut Client,
+        table: &HostTable,
+    ) -> Result<Connection, Failure> {
+        let mut failure = None;
+        for host in hosts {
+            let Some(grant) = reserver.ask(client, host, self.console) else { continue };
+            match self.first_reachable(&[host]) {
+                Ok(connection) => return Ok(Connection { grant: Some(grant), ..connection }),
+                Err(why) => {
+                    reserver.cancel(client, |asked| asked == host.id);
+                    self.excluded.insert(host.id, (why.clone(), Some(clock::now().after(UNREACHABLE_PAUSE))));
+                    failure = Some(why);
+                }
+            }
+        }
+        Err(failure.filter(|_| !reserver.has_prospect()).unwrap_or_else(|| reserver.refusal(table)))
+    }
+
+    /// Probes the hosts in order and hands the first successful connection to ssh.
+    fn first_reachable(&self, candidates: &[&HostView]) -> Result<Connection, Failure> {
+        if !self.probes {
+            return Ok(self.connection(candidates[0], Way::unseen(&self.login, candidates[0])));
+        }
+        let (handover, console) = (Handover::prepare(), self.console);
+        let mut ways: Vec<Option<Way>> = vec![None; candidates.len()];
+        let target = |index: usize| {
+            let mut way = Way::of(&self.login, candidates[index]);
+            if let (Ok(_), Err(why)) = (&way.connects, &handover) {
+                way.connects = Err(why.clone());
+            }
+            if let Some(why) = way.connects.as_ref().err().filter(|_| self.verbose) {
+                console.say(format_args!("no probe: {why}"));
+            }
+            ways[index].insert(way).target()
+        };
+        let outcome =
+            probe::first_to_greet(candidates.len(), target, |answers| tell_wait(candidates, answers, console));
+        let ports = ways.iter().map(|way| way.as_ref().map_or(0, |way| way.port)).collect();
+        let taken = Tried { candidates, ports, answers: &outcome.answers }.taken(console)?;
+        let way = ways[taken].take().expect("the chosen host was probed");
+        // If the handover fails, ssh opens its own connection.
+        let handover = outcome.connection.zip(handover.ok());
+        let options = handover.and_then(|(socket, handover)| handover.give(&socket, way.keep_alive).ok());
+        let connection = self.connection(candidates[taken], way);
+        Ok(Connection { ssh: connection.ssh.with(options.as_ref().map_or(&[], |options| &options[..])), ..connection })
+    }
+
+    /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
+    fn connection(&self, host: &HostView, mut way: Way) -> Connection {
+        if self.question.settings.files.ssh.names.is_none() && !way.forwarded.is_empty() {
+            self.console.say(format_args!(
+                "disabled {} because the name {} does not resolve to that host; list trusted names in [ssh] names",
+                way.forwarded.join(" and "),
+                host.name,
+            ));
+            way.options.extend(way.forwarded.iter().flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]));
+        }
+        Connection { host: host.clone(), grant: None, ssh: SshCommand::new(&self.login, &way) }
+    }
+}
+
+/// Adds a hint for users who took `-p` for ssh's port option.
+pub(crate) fn explain_port(failure: Failure, client: &ClientArgs) -> Failure {
+    let Some(port) = client.port.filter(|_| matches!(failure.exit, Exit::NoDaemon | Exit::Refused)) else {
+        return failure;
+    };
+    Failure { hint: format!("-p sets the peermon daemon's port; for the ssh port, use -o Port={port}"), ..failure }
+}

@@ -1,0 +1,82 @@
+//! Encodes a holder's request and its answer in the client protocol.
+
+use crate::codec::{Fault, Reader, Writer};
+use crate::model::Claim;
+use crate::reservation::protocol::{Hold, HoldAnswer};
+
+pub(super) const FIELDS: usize = 6;
+pub(super) const ANSWER_FIELDS: usize = 3;
+
+pub(super) fn write(out: &mut Writer, hold: &Hold) {
+    out.id(hold.host);
+    out.uint(hold.request);
+    out.uint(hold.fitting);
+    out.uint(hold.count);
+    out.uint(hold.running_on);
+    out.uint(hold.age_seconds);
+}
+
+pub(super) fn read(reader: &mut Reader<'_>) -> Result<Hold, Fault> {
+    let hold = Hold {
+        host: reader.id()?,
+        request: reader.uint()?,
+        fitting: reader.uint()?,
+        count: reader.uint()?,
+        running_on: reader.uint()?,
+        age_seconds: reader.uint()?,
+    };
+    if (hold.fitting | hold.running_on) < Claim::PLACE { Ok(hold) } else { Err(Fault::OutOfRange) }
+}
+
+pub(super) fn write_answer(out: &mut Writer, answer: HoldAnswer) {
+    let fields = match answer {
+        HoldAnswer::Held { devices, idle_seconds } => [0, devices, idle_seconds],
+        HoldAnswer::Settling => [1, 0, 0],
+        HoldAnswer::Unavailable => [2, 0, 0],
+        HoldAnswer::WrongDaemon => [3, 0, 0],
+    };
+    fields.into_iter().for_each(|field| out.uint(field));
+}
+
+pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldAnswer, Fault> {
+    match [reader.uint::<u32>()?, reader.uint()?, reader.uint()?] {
+        [0, devices @ 1..Claim::PLACE, idle_seconds] => Ok(HoldAnswer::Held { devices, idle_seconds }),
+        [1, 0, 0] => Ok(HoldAnswer::Settling),
+        [2, 0, 0] => Ok(HoldAnswer::Unavailable),
+        [3, 0, 0] => Ok(HoldAnswer::WrongDaemon),
+        _ => Err(Fault::OutOfRange),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::NodeId;
+    use crate::reservation::protocol::Topic;
+    use crate::wire::client::{Reply, Request, decode_reply, decode_request, encode_reply, encode_request};
+    use crate::wire::samples::hex;
+
+    #[test]
+    fn frames_keep_their_bytes() {
+        let hold = Hold { host: NodeId::from_u64(1), request: 2, fitting: 7, count: 1, running_on: 4, age_seconds: 9 };
+        for (request, body) in [
+            (Request::Hold(hold), "88 01 10 46 000000000001 02 07 01 04 09"),
+            (Request::Release(2), "83 01 11 02"),
+            (Request::Subscribe(Topic::Sample), "82 01 12"),
+            (Request::Subscribe(Topic::Waiter(5)), "83 01 13 05"),
+        ] {
+            assert_eq!(encode_request(&request)[4..], hex(body));
+            assert_eq!(decode_request(&hex(body)), Ok(request));
+        }
+        for (answer, body) in [
+            (HoldAnswer::Held { devices: 4, idle_seconds: 3 }, "85 01 10 00 04 03"),
+            (HoldAnswer::Settling, "85 01 10 01 00 00"),
+            (HoldAnswer::Unavailable, "85 01 10 02 00 00"),
+            (HoldAnswer::WrongDaemon, "85 01 10 03 00 00"),
+        ] {
+            assert_eq!(encode_reply(&Reply::Held(answer))[4..], hex(body));
+            assert_eq!(decode_reply(&hex(body)), Ok(Reply::Held(answer)));
+        }
+        assert!(decode_request(&encode_request(&Request::Hold(Hold { running_on: 1 << 16, ..hold }))[4..]).is_err());
+    }
+}
