@@ -161,6 +161,14 @@ impl Filter {
         parts.iter().filter_map(sentence).collect()
     }
 
+    /// Whether the expression reads the field with this full name.
+    #[must_use]
+    pub fn uses_field(&self, field: &str) -> bool {
+        let mut is_used = false;
+        self.expression.visit_names(&mut |name| is_used |= name.is_field(field));
+        is_used
+    }
+
     /// The first name that is neither a field nor a label of any of `hosts`, and its position.
     #[must_use]
     pub fn stranger(&self, hosts: &[HostView]) -> Option<(&str, usize)> {
