@@ -99,6 +99,14 @@ struct Invitation {
     code: String,
 }
 
+/// A leaked invitation would hold its port for ten minutes and break the next run.
+impl Drop for Invitation {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
 impl Invitation {
     /// What it says next, when it does.
     fn next_line(&mut self) -> String {

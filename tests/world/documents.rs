@@ -77,6 +77,7 @@ fn troubleshooting_examples_run() {
 #[test]
 fn dns_page_has_valid_commands_and_links() {
     let text = page("dns.md");
-    check_mentioned(&text);
+    // Sample output also starts with the name of the command.
+    check_mentioned(&text.replace("peermon dns-update: ", ""));
     check_links(&text, "docs");
 }

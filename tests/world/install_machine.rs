@@ -48,7 +48,7 @@ fn one_command_installs_for_the_whole_machine_and_says_what_to_type_next() {
     let Outcome { stdout, stderr, code } = install(&machine, "");
     assert_eq!((code, stderr.as_str()), (Some(0), ""), "no word of trouble: {stdout}");
     check_contains(&stdout, &["NAME ", "\nada   fresh ", "\n    sudo ./install.sh --join 10.9.8.7:1288\n"]);
-    assert!(stdout.ends_with(":\n    sudo /usr/local/bin/peermon invite\n"), "{stdout}");
+    assert!(stdout.contains(":\n    sudo /usr/local/bin/peermon invite\n"), "{stdout}");
     assert_eq!(machine.said("stat -c %U:%G:%a /etc/peermon/gossip.key"), "root:peermon:640\n");
     let installed = machine.files("/usr/local");
     for page in names_in("packaging/man") {
@@ -99,10 +99,10 @@ fn links_in_usr_bin_let_a_crontab_find_the_programs_stay_with_an_upgrade_and_go_
 #[test]
 fn a_machine_without_a_network_yet_is_installed_and_told_so() {
     for (before, told) in [
-        ("ip link set lan0 down", "no address yet"),
-        ("ip address flush dev lan0", "no address yet"),
+        ("ip link set lan0 down", "no address to advertise yet"),
+        ("ip address flush dev lan0", "no address to advertise yet"),
         // No network will come: it serves its own users.
-        ("ip link del lan0", "no contact with any peer"),
+        ("ip link del lan0", "lost contact with all peers"),
     ] {
         let Some(machine) = machine() else { return };
         machine.said(before);
@@ -133,7 +133,10 @@ fn the_next_machine_joins_with_the_printed_line_and_a_code_and_a_wrong_one_insta
     let second = first.beside("grace");
     first.connect(&second);
     let printed = install(&first, "--interval 1").stdout;
-    let code = invite(&first, printed.lines().last().unwrap().trim().trim_start_matches("sudo "));
+    let code = invite(
+        &first,
+        printed.lines().find(|line| line.ends_with(" invite")).unwrap().trim().trim_start_matches("sudo "),
+    );
     let line = printed.lines().find_map(|line| line.strip_prefix("    sudo ./install.sh ")).unwrap();
     assert_eq!(line, "--join 10.9.0.1:1288");
     let wrong = if code == "123-456-788" { "000-000-002" } else { "123-456-788" };

@@ -158,7 +158,7 @@ fn who_is_not_root_is_told_two_ways() {
         "setpriv --reuid=65534 --regid=65534 --clear-groups env PEERMON_BINARY=/mnt/peermon dash '{SOURCE}/install.sh'"
     );
     let what = "a system-wide installation requires root";
-    check_refused_with(&machine, "", &nobody, 2, what, "sudo ./install.sh; or ./install.sh --user");
+    check_refused_with(&machine, "", &nobody, 2, what, "sudo ./install.sh, or ./install.sh --user");
     check_refused_with(&machine, "", &format!("{nobody} --uninstall"), 2, what, "sudo ./install.sh");
 }
 

@@ -53,7 +53,7 @@ pub struct DnsUpdateArgs {
     pub local_key: Option<PathBuf>,
     /// Publish only this address family [default: both]
     #[arg(hide_short_help = true)]
-    #[arg(long)]
+    #[arg(long, ignore_case = true)]
     pub family: Option<FamilyArg>,
     /// Publish only addresses in these comma-separated networks, such as 130.58.68 or 10.0.0.0/8 [default: valid_ips
     /// and this host's networks]

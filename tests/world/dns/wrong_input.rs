@@ -50,7 +50,7 @@ fn numbers_out_of_range_are_refused() {
         check(&updater, &format!("--zone lab.test {arguments}"), 2, what, "");
     }
     let server = FakeServer::with(Manners::good());
-    for (arguments, what) in [("--timeout 0", "'0' is not a timeout"), ("--timeout 61", "(0.1 to 60)")] {
+    for (arguments, what) in [("--timeout 0", "'0' is not a timeout"), ("--timeout 61", "between 0.1 and 60")] {
         let outcome = updater.run(&format!("--zone lab.test --server {} {arguments}", server.address));
         check_failure(&outcome, 2, what, "");
     }
