@@ -22,6 +22,10 @@ struct SensorState {
     has_gpus: bool,
     /// The GPUs that the daemon advertises.
     told: Option<Gpus>,
+    /// The cards that have failed.
+    failure: Option<String>,
+    /// Everything that keeps GPUs out of use.
+    problems: Vec<String>,
     /// NVIDIA's driver is loaded without the persistence daemon.
     lacks_persistence: bool,
     /// Scripts that are not run, with the reason.
@@ -42,6 +46,8 @@ pub(crate) fn judge(facts: &CheckInput) -> Finding {
     judge_state(&SensorState {
         has_gpus: gpu::is_there(&machine) && !is_elsewhere,
         told: own.and_then(Gpus::of),
+        failure: own.and_then(Gpus::failure),
+        problems: own.map(Gpus::problems).unwrap_or_default(),
         lacks_persistence: Path::new("/proc/driver/nvidia/version").exists() && !processes::is_running(PERSISTENCED),
         refused: programs::list(&folder).into_iter().filter_map(refused).collect(),
         facts_error: own.and_then(crate::facts::own_error_of),
@@ -66,6 +72,15 @@ fn judge_state(state: &SensorState) -> Finding {
             );
         }
         None => {}
+    }
+    if let Some(failure) = &state.failure {
+        return check.fail(failure.clone(), "look for Xid errors in dmesg, then reset the card or reboot");
+    }
+    if !state.problems.is_empty() {
+        return check.warn(
+            state.problems.join("; "),
+            "list the MIG instances with nvidia-smi -L and change them with nvidia-smi mig",
+        );
     }
     if state.has_gpus && told.list.is_empty() {
         let fix = if state.is_service {
@@ -128,6 +143,8 @@ mod tests {
             |trouble| SensorState { told: Some(Gpus { trouble: Some(trouble), ..Gpus::default() }), ..well() };
         check(trouble(GpuTrouble::Stuck), Fail, "not responding");
         check(trouble(GpuTrouble::NeedsReboot), Fail, "version mismatch");
+        check(SensorState { failure: Some("GPU 1: failed".to_owned()), ..well() }, Fail, "GPU 1");
+        check(SensorState { problems: vec!["GPU 0: MIG enabled".to_owned()], ..well() }, Warn, "MIG");
         check(SensorState { lacks_persistence: true, ..well() }, Warn, "nvidia-persistenced");
         let refused = vec![("/etc/peermon/facts.d/x".into(), "others may write it".to_owned())];
         check(SensorState { refused, ..well() }, Warn, "others may write it");

@@ -198,7 +198,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
 fn gpus(host: &HostView) -> String {
     match Gpus::of(host) {
         None => "?".to_owned(),
-        Some(gpus) if gpus.list.is_empty() => String::new(),
+        Some(gpus) if gpus.list.is_empty() => Gpus::failure(host).map_or_else(String::new, |_| "failed".to_owned()),
         Some(Gpus { trouble: Some(trouble), .. }) => trouble.as_str().to_owned(),
         Some(gpus) => {
             let free = gpus.free().map_or("?".to_owned(), |free| free.to_string());

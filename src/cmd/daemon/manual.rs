@@ -116,7 +116,7 @@ const SETTINGS: Section = Section {
              free while at most gpu_idle_memory percent (10) of its memory is in use and at most gpu_idle_processes (0) \
              processes compute on it. gpu_integrated = true counts integrated graphics. checks.NAME = \"warn\" or \
              \"drain\" enables a health check, which takes effect after three consecutive failures. NAME is sshd (accepts \
-             connections), disk (/ and /tmp have space), readonly (/ is writable), gpu (the driver works), swap (no \
+             connections), disk (/ and /tmp have space), readonly (/ is writable), gpu (driver and cards work), swap (no \
              thrashing), clock (synchronised) or reboot (none pending; only warns).",
         ),
         (
