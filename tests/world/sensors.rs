@@ -22,13 +22,18 @@ struct Workstation {
 
 impl Workstation {
     fn start() -> Option<Self> {
+        Self::with("", "gpu NVIDIA_A100 40960 0 0 0 0\n")
+    }
+
+    fn with(settings: &str, gpus: &str) -> Option<Self> {
         let folder = crate::support::trusted::directory()?;
         let at = |name: &str| folder.path().join(name);
-        for made in ["proc/driver/nvidia", "config/peermon/facts.d", "run"] {
+        for made in ["proc/1", "proc/driver/nvidia", "config/peermon/facts.d", "run"] {
             fs::create_dir_all(at(made)).unwrap();
         }
         fs::write(at("proc/driver/nvidia/version"), "NVRM").unwrap();
-        fs::write(at("nvml"), "gpu NVIDIA_A100 40960 0 0 0 0\n").unwrap();
+        fs::write(at("nvml"), gpus).unwrap();
+        fs::write(at("config/peermon/peermon.toml"), settings).unwrap();
         let program = at("config/peermon/facts.d/licences");
         fs::write(&program, "#!/bin/sh\necho licences=12\n").unwrap();
         fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
@@ -178,4 +183,30 @@ fn silence_of_a_check_is_no_failure_and_three_failures_in_a_row_drain_a_host() {
     assert!(says(&machine.told().unwrap(), "door: the door is open", true), "who says nothing changes nothing");
     fs::write(&code, "0\n").unwrap();
     machine.wait_until("it is well again", span, |told| says(told, "", false));
+}
+
+#[test]
+fn gpu_users_follow_the_privacy_settings() {
+    for (settings, count, names) in
+        [("", Some(1), 0), ("share_users = true", Some(1), 1), ("share_users = true\nshare_presence = false", None, 0)]
+    {
+        let Some(machine) = Workstation::with(&format!("[host]\n{settings}\n"), "gpu T4 15360 9000 90 1 0\n") else {
+            return;
+        };
+        machine.wait_until("the GPU is reported", Duration::from_secs(60), |told| told["gpus"] == 1);
+        assert_eq!(machine.told().unwrap()["gpu_list"][0]["users"].as_u64(), count, "{settings}");
+        let socket = machine.folder.path().join("run/peermon/7.sock");
+        let output = Command::new(binary()).args(["gpus", "--json", "--socket"]).arg(socket).output().unwrap();
+        let listing: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(listing["gpus"][0]["user_names"].as_array().unwrap().len(), names, "{settings}");
+    }
+}
+
+#[test]
+fn failed_card_fails_the_gpu_check() {
+    let gpus = "broken\ngpu T4 15360 0 0 0 0\n";
+    let Some(machine) = Workstation::with("[sense]\nchecks.gpu = \"warn\"\n", gpus) else { return };
+    machine.wait_until("the check names the card", Duration::from_secs(120), |told| {
+        told["gpus_free"] == 1 && told["check"].as_str().is_some_and(|check| check.contains("GPU 0: failed"))
+    });
 }

@@ -114,7 +114,7 @@ int nvmlDeviceGetGraphicsRunningProcesses_v3(gpu *device, unsigned *found, proce
     if (*found) list[0] = (process){ .pid = 1, .used = device->graphics << 20 };
     return SUCCESS;
 }
-int nvmlDeviceGetUUID(gpu *device, char *uuid, unsigned length) { snprintf(uuid, length, "GPU-%d", (int)(device - gpus)); return SUCCESS; }
+int nvmlDeviceGetUUID(gpu *device, char *uuid, unsigned length) { snprintf(uuid, length, "GPU-%s-%d", device->name, (int)(device - gpus)); return SUCCESS; }
 int nvmlDeviceGetTemperature(gpu *device, unsigned sensor, unsigned *celsius) { (void)sensor; *celsius = 30 + device->busy / 2; return SUCCESS; }
 int nvmlDeviceGetMigMode(gpu *device, unsigned *current, unsigned *pending) {
     gpu *part;

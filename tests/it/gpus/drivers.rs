@@ -128,7 +128,7 @@ fn nvidias_gpus_are_read_through_their_own_library() {
         free: Some(true),
         temperature_celsius: Some(30),
         driver_index: Some(0),
-        card_uuid: Some("GPU-0".to_owned()),
+        card_uuid: Some("GPU-NVIDIA A100-SXM4-40GB-0".to_owned()),
         ..Gpu::default()
     };
     assert_eq!(gpus.list[0], idle);
@@ -322,7 +322,7 @@ fn unified_memory_is_the_machines() {
 fn early_r535_gets_processes_from_smi() {
     for (version, expected) in [("535.54.03", Busy), ("535.104.05", Free)] {
         let machine = Workstation::nvidia(&format!("driver {version}\ngpu T4 16384 100 0 0 0\n"));
-        assert_eq!(states(&machine.smi("echo 'GPU-0, 1'").gpus()), [expected]);
+        assert_eq!(states(&machine.smi("echo 'GPU-T4-0, 1'").gpus()), [expected]);
     }
 }
 

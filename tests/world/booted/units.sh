@@ -22,7 +22,7 @@ expect() {
 }
 
 systemd-sysusers /case/packaging/sysusers.d/*.conf
-systemd-sysusers --inline 'g video -' 'g render -' 'u ada 1000 - /run/ada'
+systemd-sysusers --inline 'g video -' 'u ada 1000 - /run/ada'
 for file in /case/packaging/systemd/peermon-*; do
     unit=$units/${file##*/}
     mkdir -p "$unit.d"
@@ -31,14 +31,19 @@ for file in /case/packaging/systemd/peermon-*; do
 done
 
 # GPU
-mkdir -p /run/driver/nvidia
+mkdir -p /run/driver/nvidia/gpus/0000:01:00.0 /run/driver/nvidia/capabilities/mig /etc/nvidia
+printf 'Device Minor: \t 3\n' >/run/driver/nvidia/gpus/0000:01:00.0/information
+touch /run/driver/nvidia/capabilities/mig/monitor
+# Only root, outside the sandbox, can write this log.
+printf '#!/bin/sh\necho "$@" >>/etc/nvidia/calls\n' >/etc/nvidia/nvidia-modprobe
+chmod 755 /etc/nvidia/nvidia-modprobe
 echo NVRM >/run/driver/nvidia/version
 echo 'gpu NVIDIA_A100 40960 0 0 0 0' >/run/nvml
 mount --bind /run/driver /proc/driver
 ln -s /dev/null $units/modprobe@.service
 cat >>$units/peermon-sense.service.d/test.conf <<END
 [Service]
-Environment=LD_LIBRARY_PATH=/case NVML_STUB=/run/nvml
+Environment=LD_LIBRARY_PATH=/case NVML_STUB=/run/nvml PATH=/etc/nvidia:/usr/bin
 BindReadOnlyPaths=/run/driver:/proc/driver
 END
 
@@ -88,6 +93,7 @@ expect peermon.service '^node1$' peermon query
 expect peermon-serve.service node1 curl -fsS http://127.0.0.1:9180/api/v1/hosts
 expect peermon-serve.service '^peermon_alive 1' curl -fsS http://127.0.0.1:9180/metrics
 expect peermon-sense.service A100 peermon query --all --json
+expect peermon-sense.service '-c 255 -c 3 -f /proc/driver/nvidia/capabilities/mig/monitor' xargs -a /etc/nvidia/calls
 expect peermon-facts.service '"licences":12' peermon query --all --json
 expect peermon-dns.service '^10.9.8.7$' dig +short @127.0.0.1 peermon.cs.example.edu
 expect peermon-dns.timer 'OnCalendar=.* \*:\*:00 ; next_elapse=[A-Z]' systemctl show -p TimersCalendar peermon-dns.timer
