@@ -8,6 +8,7 @@ use clap::{Args, ValueEnum};
 
 use crate::cmd::manual;
 use crate::config::values::{Count, Interval, Percent, Seed, WaitTime};
+use crate::parse;
 
 /// The protocol to simulate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -34,7 +35,10 @@ impl FromStr for DelayRange {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (least, most) = text.split_once("..").unwrap_or((text, text));
-        let millis = |text: &str| Duration::try_from_secs_f64(text.parse::<f64>().ok()? / 1_000.0).ok();
+        let millis = |text: &str| match parse::number(text) {
+            Some(millis) => Duration::try_from_secs_f64(millis / 1_000.0).ok(),
+            None => parse::duration::parse(text).ok(),
+        };
         let range = millis(least).zip(millis(most)).filter(|(least, most)| least <= most);
         range
             .map(|(least, most)| Self(least, most))
@@ -80,8 +84,10 @@ impl FromStr for Hours {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let hours = text.parse().ok().filter(|hours: &f64| hours.is_finite());
-        hours.map(Self).ok_or_else(|| format!("invalid value '{text}': expected a number of hours, such as 0.1"))
+        let hours = parse::number(text).or_else(|| Some(parse::duration::parse(text).ok()?.as_secs_f64() / 3_600.0));
+        hours.map(Self).ok_or_else(|| {
+            format!("invalid value '{text}': expected a number of hours, such as 0.1, or a duration such as 30m")
+        })
     }
 }
 
@@ -142,6 +148,8 @@ mod tests {
         let millis = Duration::from_millis;
         assert_eq!("1..20".parse(), Ok(DelayRange(millis(1), millis(20))));
         assert_eq!("0.5".parse(), Ok(DelayRange(Duration::from_micros(500), Duration::from_micros(500))));
+        assert_eq!("5ms..1S".parse(), Ok(DelayRange(millis(5), millis(1_000))));
+        assert_eq!("30m".parse(), Ok(Hours(0.5)));
         for wrong in ["", "5..1", "-1", "a", "1..", "inf"] {
             assert!(wrong.parse::<DelayRange>().is_err(), "{wrong}");
         }
