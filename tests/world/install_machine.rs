@@ -102,7 +102,7 @@ fn a_machine_without_a_network_yet_is_installed_and_told_so() {
         ("ip link set lan0 down", "no address to advertise yet"),
         ("ip address flush dev lan0", "no address to advertise yet"),
         // No network will come: it serves its own users.
-        ("ip link del lan0", "lost contact with all peers"),
+        ("ip link del lan0", "no contact with any peer"),
     ] {
         let Some(machine) = machine() else { return };
         machine.said(before);

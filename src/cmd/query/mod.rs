@@ -187,7 +187,7 @@ impl Query {
             Format::Csv(fields) => render::csv::hosts(&rows, fields),
             Format::Count => format!("{}\n", rows.len()),
         };
-        let isolated = "the daemon has lost contact with all peers, so its metrics may be stale; run 'peermon status'";
+        let isolated = "the daemon has no contact with any peer, so its metrics may be stale; run 'peermon status'";
         let hangs = |hanging: &Hanging| {
             format!(
                 "{} has been blocked for {}; run 'peermon status'",
