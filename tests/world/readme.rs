@@ -141,13 +141,13 @@ fn every_command_works_and_what_it_prints_looks_as_shown() {
     assert!(run > 0, "the README has no executable example");
 }
 
-/// Upper bound on the resident memory of an optimised daemon in a small network.
+/// Upper bound on the resident memory of the shipped daemon in a small network.
 const RESIDENT_MIB_MAX: f64 = 8.0;
 
 #[test]
 fn daemon_memory_is_bounded() {
-    if std::env::var_os("PEERMON_BINARY").is_none() {
-        return crate::skip::because("needs the optimised program that tests/run builds (PEERMON_BINARY)");
+    if std::env::var_os("PEERMON_TESTS_PORTABLE").is_none() {
+        return crate::skip::because("needs the shipped program that .ci/release builds");
     }
     let program = fs::read(crate::command::binary()).unwrap();
     let names_it = program.windows(b"libm.so".len()).any(|bytes| bytes == b"libm.so");

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::UdpSocket;
+use std::os::unix::fs::DirBuilderExt;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -29,7 +30,7 @@ impl Workstation {
         let folder = crate::support::trusted::directory()?;
         let at = |name: &str| folder.path().join(name);
         for made in ["proc/1", "proc/driver/nvidia", "config/peermon/facts.d", "run"] {
-            fs::create_dir_all(at(made)).unwrap();
+            fs::DirBuilder::new().recursive(true).mode(0o755).create(at(made)).unwrap();
         }
         fs::write(at("proc/driver/nvidia/version"), "NVRM").unwrap();
         fs::write(at("nvml"), gpus).unwrap();
@@ -160,7 +161,7 @@ fn silence_of_a_check_is_no_failure_and_three_failures_in_a_row_drain_a_host() {
     let Some(machine) = Workstation::start() else { return };
     let at = |name: &str| machine.folder.path().join(name);
     let folder = at("config/peermon/checks.d");
-    fs::create_dir(&folder).unwrap();
+    fs::DirBuilder::new().mode(0o755).create(&folder).unwrap();
     // It ends with the number in a file, and hangs where there is none.
     let code = at("code");
     let text = format!(
