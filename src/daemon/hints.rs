@@ -7,7 +7,7 @@ use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::FileError;
 use crate::os::shell;
 
-/// What to do about settings that a daemon does not take.
+/// The next step for invalid settings.
 pub(crate) fn settings_hint(error: &DaemonSettingsError) -> String {
     match error {
         DaemonSettingsError::NoConfigFolder => "HOME=/home/you peermon daemon -u".to_owned(),
@@ -27,7 +27,7 @@ pub(crate) fn settings_hint(error: &DaemonSettingsError) -> String {
     }
 }
 
-/// What to do about a file that a daemon does not take.
+/// The next step for an unusable file.
 pub(crate) fn files_hint(error: &FilesError) -> String {
     match error {
         FilesError::Machines { .. } => {

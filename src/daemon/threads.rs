@@ -1,4 +1,4 @@
-//! Starting the threads, and ending them.
+//! Starts and stops the daemon's threads.
 
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -42,24 +42,24 @@ use crate::placement::pending::User;
 use crate::sense::{Figure, Slice, ThisMachine};
 use crate::sense::{gpu, programs};
 
-/// What others may say of the last day from one look to the next: the pieces that one sends, and some questions.
+/// Backfill messages queued between two history samples: one peer's pieces plus some requests.
 const PAST_TALKS_MAX: usize = 32;
 
-/// Saying goodbye takes no longer: what has not left by then is found out by the watchers.
+/// Time allowed for announcing the departure. If that fails, peers detect the missed heartbeats.
 const GOODBYE_MAX: Duration = Duration::from_millis(500);
 
-/// Files are put away in no longer.
+/// Time allowed for saving history and removing runtime files.
 const TIDYING_MAX: Duration = Duration::from_millis(300);
 
 /// The threads of a daemon.
 #[derive(Debug)]
 pub(super) struct Threads {
     commands: WakingSender<CoreCommand>,
-    /// Asked for, and not done yet.
+    /// Set while a reload is pending.
     reload: Arc<AtomicBool>,
-    /// The core holds the other end until it has said goodbye.
+    /// Disconnects when the core has announced the departure.
     goodbye: Receiver<()>,
-    /// The clients' thread holds the other end until its files are put away.
+    /// Disconnects when the client thread has cleaned up.
     tidied: Receiver<()>,
     /// Ends the clients' thread.
     stop: Arc<Waker>,
@@ -93,7 +93,7 @@ impl Threads {
             Realm::System => Slice::Host,
             Realm::User => Slice::User,
         };
-        // The machine's own daemon has units for that.
+        // Only a private daemon starts its own helpers. The system daemon's helpers are services.
         let paths = source.paths().ok();
         let helped = listeners.unix.as_ref().filter(|_| settings.realm == Realm::User);
         let helped = helped.map(|socket| socket.path().to_owned());
@@ -198,24 +198,24 @@ impl Threads {
         Ok(Self { commands, reload, goodbye, tidied, stop })
     }
 
-    /// Has the files read again, once however often it is asked until then.
+    /// Requests a reload. Repeated requests are coalesced.
     pub fn reload(&self) {
         if !self.reload.swap(true, Ordering::Relaxed) {
             self.commands.waker.wake();
         }
     }
 
-    /// Says goodbye, and puts away the files of this daemon.
+    /// Announces the departure, saves state and removes the runtime files.
     pub fn stop(self) {
         let _ = self.commands.send(CoreCommand::Stop);
-        // Nothing is ever sent: the other end is let go of.
+        // Nothing is sent; this waits for the sender to be dropped.
         let _ = self.goodbye.recv_timeout(GOODBYE_MAX);
         self.stop.wake();
         let _ = self.tidied.recv_timeout(TIDYING_MAX);
     }
 }
 
-/// Where a daemon remembers that its host takes no work: in a home of many machines each has a place of its own.
+/// The path of the drain file. Hosts that share a home directory each have their own.
 fn drained_at(source: &DaemonSource, settings: &DaemonSettings) -> PathBuf {
     let environment = &source.environment;
     let RuntimeFolders { session, system, .. } = RuntimeFolders::of(environment, privileges::own_uid());

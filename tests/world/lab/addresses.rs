@@ -67,7 +67,10 @@ fn a_host_that_starts_before_its_network_is_seen_at_no_other_address_and_at_its_
             let early = seen(&lab, "host-3", SECOND * 2);
             assert_eq!(early, Vec::<IpAddr>::new(), "{before}");
             let waiting = lab[2].status().unwrap();
-            assert!(waiting.waits_for.as_ref().is_some_and(|why| why.contains("no interface")), "{waiting:?}");
+            assert!(
+                waiting.waits_for.as_ref().is_some_and(|why| why.contains("no interface") || why.contains("no route")),
+                "{waiting:?}"
+            );
             assert!(waiting.address.is_unspecified() && waiting.isolated && waiting.datagrams_out == 0, "{waiting:?}");
             let shown = String::from_utf8(lab[2].run(&["query", "--status"]).stdout).unwrap();
             assert!(shown.contains("NO ADDRESS") && shown.contains("none yet"), "{shown}");

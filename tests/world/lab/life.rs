@@ -40,7 +40,7 @@ fn a_daemon_that_is_started_twice_names_the_port_and_the_first_goes_on() {
             let output = lab[0].run_daemon();
             let said = String::from_utf8(output.stderr).unwrap();
             assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &b""[..]), "{more:?}: {said}");
-            let lines: Vec<&str> = said.lines().filter(|line| !line.contains(" WARN there is no ")).collect();
+            let lines: Vec<&str> = said.lines().filter(|line| !line.contains(" WARN no seed hosts")).collect();
             assert_eq!(lines[0], format!("peermon daemon: {what}"), "{more:?}");
             assert!(lines.len() == 2 && lines[1].starts_with("hint: "), "{said}");
             assert_eq!(lab[0].status().unwrap().pid, pid, "the first one goes on");
