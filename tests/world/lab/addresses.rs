@@ -427,7 +427,7 @@ fn doctor_says_where_a_daemon_would_be_told_and_what_a_running_one_waits_for() {
         lab[0].write_config("machines.txt", "10.99.0.9\n");
         let started = lab.start();
         lab.expect("it waits", SECOND, started, |lab| match told(&lab[0]) {
-            Err(why) if why.contains("like 10.99.0.9:1288") => Ok(()),
+            Err(why) if why.contains("such as 10.99.0.9:1288") => Ok(()),
             other => Err(format!("{other:?}")),
         });
         let said = doctor(&lab[0]);

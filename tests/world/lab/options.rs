@@ -316,7 +316,10 @@ fn option_help_and_option_version_are_printed_on_stdout_by_flags_alone() {
                 "--log",
                 "--version",
             ] {
-                assert!(said.contains(option), "{option} is missing in\n{said}");
+                let rare =
+                    "--no-discovery --no-tcp --legacy-clients --interface --name --network --max-datagram --proc-root";
+                let is_shown = words[1] == "--help" || !rare.split(' ').any(|rare| rare == option);
+                assert_eq!(said.contains(option), is_shown, "{option} in\n{said}");
             }
         }
         for words in [&["daemon", "-v"][..], &["daemon", "--version"], &["--version"], &["-v"], &["-V"]] {
