@@ -13,19 +13,19 @@ use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tracing::{debug, error, info, warn};
 
-use super::clients::snapshot::{ExaminationResult, Snapshot, SnapshotRequest};
+use super::clients::snapshot::{ProbeResults, Snapshot, SnapshotRequest};
 use super::files::Files;
 use super::log::{self, RejectSummary};
-use super::net::address::{Location, ResolvedSeeds};
+use super::net::address::{AddressTracker, ResolvedSeeds};
 use super::net::seeds::ResolverRequest;
-use super::net::transport::Talk;
+use super::net::transport::Transport;
 use super::notify;
-use super::placements::OnTheWay;
+use super::placements::RecentPlacements;
 use super::reload::{FilesRead, Reload};
 use super::reservations::{Call, ReservationService};
 use super::sensors::Sensors;
-use super::sensors::external::Sensed;
-use super::sensors::health::Checked;
+use super::sensors::external::ExternalFacts;
+use super::sensors::health::HealthState;
 use super::shared::Shared;
 use super::startup;
 use super::store::drain::Drained;
@@ -74,7 +74,7 @@ pub(super) enum CoreCommand {
 /// The state of the core thread.
 #[derive(Debug)]
 pub(super) struct Core {
-    pub talk: Talk,
+    pub transport: Transport,
     pub shared: Arc<Shared>,
     pub waker: Arc<Waker>,
     pub commands: Receiver<CoreCommand>,
@@ -91,17 +91,17 @@ pub(super) struct Core {
     pub source: DaemonSource,
     pub settings: DaemonSettings,
     pub files: Arc<Files>,
-    pub place: Location,
+    pub place: AddressTracker,
     pub sensors: Sensors,
     pub reservations: ReservationService,
     /// Facts from helper processes.
-    pub sensed: Sensed,
+    pub sensed: ExternalFacts,
     /// The manual drain, if any.
     pub drained: Option<Drained>,
     /// The drain state caused by health checks.
-    pub checked: Checked,
+    pub checked: HealthState,
     /// Jobs that local clients placed recently.
-    pub on_the_way: OnTheWay,
+    pub on_the_way: RecentPlacements,
     /// Number of facts that do not fit in the host metadata.
     pub left_out: usize,
     /// Lets worker threads report back to the core.
@@ -119,20 +119,20 @@ impl Core {
             let went_wrong = self.wait(&periodic);
             self.shared.note_move(self.is_cut_off());
             if went_wrong {
-                self.talk.receive_errors(&mut buffer);
+                self.transport.receive_errors(&mut buffer);
             }
-            self.talk.go_on(&mut buffer);
+            self.transport.go_on(&mut buffer);
             while let Ok(command) = self.commands.try_recv() {
                 match command {
                     CoreCommand::FilesRead(read) => self.end_reload(&mut periodic, read),
                     CoreCommand::Sensed(teller, facts) => self.record_sample(teller, &facts),
                     CoreCommand::Reservation(call) => {
                         let people = &self.settings.people;
-                        self.reservations.answer(&mut self.talk, call, people.are_shared && people.are_named);
+                        self.reservations.answer(&mut self.transport, call, people.are_shared && people.are_named);
                     }
                     CoreCommand::Drained(drained) => {
                         self.drained = drained;
-                        self.talk.act(Input::Restate);
+                        self.transport.act(Input::Restate);
                     }
                     CoreCommand::Placed(sent) => {
                         let (now, mut is_news) = (clock::now(), false);
@@ -140,27 +140,27 @@ impl Core {
                             is_news |= self.on_the_way.note(now, to, jobs);
                         }
                         if is_news {
-                            self.talk.act(Input::Restate);
+                            self.transport.act(Input::Restate);
                         }
                     }
                     CoreCommand::Past(said) => {
                         for (to, talk) in said {
-                            self.talk.member.speak(Destination::Member(to), Message::Past(talk));
+                            self.transport.member.speak(Destination::Member(to), Message::Past(talk));
                         }
-                        self.talk.carry_out();
+                        self.transport.carry_out();
                     }
                     CoreCommand::Seeds(seeds) => {
                         self.place.set_seeds(seeds);
                         if self.place.waits().is_none() {
-                            self.talk.act(Input::Seeds(self.place.seeds().addresses.clone()));
+                            self.transport.act(Input::Seeds(self.place.seeds().addresses.clone()));
                         }
                         periodic.addresses_due = clock::now();
                     }
-                    CoreCommand::Stop => return self.talk.act(Input::Leave),
+                    CoreCommand::Stop => return self.transport.act(Input::Leave),
                 }
             }
             self.run_periodic(&mut periodic);
-            self.reservations.run(&mut self.talk);
+            self.reservations.run(&mut self.transport);
             self.measure();
             while let Ok(question) = self.questions.try_recv() {
                 self.show(question);
@@ -172,15 +172,15 @@ impl Core {
     fn wait(&self, periodic: &Periodic) -> bool {
         let now = clock::now();
         let mut most = periodic.addresses_due.since(now).min(WAIT_MAX);
-        if let Some(deadline) = self.reservations.deadline(&self.talk) {
+        if let Some(deadline) = self.reservations.deadline(&self.transport) {
             most = most.min(deadline.since(now));
         }
         if let Some(patience) = self.sensors.patience(now) {
             most = most.min(patience);
         }
         // Round up, or the poll returns just before the deadline.
-        let millis = self.talk.patience(now, most).as_micros().div_ceil(1_000);
-        let descriptors = self.talk.sockets.descriptors().chain([self.waker.as_fd()]);
+        let millis = self.transport.patience(now, most).as_micros().div_ceil(1_000);
+        let descriptors = self.transport.sockets.descriptors().chain([self.waker.as_fd()]);
         let mut waiting: Vec<PollFd<'_>> = descriptors.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
         match poll(&mut waiting, PollTimeout::from(u16::try_from(millis).unwrap_or(u16::MAX))) {
             Ok(_) | Err(Errno::EINTR) => {}
@@ -195,18 +195,18 @@ impl Core {
 
     /// Starts a sample if one is due, and publishes a finished one.
     fn measure(&mut self) {
-        while std::mem::take(&mut self.talk.wants_figures) {
+        while std::mem::take(&mut self.transport.wants_figures) {
             match self.sensors.first() {
                 Some(read) => {
-                    let read = self.as_set(read);
-                    self.talk.publish(&read);
+                    let read = self.with_overrides(read);
+                    self.transport.publish(&read);
                 }
                 None => self.sensors.measure(),
             }
         }
         if let Some(read) = self.sensors.take(clock::now()) {
-            let read = self.as_set(read);
-            self.talk.publish(&read);
+            let read = self.with_overrides(read);
+            self.transport.publish(&read);
         }
     }
 
@@ -217,13 +217,13 @@ impl Core {
         if teller == Teller::Sensor {
             let mut sample = HostFacts::default();
             self.sensed.add_to(now, &mut sample);
-            self.talk.member.observe_gpus(now, &sample);
+            self.transport.member.observe_gpus(now, &sample);
         }
     }
 
     fn show(&mut self, question: SnapshotRequest) {
         if question == SnapshotRequest::Examine {
-            self.talk.act(Input::Examine);
+            self.transport.act(Input::Examine);
         }
         let snapshot = self.snapshot(question);
         // The requester may have timed out.
@@ -232,15 +232,13 @@ impl Core {
 
     /// Copies the state that clients can see.
     pub fn snapshot(&mut self, question: SnapshotRequest) -> Snapshot {
-        let (now, member) = (clock::now(), &self.talk.member);
+        let (now, member) = (clock::now(), &self.transport.member);
         let (node, session) = (member.node(), member.session());
         let mut rows = node.rows(now, &self.rows);
         rows.retain(|row| !row.card.endpoint.address.is_unspecified());
         self.rows.clone_from(&rows);
-        let found = || ExaminationResult {
-            examination: node.examination(now).unwrap_or_default(),
-            intervals: node.intervals(),
-        };
+        let found =
+            || ProbeResults { examination: node.examination(now).unwrap_or_default(), intervals: node.intervals() };
         Snapshot {
             made: now,
             question,
@@ -251,8 +249,8 @@ impl Core {
             rejects: session.rejects(),
             waits_for: self.place.waits().map(ToString::to_string),
             silent: self.place.silent(),
-            traffic: self.talk.traffic,
-            kernel_drops: self.talk.sockets.kernel_drops(),
+            traffic: self.transport.traffic,
+            kernel_drops: self.transport.sockets.kernel_drops(),
             files: Arc::clone(&self.files),
             found: (question == SnapshotRequest::Examine).then(found),
         }
@@ -274,18 +272,18 @@ impl Core {
         }
         if periodic.jumps.has_jumped() {
             info!("the wall clock jumped, possibly after a suspend or restore; rejoining the network");
-            self.talk.act(Input::ClockJumped { wall_seconds: clock::wall_seconds() });
+            self.transport.act(Input::ClockJumped { wall_seconds: clock::wall_seconds() });
         }
-        if std::mem::take(&mut self.talk.wants_look) || periodic.addresses_due <= now {
+        if std::mem::take(&mut self.transport.wants_look) || periodic.addresses_due <= now {
             self.follow_name();
-            self.look_where_it_is(now, periodic);
+            self.track_address(now, periodic);
             periodic.addresses_due = now.after(self.place.pause(now, periodic.addresses_pause));
         }
         if periodic.summary_due <= now {
             periodic.summary_due = now.after(SUMMARY_PAUSE);
-            let rejects = self.talk.member.session().rejects();
+            let rejects = self.transport.member.session().rejects();
             periodic.summary.tell(rejects);
-            let left_out = self.talk.line_limit.count();
+            let left_out = self.transport.line_limit.count();
             log::tell_left_out(left_out);
         }
         if let Some(pause) = periodic.watchdog
@@ -299,7 +297,7 @@ impl Core {
 
     /// Whether the seed names should be resolved frequently, because this host cannot reach its peers.
     fn is_cut_off(&self) -> bool {
-        self.talk.is_alone() || self.place.is_lost()
+        self.transport.is_alone() || self.place.is_lost()
     }
 
     /// Wakes the resolver. The shared flag is updated first: the resolver reads it to decide whether to retry within a
@@ -310,18 +308,18 @@ impl Core {
     }
 
     /// Starts advertising an address once a usable one exists, and follows address changes.
-    fn look_where_it_is(&mut self, now: Timestamp, periodic: &mut Periodic) {
+    fn track_address(&mut self, now: Timestamp, periodic: &mut Periodic) {
         let was_waiting = self.place.waits().is_some();
         let (was_lost, before) = (self.place.is_lost(), self.place.identity().endpoint.address);
-        let moved = self.place.look(now, now.since(periodic.began), &self.talk.heard());
+        let moved = self.place.look(now, now.since(periodic.began), &self.transport.heard());
         let waits = self.place.waits();
         if let Some(identity) = moved {
             let address = identity.endpoint.address;
             let is_elsewhere = address != before;
             if is_elsewhere {
-                self.talk.note_arrival();
+                self.transport.note_arrival();
             }
-            self.talk.act(Input::Moved(identity));
+            self.transport.act(Input::Moved(identity));
             if waits.is_none() && (is_elsewhere || was_waiting) {
                 match self.place.silent() {
                     Some(family) => info!("this host's address is now {address}: no replies over {family}"),
@@ -342,15 +340,15 @@ impl Core {
         }
         if self.place.is_lost() && !was_lost {
             // The seed names may resolve to new addresses.
-            self.talk.note_arrival();
+            self.transport.note_arrival();
             self.resolve_seeds();
         }
-        self.talk.member.set_mute(waits.is_some());
-        self.talk.member.avoid(now, self.place.silent());
+        self.transport.member.set_mute(waits.is_some());
+        self.transport.member.avoid(now, self.place.silent());
         if was_waiting && waits.is_none() {
-            self.talk.act(Input::Seeds(self.place.seeds().addresses.clone()));
+            self.transport.act(Input::Seeds(self.place.seeds().addresses.clone()));
         }
-        let is_alone = waits.is_none() && self.talk.is_alone();
+        let is_alone = waits.is_none() && self.transport.is_alone();
         if is_alone && !periodic.was_alone {
             self.resolve_seeds();
         }
@@ -358,7 +356,7 @@ impl Core {
     }
 
     /// Applies configured overrides to a sample and adds external facts, drains and placements.
-    fn as_set(&mut self, mut read: HostFacts) -> HostFacts {
+    fn with_overrides(&mut self, mut read: HostFacts) -> HostFacts {
         let DaemonSettings { cores, memory, people, .. } = &self.settings;
         Presence::as_wished(&mut read, people.are_shared, people.are_named, people.console);
         read.cores = cores.or(read.cores);
@@ -369,7 +367,7 @@ impl Core {
         self.sensed.add_to(clock::now(), &mut read);
         facts::Gpus::apply_privacy(&mut read, people.are_shared, people.are_named);
         self.drained.iter().for_each(|drained| drained.add_to(&mut read));
-        let (now, member) = (clock::now(), &self.talk.member);
+        let (now, member) = (clock::now(), &self.transport.member);
         self.checked.judge(now, self.settings.interval.get(), &mut read, || {
             facts::may_drain(member.node().id(), &member.hosts(now))
         });
@@ -387,7 +385,7 @@ impl Core {
             Ok(name) => {
                 if let Some(identity) = self.place.renamed(name) {
                     info!("this host's name is now {}", identity.name);
-                    self.talk.act(Input::Moved(identity));
+                    self.transport.act(Input::Moved(identity));
                 }
             }
             // Keep the current name.
@@ -407,7 +405,7 @@ impl Core {
 
     fn use_files(&mut self, read: FilesRead) -> Result<(), String> {
         let FilesRead { settings, machines, valid, keyring } = read;
-        if !keyring.is_keyed() && self.talk.member.session().is_keyed() {
+        if !keyring.is_keyed() && self.transport.member.session().is_keyed() {
             let key = settings.key.path().display();
             return Err(format!("the key file {key} is missing; to run without a key, restart the daemon"));
         }
@@ -415,12 +413,12 @@ impl Core {
         self.place.set_valid(valid.clone());
         self.place.warn_of_refusal(&settings.valid_ips);
         let slow = self.place.identity().slow.clone();
-        self.talk.member.reload(clock::now(), keyring, valid, slow);
-        self.talk.carry_out();
+        self.transport.member.reload(clock::now(), keyring, valid, slow);
+        self.transport.carry_out();
         // The resolver is gone only when this process ends.
         let _ = self.resolver.send(ResolverRequest::Machines(machines));
         self.files = Arc::new(Files::of(&self.source, &settings));
-        let lacking = self.talk.member.node().summary(clock::now()).lacking_first_key;
+        let lacking = self.transport.member.node().summary(clock::now()).lacking_first_key;
         if lacking > 0 {
             info!("{lacking} hosts do not have this host's first key yet");
         }

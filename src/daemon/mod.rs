@@ -41,13 +41,13 @@ use crate::os::{privileges, shell};
 
 pub use files::{FilesError, keyring_in, machines_in, trusted, valid_ips_in};
 pub(crate) use hints::{files_hint, settings_hint};
-pub use net::address::{PlaceError, wish};
+pub use net::address::{IdentityError, wish};
 pub use net::seeds::look_up_within;
 pub use sensors::helper::{CHECKS_FOLDER, ENDS_WITH_STDIN};
 pub use startup::StartError;
 
 use log::{Log, LogStyle};
-use stalls::Board;
+use stalls::StallTracker;
 use startup::Resources;
 use threads::Threads;
 
@@ -80,14 +80,14 @@ pub fn runtime_folders(source: &DaemonSource, detached: bool) -> Vec<PathBuf> {
 /// Runs a daemon until TERM or INT.
 pub fn run(start: Start) -> Result<(), StartError> {
     let style = if start.journal { LogStyle::Journal } else { LogStyle::Stamped };
-    let board = Board::default();
+    let board = StallTracker::default();
     let log = Log::start(start.settings.log, style, &board).map_err(system("start a thread"))?;
     let ran = run_with(start, &log, board);
     log.finish();
     ran
 }
 
-fn run_with(start: Start, log: &Log, board: Board) -> Result<(), StartError> {
+fn run_with(start: Start, log: &Log, board: StallTracker) -> Result<(), StartError> {
     let resources = Resources::take(&start, log)?;
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP])
         .map_err(|error| StartError::System { what: "wait for signals", error })?;
@@ -124,7 +124,7 @@ fn run_with(start: Start, log: &Log, board: Board) -> Result<(), StartError> {
 
 /// Validates the configuration as the daemon's user and logs any warnings, without starting a daemon.
 pub fn check(settings: &DaemonSettings) -> Result<(), StartError> {
-    let log = Log::start(settings.log, LogStyle::Bare, &Board::default()).map_err(system("start a thread"))?;
+    let log = Log::start(settings.log, LogStyle::Bare, &StallTracker::default()).map_err(system("start a thread"))?;
     let checked = startup::check(settings);
     log.finish();
     checked
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn a_panic_in_any_thread_ends_the_whole_process() {
         if env::var_os(PROBE).is_some() {
-            let log = Log::start(LogLevel::Error, LogStyle::Bare, &Board::default()).unwrap();
+            let log = Log::start(LogLevel::Error, LogStyle::Bare, &StallTracker::default()).unwrap();
             end_the_process_on_panic(log);
             // Without the hook this process would succeed, because the thread's result is ignored.
             let _ = thread::spawn(|| panic!("a thread of a daemon")).join();

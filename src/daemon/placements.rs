@@ -15,14 +15,14 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 /// The most recent placements.
 #[derive(Debug, Default)]
-pub(super) struct OnTheWay {
+pub(super) struct RecentPlacements {
     sent: VecDeque<(Timestamp, NodeId, u8)>,
     /// Tokens in use; `since` is the time of the last refill.
     made: u32,
     since: Timestamp,
 }
 
-impl OnTheWay {
+impl RecentPlacements {
     /// Records a placement. Returns whether to send a report immediately.
     pub fn note(&mut self, now: Timestamp, to: NodeId, jobs: u8) -> bool {
         self.sent.retain(|(at, ..)| now.since(*at) < TOLD_FOR);
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn others_hear_of_a_crowd_no_more_often_than_eight_times_at_once_and_once_in_two_seconds() {
-        let mut way = OnTheWay::default();
+        let mut way = RecentPlacements::default();
         let at = |millis: u64| Timestamp::from_micros(1).after(Duration::from_millis(millis));
         let host = |number: u64| NodeId::from_bytes([number as u8 % 5; 6]);
         let told = (0..1_000).filter(|number| way.note(at(number * 20), host(*number), 1)).count();

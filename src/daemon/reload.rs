@@ -10,7 +10,7 @@ use tracing::warn;
 
 use super::core::CoreCommand;
 use super::files::{read_keyring, read_machines, read_valid_ips};
-use super::stalls::Board;
+use super::stalls::StallTracker;
 use super::waker::WakingSender;
 use crate::config::machines::Machine;
 use crate::config::paths::DaemonPaths;
@@ -48,7 +48,7 @@ impl Reload {
         now: Timestamp,
         source: &DaemonSource,
         running: &DaemonSettings,
-        board: &Board,
+        board: &StallTracker,
         done: &WakingSender<CoreCommand>,
     ) -> bool {
         if *self != Self::Idle {
@@ -105,7 +105,7 @@ fn keep_startup_settings(running: &DaemonSettings, mut new: DaemonSettings) -> D
     new
 }
 
-fn read_again(source: &DaemonSource, running: &DaemonSettings, board: &Board) -> Result<FilesRead, String> {
+fn read_again(source: &DaemonSource, running: &DaemonSettings, board: &StallTracker) -> Result<FilesRead, String> {
     let reading = |path: &Path| {
         let reading = board.begin(&Arc::from(format!("reading {}", path.display())));
         fuse::go_first(path);

@@ -9,7 +9,7 @@ use crossbeam::channel::{self, Receiver, Sender};
 
 use super::clients::snapshot::TooBusy;
 use super::core::CoreCommand;
-use super::net::transport::Talk;
+use super::net::transport::Transport;
 use super::waker::{Waker, WakingSender};
 use crate::gossip::Input;
 use crate::model::{Claim, NodeId, Timestamp};
@@ -102,10 +102,10 @@ pub(super) struct ReservationService {
 
 impl ReservationService {
     /// Answers a client.
-    pub fn answer(&mut self, talk: &mut Talk, call: Call, shares_names: bool) {
-        let (now, own, User(uid)) = (clock::now(), talk.member.node().id(), call.client.user);
+    pub fn answer(&mut self, transport: &mut Transport, call: Call, shares_names: bool) {
+        let (now, own, User(uid)) = (clock::now(), transport.member.node().id(), call.client.user);
         let pid = u32::try_from(call.client.process).ok().filter(|_| call.client.is_seen());
-        let reply = talk.member.reserve(now, |endpoint| match call.operation {
+        let reply = transport.member.reserve(now, |endpoint| match call.operation {
             Operation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, own, host, claim, pid)),
             // A running job is not checked, because the host's id changes with its address.
             Operation::Hold(hold) if hold.host != own && hold.running_on == 0 => Reply::Held(HoldAnswer::WrongDaemon),
@@ -129,26 +129,33 @@ impl ReservationService {
     }
 
     /// Runs timers, sends messages and events, and reports changed reservations to other hosts.
-    pub fn run(&mut self, talk: &mut Talk) {
+    pub fn run(&mut self, transport: &mut Transport) {
         let now = clock::now();
-        talk.member.reserve(now, |endpoint| endpoint.tick(now, processes::is_alive));
-        talk.carry_out();
-        for topic in talk.member.take_reservation_events() {
+        transport.member.reserve(now, |endpoint| endpoint.tick(now, processes::is_alive));
+        transport.carry_out();
+        for topic in transport.member.take_reservation_events() {
             let _ = self.events.send(topic);
         }
-        let state = talk.member.reservations().ledger.reserved().fold((0, 0), |(all, named), (devices, _, user)| {
-            (all | devices, if user.is_some() { named | devices } else { named })
-        });
+        let state =
+            transport.member.reservations().ledger.reserved().fold((0, 0), |(all, named), (devices, _, user)| {
+                (all | devices, if user.is_some() { named | devices } else { named })
+            });
         self.is_report_due |= std::mem::replace(&mut self.reported, state) != state;
         if self.is_report_due && self.next_report <= now {
             (self.is_report_due, self.next_report) = (false, now.after(REPORT_GAP));
-            talk.act(Input::Restate);
+            transport.act(Input::Restate);
         }
     }
 
     /// When [`ReservationService::run`] is next due.
-    pub fn deadline(&self, talk: &Talk) -> Option<Timestamp> {
-        talk.member.reservations().deadline().into_iter().chain(self.is_report_due.then_some(self.next_report)).min()
+    pub fn deadline(&self, transport: &Transport) -> Option<Timestamp> {
+        transport
+            .member
+            .reservations()
+            .deadline()
+            .into_iter()
+            .chain(self.is_report_due.then_some(self.next_report))
+            .min()
     }
 
     /// Looks the name up on another thread, because a name service can hang. The holder's next renewal finds the result.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::log::Log;
 use super::net::seeds::SeedLine;
-use super::stalls::Board;
+use super::stalls::StallTracker;
 use crate::model::Timestamp;
 use crate::os::clock;
 
@@ -15,7 +15,7 @@ use crate::os::clock;
 pub(super) struct Shared {
     seeds: Mutex<Vec<SeedLine>>,
     /// Calls in progress that may block.
-    pub board: Board,
+    pub board: StallTracker,
     pub log: Log,
     /// Time of the core's last iteration, in microseconds.
     moved: AtomicI64,
@@ -23,7 +23,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub fn new(board: Board, log: Log) -> Self {
+    pub fn new(board: StallTracker, log: Log) -> Self {
         let moved = AtomicI64::new(clock::now().as_micros());
         Self { seeds: Mutex::default(), board, log, moved, is_alone: AtomicBool::new(true) }
     }

@@ -11,7 +11,7 @@ pub(super) const HANGS_AFTER: Duration = Duration::from_secs(1);
 
 /// The calls in progress.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Board(Arc<Mutex<Vec<Entry>>>);
+pub(super) struct StallTracker(Arc<Mutex<Vec<Entry>>>);
 
 #[derive(Debug)]
 struct Entry {
@@ -23,11 +23,11 @@ struct Entry {
 /// One read or write, until the value is dropped.
 #[derive(Debug)]
 pub(super) struct OngoingCall {
-    board: Board,
+    board: StallTracker,
     number: u64,
 }
 
-impl Board {
+impl StallTracker {
     /// Registers a call, described as in `reading /proc/loadavg`.
     pub fn begin(&self, what: &Arc<str>) -> OngoingCall {
         let mut entries = self.entries();
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn what_lasts_is_told_the_oldest_first_until_it_is_over() {
-        let board = Board::default();
+        let board = StallTracker::default();
         let (first, second) = (board.begin(&"one".into()), board.begin(&"two".into()));
         let told = |later: Duration| -> Vec<String> {
             board.hanging(clock::now().after(later)).into_iter().map(|hanging| hanging.what).collect()

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use super::files::{FilesError, read_keyring, read_machines, read_valid_ips};
 use super::log::Log;
-use super::net::address::{self, Location, PlaceError};
+use super::net::address::{self, AddressTracker, IdentityError};
 use super::net::seeds;
 use super::{Start, runtime_folders};
 use crate::config::DaemonSettings;
@@ -64,7 +64,7 @@ pub enum StartError {
     Claim(#[from] ClaimError),
     /// This host's address or metadata cannot be advertised.
     #[error(transparent)]
-    Place(#[from] PlaceError),
+    Place(#[from] IdentityError),
     /// A file cannot be used.
     #[error(transparent)]
     Files(#[from] FilesError),
@@ -87,7 +87,7 @@ pub(super) struct Resources {
     pub machines: Vec<Machine>,
     pub valid: NetworkList,
     pub keyring: Keyring,
-    pub place: Location,
+    pub place: AddressTracker,
     /// How many files this process may have open.
     pub files: u64,
 }
@@ -140,7 +140,7 @@ struct StartFiles {
     machines: Vec<Machine>,
     valid: NetworkList,
     keyring: Keyring,
-    place: Location,
+    place: AddressTracker,
 }
 
 impl StartFiles {
@@ -149,7 +149,7 @@ impl StartFiles {
         let valid = read_valid_ips(settings)?;
         let keyring = read_keyring(settings)?;
         let seeds = seeds::at_first(&machines);
-        let place = Location::find(clock::now(), settings, seeds, valid.clone(), name, keyring.key_ids())?;
+        let place = AddressTracker::find(clock::now(), settings, seeds, valid.clone(), name, keyring.key_ids())?;
         Ok(Self { machines, valid, keyring, place })
     }
 }

@@ -9,23 +9,23 @@ use std::time::Duration;
 
 use crossbeam::channel::{self, Receiver};
 
-use super::clients::requests::{Answers, DaemonInfo};
+use super::clients::requests::{DaemonInfo, RequestHandler};
 use super::clients::snapshot::{QUESTIONS_MAX, SnapshotReader, SnapshotRequest};
 use super::clients::{self, ClientListener};
 use super::core::{Core, CoreCommand};
 use super::files::Files;
 use super::log::Log;
-use super::net::transport::Talk;
+use super::net::transport::Transport;
 use super::net::{address, seeds};
-use super::placements::OnTheWay;
+use super::placements::RecentPlacements;
 use super::sensors::Sensors;
-use super::sensors::external::Sensed;
-use super::sensors::health::Checked;
+use super::sensors::external::ExternalFacts;
+use super::sensors::health::HealthState;
 use super::sensors::helper::{self, CHECKS_FOLDER, Helper, PROGRAMS_FOLDER};
 use super::shared::Shared;
-use super::stalls::Board;
+use super::stalls::StallTracker;
 use super::startup::{Listeners, Resources, StartError};
-use super::store::history::Remembered;
+use super::store::history::HistoryStore;
 use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
 use super::{Start, reservations, system};
@@ -66,7 +66,7 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    pub fn start(start: Start, resources: Resources, board: Board, log: Log) -> Result<Self, StartError> {
+    pub fn start(start: Start, resources: Resources, board: StallTracker, log: Log) -> Result<Self, StartError> {
         let Resources { name, sockets, listeners, machines, valid, keyring, place, files: most_files } = resources;
         let Start { source, settings, proc_root, .. } = start;
         let now = clock::now();
@@ -82,8 +82,8 @@ impl Threads {
         let discovers = settings.discovery && keyring.is_keyed();
         let member = Membership::new(now, behaviour, identity, settings.network.as_str(), keyring, life);
         let (past_heard, past) = channel::bounded(PAST_TALKS_MAX);
-        let mut talk = Talk::new(now, member, sockets, past_heard);
-        talk.member.set_mute(place.waits().is_some());
+        let mut transport = Transport::new(now, member, sockets, past_heard);
+        transport.member.set_mute(place.waits().is_some());
         let waker = Arc::new(Waker::new().map_err(system("create an eventfd"))?);
         let (sender, to_do) = channel::unbounded();
         let commands = WakingSender { sender, waker: Arc::clone(&waker) };
@@ -112,7 +112,7 @@ impl Threads {
         let (reservations, link) = reservations::link(commands.clone()).map_err(system("create an eventfd"))?;
         let mut core = Core {
             reservations,
-            talk,
+            transport,
             shared: Arc::clone(&shared),
             waker: Arc::clone(&waker),
             commands: to_do,
@@ -127,10 +127,10 @@ impl Threads {
             place,
             sensors,
             left_out: 0,
-            checked: Checked::default(),
-            on_the_way: OnTheWay::default(),
+            checked: HealthState::default(),
+            on_the_way: RecentPlacements::default(),
             drained: drain::read(&drained),
-            sensed: Sensed::default(),
+            sensed: ExternalFacts::default(),
             to_self: commands.clone(),
             clients_moved: Arc::clone(&clients_moved),
         };
@@ -142,7 +142,7 @@ impl Threads {
             let hours = settings.history_hours;
             let remembered = drained.with_extension("history");
             let past =
-                (hours > 0).then(|| Remembered::begin(now, remembered, hours, settings.history_has_people, past));
+                (hours > 0).then(|| HistoryStore::begin(now, remembered, hours, settings.history_has_people, past));
             let facts = DaemonInfo {
                 name,
                 network: settings.network.as_str().to_owned(),
@@ -156,7 +156,7 @@ impl Threads {
                 programs: privileges::runner_of_programs().map(User),
                 private_to: (settings.realm == Realm::User).then(|| User(privileges::own_uid())),
             };
-            let answers = Answers::new(Arc::clone(&shared), window, facts, commands.clone(), past, link);
+            let answers = RequestHandler::new(Arc::clone(&shared), window, facts, commands.clone(), past, link);
             let most = clients::clients_max(most_files);
             let (held, tidied) = channel::bounded::<()>(0);
             let stop = Arc::clone(&stop);
@@ -169,7 +169,7 @@ impl Threads {
         };
         {
             let commands = commands.clone();
-            let own = seeds::Own { listen: address::listen(&settings), port: settings.port.get() };
+            let own = seeds::LocalEndpoint { listen: address::listen(&settings), port: settings.port.get() };
             let shared = Arc::clone(&shared);
             spawn("seeds", move || {
                 let tell = |lines| *shared.seeds() = lines;
@@ -227,7 +227,7 @@ fn drained_at(source: &DaemonSource, settings: &DaemonSettings) -> PathBuf {
     folder.join(format!("{}.drained", settings.client_port))
 }
 
-fn serve(listeners: &Listeners, stop: impl AsFd, answers: Answers, most: usize, moved: &AtomicBool) {
+fn serve(listeners: &Listeners, stop: impl AsFd, answers: RequestHandler, most: usize, moved: &AtomicBool) {
     let unix = listeners.unix.iter().map(|socket| ClientListener::Unix(socket.listener()));
     let admins = listeners.admins.iter().map(|socket| ClientListener::Admins(socket.listener()));
     let open: Vec<ClientListener<'_>> = unix

@@ -17,7 +17,7 @@ use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::{Client, FileSettings, Gossip, Host};
 use crate::config::paths::Realm;
 use crate::config::{DaemonSource, Environment};
-use crate::daemon::{self, ENDS_WITH_STDIN, PlaceError, Start, StartError, files_hint, settings_hint};
+use crate::daemon::{self, ENDS_WITH_STDIN, IdentityError, Start, StartError, files_hint, settings_hint};
 use crate::os::restarts::FailedStarts;
 use crate::os::{journal, privileges, shell};
 use args::DaemonArgs;
@@ -128,10 +128,10 @@ fn start_failure(error: StartError) -> Failure {
                 .to_owned(),
         ),
         StartError::Claim(daemon_claim) => claim_hint(daemon_claim),
-        StartError::Place(PlaceError::Card(_)) => {
+        StartError::Place(IdentityError::Card(_)) => {
             (Exit::Usage, "give fewer or shorter labels, or a shorter --name".to_owned())
         }
-        StartError::Place(PlaceError::Advertise(_)) => {
+        StartError::Place(IdentityError::Advertise(_)) => {
             (Exit::Usage, "run ip address to list the interfaces and their addresses".to_owned())
         }
         StartError::Files(files) => (Exit::Usage, files_hint(files)),

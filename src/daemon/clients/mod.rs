@@ -21,7 +21,7 @@ use crate::os::socket_owner;
 use crate::placement::pending::{ClientProcess, User};
 use crate::reservation::protocol::Topic;
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, encode_reply, request_len};
-use requests::{Answers, SharedReply};
+use requests::{RequestHandler, SharedReply};
 
 /// Maximum connections, enough for a busy login host. At the limit, the one with the earliest deadline is closed.
 const CLIENTS_MAX: usize = 1_200;
@@ -150,8 +150,8 @@ struct Connection {
 /// Whether a connection stays open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
-    Goes,
-    Ends,
+    KeepOpen,
+    Close,
 }
 
 impl Connection {
@@ -183,13 +183,13 @@ impl Connection {
     }
 
     /// Reads and writes as much as possible without blocking.
-    fn go_on(&mut self, now: Timestamp, answers: &mut Answers) -> Next {
+    fn go_on(&mut self, now: Timestamp, answers: &mut RequestHandler) -> Next {
         if self.reply.is_some() {
             return self.write(now);
         }
         let mut piece = [0; 1024];
         match self.stream.read(&mut piece) {
-            Ok(0) => Next::Ends,
+            Ok(0) => Next::Close,
             Ok(length) => {
                 if self.request.is_empty() {
                     self.ends = now.after(REQUEST_TIME);
@@ -197,15 +197,15 @@ impl Connection {
                 self.request.extend_from_slice(&piece[..length]);
                 self.take_request(now, answers)
             }
-            Err(error) if is_for_later(&error) => Next::Goes,
-            Err(_) => Next::Ends,
+            Err(error) if is_for_later(&error) => Next::KeepOpen,
+            Err(_) => Next::Close,
         }
     }
 
-    fn take_request(&mut self, now: Timestamp, answers: &mut Answers) -> Next {
-        let Some((header, rest)) = self.request.split_first_chunk::<FRAME_HEADER_LEN>() else { return Next::Goes };
+    fn take_request(&mut self, now: Timestamp, answers: &mut RequestHandler) -> Next {
+        let Some((header, rest)) = self.request.split_first_chunk::<FRAME_HEADER_LEN>() else { return Next::KeepOpen };
         let reply = match request_len(*header) {
-            Ok(length) if rest.len() < length => return Next::Goes,
+            Ok(length) if rest.len() < length => return Next::KeepOpen,
             // The protocol does not allow pipelining.
             Ok(length) if rest.len() > length => Err(FrameError::Malformed),
             Ok(_) => {
@@ -220,27 +220,27 @@ impl Connection {
             Err(error) => Err(error),
         };
         self.last = reply.is_err();
-        self.reply = Some((reply.unwrap_or_else(Answers::not_understood), 0));
+        self.reply = Some((reply.unwrap_or_else(RequestHandler::not_understood), 0));
         self.request.clear();
         self.ends = now.after(REPLY_TIME);
         self.write(now)
     }
 
     fn write(&mut self, now: Timestamp) -> Next {
-        let Some((bytes, written)) = &mut self.reply else { return Next::Goes };
+        let Some((bytes, written)) = &mut self.reply else { return Next::KeepOpen };
         match self.stream.write(&bytes[*written..]) {
             Ok(length) => *written += length,
-            Err(error) if is_for_later(&error) => return Next::Goes,
-            Err(_) => return Next::Ends,
+            Err(error) if is_for_later(&error) => return Next::KeepOpen,
+            Err(_) => return Next::Close,
         }
         if *written == bytes.len() {
             self.reply = None;
             self.ends = now.after(IDLE_MAX);
             if self.last {
-                return Next::Ends;
+                return Next::Close;
             }
         }
-        Next::Goes
+        Next::KeepOpen
     }
 }
 
@@ -257,7 +257,7 @@ pub(super) fn clients_max(files: u64) -> usize {
 pub(super) fn serve(
     listeners: &[ClientListener<'_>],
     stop: impl AsFd,
-    mut answers: Answers,
+    mut answers: RequestHandler,
     most: usize,
     moved: &AtomicBool,
 ) {
@@ -289,15 +289,15 @@ pub(super) fn serve(
         connections.retain_mut(|connection| {
             let is_ready = ready.connections.get(place).copied().unwrap_or(false);
             place += 1;
-            let next = if is_ready { connection.go_on(now, &mut answers) } else { Next::Goes };
-            next == Next::Goes && connection.ends > now
+            let next = if is_ready { connection.go_on(now, &mut answers) } else { Next::KeepOpen };
+            next == Next::KeepOpen && connection.ends > now
         });
         if ready.events {
             notify(&mut connections, &answers.reservations.take_events());
         }
         shed(&mut connections);
         for listener in ready.listeners.iter().filter_map(|place| open.get(*place)) {
-            if let Err(error) = let_in(now, listener, &mut connections, &mut answers, most)
+            if let Err(error) = accept_clients(now, listener, &mut connections, &mut answers, most)
                 && matches!(error.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE))
             {
                 drop_first_to_end(&mut connections);
@@ -355,11 +355,11 @@ fn wait(
     })
 }
 
-fn let_in(
+fn accept_clients(
     now: Timestamp,
     listener: &ClientListener<'_>,
     connections: &mut Vec<Connection>,
-    answers: &mut Answers,
+    answers: &mut RequestHandler,
     most: usize,
 ) -> io::Result<()> {
     for _ in 0..ACCEPTS_AT_ONCE {

@@ -7,15 +7,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::row_cache::WrittenRows;
-use super::snapshot::{ExaminationResult, Snapshot, SnapshotReader, TooBusy};
+use super::row_cache::RowCache;
+use super::snapshot::{ProbeResults, Snapshot, SnapshotReader, TooBusy};
 use crate::daemon::core::CoreCommand;
 use crate::daemon::files::Files;
 use crate::daemon::net::seeds::SeedLine;
 use crate::daemon::reservations::{Operation, ReservationLink};
 use crate::daemon::shared::Shared;
 use crate::daemon::store::drain::{self, Drained};
-use crate::daemon::store::history::Remembered;
+use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
 use crate::facts::{self, Teller, kind_of_told};
 use crate::model::{
@@ -66,10 +66,10 @@ pub(crate) struct DaemonInfo {
 
 /// Builds replies to requests.
 #[derive(Debug)]
-pub(crate) struct Answers {
+pub(crate) struct RequestHandler {
     shared: Arc<Shared>,
     window: SnapshotReader,
-    rows: WrittenRows,
+    rows: RowCache,
     /// Kept outside the snapshot, so that each client sees all earlier placements.
     pending: Pending,
     facts: DaemonInfo,
@@ -81,20 +81,20 @@ pub(crate) struct Answers {
     claims_since: Timestamp,
     claims: BTreeMap<(User, bool), u32>,
     /// `None` if history is disabled.
-    past: Option<Remembered>,
+    past: Option<HistoryStore>,
     pub(super) reservations: ReservationLink,
 }
 
-impl Answers {
+impl RequestHandler {
     pub fn new(
         shared: Arc<Shared>,
         window: SnapshotReader,
         facts: DaemonInfo,
         core: WakingSender<CoreCommand>,
-        past: Option<Remembered>,
+        past: Option<HistoryStore>,
         reservations: ReservationLink,
     ) -> Self {
-        let (rows, pending) = (WrittenRows::default(), Pending::default());
+        let (rows, pending) = (RowCache::default(), Pending::default());
         Self {
             shared,
             window,
@@ -129,7 +129,7 @@ impl Answers {
 
     /// Saves state at shutdown.
     pub fn end(&self) {
-        self.past.iter().for_each(Remembered::end);
+        self.past.iter().for_each(HistoryStore::end);
     }
 
     /// The reply to the body of a request.
@@ -333,7 +333,7 @@ impl Answers {
     /// The configuration in use, and the results of the current or latest reachability probe.
     fn checkup(&mut self) -> Result<Checkup, TooBusy> {
         let snapshot = self.window.examine()?;
-        let ExaminationResult { examination, intervals } = snapshot.found.clone().ok_or(TooBusy)?;
+        let ProbeResults { examination, intervals } = snapshot.found.clone().ok_or(TooBusy)?;
         let peer = |(id, reach): (NodeId, Reach)| {
             let card = &snapshot.row(id)?.card;
             Some(PeerFinding { name: card.name.clone(), address: card.endpoint.address, reach })

@@ -11,11 +11,11 @@ use crate::wire::client::{PresentRow, WrittenRow};
 
 /// All rows of the last snapshot.
 #[derive(Debug, Default)]
-pub(crate) struct WrittenRows(Vec<ShownHost>);
+pub(crate) struct RowCache(Vec<CachedRow>);
 
 /// An encoded row and the values needed to update it for each reply.
 #[derive(Debug)]
-struct ShownHost {
+struct CachedRow {
     row: Arc<Row>,
     cores: Option<u32>,
     /// Uptime when the host metadata was created.
@@ -25,7 +25,7 @@ struct ShownHost {
     sent: Vec<SentJobs>,
 }
 
-impl ShownHost {
+impl CachedRow {
     fn new(row: &Arc<Row>) -> Self {
         let host = facts::view(row, row.introduced);
         let (cores, uptime_seconds) = (host.cores, host.uptime_seconds);
@@ -34,18 +34,18 @@ impl ShownHost {
     }
 }
 
-impl WrittenRows {
+impl RowCache {
     /// Re-encodes the rows that have changed.
     pub fn follow(&mut self, rows: &[Arc<Row>]) {
         if self.0.iter().map(|host| host.row.card.id).eq(rows.iter().map(|row| row.card.id)) {
             // Same hosts: update in place, which saves a megabyte for 10,000 hosts.
             let changed = self.0.iter_mut().zip(rows).filter(|(host, row)| !Arc::ptr_eq(&host.row, row));
-            return changed.for_each(|(host, row)| *host = ShownHost::new(row));
+            return changed.for_each(|(host, row)| *host = CachedRow::new(row));
         }
         let mut before = std::mem::take(&mut self.0).into_iter().peekable();
         let written = rows.iter().map(|row| {
             while before.next_if(|old| old.row.card.id < row.card.id).is_some() {}
-            before.next_if(|old| Arc::ptr_eq(&old.row, row)).unwrap_or_else(|| ShownHost::new(row))
+            before.next_if(|old| Arc::ptr_eq(&old.row, row)).unwrap_or_else(|| CachedRow::new(row))
         });
         self.0 = written.collect();
     }
@@ -65,7 +65,7 @@ impl WrittenRows {
     /// All rows at `now`. `pending` computes a host's pending load from its id and CPU count.
     pub fn at(&self, now: Timestamp, pending: impl Fn(NodeId, Option<u32>) -> u32) -> Vec<PresentRow<'_>> {
         let rows = self.0.iter().map(|host| {
-            let ShownHost { row, cores, uptime_seconds, written, .. } = host;
+            let CachedRow { row, cores, uptime_seconds, written, .. } = host;
             let since = now.since(row.introduced).as_secs();
             PresentRow {
                 written,
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn clients_are_sent_the_rows_as_they_are_whatever_was_written_before() {
-        let mut written = WrittenRows::default();
+        let mut written = RowCache::default();
         for (rows, seconds) in [(rows(2), 0), (rows(2), 5), (rows(4), 61), (Vec::new(), 62), (rows(9), 70)] {
             let now = START.after(Duration::from_secs(seconds));
             written.follow(&rows);
@@ -156,8 +156,8 @@ mod tests {
 
     #[test]
     fn only_rows_that_have_changed_are_written_anew() {
-        let (mut written, mut rows) = (WrittenRows::default(), rows(2));
-        let places = |written: &WrittenRows| written.0.iter().map(|host| host.written.as_ptr()).collect::<Vec<_>>();
+        let (mut written, mut rows) = (RowCache::default(), rows(2));
+        let places = |written: &RowCache| written.0.iter().map(|host| host.written.as_ptr()).collect::<Vec<_>>();
         written.follow(&rows);
         let before = places(&written);
         rows[1] = Arc::new(Row { state: HostState::Late, ..Row::clone(&rows[1]) });

@@ -51,12 +51,12 @@ pub(crate) struct Snapshot {
     pub traffic: Traffic,
     pub kernel_drops: u64,
     pub files: Arc<Files>,
-    pub found: Option<ExaminationResult>,
+    pub found: Option<ProbeResults>,
 }
 
 /// The results of [`SnapshotRequest::Examine`].
 #[derive(Clone, Debug)]
-pub(crate) struct ExaminationResult {
+pub(crate) struct ProbeResults {
     pub examination: Examination,
     pub intervals: BTreeMap<u32, (u32, HostName)>,
 }
@@ -156,7 +156,7 @@ mod tests {
             kernel_drops: number,
             files: Arc::default(),
             found: (question == SnapshotRequest::Examine)
-                .then(|| ExaminationResult { examination: Examination::default(), intervals: BTreeMap::new() }),
+                .then(|| ProbeResults { examination: Examination::default(), intervals: BTreeMap::new() }),
         }
     }
 

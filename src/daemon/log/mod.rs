@@ -14,7 +14,7 @@ use tracing::level_filters::LevelFilter;
 use tracing::{Level, Metadata, info, warn};
 use tracing_subscriber::fmt::MakeWriter;
 
-use super::stalls::Board;
+use super::stalls::StallTracker;
 use crate::config::values::LogLevel;
 use crate::gossip::Event;
 use crate::model::RejectCount;
@@ -43,7 +43,7 @@ pub(super) enum LogStyle {
 
 impl Log {
     /// Installs the log as the global tracing subscriber.
-    pub fn start(level: LogLevel, style: LogStyle, board: &Board) -> io::Result<Self> {
+    pub fn start(level: LogLevel, style: LogStyle, board: &StallTracker) -> io::Result<Self> {
         let log = Self { queue: LogQueue::start(board)?, style };
         let level = match level {
             LogLevel::Error => LevelFilter::ERROR,
@@ -127,8 +127,8 @@ fn priority(level: Level) -> &'static str {
     }
 }
 
-/// Logs a membership event. `may_tell` applies the rate limit to a line of the given length.
-pub(super) fn tell(event: &Event, may_tell: impl FnOnce(usize) -> bool) {
+/// Logs a membership event. `allows` applies the rate limit to a line of the given length.
+pub(super) fn tell(event: &Event, allows: impl FnOnce(usize) -> bool) {
     let line = match event {
         Event::Joined { name, address } => format!("joined: {name} ({address})"),
         Event::Left { name, address } => format!("left: {name} ({address})"),
@@ -147,7 +147,7 @@ pub(super) fn tell(event: &Event, may_tell: impl FnOnce(usize) -> bool) {
             );
         }
     };
-    if may_tell(line.len()) {
+    if allows(line.len()) {
         info!("{line}");
     }
 }

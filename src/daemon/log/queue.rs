@@ -16,7 +16,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd;
 use tracing::warn;
 
-use crate::daemon::stalls::Board;
+use crate::daemon::stalls::StallTracker;
 
 /// Queue capacity in bytes, about an hour of a busy daemon's log.
 const WAITING_MAX: usize = 128 << 10;
@@ -71,7 +71,7 @@ pub(crate) struct LogFile {
 
 impl LogQueue {
     /// Starts the writer on stderr. Writes in progress are registered on `board`.
-    pub fn start(board: &Board) -> io::Result<Self> {
+    pub fn start(board: &StallTracker) -> io::Result<Self> {
         let queue = Self(Arc::default());
         let (shared, board) = (Arc::clone(&queue.0), board.clone());
         thread::Builder::new().name("log".to_owned()).spawn(move || write_for_ever(&shared, &board))?;
@@ -135,7 +135,7 @@ impl LogQueueState {
     }
 }
 
-fn write_for_ever(shared: &LogQueueState, board: &Board) {
+fn write_for_ever(shared: &LogQueueState, board: &StallTracker) {
     let mut target = LogSink::Stderr;
     let mut what: Arc<str> = "writing the log to stderr".into();
     loop {

@@ -19,7 +19,7 @@ pub(crate) struct LineLimit {
 
 impl LineLimit {
     /// Whether a line of this length may be logged. Suppressed lines are counted.
-    pub fn may_tell(&mut self, letters: usize) -> bool {
+    pub fn allows(&mut self, letters: usize) -> bool {
         let (lines, letters) = (self.lines + 1, self.letters + STAMP + letters);
         // The first line is allowed at any length.
         if lines > LINES_MAX || letters > LETTERS_MAX && self.lines > 0 {
@@ -43,9 +43,9 @@ mod tests {
     #[test]
     fn twenty_lines_a_minute_are_told_about_others_and_the_rest_is_counted() {
         let mut line_limit = LineLimit::default();
-        assert_eq!((0..1_000).filter(|_| line_limit.may_tell(40)).count(), 20);
+        assert_eq!((0..1_000).filter(|_| line_limit.allows(40)).count(), 20);
         assert_eq!((line_limit.count(), line_limit.count()), (980, 0));
-        assert!(line_limit.may_tell(40), "a new minute");
+        assert!(line_limit.allows(40), "a new minute");
     }
 
     #[test]
@@ -55,7 +55,7 @@ mod tests {
         for letters in [30, 70, 150, 360, 4_000] {
             let mut line_limit = LineLimit::default();
             let minute = |line_limit: &mut LineLimit| {
-                let told = (0..10_000).filter(|_| line_limit.may_tell(letters)).count();
+                let told = (0..10_000).filter(|_| line_limit.allows(letters)).count();
                 assert!(told > 0 && line_limit.count() > 0);
                 told * (STAMP + letters) + rest
             };

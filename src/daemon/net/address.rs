@@ -25,7 +25,7 @@ pub(crate) fn bound(settings: &DaemonSettings) -> Option<IpAddr> {
 
 /// Why this host cannot be advertised.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PlaceError {
+pub enum IdentityError {
     /// There is no usable address.
     #[error(transparent)]
     Advertise(#[from] AdvertiseError),
@@ -52,13 +52,13 @@ pub(crate) const OTHERS_MAX: usize = 64;
 
 /// This host's advertised identity and the inputs needed to re-evaluate it.
 #[derive(Debug)]
-pub(crate) struct Location {
+pub(crate) struct AddressTracker {
     wish: Wish,
     interval: Duration,
     valid: NetworkList,
     seeds: ResolvedSeeds,
     identity: Identity,
-    told: Told,
+    told: Advertising,
     silent: Option<Family>,
     /// No local address has a route to any known peer.
     is_lost: bool,
@@ -76,16 +76,16 @@ pub(crate) struct ResolvedSeeds {
 
 /// Whether an address is being advertised.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Told {
+enum Advertising {
     /// Not yet, for this reason.
-    Nothing(AdvertiseError),
+    Waiting(AdvertiseError),
     /// Advertised since this time.
     Since(Timestamp),
 }
 
 /// Observations of peers that affect the choice of address.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Heard {
+pub(crate) struct PeerActivity {
     /// Known peers, in addition to the seeds.
     pub others: Vec<SocketAddr>,
     /// When a valid datagram addressed to this host last arrived over IPv4.
@@ -94,7 +94,7 @@ pub(crate) struct Heard {
     pub v6: Option<Timestamp>,
 }
 
-impl Heard {
+impl PeerActivity {
     fn over(&self, family: Family) -> Option<Timestamp> {
         match family {
             Family::V4 => self.v4,
@@ -103,7 +103,7 @@ impl Heard {
     }
 }
 
-impl Location {
+impl AddressTracker {
     /// Performs the first scan. If no address is usable yet, [`Self::waits`] gives the reason.
     pub fn find(
         now: Timestamp,
@@ -112,7 +112,7 @@ impl Location {
         valid: NetworkList,
         name: HostName,
         key_ids: Vec<u8>,
-    ) -> Result<Self, PlaceError> {
+    ) -> Result<Self, IdentityError> {
         let wish = wish(settings);
         let port = settings.port.get();
         let identity = Identity {
@@ -122,18 +122,18 @@ impl Location {
             slow: slow(settings.labels.clone()),
             key_ids,
         };
-        let told = Told::Nothing(AdvertiseError::NoNetwork);
+        let told = Advertising::Waiting(AdvertiseError::NoNetwork);
         let interval = settings.interval.get();
         let mut place = Self { wish, interval, valid, seeds, identity, told, silent: None, is_lost: false, seen: None };
         match place.choose(&[]) {
             Ok(advertised) => {
                 place.identity = place.at(advertised)?;
-                place.told = Told::Since(now);
+                place.told = Advertising::Since(now);
             }
             Err(why) if why.may_pass() || !settings.address_is_typed => {
                 // Check the metadata size now, even though the network is down.
                 place.at(Advertised { address: Ipv6Addr::LOCALHOST.into(), more: Vec::new() })?;
-                place.told = Told::Nothing(why);
+                place.told = Advertising::Waiting(why);
                 place.identity.endpoint.address = place.for_own_users(Duration::ZERO);
             }
             Err(why) => return Err(why.into()),
@@ -149,8 +149,8 @@ impl Location {
     /// Why no address is advertised yet.
     pub fn waits(&self) -> Option<&AdvertiseError> {
         match &self.told {
-            Told::Nothing(why) => Some(why),
-            Told::Since(_) => None,
+            Advertising::Waiting(why) => Some(why),
+            Advertising::Since(_) => None,
         }
     }
 
@@ -194,7 +194,7 @@ impl Location {
     }
 
     /// Applies reloaded labels and keys if they fit in the host metadata.
-    pub fn set_labels(&mut self, labels: Vec<Label>, key_ids: Vec<u8>) -> Result<(), PlaceError> {
+    pub fn set_labels(&mut self, labels: Vec<Label>, key_ids: Vec<u8>) -> Result<(), IdentityError> {
         let mut identity = Identity { slow: slow(labels), key_ids, ..self.identity.clone() };
         fit(&mut identity, self.interval)?;
         self.identity = identity;
@@ -235,30 +235,30 @@ impl Location {
     /// Time until the next scan. `usual` applies once the address is stable.
     pub fn pause(&self, now: Timestamp, usual: Duration) -> Duration {
         let is_settled = match self.told {
-            Told::Nothing(_) => false,
-            Told::Since(since) => self.seen.is_none() && !self.is_lost && now.since(since) > SETTLED_AFTER,
+            Advertising::Waiting(_) => false,
+            Advertising::Since(since) => self.seen.is_none() && !self.is_lost && now.since(since) > SETTLED_AFTER,
         };
         if is_settled { usual } else { LOOK_PAUSE.min(usual) }
     }
 
     /// Rescans the addresses. Returns the new identity when a change is confirmed.
-    pub fn look(&mut self, now: Timestamp, up: Duration, heard: &Heard) -> Option<Identity> {
-        if matches!((&self.wish, &self.told), (Wish::Address(_), Told::Since(_))) {
+    pub fn look(&mut self, now: Timestamp, up: Duration, heard: &PeerActivity) -> Option<Identity> {
+        if matches!((&self.wish, &self.told), (Wish::Address(_), Advertising::Since(_))) {
             return None;
         }
         let gives_way = self.gives_way(now, heard);
         let advertised = match self.choose(&heard.others) {
             Ok(advertised) => advertised,
-            Err(why) => return self.look_in_vain(up, why),
+            Err(why) => return self.handle_no_address(up, why),
         };
         self.is_lost = false;
         let identity = self.at(advertised).ok()?;
         let is_same = identity == self.identity;
         let is_sure = match self.told {
             // The network was already up; only name resolution was missing.
-            Told::Nothing(AdvertiseError::Unresolved) => true,
-            Told::Nothing(_) => false,
-            Told::Since(_) => gives_way,
+            Advertising::Waiting(AdvertiseError::Unresolved) => true,
+            Advertising::Waiting(_) => false,
+            Advertising::Since(_) => gives_way,
         };
         if is_same && self.waits().is_none() {
             self.seen = None;
@@ -270,18 +270,18 @@ impl Location {
         }
         self.seen = None;
         if self.waits().is_some() || identity.endpoint != self.identity.endpoint {
-            self.told = Told::Since(now);
+            self.told = Advertising::Since(now);
         }
         self.identity = identity.clone();
         Some(identity)
     }
 
     /// Handles a scan that found no address. The old one is kept, because a cable or lease often comes back.
-    fn look_in_vain(&mut self, up: Duration, why: AdvertiseError) -> Option<Identity> {
+    fn handle_no_address(&mut self, up: Duration, why: AdvertiseError) -> Option<Identity> {
         self.seen = None;
         match &mut self.told {
-            Told::Nothing(before) => *before = why,
-            Told::Since(_) => {
+            Advertising::Waiting(before) => *before = why,
+            Advertising::Since(_) => {
                 self.is_lost = true;
                 return None;
             }
@@ -317,7 +317,7 @@ impl Location {
     }
 
     /// This host's identity with the given addresses.
-    fn at(&self, Advertised { address, more }: Advertised) -> Result<Identity, PlaceError> {
+    fn at(&self, Advertised { address, more }: Advertised) -> Result<Identity, IdentityError> {
         let endpoint = Endpoint { address, ..self.identity.endpoint };
         let mut identity = Identity { endpoint, more_addresses: more, ..self.identity.clone() };
         fit(&mut identity, self.interval)?;
@@ -325,8 +325,8 @@ impl Location {
     }
 
     /// Marks the advertised family as silent if only the other family gets replies. Returns whether it did.
-    fn gives_way(&mut self, now: Timestamp, heard: &Heard) -> bool {
-        let Told::Since(since) = self.told else { return false };
+    fn gives_way(&mut self, now: Timestamp, heard: &PeerActivity) -> bool {
+        let Advertising::Since(since) = self.told else { return false };
         let family = Family::of(self.identity.endpoint.address);
         let other = match family {
             Family::V4 => Family::V6,

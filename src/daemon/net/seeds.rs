@@ -65,12 +65,12 @@ pub(crate) struct SeedLine {
 
 /// Recognises this daemon among the seeds.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Own {
+pub(crate) struct LocalEndpoint {
     pub listen: Listen,
     pub port: u16,
 }
 
-impl Own {
+impl LocalEndpoint {
     fn is_at(self, seed: SocketAddr) -> bool {
         match self.listen {
             Listen::Everywhere => addresses::is_me(seed, self.port),
@@ -98,7 +98,7 @@ impl Own {
 pub(crate) fn resolve(
     asks: &Receiver<ResolverRequest>,
     commands: &WakingSender<CoreCommand>,
-    own: Own,
+    own: LocalEndpoint,
     discovers: bool,
     is_alone: impl Fn() -> bool,
     tell: impl Fn(Vec<SeedLine>),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crossbeam::channel::Sender;
 use tracing::debug;
 
-use super::address::{Heard, OTHERS_MAX};
+use super::address::{OTHERS_MAX, PeerActivity};
 use super::recent_sends::SentDatagrams;
 use crate::authentic::SessionKeys;
 use crate::daemon::log;
@@ -35,7 +35,7 @@ pub(crate) struct Traffic {
 
 /// The membership with its sockets.
 #[derive(Debug)]
-pub(crate) struct Talk {
+pub(crate) struct Transport {
     pub member: Membership,
     pub sockets: Arc<GossipSockets>,
     pub traffic: Traffic,
@@ -55,7 +55,7 @@ pub(crate) struct Talk {
     past: Sender<(NodeId, PastTalk)>,
 }
 
-impl Talk {
+impl Transport {
     pub fn new(now: Timestamp, member: Membership, sockets: GossipSockets, past: Sender<(NodeId, PastTalk)>) -> Self {
         Self {
             member,
@@ -136,7 +136,7 @@ impl Talk {
                     let is_authentic = self.member.session().public_key().is_some();
                     self.member.begin(clock::now(), SessionKeys::draw(entropy::draw_bytes(), is_authentic));
                 }
-                Action::Event(event) => log::tell(&event, |letters| self.line_limit.may_tell(letters)),
+                Action::Event(event) => log::tell(&event, |letters| self.line_limit.allows(letters)),
             }
         }
     }
@@ -172,12 +172,12 @@ impl Talk {
     }
 
     /// The observations that affect the choice of address.
-    pub fn heard(&self) -> Heard {
+    pub fn heard(&self) -> PeerActivity {
         let [v4, v6] = self.heard;
         let mut others = self.member.node().some_addresses(OTHERS_MAX);
         others.extend(self.witness);
         others.retain(|other| can_be_told(other.ip()));
-        Heard { others, v4, v6 }
+        PeerActivity { others, v4, v6 }
     }
 
     /// Time until the next timer, capped at `most`.

@@ -11,9 +11,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(150);
 
 /// The latest value of each fact, by number.
 #[derive(Debug, Default)]
-pub(crate) struct Sensed(BTreeMap<u32, (Timestamp, Teller, Box<[u8]>)>);
+pub(crate) struct ExternalFacts(BTreeMap<u32, (Timestamp, Teller, Box<[u8]>)>);
 
-impl Sensed {
+impl ExternalFacts {
     /// Replaces all facts from `teller`, ignoring any that it may not report.
     pub fn take(&mut self, now: Timestamp, teller: Teller, facts: &Further) {
         self.0.retain(|_, (_, by, _)| *by != teller);

@@ -14,12 +14,12 @@ const AUTHOR: &str = "a check";
 
 /// When the failure and the resulting drain began.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Checked {
+pub(crate) struct HealthState {
     failing: Option<Timestamp>,
     drained: Option<Timestamp>,
 }
 
-impl Checked {
+impl HealthState {
     /// Adds a drain to `facts` if their check result calls for one and the cluster-wide limit, `may_drain`, allows it.
     pub fn judge(
         &mut self,
@@ -59,8 +59,8 @@ mod tests {
     #[test]
     fn a_host_says_first_that_it_is_failing_and_a_check_lifts_only_what_a_check_said() {
         let at = |seconds: u64| Timestamp::from_micros(1).after(Duration::from_secs(seconds));
-        let (mut checked, second) = (Checked::default(), Duration::from_secs(1));
-        let judge = |checked: &mut Checked, seconds, mut facts: HostFacts, may| {
+        let (mut checked, second) = (HealthState::default(), Duration::from_secs(1));
+        let judge = |checked: &mut HealthState, seconds, mut facts: HostFacts, may| {
             checked.judge(at(seconds), second, &mut facts, || may);
             (facts.not_offered, CheckResult::said(&facts).map(|found| found.level))
         };

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tracing::warn;
 
-use super::stalls::{Board, HANGS_AFTER};
+use super::stalls::{HANGS_AFTER, StallTracker};
 use super::waker::Waker;
 use crate::facts::HostFacts;
 use crate::model::Timestamp;
@@ -39,7 +39,7 @@ pub(super) struct Sensors {
 struct SharedReadings {
     machine: ThisMachine,
     figures: Vec<Figure>,
-    board: Board,
+    board: StallTracker,
     /// Woken when a sample is complete.
     done: Arc<Waker>,
     work: Mutex<Work>,
@@ -92,7 +92,12 @@ impl Work {
 
 impl Sensors {
     /// Starts sampling and waits for the first result.
-    pub fn start(machine: ThisMachine, figures: Vec<Figure>, board: Board, done: Arc<Waker>) -> std::io::Result<Self> {
+    pub fn start(
+        machine: ThisMachine,
+        figures: Vec<Figure>,
+        board: StallTracker,
+        done: Arc<Waker>,
+    ) -> std::io::Result<Self> {
         let work = Work { slots: figures.iter().map(|_| Slot::default()).collect(), threads: 1, ..Work::default() };
         let (work, wanted) = (Mutex::new(work), Condvar::new());
         let shared = Arc::new(SharedReadings { machine, figures, board, done, work, wanted });

@@ -33,7 +33,7 @@ struct SavedFile {
 }
 
 #[derive(Debug)]
-pub(crate) struct Remembered {
+pub(crate) struct HistoryStore {
     history: History,
     /// `None` if saving would overwrite an unreadable file that could not be moved.
     path: Option<PathBuf>,
@@ -42,7 +42,7 @@ pub(crate) struct Remembered {
     heard: Receiver<(NodeId, PastTalk)>,
 }
 
-impl Remembered {
+impl HistoryStore {
     /// Restores the saved history, or starts empty.
     pub fn begin(
         now: Timestamp,
