@@ -1,41 +1,41 @@
-//! Which addresses may take part: the lines of `valid_ips.txt`.
+//! The address allowlist, `valid_ips.txt`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use ipnet::{IpNet, Ipv4Net};
 
-/// Accepted address prefixes. Empty: everybody is accepted.
+/// A list of allowed address prefixes. An empty list allows all addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct NetworkList {
     networks: Vec<IpNet>,
     follows_interfaces: bool,
 }
 
-/// The line that means whatever networks this host's interfaces are in.
+/// The keyword that stands for the subnets of this host's interfaces.
 pub const INTERFACES: &str = "interfaces";
 
-/// Addresses that lead no further than the next cable (RFC 4291, 2.5.6): every interface has them, so that a host whose network is
-/// not up yet is not taken for one that speaks with itself only.
+/// The link-local prefix (RFC 4291, 2.5.6). It is always included, so that a host whose network is not up yet is not
+/// mistaken for a loopback-only setup.
 const LINK_LOCAL: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0);
 const LINK_LOCAL_BITS: u8 = 10;
 
 /// Characters of an invalid line that an error repeats.
 const QUOTED_MAX: usize = 80;
 
-/// Why a line of `valid_ips.txt` is no prefix.
+/// An invalid line in `valid_ips.txt`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("'{0}' is neither an address, a prefix like 130.58.68, nor CIDR like 10.0.0.0/8")]
 pub struct NetworkListError(pub String);
 
 impl NetworkList {
-    /// From prefixes that were parsed by [`NetworkList::parse_line`].
+    /// Creates a list from prefixes parsed by [`NetworkList::parse_line`].
     #[must_use]
     pub fn new(networks: Vec<IpNet>) -> Self {
         Self { networks, follows_interfaces: false }
     }
 
-    /// With those of this host's interfaces: their addresses, and how many bits of each are the network's.
+    /// Adds the subnets of `interfaces`, each given as an address and a prefix length.
     #[must_use]
     pub fn with_interfaces(mut self, interfaces: impl IntoIterator<Item = (IpAddr, u8)>) -> Self {
         let interfaces = interfaces.into_iter().chain([(LINK_LOCAL.into(), LINK_LOCAL_BITS)]);
@@ -44,14 +44,14 @@ impl NetworkList {
         self
     }
 
-    /// Whether another address of this host makes it another list.
+    /// Returns whether the list must be rebuilt when the host's addresses change.
     #[must_use]
     pub fn follows_interfaces(&self) -> bool {
         self.follows_interfaces
     }
 
-    /// Parses an address, CIDR, an address with a netmask (`10.0.0.0/255.0.0.0`), or leading octets as in PeerMon 1.1
-    /// (`130.58.68`, optionally followed by `.*`).
+    /// Parses an address, a CIDR block or a PeerMon 1.1 prefix such as `130.58.68`. The caller removes comments and
+    /// white space.
     pub fn parse_line(text: &str) -> Result<IpNet, NetworkListError> {
         let error = || NetworkListError(text.escape_default().take(QUOTED_MAX).collect());
         if let Ok(net) = IpNet::from_str(text) {
@@ -80,28 +80,28 @@ impl NetworkList {
         Ipv4Net::new(Ipv4Addr::from(octets), bits).map(IpNet::V4).map_err(|_| error())
     }
 
-    /// Whether `address` may take part. IPv4-mapped IPv6 addresses count as the IPv4 address in them.
+    /// Returns whether `address` is allowed. IPv4-mapped addresses are treated as IPv4.
     #[must_use]
     pub fn accepts(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.networks.is_empty() || self.networks.iter().any(|net| net.contains(&address))
     }
 
-    /// Whether only this machine is accepted.
+    /// Returns whether only loopback addresses are allowed.
     #[must_use]
     pub fn is_one_machine(&self) -> bool {
         !self.networks.is_empty()
             && self.networks.iter().all(|net| net.network().is_loopback() && net.broadcast().is_loopback())
     }
 
-    /// Whether everybody is accepted.
+    /// Returns whether the list is empty, and so allows all addresses.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.networks.is_empty()
     }
 }
 
-/// A net of IPv4-mapped IPv6 addresses is the IPv4 net in it: so are the addresses that are compared with it.
+/// Converts an IPv4-mapped network to IPv4, to match the addresses compared with it.
 fn canonical(net: IpNet) -> IpNet {
     match (net.network().to_canonical(), net.prefix_len().checked_sub(128 - 32)) {
         (IpAddr::V4(v4), Some(bits)) if net.network().is_ipv6() => Ipv4Net::new(v4, bits).map_or(net, IpNet::V4),
