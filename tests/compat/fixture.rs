@@ -1,0 +1,77 @@
+//! Reading, writing and comparing fixtures.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use ciborium::Value;
+
+/// The releases recorded by the `record` script.
+const RELEASES: &[&str] = &["11a464b"];
+
+pub fn directory(release: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/fixtures").join(release)
+}
+
+pub fn releases() -> impl Iterator<Item = PathBuf> {
+    RELEASES.iter().copied().map(directory)
+}
+
+pub fn read(path: &Path) -> String {
+    let text = fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    assert!(!text.is_empty(), "{} is empty", path.display());
+    text
+}
+
+pub fn write_lines(path: &Path, lines: impl IntoIterator<Item = String>) {
+    fs::write(path, lines.into_iter().map(|line| line + "\n").collect::<String>()).unwrap();
+}
+
+/// Checks that `current` has every line of each release's fixture `name`.
+pub fn check(name: &str, current: &BTreeSet<String>) -> Result<(), String> {
+    let recorded: String = releases().map(|release| read(&release.join(name))).collect();
+    // A JSON value that was null has no recorded type, so any type matches it.
+    let untyped: BTreeSet<&str> = current.iter().filter_map(|line| Some(line.rsplit_once(" (")?.0)).collect();
+    let missing: Vec<&str> =
+        recorded.lines().filter(|line| !current.contains(*line) && !untyped.contains(line)).collect();
+    if missing.is_empty() { Ok(()) } else { Err(format!("released, but now missing ({name}): {}", missing.join("; "))) }
+}
+
+/// Whether `new` equals `old`, apart from added map entries and appended array elements.
+pub fn extends(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Array(new), Value::Array(old)) => {
+            new.len() >= old.len() && new.iter().zip(old).all(|(new, old)| extends(new, old))
+        }
+        (Value::Map(new), Value::Map(old)) => {
+            old.iter().all(|(key, old)| new.iter().any(|(name, new)| name == key && extends(new, old)))
+        }
+        _ => new == old,
+    }
+}
+
+pub fn json_extends(new: &str, old: &str) -> bool {
+    extends(&serde_json::from_str(new).unwrap(), &serde_json::from_str(old).unwrap())
+}
+
+pub fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub fn from_hex(text: &str) -> Vec<u8> {
+    let digits: String = text.split_whitespace().collect();
+    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
+}
+
+#[test]
+fn only_additions_pass() {
+    let mut flags = crate::flags::all();
+    flags.remove("peermon query --json");
+    assert!(check("flags.txt", &flags).unwrap_err().contains("peermon query --json"));
+
+    let old = r#"{"a":[1,2]}"#;
+    assert!(json_extends(r#"{"b":0,"a":[1,2,3]}"#, old));
+    for changed in [r#"{"b":[1,2]}"#, r#"{"a":[1]}"#, r#"{"a":[2,1]}"#, r#"{"a":[1,"2"]}"#] {
+        assert!(!json_extends(changed, old), "{changed}");
+    }
+}

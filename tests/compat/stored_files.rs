@@ -1,0 +1,156 @@
+//! Files written by a release: settings, cluster key, drain, history and the state of `peermon net`.
+
+use std::fs;
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use peermon::config::Environment;
+use serde_json::Value;
+
+use crate::command::Outcome;
+use crate::fixture;
+use crate::host::Host;
+
+/// A fixture's name, and where the release stores the file in the home directory.
+type StoredFile = (&'static str, &'static str);
+
+const SETTINGS: StoredFile = ("peermon.toml", ".config/peermon/peermon.toml");
+const KEY: StoredFile = ("test-key.txt", ".config/peermon/gossip.key");
+const DRAIN: StoredFile = ("drain.json", "STATE/28883.drained");
+const HISTORY: StoredFile = ("history.cbor", "STATE/28883.history");
+const NETWORK: StoredFile = ("network.json", ".local/share/peermon/net/network.json");
+
+/// A value for each setting, used when recording.
+const VALUES: &str = "log=warn gossip.port=1300 gossip.interval=2.5 gossip.machines=seeds.txt gossip.valid_ips=ips.txt
+    gossip.key_file=gossip.key gossip.network=lab gossip.max_datagram=1100 gossip.require_key=true gossip.authentic=true
+    gossip.discovery=false host.collector=false host.name=node1 host.advertise=127.0.0.1 host.interface=lo host.cores=4
+    host.memory=16GiB host.labels=rack=7 host.console=exclude host.share_presence=true host.share_users=true
+    sense.gpu_idle_memory=10 sense.gpu_idle_processes=1 history.hours=12 history.people=true
+    client.port=1990 client.tcp=false client.legacy_port=1991 client.socket=/run/lab.sock choose.policy=cpu
+    choose.cpu_delta=0.2 choose.mem_delta=512M choose.max_age=120 choose.exclude=login ssh.program=/usr/bin/ssh
+    ssh.probe=false ssh.tries=2 ssh.names=node* ssh.sticky=true mpigen.format=mpich dns.zone=cs.example.edu dns.name=lab
+    dns.count=3 dns.ttl=60 dns.server=127.0.0.1 dns.key_file=dns.key dns.hysteresis=20 dns.min=2";
+
+/// The tables that `settings set` cannot write.
+const TABLES: &str = "[pool.gpu]\nwhere = \"gpus_free >= 1 && !console\"\n\n[sense]\npaths = { scratch = \"/scratch\" }\nchecks = { swap = \"warn\" }\n";
+
+/// Expands `STATE`, which depends on this machine's name. A machine without a name uses its runtime directory.
+fn resolve(path: &str) -> String {
+    match Environment::of_process().host_state_folder {
+        Some(own) => path.replace("STATE", &format!(".local/state/peermon/{}", own.file_name().unwrap().display())),
+        None => path.replace("STATE", "run/peermon"),
+    }
+}
+
+fn host_with(release: &Path, files: &[StoredFile]) -> Host {
+    let host = Host::new();
+    for (name, path) in files {
+        host.write(&resolve(path), fs::read(release.join(name)).unwrap());
+    }
+    host
+}
+
+#[test]
+fn settings_load() {
+    for release in fixture::releases() {
+        let host = host_with(&release, &[SETTINGS]);
+        host.stdout("settings check --user");
+        for line in fixture::read(&release.join("settings.txt")).lines() {
+            let (key, value) = line.split_once(' ').unwrap();
+            assert_eq!(host.stdout(&format!("settings get --user {key}")).trim_end(), value, "{key}");
+        }
+    }
+}
+
+#[test]
+fn key_and_drain_load() {
+    for release in fixture::releases() {
+        let mut host = host_with(&release, &[KEY, DRAIN]);
+        host.start("node1");
+        host.wait_for("query --status --json", r#""keyed":true"#);
+        host.wait_for("query --all --output csv --fields drained,drained_by,drain_reason", "true,root,maintenance");
+    }
+}
+
+#[test]
+fn history_loads() {
+    for release in fixture::releases() {
+        // History expires after a day, so move the time of saving to now. The payload is not touched.
+        let mut file: ciborium::Value = ciborium::from_reader(&*fs::read(release.join(HISTORY.0)).unwrap()).unwrap();
+        let saved = file.as_map_mut().unwrap().iter_mut().find(|(key, _)| key.as_text() == Some("wall_seconds"));
+        saved.unwrap().1 = UNIX_EPOCH.elapsed().unwrap().as_secs().into();
+        let mut bytes = Vec::new();
+        ciborium::into_writer(&file, &mut bytes).unwrap();
+        let mut host = Host::new();
+        host.write(&resolve(HISTORY.1), bytes);
+        host.start("node1");
+
+        let old = history(&fixture::read(&release.join("history.json")));
+        let new = history(&host.stdout("history recorded --json"));
+        assert!(fixture::json_extends(&new, &old), "{old} became {new}");
+    }
+}
+
+/// The samples and events in the output of `history --json`, without the times and gaps that change as it ages.
+fn history(output: &str) -> String {
+    let output: Value = serde_json::from_str(output).unwrap();
+    let list = |value: &Value| value.as_array().filter(|list| !list.is_empty()).unwrap().clone().into_iter();
+    let samples = list(&output["hosts"][0]["recent"]["figures"])
+        .map(|series| (series["figure"].clone(), list(&series["mean"]).filter(Value::is_number).collect::<Value>()));
+    let events = list(&output["events"]).map(|event| (event["what"].clone(), event["reason"].clone()));
+    serde_json::to_string(&(samples.collect::<Vec<_>>(), events.collect::<Vec<_>>())).unwrap()
+}
+
+#[test]
+fn network_loads() {
+    for release in fixture::releases() {
+        let host = host_with(&release, &[NETWORK]);
+        assert_eq!(host.stdout("net hosts"), "192.0.2.1\n");
+        with_ssh(&host, r#"echo "$@" >>"$HOME/ssh.log"; exit 255"#, "net status");
+        let arguments = fixture::read(&host.path("ssh.log"));
+        assert!(arguments.contains("-oPort=2222") && arguments.contains("student"), "{arguments}");
+    }
+}
+
+/// Runs peermon with `script` in place of ssh.
+fn with_ssh(host: &Host, script: &str, arguments: &str) -> Outcome {
+    host.place.script("ssh", script);
+    let mut command = host.command(arguments);
+    command.env("PATH", format!("{}:/usr/bin:/bin", host.path("").display()));
+    command.env_remove("PEERMON_SOCKET").env_remove("PEERMON_CLIENT_PORT").output().unwrap().into()
+}
+
+pub fn record(directory: &Path) {
+    let keep = |host: &Host, (name, path): StoredFile| {
+        fs::write(directory.join(name), fs::read(host.path(&resolve(path))).expect(path)).unwrap();
+    };
+
+    let host = Host::new();
+    host.write(SETTINGS.1, TABLES);
+    let settings = VALUES.split_whitespace().map(|setting| {
+        let (key, value) = setting.split_once('=').unwrap();
+        host.stdout(&format!("settings set --user {key} {value}"));
+        format!("{key} {}", host.stdout(&format!("settings get --user {key}")).trim_end())
+    });
+    fixture::write_lines(&directory.join("settings.txt"), settings);
+    keep(&host, SETTINGS);
+    host.stdout(&format!("keygen {}", KEY.1));
+    keep(&host, KEY);
+
+    let mut host = Host::new();
+    host.start("recorded");
+    host.wait_for("history recorded --json", "gpus_busy_percent");
+    host.stdout("drain maintenance");
+    host.wait_for("events", "maintenance");
+    fs::write(directory.join("history.json"), host.stdout("history recorded --json")).unwrap();
+    host.stop();
+    keep(&host, DRAIN);
+    keep(&host, HISTORY);
+
+    let host = Host::new();
+    let local_shell = r#"for last; do :; done; SSH_CONNECTION="192.0.2.2 1 192.0.2.1 22" exec sh -c "$last""#;
+    let up = with_ssh(&host, local_shell, "net up student@192.0.2.1 -p 28891 -l 28893 --ssh-arg=-oPort=2222");
+    let down = with_ssh(&host, local_shell, "net down");
+    assert_eq!((up.code, down.code), (Some(0), Some(0)), "{up:?} {down:?}");
+    keep(&host, NETWORK);
+}
