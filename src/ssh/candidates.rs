@@ -1,4 +1,4 @@
-//! Which hosts are tried in turn, and what came of them.
+//! Selects the hosts to probe and reports those that failed.
 
 use crate::cli::ask::Question;
 use crate::cli::console::Console;
@@ -10,31 +10,29 @@ use crate::model::HostView;
 use crate::os::probe::ProbeResult;
 use crate::placement::{LeftOut, Ranking};
 
-/// So many hosts are tried in turn where nothing is said, beside all that are as good as the best: these may have just gone down, or
-/// only say that they are good.
+/// Hosts tried beyond those tied for best, which may be down or misreport their load.
 const SPARE_TRIES: usize = 5;
 
-/// And so many at most: where all are silent, a tenth of a second each, somebody waits for some seconds and not for minutes.
+/// Bounds the delay to a few seconds if every host is silent.
 const TRIES_MAX: usize = 64;
 
-/// Most hosts of which it is said why they were passed over.
+/// Number of skipped hosts that are reported individually.
 const NAMED_MAX: usize = 8;
 
-/// Leaves out all whose names fit none of `[ssh] names`, where that is set: a host chooses its name itself, and ssh's settings go by
-/// names. Those that would have been better than the best that is left are named.
-pub(crate) fn keep_own_names(question: &Question, ranking: &mut Ranking<'_>, console: Option<&Console>) {
+/// Excludes hosts that do not match `[ssh] names`: a host chooses its own name, and ssh applies settings by name.
+/// Reports excluded hosts that ranked first.
+pub(crate) fn keep_trusted_names(question: &Question, ranking: &mut Ranking<'_>, console: Option<&Console>) {
     let Some(names) = &question.settings.files.ssh.names else { return };
     let is_own = |host: &HostView| names.iter().any(|pattern| pattern.fits(&host.name));
     let better = ranking.eligible.iter().take_while(|ranked| !is_own(ranked.host)).count();
     if let Some((first, console)) = ranking.eligible.first().filter(|_| better > 0).zip(console) {
         let others = if better == 1 { String::new() } else { format!(" and {} more", better - 1) };
-        console.say(format_args!("passed over {}{others}: no such name in [ssh] names", first.host.name));
+        console.say(format_args!("skipped {}{others}: not listed in [ssh] names", first.host.name));
     }
     ranking.leave_out(&LeftOut::OtherName, |host| !is_own(host));
 }
 
-/// The hosts that are tried in turn, best first: as many as `num` or the settings say; else so many that a few that refuse keep nobody
-/// out.
+/// Returns the hosts to try, best first.
 pub(crate) fn to_try<'a>(
     question: &Question,
     table: &HostTable,
@@ -47,55 +45,55 @@ pub(crate) fn to_try<'a>(
     Ok(ranking.best(num.or(question.settings.files.ssh.tries).map_or_else(usual, count)))
 }
 
-/// Whether ports are tried, where the command line does not forbid it.
+/// Whether the settings allow probing.
 pub(crate) fn probes(settings: &LoadedSettings) -> bool {
     settings.files.ssh.probe.unwrap_or(true)
 }
 
-/// Says that hosts which hang up are tried again for a while.
-pub(crate) fn tell_wait(candidates: &[&HostView], answers: &[ProbeResult], console: &Console) {
+/// Reports that hosts which closed the connection are being retried.
+pub(crate) fn report_retry(candidates: &[&HostView], answers: &[ProbeResult], console: &Console) {
     let named = candidates.iter().zip(answers).find_map(|(host, answer)| match answer {
         ProbeResult::HungUp(words) => Some((host, words)),
         _ => None,
     });
     if let Some((host, words)) = named {
         let said = if words.is_empty() { String::new() } else { format!(" ('{words}')") };
-        console.say(format_args!("waiting for a moment: {} hangs up{said}", host.name));
+        console.say(format_args!("{} closed the connection{said}; retrying", host.name));
     }
 }
 
-/// Hosts that were tried, best first.
+/// The results of probing, best host first.
 #[derive(Debug)]
-pub(crate) struct Tried<'a> {
+pub(crate) struct ProbeResults<'a> {
     pub candidates: &'a [&'a HostView],
-    /// At which port each was; 0 where it had no turn.
+    /// The port of each host; 0 if it was not tried.
     pub ports: Vec<u16>,
     pub answers: &'a [ProbeResult],
 }
 
-impl Tried<'_> {
-    /// Which one was taken. Better ones are named, and why each was not.
+impl ProbeResults<'_> {
+    /// Returns the index of the chosen host, and reports why better ones were skipped.
     pub fn taken(&self, console: &Console) -> Result<usize, Failure> {
         let taken = self.answers.iter().position(|answer| *answer == ProbeResult::Taken);
-        let mut passed_over = 0;
+        let mut skipped = 0;
         for (place, answer) in self.answers.iter().enumerate().take(taken.unwrap_or(self.answers.len())) {
             let port = self.ports[place];
             let why = match answer {
-                ProbeResult::Refused => format!("refuses port {port}"),
-                ProbeResult::Silent => format!("does not answer at port {port}"),
-                ProbeResult::HoldsBack => format!("does not greet at port {port}"),
-                ProbeResult::HungUp(words) if words.is_empty() => format!("hangs up at port {port}"),
-                ProbeResult::HungUp(words) => format!("hangs up at port {port} ('{words}')"),
-                ProbeResult::Nowhere => "has no address that ssh may use".to_owned(),
+                ProbeResult::Refused => format!("connection refused on port {port}"),
+                ProbeResult::Silent => format!("no response on port {port}"),
+                ProbeResult::HoldsBack => format!("no ssh banner on port {port}"),
+                ProbeResult::HungUp(words) if words.is_empty() => format!("connection closed on port {port}"),
+                ProbeResult::HungUp(words) => format!("connection closed on port {port} ('{words}')"),
+                ProbeResult::Nowhere => "no address in the requested family".to_owned(),
                 ProbeResult::Taken | ProbeResult::NotTried => continue,
             };
-            passed_over += 1;
-            if passed_over <= NAMED_MAX {
-                console.say(format_args!("passed over {}: it {why}", self.candidates[place].name));
+            skipped += 1;
+            if skipped <= NAMED_MAX {
+                console.say(format_args!("skipped {}: {why}", self.candidates[place].name));
             }
         }
-        if passed_over > NAMED_MAX {
-            console.say(format_args!("passed over {} more", passed_over - NAMED_MAX));
+        if skipped > NAMED_MAX {
+            console.say(format_args!("skipped {} more", skipped - NAMED_MAX));
         }
         taken.ok_or_else(|| self.failure())
     }
@@ -109,14 +107,14 @@ impl Tried<'_> {
             _ => format!("ports {}", ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ")),
         };
         let what = match self.candidates {
-            [one] => format!("{} takes no ssh connections (tried {tried})", one.name),
-            several => format!("none of the {} best hosts takes ssh connections (tried {tried})", several.len()),
+            [one] => format!("{} does not accept ssh connections (tried {tried})", one.name),
+            several => format!("none of the {} best hosts accepts ssh connections (tried {tried})", several.len()),
         };
         let hangs_up = self.answers.iter().any(|answer| matches!(answer, ProbeResult::HungUp(_)));
         let hint = if hangs_up {
-            "an sshd that hangs up is full (MaxStartups) or keeps this address out for a while (PerSourcePenalties): wait a moment"
+            "try again shortly; sshd may be limiting connections (MaxStartups, PerSourcePenalties)"
         } else {
-            "-n tries more of them; -o Port=N tries another port; --no-probe goes on all the same"
+            "use -o Port=N for another port, or --no-probe to connect anyway"
         };
         Failure::new(Exit::Network, what, hint)
     }

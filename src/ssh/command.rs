@@ -1,11 +1,11 @@
-//! The ssh command: what goes on to it, and the one host, which stands only after `--`.
+//! Builds the ssh command line. The destination always follows `--`.
 
 use std::ffi::OsString;
 use std::fmt;
 use std::process::Command;
 
 use super::options::SshOptions;
-use super::route::Way;
+use super::route::Route;
 use crate::cli::settings::LoadedSettings;
 use crate::os::shell;
 use crate::render::names::Naming;
@@ -30,13 +30,13 @@ impl Login {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SshCommand(Vec<OsString>);
 
-/// Which ssh: the environment's, the settings', or the usual one.
+/// The ssh client: from the environment, the settings, or `ssh`.
 pub(crate) fn program(settings: &LoadedSettings) -> OsString {
     let of_files = || settings.files.ssh.program.as_ref().map(|program| program.clone().into_os_string());
     settings.environment.ssh.clone().or_else(of_files).unwrap_or_else(|| "ssh".into())
 }
 
-/// The options of ssh that were typed.
+/// Converts the user's ssh options back to arguments.
 pub(crate) fn passed_on(options: &SshOptions) -> Vec<OsString> {
     let mut words: Vec<OsString> = Vec::new();
     let switches = [
@@ -71,11 +71,11 @@ pub(crate) fn passed_on(options: &SshOptions) -> Vec<OsString> {
 
 impl SshCommand {
     /// Builds the command up to the destination.
-    pub fn new(login: &Login, way: &Way) -> Self {
+    pub fn new(login: &Login, route: &Route) -> Self {
         let mut words = vec![login.program.clone()];
         words.extend(passed_on(&login.options));
-        words.extend(way.options.iter().cloned());
-        words.extend(["--".into(), way.destination.clone().into()]);
+        words.extend(route.options.iter().cloned());
+        words.extend(["--".into(), route.destination.clone().into()]);
         Self(words)
     }
 
@@ -96,14 +96,13 @@ impl SshCommand {
         &self.0
     }
 
-    /// The same with more options, which come first: of each ssh takes the first that it is told.
+    /// Adds options at the front, because ssh uses the first value that it finds.
     pub fn with(mut self, options: &[(&str, String)]) -> Self {
         let words = options.iter().flat_map(|(keyword, value)| ["-o".into(), format!("{keyword}={value}").into()]);
         self.0.splice(1..1, words);
         self
     }
 
-    /// To be executed.
     pub fn into_process(self) -> Command {
         let mut words = self.0.into_iter();
         let mut process = Command::new(words.next().unwrap_or_default());
@@ -112,7 +111,7 @@ impl SshCommand {
     }
 }
 
-/// As a shell would take it.
+/// Quoted for a POSIX shell.
 impl fmt::Display for SshCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (place, word) in self.0.iter().enumerate() {

@@ -1,5 +1,4 @@
-//! What ssh's own settings say of one destination, as `ssh -G` shows them: where it would go, and whether the connection may
-//! be made for it.
+//! Reads ssh's effective configuration for one destination from `ssh -G`.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -7,28 +6,28 @@ use std::net::IpAddr;
 use std::os::unix::fs::FileTypeExt;
 use std::process::{Command, Stdio};
 
-/// Where sshd listens unless something is said (RFC 4250, 4.1).
+/// The default ssh port.
 const SSH_PORT: u16 = 22;
 
-/// With them a host can log in elsewhere as the user, and read what is typed and shown here.
+/// Forwardings that let the remote host act as the user or read the user's display.
 const FORWARDED: [&str; 2] = ["ForwardAgent", "ForwardX11"];
 
-/// What of ssh's settings concerns the connection.
+/// The settings that affect the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Effective {
-    /// Where ssh would go; `None` where it does not say.
+    /// `HostName`
     pub hostname: Option<String>,
-    /// The name whose key it expects, where that is said.
+    /// `HostKeyAlias`
     pub key_alias: Option<String>,
-    /// The port that it will use.
+    /// `Port`
     pub port: u16,
-    /// Which addresses it may use.
+    /// `AddressFamily`
     pub family: AddressFamily,
-    /// Whether the kernel is to look now and then whether the other side lives.
+    /// `TCPKeepAlive`
     pub keep_alive: bool,
-    /// What is forwarded to the host that could be used against this one: keywords.
+    /// The keywords of the sensitive forwardings that are enabled.
     pub forwarded: Vec<&'static str>,
-    /// Why only ssh itself may make the connection: what we made would not be the same, or ssh would not use it.
+    /// Why ssh must open the connection itself, which rules out a probe.
     pub alone: Option<String>,
 }
 
@@ -41,7 +40,7 @@ pub(crate) enum AddressFamily {
 }
 
 impl AddressFamily {
-    /// Whether `address` is one of these.
+    /// Whether `address` belongs to this family.
     pub fn has(self, address: &IpAddr) -> bool {
         match self {
             Self::Any => true,
@@ -52,22 +51,22 @@ impl AddressFamily {
 }
 
 impl Effective {
-    /// Asks `program`, with these options, for this destination.
+    /// Runs `program -G` for a destination.
     pub fn ask(program: &OsStr, options: &[OsString], destination: &str) -> Self {
         Self::said_by(Command::new(program).arg("-G").args(options).arg("--").arg(destination))
     }
 
-    /// What `command` says, which is `ssh -G` with something more.
+    /// Runs a prepared `ssh -G` command.
     pub fn said_by(command: &mut Command) -> Self {
         let asked = command.stdin(Stdio::null()).stderr(Stdio::null()).output();
         match asked {
             Ok(output) if output.status.success() => Self::read(&String::from_utf8_lossy(&output.stdout)),
-            // What is wrong it will say itself.
-            Ok(_) | Err(_) => Self { alone: Some("ssh -G fails".to_owned()), ..Self::read("") },
+            // The real ssh invocation will report the error.
+            Ok(_) | Err(_) => Self { alone: Some("ssh -G failed".to_owned()), ..Self::read("") },
         }
     }
 
-    /// From lines of `keyword value`. What makes no sense says nothing.
+    /// Parses `keyword value` lines and ignores invalid ones.
     fn read(text: &str) -> Self {
         let value = |keyword: &str| {
             let line = text.lines().find_map(|line| line.strip_prefix(keyword)?.strip_prefix(' '));
@@ -76,8 +75,8 @@ impl Effective {
         let port = value("port").and_then(|port| port.parse().ok()).filter(|port| *port != 0);
         let is_set = |keyword: &str| value(keyword).is_some();
         let is_on = |keyword: &str| value(keyword).is_some_and(|value| value != "no");
-        let through = |name: &str| Some(format!("the way goes through {name}"));
-        let by_itself = |name: &str| Some(format!("{name} is for ssh itself to follow"));
+        let through = |name: &str| Some(format!("the connection uses {name}"));
+        let by_itself = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
         let alone = if is_set("proxyjump") {
             through("ProxyJump")
         } else if is_set("proxycommand") {
@@ -89,10 +88,10 @@ impl Effective {
         } else if value("canonicalizehostname").is_some_and(|value| !matches!(value, "no" | "false")) {
             by_itself("CanonicalizeHostname")
         } else if value("controlpath").is_some_and(is_socket) {
-            Some("ssh shares a connection that is there already (ControlPath)".to_owned())
+            Some("ssh reuses an existing connection (ControlPath)".to_owned())
         } else if !is_set("hostname") && !is_set("port") {
-            // What is no ssh may take its words otherwise.
-            Some("ssh -G says nothing".to_owned())
+            // The program may not be OpenSSH.
+            Some("ssh -G printed no configuration".to_owned())
         } else {
             None
         };
@@ -130,18 +129,18 @@ mod tests {
     #[test]
     fn the_port_and_the_way_are_ssh_s_own() {
         check("user ada\nhostname node1\nport 2222\nproxycommand none\n", 2222, None);
-        check("port 22\nproxyjump gate.example.edu\n", 22, Some("the way goes through ProxyJump"));
-        check("proxycommand nc -X 5 %h %p\nport 23\n", 23, Some("the way goes through ProxyCommand"));
+        check("port 22\nproxyjump gate.example.edu\n", 22, Some("the connection uses ProxyJump"));
+        check("proxycommand nc -X 5 %h %p\nport 23\n", 23, Some("the connection uses ProxyCommand"));
     }
 
     #[test]
     fn what_only_ssh_can_follow_is_left_to_it() {
         for (setting, name) in [("bindaddress 10.0.0.9", "BindAddress"), ("bindinterface ib0", "BindInterface")] {
-            check(setting, 22, Some(&format!("{name} is for ssh itself to follow")));
+            check(setting, 22, Some(&format!("{name} requires ssh to connect by itself")));
         }
         for value in ["true", "always", "yes"] {
             let text = format!("canonicalizehostname {value}");
-            check(&text, 22, Some("CanonicalizeHostname is for ssh itself to follow"));
+            check(&text, 22, Some("CanonicalizeHostname requires ssh to connect by itself"));
         }
         check("port 22\ncanonicalizehostname false\nbindaddress none\n", 22, None);
         let folder = tempfile::tempdir().unwrap();
@@ -149,7 +148,7 @@ mod tests {
         let text = format!("port 22\ncontrolpath {}\n", path.display());
         check(&text, 22, None);
         let _master = std::os::unix::net::UnixListener::bind(&path).unwrap();
-        check(&text, 22, Some("ssh shares a connection that is there already (ControlPath)"));
+        check(&text, 22, Some("ssh reuses an existing connection (ControlPath)"));
     }
 
     #[test]
@@ -170,7 +169,7 @@ mod tests {
     #[test]
     fn what_makes_no_sense_means_port_22() {
         for text in ["", "-G -- node1", "port", "portable 7"] {
-            check(text, 22, Some("ssh -G says nothing"));
+            check(text, 22, Some("ssh -G printed no configuration"));
         }
         for text in ["port x", "port 70000", "port 0"] {
             check(text, 22, None);
@@ -180,8 +179,8 @@ mod tests {
     #[test]
     fn an_ssh_that_refuses_its_settings_is_left_to_say_so_itself() {
         let effective = Effective::ask(OsStr::new("false"), &[], "node1");
-        assert_eq!(effective.alone.as_deref(), Some("ssh -G fails"));
+        assert_eq!(effective.alone.as_deref(), Some("ssh -G failed"));
         let effective = Effective::ask(OsStr::new("/nonexistent/ssh"), &[], "node1");
-        assert_eq!(effective.alone.as_deref(), Some("ssh -G fails"));
+        assert_eq!(effective.alone.as_deref(), Some("ssh -G failed"));
     }
 }

@@ -1,6 +1,4 @@
-//! How ssh gets the connection that was made for it: it is told a ProxyCommand, which is this program, and which passes
-//! the connection on (ProxyUseFdpass of ssh_config(5)). So the host that was tried is the one that is logged in to, and no
-//! sshd sees anybody come and leave.
+//! Hands a probed connection to ssh through ProxyCommand and ProxyUseFdpass, so that sshd sees no abandoned connection.
 
 use std::env;
 use std::ffi::OsStr;
@@ -15,24 +13,24 @@ use std::time::Duration;
 
 use socket2::SockRef;
 
+use super::alias::for_ssh;
 use crate::cli::exit::{Exit, Failure};
-use crate::cmd::ssh_config::for_ssh;
 use crate::os::handover;
 use crate::os::probe::{self, ProbeTarget};
 
-/// The shells that are known to say nothing of their own where they run one command, as they read no file first.
+/// Shells that read no startup file with `-c`, and so print nothing.
 const QUIET_SHELLS: [&str; 10] = ["sh", "bash", "dash", "ash", "busybox", "ksh", "ksh93", "mksh", "posh", "yash"];
 
-/// Another shell may read its files first, which takes a while; one that needs longer would hold up every ssh.
-const SHELL_PATIENCE: Duration = Duration::from_secs(1);
+/// Time allowed for other shells to start. A slower one would delay every login.
+const SHELL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Most that is read of what it says: more than it should.
-const SAID_MAX: u64 = 1 << 10;
+/// Limit on the output read from a shell under test.
+const OUTPUT_MAX: u64 = 1 << 10;
 
-/// The shell of an account that names none.
-const USUAL_SHELL: &str = "/bin/sh";
+/// Used if SHELL is not set.
+const DEFAULT_SHELL: &str = "/bin/sh";
 
-/// A way on which a connection can reach ssh.
+/// A channel for passing one connection to ssh.
 pub(crate) struct Handover {
     giver: handover::Giver,
     starter: Child,
@@ -40,21 +38,21 @@ pub(crate) struct Handover {
 }
 
 impl Handover {
-    /// Prepares it; the reason where there is none.
+    /// Starts the helper, or returns why a handover is not possible.
     pub fn prepare() -> Result<Self, String> {
-        let program = own_program().ok_or("this program's path cannot stand in a ProxyCommand")?;
-        let shell = PathBuf::from(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or(USUAL_SHELL.into()));
+        let program = own_program().ok_or("peermon's path cannot be used in a ProxyCommand")?;
+        let shell =
+            PathBuf::from(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or(DEFAULT_SHELL.into()));
         if !is_quiet(&shell, &program) {
-            return Err(format!("{} says more than the commands that it runs", shell.display()));
+            return Err(format!("{} prints output at startup", shell.display()));
         }
-        Self::start(program).map_err(|error| format!("a connection cannot be handed to ssh here ({error})"))
+        Self::start(program).map_err(|error| format!("cannot pass a connection to ssh ({error})"))
     }
 
     fn start(program: String) -> io::Result<Self> {
         let (giver, listener) = handover::Giver::new()?;
-        // The shell ends at once: what it leaves behind is no child of the ssh that this process becomes. It is in a
-        // group of its own, so that Ctrl-C is for ssh alone.
-        let starter = Command::new(USUAL_SHELL)
+        // The shell exits at once, so the helper is not a child of ssh. Its own process group shields it from Ctrl-C.
+        let starter = Command::new(DEFAULT_SHELL)
             .args(["-c", "\"$0\" ssh-config keep &", &program])
             .stdin(Stdio::null())
             .stdout(Stdio::from(listener))
@@ -65,7 +63,7 @@ impl Handover {
         Ok(Self { giver, starter, program })
     }
 
-    /// Hands `connection` over; what ssh is to be told is a keyword and a value each.
+    /// Passes `connection` to the helper and returns the ssh options that fetch it.
     pub fn give(self, connection: &TcpStream, keep_alive: bool) -> io::Result<[(&'static str, String); 2]> {
         connection.set_nonblocking(false)?;
         SockRef::from(connection).set_keepalive(keep_alive)?;
@@ -76,7 +74,7 @@ impl Handover {
 }
 
 impl Drop for Handover {
-    /// The shell has ended by now; it may not be left for ssh, which knows nothing of it.
+    /// Reaps the shell, which ssh would leave as a zombie.
     fn drop(&mut self) {
         let _ = self.starter.wait();
     }
@@ -95,17 +93,16 @@ fn own_program() -> Option<String> {
     Some(for_ssh(&own_executable()?).ok()?.to_owned())
 }
 
-/// Whether `shell`, which ssh has run a ProxyCommand, writes nothing but what the command does.
+/// Whether `shell` adds no output of its own to a ProxyCommand.
 fn is_quiet(shell: &Path, program: &str) -> bool {
     let name = shell.file_name().and_then(OsStr::to_str).unwrap_or_default();
     if QUIET_SHELLS.contains(&name) && !(name == "bash" && bash_reads_a_file()) {
         return shell.exists();
     }
-    said_by(shell, &format!("exec '{program}' --version")).is_some_and(|said| said == own_version())
+    output_of(shell, &format!("exec '{program}' --version")).is_some_and(|said| said == own_version())
 }
 
-/// bash reads a file that a variable names, and ~/.bashrc where its input is a socket, as a ProxyCommand's is, and no other shell
-/// is around it.
+/// bash reads BASH_ENV, and a top-level bash reads ~/.bashrc if its input is a socket, as in a ProxyCommand.
 fn bash_reads_a_file() -> bool {
     let value = |name| env::var(name).unwrap_or_default();
     !value("BASH_ENV").is_empty()
@@ -117,8 +114,8 @@ fn own_version() -> String {
     format!("peermon {}\n", env!("CARGO_PKG_VERSION"))
 }
 
-/// What `shell` writes where it runs `command` as ssh would have it do.
-fn said_by(shell: &Path, command: &str) -> Option<String> {
+/// Returns the output of `command`, run as ssh would run a ProxyCommand.
+fn output_of(shell: &Path, command: &str) -> Option<String> {
     let (mut ours, its) = UnixStream::pair().ok()?;
     let input = its.try_clone().ok()?;
     let mut child = Command::new(shell)
@@ -128,26 +125,26 @@ fn said_by(shell: &Path, command: &str) -> Option<String> {
         .stderr(Stdio::null())
         .spawn()
         .ok()?;
-    ours.set_read_timeout(Some(SHELL_PATIENCE)).ok()?;
+    ours.set_read_timeout(Some(SHELL_TIMEOUT)).ok()?;
     let mut said = String::new();
-    let heard = ours.by_ref().take(SAID_MAX).read_to_string(&mut said);
+    let heard = ours.by_ref().take(OUTPUT_MAX).read_to_string(&mut said);
     if heard.is_err() {
         let _ = child.kill();
     }
-    // Not waited for any longer than that: what writes on meets nobody.
+    // Closing the socket ends a shell that keeps writing.
     drop(ours);
     let ended = child.wait().ok()?;
     (heard.is_ok() && ended.success()).then_some(said)
 }
 
-/// `peermon ssh-config keep`: has a connection until ssh takes it.
+/// `peermon ssh-config keep`: keeps a connection open until ssh takes it.
 pub(crate) fn keep() -> Result<Exit, Failure> {
-    // Nobody would read why not; who comes to take it makes a connection of its own then.
+    // There is no stderr here. After a failure, `take` opens a new connection.
     let kept = io::stdout().as_fd().try_clone_to_owned().and_then(handover::keep);
     Ok(if kept.is_ok() { Exit::Done } else { Exit::Failed })
 }
 
-/// `peermon ssh-config take`, which ssh runs: passes the connection of this name on to it, or else a new one.
+/// `peermon ssh-config take`: passes the named connection, or a new one, to ssh.
 pub(crate) fn take(name: &str, host: &str, port: u16) -> Result<Exit, Failure> {
     let ssh = io::stdout();
     if handover::take(name, ssh.as_fd()).is_ok() {
@@ -156,11 +153,11 @@ pub(crate) fn take(name: &str, host: &str, port: u16) -> Result<Exit, Failure> {
     let passed = connect(host, port).and_then(|connection| handover::pass(connection.as_fd(), ssh.as_fd()));
     passed.map(|()| Exit::Done).map_err(|error| {
         let what = format!("cannot connect to {host} port {port} ({error})");
-        Failure::new(Exit::Network, what, "does sshd run there? try again, for another host may be best now")
+        Failure::new(Exit::Network, what, "try again, or check that sshd is running on that host")
     })
 }
 
-/// As the first one was made.
+/// Connects in the same way as the probe.
 fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
     let target = ProbeTarget::At((host, port).to_socket_addrs()?.collect());
     let outcome = probe::first_to_greet(1, |_| target.clone(), |_| {});

@@ -1,4 +1,4 @@
-//! Where somebody was last, for `smarterSSH --back`: a file of his own, which nobody else is told.
+//! Stores the user's last host in a private file, for `smarterSSH --back`.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,32 +13,28 @@ fn file(environment: &Environment) -> Option<PathBuf> {
     Some(environment.state_folder.as_ref()?.join("peermon/last-host"))
 }
 
-/// Where that cannot be remembered there is no way back, and nothing else is missing.
+/// A failure to write affects only `--back`, so it does not stop the login.
 pub(crate) fn remember(environment: &Environment, host: &HostView) {
     if let Some(file) = file(environment) {
         let _ = new_file::make_folder_of(&file).and_then(|()| new_file::pass(&file, host.name.as_str()));
     }
 }
 
-/// That host, as long as it lives, however busy it is.
+/// Returns the last host if it is up, however busy it is.
 pub(crate) fn find<'a>(environment: &Environment, table: &'a HostTable) -> Result<&'a HostView, Failure> {
     let read = file(environment).and_then(|file| fs::read_to_string(file).ok());
     let Some(name) = read.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()) else {
-        return Err(Failure::new(
-            Exit::Usage,
-            "it is not known where you were last",
-            "without --back the best host is taken",
-        ));
+        return Err(Failure::new(Exit::Usage, "no previous host is recorded", "omit --back to use the best host"));
     };
-    living(&name, "where you were last", table)
+    if_up(&name, "your previous host", table)
 }
 
-/// The host of that name, as long as it lives.
-pub(crate) fn living<'a>(name: &str, which: &str, table: &'a HostTable) -> Result<&'a HostView, Failure> {
+/// Returns the named host if it is up.
+pub(crate) fn if_up<'a>(name: &str, which: &str, table: &'a HostTable) -> Result<&'a HostView, Failure> {
     let host = table.hosts.iter().find(|host| host.name.as_str() == name);
     host.filter(|host| host.state.is_offered()).ok_or_else(|| {
-        let why = host.map_or_else(|| "not known any more".to_owned(), |host| host.state.as_str().to_owned());
+        let why = host.map_or_else(|| "no longer known".to_owned(), |host| host.state.as_str().to_owned());
         let what = format!("{}, {which}, is {why}", name.escape_debug());
-        Failure::new(Exit::NobodyEligible, what, "without that the best host is taken")
+        Failure::new(Exit::NobodyEligible, what, "run smarterSSH without options to use the best host")
     })
 }

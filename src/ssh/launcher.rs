@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::candidates::{Tried, keep_own_names, probes, tell_wait, to_try};
+use super::candidates::{ProbeResults, keep_trusted_names, probes, report_retry, to_try};
 use super::command::{Login, SshCommand};
 use super::handover::Handover;
 use super::last_host;
-use super::route::Way;
+use super::route::Route;
 use crate::cli::args::ClientArgs;
 use crate::cli::ask::{Question, TableAnswer, place};
 use crate::cli::console::Console;
@@ -105,12 +105,12 @@ impl<'a> Launcher<'a> {
     pub fn preview(&self) -> Result<Connection, Failure> {
         let table = self.question.ask(self.console)?.table;
         let host = self.candidates(&table, &self.rank(&self.question, &table, true), None)?[0];
-        let way = if self.probes { Way::of(&self.login, host) } else { Way::unseen(&self.login, host) };
+        let route = if self.probes { Route::of(&self.login, host) } else { Route::unprobed(&self.login, host) };
         if self.probes && self.verbose {
-            let why = way.connects.as_ref().err().map_or("--print does not connect", String::as_str);
+            let why = route.connects.as_ref().err().map_or("--print does not connect", String::as_str);
             self.console.say(format_args!("no probe: {why}"));
         }
-        Ok(self.connection(host, way))
+        Ok(self.connection(host, route))
     }
 
     /// Returns a grant that no job took over. If the daemon is down, the grant expires instead.
@@ -128,7 +128,7 @@ impl<'a> Launcher<'a> {
 
     fn rank<'t>(&self, question: &Question, table: &'t HostTable, explains: bool) -> Ranking<'t> {
         let mut ranking = question.rank(table);
-        keep_own_names(question, &mut ranking, explains.then_some(self.console));
+        keep_trusted_names(question, &mut ranking, explains.then_some(self.console));
         if self.selection == Selection::Sticky {
             ranking.stick(&privileges::own_uid().to_string());
         }
@@ -146,7 +146,7 @@ impl<'a> Launcher<'a> {
         reserver: Option<&Reserver>,
     ) -> Result<Vec<&'t HostView>, Failure> {
         let (mut hosts, limit) = match &self.selection {
-            Selection::Named(name) => (vec![last_host::living(name.as_str(), "the selected host", table)?], 1),
+            Selection::Named(name) => (vec![last_host::if_up(name.as_str(), "the selected host", table)?], 1),
             Selection::Last => (vec![last_host::find(&self.question.settings.environment, table)?], 1),
             Selection::Best | Selection::Sticky => {
                 (ranking.best(usize::MAX), to_try(&self.question, table, ranking, self.tries)?.len())
@@ -199,43 +199,45 @@ impl<'a> Launcher<'a> {
     /// Probes the hosts in order and hands the first successful connection to ssh.
     fn first_reachable(&self, candidates: &[&HostView]) -> Result<Connection, Failure> {
         if !self.probes {
-            return Ok(self.connection(candidates[0], Way::unseen(&self.login, candidates[0])));
+            return Ok(self.connection(candidates[0], Route::unprobed(&self.login, candidates[0])));
         }
         let (handover, console) = (Handover::prepare(), self.console);
-        let mut ways: Vec<Option<Way>> = vec![None; candidates.len()];
+        let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
         let target = |index: usize| {
-            let mut way = Way::of(&self.login, candidates[index]);
-            if let (Ok(_), Err(why)) = (&way.connects, &handover) {
-                way.connects = Err(why.clone());
+            let mut route = Route::of(&self.login, candidates[index]);
+            if let (Ok(_), Err(why)) = (&route.connects, &handover) {
+                route.connects = Err(why.clone());
             }
-            if let Some(why) = way.connects.as_ref().err().filter(|_| self.verbose) {
+            if let Some(why) = route.connects.as_ref().err().filter(|_| self.verbose) {
                 console.say(format_args!("no probe: {why}"));
             }
-            ways[index].insert(way).target()
+            routes[index].insert(route).target()
         };
         let outcome =
-            probe::first_to_greet(candidates.len(), target, |answers| tell_wait(candidates, answers, console));
-        let ports = ways.iter().map(|way| way.as_ref().map_or(0, |way| way.port)).collect();
-        let taken = Tried { candidates, ports, answers: &outcome.answers }.taken(console)?;
-        let way = ways[taken].take().expect("the chosen host was probed");
+            probe::first_to_greet(candidates.len(), target, |answers| report_retry(candidates, answers, console));
+        let ports = routes.iter().map(|route| route.as_ref().map_or(0, |route| route.port)).collect();
+        let taken = ProbeResults { candidates, ports, answers: &outcome.answers }.taken(console)?;
+        let route = routes[taken].take().expect("the chosen host was probed");
         // If the handover fails, ssh opens its own connection.
         let handover = outcome.connection.zip(handover.ok());
-        let options = handover.and_then(|(socket, handover)| handover.give(&socket, way.keep_alive).ok());
-        let connection = self.connection(candidates[taken], way);
+        let options = handover.and_then(|(socket, handover)| handover.give(&socket, route.keep_alive).ok());
+        let connection = self.connection(candidates[taken], route);
         Ok(Connection { ssh: connection.ssh.with(options.as_ref().map_or(&[], |options| &options[..])), ..connection })
     }
 
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
-    fn connection(&self, host: &HostView, mut way: Way) -> Connection {
-        if self.question.settings.files.ssh.names.is_none() && !way.forwarded.is_empty() {
+    fn connection(&self, host: &HostView, mut route: Route) -> Connection {
+        if self.question.settings.files.ssh.names.is_none() && !route.forwarded.is_empty() {
             self.console.say(format_args!(
                 "disabled {} because the name {} does not resolve to that host; list trusted names in [ssh] names",
-                way.forwarded.join(" and "),
+                route.forwarded.join(" and "),
                 host.name,
             ));
-            way.options.extend(way.forwarded.iter().flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]));
+            route
+                .options
+                .extend(route.forwarded.iter().flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]));
         }
-        Connection { host: host.clone(), grant: None, ssh: SshCommand::new(&self.login, &way) }
+        Connection { host: host.clone(), grant: None, ssh: SshCommand::new(&self.login, &route) }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Builds ssh command lines and connects to the chosen host.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
+pub mod alias;
 pub mod candidates;
 pub mod command;
 pub mod devices;

@@ -1,18 +1,18 @@
-//! Where a name leads, waited for no longer than a moment.
+//! Name resolution with a short timeout.
 
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
-/// A name service that takes longer is not waited for: then the address is used, which the gossip brought.
-const PATIENCE: Duration = Duration::from_millis(300);
+/// After this time, the host's advertised address is used.
+const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A name that is being looked up.
 pub(crate) struct Lookup(Receiver<Vec<IpAddr>>);
 
 impl Lookup {
-    /// Begins. It may hang in the resolver; this process becomes ssh without it.
+    /// Starts the lookup on a thread, which is abandoned if the resolver hangs.
     pub fn of(name: &str) -> Self {
         let (found, answer) = mpsc::channel();
         let name = name.to_owned();
@@ -26,8 +26,8 @@ impl Lookup {
         Self(answer)
     }
 
-    /// Its addresses, in the order in which ssh would try them; none where it leads nowhere.
+    /// The addresses in the order that ssh would try them; empty on failure.
     pub fn addresses(self) -> Vec<IpAddr> {
-        self.0.recv_timeout(PATIENCE).unwrap_or_default()
+        self.0.recv_timeout(TIMEOUT).unwrap_or_default()
     }
 }

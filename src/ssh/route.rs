@@ -1,4 +1,4 @@
-//! The way to one host: what ssh is told of it, and where a connection for ssh would go.
+//! Works out the destination, options and addresses with which ssh reaches a host.
 
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
@@ -10,27 +10,26 @@ use crate::model::HostView;
 use crate::os::probe::ProbeTarget;
 use crate::render::names::Naming;
 
-/// The way to one host.
+/// How ssh reaches one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Way {
-    /// `-o` and the rest that says where the host is, and whose key to expect.
+pub(crate) struct Route {
+    /// Options that set the host's address and key alias.
     pub options: Vec<OsString>,
-    /// What stands after `--`.
+    /// The argument after `--`.
     pub destination: String,
     /// The port that ssh uses.
     pub port: u16,
-    /// Whether a connection is to be kept alive.
+    /// Whether TCP keep-alive is enabled.
     pub keep_alive: bool,
-    /// What ssh's settings forward to a host of whose name nobody knows but itself: keywords.
+    /// The forwardings configured for a host whose name could not be verified.
     pub forwarded: Vec<&'static str>,
-    /// Where a connection would go; or why only ssh itself may make it.
+    /// The addresses to probe, or why ssh must connect by itself.
     pub connects: Result<Vec<IpAddr>, String>,
 }
 
-impl Way {
-    /// To `host`, as ssh's settings have it for that host and the user who was named: by its name, where that leads to an
-    /// address that the host tells, or where the user's own settings say where it leads; else by its address, with the keys
-    /// that are known of the name.
+impl Route {
+    /// Uses the name if it resolves to an advertised address or ssh_config maps it. Otherwise uses the address, with
+    /// the name as host key alias.
     pub fn of(login: &Login, host: &HostView) -> Self {
         let name = host.name.as_str();
         if login.naming == Naming::Addresses {
@@ -48,8 +47,8 @@ impl Way {
         }
     }
 
-    /// The same where no connection is made: ssh is not asked where the name leads to the host anyway.
-    pub fn unseen(login: &Login, host: &HostView) -> Self {
+    /// The route without a probe. It skips `ssh -G` if the name resolves to the host.
+    pub fn unprobed(login: &Login, host: &HostView) -> Self {
         let name = host.name.as_str();
         let leads_there = |address: &IpAddr| host.addresses.contains(address);
         if login.naming == Naming::Addresses || Lookup::of(name).addresses().iter().any(leads_there) {
@@ -64,7 +63,7 @@ impl Way {
         Self::of(login, host)
     }
 
-    /// What is to be tried.
+    /// The target of the probe.
     pub fn target(&self) -> ProbeTarget {
         match &self.connects {
             Err(_) => ProbeTarget::Unseen,
@@ -82,8 +81,8 @@ impl Way {
         let effective = Effective::ask(&login.program, &options, &with_user(login, &destination));
         let address = address_of(host, effective.family);
         let destination = address.map_or(destination, |address| address.to_string());
-        let way = Self::with(login, &destination, effective, address.into_iter().collect());
-        Self { options: vec!["-o".into(), key_alias(host.name.as_str())], ..way }
+        let route = Self::with(login, &destination, effective, address.into_iter().collect());
+        Self { options: vec!["-o".into(), key_alias(host.name.as_str())], ..route }
     }
 
     fn by_name(login: &Login, host: &HostView, effective: Effective, resolved: Vec<IpAddr>) -> Self {
@@ -105,7 +104,7 @@ impl Way {
     fn with(login: &Login, destination: &str, effective: Effective, addresses: Vec<IpAddr>) -> Self {
         let Effective { port, family, keep_alive, alone, .. } = effective;
         let addresses = addresses.into_iter().filter(|address| family.has(address)).collect();
-        let alone = alone.or_else(|| typed_alone(login));
+        let alone = alone.or_else(|| conflicting_option(login));
         Self {
             options: Vec::new(),
             destination: with_user(login, destination),
@@ -117,20 +116,19 @@ impl Way {
     }
 }
 
-/// The address of `host` that ssh may use: the one that it advertises, else another of its own.
+/// Returns the host's first address in `family`, preferring the advertised one.
 pub(crate) fn address_of(host: &HostView, family: AddressFamily) -> Option<IpAddr> {
     std::iter::once(&host.address).chain(&host.addresses).copied().find(|address| family.has(address))
 }
 
-/// What was typed for ssh with which a connection of ours would not be used: ssh takes no -J beside a ProxyCommand, and
-/// with -O, -G, -Q and -V it goes nowhere.
-fn typed_alone(login: &Login) -> Option<String> {
+/// Finds options that rule out a handover: -J conflicts with ProxyCommand, and -O, -G, -Q and -V do not connect.
+fn conflicting_option(login: &Login) -> Option<String> {
     let goes_nowhere = |word: &OsString| {
         ["-O", "-G", "-Q", "-V"].iter().any(|option| word.as_encoded_bytes().starts_with(option.as_bytes()))
     };
     let nowhere = login.options.others.iter().find(|word| goes_nowhere(word));
-    let jump = login.options.jump.as_ref().map(|_| "-J is for ssh itself to follow".to_owned());
-    nowhere.map(|word| format!("with {} ssh goes nowhere", word.to_string_lossy())).or(jump)
+    let jump = login.options.jump.as_ref().map(|_| "-J requires ssh to connect by itself".to_owned());
+    nowhere.map(|word| format!("ssh {} does not connect", word.to_string_lossy())).or(jump)
 }
 
 fn key_alias(name: &str) -> OsString {

@@ -113,7 +113,7 @@ fn option_n_says_how_many_are_listed_and_how_many_are_tried() {
     assert_eq!(smarter_ssh(&daemon, 22, &["-i", "--n", "20"]).stdout, "node1\nnode2\nnode3\n");
     let port = closed_port();
     let outcome = smarter_ssh(&daemon, port, &["-n", "2"]);
-    assert!(outcome.stderr.contains("none of the 2 best hosts takes ssh connections"), "{outcome:?}");
+    assert!(outcome.stderr.contains("none of the 2 best hosts accepts ssh connections"), "{outcome:?}");
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn a_better_host_that_refuses_is_named_and_the_next_one_taken() {
     let listener = TcpListener::bind("127.0.0.2:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     let outcome = smarter_ssh(&FakeDaemon::knowing(lab()), port, &[]);
-    assert!(outcome.stderr.contains(&format!("passed over node1: it refuses port {port}")), "{outcome:?}");
+    assert!(outcome.stderr.contains(&format!("skipped node1: connection refused on port {port}")), "{outcome:?}");
     assert!(outcome.stdout.ends_with("--\nnode2\n"), "{outcome:?}");
 }
 
@@ -257,7 +257,7 @@ fn each_host_is_judged_by_sshs_own_settings_for_it_and_the_user_who_was_named() 
     // A port of its own, where nobody listens.
     let outcome = run(&[("node1", port(closed)), ("node2", port(open))], &[]);
     assert!(outcome.stdout.ends_with("--\nnode2\n"), "{outcome:?}");
-    assert!(outcome.stderr.contains(&format!("passed over node1: it refuses port {closed}\n")), "{outcome:?}");
+    assert!(outcome.stderr.contains(&format!("skipped node1: connection refused on port {closed}\n")), "{outcome:?}");
     // For this user only.
     let settings = [("ada@node1", port(closed)), ("ada@node2", port(open)), ("*", port(1))];
     let outcome = run(&settings, &["ada@"]);
@@ -265,7 +265,7 @@ fn each_host_is_judged_by_sshs_own_settings_for_it_and_the_user_who_was_named() 
     // The way to the next one goes through something else: no probe there.
     let outcome = run(&[("node1", port(closed)), ("node2", "proxyjump gate".into())], &["-v"]);
     assert!(outcome.stdout.ends_with("--\nnode2\n"), "{outcome:?}");
-    assert!(outcome.stderr.contains("no probe: the way goes through ProxyJump\n"), "{outcome:?}");
+    assert!(outcome.stderr.contains("no probe: the connection uses ProxyJump\n"), "{outcome:?}");
     // Where the user's settings say where a name leads, it leads there.
     let elsewhere = format!("hostname 127.0.0.2\\nport {open}");
     let outcome = run(&[("node1", elsewhere.clone())], &[]);
@@ -290,7 +290,7 @@ fn a_host_that_calls_itself_otherwise_than_the_users_own_is_passed_over_with_a_w
     let own = "[ssh]\nnames = [\"node*\", \"*.lab.test\"]\n";
     let outcome = beside_a_liar(own, "port 22", &["--no-probe"]);
     assert!(outcome.stdout.ends_with("--\nnode2\n"), "{outcome:?}");
-    assert_eq!(outcome.stderr, "smarterSSH: passed over vm-7: no such name in [ssh] names\n");
+    assert_eq!(outcome.stderr, "smarterSSH: skipped vm-7: not listed in [ssh] names\n");
     assert_eq!(beside_a_liar(own, "port 22", &["-i"]).stdout, "node2\n");
     let explained = beside_a_liar(own, "port 22", &["-i", "--explain"]).stderr;
     assert!(explained.contains("its name does not match [ssh] names"), "{explained}");
@@ -305,10 +305,7 @@ fn a_name_that_a_host_gives_itself_brings_it_no_agent_that_was_meant_for_others(
     let withheld = "-o\nForwardAgent=no\n-o\nForwardX11=no\n--\nvm-7\n";
     let outcome = beside_a_liar("", said, &["--no-probe"]);
     assert!(outcome.stdout.ends_with(withheld), "{outcome:?}");
-    assert!(
-        outcome.stderr.contains("vm-7 alone says that it is called so: ForwardAgent and ForwardX11"),
-        "{outcome:?}"
-    );
+    assert!(outcome.stderr.contains("disabled ForwardAgent and ForwardX11 because the name vm-7"), "{outcome:?}");
     // What was typed is meant: ssh takes the first that it is told.
     let outcome = beside_a_liar("", said, &["--no-probe", "-A"]);
     assert!(outcome.stdout.starts_with("-A\n") && outcome.stdout.ends_with(withheld), "{outcome:?}");
@@ -348,14 +345,14 @@ fn a_host_that_hangs_up_before_it_greets_is_passed_over_within_a_second() {
     std::thread::spawn(move || hangs_up.incoming().for_each(drop));
     let good = greeter(2);
     let daemon = FakeDaemon::knowing(lab());
-    for (port, why) in [(bad, "hangs up"), (silent, "does not greet")] {
+    for (port, why) in [(bad, "connection closed"), (silent, "no ssh banner")] {
         let settings = [("node1", format!("port {port}")), ("node2", format!("port {good}"))];
         let ssh = ssh_of_settings(&place, &settings);
         let mut command = place.peermon("ssh --socket");
         let begin = std::time::Instant::now();
         let outcome: Outcome = command.arg(daemon.socket()).env("PEERMON_SSH", ssh).output().unwrap().into();
         assert!(outcome.stdout.ends_with("--\nnode2\n"), "{outcome:?}");
-        assert!(outcome.stderr.contains(&format!("passed over node1: it {why} at port {port}")), "{outcome:?}");
+        assert!(outcome.stderr.contains(&format!("skipped node1: {why} on port {port}")), "{outcome:?}");
         // 750 ms at most, and what a busy machine takes.
         assert!(begin.elapsed().as_secs() < 5, "{:?}", begin.elapsed());
     }
@@ -369,7 +366,7 @@ fn where_the_way_is_not_direct_nothing_is_probed() {
         let ssh = place.script("ssh", &format!("[ \"$1\" = -G ] && echo '{says}' || echo went"));
         let mut command = place.peermon("ssh -v --socket");
         let outcome: Outcome = command.arg(daemon.socket()).env("PEERMON_SSH", &ssh).output().unwrap().into();
-        assert!(outcome.stderr.contains(&format!("no probe: the way goes through {way}\n")), "{outcome:?}");
+        assert!(outcome.stderr.contains(&format!("no probe: the connection uses {way}\n")), "{outcome:?}");
         assert_eq!(outcome.stdout, "went\n");
     }
 }
@@ -435,7 +432,7 @@ fn where_all_refuse_ssh_each_is_named() {
     let outcome = smarter_ssh(&FakeDaemon::knowing(lab()), port, &[]);
     let lines: Vec<&str> = outcome.stderr.lines().collect();
     assert_eq!(lines.len(), 5, "{outcome:?}");
-    assert!(lines[3].contains("none of the 3 best hosts takes ssh connections"), "{outcome:?}");
+    assert!(lines[3].contains("none of the 3 best hosts accepts ssh connections"), "{outcome:?}");
     assert_eq!(outcome.code, Some(125));
 }
 
@@ -446,15 +443,15 @@ fn a_few_best_hosts_that_refuse_keep_nobody_out() {
     hosts.push(local("honest", 8, 4.0));
     let outcome = smarter_ssh(&FakeDaemon::knowing(hosts), greeter(8), &[]);
     assert!(outcome.stdout.ends_with("--\nhonest\n"), "{outcome:?}");
-    assert_eq!(outcome.stderr.matches("passed over liar").count(), 7, "{outcome:?}");
+    assert_eq!(outcome.stderr.matches("skipped liar").count(), 7, "{outcome:?}");
 }
 
 #[test]
 fn of_endlessly_many_that_refuse_64_are_tried_and_eight_named() {
     let hosts = (1..=80).map(|last| local(&format!("node{last}"), last, 0.0)).collect();
     let outcome = smarter_ssh(&FakeDaemon::knowing(hosts), closed_port(), &[]);
-    assert!(outcome.stderr.contains("none of the 64 best hosts takes ssh connections"), "{outcome:?}");
-    assert!(outcome.stderr.contains("smarterSSH: passed over 56 more\n"), "{outcome:?}");
+    assert!(outcome.stderr.contains("none of the 64 best hosts accepts ssh connections"), "{outcome:?}");
+    assert!(outcome.stderr.contains("smarterSSH: skipped 56 more\n"), "{outcome:?}");
     assert_eq!(outcome.stderr.lines().count(), 11, "{outcome:?}");
 }
 
@@ -474,7 +471,7 @@ fn a_missing_ssh_and_one_that_cannot_run_have_codes_of_their_own() {
         let mut command = place.peermon("ssh --no-probe --socket");
         command.arg(daemon.socket()).env("PEERMON_SSH", ssh).output().unwrap().into()
     };
-    check_failure(&run("/no/such/ssh"), 127, "there is no ssh client (tried /no/such/ssh)", "openssh-client");
+    check_failure(&run("/no/such/ssh"), 127, "ssh client not found (tried /no/such/ssh)", "openssh-client");
     check_failure(&run("/etc/passwd"), 126, "cannot run /etc/passwd", "PEERMON_SSH");
 }
 

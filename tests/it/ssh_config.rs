@@ -193,9 +193,9 @@ fn what_cannot_work_is_refused_and_changes_nothing() {
         ("install --name -x", 2, "'-x'"),
         ("install --name *", 2, "only letters, digits"),
         ("install --policy cpu -m", 2, "--policy"),
-        ("install --explain", 2, "--explain shows"),
-        ("install --socket here.sock", 2, "means something else in each folder"),
-        ("install --socket /run/a%b.sock", 2, "cannot stand in an ssh_config"),
+        ("install --explain", 2, "--explain cannot"),
+        ("install --socket here.sock", 2, "is a relative path"),
+        ("install --socket /run/a%b.sock", 2, "cannot be used in an ssh_config file"),
         ("install -n 0", 2, "positive integer"),
     ] {
         let home = Home::with_config(b"Host *\n");
@@ -205,7 +205,7 @@ fn what_cannot_work_is_refused_and_changes_nothing() {
     }
     let home = Home::new();
     fs::create_dir_all(home.config()).unwrap();
-    check_failure(&home.place.run("ssh-config install"), 1, "cannot change", "ssh goes on as before");
+    check_failure(&home.place.run("ssh-config install"), 1, "cannot change", "check the permissions");
 }
 
 #[test]
@@ -238,7 +238,7 @@ fn ssh_lab_goes_to_hosts_of_the_users_own_names_only() {
     fs::write(folder.join("peermon.toml"), "[ssh]\nnames = [\"node*\"]\n").unwrap();
     let outcome = home.ssh_says(&daemon, "-G lab");
     assert_eq!(leads(&outcome.stdout).1, "node1", "{outcome:?}");
-    assert!(outcome.stderr.contains("passed over vm-7: no such name in [ssh] names"), "{outcome:?}");
+    assert!(outcome.stderr.contains("skipped vm-7: not listed in [ssh] names"), "{outcome:?}");
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn without_a_daemon_ssh_goes_on_with_the_plain_name_and_it_is_said() {
     let outcome: Outcome = ssh.env("PEERMON_SOCKET", "/nowhere").output().unwrap().into();
     assert_eq!((leads(&outcome.stdout), outcome.code), (("lab".to_owned(), String::new()), Some(0)));
     assert!(outcome.stderr.contains("no daemon answers"), "{outcome:?}");
-    assert!(outcome.stderr.contains("; ssh goes on with the plain name lab\n"), "{outcome:?}");
+    assert!(outcome.stderr.contains("; ssh will use the literal host name lab\n"), "{outcome:?}");
     let nobody = FakeDaemon::knowing(vec![HostView { collector: true, ..host("watcher") }]);
     let outcome = home.ssh_says(&nobody, "-G lab");
     assert_eq!((leads(&outcome.stdout).0.as_str(), outcome.code), ("lab", Some(0)));

@@ -43,11 +43,11 @@ fn a_sticky_user_gets_the_same_host_whatever_is_drawn_as_long_as_it_is_good() {
 #[test]
 fn back_leads_where_one_was_last_as_long_as_that_host_lives() {
     let (place, daemon) = (Place::new(), equals());
-    check_failure(&goes(&place, &daemon, "--back"), 125, "it is not known where you were last", "best host");
+    check_failure(&goes(&place, &daemon, "--back"), 125, "no previous host is recorded", "best host");
     let first = goes(&place, &daemon, "--exclude node0,node1").stdout;
     assert_eq!(goes(&place, &daemon, "--back").stdout, first);
     let others = FakeDaemon::knowing(vec![busy("elsewhere", 0.0, 8, 64)]);
-    let what = format!("{first}, where you were last, is not known any more");
+    let what = format!("{first}, your previous host, is no longer known");
     check_failure(&goes(&place, &others, "--back"), 125, &what, "best host");
 }
 
@@ -60,7 +60,7 @@ fn a_pool_may_stand_behind_the_at_sign() {
     assert_eq!(goes(&place, &equals(), "@slow").stdout, "busy");
     assert_eq!(goes(&place, &equals(), "ada@slow").stdout, "ada@busy");
     check_failure(&goes(&place, &equals(), "ada@slwo"), 125, "unknown pool 'slwo'", "did you mean 'slow'?");
-    check_failure(&goes(&place, &equals(), "@"), 125, "a user's name is missing", "");
+    check_failure(&goes(&place, &equals(), "@"), 125, "expected a user name", "");
 }
 
 #[test]

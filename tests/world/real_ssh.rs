@@ -180,7 +180,7 @@ fn where_the_best_host_refuses_or_is_silent_the_next_best_is_taken_and_that_is_s
     lab.stop(1);
     let seed = lab.seed_for("node1");
     let outcome = lab.shell(&format!("smarterSSH -r --seed {seed} -- 'echo $SERVER'"));
-    assert_eq!(outcome.stderr, "smarterSSH: passed over node1: it refuses port 22\n");
+    assert_eq!(outcome.stderr, "smarterSSH: skipped node1: connection refused on port 22\n");
     assert!(["node2\n", "node3\n"].contains(&outcome.stdout.as_str()), "{outcome:?}");
 
     // Dead, as far as anybody can see: whatever is sent to it is lost.
@@ -188,11 +188,11 @@ fn where_the_best_host_refuses_or_is_silent_the_next_best_is_taken_and_that_is_s
         lab.said("nft 'add table ip t; add chain ip t c { type filter hook input priority 0; }; add rule ip t c ip daddr 127.0.0.2 drop'");
         let begin = Instant::now();
         let outcome = lab.shell(&format!("smarterSSH -r --seed {seed} -- 'echo $SERVER'"));
-        assert_eq!(outcome.stderr, "smarterSSH: passed over node1: it does not answer at port 22\n");
+        assert_eq!(outcome.stderr, "smarterSSH: skipped node1: no response on port 22\n");
         assert!(["node2\n", "node3\n"].contains(&outcome.stdout.as_str()), "{outcome:?}");
         assert!(begin.elapsed() < Duration::from_secs(10), "{:?}", begin.elapsed());
         let outcome = lab.shell("smarterSSH --exclude node2,node3");
-        assert!(outcome.stderr.starts_with("smarterSSH: passed over node1: it does not answer"), "{outcome:?}");
+        assert!(outcome.stderr.starts_with("smarterSSH: skipped node1: no response"), "{outcome:?}");
         assert_eq!(outcome.code, Some(125));
     }
 }
@@ -201,13 +201,13 @@ fn where_the_best_host_refuses_or_is_silent_the_next_best_is_taken_and_that_is_s
 fn the_port_and_the_way_are_those_of_sshs_own_settings() {
     let Some(lab) = Lab::new() else { return };
     let outcome = lab.shell("smarterSSH -o Port=2222 --exclude node2,node3");
-    assert!(outcome.stderr.contains("node1 takes no ssh connections (tried port 2222)"), "{outcome:?}");
+    assert!(outcome.stderr.contains("node1 does not accept ssh connections (tried port 2222)"), "{outcome:?}");
     lab.said("echo '    Port 2223' >>~/.ssh/config");
     let outcome = lab.shell("smarterSSH --exclude node2,node3");
-    assert!(outcome.stderr.contains("node1 takes no ssh connections (tried port 2223)"), "{outcome:?}");
+    assert!(outcome.stderr.contains("node1 does not accept ssh connections (tried port 2223)"), "{outcome:?}");
     // Through another host nothing can be tried from here, and what is refused here may be open there.
     let outcome = lab.shell("smarterSSH -v --exclude node2,node3 -o ProxyCommand='nc %h 22' --print");
-    assert!(outcome.stderr.contains("smarterSSH: no probe: the way goes through ProxyCommand\n"), "{outcome:?}");
+    assert!(outcome.stderr.contains("smarterSSH: no probe: the connection uses ProxyCommand\n"), "{outcome:?}");
     assert_eq!(outcome.code, Some(0));
     assert_eq!(lab.said("smarterSSH --exclude node2,node3 -J node2 --print").lines().count(), 1);
 }
@@ -235,8 +235,9 @@ fn ssh_scp_sftp_and_rsync_to_lab_reach_the_best_host_without_a_warning() {
     let outcome = lab.shell(until_one_was_passed_over);
     assert!(outcome.stdout.lines().all(|line| line == "node3") && !outcome.stdout.is_empty(), "{outcome:?}");
     let said = lab.said("cat /tmp/said");
-    let is_named =
-        |line: &str| line.starts_with("peermon ssh-config: passed over node") && line.ends_with(": it refuses port 22");
+    let is_named = |line: &str| {
+        line.starts_with("peermon ssh-config: skipped node") && line.ends_with(": connection refused on port 22")
+    };
     assert!(!said.is_empty() && said.lines().all(is_named), "{said}");
 
     let outcome = lab.shell("unset PEERMON_SOCKET; ssh lab");
@@ -306,7 +307,7 @@ fn no_connection_ends_without_a_login() {
     // Past one that refuses.
     let seed = lab.seed_for("node1");
     let outcome = lab.shell(&format!("smarterSSH -r --seed {seed} -- true"));
-    assert_eq!(outcome.stderr, "smarterSSH: passed over node1: it refuses port 22\n");
+    assert_eq!(outcome.stderr, "smarterSSH: skipped node1: connection refused on port 22\n");
     lab.check_all_logged_in(5);
     // What goes nowhere.
     lab.said("smarterSSH --print --exclude node1 -- true; smarterSSH -i; ssh -G lab >/dev/null 2>&1");
@@ -362,7 +363,7 @@ fn a_shell_that_says_something_in_every_command_does_not_come_between() {
         let shell = format!("SHELL=$(command -v {shell})");
         let outcome = lab.shell(&format!("{shell} smarterSSH -v --exclude node1,node2 -- 'echo $SERVER'"));
         assert_eq!((outcome.stdout.lines().last(), outcome.code), (Some("node3"), Some(0)), "{outcome:?}");
-        assert_eq!(outcome.stderr.contains("says more than the commands that it runs"), !probes, "{outcome:?}");
+        assert_eq!(outcome.stderr.contains("prints output at startup"), !probes, "{outcome:?}");
         let outcome = lab.shell(&format!("{shell} ssh lab 'echo $SERVER'"));
         assert_eq!((outcome.stdout.lines().last(), outcome.code), (Some("node3"), Some(0)), "{outcome:?}");
     }

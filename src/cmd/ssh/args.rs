@@ -18,83 +18,81 @@ pub struct SshArgs {
     /// List the best hosts instead of logging in
     #[arg(short, long)]
     pub info: bool,
-    /// How many hosts are tried in turn [default: all that are as good as the best, and 5 more]; with -i: listed [default: 1]
+    /// Try at most N hosts [default: all tied for best, plus 5]; with -i, list N [default: 1]
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
-    /// Show the hosts that come into question, and what becomes of them
+    /// Show the candidate hosts and how they are probed
     #[arg(short, long)]
     pub verbose: bool,
-    /// Addresses instead of names
-    #[arg(short = 'I', long = "ip", visible_alias = "IP")]
+    /// Use IP addresses instead of names
+    #[arg(short = 'I', long = "ip", visible_alias = "IP", hide_short_help = true)]
     pub ip: bool,
-    /// Print the command instead of running it; no host is tried
+    /// Print the ssh command without connecting or reserving
     #[arg(long, conflicts_with = "info")]
     pub print: bool,
-    /// Take the best host without trying whether its sshd greets
-    #[arg(long)]
+    /// Skip the check that the host's sshd answers
+    #[arg(long, hide_short_help = true)]
     pub no_probe: bool,
-    /// Don't tell the daemon that somebody goes there
-    #[arg(long)]
+    /// Do not count this login as pending load
+    #[arg(long, hide_short_help = true)]
     pub no_pending: bool,
-    /// Where there is none now, wait for one, no longer than TIME (like 10m); who came first is first
+    /// Queue until a host is available, for at most TIME (such as 10m)
     #[arg(long, value_name = "TIME", num_args = 0..=1, conflicts_with_all = ["info", "print"])]
     pub wait: Option<Option<WaitTime>>,
-    /// The same host as the last time, as long as it is nearly as good as the best
-    #[arg(long)]
+    /// Prefer your usual host while it is nearly as good as the best
+    #[arg(long, hide_short_help = true)]
     pub sticky: bool,
-    /// Exactly this host, for `peermon top`
+    /// Connect to this host (used by `peermon top`)
     #[arg(long, hide = true, value_name = "NAME", conflicts_with_all = ["info", "wait", "sticky", "back"])]
     pub host: Option<HostName>,
-    /// To the host where you were last
+    /// Return to the host you used last
     #[arg(long, conflicts_with_all = ["info", "wait", "sticky"])]
     pub back: bool,
-    /// With --gpu: name the GPUs by their UUIDs instead of their numbers
-    #[arg(long, requires = "gpu")]
+    /// Identify NVIDIA GPUs by UUID instead of index
+    #[arg(long, requires = "gpu", hide_short_help = true)]
     pub gpu_uuid: bool,
-    /// Which hosts.
+    /// Host selection.
     #[command(flatten)]
     pub choose: ChooseArgs,
-    /// Which daemon.
+    /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
-    /// What goes on to ssh.
+    /// Options for ssh.
     #[command(flatten)]
     pub ssh: SshOptions,
-    /// As whom to log in, and to the best of which pool of the settings: ada@, @gpu or ada@gpu
+    /// Log in as USER, or choose from POOL: ada@, @gpu or ada@gpu
     #[arg(value_name = "[USER]@[POOL]")]
     pub target: Option<LoginTarget>,
-    /// What to run there, after --
+    /// Run this command instead of a shell
     #[arg(value_name = "COMMAND", last = true)]
     pub command: Vec<OsString>,
 }
 
-/// `alice@`, as before a host's name; in its place may stand a pool.
+/// `[USER]@[POOL]`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoginTarget {
-    /// As whom.
+    /// The login name.
     pub user: Option<String>,
-    /// Among which hosts.
+    /// The pool to choose from.
     pub pool: Option<String>,
 }
 
 impl FromStr for LoginTarget {
     type Err = &'static str;
 
-    /// A user may have an @ of its own, as users of a domain have; ssh splits at the last one.
+    /// Splits at the last `@`, as ssh does, because domain user names contain one.
     fn from_str(typed: &str) -> Result<Self, &'static str> {
         let some = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
         match typed.rsplit_once('@').map(|(user, pool)| Self { user: some(user), pool: some(pool) }) {
-            None => Err("is no USER@; a host is chosen for you, and a command comes after --"),
-            Some(Self { user: None, pool: None }) => {
-                Err("a user's name is missing before the @, or a pool's behind it")
-            }
+            None => Err("expected USER@ or @POOL; the host is chosen for you, and a command goes after --"),
+            Some(Self { user: None, pool: None }) => Err("expected a user name before the @ or a pool after it"),
             Some(target) => Ok(target),
         }
     }
 }
 
 impl SshArgs {
-    /// Which hosts: the pool may stand behind an @.
+    /// The selection options, including a pool given after `@`.
     #[must_use]
     pub fn chosen(&self) -> ChooseArgs {
         let pool = self.target.as_ref().and_then(|target| target.pool.clone());

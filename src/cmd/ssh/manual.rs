@@ -1,77 +1,81 @@
-//! Manual text of `peermon ssh`.
+//! Manual text of `peermon ssh` and `smarterSSH`.
 
 use crate::cmd::manual::{Page, Section};
+use crate::cmd::query::manual::EXPRESSIONS;
 
 pub const SSH: Page = Page {
     name: "peermon-ssh",
     description: &[
-        "Picks the best host whose sshd greets and becomes ssh: terminal, signals and exit code are ssh's. The best host is tried first, \
-         the next one when it refuses, hangs up, has not answered for 100 ms or not greeted for 750 ms; better hosts that were passed over \
-         are named. All that are as good as the best have their turn, and five more, 64 at most (-n, or tries in [ssh]): a few that refuse keep \
-         nobody out. Where all hang up, as an sshd does that is full, they are tried again for 20 s.",
-        "The connection that was made is the one that ssh gets (as ProxyCommand, with ProxyUseFdpass; ssh_config(5)), so no sshd sees anybody \
-         come and leave: one of OpenSSH 9.8 or later keeps such addresses out for a while (PerSourcePenalties). Each host is tried where ssh -G \
-         says, for that host and user. Nothing is tried, and the best host is taken, where only ssh itself may connect: with ProxyJump, \
-         ProxyCommand, BindAddress, BindInterface or CanonicalizeHostname, where a ControlPath leads to a connection that is there, or where your \
-         shell (SHELL) says something of its own in every command. -v says so. --print tries nothing either.",
-        "The destination is the host's name. Where the name does not lead to an address that the host tells of itself, and ssh's settings \
-         don't say where it leads, ssh gets that address as HostName, and the name as HostKeyAlias: host keys are those of the name. Then the host \
-         alone says that it is called so, and no agent and no X11 is forwarded unless that was typed.",
-        "names in [ssh] of peermon.toml says what your hosts are called, as in [\"node*\", \"*.cs.example.edu\"]: others are passed over, and named \
-         where they are better.",
-        "--gpu 2x24G goes where two GPUs with so much free memory are. The host itself gives them out, so that two who come at once get different ones; what \
-         nobody computes on after half a minute it gives to others. The command, or the login shell, sees these alone: CUDA_VISIBLE_DEVICES (with \
-         CUDA_DEVICE_ORDER=PCI_BUS_ID), ROCR_VISIBLE_DEVICES for AMD, and PEERMON_GPUS. A host with MIG instances names them by UUID, as --gpu-uuid does \
-         everywhere. Nobody is told with -N and -f, in ssh lab, or where sshd runs a command of its own (ForceCommand).",
-        "--wait waits where there is nothing now: who came first is first at each host, and one who has gone is passed after ten seconds. When the time is \
-         over the exit code is 125.",
-        "--sticky (sticky = true in [ssh]) always gives a user the same of all hosts that cost at most 0.5 more than the best. --back goes to the host where \
-         you were last, as long as it lives; ~/.local/state/peermon/last-host has its name.",
-        "Who goes to a host is counted there for a minute, so that the next one takes another host, before the first one's job shows \
-         in the load. Listing with -i and --print counts nobody.",
+        "Chooses the best available host and executes ssh, so the terminal, signals and exit status work as with ssh. smarterSSH and \
+         peermon ssh are the same command. A COMMAND is interpreted by your shell in your home directory on that host; to keep the \
+         current directory, environment and exact arguments, use peermon-run(1).",
+        "With --gpu, the host reserves GPUs until the session and its background processes have ended, and sets CUDA_VISIBLE_DEVICES \
+         (ROCR_VISIBLE_DEVICES for AMD) and PEERMON_GPUS. The reservation of an interactive login or of background processes lapses \
+         after 30 minutes without GPU use ([ssh] gpu_idle_timeout); nothing is killed. With -N, sshd's ForceCommand or an older \
+         peermon on the host, it lasts two minutes at most. Reservations are advisory.",
+        "--wait queues until a host is available and prints the queue position. Each host serves requests in order of arrival.",
+        "--sticky ([ssh] sticky = true) gives each user a consistent choice among the hosts whose cost is within 0.5 of the best. \
+         --back returns to your previous host if it is up. Each login counts as pending load for a minute, which spreads users who \
+         arrive together; -i and --print do not count.",
+        "Hosts are probed in order. A host is skipped if it refuses or closes the connection, does not respond within 100 ms, or sends \
+         no ssh banner within 750 ms. By default, all hosts tied for best and five more are tried, up to 64 (-n, or [ssh] tries). If \
+         all close the connection, as an overloaded sshd does, they are retried for 20 seconds.",
+        "The probe follows your ssh configuration and hands its connection to ssh, so it does not trigger sshd's PerSourcePenalties. \
+         There is no probe with ProxyJump, ProxyCommand, BindAddress, BindInterface, CanonicalizeHostname, an open ControlPath, or a \
+         shell that prints output at startup; -v gives the reason.",
+        "If a host's name does not resolve to an address that it advertises, and ssh_config does not map the name, ssh connects to \
+         the address and checks the key stored for the name. Agent and X11 forwarding are then disabled unless requested on the \
+         command line. To list the names you trust, set names = [\"node*\"] under [ssh] in peermon.toml; other hosts are skipped.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("smarterSSH", "a shell on the best host"),
-                ("smarterSSH alice@ -- make -j8", "a command there, as alice; the exit code is its own"),
-                ("smarterSSH ada@ad.example.com@", "as a user of a domain: what stands before the last @"),
-                ("smarterSSH -c", "the best host by load per core alone"),
-                ("smarterSSH --gpu 2x24G -- python train.py", "where two such GPUs are free, with these two"),
-                ("smarterSSH --gpu h200 --wait 2h", "the next H200 that is free"),
-                ("smarterSSH ada@gpu", "as ada, to the best host of [pool.gpu]"),
-                ("smarterSSH --back", "where you were last"),
-                ("smarterSSH -i -v -n 20", "the twenty best, as a table"),
-                ("smarterSSH --print -- uptime", "the command that would be run"),
+                ("smarterSSH", "Open a shell on the best host."),
+                ("smarterSSH alice@ -- make -j8", "Run a command there as alice."),
+                ("smarterSSH ada@ad.example.com@", "Log in with a domain user name."),
+                ("smarterSSH -c", "Choose by CPU load only."),
+                ("smarterSSH --gpu 2x24G -- python train.py", "Run a command with two 24 GB GPUs."),
+                ("smarterSSH --gpu h200 --wait 2h", "Wait up to two hours for an H200."),
+                ("smarterSSH ada@gpu", "Log in as ada to the best host in [pool.gpu]."),
+                ("smarterSSH --back", "Return to your previous host."),
+                ("smarterSSH -i -v -n 20", "List the 20 best hosts in a table."),
+                ("smarterSSH --print -- uptime", "Print the ssh command without running it."),
             ],
         },
         Section {
             title: "EXIT STATUS",
             items: &[
-                ("ssh's own", "where ssh was started: the remote command's, or 255."),
+                ("that of ssh", "The remote command's status, or 255 if ssh failed."),
                 (
                     "125",
-                    "Any failure where ssh would have been started: usage, no daemon, no eligible host, no open ssh port.",
+                    "Invalid usage, no daemon, no eligible or reachable host, a timeout, or an expired reservation.",
                 ),
-                ("126, 127", "ssh cannot be run; there is no ssh."),
-                ("others", "With -i and --print the codes of peermon-query(1) hold."),
+                ("126, 127", "ssh cannot be executed, or was not found."),
+                (
+                    "2, 3, 4, 5",
+                    "With -i or --print: invalid usage, no daemon, no eligible host, too few hosts for --strict.",
+                ),
+            ],
+        },
+        EXPRESSIONS,
+        Section {
+            title: "ENVIRONMENT",
+            items: &[
+                ("PEERMON_SSH", "The ssh client to run. Overrides [ssh] program."),
+                ("PEERMON_SOCKET, PEERMON_CLIENT_PORT", "Defaults for --socket and --port."),
+                ("PEERMON_POLICY", "Default for --policy."),
             ],
         },
         Section {
-            title: "ENVIRONMENT",
-            items: &[(
-                "PEERMON_SSH",
-                "The program that is run instead of ssh; [ssh] program in peermon.toml does the same.",
-            )],
+            title: "FILES",
+            items: &[
+                ("~/.config/peermon/peermon.toml", "Your settings. They override /etc/peermon/peermon.toml."),
+                ("~/.local/state/peermon/last-host", "The host for --back."),
+            ],
         },
     ],
-    see_also: &["peermon-ssh-config(1)", "peermon-query(1)", "ssh(1)", "ssh_config(5)"],
+    see_also: &["peermon-run(1)", "peermon-ssh-config(1)", "peermon-query(1)", "ssh(1)", "ssh_config(5)"],
 };
 
-pub const SMARTER_SSH: Page = Page {
-    name: "smarterSSH",
-    description: &["Another name of peermon-ssh(1), which says more."],
-    sections: &[],
-    see_also: &["peermon-ssh(1)", "peermon-query(1)"],
-};
+pub const SMARTER_SSH: Page = Page { name: "smarterSSH", ..SSH };

@@ -16,7 +16,7 @@ use crate::job::takeover::Ticket;
 use crate::placement::Policy;
 use crate::render::names::Naming;
 use crate::render::{self, table};
-use crate::ssh::candidates::keep_own_names;
+use crate::ssh::candidates::keep_trusted_names;
 use crate::ssh::command::{Login, SshCommand};
 use crate::ssh::devices::Devices;
 use crate::ssh::last_host;
@@ -56,7 +56,7 @@ fn naming(args: &SshArgs) -> Naming {
 fn list(args: &SshArgs, question: &Question, console: &Console) -> Result<Exit, Failure> {
     let table = question.ask(console)?.table;
     let mut ranking = question.rank(&table);
-    keep_own_names(question, &mut ranking, Some(console));
+    keep_trusted_names(question, &mut ranking, Some(console));
     console.explain(&question.explanation(&ranking, naming(args)));
     let wanted = args.num.map(|Count(count)| count as usize);
     question.has_enough(&ranking, &table, wanted)?;

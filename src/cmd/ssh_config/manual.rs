@@ -6,22 +6,21 @@ use crate::cmd::query::manual::EXPRESSIONS;
 pub const SSH_CONFIG: Page = Page {
     name: "peermon-ssh-config",
     description: &[
-        "After peermon ssh-config install, ssh lab, scp, sftp, rsync, git and editors go to the best host by themselves. Nothing stands \
-         between you and ssh: while ssh reads its settings it runs peermon, which asks the daemon, tries hosts as smarterSSH does, and \
-         answers with the host's address as HostName, its name as HostKeyAlias, and a ProxyCommand that hands ssh the connection which was \
-         made. So each host is known by a key of its own. Programs other than ssh that read ssh_config files are told nothing.",
-        "Where no daemon answers, or no host can be taken, that is said and ssh goes on with the plain name: it may be one that DNS knows.",
-        "Programs that connect several times and want the same host each time need ControlMaster, with the name that was typed (%n) in \
-         ControlPath.",
+        "Adds an ssh alias, lab by default, that connects to the best host. It works with ssh, scp, sftp, rsync, git and editors that \
+         run OpenSSH. While ssh reads its configuration, it runs peermon, which chooses and probes a host as smarterSSH does. The \
+         connection is direct, and each host's key is checked under the host's own name. --gpu only filters; it reserves nothing.",
+        "If no daemon answers or no host is eligible, peermon prints a message and ssh treats the alias as an ordinary host name.",
+        "Each connection can go to a different host. For programs that need the same host every time, enable ControlMaster and use %n \
+         in ControlPath.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon ssh-config install && scp big.tar lab:", "to the best host"),
-                ("peermon ssh-config install --name bigmem -m", "another name, by memory"),
-                ("ssh -G lab | grep -i host", "where ssh would go now; nobody is counted there"),
-                ("peermon ssh-config remove", "as if it had never been"),
+                ("peermon ssh-config install && scp big.tar lab:", "Copy a file to the best host."),
+                ("peermon ssh-config install --name bigmem -m", "Add an alias that chooses by available memory."),
+                ("ssh -G lab | grep -i host", "Show the current choice without connecting."),
+                ("peermon ssh-config remove", "Remove all aliases."),
             ],
         },
         SSH_CONFIG_FILES,
@@ -41,8 +40,7 @@ pub const SSH_CONFIG: Page = Page {
 pub const SSH_CONFIG_INSTALL: Page = Page {
     name: "peermon-ssh-config-install",
     description: &[
-        "peermon-ssh-config(1) says what it is for. The options are kept, and used whenever ssh asks. Installing again with other options \
-         changes them; with the same ones nothing is changed.",
+        "Adds an ssh alias for the best host. The options are stored and apply to every connection. Install again to change them.",
     ],
     sections: &[SSH_CONFIG_FILES],
     see_also: &["peermon-ssh-config(1)", "peermon-query(1)"],
@@ -50,7 +48,9 @@ pub const SSH_CONFIG_INSTALL: Page = Page {
 
 pub const SSH_CONFIG_REMOVE: Page = Page {
     name: "peermon-ssh-config-remove",
-    description: &["The line, the drop-ins and, where nothing else was changed since, the backup are taken away."],
+    description: &[
+        "Removes aliases. With the last one it removes the Include line, and the backup if ~/.ssh/config is otherwise unchanged.",
+    ],
     sections: &[SSH_CONFIG_FILES],
     see_also: &["peermon-ssh-config(1)"],
 };
@@ -58,12 +58,9 @@ pub const SSH_CONFIG_REMOVE: Page = Page {
 const SSH_CONFIG_FILES: Section = Section {
     title: "FILES",
     items: &[
-        (
-            "~/.ssh/config",
-            "Gets one line at its top, an Include of the drop-ins. Its mode is kept, and a link stays one.",
-        ),
-        ("~/.ssh/config.before-peermon", "What was there before, where there was something."),
-        ("~/.ssh/peermon/NAME.conf", "The drop-in for a name. Change it by installing again."),
-        ("~/.ssh/peermon/picks/", "Where each ssh goes, for a moment."),
+        ("~/.ssh/config", "Gets one Include line at the top. Permissions and symbolic links are preserved."),
+        ("~/.ssh/config.before-peermon", "A backup of the previous configuration."),
+        ("~/.ssh/peermon/NAME.conf", "The configuration of one alias. Install again to change it."),
+        ("~/.ssh/peermon/picks/", "Temporary files with the host chosen for each ssh process."),
     ],
 };

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::args::{LabArgs, PickArgs};
-use super::folder::{READ, SshFolder, for_ssh};
+use super::directory::{READ, SshDirectory, for_ssh};
 use super::not_changed;
+use super::options::AliasOptions;
 use crate::cli::ask::{Question, TableAnswer, place};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -19,81 +19,81 @@ use crate::os::new_file;
 use crate::os::parent::{self, Parent};
 use crate::os::probe::{self, ProbeTarget};
 use crate::placement::Policy;
-use crate::ssh::candidates::{Tried, keep_own_names, probes, tell_wait, to_try};
+use crate::ssh::candidates::{ProbeResults, keep_trusted_names, probes, report_retry, to_try};
 use crate::ssh::effective::Effective;
 use crate::ssh::handover::Handover;
 use crate::ssh::route::address_of;
 
-/// Set where we ask ssh for its settings: there it runs us again, and there is nothing to pick.
+/// Set while we run `ssh -G`, to stop the recursion.
 const INNER: &str = "PEERMON_SSH_CONFIG_INNER";
 
-/// A pick is read within milliseconds; one of another machine that is older than this is taken away, since each costs
-/// every other ssh a millisecond. On a machine that stands still for longer, ssh goes on with the plain name.
+/// Another machine's picks are removed at this age. A pick is normally read within milliseconds, and each leftover
+/// slows every ssh.
 const PICK_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// The same on this machine, where it is known whose ssh still lives: fifty at once may take their time to read.
+/// Local picks get longer, because those of dead processes are removed anyway and a busy host can be slow.
 const OWN_PICK_AGE_MAX: Duration = Duration::from_secs(60);
 
-/// The options of ssh(1) that a value follows.
+/// The options of ssh(1) that take a value.
 const WITH_VALUE: &[u8] = b"BbcDEeFIiJLlmOoPpQRSWw";
 
-/// Writes where the ssh that runs this goes. Where this fails ssh goes on with the plain name.
-pub(super) fn run(args: &PickArgs, console: &Console) -> Result<Exit, Failure> {
+/// Writes the pick for the calling ssh. On failure, ssh treats the alias as a host name.
+pub(crate) fn run(args: &AliasOptions, directory: &Path, console: &Console) -> Result<Exit, Failure> {
     if env::var_os(INNER).is_some() {
         return Ok(Exit::Failed);
     }
-    pick(&args.lab, &SshFolder::at(args.folder.clone()), console).map_err(|failure| {
-        let what = format!("{}; ssh goes on with the plain name {}", failure.what, args.lab.name);
+    pick(args, &SshDirectory::at(directory.to_owned()), console).map_err(|failure| {
+        let what = format!("{}; ssh will use the literal host name {}", failure.what, args.name);
         Failure { what, ..failure }
     })
 }
 
-fn pick(args: &LabArgs, folder: &SshFolder, console: &Console) -> Result<Exit, Failure> {
+fn pick(args: &AliasOptions, directory: &SshDirectory, console: &Console) -> Result<Exit, Failure> {
     let (parent, realm) = Parent::of_process().and_then(|parent| Ok((parent, parent::realm()?))).map_err(|error| {
-        let what = format!("cannot tell which ssh asks ({error})");
-        Failure::new(Exit::Failed, what, "ssh runs this by itself; peermon ssh --print is for people")
+        let what = format!("cannot identify the calling ssh ({error})");
+        Failure::new(Exit::Failed, what, "use 'smarterSSH --print' to see the chosen host")
     })?;
     let Some(ssh) = ssh_of(&parent) else {
-        // A reader of ssh_config that is not ssh asks for the plain name's settings, and goes nowhere.
+        // Other programs that read ssh_config get no pick.
         return Ok(Exit::Failed);
     };
     let name = format!("{}:{realm}:{}", args.name, parent.mark);
-    let path = folder.picks().join(&name);
-    // The same ssh reads its settings once more, as it does for CanonicalizeHostname.
-    if path.exists() || fs::rename(folder.read_picks().join(&name), &path).is_ok() {
+    let path = directory.picks().join(&name);
+    // ssh reads its configuration twice with CanonicalizeHostname.
+    if path.exists() || fs::rename(directory.read_picks().join(&name), &path).is_ok() {
         return Ok(Exit::Done);
     }
-    take_those_of_the_dead_away(folder, &realm);
+    remove_orphaned_picks(directory, &realm);
     let question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
     let TableAnswer { mut client, table, .. } = question.ask(console)?;
     let mut ranking = question.rank(&table);
-    keep_own_names(&question, &mut ranking, Some(console));
+    keep_trusted_names(&question, &mut ranking, Some(console));
     let candidates = to_try(&question, &table, &ranking, args.num)?;
-    let connects = !only_asks(&parent.arguments);
-    let picked = if connects && probes(&question.settings) && !args.no_probe && !says_how(&parent.arguments) {
+    let connects = !does_not_connect(&parent.arguments);
+    let picked = if connects && probes(&question.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
         probed(&ssh, &parent, &candidates, console)?
     } else {
         Picked { host: candidates[0], address: candidates[0].address, given: Vec::new() }
     };
-    folder.make_for_picks()?;
+    directory.make_for_picks()?;
     let text = text(args, &picked, &parent.mark, &path)?;
     new_file::pass(&path, &text).map_err(|error| not_changed(&path, &error))?;
-    take_old_ones_away(folder, &realm, &path);
+    remove_expired_picks(directory, &realm, &path);
     if connects && !args.no_pending {
         place(&mut client, [(picked.host, 1)]);
     }
     Ok(Exit::Done)
 }
 
-/// Where an ssh goes.
+/// The chosen destination.
 struct Picked<'a> {
     host: &'a HostView,
     address: IpAddr,
-    /// How it gets the connection that was made: keywords and values.
+    /// The ssh options that hand over the probed connection.
     given: Vec<(&'static str, String)>,
 }
 
-/// The best host whose sshd greets. Where only ssh itself may connect, the best.
+/// Returns the best host whose sshd answers, or simply the best if probing is not possible.
 fn probed<'a>(
     ssh: &Path,
     parent: &Parent,
@@ -101,7 +101,7 @@ fn probed<'a>(
     console: &Console,
 ) -> Result<Picked<'a>, Failure> {
     let handover = Handover::prepare();
-    let mut ways: Vec<Option<(IpAddr, Effective)>> = vec![None; candidates.len()];
+    let mut routes: Vec<Option<(IpAddr, Effective)>> = vec![None; candidates.len()];
     let target = |place: usize| {
         let host = candidates[place];
         let effective = effective(ssh, parent, host);
@@ -111,28 +111,28 @@ fn probed<'a>(
             None => ProbeTarget::Nowhere,
             Some(address) => ProbeTarget::At(vec![SocketAddr::new(address, effective.port)]),
         };
-        ways[place] = Some((address.unwrap_or(host.address), effective));
+        routes[place] = Some((address.unwrap_or(host.address), effective));
         target
     };
-    let outcome = probe::first_to_greet(candidates.len(), target, |answers| tell_wait(candidates, answers, console));
-    let ports = ways.iter().map(|way| way.as_ref().map_or(0, |(_, effective)| effective.port)).collect();
-    let taken = Tried { candidates, ports, answers: &outcome.answers }.taken(console)?;
-    let (address, effective) = ways[taken].take().expect("whoever was taken was asked for");
+    let outcome = probe::first_to_greet(candidates.len(), target, |answers| report_retry(candidates, answers, console));
+    let ports = routes.iter().map(|route| route.as_ref().map_or(0, |(_, effective)| effective.port)).collect();
+    let taken = ProbeResults { candidates, ports, answers: &outcome.answers }.taken(console)?;
+    let (address, effective) = routes[taken].take().expect("whoever was taken was asked for");
     let given = outcome.connection.zip(handover.ok()).and_then(|(connection, handover)| {
-        // Where that fails ssh makes a connection of its own.
+        // If the handover fails, ssh opens its own connection.
         handover.give(&connection, effective.keep_alive).ok()
     });
     Ok(Picked { host: candidates[taken], address, given: given.into_iter().flatten().collect() })
 }
 
-/// What ssh makes of all that it was given, and of this host.
+/// The configuration that the calling ssh would use for `host`.
 fn effective(ssh: &Path, parent: &Parent, host: &HostView) -> Effective {
     let options = [format!("-oHostName={}", host.address), format!("-oHostKeyAlias={}", host.name)];
     Effective::said_by(Command::new(ssh).arg("-G").args(options).args(&parent.arguments).env(INNER, "1"))
 }
 
-/// The ssh that runs this. `None`: whoever runs this is not ssh: what it would do with `-G` nobody knows, and it need not
-/// go anywhere. Where its executable is not to be seen, or is an emulator's, its name decides.
+/// Returns the parent's executable if it is ssh; running anything else with `-G` would be unsafe. The process name
+/// decides if the executable is hidden or an emulator.
 fn ssh_of(parent: &Parent) -> Option<PathBuf> {
     let is_ssh = |name: &str| name.starts_with("ssh") || name.ends_with("ssh");
     let executable = parent.program.as_deref().and_then(Path::file_name).and_then(OsStr::to_str);
@@ -143,8 +143,8 @@ fn ssh_of(parent: &Parent) -> Option<PathBuf> {
     }
 }
 
-/// Whether these arguments say themselves how ssh connects: they come before what a pick says.
-fn says_how(arguments: &[OsString]) -> bool {
+/// Whether the arguments set a proxy, which would override the pick.
+fn sets_proxy(arguments: &[OsString]) -> bool {
     let keywords = ["proxycommand", "proxyjump", "proxyusefdpass"];
     arguments.iter().any(|word| {
         let word = word.to_string_lossy().to_ascii_lowercase();
@@ -152,15 +152,14 @@ fn says_how(arguments: &[OsString]) -> bool {
     })
 }
 
-/// Whether these are the arguments of an ssh that shows its settings (`-G`), or speaks with another ssh (`-O`), and goes
-/// nowhere.
-fn only_asks(arguments: &[OsString]) -> bool {
+/// Whether ssh only prints its configuration (`-G`) or controls a master (`-O`).
+fn does_not_connect(arguments: &[OsString]) -> bool {
     let mut words = arguments.iter().map(|word| word.as_encoded_bytes());
     let mut host_is_named = false;
     while let Some(word) = words.next() {
         let letters = match word.strip_prefix(b"-") {
             Some(letters) if letters != b"-" => letters,
-            // Options may follow the host; what follows then is the command.
+            // Options can follow the host. The next other word starts the command.
             None if !host_is_named => {
                 host_is_named = true;
                 continue;
@@ -179,16 +178,16 @@ fn only_asks(arguments: &[OsString]) -> bool {
     false
 }
 
-/// Counts for the one ssh alone whose mark it has, and goes out of the way of all others when that one reads it: else fifty at
-/// once would each look at fifty. `sh` takes the place of whatever shell the user has.
-fn text(args: &LabArgs, picked: &Picked<'_>, mark: &str, path: &Path) -> Result<String, Failure> {
-    let (folder, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
-    let folder = for_ssh(folder)?;
+/// The pick matches only the ssh identified by `mark`, and moves itself away once read. It uses `sh` because the user's
+/// shell is unknown.
+fn text(args: &AliasOptions, picked: &Picked<'_>, mark: &str, path: &Path) -> Result<String, Failure> {
+    let (directory, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
+    let directory = for_ssh(directory)?;
     let is_mine = format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {mark} || exit 1");
-    // The folder's name may have spaces.
+    // The path can contain spaces.
     let leaves = format!("IFS=; cd $0 && mv {name} {READ}; true");
     let mut text = format!(
-        "Match originalhost {} exec \"exec sh -c '{is_mine}; {leaves}' '{folder}'\"\n    HostName {}\n    HostKeyAlias {}\n",
+        "Match originalhost {} exec \"exec sh -c '{is_mine}; {leaves}' '{directory}'\"\n    HostName {}\n    HostKeyAlias {}\n",
         args.name, picked.address, picked.host.name
     );
     for (keyword, value) in &picked.given {
@@ -197,10 +196,9 @@ fn text(args: &LabArgs, picked: &Picked<'_>, mark: &str, path: &Path) -> Result<
     Ok(text)
 }
 
-/// Of this machine; of others nobody here knows who lives. What is still being written has a name of its own (a dot before
-/// it): where it was left behind it goes with the old ones.
-fn take_those_of_the_dead_away(folder: &SshFolder, realm: &str) {
-    for pick in folder.all_picks() {
+/// Removes the picks of local processes that have ended. Temporary files, which start with a dot, expire by age.
+fn remove_orphaned_picks(directory: &SshDirectory, realm: &str) {
+    for pick in directory.all_picks() {
         let name = pick.file_name().and_then(OsStr::to_str).unwrap_or_default();
         if name.starts_with('.') {
             continue;
@@ -215,11 +213,11 @@ fn take_those_of_the_dead_away(folder: &SshFolder, realm: &str) {
     }
 }
 
-/// By the times of the files alone: on a shared home others write them too, and no two clocks agree.
-fn take_old_ones_away(folder: &SshFolder, realm: &str, newest: &Path) {
+/// Compares file times only, because hosts that share a home have different clocks.
+fn remove_expired_picks(directory: &SshDirectory, realm: &str, newest: &Path) {
     let time_of = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
     let Some(now) = time_of(newest) else { return };
-    for pick in folder.all_picks() {
+    for pick in directory.all_picks() {
         let name = pick.file_name().and_then(OsStr::to_str).unwrap_or_default();
         let is_own = name.split(':').nth(1) == Some(realm);
         let most = if is_own { OWN_PICK_AGE_MAX } else { PICK_AGE_MAX };
@@ -269,12 +267,12 @@ mod tests {
             "-Oexit lab",
             "lab -vO stop",
         ] {
-            assert!(only_asks(&words(line)), "{line}");
+            assert!(does_not_connect(&words(line)), "{line}");
         }
         for line in
             ["lab", "-F G lab", "-oG=1 lab", "-p22 lab make -j8", "-l G -- lab G", "-x -- lab sftp", "-tt lab ls -l"]
         {
-            assert!(!only_asks(&words(line)), "{line}");
+            assert!(!does_not_connect(&words(line)), "{line}");
         }
     }
 }

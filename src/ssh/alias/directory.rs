@@ -1,4 +1,4 @@
-//! `~/.ssh`, and what lies there for us.
+//! The paths of peermon's files in `~/.ssh`.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -9,40 +9,39 @@ use super::not_changed;
 use crate::cli::exit::{Exit, Failure};
 use crate::model::HostName;
 
-/// Drop-ins end so.
+/// The extension of drop-in files.
 const DROP_IN: &str = "conf";
 
-/// The folder of picks that were read.
+/// The subdirectory for picks that ssh has read.
 pub(super) const READ: &str = "read";
 
 /// The user's `~/.ssh`.
 #[derive(Clone, Debug)]
-pub(super) struct SshFolder(PathBuf);
+pub(super) struct SshDirectory(PathBuf);
 
-impl SshFolder {
-    /// Whoever runs this.
+impl SshDirectory {
+    /// The current user's directory.
     pub fn of_user() -> Result<Self, Failure> {
         let home = dirs::home_dir().filter(|home| home.is_absolute());
-        home.map(|home| Self(home.join(".ssh")))
-            .ok_or_else(|| Failure::new(Exit::Failed, "you have no home folder (tried HOME)", "export HOME=/home/you"))
+        home.map(|home| Self(home.join(".ssh"))).ok_or_else(|| {
+            Failure::new(Exit::Failed, "cannot find your home directory", "set HOME to an absolute path")
+        })
     }
 
-    /// The one that was found when `install` ran: ssh does not look at HOME, and what runs ssh may have another one.
-    pub fn at(folder: PathBuf) -> Self {
-        Self(folder)
+    /// The directory recorded by `install`. ssh ignores HOME, and its caller may have changed it.
+    pub fn at(directory: PathBuf) -> Self {
+        Self(directory)
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.0
     }
 
-    /// What ssh reads.
     pub fn config(&self) -> PathBuf {
         self.0.join("config")
     }
 
-    /// What was there before.
+    /// The copy of the configuration made by `install`.
     pub fn backup(&self) -> PathBuf {
         self.0.join("config.before-peermon")
     }
@@ -51,78 +50,76 @@ impl SshFolder {
         self.0.join("peermon")
     }
 
-    /// Where picks lie.
     pub fn picks(&self) -> PathBuf {
         self.own().join("picks")
     }
 
-    /// Where a pick lies that its ssh has read: there it costs no other ssh anything.
+    /// Used picks move here, so that other ssh processes need not evaluate them.
     pub fn read_picks(&self) -> PathBuf {
         self.picks().join(READ)
     }
 
-    /// What ssh reads for `name`.
+    /// The drop-in file of an alias.
     pub fn drop_in(&self, name: &HostName) -> PathBuf {
         self.own().join(format!("{name}.{DROP_IN}"))
     }
 
-    /// The line in the user's file.
+    /// The line added to the user's configuration.
     pub fn include_line(&self) -> Result<String, Failure> {
         Ok(format!("Include \"{}/*.{DROP_IN}\"", for_ssh(&self.own())?))
     }
 
-    /// All drop-ins that were made.
     pub fn drop_ins(&self) -> Vec<PathBuf> {
         files_in(&self.own()).filter(|path| path.extension().is_some_and(|extension| extension == DROP_IN)).collect()
     }
 
-    /// All picks that are left.
     pub fn all_picks(&self) -> Vec<PathBuf> {
         files_in(&self.picks()).chain(files_in(&self.read_picks())).filter(|path| !path.is_dir()).collect()
     }
 
-    /// Makes the folders that are missing, for the user alone, as ssh wants them.
+    /// Creates missing directories with mode 0700.
     pub fn make(&self) -> Result<(), Failure> {
         self.make_each(&[&self.0, &self.own(), &self.picks()])
     }
 
-    /// The same, and what a pick needs.
+    /// Also creates the directory for used picks.
     pub fn make_for_picks(&self) -> Result<(), Failure> {
         self.make_each(&[&self.0, &self.own(), &self.picks(), &self.read_picks()])
     }
 
     fn make_each(&self, folders: &[&PathBuf]) -> Result<(), Failure> {
-        for folder in folders {
-            match DirBuilder::new().mode(0o700).create(folder) {
-                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(not_changed(folder, &error)),
+        for directory in folders {
+            match DirBuilder::new().mode(0o700).create(directory) {
+                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
+                    return Err(not_changed(directory, &error));
+                }
                 Ok(()) | Err(_) => {}
             }
         }
         Ok(())
     }
 
-    /// Takes away the folders that are ours. `~/.ssh` stays.
-    pub fn unmake(&self) {
-        for folder in [self.read_picks(), self.picks(), self.own()] {
-            // Where something of somebody else lies in it, it stays too.
-            let _ = fs::remove_dir(folder);
+    /// Removes peermon's subdirectories.
+    pub fn remove_empty(&self) {
+        for directory in [self.read_picks(), self.picks(), self.own()] {
+            // A directory that contains other files stays.
+            let _ = fs::remove_dir(directory);
         }
     }
 }
 
-fn files_in(folder: &Path) -> impl Iterator<Item = PathBuf> {
-    fs::read_dir(folder).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()))
+fn files_in(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()))
 }
 
-/// `path` as it can stand between quotes in an ssh_config, alone or in a command, whichever version of ssh and whichever
-/// shell reads it. What one of them would take for something else is refused.
+/// Returns `path` if neither ssh nor any shell would interpret it between quotes.
 pub(crate) fn for_ssh(path: &Path) -> Result<&str, Failure> {
     let text = path
         .to_str()
         .filter(|text| !text.contains(|letter: char| letter.is_control() || "\"'\\%$*?[]{}`!".contains(letter)));
     text.ok_or_else(|| {
-        let what = format!("'{}' cannot stand in an ssh_config", path.display());
-        Failure::new(Exit::Usage, what, "only without control characters, quotes and \\ % $ * ? [ ] { } ` !")
+        let what = format!("'{}' cannot be used in an ssh_config file", path.display());
+        Failure::new(Exit::Usage, what, "avoid control characters, quotes and \\ % $ * ? [ ] { } ` !")
     })
 }
 
