@@ -383,3 +383,16 @@ fn ssh_lab_leads_to_no_drained_host() {
     let daemon = FakeDaemon::knowing(vec![drained, busy("next", 2.0, 8, 64)]);
     assert_eq!(leads(&home.ssh_says(&daemon, "-G lab").stdout).1, "next");
 }
+
+#[test]
+fn drop_in_is_private_under_any_umask() {
+    let home = Home::new();
+    let drop_in = home.ssh("peermon/lab.conf");
+    for case in ["new file", "left by an earlier release"] {
+        let mut install = home.place.program("sh", "-c");
+        install.arg(r#"umask 002; exec "$0" ssh-config install"#).arg(crate::command::binary());
+        assert!(install.status().unwrap().success());
+        assert_eq!(fs::metadata(&drop_in).unwrap().mode() & 0o777, 0o600, "{case}");
+        fs::set_permissions(&drop_in, Permissions::from_mode(0o664)).unwrap();
+    }
+}

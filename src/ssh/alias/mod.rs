@@ -9,8 +9,9 @@ pub mod options;
 pub mod pick;
 
 use std::env;
-use std::fs;
+use std::fs::{self, Permissions};
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use crate::cli::ask::Question;
@@ -34,7 +35,11 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
     let drop_in = directory.drop_in(&args.name);
     let text = drop_in_text(&directory, args)?;
     if fs::read(&drop_in).ok().as_deref() != Some(text.as_bytes()) {
-        new_file::replace(&drop_in, &text).map_err(|error| not_changed(&drop_in, &error))?;
+        replace_private(&drop_in, text.as_bytes()).map_err(|error| not_changed(&drop_in, &error))?;
+    }
+    // ssh refuses every connection if an included file is group-writable, as earlier releases left it under umask 002.
+    for path in directory.drop_ins() {
+        fs::set_permissions(&path, Permissions::from_mode(0o600)).map_err(|error| not_changed(&path, &error))?;
     }
     let config = directory.config();
     let old = read(&config)?;
@@ -44,7 +49,7 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
     }
     if !old.is_empty() {
         let backup = directory.backup();
-        new_file::replace(&backup, &old).map_err(|error| not_changed(&backup, &error))?;
+        replace_private(&backup, &old).map_err(|error| not_changed(&backup, &error))?;
     }
     let new = [line.as_bytes(), b"\n", &old].concat();
     replace_private(&config, &new).map_err(|error| not_changed(&config, &error))?;
