@@ -246,5 +246,8 @@ pub(crate) fn explain_port(failure: Failure, client: &ClientArgs) -> Failure {
     let Some(port) = client.port.filter(|_| matches!(failure.exit, Exit::NoDaemon | Exit::Refused)) else {
         return failure;
     };
-    Failure { hint: format!("-p sets the peermon daemon's port; for the ssh port, use -o Port={port}"), ..failure }
+    Failure {
+        hint: format!("-p is the client port of 'peermon daemon -l'; for the ssh port, use -o Port={port}"),
+        ..failure
+    }
 }

@@ -412,9 +412,9 @@ fn another_ssh_can_be_named_in_the_settings() {
 fn without_a_daemon_it_says_so_with_sshs_code_or_its_own() {
     let place = Place::new();
     let outcome: Outcome = called(&place).output().unwrap().into();
-    check_failure(&outcome, 125, "no daemon answers", "peermon daemon");
-    check_failure(&Place::new().run("ssh -i"), 3, "no daemon answers", "peermon daemon");
-    check_failure(&Place::new().run("ssh --print"), 3, "no daemon answers", "peermon daemon");
+    check_failure(&outcome, 125, "no daemon answers", "daemon is running");
+    check_failure(&Place::new().run("ssh -i"), 3, "no daemon answers", "daemon is running");
+    check_failure(&Place::new().run("ssh --print"), 3, "no daemon answers", "daemon is running");
 }
 
 #[test]

@@ -17,6 +17,7 @@ mod documents;
 mod guest;
 mod install;
 mod install_machine;
+mod jobs;
 mod lab;
 mod launchers;
 mod machine;

@@ -1,0 +1,49 @@
+//! Measures how busy `peermon run` keeps GPUs: two-second jobs on eight stand-in GPUs of two hosts, submitted from two login
+//! hosts through real sshds, at the default gossip interval. Needs root.
+//!
+//!     cargo bench --bench jobs           500 jobs
+//!     cargo bench --bench jobs -- 40     fewer
+//!
+//! `PEERMON_BINARY` selects the executable. Exits 1 after a collision or below 70 % utilisation.
+#![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
+#![allow(dead_code, reason = "the modules are shared with the tests")]
+
+#[path = "../../tests/support/command.rs"]
+mod command;
+#[path = "../../tests/support/fake_daemon.rs"]
+mod fake_daemon;
+#[path = "../../tests/world/jobs/lab.rs"]
+mod lab;
+#[path = "../../tests/world/machine.rs"]
+mod machine;
+#[path = "../../tests/support/skip.rs"]
+mod skip;
+
+use std::process::ExitCode;
+
+const GPUS: f64 = 8.0;
+const JOB_SECONDS: f64 = 2.0;
+const BUSY_PERCENT_MIN: f64 = 70.0;
+
+/// The first job waits out the daemons' start-up grace period and is not timed.
+const SWEEP: &str = r#"
+start_lab 4 4
+available
+start=$EPOCHREALTIME
+submit() { seq "$1" 2 "$jobs" | parallel -j8 peermon run -p "$1" --gpu 1 -- ./train "$seconds" --seed {}; }
+submit 1 &
+submit 2
+wait $!
+echo "$start $EPOCHREALTIME $(wc -l <runs) $(wc -l <collisions)"
+"#;
+
+fn main() -> ExitCode {
+    let count = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
+    let jobs: u32 = count.map_or(500, |count| count.parse().expect("the number of jobs"));
+    let Some(output) = lab::run(&format!("jobs={jobs} seconds={JOB_SECONDS}{SWEEP}")) else { return ExitCode::FAILURE };
+    let numbers: Vec<f64> = output.split_whitespace().map(|number| number.parse().unwrap()).collect();
+    let [start, end, completed, collisions] = numbers[..] else { panic!("unexpected output: {output}") };
+    let busy = 100.0 * completed * JOB_SECONDS / (GPUS * (end - start));
+    println!("{completed} of {jobs} jobs in {:.1} s, {collisions} collisions, GPUs {busy:.1} % busy", end - start);
+    ExitCode::from(u8::from(completed < f64::from(jobs) || collisions > 0.0 || busy < BUSY_PERCENT_MIN))
+}

@@ -1,0 +1,21 @@
+//! Runs a bash script in a lab of real daemons and sshds. `lab.bash` has the functions that scripts can use.
+
+use std::fs;
+
+use crate::machine::Machine;
+use crate::skip;
+
+/// Returns the script's output, or `None` if this machine cannot host the lab. Panics if a command fails.
+#[track_caller]
+pub fn run(script: &str) -> Option<String> {
+    let tools = ["/usr/bin/ssh", "/usr/sbin/sshd", "/usr/bin/parallel", "/usr/bin/python3"];
+    if skip::without(&tools) || skip::without_root("can start an sshd that accepts root") {
+        return None;
+    }
+    let machine = Machine::new("lab")?;
+    fs::write(machine.path("/tmp/script"), format!("{}\n{script}", include_str!("lab.bash"))).unwrap();
+    // Files, because background processes would keep a pipe open.
+    let status = machine.shell("timeout 600 bash /tmp/script >/tmp/stdout 2>/tmp/stderr").code;
+    assert_eq!(status, Some(0), "{}", machine.said("cat /tmp/stdout /tmp/stderr"));
+    Some(machine.said("cat /tmp/stdout"))
+}

@@ -1,0 +1,135 @@
+//! How long a reservation lasts, and who gets the GPU next.
+
+use super::lab::run;
+
+#[test]
+fn follows_background_processes() {
+    run(r#"
+start_lab 1
+popen() { echo "python3 -c 'import subprocess as s; print(s.Popen([\"/bin/sleep\", \"300\"], stdout=s.DEVNULL, stderr=s.DEVNULL, $1).pid)'"; }
+for command in 'setsid env -i nohup sleep 300 >/dev/null 2>&1 & echo $!' "$(popen start_new_session=True)" "$(popen 'env={}')"; do
+    child=$(smarterSSH --gpu 1 --wait 20 -- "$command")
+    eventually free_gpus 0
+    reserved
+    kill -9 "$child"
+done
+child=$(peermon run --gpu 1 --wait 20 -- sh -c 'nohup sleep 300 >log 2>&1 & echo $!')
+sleep 1
+reserved
+kill -9 "$child"
+eventually free_gpus 1
+"#);
+}
+
+#[test]
+fn outlives_a_killed_holder() {
+    run(r#"
+start_lab 1
+smarterSSH -f --gpu 1 -- 'echo $$ >/tmp/job; exec sleep 300'
+eventually test -s /tmp/job
+kill -9 "$(pgrep -x peermon-hold)"
+sleep 1
+reserved
+kill -9 "$(</tmp/job)"
+available
+"#);
+}
+
+#[test]
+fn survives_daemon_restarts() {
+    run(r#"
+start_lab 1
+peermon run --gpu 1 -- sh -c 'echo $$ >job; exec sleep 300' &
+eventually test -s job
+peermon run --gpu 1 -- touch second 2>waiter &
+waiter=$!
+eventually grep -q 'queue position 1 on node3' waiter
+restart_daemon 1
+restart_daemon 3
+sleep 8
+eventually reserved
+[ ! -e second ]
+kill -9 "$(<job)"
+wait $waiter
+[ -e second ]
+"#);
+}
+
+#[test]
+fn late_holder_never_shares_a_gpu() {
+    run(r#"
+start_lab 1
+printf '#!/bin/sh\ntouch prompt; until [ -e password ]; do sleep 0.1; done; exec ssh "$@"' >slow-ssh
+chmod +x slow-ssh
+PEERMON_SSH=./slow-ssh smarterSSH --no-probe --gpu 1 -- touch /tmp/ran 2>late &
+late=$!
+eventually test -e prompt
+reserved
+restart_daemon 3
+peermon run --gpu 1 -- sh -c 'touch job; exec sleep 300' &
+eventually test -e job
+touch password
+exits 125 '' wait $late
+grep -q expired late
+[ ! -e /tmp/ran ]
+"#);
+}
+
+#[test]
+fn idle_login_lapses_but_a_command_does_not() {
+    run(r#"
+start_lab 2
+printf '[ssh]\ngpu_idle_timeout = "2s"\n' >~/.config/peermon/peermon.toml
+smarterSSH --gpu 1 -- 'touch /tmp/job; sleep 300' &
+eventually test -e /tmp/job
+{ eventually grep -qs lapsed screen; echo 'exit 3'; } | exits 3 '' script -qefc 'smarterSSH --gpu 1' screen
+grep -q lapsed screen
+child=$(smarterSSH --gpu 1 -- 'sleep 300 >/dev/null 2>&1 & echo $!')
+same "$(peermon run --gpu 1 --wait 40 -- printenv PEERMON_GPUS)" 1
+exits 1 '' ended "$child"
+"#);
+}
+
+#[test]
+fn missing_remote_program_is_reported() {
+    run(r#"
+start_lab 1
+mkdir /tmp/private
+# The remote side cannot see the caller's executable.
+hidden() { unshare -m sh -c 'mount -t tmpfs none /tmp/private; cp /mnt/peermon /tmp/private; exec /tmp/private/peermon "$@"' sh "$@"; }
+for installed in /usr/{,local/}bin/peermon; do [ ! -e $installed ] || mount --bind /bin/false $installed; done
+exits 125 'no current peermon on node3' hidden run --gpu 1 -- true
+exits 7 'reserved only briefly' hidden ssh --gpu 1 -- "echo \$ROCR_VISIBLE_DEVICES 'a  b!'; exit 7" >output
+same "$(<output)" '0 a  b!'
+reserved
+"#);
+}
+
+#[test]
+fn sees_outside_work_and_keeps_a_querys_position() {
+    run(r#"
+start_lab 1
+use_gpu 3 0 90
+sleep 6
+reserved
+peermon query --gpu 1 --wait 60 >first 2>first.err &
+first=$!
+eventually grep -q 'position 1' first.err
+smarterSSH --gpu 1 --wait 60 -- touch /tmp/ran 2>second.err &
+eventually grep -q 'position 2' second.err
+use_gpu 3 0 0
+wait $first
+same "$(<first)" node3
+[ ! -e /tmp/ran ]
+"#);
+}
+
+#[test]
+fn mpigen_waits_for_enough_cpus() {
+    run(r#"
+start_lab 1 1
+exits 4 '8 of 9 CPUs' peermon mpigen -n 9 -q -x --wait 1 hosts
+peermon mpigen -n 8 -q -x -I --strict --wait 30 hosts
+same "$(grep -c slots=4 hosts)" 2
+"#);
+}

@@ -1,0 +1,115 @@
+//! What `peermon run` passes to its command, and how the command ends.
+
+use super::lab::run;
+
+#[test]
+fn passes_directory_environment_and_streams() {
+    run(r#"
+start_lab 1
+echo 'echo Welcome' >~/.bashrc
+same "$(peermon run pwd)" '/tmp/my project'
+rm ~/.bashrc
+mkdir -p venv/bin
+same "$(peermon run --chdir venv -- pwd)" '/tmp/my project/venv'
+printf '#!/bin/sh\necho "$VIRTUAL_ENV $CONDA_PREFIX $A $B $C ${D:-unset} $*"; ps axww >processes' >venv/bin/tool
+chmod +x venv/bin/tool
+same "$(PATH=$PWD/venv/bin:$PATH VIRTUAL_ENV=v CONDA_PREFIX=c A=secret1 D=d \
+    peermon run --env A --env B=secret=2 --env=C=secret3 -- tool --env E=e)" 'v c secret1 secret=2 secret3 unset --env E=e'
+grep -q 'peermon run --env A' processes
+exits 1 '' grep secret processes
+same "$(peermon run -- printf %s $'\xff')" $'\xff'
+head -c 5000000 /dev/urandom >data
+peermon run -- cat <data | cmp - data
+exits 7 oops peermon run -- sh -c 'echo oops >&2; exit 7' <data
+exits 137 '' peermon run -- sh -c 'kill -9 $$'
+same "$(peermon run -- yes | head -n 1)" y
+exits 125 'No space left' peermon run -- echo lost >/dev/full
+nohup peermon run -- cat 0>/dev/null
+# A slow reader is not a lost connection.
+peermon run --lost-after 5 -- cat data | { sleep 8; cmp - data; }
+"#);
+}
+
+#[test]
+fn explains_failures() {
+    run(r#"
+start_lab 1
+exits 125 '/missing on node3' peermon run --gpu 1 --chdir /missing -- true
+exits 127 'command not found on node3' peermon run --gpu 1 -- pyhton
+exits 126 'cannot execute' peermon run -- /tmp
+exits 255 'ssh to node3 failed' peermon run --gpu 1 -o PubkeyAuthentication=no -- true
+available
+exits 125 MI210 peermon run --gpu h100 -- true
+exits 125 MI210 peermon run --gpu 2 -- true
+exits 125 '4 cores' peermon run --cores 64 -- true
+exits 125 'timed out after 1s' peermon run --where 'load > 50' --wait 1 -- true
+exits 125 'UNSET is not set' peermon run --env UNSET -- true
+exits 125 'repeat --env' peermon run --env A,B -- true
+exits 125 COMMAND peermon run --gpu 1
+exits 125 --gpu peermon run --gpus 1 -- true
+exits 125 'warning: no host can satisfy' smarterSSH --gpu h100 --wait 2 -- true
+grep -q 'timed out' /tmp/lab/stderr.log
+exits 125 '-o Port=2222' smarterSSH -p 2222
+exits 125 'ssh alice@node3' smarterSSH alice@node3
+"#);
+}
+
+#[test]
+fn signals_end_the_process_group() {
+    run(r#"
+start_lab 1
+set -m
+for signal in INT TERM KILL; do
+    rm -f child
+    # The child ignores signals, and nothing reads the input.
+    peermon run --gpu 1 --grace 2 -- sh -c \
+        '(trap "" TERM; exec sleep 300) & trap "echo saved; exit 3" INT TERM; echo $! >child; wait' </dev/zero >output &
+    eventually test -s child
+    if [ $signal = KILL ]; then
+        kill -KILL $!
+    else
+        kill -$signal -- -$!
+        exits 3 '' wait $!
+        same "$(<output)" saved
+    fi
+    eventually ended "$(<child)"
+done
+available
+"#);
+}
+
+#[test]
+fn survives_a_short_outage_only() {
+    run(r#"
+start_lab 2
+peermon run --gpu 1 -- sh -c 'echo $$ >short; until [ -e finish ]; do sleep 0.2; done' 2>short.err &
+patient=$!
+eventually test -s short
+peermon run --gpu 1 --lost-after 8 -- sh -c 'echo $$ >long; exec sleep 300' 2>long.err &
+eventually test -s long
+ip link set lo down
+exits 255 '' wait $!
+grep -q 'lost contact with node3' long.err
+eventually ended "$(<long)"
+eventually grep -q 'no contact with node3' short.err
+ip link set lo up
+eventually grep -q restored short.err
+eventually free_gpus 1
+touch finish
+wait $patient
+"#);
+}
+
+#[test]
+fn parallel_sweep() {
+    run(r#"
+start_lab 2 2
+ln -s /usr/bin/python3 /mnt/stand-ins/python
+echo 'import os, sys; os.execv("train", ["train", "0.1", *sys.argv[1:]])' >train.py
+parallel -j8 peermon run --gpu 1 -- python train.py --seed {} ::: {1..24}
+same "$(<collisions)" ''
+same "$(cut -d' ' -f4 runs | sort -n)" "$(seq 24)"
+same "$(cut -d' ' -f1 runs | sort -u | wc -l)" 4
+eventually free_gpus 4
+"#);
+}
