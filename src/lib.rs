@@ -3,6 +3,10 @@
 //! The public face of this library is [`client`] and the rows that it returns ([`model::HostView`]).
 //! Everything else is open for the simulator, the benches and the tests, and may change at any time.
 //! docs/internals/architecture.md is the map.
+#![cfg_attr(not(test), warn(unused_crate_dependencies))]
+
+// A direct dependency only to enable its `zeroize` feature.
+use aes as _;
 
 #[doc(hidden)]
 pub mod authentic;

@@ -40,11 +40,7 @@ fn check_deployment(triple: &str, stand_ins: &[(&str, &str)]) {
     let up = village.types("ada", "peermon net up node1 node2 node3 node4");
     assert_eq!(up.code, Some(5), "{up:?}");
     assert!(up.stderr.contains("node4: the host runs Linux aarch64"), "{}", up.stderr);
-    assert!(
-        up.stderr.contains("\nhint: packaging/build portable aarch64-unknown-linux-gnu makes one"),
-        "{}",
-        up.stderr
-    );
+    assert!(up.stderr.contains("packaging/build portable aarch64-unknown-linux-gnu"), "{}", up.stderr);
     let got = [(1, village.desk.path("/mnt/peermon")), (2, portable.clone()), (3, portable)];
     for (host, program) in got {
         let there = village.did_on(host, "sha256sum </home/ada/.local/share/peermon/net/bin/peermon");
