@@ -70,5 +70,5 @@ fn twenty_hosts_come_up_and_go_down() {
     let status = village.does("ada", "peermon net status");
     assert_eq!(status.matches("sees 19 peers\n").count(), 20, "{status}");
     let down = village.types("ada", "peermon net down");
-    assert_eq!(down.stderr, "peermon net: 2stopped 0 daemons\n");
+    assert_eq!(down.stderr, "peermon net: stopped 20 daemons\n");
 }
