@@ -51,7 +51,7 @@ pub(super) fn link(core: WakingSender<CoreCommand>) -> io::Result<(ReservationSe
     let service = ReservationService {
         events: WakingSender { sender, waker: Arc::clone(&waker) },
         names: BTreeMap::new(),
-        reported: (0, 0),
+        reported: Default::default(),
         next_report: clock::now(),
         is_report_due: false,
     };
@@ -94,8 +94,8 @@ impl ReservationLink {
 pub(super) struct ReservationService {
     events: WakingSender<Topic>,
     names: BTreeMap<u32, Arc<OnceLock<String>>>,
-    /// The reserved GPUs in the last report, and those of them that had a user name.
-    reported: (u32, u32),
+    /// The reserved GPUs in the last report, those of them that had a user name, and the number of waiters.
+    reported: ((u32, u32), usize),
     next_report: Timestamp,
     is_report_due: bool,
 }
@@ -140,6 +140,7 @@ impl ReservationService {
             transport.member.reservations().ledger.reserved().fold((0, 0), |(all, named), (devices, _, user)| {
                 (all | devices, if user.is_some() { named | devices } else { named })
             });
+        let state = (state, transport.member.reservations().ledger.waiting());
         self.is_report_due |= std::mem::replace(&mut self.reported, state) != state;
         if self.is_report_due && self.next_report <= now {
             (self.is_report_due, self.next_report) = (false, now.after(REPORT_GAP));
