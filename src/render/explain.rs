@@ -25,9 +25,8 @@ pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming
         ]);
     }
     let mut excluded: Vec<_> = ranking.left_out.iter().collect();
-    excluded.sort_by(|(a, why_a), (b, why_b)| {
-        why_a.cmp(why_b).then_with(|| natural_order(a.name.as_str(), b.name.as_str()))
-    });
+    excluded
+        .sort_by(|(a, _), (b, _)| a.state.cmp(&b.state).then_with(|| natural_order(a.name.as_str(), b.name.as_str())));
     for (host, why) in excluded {
         let out = Cell { text: "out".to_owned(), tone: Tone::Faint };
         rows.push(vec![out, naming.of(host).into(), String::new().into(), why.to_string().into()]);

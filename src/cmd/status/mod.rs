@@ -17,7 +17,7 @@ pub fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
     let settings = LoadedSettings::read(console)?;
     let daemon = settings.daemon(&args.client)?;
     let format = if args.json { StatusFormat::Json } else { StatusFormat::Words(console.style()) };
-    let exit = watch::once(&|| status::picture(&settings, &daemon, format), console)?;
+    let exit = watch::once(|| status::picture(&settings, &daemon, format), console)?;
     if !args.json {
         let (_, known, _) = settings.ask(&daemon, Client::hosts)?;
         console.print(&format!("\n{}", table::by_state(&known.hosts, console.style())))?;
