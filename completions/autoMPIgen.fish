@@ -24,9 +24,9 @@ function __peermon_list
     printf '%s\n' "$before"($argv)
 end
 
-complete -c autoMPIgen -s n -l num -l n -d 'How many hosts [default: 1]; with -x: how many CPUs' -r -f
-complete -c autoMPIgen -s s -l slots -d 'So many slots with each host; `gpus`: as many as it has free GPUs' -r -f
-complete -c autoMPIgen -l format -d 'Whose host file [default: openmpi]' -r -f -a "openmpi\t''
+complete -c autoMPIgen -s n -l num -l n -d 'Choose N hosts, or with -x enough hosts for N slots [default: 1]' -r -f
+complete -c autoMPIgen -s s -l slots -d 'Give each host N slots, one per physical core, or one per free GPU' -r -f
+complete -c autoMPIgen -l format -d 'Write the format of this launcher [default: openmpi]' -r -f -a "openmpi\t''
 mpich\t''
 intel\t''
 slurm\t''
@@ -37,37 +37,37 @@ torchrun\t''
 ray\t''
 dask\t''
 parallel\t''"
-complete -c autoMPIgen -l wait -d 'Wait until there are so many hosts, no longer than TIME (like 10m)' -r -f
-complete -c autoMPIgen -l policy -d 'What makes a host good [default: balanced]' -r -f -a "balanced\t''
+complete -c autoMPIgen -l wait -d 'Wait until enough hosts are available, for at most TIME (such as 10m)' -r -f
+complete -c autoMPIgen -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
 random\t''
 classic\t''"
-complete -c autoMPIgen -l cpu-delta -d 'Differences of cost below this do not count [default: 0.1]' -r -f
-complete -c autoMPIgen -l mem-delta -d 'With -m: differences of memory below this do not count, like 512M or 2G [default: 1G]' -r -f
-complete -c autoMPIgen -l exclude -d 'Leave these hosts out: names or addresses with commas between' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c autoMPIgen -l where -d 'Only hosts where this is so, as \'gpus_free >= 2 && !console\'; may be given several times' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c autoMPIgen -l pool -d 'Only hosts of this pool, which the settings name' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c autoMPIgen -l gpu -d 'Only hosts with so many free GPUs: 2, 24G (of memory), 2x24G or 2xh200' -r -f
-complete -c autoMPIgen -l mem-free -d 'Only hosts with so much available memory, like 32G' -r -f
-complete -c autoMPIgen -l cores -d 'Only hosts with so many cores' -r -f
-complete -c autoMPIgen -l max-age -d 'Leave out hosts whose figures are older' -r -f
-complete -c autoMPIgen -l min -d 'Fewer eligible hosts than this are an error (exit 4)' -r -f
-complete -c autoMPIgen -l seed -d 'Make the random part of the choice repeatable' -r -f
-complete -c autoMPIgen -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c autoMPIgen -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c autoMPIgen -s i -l info -d 'Print what the file would hold, and write none'
+complete -c autoMPIgen -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c autoMPIgen -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c autoMPIgen -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c autoMPIgen -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c autoMPIgen -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c autoMPIgen -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c autoMPIgen -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c autoMPIgen -l cores -d 'Require at least N cores' -r -f
+complete -c autoMPIgen -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c autoMPIgen -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c autoMPIgen -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c autoMPIgen -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c autoMPIgen -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c autoMPIgen -s i -l info -d 'Print the host file instead of writing it'
 complete -c autoMPIgen -s v -l verbose -d 'Show the chosen hosts as a table'
-complete -c autoMPIgen -s I -l ip -l IP -d 'Addresses instead of names'
-complete -c autoMPIgen -s q -l quantify -d 'As many slots with each host as it has CPUs'
-complete -c autoMPIgen -s x -l cpus -d '-n counts CPUs; the last host may have more than are missing'
-complete -c autoMPIgen -l exact -d 'With -x: the last host gets only the slots that are missing'
-complete -c autoMPIgen -l no-pending -d 'Don\'t tell the daemon that a job starts there'
-complete -c autoMPIgen -s c -l cpu -d 'Order by CPU load per core (with -m: the combination)'
-complete -c autoMPIgen -s m -l mem -d 'Order by available memory'
-complete -c autoMPIgen -s r -l random -d 'Any order'
-complete -c autoMPIgen -l exclude-self -d 'Leave this host out'
-complete -c autoMPIgen -l strict -d 'Fewer hosts than -n are an error (exit 5)'
-complete -c autoMPIgen -l explain -d 'Also say on stderr, for each host, its cost and the terms of it, or why it is left out'
+complete -c autoMPIgen -s I -l ip -l IP -d 'Write IP addresses instead of names'
+complete -c autoMPIgen -s q -l quantify -d 'Give each host one slot per CPU, counting hardware threads'
+complete -c autoMPIgen -s x -l cpus -d 'Make -n count slots instead of hosts (needs -q or -s cores)'
+complete -c autoMPIgen -l exact -d 'Reduce the last host\'s slots so that the total is exactly N (needs -x)'
+complete -c autoMPIgen -l no-pending -d 'Do not count the job as pending load on the chosen hosts'
+complete -c autoMPIgen -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c autoMPIgen -s m -l mem -d 'Rank by available memory'
+complete -c autoMPIgen -s r -l random -d 'Rank in random order'
+complete -c autoMPIgen -l exclude-self -d 'Exclude this host'
+complete -c autoMPIgen -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c autoMPIgen -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c autoMPIgen -l version -d 'Print the version'
 complete -c autoMPIgen -s h -l help -d 'Print help (see more with \'--help\')'

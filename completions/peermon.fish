@@ -52,104 +52,108 @@ end
 
 complete -c peermon -n "__fish_peermon_needs_command" -s v -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_needs_command" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "daemon" -d 'Tell the other hosts how busy this one is, and keep the table of all'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "query" -d 'Print the table: who is there, and who has room'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "top" -d 'All machines on one screen'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "serve" -d 'The table for browsers, Prometheus and HAProxy'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "history" -d 'The last day of a host, also of one that is dead'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "events" -d 'Who joined, left, died, was drained and came back, and when'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "inventory" -d 'The hosts as Ansible\'s inventory'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "show" -d 'All that is known of one host'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "daemon" -d 'Monitor this host and exchange metrics with its peers'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "query" -d 'List available hosts, best first'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "top" -d 'Show a live view of all hosts'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "status" -d 'Show the daemon\'s health and the hosts in each state'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "serve" -d 'Serve a dashboard, a JSON API and Prometheus metrics'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "history" -d 'Show a host\'s recent metrics, even if it is down'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "events" -d 'List when hosts joined, left, failed or were drained'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "inventory" -d 'Print an Ansible inventory'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "show" -d 'Show the details of one host'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "gpus" -d 'List GPUs and their state'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "ssh" -d 'Log in to the best host'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "ssh-config" -d 'Let `ssh lab`, scp, rsync and git go to the best host by themselves'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "run" -d 'Run a command on the best host or the next free GPU'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "ssh-config" -d 'Make \'ssh lab\', scp, rsync and git use the best host'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "mpigen" -d 'Write an MPI host file of the best hosts'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "dns-update" -d 'Point a DNS name to the best hosts'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "drain" -d 'Have hosts take no work, and say why'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "undrain" -d 'Have them take work again'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "net" -d 'A private network over a list of hosts, through ssh and without root'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "drain" -d 'Stop sending new work to hosts'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "undrain" -d 'Return drained hosts to service'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "net" -d 'Deploy a private network over ssh, without root'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "settings" -d 'Read, change or check peermon.toml'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "keygen" -d 'Make a key that closes a network'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "invite" -d 'Let another machine into this network: prints a short code for it'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "join" -d 'Bring this machine into a network, with the code that peermon invite prints there'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "doctor" -d 'Say what is wrong here, and how to fix it'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "completions" -d 'Print what has a shell complete the words of all this'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "upgrade-check" -d 'Which hosts run which version, and what a mixture means'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "simulate" -d 'Any number of hosts in virtual time: what a larger lab would be like'
-complete -c peermon -n "__fish_peermon_needs_command" -f -a "demo" -d 'Try everything: real daemons with invented loads on this machine'
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s p -l port -d 'UDP port to listen on; unsolicited datagrams leave from PORT+1 [default: 1288]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s f -l machines -d 'A few peers to start from, one a line [default: /etc/peermon/machines.txt]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s i -l valid-ips -d 'Accepted address prefixes, one a line [default: /etc/peermon/valid_ips.txt]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s l -l client-port -d 'Client interface: names the network on this host [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l legacy-clients -d 'Serve the clients of PeerMon 1.1 at this port of 127.0.0.1, as it did' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s n -l interval -d 'Seconds between two reports of this host, 0.2 to 300; 0 or less means the default [default: 20]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l advertise -d 'The address at which others reach this host' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l interface -d 'The interface whose address others are told' -r -f -a "(__fish_print_interfaces)"
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l name -d 'This host\'s name [default: the host name]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l label -d 'Something to say of this host; may be given several times' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l key-file -d 'The network\'s key [default: /etc/peermon/gossip.key, where it exists]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l network -d 'The network\'s name; networks of different names never mix [default: default]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l max-datagram -d 'Largest UDP payload, 1000 to 1400 [default: 1200]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l proc-root -d 'Where this host\'s figures are read' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l log -d 'How much to log: error, warn, info, debug [default: info]' -r -f -a "error\t''
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "keygen" -d 'Generate a shared cluster key'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "invite" -d 'Print a code that lets another host join this network'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "join" -d 'Join a network with a code from \'peermon invite\''
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "doctor" -d 'Diagnose problems and suggest fixes'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "completions" -d 'Generate shell completions'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "upgrade-check" -d 'List the versions in use and check their compatibility'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "simulate" -d 'Simulate a network of any size'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "demo" -d 'Start a demo network on this machine'
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s p -l port -d 'Listen for gossip on this UDP port; PORT+1 is used too [default: 1288]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s f -l machines -d 'Read seed hosts from FILE [default: /etc/peermon/machines.txt]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s i -l valid-ips -d 'Read allowed address prefixes from FILE [default: /etc/peermon/valid_ips.txt]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s l -l client-port -d 'Serve local clients on this port, which also names the socket [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l legacy-clients -d 'Serve PeerMon 1.1 clients on this port of 127.0.0.1' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s n -l interval -d 'Report metrics every SECS seconds, 0.2 to 300; 0 or less selects the default [default: 20]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l advertise -d 'Advertise this address to peers' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l interface -d 'Advertise the address of this interface' -r -f -a "(__fish_print_interfaces)"
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l name -d 'Advertise this name [default: the host name]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l label -d 'Attach a label to this host (repeatable)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l key-file -d 'Read the cluster key from FILE [default: /etc/peermon/gossip.key, if it exists]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l network -d 'Join the network with this name and ignore all others [default: default]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l max-datagram -d 'Limit UDP payloads to this size, 1000 to 1400 [default: 1200]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l proc-root -d 'Read this host\'s metrics from DIR' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l log -d 'Set the log level: error, warn, info or debug [default: info]' -r -f -a "error\t''
 warn\t''
 info\t''
 debug\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s c -l collector -d 'Use the data, offer no resources: never a target of any tool'
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-discovery -d 'Don\'t look for the network in DNS where no machines are listed'
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s c -l collector -d 'Collect data only; never offer this host for work'
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-discovery -d 'Do not search DNS for peers when no seed hosts are listed'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-tcp -d 'Serve clients through the Unix socket only'
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s u -l user -d 'Run as whoever starts it: a private network, with the files of your own config folder'
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l detach -d 'Start in the background; return when the daemon answers'
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l check -d 'Read all settings and files as a daemon would, say what is wrong with them, and start none'
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s u -l user -d 'Run a private network as the current user, configured in ~/.config/peermon'
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l detach -d 'Start in the background and return when the daemon is ready'
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l check -d 'Check the configuration and exit'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s v -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -s n -l num -l n -d 'How many hosts [default: all that are offered]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l output -d 'What to print [default: table on a terminal, names in a pipe]' -r -f -a "table\t''
+complete -c peermon -n "__fish_peermon_using_subcommand query" -s n -l num -l n -d 'List at most N hosts' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l output -d 'Print table, names, json, csv, nagios or checkmk' -r -f -a "table\t''
 names\t''
 json\t''
 csv\t''
 nagios\t''
 checkmk\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l fields -d 'Which columns, with commas between; `help` lists them' -r -f -a "(__peermon_list printf '%s\\n' name address addresses port state age_seconds load1 pending cores load_per_core memory_available_bytes memory_total_bytes uptime_seconds collector labels version recent_load pressure_cpu_percent pressure_memory_percent pressure_io_percent users console gpus gpus_free gpu_memory_free_bytes gpu_model gpu_trouble gpu_list facts reboot_required throttled swap_used_bytes tmp_free_bytes free user_names drained drain_reason drained_by drained_seconds check failing help)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l at -l ago -d 'All hosts as this one knew them then: 2h (ago), or a time of the day like 03:10; goes with --json alone' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l watch -d 'Again and again, each SECS seconds (with --json: one object a line)' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l write -d 'Keep this file so instead of printing: whole or as it was, and never empty; with --watch, for as long as it runs' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l words -d 'For completions: what may stand in an expression, or the names of pools' -r -f -a "where\t''
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l fields -d 'Select columns, such as name,load; \'help\' lists them' -r -f -a "(__peermon_list printf '%s\\n' name address addresses port state age_seconds load1 pending cores load_per_core memory_available_bytes memory_total_bytes uptime_seconds collector labels version recent_load pressure_cpu_percent pressure_memory_percent pressure_io_percent users console gpus gpus_free gpu_memory_free_bytes gpu_model gpu_trouble gpu_list facts reboot_required throttled swap_used_bytes tmp_free_bytes free user_names drained drain_reason drained_by drained_seconds check failing physical_cores drained_until facts_text facts_error help)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l sort -d 'Sort by fields, such as name or -mem,load' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l at -l ago -d 'Show all hosts as they were at TIME, such as 03:10 or 2h (ago); --json is the only other output option' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l watch -d 'Repeat every INTERVAL [default: 2s]; with --json, print one object per line' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l write -d 'Write the output to FILE atomically, unless it is empty; with --watch, keep the file up to date' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l words -d 'List field or pool names for shell completion' -r -f -a "where\t''
 pool\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l wait -d 'Wait until there are as many hosts as are wanted, no longer than TIME (like 10m)' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l check -d 'Print nothing, and end with 0 where this is so of this host, else with 4' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l check-limit -d 'The same for `parallel --limit`: 0 or 1, and 1 whatever goes wrong' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l policy -d 'What makes a host good [default: balanced]' -r -f -a "balanced\t''
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l wait -d 'Wait until enough hosts are eligible, for at most DURATION, such as 1h30m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l check -d 'Exit 0 if this host matches EXPR, otherwise 4' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l check-limit -d 'Exit 0 if this host matches EXPR, otherwise 1, even on errors (for parallel --limit)' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
 random\t''
 classic\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l cpu-delta -d 'Differences of cost below this do not count [default: 0.1]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l mem-delta -d 'With -m: differences of memory below this do not count, like 512M or 2G [default: 1G]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l exclude -d 'Leave these hosts out: names or addresses with commas between' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l where -d 'Only hosts where this is so, as \'gpus_free >= 2 && !console\'; may be given several times' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l pool -d 'Only hosts of this pool, which the settings name' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l gpu -d 'Only hosts with so many free GPUs: 2, 24G (of memory), 2x24G or 2xh200' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l mem-free -d 'Only hosts with so much available memory, like 32G' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l cores -d 'Only hosts with so many cores' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l max-age -d 'Leave out hosts whose figures are older' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l min -d 'Fewer eligible hosts than this are an error (exit 4)' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l seed -d 'Make the random part of the choice repeatable' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l all -d 'Also suspect, left and dead hosts, and collectors'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l json -d 'Short for --output json'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -s I -l ip -l IP -d 'Addresses instead of names'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l fold -d 'Names folded, as ClusterShell and Slurm both read them: node[1-3,7]; only a number at the end is folded'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l count -d 'Only how many hosts there are'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l self -d 'Only this host'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l status -d 'The daemon itself: is it well, who is refused, and why'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l health -d 'Whether the daemon is to be started again, for what watches it: reads no settings, prints nothing, exit code 3 where nobody answers or the gossip stands still'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -s c -l cpu -d 'Order by CPU load per core (with -m: the combination)'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -s m -l mem -d 'Order by available memory'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -s r -l random -d 'Any order'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l exclude-self -d 'Leave this host out'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l strict -d 'Fewer hosts than -n are an error (exit 5)'
-complete -c peermon -n "__fish_peermon_using_subcommand query" -l explain -d 'Also say on stderr, for each host, its cost and the terms of it, or why it is left out'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l all -d 'Include drained, down and other unavailable hosts'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l json -d 'Print JSON (same as --output json)'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -s I -l ip -l IP -d 'Print IP addresses instead of names'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l fold -d 'Print a compact host list, such as node[1-3,7]'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l count -d 'Print only the number of hosts'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l self -d 'Show only this host'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l status -d 'Show the daemon\'s health and counters'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l health -d 'Exit 3 if the daemon does not answer or has stalled (for watchdogs; reads no settings files)'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand query" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l sort -d 'Which hosts come first' -r -f -a "best\t''
@@ -161,148 +165,219 @@ users\t''
 age\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l where -d 'Only hosts where this is so, as \'gpus_free >= 2 && !console\'' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand top" -s d -l delay -d 'Seconds between two looks' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand top" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand top" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l once -d 'One picture and out'
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l readonly -d 'Offer nothing that changes hosts'
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l ascii -d 'Bars of ASCII signs alone'
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand top" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand status" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand status" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand status" -l json -d 'Print the daemon\'s status as JSON'
+complete -c peermon -n "__fish_peermon_using_subcommand status" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand status" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l listen -d 'Where browsers and programs find it: ADDRESS:PORT, or unix:PATH for a proxy' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l allow -d 'Beyond this machine: who may ask, as 192.168.7.0/24 or interfaces; may be given several times' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l name -d 'A name by which browsers reach it, beside this host\'s own; may be given several times' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l seats -d 'A plan of the rooms: names of hosts in rows as they stand, - where nobody sits, # before the name of a room; read at the start' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l haproxy-agent -d 'Answer agent checks of HAProxy here' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand serve" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand serve" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l people -d 'Beyond this machine: show people too'
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand history" -l since -d 'Only since then: 3h, 30m, or a time of the day like 03:00' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand history" -l field -d 'Only this figure' -r -f -a "load\t''
+complete -c peermon -n "__fish_peermon_using_subcommand history" -l since -d 'Start at TIME, such as 3h (ago), 03:00 or \'yesterday 22:00\'' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand history" -l field -d 'Show only this metric' -r -f -a "load\t''
 memory\t''
 gpus\t''
 users\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand history" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand history" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand history" -l json -d 'One object'
-complete -c peermon -n "__fish_peermon_using_subcommand history" -l csv -d 'A line for each step'
+complete -c peermon -n "__fish_peermon_using_subcommand history" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand history" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand history" -l json -d 'Print JSON'
+complete -c peermon -n "__fish_peermon_using_subcommand history" -l csv -d 'Print CSV with one line per sample'
 complete -c peermon -n "__fish_peermon_using_subcommand history" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand history" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand events" -l since -d 'Only since then: 3h, 30m, or a time of the day like 03:00' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand events" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand events" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand events" -l json -d 'One object'
+complete -c peermon -n "__fish_peermon_using_subcommand events" -l since -d 'Start at TIME, such as 3h (ago), 03:00 or \'yesterday 22:00\'' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand events" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand events" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand events" -l json -d 'Print JSON'
 complete -c peermon -n "__fish_peermon_using_subcommand events" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand events" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l host -d 'The variables of one host' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand inventory" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l list -d 'All hosts in groups, with their variables: what is printed without an option too'
+complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l host -d 'Print the variables of one host' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand inventory" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l list -d 'Print all groups, hosts and variables (the default)'
 complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand inventory" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand show" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand show" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand show" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand show" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand show" -l json -d 'One object, as peermon query --json has it'
 complete -c peermon -n "__fish_peermon_using_subcommand show" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand show" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s n -l num -l n -d 'How many hosts are tried in turn [default: all that are as good as the best, and 5 more]; with -i: listed [default: 1]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l wait -d 'Where there is none now, wait for one, no longer than TIME (like 10m); who came first is first' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l host -d 'Exactly this host, for `peermon top`' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l policy -d 'What makes a host good [default: balanced]' -r -f -a "balanced\t''
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
 random\t''
 classic\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l cpu-delta -d 'Differences of cost below this do not count [default: 0.1]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l mem-delta -d 'With -m: differences of memory below this do not count, like 512M or 2G [default: 1G]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l exclude -d 'Leave these hosts out: names or addresses with commas between' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l where -d 'Only hosts where this is so, as \'gpus_free >= 2 && !console\'; may be given several times' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l pool -d 'Only hosts of this pool, which the settings name' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu -d 'Only hosts with so many free GPUs: 2, 24G (of memory), 2x24G or 2xh200' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l mem-free -d 'Only hosts with so much available memory, like 32G' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l cores -d 'Only hosts with so many cores' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l max-age -d 'Leave out hosts whose figures are older' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l min -d 'Fewer eligible hosts than this are an error (exit 4)' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l seed -d 'Make the random part of the choice repeatable' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l gpu -d 'List only GPUs of this model or size, free or not, such as a100 or 24G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l free -d 'List only free GPUs'
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l json -d 'Print JSON'
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l explain -d 'Show each host\'s cost, or why it is excluded'
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand gpus" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s n -l num -l n -d 'Try at most N hosts [default: all tied for best, plus 5]; with -i, list N [default: 1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l wait -d 'Queue until a host is available, for at most TIME (such as 10m)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l host -d 'Connect to this host (used by `peermon top`)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
+cpu\t''
+mem\t''
+random\t''
+classic\t''"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s l -d 'Log in as this user' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s o -d 'An option as in ssh_config(5)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s o -d 'Set an ssh_config(5) option, such as Port=2222' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s L -d 'Forward a local port' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s R -d 'Forward a remote port' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s D -d 'Be a SOCKS proxy' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s D -d 'Open a SOCKS proxy' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s J -d 'Jump through other hosts' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s F -d 'Another ssh_config' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s F -d 'Use FILE as the ssh configuration' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s E -d 'Log to a file' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l ssh-arg -d 'Anything else for ssh, one argument each' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l ssh-arg -d 'Pass one more argument to ssh; may be repeated' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s i -l info -d 'List the best hosts instead of logging in'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s v -l verbose -d 'Show the hosts that come into question, and what becomes of them'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s I -l ip -l IP -d 'Addresses instead of names'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l print -d 'Print the command instead of running it; no host is tried'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l no-probe -d 'Take the best host without trying whether its sshd greets'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l no-pending -d 'Don\'t tell the daemon that somebody goes there'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l sticky -d 'The same host as the last time, as long as it is nearly as good as the best'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l back -d 'To the host where you were last'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu-uuid -d 'With --gpu: name the GPUs by their UUIDs instead of their numbers'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s c -l cpu -d 'Order by CPU load per core (with -m: the combination)'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s m -l mem -d 'Order by available memory'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s r -l random -d 'Any order'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l exclude-self -d 'Leave this host out'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l strict -d 'Fewer hosts than -n are an error (exit 5)'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l explain -d 'Also say on stderr, for each host, its cost and the terms of it, or why it is left out'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s v -l verbose -d 'Show the candidate hosts and how they are probed'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s I -l ip -l IP -d 'Use IP addresses instead of names'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l print -d 'Print the ssh command without connecting or reserving'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l no-probe -d 'Skip the check that the host\'s sshd answers'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l no-pending -d 'Do not count this login as pending load'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l sticky -d 'Prefer your usual host while it is nearly as good as the best'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l back -d 'Return to the host you used last'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s A -d 'Forward the agent'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s X -d 'Forward X11'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s Y -d 'Forward trusted X11'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s t -d 'Ask for a terminal; twice: insist'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s T -d 'Ask for no terminal'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s N -d 'Run no command'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s t -d 'Allocate a terminal; give twice to force it'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s T -d 'Do not allocate a terminal'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s N -d 'Do not run a remote command'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s f -d 'Go to the background'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s C -d 'Compress'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 4 -d 'IPv4 only'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 6 -d 'IPv6 only'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s C -d 'Compress the connection'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 4 -d 'Use IPv4 only'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 6 -d 'Use IPv6 only'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -l version -d 'Print the version'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -f -a "install" -d 'Make the name, in ~/.ssh'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -f -a "remove" -d 'Take it away again'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l name -d 'What is typed as the host, as in `ssh lab`' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s n -l num -l n -d 'How many hosts are tried in turn [default: all that are as good as the best, and 5 more]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l policy -d 'What makes a host good [default: balanced]' -r -f -a "balanced\t''
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l wait -d 'Wait at most TIME for a host, such as 10m [default: no limit]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l chdir -d 'Run in DIR [default: the current directory]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l env -d 'Pass or set an environment variable; may be repeated' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l lost-after -d 'End the job after TIME without contact' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l grace -d 'Kill the job if it is still running TIME after a signal' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s l -d 'Log in as USER' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s o -d 'Pass an ssh_config(5) option to ssh, such as Port=2222' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s F -d 'Use FILE as the ssh configuration' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
 random\t''
 classic\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l cpu-delta -d 'Differences of cost below this do not count [default: 0.1]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l mem-delta -d 'With -m: differences of memory below this do not count, like 512M or 2G [default: 1G]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l exclude -d 'Leave these hosts out: names or addresses with commas between' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l where -d 'Only hosts where this is so, as \'gpus_free >= 2 && !console\'; may be given several times' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l pool -d 'Only hosts of this pool, which the settings name' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l gpu -d 'Only hosts with so many free GPUs: 2, 24G (of memory), 2x24G or 2xh200' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l mem-free -d 'Only hosts with so much available memory, like 32G' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l cores -d 'Only hosts with so many cores' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l max-age -d 'Leave out hosts whose figures are older' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l min -d 'Fewer eligible hosts than this are an error (exit 4)' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l seed -d 'Make the random part of the choice repeatable' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l no-probe -d 'Take the best host without trying whether its sshd greets'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l no-pending -d 'Don\'t tell the daemon that somebody goes there'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s c -l cpu -d 'Order by CPU load per core (with -m: the combination)'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s m -l mem -d 'Order by available memory'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s r -l random -d 'Any order'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l exclude-self -d 'Leave this host out'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l strict -d 'Fewer hosts than -n are an error (exit 5)'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l explain -d 'Also say on stderr, for each host, its cost and the terms of it, or why it is left out'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l no-wait -d 'Fail if no host is available now'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s v -l verbose -d 'Show the candidate hosts and the one chosen'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l no-probe -d 'Skip the check that the host\'s sshd answers'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l explain -d 'Show each host\'s cost, or why it is excluded'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -f -a "install" -d 'Add an alias to ~/.ssh/config'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -f -a "remove" -d 'Remove aliases'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l name -d 'Name the alias, as in `ssh lab`' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s n -l num -l n -d 'Try at most N hosts [default: all tied for best, plus 5]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
+cpu\t''
+mem\t''
+random\t''
+classic\t''"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l no-probe -d 'Skip the check that the host\'s sshd answers'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l no-pending -d 'Do not count this login as pending load'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -l name -d 'Only this name [default: all that were made]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -l name -d 'Remove only this alias [default: all]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s n -l num -l n -d 'How many hosts [default: 1]; with -x: how many CPUs' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s s -l slots -d 'So many slots with each host; `gpus`: as many as it has free GPUs' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l format -d 'Whose host file [default: openmpi]' -r -f -a "openmpi\t''
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s n -l num -l n -d 'Choose N hosts, or with -x enough hosts for N slots [default: 1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s s -l slots -d 'Give each host N slots, one per physical core, or one per free GPU' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l format -d 'Write the format of this launcher [default: openmpi]' -r -f -a "openmpi\t''
 mpich\t''
 intel\t''
 slurm\t''
@@ -313,190 +388,191 @@ torchrun\t''
 ray\t''
 dask\t''
 parallel\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l wait -d 'Wait until there are so many hosts, no longer than TIME (like 10m)' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l policy -d 'What makes a host good [default: balanced]' -r -f -a "balanced\t''
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l wait -d 'Wait until enough hosts are available, for at most TIME (such as 10m)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
 random\t''
 classic\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l cpu-delta -d 'Differences of cost below this do not count [default: 0.1]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l mem-delta -d 'With -m: differences of memory below this do not count, like 512M or 2G [default: 1G]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exclude -d 'Leave these hosts out: names or addresses with commas between' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l where -d 'Only hosts where this is so, as \'gpus_free >= 2 && !console\'; may be given several times' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l pool -d 'Only hosts of this pool, which the settings name' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l gpu -d 'Only hosts with so many free GPUs: 2, 24G (of memory), 2x24G or 2xh200' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l mem-free -d 'Only hosts with so much available memory, like 32G' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l cores -d 'Only hosts with so many cores' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l max-age -d 'Leave out hosts whose figures are older' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l min -d 'Fewer eligible hosts than this are an error (exit 4)' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l seed -d 'Make the random part of the choice repeatable' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s i -l info -d 'Print what the file would hold, and write none'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s i -l info -d 'Print the host file instead of writing it'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s v -l verbose -d 'Show the chosen hosts as a table'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s I -l ip -l IP -d 'Addresses instead of names'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s q -l quantify -d 'As many slots with each host as it has CPUs'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s x -l cpus -d '-n counts CPUs; the last host may have more than are missing'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exact -d 'With -x: the last host gets only the slots that are missing'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l no-pending -d 'Don\'t tell the daemon that a job starts there'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s c -l cpu -d 'Order by CPU load per core (with -m: the combination)'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s m -l mem -d 'Order by available memory'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s r -l random -d 'Any order'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exclude-self -d 'Leave this host out'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l strict -d 'Fewer hosts than -n are an error (exit 5)'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l explain -d 'Also say on stderr, for each host, its cost and the terms of it, or why it is left out'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s I -l ip -l IP -d 'Write IP addresses instead of names'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s q -l quantify -d 'Give each host one slot per CPU, counting hardware threads'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s x -l cpus -d 'Make -n count slots instead of hosts (needs -q or -s cores)'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exact -d 'Reduce the last host\'s slots so that the total is exactly N (needs -x)'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l no-pending -d 'Do not count the job as pending load on the chosen hosts'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l zone -d 'The zone that the name is in' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l name -d 'The name: a label, or a full name in the zone [default: peermon]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s n -l num -l n -d 'How many hosts [default: 5]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l ttl -d 'For how many seconds others may remember the addresses [default: 30]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l server -d 'The zone\'s primary server, with or without :PORT [default: 127.0.0.1]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l key-file -d 'The key that signs the update: what tsig-keygen, ddns-confgen, keymgr -t or pdnsutil prints, or ALGORITHM:NAME:SECRET' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l local-key -d 'Sign with the key that a BIND with `update-policy local` left on this host [default file: /run/named/session.key]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l family -d 'Which addresses [default: both]' -r -f -a "4\t''
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l zone -d 'Update a name in ZONE' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l name -d 'Update this label or fully qualified name [default: peermon]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s n -l num -l n -d 'Publish the best N hosts [default: 5]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l ttl -d 'Set the records\' time to live [default: 30]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l server -d 'Send the update to this primary server [default: 127.0.0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l key-file -d 'Sign the update with the TSIG key in FILE' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l local-key -d 'Sign with BIND\'s session key, for `update-policy local` [default file: /run/named/session.key]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l family -d 'Publish only this address family [default: both]' -r -f -a "4\t''
 6\t''
 both\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l only-network -d 'Only addresses in these networks, with commas between, like 130.58.68 or 10.0.0.0/8 [default: those of valid_ips and of this host]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l hysteresis -d 'A published host stays while it costs no more than so many percent above a better one [default: 15]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l timeout -d 'How long the server may take for all of it, 0.1 to 60 [default: 5]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l policy -d 'What makes a host good [default: balanced]' -r -f -a "balanced\t''
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l only-network -d 'Publish only addresses in these comma-separated networks, such as 130.58.68 or 10.0.0.0/8 [default: valid_ips and this host\'s networks]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l hysteresis -d 'Keep a published host until its cost exceeds its replacement\'s by PERCENT [default: 15]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l timeout -d 'Limit the whole DNS exchange to this time, from 0.1 to 60 seconds [default: 5]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
 random\t''
 classic\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l cpu-delta -d 'Differences of cost below this do not count [default: 0.1]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l mem-delta -d 'With -m: differences of memory below this do not count, like 512M or 2G [default: 1G]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l exclude -d 'Leave these hosts out: names or addresses with commas between' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l where -d 'Only hosts where this is so, as \'gpus_free >= 2 && !console\'; may be given several times' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l pool -d 'Only hosts of this pool, which the settings name' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l gpu -d 'Only hosts with so many free GPUs: 2, 24G (of memory), 2x24G or 2xh200' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l mem-free -d 'Only hosts with so much available memory, like 32G' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l cores -d 'Only hosts with so many cores' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l max-age -d 'Leave out hosts whose figures are older' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l min -d 'Fewer eligible hosts than this are an error (exit 4)' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l seed -d 'Make the random part of the choice repeatable' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l dry-run -d 'Change nothing; print what nsupdate makes the same change from'
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s c -l cpu -d 'Order by CPU load per core (with -m: the combination)'
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s m -l mem -d 'Order by available memory'
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s r -l random -d 'Any order'
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l exclude-self -d 'Leave this host out'
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l strict -d 'Fewer hosts than -n are an error (exit 5)'
-complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l explain -d 'Also say on stderr, for each host, its cost and the terms of it, or why it is left out'
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l dry-run -d 'Print the update as an nsupdate script instead of sending it'
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand dns-update" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand drain" -l until -d 'Until then, like 2h or 18:00' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand drain" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand drain" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand drain" -l stdin -d 'The reason and its author come on stdin, as from another host'
+complete -c peermon -n "__fish_peermon_using_subcommand drain" -s r -l reason -d 'Record TEXT as the reason, and treat all arguments as hosts' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand drain" -l until -d 'End the drain at TIME: 2h, 18:00, \'tomorrow 08:00\', monday or a date' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand drain" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand drain" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand drain" -s l -l list -d 'List drained hosts (the default without arguments)'
+complete -c peermon -n "__fish_peermon_using_subcommand drain" -l stdin -d 'Read the request as JSON from stdin (used over ssh)'
 complete -c peermon -n "__fish_peermon_using_subcommand drain" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand drain" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand undrain" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand undrain" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand undrain" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand undrain" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand undrain" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand undrain" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "up" -d 'Bring the network up on these hosts, or again on all that are in it'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "status" -d 'Who is up, which version, since when, and what it says'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "down" -d 'End the daemons of the network'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "add" -d 'Bring the network up on one more host'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "logs" -d 'What a host\'s daemon has logged'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s f -l file -d 'More of them, one a line' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s p -l port -d 'UDP port of the gossip, and the one above it [default: made of your user number]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s l -l client-port -d 'Client port: names the network on each host [default: made of your user number]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s u -l user -d 'Log in as this user, where a host is given without one' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l ssh-arg -d 'For ssh as it is; may be given several times [default: as the last time]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s j -l jobs -d 'How many hosts at a time [default: 16]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "up" -d 'Install and start a private daemon on each host'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "status" -d 'Show each host\'s state, version, uptime and peer count'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "down" -d 'Stop the network\'s daemons'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "add" -d 'Add hosts to the network'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and not __fish_seen_subcommand_from up status down add logs" -f -a "logs" -d 'Print the end of a host\'s daemon log'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s f -l file -d 'Read hosts from FILE, one per line' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s p -l port -d 'Use UDP ports PORT and PORT+1 for gossip [default: derived from your user ID]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s l -l client-port -d 'Use PORT for local clients [default: derived from your user ID]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l ssh-arg -d 'Pass ARG to ssh; repeatable [default: the arguments saved by net up]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from status" -s u -l user -d 'Log in as this user, where a host is given without one' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from status" -l ssh-arg -d 'For ssh as it is; may be given several times [default: as the last time]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from status" -s j -l jobs -d 'How many hosts at a time [default: 16]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from status" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from status" -l ssh-arg -d 'Pass ARG to ssh; repeatable [default: the arguments saved by net up]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from status" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from status" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from status" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -s u -l user -d 'Log in as this user, where a host is given without one' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -l ssh-arg -d 'For ssh as it is; may be given several times [default: as the last time]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -s j -l jobs -d 'How many hosts at a time [default: 16]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -l purge -d 'Take the program, the key and the machines file away too'
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -l ssh-arg -d 'Pass ARG to ssh; repeatable [default: the arguments saved by net up]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -l purge -d 'Also remove the executable, the key and the host list'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -s u -l user -d 'Log in as this user, where a host is given without one' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -l ssh-arg -d 'For ssh as it is; may be given several times [default: as the last time]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -s j -l jobs -d 'How many hosts at a time [default: 16]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -l ssh-arg -d 'Pass ARG to ssh; repeatable [default: the arguments saved by net up]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s n -l num -d 'How many lines, the last ones' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s u -l user -d 'Log in as this user, where a host is given without one' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -l ssh-arg -d 'For ssh as it is; may be given several times [default: as the last time]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s j -l jobs -d 'How many hosts at a time [default: 16]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s n -l num -d 'Print the last N lines' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s u -l user -d 'Log in as USER on hosts given without USER@' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -l ssh-arg -d 'Pass ARG to ssh; repeatable [default: the arguments saved by net up]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s j -l jobs -d 'Connect to N hosts at a time [default: 16]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from logs" -s h -l help -d 'Print help'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -f -a "get" -d 'Print what the file says; nothing where it leaves it to the default'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -f -a "set" -d 'Write a value, and leave all else as it is'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -f -a "check" -d 'Say what a daemon would refuse in the file'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s f -l file -d 'Those in this file [default: /etc/peermon/peermon.toml]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s u -l user -d 'Those of your private network, not the host\'s'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -f -a "get" -d 'Print a setting\'s value, or nothing if the file does not set it'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -f -a "set" -d 'Change one setting and keep the rest of the file'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and not __fish_seen_subcommand_from get set check" -f -a "check" -d 'Check the file for errors'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s f -l file -d 'Use this settings file [default: /etc/peermon/peermon.toml]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s u -l user -d 'Use your own settings file instead of the system\'s'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from get" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s f -l file -d 'Those in this file [default: /etc/peermon/peermon.toml]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s u -l user -d 'Those of your private network, not the host\'s'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s f -l file -d 'Use this settings file [default: /etc/peermon/peermon.toml]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s u -l user -d 'Use your own settings file instead of the system\'s'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from set" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s f -l file -d 'Those in this file [default: /etc/peermon/peermon.toml]' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s u -l user -d 'Those of your private network, not the host\'s'
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s f -l file -d 'Use this settings file [default: /etc/peermon/peermon.toml]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s u -l user -d 'Use your own settings file instead of the system\'s'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand settings; and __fish_seen_subcommand_from check" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand keygen" -l check -d 'Make none: say whether each of these holds keys that nobody else can read, and whether they have one in common' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand keygen" -l check -d 'Check that these key files are valid and private and have a key in common' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
 complete -c peermon -n "__fish_peermon_using_subcommand keygen" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand keygen" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand invite" -l uses -d 'How many machines may join with the code' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand invite" -l expire -d 'For how long the code is worth something, 600 at most' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand invite" -l listen -d 'TCP port to which the others come [default: as the gossip\'s]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand invite" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand invite" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand invite" -l uses -d 'Allow N hosts to join with the code' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand invite" -l expire -d 'Expire the code after this time (at most 10 minutes)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand invite" -l listen -d 'Listen on this TCP port [default: the gossip port number]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand invite" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand invite" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand invite" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand invite" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand join" -l replace -d 'Take the new key in the place of another network\'s'
-complete -c peermon -n "__fish_peermon_using_subcommand join" -s u -l user -d 'As root: for a private network of root\'s, not for the host\'s'
+complete -c peermon -n "__fish_peermon_using_subcommand join" -l replace -d 'Replace an existing cluster key'
+complete -c peermon -n "__fish_peermon_using_subcommand join" -s u -l user -d 'Configure a private daemon, even when run as root'
 complete -c peermon -n "__fish_peermon_using_subcommand join" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand join" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand doctor" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand doctor" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand doctor" -l json -d 'One object with all checks; the names in it are stable'
-complete -c peermon -n "__fish_peermon_using_subcommand doctor" -s u -l user -d 'Where no daemon answers: look at the files of a private network of your own'
+complete -c peermon -n "__fish_peermon_using_subcommand doctor" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand doctor" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand doctor" -l json -d 'Print the results as one JSON object'
+complete -c peermon -n "__fish_peermon_using_subcommand doctor" -s u -l user -d 'Check your private network\'s configuration if no daemon answers'
 complete -c peermon -n "__fish_peermon_using_subcommand doctor" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand doctor" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand completions" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand completions" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -l json -d 'One object: versions, and who runs them'
+complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -l json -d 'Print the versions and their hosts as JSON'
 complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand upgrade-check" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -s n -d 'How many hosts, 2 to 16,384; above 1,000 a hundred are whole, and the others send what hosts send' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l interval -d 'Seconds between two reports of a host' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l hours -d 'How long they are looked at, in their time' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l loss -d 'Datagrams that are lost' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l delay -d 'How long a datagram takes, as 5 or 1..20' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l kill -d 'Hosts that crash at once, at the end; one at least' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l split -d 'Two parts that do not hear each other for a while, as 50:50,2m..4m' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l cut -d 'Pairs of hosts between which nothing comes through' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l churn -d 'Crashes in an hour; each host is started again after a minute' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l slow -d 'Hosts that stand still for a second now and then' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l seed -d 'The same seed gives the same run' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l system -d 'Whose rules they follow; several stand side by side' -r -f -a "(__peermon_list printf '%s\\n' peermon peermon1.1 paper swim scuttlebutt)"
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l plot -d 'Draw ages, bytes, and who knows of the crash when, as SVG' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l json -d 'All figures as JSON'
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -s n -d 'Simulate this many hosts (2 to 16,384)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l interval -d 'Set the report interval' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l hours -d 'Run for this many hours of virtual time' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l loss -d 'Drop this percentage of datagrams' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l delay -d 'Delay each datagram, for example by 5 or 1..20 ms' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l kill -d 'Crash this percentage of hosts at the end (at least one)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l split -d 'Partition the network temporarily, for example 50:50,2m..4m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l cut -d 'Block traffic between this percentage of host pairs' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l churn -d 'Crash COUNT hosts per hour and restart each after a minute' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l slow -d 'Make this percentage of hosts stall occasionally for a second' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l seed -d 'Set the random seed' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l system -d 'Compare these protocols (comma-separated)' -r -f -a "(__peermon_list printf '%s\\n' peermon peermon1.1 paper swim scuttlebutt)"
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l plot -d 'Write SVG charts of data age, traffic and crash detection' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l json -d 'Print all results as JSON'
 complete -c peermon -n "__fish_peermon_using_subcommand simulate" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand simulate" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand demo" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand demo" -s h -l help -d 'Print help'
-complete -c peermon -n "__fish_peermon_using_subcommand undrain" -f -a "(__peermon_ssh_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from up" -f -a "(__peermon_ssh_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from down" -f -a "(__peermon_ssh_hosts)"
 complete -c peermon -n "__fish_peermon_using_subcommand net; and __fish_seen_subcommand_from add" -f -a "(__peermon_ssh_hosts)"

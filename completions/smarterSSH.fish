@@ -24,60 +24,60 @@ function __peermon_list
     printf '%s\n' "$before"($argv)
 end
 
-complete -c smarterSSH -s n -l num -l n -d 'How many hosts are tried in turn [default: all that are as good as the best, and 5 more]; with -i: listed [default: 1]' -r -f
-complete -c smarterSSH -l wait -d 'Where there is none now, wait for one, no longer than TIME (like 10m); who came first is first' -r -f
-complete -c smarterSSH -l host -d 'Exactly this host, for `peermon top`' -r -f
-complete -c smarterSSH -l policy -d 'What makes a host good [default: balanced]' -r -f -a "balanced\t''
+complete -c smarterSSH -s n -l num -l n -d 'Try at most N hosts [default: all tied for best, plus 5]; with -i, list N [default: 1]' -r -f
+complete -c smarterSSH -l wait -d 'Queue until a host is available, for at most TIME (such as 10m)' -r -f
+complete -c smarterSSH -l host -d 'Connect to this host (used by `peermon top`)' -r -f
+complete -c smarterSSH -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
 cpu\t''
 mem\t''
 random\t''
 classic\t''"
-complete -c smarterSSH -l cpu-delta -d 'Differences of cost below this do not count [default: 0.1]' -r -f
-complete -c smarterSSH -l mem-delta -d 'With -m: differences of memory below this do not count, like 512M or 2G [default: 1G]' -r -f
-complete -c smarterSSH -l exclude -d 'Leave these hosts out: names or addresses with commas between' -r -f -a "(__peermon_list __peermon_hosts)"
-complete -c smarterSSH -l where -d 'Only hosts where this is so, as \'gpus_free >= 2 && !console\'; may be given several times' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
-complete -c smarterSSH -l pool -d 'Only hosts of this pool, which the settings name' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
-complete -c smarterSSH -l gpu -d 'Only hosts with so many free GPUs: 2, 24G (of memory), 2x24G or 2xh200' -r -f
-complete -c smarterSSH -l mem-free -d 'Only hosts with so much available memory, like 32G' -r -f
-complete -c smarterSSH -l cores -d 'Only hosts with so many cores' -r -f
-complete -c smarterSSH -l max-age -d 'Leave out hosts whose figures are older' -r -f
-complete -c smarterSSH -l min -d 'Fewer eligible hosts than this are an error (exit 4)' -r -f
-complete -c smarterSSH -l seed -d 'Make the random part of the choice repeatable' -r -f
-complete -c smarterSSH -s p -l port -d 'The daemon\'s client port [default: 1981]' -r -f
-complete -c smarterSSH -l socket -d 'Exactly this daemon: a socket\'s path, or HOST:PORT' -r -F
+complete -c smarterSSH -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c smarterSSH -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c smarterSSH -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c smarterSSH -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c smarterSSH -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c smarterSSH -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c smarterSSH -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c smarterSSH -l cores -d 'Require at least N cores' -r -f
+complete -c smarterSSH -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c smarterSSH -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c smarterSSH -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c smarterSSH -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c smarterSSH -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
 complete -c smarterSSH -s l -d 'Log in as this user' -r -f
-complete -c smarterSSH -s o -d 'An option as in ssh_config(5)' -r -f
+complete -c smarterSSH -s o -d 'Set an ssh_config(5) option, such as Port=2222' -r -f
 complete -c smarterSSH -s L -d 'Forward a local port' -r -f
 complete -c smarterSSH -s R -d 'Forward a remote port' -r -f
-complete -c smarterSSH -s D -d 'Be a SOCKS proxy' -r -f
+complete -c smarterSSH -s D -d 'Open a SOCKS proxy' -r -f
 complete -c smarterSSH -s J -d 'Jump through other hosts' -r -f
-complete -c smarterSSH -s F -d 'Another ssh_config' -r -F
+complete -c smarterSSH -s F -d 'Use FILE as the ssh configuration' -r -F
 complete -c smarterSSH -s E -d 'Log to a file' -r -F
-complete -c smarterSSH -l ssh-arg -d 'Anything else for ssh, one argument each' -r -f
+complete -c smarterSSH -l ssh-arg -d 'Pass one more argument to ssh; may be repeated' -r -f
 complete -c smarterSSH -s i -l info -d 'List the best hosts instead of logging in'
-complete -c smarterSSH -s v -l verbose -d 'Show the hosts that come into question, and what becomes of them'
-complete -c smarterSSH -s I -l ip -l IP -d 'Addresses instead of names'
-complete -c smarterSSH -l print -d 'Print the command instead of running it; no host is tried'
-complete -c smarterSSH -l no-probe -d 'Take the best host without trying whether its sshd greets'
-complete -c smarterSSH -l no-pending -d 'Don\'t tell the daemon that somebody goes there'
-complete -c smarterSSH -l sticky -d 'The same host as the last time, as long as it is nearly as good as the best'
-complete -c smarterSSH -l back -d 'To the host where you were last'
-complete -c smarterSSH -l gpu-uuid -d 'With --gpu: name the GPUs by their UUIDs instead of their numbers'
-complete -c smarterSSH -s c -l cpu -d 'Order by CPU load per core (with -m: the combination)'
-complete -c smarterSSH -s m -l mem -d 'Order by available memory'
-complete -c smarterSSH -s r -l random -d 'Any order'
-complete -c smarterSSH -l exclude-self -d 'Leave this host out'
-complete -c smarterSSH -l strict -d 'Fewer hosts than -n are an error (exit 5)'
-complete -c smarterSSH -l explain -d 'Also say on stderr, for each host, its cost and the terms of it, or why it is left out'
+complete -c smarterSSH -s v -l verbose -d 'Show the candidate hosts and how they are probed'
+complete -c smarterSSH -s I -l ip -l IP -d 'Use IP addresses instead of names'
+complete -c smarterSSH -l print -d 'Print the ssh command without connecting or reserving'
+complete -c smarterSSH -l no-probe -d 'Skip the check that the host\'s sshd answers'
+complete -c smarterSSH -l no-pending -d 'Do not count this login as pending load'
+complete -c smarterSSH -l sticky -d 'Prefer your usual host while it is nearly as good as the best'
+complete -c smarterSSH -l back -d 'Return to the host you used last'
+complete -c smarterSSH -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
+complete -c smarterSSH -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c smarterSSH -s m -l mem -d 'Rank by available memory'
+complete -c smarterSSH -s r -l random -d 'Rank in random order'
+complete -c smarterSSH -l exclude-self -d 'Exclude this host'
+complete -c smarterSSH -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c smarterSSH -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c smarterSSH -s A -d 'Forward the agent'
 complete -c smarterSSH -s X -d 'Forward X11'
 complete -c smarterSSH -s Y -d 'Forward trusted X11'
-complete -c smarterSSH -s t -d 'Ask for a terminal; twice: insist'
-complete -c smarterSSH -s T -d 'Ask for no terminal'
-complete -c smarterSSH -s N -d 'Run no command'
+complete -c smarterSSH -s t -d 'Allocate a terminal; give twice to force it'
+complete -c smarterSSH -s T -d 'Do not allocate a terminal'
+complete -c smarterSSH -s N -d 'Do not run a remote command'
 complete -c smarterSSH -s f -d 'Go to the background'
-complete -c smarterSSH -s C -d 'Compress'
-complete -c smarterSSH -s 4 -d 'IPv4 only'
-complete -c smarterSSH -s 6 -d 'IPv6 only'
+complete -c smarterSSH -s C -d 'Compress the connection'
+complete -c smarterSSH -s 4 -d 'Use IPv4 only'
+complete -c smarterSSH -s 6 -d 'Use IPv6 only'
 complete -c smarterSSH -l version -d 'Print the version'
 complete -c smarterSSH -s h -l help -d 'Print help (see more with \'--help\')'
