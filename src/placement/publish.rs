@@ -113,7 +113,7 @@ impl Publishing {
         let equal = newcomer + policy.delta();
         match policy {
             // The best of many hosts cost little, and 15 % of little is less than a load moves in a minute: without the
-            // delta the name would change with most runs (docs/measurements.md).
+            // delta the name would change with most runs (docs/performance.md).
             Policy::Balanced { .. } => cost <= equal * (1.0 + self.hysteresis),
             // Its costs are negative where memory counts.
             Policy::Classic { .. } => cost <= equal + equal.abs() * self.hysteresis,

@@ -1,5 +1,5 @@
 //! How a chosen host stands in a host file, so that the launcher that reads it goes there: by its name where that leads
-//! there and to nobody else, else by an address. `docs/migration.md` has the table of names and launchers.
+//! there and to nobody else, else by an address. `docs/reference.md` has the table of names and launchers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

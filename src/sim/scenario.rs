@@ -23,7 +23,7 @@ pub const WHOLE_MAX: usize = 1_000;
 const WHOLE_OF_MANY: usize = 100;
 
 /// What a datagram costs a daemon, in or out, the kernel's part too: 100 real daemons at T = 5 s used 0.18 % of a core each for 15.6 a second
-/// (docs/measurements.md).
+/// (`cargo bench --bench lab`).
 const DATAGRAM_SECONDS: f64 = 0.0018 / 15.6;
 
 /// Pairs that are looked at each time, about.

@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::machine::{Machine, SOURCE};
 use crate::readme::{blocks, check_links, check_mentioned};
 
-fn page(name: &str) -> String {
+pub fn page(name: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name)).unwrap()
 }
 
@@ -80,4 +80,33 @@ fn dns_page_has_valid_commands_and_links() {
     // Sample output also starts with the name of the command.
     check_mentioned(&text.replace("peermon dns-update: ", ""));
     check_links(&text, "docs");
+}
+
+#[test]
+fn user_pages_have_valid_commands() {
+    for name in ["quickstart", "user-guide", "integrations", "reference", "performance", "../CHANGELOG"] {
+        check_mentioned(&page(&format!("{name}.md")));
+    }
+}
+
+#[test]
+fn all_links_resolve() {
+    for folder in ["", "docs", "docs/internals", "packaging/python"] {
+        for entry in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)).unwrap() {
+            let path = entry.unwrap().path();
+            if path.extension().is_some_and(|extension| extension == "md") {
+                check_links(&fs::read_to_string(path).unwrap(), folder);
+            }
+        }
+    }
+}
+
+#[test]
+fn reference_lists_all_settings_and_fields() {
+    let text = page("reference.md");
+    let settings = peermon::config::file::FileSettings::keys()
+        .map(|(table, key)| if table.is_empty() { key.to_owned() } else { format!("{table}.{key}") });
+    let fields = peermon::facts::FIELDS.iter().map(|field| field.name.to_owned());
+    let missing: Vec<String> = settings.chain(fields).filter(|name| !text.contains(&format!("`{name}`"))).collect();
+    assert!(missing.is_empty(), "docs/reference.md lacks {missing:?}");
 }

@@ -1,7 +1,7 @@
-//! README.md: every command in it works, every output in it looks like what comes today, every link leads somewhere.
+//! The examples and links of the README and the user pages.
 //!
-//! A block ```` ```sh ```` is run; ```` ```sh not run ```` only has to be right: programs and options that exist. ```` ```console ```` is a transcript:
-//! what follows `$ ` is typed on a terminal; ```` ```console not run ```` is one that takes several machines. All of it happens on a machine of its own, with a demo to ask. No command stands outside such a block.
+//! `sh` blocks run against a demo network. In a `console` block, each line after `$ ` runs on a terminal, and its output must have
+//! the shape shown. Blocks marked `not run` need several hosts, so only their programs and options are checked.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -11,6 +11,7 @@ use std::path::Path;
 use clap::error::ErrorKind;
 use peermon::cmd::invocation::Invocation;
 
+use crate::documents::page;
 use crate::machine::{Machine, SOURCE};
 
 /// What its readers see: without comments.
@@ -122,9 +123,25 @@ impl Reader {
 
 #[test]
 fn every_command_works_and_what_it_prints_looks_as_shown() {
+    run_examples(blocks(&readme()));
+}
+
+#[test]
+fn user_guide_examples_run() {
+    run_examples(blocks(&page("user-guide.md")));
+}
+
+/// Its `sh` blocks need sshds and run in `net::typed`.
+#[test]
+fn quickstart_transcripts_match() {
+    run_examples(blocks(&page("quickstart.md")).into_iter().filter(|block| block.kind != "sh"));
+}
+
+#[track_caller]
+fn run_examples(examples: impl IntoIterator<Item = Block>) {
     let Some(reader) = Reader::new() else { return };
     let mut run = 0;
-    for block in blocks(&readme()) {
+    for block in examples {
         match block.kind.as_str() {
             "sh" => {
                 assert_ne!(reader.said(&block.lines.join("\n")), "", "{:?}", block.lines);
@@ -134,11 +151,14 @@ fn every_command_works_and_what_it_prints_looks_as_shown() {
                 reader.check_transcript(command, output);
                 run += 1;
             }),
+            "toml" => {
+                reader.said(&format!("cat >>~/.config/peermon/peermon.toml <<'END'\n{}\nEND", block.lines.join("\n")));
+            }
             "sh not run" | "console not run" => {}
             other => panic!("a block of kind '{other}', which nothing checks"),
         }
     }
-    assert!(run > 0, "the README has no executable example");
+    assert!(run > 0, "the page has no executable example");
 }
 
 /// Upper bound on the resident memory of the shipped daemon in a small network.
@@ -192,8 +212,8 @@ fn check_not_run(line: &str, options_of_install: &str) {
             let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches").join(bench);
             assert!(path.is_dir() || path.with_extension("rs").is_file(), "{line}: no bench {bench}");
         }
-        // Of others, in the table of installations.
-        Some("apt" | "dnf" | "pip" | "cargo") => {}
+        // Other programs.
+        Some("apt" | "dnf" | "pip" | "cargo" | "parallel" | "source" | "ssh") => {}
         Some(path) if path.contains('/') => {
             assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join(path).is_file(), "{line}: no {path}");
         }
@@ -205,7 +225,7 @@ fn check_not_run(line: &str, options_of_install: &str) {
 #[test]
 fn every_command_is_run_or_marked_as_not_run_and_then_one_that_exists() {
     let install = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("install.sh")).unwrap();
-    let text = readme();
+    let text = [readme(), page("quickstart.md"), page("user-guide.md"), page("performance.md")].concat();
     let is_not_run = |block: &Block| block.kind.ends_with(" not run");
     for line in blocks(&text).into_iter().filter(is_not_run).flat_map(Block::commands) {
         check_not_run(&line, &install);
@@ -232,7 +252,8 @@ fn every_command_line_that_is_mentioned_is_one_that_peermon_takes() {
 pub fn check_mentioned(text: &str) {
     let mentioned = mentioned(text);
     for line in &mentioned {
-        let parsed = Invocation::of(line.split_whitespace().map(OsString::from)).parse().map_err(|error| error.kind());
+        let words = shlex::split(line).unwrap_or_else(|| panic!("unbalanced quotes: {line}"));
+        let parsed = Invocation::of(words.into_iter().map(OsString::from)).parse().map_err(|error| error.kind());
         // The text calls commands by their names alone, which is not all that some of them want.
         let wants_more = [ErrorKind::MissingRequiredArgument, ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand];
         let is_name =

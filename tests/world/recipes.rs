@@ -1,4 +1,4 @@
-//! docs/recipes.md: its commands work, in a lab of real daemons and real sshds.
+//! docs/integrations.md: its commands work, in a lab of real daemons and real sshds.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -29,7 +29,7 @@ chmod 755 /mnt/stand-ins/sudo
 const BEFORE: &str = "export LC_ALL=C.UTF-8 OMPI_ALLOW_RUN_AS_ROOT=1 OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1\ncd /tmp/reader";
 
 fn recipes() -> Vec<Block> {
-    blocks(&fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/recipes.md")).unwrap())
+    blocks(&fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/integrations.md")).unwrap())
 }
 
 #[test]
@@ -43,12 +43,16 @@ fn every_recipe_works() {
     lab.said(READER);
     for block in recipes().iter().filter(|block| block.kind == "sh") {
         let lines = block.lines.join("\n");
+        // The sshds share one host name, so each identifies itself in $SERVER.
+        let lines = lines.replace("$(hostname)", "$SERVER");
+        let lines = if lines.contains("clush") { lines.replace("hostname", "'echo $SERVER'") } else { lines };
         let outcome = lab.shell(&format!("{BEFORE}\nset -e\n{lines}"));
         assert_eq!(outcome.code, Some(0), "{lines}\n{outcome:?}");
         let expected: &[&str] = match lines.split(' ').next().unwrap() {
             "clush" => &["node1: node1", "node2: node2", "node3: node3"],
             "peermon" if lines.contains("parallel") => &["one on node", "four on node"],
             "autoMPIgen" => &["ada\nada\nada\nada\nada\nada\nada\nada\nada\nada\nada\nada\n"],
+            "sudo" => &["node1: node1"],
             _ => &[],
         };
         assert!(expected.iter().all(|line| outcome.stdout.contains(line)), "{lines}\n{outcome:?}");

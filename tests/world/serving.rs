@@ -158,9 +158,9 @@ fn the_table_is_served_to_who_means_this_server_and_to_nobody_else() {
     site.end();
 }
 
-/// The block of that kind in docs/recipes.md.
+/// The block of that kind in docs/integrations.md.
 fn recipe(kind: &str) -> String {
-    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/recipes.md")).unwrap();
+    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/integrations.md")).unwrap();
     blocks(&text).into_iter().find(|block| block.kind == kind).unwrap().lines.join("\n")
 }
 
@@ -202,7 +202,8 @@ fn prometheus_scrapes_it_and_finds_the_living_hosts_by_it() {
     }
     let own = free_port();
     let config = recipe("yaml").replace("127.0.0.1:9180", &format!("127.0.0.1:{}", site.port));
-    let config = config.replace("fresh\" }", "fresh\", refresh_interval: 1s }");
+    // The recipe may list dead hosts too; this test covers the filter.
+    let config = config.replace("&state=fresh", "").replace("9100\" }", "9100&state=fresh\", refresh_interval: 1s }");
     let config = format!("global: {{ scrape_interval: 1s }}\n{config}");
     let config = site.file("prometheus.yml", &config);
     let _prometheus = Helper(

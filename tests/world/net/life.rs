@@ -6,7 +6,7 @@ use super::village::{Homes, Village};
 const FOLDER: &str = "/home/ada/.local/share/peermon/net";
 const RUNTIME: &str = "/home/ada/.local/state/peermon/$(uname -n)";
 
-/// Ports of user number 4242, as docs/private-network.md has them.
+/// Ports of user number 4242, as docs/admin.md has them.
 const PORT: u32 = 10_000 + 4_242 * 3;
 const CLIENT_PORT: u32 = PORT + 2;
 

@@ -121,12 +121,14 @@ fn a_list_in_a_file_a_user_for_all_and_arguments_for_ssh_reach_ssh_and_the_last_
 
 #[test]
 fn what_the_page_on_private_networks_says_can_be_typed() {
-    let text = include_str!("../../../docs/private-network.md");
+    let text = &crate::documents::page("quickstart.md");
     check_mentioned(text);
     check_links(text, "docs");
     let Some(village) = Village::new(4, Homes::Separate) else { return };
-    for block in blocks(text) {
-        assert_eq!(block.kind, "sh", "nothing checks a block of another kind");
+    // `readme::quickstart_transcripts_match` checks the other kinds.
+    let examples: Vec<_> = blocks(text).into_iter().filter(|block| block.kind == "sh").collect();
+    assert!(!examples.is_empty());
+    for block in examples {
         village.does("ada", &format!("set -e; cd\n{}", block.lines.join("\n")));
     }
     assert_eq!(village.daemons(1, "ada").len(), 0, "it ends with down");
