@@ -105,7 +105,7 @@ fn serve(count: u32) -> bool {
     for path in ["/", "/api/v1/hosts?all=1"] {
         let looks: Vec<(f64, f64)> = (0..RUNS)
             .map(|_| {
-                // The table of a moment ago would be shown again (cmd::serve::TABLE_AGE_MAX).
+                // The table of a moment ago would be shown again (web::source::TABLE_AGE_MAX).
                 thread::sleep(Duration::from_millis(510));
                 ask(path)
             })

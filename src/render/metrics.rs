@@ -1,27 +1,27 @@
-//! The text that Prometheus scrapes: base units, and the label names of others where there are some (DCGM's for GPUs). With `OpenMetrics` it ends
-//! with a line that says so.
+//! The Prometheus and `OpenMetrics` text formats. Values use base units, and GPU labels follow DCGM.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::safe;
 use crate::facts::{Gpus, Presence, Pressure, drain_of, recent_load};
 use crate::model::{DaemonStatus, HostState, HostView};
 
-/// One sample: its labels, and what it has.
+/// One sample: its labels and value.
 type Sample = (String, f64);
 
-/// A name, its type, what it means, and what a host says of it.
+/// A gauge: its name, help text and samples for one host.
 struct Metric {
     name: &'static str,
     about: &'static str,
     of: fn(&HostView) -> Vec<Sample>,
 }
 
-/// What is said of hosts that are not heard: their figures were of another time.
-const OF_THE_SILENT: [&str; 3] = ["peermon_alive", "peermon_offered", "peermon_report_age_seconds"];
+/// The only metrics exported for hosts that are down, because the others would be stale.
+const LIVENESS_METRICS: [&str; 3] = ["peermon_alive", "peermon_offered", "peermon_report_age_seconds"];
 
-/// Who is there, which not everybody may know.
-const OF_PEOPLE: [&str; 2] = ["peermon_users", "peermon_console"];
+/// Metrics that reveal user presence.
+const PRESENCE_METRICS: [&str; 2] = ["peermon_users", "peermon_console"];
 
 fn one(value: Option<impl Into<f64>>) -> Vec<Sample> {
     value.map(|value| (String::new(), value.into())).into_iter().collect()
@@ -43,19 +43,19 @@ const METRICS: [Metric; 17] = [
     },
     Metric {
         name: "peermon_running_tasks",
-        about: "Tasks that run or wait for a processor, mean of 10 s",
+        about: "Running and runnable tasks, averaged over 10 seconds",
         of: |host| one(recent_load::of(host).map(|tasks| f64::from(tasks) / 100.0)),
     },
-    Metric { name: "peermon_cores", about: "Processors", of: |host| one(host.cores) },
+    Metric { name: "peermon_cores", about: "Number of logical CPUs", of: |host| one(host.cores) },
     Metric {
         name: "peermon_memory_available_bytes",
         about: "Available memory",
         of: |host| mib(host.memory_available_mib),
     },
-    Metric { name: "peermon_memory_total_bytes", about: "All memory", of: |host| mib(host.memory_total_mib) },
+    Metric { name: "peermon_memory_total_bytes", about: "Total memory", of: |host| mib(host.memory_total_mib) },
     Metric {
         name: "peermon_pressure_waiting_ratio",
-        about: "Part of the last 10 s in which somebody waited (PSI); below 0.05 is 0",
+        about: "Fraction of the last 10 seconds in which tasks stalled (PSI); values below 0.05 are reported as 0",
         of: |host| {
             let Some(Pressure { cpu, memory, io }) = Pressure::of(host) else { return Vec::new() };
             let sample = |(resource, percent)| (format!("resource=\"{resource}\""), f64::from(percent) / 100.0);
@@ -64,18 +64,22 @@ const METRICS: [Metric; 17] = [
     },
     Metric {
         name: "peermon_users",
-        about: "People who are logged in",
+        about: "Number of logged-in users",
         of: |host| one(Presence::of(host).map(|there| there.users)),
     },
     Metric {
         name: "peermon_console",
-        about: "Whether somebody sits there",
+        about: "1 if the console is in use",
         of: |host| Presence::of(host).map_or_else(Vec::new, |there| flag(there.console)),
     },
-    Metric { name: "peermon_gpus", about: "GPUs", of: |host| one(Gpus::of(host).map(|gpus| gpus.list.len() as f64)) },
+    Metric {
+        name: "peermon_gpus",
+        about: "Number of usable GPUs",
+        of: |host| one(Gpus::of(host).map(|gpus| gpus.list.len() as f64)),
+    },
     Metric {
         name: "peermon_gpus_free",
-        about: "GPUs on which nobody computes",
+        about: "Number of GPUs that are idle and not reserved",
         of: |host| one(Gpus::of(host).and_then(|gpus| gpus.free()).map(|free| free as f64)),
     },
     Metric {
@@ -92,29 +96,33 @@ const METRICS: [Metric; 17] = [
     },
     Metric {
         name: "peermon_drained",
-        about: "Whether it takes no work since somebody, or a check, says so",
+        about: "1 if a user, a file or a health check has drained the host",
         of: |host| flag(drain_of(host).is_some()),
     },
-    Metric { name: "peermon_alive", about: "Whether it is heard", of: |host| flag(host.state.is_offered()) },
-    Metric { name: "peermon_offered", about: "Whether it may be chosen", of: |host| flag(host.is_offered()) },
+    Metric { name: "peermon_alive", about: "1 if the host is reporting", of: |host| flag(host.state.is_offered()) },
+    Metric {
+        name: "peermon_offered",
+        about: "1 if the host is eligible for new work",
+        of: |host| flag(host.is_offered()),
+    },
     Metric {
         name: "peermon_pending_jobs",
-        about: "Jobs on their way that its load does not show yet",
+        about: "Recently placed jobs that the load average does not reflect yet",
         of: |host| one(Some(f64::from(host.pending_hundredths) / 100.0)),
     },
     Metric {
         name: "peermon_uptime_seconds",
-        about: "Time since it started",
+        about: "Time since the host booted",
         of: |host| one(host.uptime_seconds.map(|up| up as f64)),
     },
     Metric {
         name: "peermon_report_age_seconds",
-        about: "Age of these figures",
+        about: "Age of the host's latest report",
         of: |host| one(Some(host.age_hundredths as f64 / 100.0)),
     },
 ];
 
-/// All names, for whoever checks a dashboard.
+/// The names of all metrics.
 #[must_use]
 pub fn names() -> Vec<&'static str> {
     METRICS
@@ -124,7 +132,8 @@ pub fn names() -> Vec<&'static str> {
         .collect()
 }
 
-/// What `shown` say, each under its name where `is_named`, of people only where `has_people`; `all` are counted by state.
+/// Formats the metrics of `shown` and counts `all` by state. `is_named` adds an `instance` label, `has_people` includes user presence,
+/// and `open` selects `OpenMetrics`.
 #[must_use]
 pub fn text(
     shown: &[&HostView],
@@ -136,19 +145,27 @@ pub fn text(
 ) -> String {
     let mut text = String::new();
     let mut family = |name: &str, kind: &str, about: &str, samples: &[Sample]| {
-        // OpenMetrics has the name of a counter without what ends its samples.
+        // OpenMetrics names a counter family without the suffix of its samples.
         let family = if open { name.trim_end_matches("_total") } else { name };
-        write!(text, "# HELP {family} {about}\n# TYPE {family} {kind}\n").expect("a String takes all");
+        write!(text, "# HELP {family} {about}\n# TYPE {family} {kind}\n").expect("writing to a String cannot fail");
         for (labels, value) in samples {
             let labels = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
-            writeln!(text, "{name}{labels} {value}").expect("a String takes all");
+            writeln!(text, "{name}{labels} {value}").expect("writing to a String cannot fail");
         }
     };
-    let is_shown = |metric: &&Metric| has_people || !OF_PEOPLE.contains(&metric.name);
+    let mut name_counts = BTreeMap::new();
+    for host in shown {
+        *name_counts.entry(&host.name).or_insert(0) += 1;
+    }
+    let is_shown = |metric: &&Metric| has_people || !PRESENCE_METRICS.contains(&metric.name);
     for metric in METRICS.iter().filter(is_shown) {
         let of = |host: &&HostView| {
-            let instance =
-                if is_named { format!("instance=\"{}\"", escaped(host.name.as_str())) } else { String::new() };
+            let instance = match (is_named, name_counts[&host.name]) {
+                (false, _) => String::new(),
+                (true, 1) => format!("instance=\"{}\"", host.name),
+                // Hosts that share a name would otherwise produce duplicate series.
+                (true, _) => format!("instance=\"{}\",node_id=\"{}\"", host.name, host.id),
+            };
             let both = move |(labels, value): Sample| {
                 let parts: Vec<String> =
                     [instance.clone(), labels].into_iter().filter(|part| !part.is_empty()).collect();
@@ -156,8 +173,8 @@ pub fn text(
             };
             (metric.of)(host).into_iter().map(both)
         };
-        let is_told = |host: &&&HostView| host.state.is_offered() || OF_THE_SILENT.contains(&metric.name);
-        let samples: Vec<Sample> = shown.iter().filter(is_told).flat_map(of).collect();
+        let is_exported = |host: &&&HostView| host.state.is_offered() || LIVENESS_METRICS.contains(&metric.name);
+        let samples: Vec<Sample> = shown.iter().filter(is_exported).flat_map(of).collect();
         family(metric.name, "gauge", metric.about, &samples);
     }
     let states = [HostState::Fresh, HostState::Late, HostState::Suspect, HostState::Left, HostState::Dead];
@@ -165,7 +182,7 @@ pub fn text(
         let count = all.iter().filter(|host| host.state == state).count();
         (format!("state=\"{}\"", state.as_str()), count as f64)
     };
-    family("peermon_hosts", "gauge", "Hosts that this one knows", &states.map(count));
+    family("peermon_hosts", "gauge", "Number of known hosts by state", &states.map(count));
     if let Some(daemon) = daemon {
         let both = |received: u64, sent: u64| {
             [("received", received), ("sent", sent)].map(|(way, count)| (format!("direction=\"{way}\""), count as f64))
@@ -173,10 +190,15 @@ pub fn text(
         family(
             "peermon_datagrams_total",
             "counter",
-            "Datagrams of this host's daemon",
+            "Gossip datagrams sent and received by this daemon",
             &both(daemon.datagrams_in, daemon.datagrams_out),
         );
-        family("peermon_datagram_bytes_total", "counter", "Their payload", &both(daemon.bytes_in, daemon.bytes_out));
+        family(
+            "peermon_datagram_bytes_total",
+            "counter",
+            "Payload bytes of gossip datagrams",
+            &both(daemon.bytes_in, daemon.bytes_out),
+        );
     }
     if open { text + "# EOF\n" } else { text }
 }

@@ -1,5 +1,17 @@
-//! The HTTP server of `peermon serve`.
+//! The read-only dashboard and HTTP API of `peermon serve`, an ordinary client of the daemon.
+//!
+//! `server` accepts connections, `access` decides which requests are served, and `routes` answers them from the data that `source`
+//! caches. This is the only module with an async runtime.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
-pub mod http;
-pub mod routes;
+pub(crate) mod access;
+mod assets;
+mod dashboard;
+mod feeds;
+mod http;
+pub mod listener;
+pub(crate) mod routes;
+mod search;
+pub(crate) mod seats;
+pub(crate) mod server;
+pub(crate) mod source;

@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use peermon::model::{DaemonStatus, HostView, StateCounts};
+use peermon::history::History;
+use peermon::model::{DaemonStatus, HostView, StateCounts, Timestamp};
 use peermon::wire::client::{
     FRAME_HEADER_LEN, HostTable, Placement, Reply, Request, decode_request, encode_reply, request_len,
 };
@@ -18,6 +19,8 @@ use tempfile::TempDir;
 pub enum Answer {
     /// As a daemon with this table does.
     Table(Box<HostTable>),
+    /// This table, and this history as of the given time.
+    WithHistory(Arc<(HostTable, History, Timestamp)>),
     /// As a daemon of this state does.
     Status(Box<DaemonStatus>),
     /// As a daemon does that knows both, and no later questions.
@@ -158,7 +161,11 @@ fn serve_client(mut stream: impl Stream, answer: &Answer, placed: &Mutex<Vec<Pla
             (Answer::Status(status), Request::Status) => Reply::Status(status.clone()),
             (Answer::Old(known), Request::Hosts) => Reply::Hosts(known.0.clone()),
             (Answer::Old(known), Request::Status) => Reply::Status(Box::new(known.1.clone())),
-            (Answer::Table(_) | Answer::Status(_) | Answer::Old(_), _) => Reply::Refused("not now".to_owned()),
+            (Answer::WithHistory(known), Request::Hosts) => Reply::Hosts(known.0.clone()),
+            (Answer::WithHistory(known), Request::Past(query)) => Reply::Past(Box::new(known.1.tell(known.2, &query))),
+            (Answer::Table(_) | Answer::WithHistory(_) | Answer::Status(_) | Answer::Old(_), _) => {
+                Reply::Refused("not now".to_owned())
+            }
         };
         if stream.write_all(&encode_reply(&reply)).is_err() {
             return;

@@ -1,57 +1,56 @@
-//! `peermon serve`.
+//! Arguments of `peermon serve`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::str::FromStr;
 
 use clap::Args;
+use nix::unistd::Group;
 
 use crate::cli::args::ClientArgs;
 use crate::cmd::manual;
-
-/// Where somebody listens.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ListenAt {
-    /// TCP.
-    Tcp(SocketAddr),
-    /// A Unix socket, for a proxy.
-    Unix(PathBuf),
-}
-
-impl FromStr for ListenAt {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.strip_prefix("unix:") {
-            Some(path) if !path.is_empty() => Ok(Self::Unix(path.into())),
-            _ => text.parse().map(Self::Tcp).map_err(|_| "is neither ADDRESS:PORT nor unix:PATH"),
-        }
-    }
-}
+use crate::web::listener::{ListenAddress, tcp_address};
 
 /// `peermon serve`
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-serve"))]
 pub struct ServeArgs {
-    /// Where browsers and programs find it: ADDRESS:PORT, or unix:PATH for a proxy
-    #[arg(long, value_name = "WHERE", default_value = "127.0.0.1:9180")]
-    pub listen: ListenAt,
-    /// Beyond this machine: who may ask, as 192.168.7.0/24 or interfaces; may be given several times
+    /// Listen on PORT (loopback only), ADDRESS:PORT or unix:PATH
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9180")]
+    pub listen: ListenAddress,
+    /// Let members of GROUP connect to the Unix socket
+    #[arg(long, value_name = "GROUP", value_parser = group_id, hide_short_help = true)]
+    pub listen_group: Option<u32>,
+    /// Set the permissions of the Unix socket, in octal
+    #[arg(long, value_name = "MODE", value_parser = file_mode, hide_short_help = true)]
+    pub listen_mode: Option<u32>,
+    /// Accept clients from NETWORK, such as 192.168.7.0/24 or 'interfaces' (repeatable)
     #[arg(long, value_name = "NETWORK")]
     pub allow: Vec<String>,
-    /// A name by which browsers reach it, beside this host's own; may be given several times
+    /// Accept NAME in URLs as well as this host's own names (repeatable)
     #[arg(long, value_name = "NAME")]
     pub name: Vec<String>,
-    /// Beyond this machine: show people too
+    /// Show logged-in users even when listening on a network address
     #[arg(long)]
     pub people: bool,
-    /// A plan of the rooms: names of hosts in rows as they stand, - where nobody sits, # before the name of a room; read at the start
+    /// Hide logged-in users, for example behind a reverse proxy
+    #[arg(long, conflicts_with = "people")]
+    pub no_people: bool,
+    /// Draw the room map from the seat plan in FILE
     #[arg(long, value_name = "FILE")]
     pub seats: Option<PathBuf>,
-    /// Answer agent checks of HAProxy here
-    #[arg(long, value_name = "ADDRESS:PORT")]
+    /// Answer HAProxy agent checks on this address
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = tcp_address)]
     pub haproxy_agent: Option<SocketAddr>,
-    /// Which daemon.
+    /// The daemon to query.
     #[command(flatten)]
     pub client: ClientArgs,
+}
+
+fn group_id(text: &str) -> Result<u32, &'static str> {
+    let named = Group::from_name(text).ok().flatten().map(|group| group.gid.as_raw());
+    named.or_else(|| text.parse().ok()).ok_or("unknown group")
+}
+
+fn file_mode(text: &str) -> Result<u32, &'static str> {
+    u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777).ok_or("expected an octal mode such as 660")
 }

@@ -5,37 +5,45 @@ use crate::cmd::manual::{CLIENT_ENVIRONMENT, CLIENT_FILES, Page, Section};
 pub const SERVE: Page = Page {
     name: "peermon-serve",
     description: &[
-        "A page with all hosts for browsers, and the table for other programs. It asks the daemon of this host, changes nothing, and needs no rights: any user may start \
-         one at a port of his own. Without --listen only this machine reaches it; beyond that --allow says who may, and people are shown only with --people.",
-        "A host with a label seat=B12-07 stands in a map of its room. Behind a proxy all paths are relative; with unix:PATH the proxy decides who may.",
+        "Serves a read-only dashboard, a JSON API and Prometheus metrics from the local daemon's data. It needs no privileges. By default \
+         only this host can connect. Listening on a network address requires --allow, which also applies to --haproxy-agent.",
+        "Logged-in users are shown on a loopback address or a Unix socket, and elsewhere only with --people. A reverse proxy counts as a \
+         local client, so restrict access in the proxy and add --no-people to hide users. The dashboard works below any path that ends in a slash.",
+        "A host with a label such as seat=B12-07 appears on the map of room B12. For an exact layout, pass a seat plan to --seats. In that file, \
+         '# NAME' starts a room, each further line is a row of host names, and '-' or an empty tab-separated cell is an empty place. \
+         The file is read at startup.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon serve", "http://127.0.0.1:9180/"),
-                ("peermon serve --listen 0.0.0.0:9180 --allow interfaces", "for the networks of this host"),
-                ("peermon serve --haproxy-agent 127.0.0.1:1990", "HAProxy asks how much of its work each host gets"),
+                ("peermon serve", "Serve the dashboard at http://127.0.0.1:9180/"),
+                ("peermon serve --listen 0.0.0.0:9180 --allow interfaces", "Serve this host's networks"),
+                ("peermon serve --haproxy-agent 127.0.0.1:1990", "Also report host weights to HAProxy"),
             ],
         },
         Section {
             title: "PATHS",
             items: &[
-                ("/", "The page."),
+                ("/", "The dashboard. It loads /assets/ and /data/, which are not stable interfaces."),
                 (
                     "/api/v1/hosts, /api/v1/hosts/NAME",
-                    "As peermon query --json; ?all=1 has those too that nobody is sent to.",
+                    "The output of peermon query --json. Add ?all=1 to include unavailable hosts.",
                 ),
-                ("/api/v1/hosts/NAME/history", "As peermon history --json: its last day."),
+                ("/api/v1/hosts/NAME/history", "The output of peermon history --json."),
+                ("/api/v1/gpus", "The output of peermon gpus --json."),
+                ("/api/v1/events", "The output of peermon events --json."),
                 (
                     "/metrics",
-                    "For Prometheus: this host; with ?all=1 all, each under its name as instance (honor_labels).",
+                    "Prometheus metrics for this host. With ?all=1, metrics for every host, with its name as the instance label \
+                     (set honor_labels). Hosts that share a name also get a node_id label.",
                 ),
                 (
                     "/sd",
-                    "Where Prometheus finds exporters (http_sd): ?port=9100, ?state=fresh. Where fewer than half of the hosts are heard the answer is 503, and it keeps what it has.",
+                    "Targets for Prometheus http_sd; accepts ?port=9100 and ?state=fresh. Returns 503 if fewer than half of the hosts are \
+                     reachable, so that Prometheus keeps its list. Hosts that shut down cleanly are not counted.",
                 ),
-                ("/healthz", "200 where the daemon answers and hears others."),
+                ("/healthz", "200 if the daemon responds and is not isolated, otherwise 503."),
             ],
         },
         CLIENT_ENVIRONMENT,

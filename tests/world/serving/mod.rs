@@ -1,4 +1,7 @@
-//! `peermon serve`: its page in a real browser, and its feeds in the programs that they are for.
+//! `peermon serve`: its feeds in the programs that they are for.
+
+mod http;
+pub mod server;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,7 +27,7 @@ pub const SOON: Duration = Duration::from_secs(45);
 /// A demo of four, and what is served of it.
 pub struct Site {
     demo: Demo,
-    server: Child,
+    server: Helper,
     pub port: u16,
     agents: u16,
     pub folder: TempDir,
@@ -49,7 +52,7 @@ impl Site {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let site = Self { demo, server, port, agents, folder: tempfile::tempdir().unwrap() };
+        let site = Self { demo, server: Helper(server), port, agents, folder: tempfile::tempdir().unwrap() };
         site.wait_until("it serves", || TcpStream::connect(("127.0.0.1", site.port)).is_ok());
         site
     }
@@ -89,7 +92,7 @@ impl Site {
     /// The host whose daemon has that socket takes no work.
     pub fn drain(&self, socket: &str, reason: &str) {
         let socket = self.demo.socket().with_file_name(socket);
-        let drain = format!("PEERMON_SOCKET='{}' '{}' drain '{reason}'", socket.display(), binary().display());
+        let drain = format!("PEERMON_SOCKET='{}' '{}' drain --reason '{reason}'", socket.display(), binary().display());
         assert!(self.demo.shell(&drain).status.success());
     }
 
@@ -98,9 +101,8 @@ impl Site {
         assert!(self.demo.shell(&kill).status.success());
     }
 
-    pub fn end(mut self) {
-        self.server.kill().unwrap();
-        self.server.wait().unwrap();
+    pub fn end(self) {
+        drop(self.server);
         self.demo.end();
     }
 }
@@ -246,7 +248,7 @@ fn haproxy_gives_a_drained_host_nothing_and_knows_a_dead_one() {
         .iter()
         .fold(servers, |text, at| text.replace(at, &format!("127.0.0.1:{} ", site.port)));
     let config = format!(
-        "global\n  stats socket {}\ndefaults\n  mode tcp\n  timeout connect 1s\n  timeout client 1s\n  timeout server 1s\n{servers}\n",
+        "global\n  stats socket {} level admin\ndefaults\n  mode tcp\n  timeout connect 1s\n  timeout client 1s\n  timeout server 1s\n{servers}\n",
         socket.display()
     );
     let config = site.file("haproxy.cfg", &config);
@@ -258,21 +260,24 @@ fn haproxy_gives_a_drained_host_nothing_and_knows_a_dead_one() {
             .spawn()
             .unwrap(),
     );
-    // By server: its state.
+    // The state and weight of each server.
     let states = || -> BTreeMap<String, String> {
         let Ok(mut stream) = UnixStream::connect(&socket) else { return BTreeMap::new() };
         stream.write_all(b"show stat\n").unwrap();
         let mut text = String::new();
         stream.read_to_string(&mut text).unwrap();
         let rows = text.lines().map(|line| line.split(',').collect::<Vec<_>>()).filter(|row| row.len() > 18);
-        rows.map(|row| (row[1].to_owned(), row[17].to_owned())).collect()
+        rows.map(|row| (row[1].to_owned(), format!("{} weight={}", row[17], row[18]))).collect()
     };
     let is = |name: &str, state: &str| states().get(name).is_some_and(|found| found.contains(state));
     site.wait_until("all are up", || (1..=3).all(|number| is(&format!("node{number}"), "UP")));
+    UnixStream::connect(&socket).unwrap().write_all(b"set server lab/node3 state maint\n").unwrap();
+    site.wait_until("it is in maintenance", || is("node3", "MAINT"));
     site.drain("3.sock", "fan");
-    site.wait_until("it gets nothing", || is("node2", "DRAIN"));
+    site.wait_until("it gets nothing", || is("node2", "weight=0"));
     site.kill_node1();
     site.wait_until("it is down", || is("node1", "DOWN"));
+    assert!(is("node3", "MAINT"), "{:?}", states());
     site.end();
 }
 
@@ -294,7 +299,13 @@ fn behind_a_proxy_and_below_a_path_the_page_finds_its_hosts() {
         Helper(Command::new("nginx").args(["-c", &config, "-e", "stderr"]).stderr(Stdio::null()).spawn().unwrap());
     site.wait_until("it serves", || TcpStream::connect(("127.0.0.1", port)).is_ok());
     let get = |path: &str| ask(port, &format!("GET {path} HTTP/1.0\r\nHost: www.example.edu\r\n\r\n")).1;
-    assert!(get("/lab/").contains("fetch(\"api/v1/hosts?all=1\""));
+    assert!(get("/lab/").contains("src=\"assets/main.js\""));
+    if !crate::browsing::is_unavailable() {
+        let browser = crate::browsing::Browser::open();
+        browser.visit(port, "lab/#/host/node2");
+        browser.shows("Uptime");
+        browser.check_log();
+    }
     assert!(get("/lab/api/v1/hosts?all=1").contains("\"node2\""));
     site.end();
 }

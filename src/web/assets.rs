@@ -1,0 +1,47 @@
+//! The dashboard's files, which are embedded in the executable as they are written.
+
+use std::sync::LazyLock;
+
+use super::http::{Reply, entity_tag};
+
+const PAGE: &str = include_str!("assets/index.html");
+
+/// Marks the place of the table for browsers without JavaScript.
+const TABLE_PLACEHOLDER: &str = "@TABLE@";
+
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+/// The name, content type and content of each file below `/assets/`.
+const FILES: &[(&str, &str, &str)] = &[
+    ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
+    ("style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
+    ("api.js", SCRIPT, include_str!("assets/api.js")),
+    ("chart.js", SCRIPT, include_str!("assets/chart.js")),
+    ("dom.js", SCRIPT, include_str!("assets/dom.js")),
+    ("events.js", SCRIPT, include_str!("assets/events.js")),
+    ("format.js", SCRIPT, include_str!("assets/format.js")),
+    ("gpus.js", SCRIPT, include_str!("assets/gpus.js")),
+    ("host.js", SCRIPT, include_str!("assets/host.js")),
+    ("hosts.js", SCRIPT, include_str!("assets/hosts.js")),
+    ("main.js", SCRIPT, include_str!("assets/main.js")),
+    ("map.js", SCRIPT, include_str!("assets/map.js")),
+    ("route.js", SCRIPT, include_str!("assets/route.js")),
+    ("summary.js", SCRIPT, include_str!("assets/summary.js")),
+    ("table.js", SCRIPT, include_str!("assets/table.js")),
+    ("widgets.js", SCRIPT, include_str!("assets/widgets.js")),
+];
+
+/// A hash of all files.
+pub(super) static VERSION: LazyLock<String> = LazyLock::new(|| {
+    entity_tag(FILES.iter().map(|(_, _, content)| *content).chain([PAGE]).collect::<String>().as_bytes())
+});
+
+pub(super) fn file(name: &str) -> Option<Reply> {
+    FILES.iter().find(|(known, ..)| *known == name).map(|&(_, content_type, content)| Reply::ok(content_type, content))
+}
+
+/// The page. Browsers without JavaScript show `plain_text`.
+pub(super) fn page(plain_text: &str) -> Reply {
+    let escaped = plain_text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    Reply::ok("text/html; charset=utf-8", PAGE.replace(TABLE_PLACEHOLDER, &escaped))
+}

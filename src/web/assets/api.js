@@ -1,0 +1,138 @@
+// The server's data (see dashboard.rs) and how it is fetched.
+
+/**
+ * @typedef {object} Overview
+ * @property {string} assets
+ * @property {boolean} isolated
+ * @property {string | null} filter_error
+ * @property {{name: string, rows: (string | null)[][]}[]} rooms
+ * @property {Host[]} hosts
+ */
+
+/**
+ * @typedef {object} Host
+ * @property {string} name
+ * @property {"up" | "down" | "drained" | "collector"} status
+ * @property {"fresh" | "late" | "suspect" | "left" | "dead"} state
+ * @property {boolean} matches
+ * @property {number | null} rank Null if the host is not eligible.
+ * @property {number} age_seconds
+ * @property {number | null} load
+ * @property {number | null} cores
+ * @property {number | null} memory_free
+ * @property {number | null} memory_total
+ * @property {number | null} users
+ * @property {boolean} console
+ * @property {string | null} note
+ * @property {Record<string, string>} labels
+ * @property {Gpu[]} gpus
+ */
+
+/**
+ * @typedef {object} Gpu
+ * @property {string} host
+ * @property {number} index
+ * @property {string} vendor
+ * @property {string} model
+ * @property {number | null} memory_total_bytes
+ * @property {number | null} memory_used_bytes
+ * @property {number | null} utilization_percent
+ * @property {number | null} temperature_celsius
+ * @property {string} state
+ * @property {number | null} state_seconds
+ * @property {string[]} user_names
+ * @property {number | null} host_waiting
+ * @property {string | null} note
+ */
+
+/**
+ * The fields of `peermon query --json` that the host page uses.
+ * @typedef {object} Fields
+ * @property {string[]} addresses
+ * @property {string} version
+ * @property {number | null} uptime_seconds
+ * @property {number | null} physical_cores
+ * @property {number | null} pressure_cpu_percent
+ * @property {number | null} pressure_memory_percent
+ * @property {number | null} pressure_io_percent
+ * @property {number | null} swap_used_bytes
+ * @property {number | null} tmp_free_bytes
+ * @property {Record<string, number | null> | null} free
+ * @property {Record<string, string | null> | null} facts_text
+ * @property {string} facts_error
+ * @property {string[]} [user_names]
+ * @property {boolean} drained
+ * @property {string} drain_reason
+ * @property {string} drained_by
+ * @property {number | null} drained_seconds
+ * @property {number | null} drained_until
+ * @property {string} check
+ * @property {boolean} failing
+ * @property {string | null} gpu_trouble
+ * @property {boolean | null} reboot_required
+ * @property {boolean | null} throttled
+ */
+
+/** @typedef {{figure: string, mean: (number | null)[], max: (number | null)[]}} Series */
+/** @typedef {{step_seconds: number, ended_seconds: number, figures: Series[]}} Span */
+/** @typedef {{ago_seconds: number, name: string, what: string, reason: string}} HostEvent */
+/** @typedef {{since_seconds: number, hosts: {recent: Span, day: Span}[], events: HostEvent[]}} History */
+/** @typedef {{fields: Fields | null, history: History | null}} Details */
+/** @typedef {Record<string, (number | null)[]>} Trends */
+
+const TIMEOUT_MS = 8000;
+
+/**
+ * The latest reply from one URL below `data/`.
+ * @template T
+ */
+export class Resource {
+  /** @type {T | undefined} */
+  value;
+  /** The query string to which `value` belongs. */
+  query = "";
+  /** When `value` arrived, in Unix milliseconds. */
+  time = 0;
+  /** Why the last request failed, or an empty string. */
+  error = "";
+  /** @type {{query: string} | null} */
+  #pending = null;
+
+  /**
+   * @param {string} name
+   * @param {number} lifetime Milliseconds for which a reply is reused.
+   * @param {() => void} onChange
+   */
+  constructor(name, lifetime, onChange) {
+    this.name = name;
+    this.lifetime = lifetime;
+    this.onChange = onChange;
+  }
+
+  /** Fetches a new value if one is due. A failure keeps the old value. */
+  async refresh(query = "") {
+    const isCurrent = query === this.query && Math.abs(Date.now() - this.time) < this.lifetime;
+    if (this.#pending ? this.#pending.query === query : isCurrent) return;
+    const request = (this.#pending = { query });
+    let update;
+    try {
+      const response = await fetch(`data/${this.name}?${query}`, {
+        cache: "no-store",
+        signal: AbortSignal.timeout(TIMEOUT_MS),
+      });
+      if (response.ok) {
+        update = { value: await response.json(), query, time: Date.now(), error: "" };
+      } else {
+        // A proxy's error page is HTML.
+        const isText = response.headers.get("Content-Type")?.startsWith("text/plain");
+        update = { error: isText ? (await response.text()).trim() : `HTTP status ${response.status}` };
+      }
+    } catch {
+      update = { error: "cannot reach the server" };
+    }
+    if (this.#pending !== request) return;
+    this.#pending = null;
+    Object.assign(this, update);
+    this.onChange();
+  }
+}

@@ -1,0 +1,34 @@
+// The log of state changes.
+
+import { dateTime, duration } from "./format.js";
+import { table } from "./table.js";
+import { badge, hostLink } from "./widgets.js";
+
+/** @import { HostEvent } from "./api.js" */
+/** @import { Column } from "./table.js" */
+
+/**
+ * @param {HostEvent[]} events Oldest first.
+ * @param {number} fetched The time from which their ages count.
+ */
+export function eventTable(events, fetched) {
+  /** @type {Column<HostEvent>[]} */
+  const columns = [
+    {
+      id: "age",
+      title: "When",
+      value: (event) => event.ago_seconds,
+      cell: (event) => `${duration(event.ago_seconds)} ago`,
+    },
+    { id: "time", title: "Time", cell: (event) => dateTime(fetched - event.ago_seconds * 1000) },
+    { id: "name", title: "Host", value: (event) => event.name, cell: (event) => hostLink(event.name) },
+    { id: "event", title: "Event", value: (event) => event.what, cell: (event) => badge(event.what) },
+    { id: "note", title: "Reason", cell: (event) => event.reason },
+  ];
+  return table(
+    "Events",
+    columns,
+    [{ name: "", summary: "", rows: [...events].reverse() }],
+    (event) => `${event.name} ${event.what}`,
+  );
+}

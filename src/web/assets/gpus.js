@@ -1,0 +1,102 @@
+// One row per GPU, as in `peermon gpus`.
+
+import { h } from "./dom.js";
+import { UNKNOWN, bytes, count, duration, percent, ratio } from "./format.js";
+import { capacityCard, freeGpus, labelGroups, sum } from "./summary.js";
+import { table } from "./table.js";
+import { badge, card, hostLink, meter, placeholder } from "./widgets.js";
+
+/** @import { Gpu, Host } from "./api.js" */
+/** @import { Column } from "./table.js" */
+
+/** The sort order of the states. */
+const STATES = ["free", "reserved", "busy", "unavailable", "unknown", "failed"];
+
+/** @type {Column<Gpu>[]} */
+const COLUMNS = [
+  { id: "name", title: "Host", value: (gpu) => gpu.host, cell: (gpu) => hostLink(gpu.host) },
+  { id: "index", title: "GPU", value: (gpu) => gpu.index, cell: (gpu) => gpu.index },
+  { id: "state", title: "State", value: (gpu) => STATES.indexOf(gpu.state), cell: (gpu) => badge(gpu.state) },
+  { id: "model", title: "Model", value: (gpu) => gpu.model, cell: (gpu) => gpu.model },
+  {
+    id: "memory",
+    title: "Memory used",
+    value: (gpu) => gpu.memory_used_bytes,
+    cell: ({ memory_used_bytes: used, memory_total_bytes: total }) =>
+      meter(ratio(used, total), bytes(used), bytes(total)),
+  },
+  {
+    id: "utilisation",
+    title: "Utilisation",
+    value: (gpu) => gpu.utilization_percent,
+    cell: (gpu) => meter(ratio(gpu.utilization_percent, 100), percent(gpu.utilization_percent)),
+  },
+  {
+    id: "temperature",
+    title: "Temp.",
+    largestFirst: true,
+    shownIf: (gpu) => gpu.temperature_celsius,
+    value: (gpu) => gpu.temperature_celsius,
+    cell: (gpu) => (gpu.temperature_celsius === null ? UNKNOWN : `${gpu.temperature_celsius} °C`),
+  },
+  {
+    id: "for",
+    title: "In state for",
+    largestFirst: true,
+    shownIf: (gpu) => gpu.state_seconds !== null,
+    value: (gpu) => gpu.state_seconds,
+    cell: (gpu) => duration(gpu.state_seconds),
+  },
+  {
+    id: "user",
+    title: "User",
+    shownIf: (gpu) => gpu.user_names.length,
+    value: (gpu) => gpu.user_names[0] ?? null,
+    cell: (gpu) => gpu.user_names.join(", "),
+  },
+  {
+    id: "waiting",
+    title: "Host queue",
+    largestFirst: true,
+    shownIf: (gpu) => gpu.host_waiting,
+    value: (gpu) => gpu.host_waiting,
+    cell: (gpu) => gpu.host_waiting || "",
+  },
+  { id: "note", title: "Note", shownIf: (gpu) => gpu.note, cell: (gpu) => gpu.note },
+];
+
+/** @param {Gpu} gpu */
+const key = (gpu) => `${gpu.host} ${gpu.vendor} ${gpu.index}`;
+
+/** @param {Host[]} hosts */
+export function gpuCards(hosts) {
+  const gpus = hosts.flatMap((host) => host.gpus);
+  /** @param {string} state */
+  const tally = (state) => count(gpus.filter((gpu) => gpu.state === state).length);
+  // A request can wait at several hosts at once, so the queues cannot be added up.
+  const queues = hosts.map((host) => host.gpus[0]?.host_waiting ?? 0);
+  return h(
+    "div",
+    { class: "cards" },
+    capacityCard("GPUs free", sum(hosts, freeGpus), gpus.length),
+    card("Reserved", tally("reserved"), "through peermon"),
+    card("Busy", tally("busy"), "not reserved"),
+    card("Failed", tally("failed"), ""),
+    card("Requests waiting", count(Math.max(0, ...queues)), "in the longest queue"),
+  );
+}
+
+/** @param {Host[]} hosts */
+export function gpuTable(hosts) {
+  const groups = labelGroups(hosts.filter((host) => host.gpus.length)).map(({ name, rows }) => ({
+    name,
+    summary: `${sum(rows, freeGpus)} free`,
+    rows: rows.flatMap((host) => host.gpus),
+  }));
+  return groups.length ? table("GPUs", COLUMNS, groups, key) : placeholder("None of these hosts reports a GPU.");
+}
+
+/** @param {Host} host */
+export function hostGpuTable(host) {
+  return table("GPUs", COLUMNS.slice(1), [{ name: "", summary: "", rows: host.gpus }], key);
+}

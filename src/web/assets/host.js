@@ -1,0 +1,150 @@
+// The page of one host.
+
+import { chart } from "./chart.js";
+import { h } from "./dom.js";
+import { eventTable } from "./events.js";
+import { bytes, dateTime, duration, percent, plural } from "./format.js";
+import { hostGpuTable } from "./gpus.js";
+import { loadShare, note } from "./hosts.js";
+import { route, setOptions } from "./route.js";
+import { capacityCard, freeGpus } from "./summary.js";
+import { badge, bar, card, panel, placeholder, sshCommand } from "./widgets.js";
+
+/** @import { Details, Fields, History, Host } from "./api.js" */
+/** @import { Range } from "./chart.js" */
+/** @import { Child } from "./dom.js" */
+
+/** @type {Record<string, Range>} */
+const RANGES = {
+  "10m": { title: "10 minutes", seconds: 600, tickSeconds: 120, span: "recent" },
+  "1h": { title: "1 hour", seconds: 3600, tickSeconds: 900, span: "day" },
+  "24h": { title: "24 hours", seconds: 86400, tickSeconds: 21600, span: "day" },
+};
+
+/**
+ * A panel of names and values. Empty values are omitted, and so is a panel without any.
+ * @param {string} title
+ * @param {Child[][]} entries
+ */
+function properties(title, entries) {
+  const rows = entries
+    .filter(([, value]) => value)
+    .map(([name, value]) => h("div", { key: String(name) }, h("dt", {}, name), h("dd", {}, value)));
+  return rows.length > 0 && panel(title, h("dl", {}, rows));
+}
+
+/** @param {Fields} fields */
+function drainNotice({ drain_reason, drained_by, drained_seconds, drained_until }) {
+  const parts = [
+    drained_by && `by ${drained_by}`,
+    drained_seconds !== null && `${duration(drained_seconds)} ago`,
+    drained_until && `until ${dateTime(drained_until * 1000)}`,
+  ];
+  return h(
+    "p",
+    { class: "notice warn" },
+    h("b", {}, "Drained", drain_reason && ": ", h("bdi", {}, drain_reason)),
+    parts.map((part) => part && ` · ${part}`),
+  );
+}
+
+/** @param {Host} host */
+function liveCards(host) {
+  const { load, cores, memory_free, memory_total, gpus, users } = host;
+  return h(
+    "div",
+    { class: "cards" },
+    load !== null &&
+      cores !== null &&
+      card("Load", load.toFixed(1), `on ${plural(cores, "core")}`, bar(loadShare(host))),
+    memory_free !== null && memory_total !== null && capacityCard("Memory free", memory_free, memory_total, bytes),
+    gpus.length > 0 && capacityCard("GPUs free", freeGpus(host), gpus.length),
+    users !== null && card("Users", users, host.console ? "console in use" : "logged in"),
+  );
+}
+
+/**
+ * @param {Host} host
+ * @param {History | null} history
+ * @param {number} fetched
+ */
+function charts(host, history, fetched) {
+  if (!history) return [placeholder("No history is available for this host.")];
+  const fallback = host.status === "down" ? "24h" : "10m";
+  const range = RANGES[Object.hasOwn(RANGES, route.range) ? route.range : fallback];
+  const buttons = Object.entries(RANGES).map(([id, option]) =>
+    h("button", { "aria-pressed": String(option === range), onclick: () => setOptions({ range: id }) }, option.title),
+  );
+  const span = history.hosts[0][range.span];
+  return [
+    h("div", { class: "ranges", role: "group", "aria-label": "Time range" }, buttons),
+    h(
+      "div",
+      { class: "panels" },
+      span.figures.map((series) => chart(series, span, range, fetched)),
+    ),
+  ];
+}
+
+/**
+ * @param {Host} host
+ * @param {Fields} fields
+ */
+function propertyPanels(host, fields) {
+  const stalls = {
+    CPU: fields.pressure_cpu_percent,
+    Memory: fields.pressure_memory_percent,
+    "I/O": fields.pressure_io_percent,
+  };
+  const disks = Object.entries(fields.free ?? {}).map(([path, free]) => [path, bytes(free)]);
+  return h(
+    "div",
+    { class: "panels", key: "properties" },
+    properties("Health", [
+      [
+        "Checks",
+        fields.check
+          ? h("span", {}, badge(fields.failing ? "failed" : "warning"), " ", fields.check)
+          : "No problem reported",
+      ],
+      ["GPUs", fields.gpu_trouble],
+      ["Reboot", fields.reboot_required && "Required"],
+      ["CPU", fields.throttled && "Throttled"],
+      ["facts.d", fields.facts_error],
+      ...Object.entries(stalls).map(([name, value]) => [`${name} pressure`, value !== null && percent(value)]),
+      ["Swap used", fields.swap_used_bytes !== null && bytes(fields.swap_used_bytes)],
+    ]),
+    properties("System", [
+      ["Addresses", fields.addresses.join(", ")],
+      ["Physical cores", fields.physical_cores],
+      ["Uptime", host.status !== "down" && duration(fields.uptime_seconds)],
+      ["Logged in", fields.user_names?.join(", ")],
+      ["Last report", `${duration(host.age_seconds)} ago`],
+      ["peermon", fields.version],
+    ]),
+    properties("Disk space free", [["/tmp", fields.tmp_free_bytes !== null && bytes(fields.tmp_free_bytes)], ...disks]),
+    properties("Custom facts", Object.entries(fields.facts_text ?? {})),
+  );
+}
+
+/**
+ * @param {Host | undefined} host
+ * @param {Details | undefined} details Undefined while loading.
+ * @param {number} fetched When `details` arrived.
+ */
+export function hostPage(host, details, fetched) {
+  if (!host) return [h("h1", {}, route.host || "Host"), placeholder("No host has this name.")];
+  const isDown = host.status === "down";
+  const labels = Object.entries(host.labels).map(([key, value]) => h("span", { class: "label" }, `${key}=${value}`));
+  const events = details?.history?.events ?? [];
+  return [
+    h("div", { class: "title" }, h("h1", {}, host.name), badge(host.status), labels, !isDown && sshCommand(host.name)),
+    host.status !== "drained" && note(host) && h("p", { class: `notice ${isDown ? "bad" : "warn"}` }, note(host)),
+    details?.fields?.drained && drainNotice(details.fields),
+    !isDown && liveCards(host),
+    ...(details ? charts(host, details.history, fetched) : [placeholder("Loading…")]),
+    host.gpus.length > 0 && hostGpuTable(host),
+    details?.fields && propertyPanels(host, details.fields),
+    events.length > 0 && eventTable(events, fetched),
+  ];
+}

@@ -1,0 +1,85 @@
+// The table of hosts.
+
+import { sparkline } from "./chart.js";
+import { h } from "./dom.js";
+import { UNKNOWN, bytes, duration, ratio } from "./format.js";
+import { freeGpus, labelGroups } from "./summary.js";
+import { table } from "./table.js";
+import { badge, hostLink, meter, usageTone } from "./widgets.js";
+
+/** @import { Host, Trends } from "./api.js" */
+/** @import { Column } from "./table.js" */
+
+/** @param {Host} host */
+export const loadShare = (host) => ratio(host.load, host.cores);
+
+/**
+ * Explains anything unusual about the host's state.
+ * @param {Host} host
+ */
+export function note(host) {
+  const age = duration(host.age_seconds);
+  if (host.state === "left") return `Shut down ${age} ago`;
+  if (host.status === "down") return `Last seen ${age} ago`;
+  if (host.state === "late") return `No report for ${age}`;
+  return host.note ?? (host.status === "up" && !host.rank ? "Not accepting work" : "");
+}
+
+/** @param {Host} host */
+function memoryCell({ memory_free, memory_total }) {
+  const free = ratio(memory_free, memory_total);
+  return meter(free, bytes(memory_free), bytes(memory_total), usageTone(1 - (free ?? 0)));
+}
+
+/** @param {Host} host */
+function gpuCell(host) {
+  const pips = host.gpus.map((gpu) => h("span", { class: gpu.state, title: `${gpu.model}: ${gpu.state}` }));
+  const text = h("span", {}, freeGpus(host), h("small", {}, ` / ${pips.length}`));
+  return pips.length > 0 && h("span", { class: "meter" }, text, h("span", { class: "pips" }, pips));
+}
+
+/**
+ * @param {Host[]} hosts
+ * @param {Trends} trends
+ */
+export function hostTable(hosts, trends) {
+  /** @param {Host} host */
+  const trend = ({ name }) => Object.hasOwn(trends, name) && sparkline(trends[name]);
+  /** @type {Column<Host>[]} */
+  const columns = [
+    { id: "name", title: "Host", value: (host) => host.name, cell: (host) => hostLink(host.name) },
+    { id: "state", title: "State", value: (host) => host.status, cell: (host) => badge(host.status) },
+    {
+      id: "load",
+      title: "Load / cores",
+      value: loadShare,
+      cell: (host) => meter(loadShare(host), host.load?.toFixed(1) ?? UNKNOWN, String(host.cores)),
+    },
+    { id: "trend", title: "Load, 10 min", shownIf: trend, cell: trend },
+    { id: "memory", title: "Memory free", largestFirst: true, value: (host) => host.memory_free, cell: memoryCell },
+    {
+      id: "gpus",
+      title: "GPUs free",
+      largestFirst: true,
+      shownIf: (host) => host.gpus.length,
+      value: (host) => (host.gpus.length ? freeGpus(host) : null),
+      cell: gpuCell,
+    },
+    {
+      id: "users",
+      title: "Users",
+      shownIf: (host) => host.users !== null,
+      value: (host) => host.users,
+      cell: (host) =>
+        h(
+          "span",
+          {},
+          host.users,
+          host.console && h("small", {}, h("span", { class: "console" }, " · console"), " in use"),
+        ),
+    },
+    { id: "rank", title: "Rank", value: (host) => host.rank, cell: (host) => host.rank },
+    { id: "note", title: "Note", shownIf: note, value: (host) => note(host) || null, cell: note },
+  ];
+  return table("Hosts", columns, labelGroups(hosts), (host) => host.name);
+}

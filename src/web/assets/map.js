@@ -1,0 +1,133 @@
+// Views with one tile per host: the grid and the room map.
+
+import { h } from "./dom.js";
+import { bytes, naturalOrder, percent } from "./format.js";
+import { loadShare, note } from "./hosts.js";
+import { link } from "./route.js";
+import { freeGpus, groupBy, labelGroups } from "./summary.js";
+import { bar, panel, placeholder, usageTone } from "./widgets.js";
+
+/** @import { Host, Overview } from "./api.js" */
+
+/** With more hosts than this, tiles shrink to a name and a bar. */
+const LARGE_TILES_MAX = 48;
+
+const LEGEND = {
+  good: "load below 50%",
+  info: "50–90%",
+  warn: "90% or more",
+  taken: "console in use",
+  drained: "drained",
+  down: "down",
+};
+
+/** @param {Host} host */
+const shortName = (host) => host.name.split(".")[0];
+
+/** @param {Host} host */
+function availability(host) {
+  if (host.status !== "up") return host.status;
+  if (host.console) return "in use";
+  if (!host.rank) return "unavailable";
+  return usageTone(loadShare(host)) === "good" ? "free" : "busy";
+}
+
+/** @param {Host} host */
+function details(host) {
+  const share = loadShare(host);
+  return [
+    share === null ? availability(host) : `${availability(host)} · load ${percent(share * 100)}`,
+    host.memory_free === null ? "" : `${bytes(host.memory_free)} free`,
+    host.gpus.length ? `${freeGpus(host)} of ${host.gpus.length} GPUs free` : "",
+    note(host),
+  ].filter(Boolean);
+}
+
+/**
+ * @param {Host} host
+ * @param {string} text
+ * @param {string[]} lines
+ */
+function tile(host, text, lines) {
+  const tone = host.rank ? usageTone(loadShare(host)) : host.status;
+  const classes = ["tile", tone, host.console && "taken", !host.matches && "excluded"].filter(Boolean).join(" ");
+  return h(
+    "a",
+    { key: host.name, class: classes, href: link("host", host.name), title: [host.name, ...details(host)].join("\n") },
+    h("b", {}, text),
+    lines.map((line) => h("span", {}, line)),
+    bar(loadShare(host), ""),
+  );
+}
+
+function legend() {
+  const samples = Object.entries(LEGEND).map(([tone, text]) => h("span", { class: `tile ${tone}` }, h("b", {}, text)));
+  return h("p", { class: "legend" }, samples, h("small", {}, "Bars show the load per core."));
+}
+
+/** @param {Host[]} hosts */
+export function grid(hosts) {
+  const isLarge = hosts.length <= LARGE_TILES_MAX;
+  const style = `--letters: ${Math.max(...hosts.map((host) => shortName(host).length))}`;
+  const groups = labelGroups(hosts).map(({ name, summary, rows }) => {
+    const tiles = rows.map((host) => tile(host, shortName(host), isLarge ? details(host) : []));
+    return h(
+      "section",
+      { key: name },
+      name && h("h2", {}, name, " ", h("small", {}, summary)),
+      h("div", { class: "tiles" }, tiles),
+    );
+  });
+  return [h("div", { class: `panel grid ${isLarge ? "large" : "compact"}`, style }, groups), legend()];
+}
+
+/** @param {Overview} overview */
+function plannedRooms({ rooms, hosts }) {
+  // Of two hosts with one name, the one that reported last wins.
+  const oldestFirst = [...hosts].sort((a, b) => b.age_seconds - a.age_seconds);
+  const named = new Map(oldestFirst.map((host) => [shortName(host).toLowerCase(), host]));
+  oldestFirst.forEach((host) => named.set(host.name.toLowerCase(), host));
+  /** @param {string | null | undefined} name */
+  const seat = (name) => {
+    if (!name) return h("span");
+    const host = named.get(name.toLowerCase());
+    return host
+      ? tile(host, name, [availability(host)])
+      : h("span", { class: "tile excluded" }, h("b", {}, name), h("span", {}, "unknown"));
+  };
+  return rooms.map(({ name, rows }) => {
+    const length = Math.max(...rows.map((row) => row.length));
+    const seats = rows.flatMap((row) => Array.from({ length }, (_, column) => seat(row[column])));
+    return panel(name || "Seats", h("div", { class: "tiles plan", style: `--columns: ${length}` }, seats));
+  });
+}
+
+/**
+ * The label seat=B12-07 means seat 07 of room B12.
+ * @param {Host[]} hosts
+ */
+function labelledRooms(hosts) {
+  const seated = hosts.filter((host) => host.labels.seat).sort((a, b) => naturalOrder(a.labels.seat, b.labels.seat));
+  return groupBy(seated, (host) => host.labels.seat.replace(/[-_.]?\d+$/, "")).map(([name, members]) => {
+    const seats = members.map((host) =>
+      tile(host, /\d+$/.exec(host.labels.seat)?.[0] ?? host.name, [availability(host)]),
+    );
+    return panel(name || "Seats", h("div", { class: "tiles" }, seats));
+  });
+}
+
+/** @param {Overview} overview */
+export const hasRooms = ({ rooms, hosts }) => rooms.length > 0 || hosts.some((host) => host.labels.seat);
+
+/**
+ * Hosts that the filter excludes keep their places.
+ * @param {Overview} overview
+ */
+export function roomMap(overview) {
+  if (!hasRooms(overview))
+    return [placeholder("No rooms are defined. Add labels such as seat=B12-07, or use --seats.")];
+  return [
+    h("div", { class: "rooms" }, overview.rooms.length ? plannedRooms(overview) : labelledRooms(overview.hosts)),
+    legend(),
+  ];
+}

@@ -1,0 +1,46 @@
+// The page's state is kept in the URL fragment, so links can be shared and work below any path:
+// #/hosts?q=gpus_free>0&sort=-load&group=room, #/host/node5?range=1h
+
+import { redraw } from "./dom.js";
+
+/** @typedef {Record<"view" | "host" | "q" | "sort" | "group" | "rows" | "range" | "theme", string>} Route */
+
+/** @returns {Route} */
+function parse() {
+  const [path, ...query] = location.hash.replace(/^#\/?/, "").split("?");
+  const [view, host = ""] = path.split("/");
+  const parameters = Object.fromEntries(new URLSearchParams(query.join("?")));
+  const { q = "", sort = "", group = "", rows = "", range = "", theme = "" } = parameters;
+  return { view: view || "hosts", host, q, sort, group, rows, range, theme };
+}
+
+export let route = parse();
+
+/** Reads the URL again after a navigation. */
+export function reloadRoute() {
+  route = parse();
+}
+
+/** @param {Route} target */
+function fragment({ view, host, ...parameters }) {
+  const query = String(new URLSearchParams(Object.entries(parameters).filter(([, value]) => value)));
+  return `#/${view}${host && `/${host}`}${query && `?${query}`}`;
+}
+
+/**
+ * The URL of another view with the same filter, grouping and theme.
+ * @param {string} view
+ */
+export function link(view, host = "") {
+  return fragment({ ...route, view, host, sort: "", rows: "", range: "" });
+}
+
+/**
+ * Changes options of this view without adding to the browser's history.
+ * @param {Partial<Route>} changes
+ */
+export function setOptions(changes) {
+  route = { ...route, ...changes };
+  history.replaceState(history.state, "", fragment(route));
+  redraw();
+}

@@ -1,0 +1,98 @@
+// Totals over hosts: the headline cards and the groups.
+
+import { h } from "./dom.js";
+import { bytes, count, naturalOrder, plural, ratio } from "./format.js";
+import { route } from "./route.js";
+import { bar, card, panel, sshCommand } from "./widgets.js";
+
+/** @import { Host } from "./api.js" */
+/** @import { Group } from "./table.js" */
+
+/**
+ * @param {Host[]} hosts
+ * @param {(host: Host) => number | boolean | null | undefined} value
+ */
+export const sum = (hosts, value) => hosts.reduce((total, host) => total + Number(value(host) ?? 0), 0);
+
+/** @param {Host} host */
+export const freeGpus = (host) => host.gpus.filter((gpu) => gpu.state === "free").length;
+
+/** @param {Host} host */
+const freeCores = (host) => (host.rank ? Math.max((host.cores ?? 0) - (host.load ?? 0), 0) : 0);
+
+/** @param {Host} host */
+const isUp = (host) => host.status === "up" || host.status === "collector";
+
+/**
+ * @param {string} title
+ * @param {number} free
+ * @param {number} total
+ * @param {(value: number) => string} format
+ */
+export function capacityCard(title, free, total, format = count) {
+  return card(title, format(free), `of ${format(total)}`, bar(ratio(free, total), "good"));
+}
+
+/** @param {Host[]} hosts */
+function hostsCard(hosts) {
+  const tallies = Object.entries({ down: "bad", drained: "warn" }).map(([status, tone]) => {
+    const number = sum(hosts, (host) => host.status === status);
+    return h("span", { class: `badge ${number ? tone : "neutral"}` }, `${count(number)} ${status}`);
+  });
+  return card("Hosts up", count(sum(hosts, isUp)), `of ${count(hosts.length)}`, h("p", { class: "badges" }, tallies));
+}
+
+/** @param {Host[]} hosts */
+function bestCard(hosts) {
+  const [best] = hosts.filter((host) => host.rank).sort((a, b) => Number(a.rank) - Number(b.rank));
+  if (!best) return panel("Best host", h("p", {}, "No host is available."));
+  const free = `${plural(Math.round(freeCores(best)), "core")} and ${bytes(best.memory_free)} free`;
+  return panel("Best host", sshCommand(best.name), h("small", {}, free));
+}
+
+/**
+ * Only eligible hosts count as free capacity.
+ * @param {Host[]} hosts
+ */
+export function summaryCards(hosts) {
+  const workers = hosts.filter((host) => host.status === "up" || host.status === "drained");
+  const cores = sum(workers, (host) => host.cores);
+  const memory = sum(workers, (host) => host.memory_total);
+  const freeMemory = sum(workers, (host) => host.rank && host.memory_free);
+  const gpus = sum(hosts, (host) => host.gpus.length);
+  return h(
+    "div",
+    { class: "cards" },
+    hostsCard(hosts),
+    capacityCard("Cores free", sum(workers, freeCores), cores),
+    capacityCard("Memory free", freeMemory, memory, bytes),
+    gpus > 0 && capacityCard("GPUs free", sum(hosts, freeGpus), gpus),
+    bestCard(hosts),
+  );
+}
+
+/**
+ * Splits hosts into groups in natural order, with the empty name last.
+ * @param {Host[]} hosts
+ * @param {(host: Host) => string} nameOf
+ */
+export function groupBy(hosts, nameOf) {
+  /** @type {Map<string, Host[]>} */
+  const groups = new Map(hosts.map((host) => [nameOf(host), []]));
+  hosts.forEach((host) => groups.get(nameOf(host))?.push(host));
+  return [...groups].sort(([a], [b]) => Number(!a) - Number(!b) || naturalOrder(a, b));
+}
+
+/**
+ * Groups hosts by the label that the URL names.
+ * @param {Host[]} hosts
+ * @returns {Group<Host>[]}
+ */
+export function labelGroups(hosts) {
+  const label = route.group;
+  return groupBy(hosts, ({ labels }) => (Object.hasOwn(labels, label) ? labels[label] : "")).map(([name, rows]) => ({
+    name: label && (name || `No ${label}`),
+    summary: `${sum(rows, isUp)}/${rows.length} up · ${count(sum(rows, freeCores))} cores free`,
+    rows,
+  }));
+}

@@ -1,0 +1,69 @@
+//! The dashboard's filter box, which takes search text, a host list, a pattern or a `--where` expression.
+
+use super::dashboard::status;
+use crate::cli::ask::know_names;
+use crate::client::HostTable;
+use crate::facts::{Gpus, Presence};
+use crate::model::HostView;
+use crate::parse::pattern::Pattern;
+use crate::placement::Filter;
+
+/// Bounds the work that one request can cause.
+const LENGTH_MAX: usize = 500;
+
+/// Text with one of these is always an expression.
+const OPERATORS: [char; 7] = ['<', '>', '=', '!', '&', '|', '('];
+
+/// Whether each host of `table` matches `text`, or a one-line error.
+pub(super) fn matches(text: &str, table: &HostTable, shows_people: bool) -> Result<Vec<bool>, String> {
+    let text = text.trim();
+    if text.chars().count() > LENGTH_MAX {
+        return Err(format!("the filter is longer than {LENGTH_MAX} characters"));
+    }
+    if text.contains(OPERATORS) {
+        return evaluate(&expression(text, table)?, table, shows_people);
+    }
+    let found = search(&text.to_lowercase(), &table.hosts);
+    if found.contains(&true) {
+        return Ok(found);
+    }
+    // Expressions such as `failing` and `gpus and not drained` need no operator, and neither does a host list.
+    match expression(text, table).or_else(|_| expression(&format!("name == \"{text}\""), table)) {
+        Ok(filter) => evaluate(&filter, table, shows_people),
+        Err(_) => Ok(found),
+    }
+}
+
+/// Looks for lower-case `text` in names, states, label values and GPU models.
+fn search(text: &str, hosts: &[HostView]) -> Vec<bool> {
+    let pattern = text.parse::<Pattern>().ok();
+    let has_text = |value: &str| value.to_lowercase().contains(text);
+    let is_match = |host: &HostView| {
+        has_text(host.name.as_str())
+            || pattern
+                .as_ref()
+                .is_some_and(|pattern| pattern.matches(host.name.as_str()) || pattern.matches(host.name.short()))
+            || [status(host), host.state.as_str()].contains(&text)
+            || host.labels.iter().any(|label| has_text(label.value()))
+            || Gpus::of(host).is_some_and(|gpus| gpus.list.iter().any(|gpu| has_text(&gpu.model)))
+    };
+    hosts.iter().map(is_match).collect()
+}
+
+fn expression(text: &str, table: &HostTable) -> Result<Filter, String> {
+    let filter = text.parse::<Filter>().map_err(|error| error.message().to_owned())?;
+    if let Some((name, _)) = filter.stranger(&table.hosts)
+        && let Err(failure) = know_names(std::slice::from_ref(&filter), table)
+    {
+        return Err(format!("unknown field or label '{name}'; {}", failure.hint));
+    }
+    Ok(filter)
+}
+
+fn evaluate(filter: &Filter, table: &HostTable, shows_people: bool) -> Result<Vec<bool>, String> {
+    // The result of a filter would reveal the hidden value.
+    if !shows_people && let Some(field) = Presence::FIELDS.iter().find(|field| filter.uses_field(field)) {
+        return Err(format!("'{field}' is hidden on this server"));
+    }
+    Ok(table.hosts.iter().map(|host| filter.accepts(host) == Some(true)).collect())
+}

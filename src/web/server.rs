@@ -1,0 +1,169 @@
+//! Accepts connections and enforces their limits. One thread does all network I/O; a second one builds replies, which may block on
+//! the daemon. Each connection carries one request.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use nix::errno::Errno;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, UnixListener};
+use tokio::sync::Mutex;
+use tokio::task::{self, JoinError, JoinHandle};
+use tokio::{runtime, time};
+
+use super::access::Access;
+use super::listener::Listener;
+use super::routes::Site;
+
+/// At this many open connections, a new one replaces the oldest.
+const CONNECTIONS_MAX: usize = 1_200;
+
+/// The time that a client has to send its request and read the response.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Limits on a request's head. Browsers send about 20 headers in 2 kB.
+const HEAD_BYTES_MAX: usize = 8 << 10;
+const HEADERS_MAX: usize = 64;
+
+/// An agent check sends one host name and a newline.
+const AGENT_BYTES_MAX: u64 = 256;
+
+/// Prevents a busy loop when `accept` keeps failing.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+
+/// Serves HTTP, and HAProxy agent checks if `agent` is given, until the process ends.
+pub(crate) fn run(http: Listener, agent: Option<Listener>, access: Access, site: Site) -> io::Result<Infallible> {
+    let server = Arc::new(Server { access, site: Arc::new(Mutex::new(site)), connections: Mutex::default() });
+    runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build()?.block_on(async {
+        if let Some(agent) = agent {
+            task::spawn(Arc::clone(&server).listen(Acceptor::new(agent)?, Protocol::Agent));
+        }
+        Ok(server.listen(Acceptor::new(http)?, Protocol::Http).await)
+    })
+}
+
+#[derive(Clone, Copy)]
+enum Protocol {
+    Http,
+    Agent,
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+struct Connection {
+    stream: Box<dyn Stream>,
+    /// `None` on a Unix socket.
+    client: Option<IpAddr>,
+}
+
+/// A [`Listener`] that is registered with the runtime.
+enum Acceptor {
+    Tcp(TcpListener),
+    Unix(UnixListener),
+}
+
+impl Acceptor {
+    fn new(listener: Listener) -> io::Result<Self> {
+        match listener {
+            Listener::Tcp(listener) => TcpListener::from_std(listener).map(Self::Tcp),
+            Listener::Unix(listener) => UnixListener::from_std(listener).map(Self::Unix),
+        }
+    }
+
+    async fn accept(&self) -> io::Result<Connection> {
+        Ok(match self {
+            Self::Tcp(listener) => {
+                let (stream, client) = listener.accept().await?;
+                Connection { stream: Box::new(stream), client: Some(client.ip().to_canonical()) }
+            }
+            Self::Unix(listener) => Connection { stream: Box::new(listener.accept().await?.0), client: None },
+        })
+    }
+}
+
+struct Server {
+    access: Access,
+    site: Arc<Mutex<Site>>,
+    /// Oldest first.
+    connections: Mutex<VecDeque<JoinHandle<()>>>,
+}
+
+impl Server {
+    async fn listen(self: Arc<Self>, acceptor: Acceptor, protocol: Protocol) -> Infallible {
+        loop {
+            let accepted = acceptor.accept().await;
+            let mut connections = self.connections.lock().await;
+            connections.retain(|task| !task.is_finished());
+            let is_full = match accepted {
+                Ok(connection) => {
+                    connections.push_back(task::spawn(Arc::clone(&self).serve(connection, protocol)));
+                    connections.len() > CONNECTIONS_MAX
+                }
+                // The usual limit of 1,024 open files is reached before CONNECTIONS_MAX.
+                Err(error) if error.raw_os_error() == Some(Errno::EMFILE as i32) && !connections.is_empty() => true,
+                Err(_) => {
+                    time::sleep(ACCEPT_PAUSE).await;
+                    false
+                }
+            };
+            if is_full && let Some(oldest) = connections.pop_front() {
+                oldest.abort();
+                let _ = oldest.await;
+            }
+        }
+    }
+
+    /// Errors and timeouts concern one client only, and just close its connection.
+    async fn serve(self: Arc<Self>, connection: Connection, protocol: Protocol) {
+        let _ = match protocol {
+            Protocol::Http => time::timeout(CONNECTION_TIMEOUT, self.serve_http(connection)).await,
+            Protocol::Agent => time::timeout(CONNECTION_TIMEOUT, self.serve_agent(connection)).await,
+        };
+    }
+
+    async fn serve_http(self: Arc<Self>, connection: Connection) -> io::Result<()> {
+        let Connection { stream, client } = connection;
+        let service = service_fn(move |request: Request<Incoming>| {
+            let (server, request) = (Arc::clone(&self), request.into_parts().0);
+            async move {
+                match server.access.check(&request, client) {
+                    Ok(()) => server.with_site(move |site| site.reply(&request).into_response(&request.headers)).await,
+                    Err(refusal) => Ok(refusal.into_response(&request.headers)),
+                }
+            }
+        });
+        let mut builder = http1::Builder::new();
+        builder.keep_alive(false).half_close(true).title_case_headers(true);
+        builder.max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
+        builder.serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
+    }
+
+    async fn serve_agent(self: Arc<Self>, mut connection: Connection) -> io::Result<()> {
+        if !self.access.allows(connection.client) {
+            return Ok(());
+        }
+        let mut line = String::new();
+        BufReader::new((&mut connection.stream).take(AGENT_BYTES_MAX)).read_line(&mut line).await?;
+        let reply = self.with_site(move |site| site.agent_reply(line.strip_suffix('\n')?.trim())).await?;
+        connection.stream.write_all(reply.unwrap_or_default().as_bytes()).await
+    }
+
+    /// Runs `work` on the blocking thread. The lock is taken first, so a connection that times out leaves no work queued.
+    async fn with_site<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Site) -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
+        let mut site = Arc::clone(&self.site).lock_owned().await;
+        task::spawn_blocking(move || work(&mut site)).await
+    }
+}
