@@ -108,12 +108,16 @@ function plannedRooms({ rooms, hosts }) {
  */
 function labelledRooms(hosts) {
   const seated = hosts.filter((host) => host.labels.seat).sort((a, b) => naturalOrder(a.labels.seat, b.labels.seat));
-  return groupBy(seated, (host) => host.labels.seat.replace(/[-_.]?\d+$/, "")).map(([name, members]) => {
+  const rooms = groupBy(seated, (host) => host.labels.seat.replace(/[-_.]?\d+$/, "")).map(([name, members]) => {
     const seats = members.map((host) =>
       tile(host, /\d+$/.exec(host.labels.seat)?.[0] ?? host.name, [availability(host)]),
     );
     return panel(name || "Seats", h("div", { class: "tiles" }, seats));
   });
+  // The history stores no labels, so a host that has been down for long has lost its seat.
+  const lost = hosts.filter((host) => host.status === "down" && !host.labels.seat);
+  const tiles = lost.map((host) => tile(host, shortName(host), details(host)));
+  return [...rooms, lost.length > 0 && panel("Down, seat unknown", h("div", { class: "tiles large" }, tiles))];
 }
 
 /** @param {Overview} overview */

@@ -90,6 +90,9 @@ fn overview_shows_totals() {
     browser.at(".command button", None);
     browser.at("#filter", Some(&format!("{CLEAR}\u{e009}v")));
     browser.until("document.querySelector('#filter').value", &json!("ssh gpu2"));
+    browser.at("#filter", Some(CLEAR));
+    browser.at("nav a[href*=rooms]", None);
+    browser.shows("Down, seat unknown\nnode9");
     browser.check_log();
 }
 
