@@ -3,11 +3,14 @@
 use super::fact::{Bytes, Fact, Kind};
 use super::fields::{Field, Unit, bytes, number};
 
+/// The name of the field.
+pub const NAME: &str = "memory_available_bytes";
+
 pub(super) const FACT: Fact = Fact {
     number: 1,
     kind: Kind::Quick,
     fields: &[Field::new(
-        "memory_available_bytes",
+        NAME,
         "FREE",
         "memory available to new jobs, including reclaimable caches",
         Unit::Bytes,

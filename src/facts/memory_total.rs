@@ -3,10 +3,13 @@
 use super::fact::{Bytes, Fact, Kind};
 use super::fields::{Field, Unit, bytes, number};
 
+/// The name of the field.
+pub const NAME: &str = "memory_total_bytes";
+
 pub(super) const FACT: Fact = Fact {
     number: 1,
     kind: Kind::Slow,
-    fields: &[Field::new("memory_total_bytes", "MEMORY", "total usable memory", Unit::Bytes, |host| {
+    fields: &[Field::new(NAME, "MEMORY", "total usable memory", Unit::Bytes, |host| {
         number(host.memory_total_mib.map(bytes))
     })
     .may_be_unknown()

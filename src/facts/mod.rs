@@ -16,8 +16,8 @@ mod labels;
 #[cfg(test)]
 mod laws;
 mod load;
-mod memory_available;
-mod memory_total;
+pub(crate) mod memory_available;
+pub(crate) mod memory_total;
 #[cfg(feature = "test-fact")]
 pub mod memory_used;
 mod own;

@@ -88,7 +88,10 @@ fn a_host_that_says_all_that_can_be_said_is_heard_whole() {
     fleet.set_facts(0, facts.clone()).run_rounds(5);
     let view = fleet.view(1, fleet.id(0)).expect("they know each other");
     assert_eq!((recent_load::of(&view), Presence::of(&view).map(|there| there.users)), (Some(u32::MAX), Some(63)));
-    assert_eq!(view.further.iter().len(), facts.more_quick.iter().len() + facts.more_slow.iter().len());
+    // The daemon adds facts of its own about GPU use.
+    for fact in facts.more_quick.iter().chain(facts.more_slow.iter()) {
+        assert!(view.further.iter().any(|received| received == fact), "{fact:?} did not arrive unchanged");
+    }
     // What other things on a card need goes first.
     assert!(facts.fit_card(100) > 0 && facts.fit_card(100) == 0);
     assert!(facts.slow().0.len() < 150);

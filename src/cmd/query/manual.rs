@@ -35,7 +35,7 @@ pub const QUERY: Page = Page {
          cores, unless that share exceeds 80%. classic applies neither limit.",
         "-c, -m and -r select the policies cpu, mem and random; -c with -m selects balanced. With --policy classic they select its sort key.",
         "--wait blocks until -n hosts (default 1) are eligible, and exits with 4 on timeout. Each host serves waiting requests in order of \
-         arrival and holds the result for ten seconds.",
+         arrival and reserves a host for 10 seconds, or GPUs for 30.",
         "--output nagios and checkmk report a warning if fewer than 95% of the hosts are alive, and a critical state below 90%. With --min N \
          or a filter they count eligible hosts instead, and fewer than N is critical.",
         "If the network has no key, a warning is printed on terminals once a day (recorded in ~/.local/state/peermon/told-open).",

@@ -18,14 +18,14 @@ use std::fmt;
 
 use self::literal::Literal;
 use self::values::Found;
-use crate::facts::{Field, GpuWish, Gpus, Unit, gpu_inventory};
+use crate::facts::{Field, GpuWish, Gpus, Unit, gpu_inventory, memory_available, memory_total};
 use crate::model::HostView;
 
 pub use parse::FilterError;
 pub use sort::SortKey;
 
 /// Fields that do not change while a host runs.
-const FIXED_FIELDS: [&str; 7] = ["name", "address", "addresses", "port", "cores", "memory_total_bytes", "labels"];
+const FIXED_FIELDS: [&str; 7] = ["name", "address", "addresses", "port", "cores", memory_total::NAME, "labels"];
 
 /// A parsed expression.
 #[derive(Clone, Debug, PartialEq)]
@@ -194,7 +194,7 @@ impl Expression {
             Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.could_be(wanted, host)),
             Self::Not(part) => part.could_be(!wanted, host),
             Self::Compare(name, comparison @ (Comparison::More | Comparison::AtLeast), literal)
-                if wanted && name.is_field("memory_available_bytes") =>
+                if wanted && name.is_field(memory_available::NAME) =>
             {
                 let total = |mib: u32| Found::Number((u64::from(mib) << 20) as f64, Unit::Bytes);
                 host.memory_total_mib.is_none_or(|mib| total(mib).compare(*comparison, literal) == Some(true))
