@@ -17,6 +17,7 @@ mod dice;
 mod faults;
 mod forged;
 mod fuzz;
+mod handshakes;
 mod invented;
 mod joining;
 mod mixed;

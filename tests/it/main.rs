@@ -22,7 +22,6 @@ mod host_names;
 mod host_state;
 mod install_page;
 mod inviting;
-mod joining;
 mod keygen;
 mod layering;
 mod mpigen;
