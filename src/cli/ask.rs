@@ -182,6 +182,11 @@ impl Question {
         self.criteria.filters.push(expression.parse().expect("an expression of ours"));
     }
 
+    /// Removes and returns the filters, for a caller that applies them itself.
+    pub fn take_filters(&mut self) -> Vec<Filter> {
+        std::mem::take(&mut self.criteria.filters)
+    }
+
     /// Excludes all other hosts from later rankings.
     pub fn limit_to(&mut self, hosts: Vec<NodeId>) {
         self.only = Some(hosts);

@@ -2,12 +2,13 @@
 
 use super::args::ClientArgs;
 use super::console::Console;
+use super::demo;
 use super::exit::{Exit, Failure};
 use crate::client::{Client, ClientError, Daemon, NOT_REMEMBERED, Port};
 use crate::config::client::{ClientLayer, read_files};
 use crate::config::{Environment, FileSettings};
-use crate::os::privileges;
 use crate::os::services::ServiceManager;
+use crate::os::{privileges, shell};
 
 /// The environment and the settings files, read once.
 #[derive(Clone, Debug)]
@@ -105,6 +106,9 @@ pub(crate) fn has_user_unit() -> bool {
 fn how_to_get_one(daemon: &Daemon) -> String {
     match daemon {
         Daemon::OfPort(Port::CLIENT) => {
+            if let Some(socket) = demo::running() {
+                return format!("to use the running demo: export PEERMON_SOCKET={}", shell::path(&socket));
+            }
             let own = "'peermon daemon --user --detach' for a daemon of your own";
             match ServiceManager::of("peermon") {
                 Some(ServiceManager::Systemd) if has_user_unit() => {

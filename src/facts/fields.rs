@@ -158,8 +158,10 @@ impl Field {
     pub const NAME: Self = Self::new("name", "NAME", "host name", Unit::Text, |host| text(&host.name)).usual();
 
     /// Stands for the name where addresses are wished.
-    pub const ADDRESS: Self =
-        Self::new("address", "ADDRESS", "advertised IP address", Unit::Text, |host| text(host.address));
+    pub const ADDRESS: Self = Self::new("address", "ADDRESS", "advertised IP address", Unit::Text, |host| {
+        // A host that only the history knows has no address.
+        if host.address.is_unspecified() { text("") } else { text(host.address) }
+    });
 
     pub(super) const fn new(
         name: &'static str,

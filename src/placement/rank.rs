@@ -115,7 +115,9 @@ fn weight(who: &str, host: &HostView) -> u64 {
 /// Which addresses lead to a host. Loopback does in a network of one machine alone; beside any other address it is a host
 /// that told its own before it had one, and whoever went there would stay at home.
 fn ways(hosts: &[HostView]) -> impl Fn(IpAddr) -> bool {
-    let one_machine = hosts.iter().all(|host| host.address.is_loopback());
+    // Down hosts from the history have no address, so they say nothing about the network.
+    let is_expired = |host: &HostView| host.address.is_unspecified() && !host.state.is_offered();
+    let one_machine = hosts.iter().all(|host| host.address.is_loopback() || is_expired(host));
     move |address| can_be_told(address) || one_machine && address.is_loopback()
 }
 

@@ -1,56 +1,105 @@
-//! A page about one host.
+//! The details of one host, for `peermon show` and `top`.
 
-use super::Style;
 use super::table::{Cell, Side, Tone, cell, lines};
-use super::{explain, units};
-use crate::facts::{FIELDS, Gpu, Gpus, Unit};
+use super::{Style, explain, gpus, units};
+use crate::facts::{FIELDS, Value};
 use crate::model::HostView;
 use crate::placement::{Policy, Ranking};
 
-/// Signs of a bar.
-const BAR: u64 = 20;
+/// The title of each section, and the label and field name of its rows.
+const SECTIONS: &[(&str, &[(&str, &str)])] = &[
+    (
+        "Drain",
+        &[
+            ("Reason", "drain_reason"),
+            ("Drained by", "drained_by"),
+            ("Drained for", "drained_seconds"),
+            ("Until", "drained_until"),
+        ],
+    ),
+    (
+        "CPU",
+        &[
+            ("Logical CPUs", "cores"),
+            ("Physical cores", "physical_cores"),
+            ("Load (1 min)", "load1"),
+            ("Load (10 s)", "recent_load"),
+            ("Pending jobs", "pending"),
+            ("Pressure", "pressure_cpu_percent"),
+        ],
+    ),
+    (
+        "Memory",
+        &[
+            ("Available", "memory_available_bytes"),
+            ("Total", "memory_total_bytes"),
+            ("Swap used", "swap_used_bytes"),
+            ("Pressure", "pressure_memory_percent"),
+        ],
+    ),
+    ("Disks", &[("Free in /tmp", "tmp_free_bytes"), ("Free space", "free"), ("I/O pressure", "pressure_io_percent")]),
+    ("Users", &[("Logged in", "users"), ("Names", "user_names"), ("Console in use", "console")]),
+    (
+        "Health",
+        &[
+            ("Check", "check"),
+            ("Check failing", "failing"),
+            ("GPU problem", "gpu_trouble"),
+            ("Reboot required", "reboot_required"),
+            ("CPU throttled", "throttled"),
+        ],
+    ),
+    ("Custom facts", &[("Values", "facts"), ("Error", "facts_error")]),
+    (
+        "System",
+        &[
+            ("Addresses", "addresses"),
+            ("Gossip port", "port"),
+            ("Labels", "labels"),
+            ("Uptime", "uptime_seconds"),
+            ("Version", "version"),
+        ],
+    ),
+];
 
-/// All that is known of `host`, its GPUs, and why it would be chosen or not.
+/// Renders `host` as labelled sections, omitting unknown values. `date` formats a Unix time.
 #[must_use]
-pub fn host(host: &HostView, ranking: &Ranking<'_>, policy: &Policy, style: Style) -> String {
-    let name = |text: &str| Cell { text: text.to_owned(), tone: Tone::Heading };
-    let mut rows: Vec<Vec<Cell>> = Vec::new();
-    for field in FIELDS.iter().filter(|field| field.unit != Unit::Devices) {
-        let cell = cell(field, host);
-        if !cell.text.is_empty() && cell.text != "?" {
-            rows.push(vec![name(field.name), cell]);
-        }
+pub fn host(host: &HostView, ranking: &Ranking<'_>, policy: &Policy, date: fn(u64) -> String, style: Style) -> String {
+    let section = |title: &str, body: String| {
+        let title = lines(&[vec![Cell { text: title.to_owned(), tone: Tone::Heading }]], &[Side::Left], style);
+        (!body.is_empty()).then(|| body.lines().fold(title, |text, line| text + "  " + line + "\n"))
+    };
+    let row = |label: &str, value: Cell| lines(&[vec![format!("{label:<15}").into(), value]], &[Side::Left; 2], style);
+    let fields = |fields: &[(&str, &str)]| -> String {
+        fields.iter().filter_map(|(label, name)| Some(row(label, value(host, name, date)?))).collect()
+    };
+    let summary = fields(&[("State", "state")])
+        + &row("Last seen", format!("{} ago", units::age(host.age_hundredths)).into())
+        + &row("Eligible", eligibility(host, ranking, policy).into());
+    let mut sections =
+        vec![section(host.name.as_str(), summary), section("GPUs", gpus::table(&gpus::rows(host), style))];
+    // A host without an address comes from the history, which has none of these fields.
+    if !host.address.is_unspecified() {
+        sections.extend(SECTIONS.iter().map(|(title, rows)| section(title, fields(rows))));
     }
-    let gpus = Gpus::of(host).unwrap_or_default();
-    let numbered = gpus.list.iter().enumerate();
-    rows.extend(numbered.map(|(number, gpu)| vec![name(&format!("gpu {number}")), device(gpu).into()]));
-    rows.push(vec![name("chosen"), why(host, ranking, policy).into()]);
-    lines(&rows, &[Side::Left, Side::Left], style)
+    sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
-/// `[#######.............] 45 GiB of 64 GiB free, 93 % busy, 2 people, taken`
-fn device(gpu: &Gpu) -> String {
-    let mut parts = vec![gpu.model.clone()];
-    if let Some((total, free)) = gpu.memory_total_bytes.zip(gpu.memory_free_bytes) {
-        let used = usize::try_from(total.saturating_sub(free) * BAR / total.max(1)).unwrap_or(0);
-        let bar = "#".repeat(used) + &".".repeat((BAR as usize).saturating_sub(used));
-        parts[0] = format!("[{bar}] {}", gpu.model);
-        parts.push(format!("{} of {} free", units::data(free), units::data(total)));
-    } else if let Some(total) = gpu.memory_total_bytes {
-        parts.push(units::data(total));
+fn value(host: &HostView, name: &str, date: fn(u64) -> String) -> Option<Cell> {
+    let field = FIELDS.iter().find(|field| field.name == name).expect("sections name existing fields");
+    match field.of(host) {
+        Value::Unknown => None,
+        Value::Number(at) if name == "drained_until" => Some(date(at).into()),
+        Value::Number(_) if name.ends_with("_percent") => Some(format!("{}%", cell(field, host).text).into()),
+        _ => Some(cell(field, host)).filter(|cell| !cell.text.is_empty()),
     }
-    parts.extend(gpu.utilization_percent.map(|percent| format!("{percent} % busy")));
-    parts.extend(gpu.users.filter(|users| *users > 0).map(|users| format!("{users} people")));
-    parts.extend(gpu.asleep.then(|| "asleep".to_owned()));
-    parts.extend(gpu.free.map(|free| (if free { "free" } else { "taken" }).to_owned()));
-    parts.join(", ")
 }
 
-fn why(host: &HostView, ranking: &Ranking<'_>, policy: &Policy) -> String {
-    if let Some(place) = ranking.eligible.iter().position(|ranked| ranked.host.id == host.id) {
-        let terms = explain::terms(&ranking.eligible[place], policy);
-        return format!("as number {} of {}: {terms}", place + 1, ranking.eligible.len());
+fn eligibility(host: &HostView, ranking: &Ranking<'_>, policy: &Policy) -> String {
+    if let Some(index) = ranking.eligible.iter().position(|ranked| ranked.host.id == host.id) {
+        let terms = explain::terms(&ranking.eligible[index], policy);
+        return format!("yes, rank {} of {}: {terms}", index + 1, ranking.eligible.len());
     }
-    let left_out = ranking.left_out.iter().find(|(other, _)| other.id == host.id);
-    left_out.map_or_else(String::new, |(_, why)| format!("never: {why}"))
+    let excluded = ranking.left_out.iter().find(|(other, _)| other.id == host.id);
+    excluded.map_or_else(String::new, |(_, why)| format!("no: {why}"))
 }

@@ -98,7 +98,8 @@ impl ProbeResults<'_> {
         taken.ok_or_else(|| self.failure())
     }
 
-    fn failure(&self) -> Failure {
+    /// The error to report if no host answered.
+    pub fn failure(&self) -> Failure {
         let mut ports: Vec<u16> = self.ports.iter().copied().filter(|port| *port != 0).collect();
         ports.sort_unstable();
         ports.dedup();

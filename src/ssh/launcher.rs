@@ -11,6 +11,7 @@ use super::route::Route;
 use crate::cli::args::ClientArgs;
 use crate::cli::ask::{Question, TableAnswer, place};
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::reserve::{Grant, Reserver};
 use crate::client::{Client, HostTable};
@@ -95,6 +96,10 @@ impl<'a> Launcher<'a> {
                         place(&mut client, [(&connection.host, 1)]);
                     }
                     return Ok(connection);
+                }
+                Err(why) if why.what == demo::NO_SSH => {
+                    reserver.cancel(&mut client, |_| true);
+                    return Err(why);
                 }
                 Err(why) => reserver.end_round(&question, &mut client, &ranking, why, self.console)?,
             }
@@ -186,6 +191,7 @@ impl<'a> Launcher<'a> {
             let Some(grant) = reserver.ask(client, host, self.console) else { continue };
             match self.first_reachable(&[host]) {
                 Ok(connection) => return Ok(Connection { grant: Some(grant), ..connection }),
+                Err(why) if why.what == demo::NO_SSH => return Err(why),
                 Err(why) => {
                     reserver.cancel(client, |asked| asked == host.id);
                     self.excluded.insert(host.id, (why.clone(), Some(clock::now().after(UNREACHABLE_PAUSE))));
@@ -213,10 +219,18 @@ impl<'a> Launcher<'a> {
             }
             routes[index].insert(route).target()
         };
-        let outcome =
-            probe::first_to_greet(candidates.len(), target, |answers| report_retry(candidates, answers, console));
+        let is_demo = demo::is_demo(&self.question.daemon);
+        let outcome = probe::first_to_greet(candidates.len(), target, |answers| {
+            if !is_demo {
+                report_retry(candidates, answers, console);
+            }
+        });
         let ports = routes.iter().map(|route| route.as_ref().map_or(0, |route| route.port)).collect();
-        let taken = ProbeResults { candidates, ports, answers: &outcome.answers }.taken(console)?;
+        let results = ProbeResults { candidates, ports, answers: &outcome.answers };
+        if is_demo && !outcome.answers.contains(&probe::ProbeResult::Taken) {
+            return Err(Failure::new(results.failure().exit, demo::NO_SSH, ""));
+        }
+        let taken = results.taken(console)?;
         let route = routes[taken].take().expect("the chosen host was probed");
         // If the handover fails, ssh opens its own connection.
         let handover = outcome.connection.zip(handover.ok());

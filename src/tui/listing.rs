@@ -1,152 +1,262 @@
-//! Which hosts are shown, in which order, and which one is meant. Pure.
+//! Filters, sorts and groups the rows, and tracks the selection.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use clap::ValueEnum;
+
+use crate::cli::search;
+use crate::cli::trends::Trends;
 use crate::client::HostTable;
-use crate::cmd::top::args::SortKey;
 use crate::facts::{Gpus, Presence};
 use crate::model::{HostView, NodeId, Timestamp};
+use crate::parse::hostlist::natural_order;
 use crate::placement::{Criteria, Filter, Policy, rank};
+use crate::render::{Style, gpus};
 
-/// What was typed to choose among hosts.
-#[derive(Clone, Debug, Default)]
-pub(crate) enum ShownHosts {
+/// The order of the hosts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum SortKey {
+    /// Best host first
     #[default]
-    All,
-    /// An expression, as of `--where`.
-    Where(Filter),
-    /// A part of a name.
-    Name(String),
+    Best,
+    /// By name
+    Name,
+    /// Highest load per core first
+    Load,
+    /// Least available memory first
+    Memory,
+    /// Most free GPUs first
+    Gpus,
+    /// Most users first
+    Users,
+    /// Oldest metrics first
+    Age,
 }
 
-impl ShownHosts {
-    /// An expression where it is one that says something of these hosts, else a part of a name.
-    pub fn typed(text: &str, hosts: &[HostView]) -> Self {
-        let text = text.trim();
-        match text.parse::<Filter>() {
-            _ if text.is_empty() => Self::All,
-            Ok(filter) if filter.stranger(hosts).is_none() => Self::Where(filter),
-            Ok(_) | Err(_) => Self::Name(text.to_lowercase()),
-        }
-    }
-
-    fn has(&self, host: &HostView) -> bool {
-        match self {
-            Self::All => true,
-            Self::Where(filter) => filter.accepts(host) == Some(true),
-            Self::Name(part) => host.name.as_str().to_lowercase().contains(part),
-        }
-    }
+/// What the table lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum View {
+    /// One row per host
+    Hosts,
+    /// One row per GPU
+    Gpus,
 }
 
-/// The table, as it is shown.
-#[derive(Clone, Debug)]
+/// One line of the table. Numbers are indices into the host table.
+#[derive(Debug)]
+pub(crate) enum Row {
+    Group { title: String, hosts: Vec<usize> },
+    Host(usize),
+    Gpu { host: usize, text: String },
+}
+
+/// The host table and its arrangement on screen.
+#[derive(Debug)]
 pub(crate) struct Listing {
     pub table: HostTable,
-    /// When the table came.
-    pub came: Timestamp,
+    pub trends: Trends,
+    pub fetched: Timestamp,
     pub sort: SortKey,
-    pub is_reversed: bool,
-    pub wanted: ShownHosts,
-    /// Places in the table, in the order in which they are shown.
-    pub rows: Vec<usize>,
-    pub selected: Option<NodeId>,
+    is_reversed: bool,
+    pub view: View,
+    group: Option<String>,
+    /// The filters from the command line.
+    pub filters: Vec<Filter>,
+    /// The typed filter. It has no effect while it is invalid.
+    pub search: String,
+    pub search_error: Option<String>,
+    /// The indices of the hosts that match the filters.
+    pub matching: Vec<usize>,
+    pub rows: Vec<Row>,
+    pub gpu_heading: String,
+    /// The selected row.
+    pub cursor: usize,
+    /// Its host and the offset among that host's rows, which the cursor follows when rows move.
+    anchor: Option<(NodeId, usize)>,
     pub tagged: BTreeSet<NodeId>,
 }
 
 impl Listing {
-    pub fn new(now: Timestamp, table: HostTable, sort: SortKey, wanted: ShownHosts) -> Self {
-        let (tagged, rows) = (BTreeSet::new(), Vec::new());
-        let mut listing = Self { table, came: now, sort, is_reversed: false, wanted, rows, selected: None, tagged };
+    pub fn new(fetched: Timestamp, table: HostTable, sort: SortKey, view: View, filters: Vec<Filter>) -> Self {
+        let mut listing = Self {
+            table,
+            trends: Trends::new(),
+            fetched,
+            sort,
+            is_reversed: false,
+            view,
+            group: None,
+            filters,
+            search: String::new(),
+            search_error: None,
+            matching: Vec::new(),
+            rows: Vec::new(),
+            gpu_heading: String::new(),
+            cursor: 0,
+            anchor: None,
+            tagged: BTreeSet::new(),
+        };
         listing.arrange();
         listing
     }
 
-    /// Newer figures; what is selected and tagged stays so.
-    pub fn renew(&mut self, now: Timestamp, table: HostTable) {
-        (self.table, self.came) = (table, now);
+    /// Replaces the data, keeping the selection and tags.
+    pub fn update(&mut self, now: Timestamp, table: HostTable, trends: Trends) {
+        (self.table, self.trends, self.fetched) = (table, trends, now);
         self.arrange();
     }
 
-    /// The same key again turns the order round.
+    /// Sorts by `sort`, or reverses the order if that is the current key.
     pub fn sort_by(&mut self, sort: SortKey) {
         self.is_reversed = self.sort == sort && !self.is_reversed;
-        self.sort = sort;
-        self.arrange();
-        self.select(0);
-    }
-
-    pub fn want(&mut self, wanted: ShownHosts) {
-        self.wanted = wanted;
+        (self.sort, self.anchor) = (sort, None);
         self.arrange();
     }
 
-    /// The host in that row.
+    pub fn set_search(&mut self, text: String) {
+        self.search = text;
+        self.arrange();
+    }
+
+    pub fn toggle_view(&mut self) {
+        self.view = if self.view == View::Hosts { View::Gpus } else { View::Hosts };
+        self.arrange();
+    }
+
+    /// The label keys of all hosts.
+    pub fn labels(&self) -> BTreeSet<&str> {
+        self.table.hosts.iter().flat_map(|host| &host.labels).map(|label| label.key()).collect()
+    }
+
+    /// Groups by `label`. Fails if no host has it.
+    pub fn group_by(&mut self, label: &str) -> Result<(), String> {
+        let (label, known) = (label.strip_prefix("label.").unwrap_or(label), Vec::from_iter(self.labels()));
+        let Some(key) = known.iter().find(|key| key.eq_ignore_ascii_case(label)) else {
+            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+            return Err(format!("no host has the label '{}' (known labels: {known})", label.escape_debug()));
+        };
+        (self.group, self.anchor) = (Some((*key).to_owned()), None);
+        self.arrange();
+        Ok(())
+    }
+
+    /// Groups by the next label, or by none after the last.
+    pub fn next_group(&mut self) {
+        let next = self.labels().into_iter().find(|key| Some(*key) > self.group.as_deref()).map(str::to_owned);
+        (self.group, self.anchor) = (next, None);
+        self.arrange();
+    }
+
+    /// The host in `row`, unless that is a group heading.
     pub fn host(&self, row: usize) -> Option<&HostView> {
-        self.rows.get(row).map(|place| &self.table.hosts[*place])
-    }
-
-    /// The row of the host that is meant.
-    pub fn row(&self) -> usize {
-        let is_it = |place: &usize| Some(self.table.hosts[*place].id) == self.selected;
-        self.rows.iter().position(is_it).unwrap_or(0)
-    }
-
-    pub fn select(&mut self, row: usize) {
-        self.selected = self.host(row.min(self.rows.len().saturating_sub(1))).map(|host| host.id);
-    }
-
-    pub fn chosen(&self) -> Option<&HostView> {
-        self.host(self.row())
-    }
-
-    /// Those with a tag; where there are none, the one that is meant.
-    pub fn meant(&self) -> Vec<&HostView> {
-        if self.tagged.is_empty() {
-            return self.chosen().into_iter().collect();
+        match self.rows.get(row)? {
+            Row::Host(host) | Row::Gpu { host, .. } => Some(&self.table.hosts[*host]),
+            Row::Group { .. } => None,
         }
-        self.table.hosts.iter().filter(|host| self.tagged.contains(&host.id)).collect()
     }
 
-    /// How old a figure is by now, in whole seconds.
+    /// Moves the cursor to `row`, skipping a group heading.
+    pub fn select(&mut self, row: usize) {
+        let row = row.min(self.rows.len().saturating_sub(1));
+        self.cursor = match self.rows.get(row) {
+            Some(Row::Group { .. }) if (1..self.cursor).contains(&row) => row - 1,
+            Some(Row::Group { .. }) => row + 1,
+            _ => row,
+        };
+        self.anchor =
+            self.selected().map(|host| (host.id, self.rows_of(host.id).take_while(|row| *row < self.cursor).count()));
+    }
+
+    pub fn selected(&self) -> Option<&HostView> {
+        self.host(self.cursor)
+    }
+
+    /// The names of the tagged hosts, or of the selected host if none is tagged.
+    pub fn targets(&self) -> Vec<String> {
+        let tagged = self.table.hosts.iter().filter(|host| self.tagged.contains(&host.id));
+        tagged.chain(self.selected().filter(|_| self.tagged.is_empty())).map(|host| host.name.to_string()).collect()
+    }
+
+    /// The current age of a host's metrics in seconds.
     pub fn age(&self, now: Timestamp, host: &HostView) -> u64 {
-        (Duration::from_millis(host.age_hundredths.saturating_mul(10)) + now.since(self.came)).as_secs()
+        (Duration::from_millis(host.age_hundredths.saturating_mul(10)) + now.since(self.fetched)).as_secs()
+    }
+
+    fn rows_of(&self, id: NodeId) -> impl Iterator<Item = usize> {
+        (0..self.rows.len()).filter(move |row| self.host(*row).is_some_and(|host| host.id == id))
     }
 
     fn arrange(&mut self) {
+        self.filter_and_sort();
+        self.build_rows();
+        let row = self.anchor.and_then(|(id, offset)| self.rows_of(id).take(offset + 1).last());
+        self.select(row.unwrap_or(0));
+    }
+
+    fn filter_and_sort(&mut self) {
         let hosts = &self.table.hosts;
-        let mut rows: Vec<usize> = (0..hosts.len()).filter(|place| self.wanted.has(&hosts[*place])).collect();
+        let found = search::matches(&self.search, &self.table, true);
+        let is_match = |index: &usize| {
+            found.as_ref().map_or(true, |found| found[*index])
+                && self.filters.iter().all(|filter| filter.accepts(&hosts[*index]) == Some(true))
+        };
+        self.matching = (0..hosts.len()).filter(is_match).collect();
+        self.search_error = found.err();
+        self.matching.sort_by(|a, b| compare(self.sort, &hosts[*a], &hosts[*b]));
         if self.sort == SortKey::Best {
             let ranking = rank(hosts, &Criteria::all(Policy::Balanced { delta: 0.0 }), 0);
-            let order =
-                ranking.eligible.iter().map(|ranked| ranked.host).chain(ranking.left_out.iter().map(|out| out.0));
-            let mut places = vec![0; hosts.len()];
-            for (rank, host) in order.enumerate() {
-                if let Ok(place) = hosts.binary_search_by_key(&host.id, |host| host.id) {
-                    places[place] = rank;
-                }
-            }
-            rows.sort_by_key(|place| places[*place]);
-        } else {
-            let sort = self.sort;
-            rows.sort_by(|a, b| by(sort, &hosts[*a], &hosts[*b]));
+            let ranks: BTreeMap<NodeId, usize> =
+                ranking.eligible.iter().map(|ranked| ranked.host.id).zip(0..).collect();
+            self.matching.sort_by_key(|index| ranks.get(&hosts[*index].id).unwrap_or(&usize::MAX));
         }
         if self.is_reversed {
-            rows.reverse();
+            self.matching.reverse();
         }
-        self.rows = rows;
-        let is_there = |id: NodeId| self.rows.iter().any(|place| self.table.hosts[*place].id == id);
-        if !self.selected.is_some_and(is_there) {
-            self.select(0);
+    }
+
+    fn build_rows(&mut self) {
+        let hosts = &self.table.hosts;
+        let devices = |index: &usize| if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
+        let value = |index: &usize| {
+            hosts[*index]
+                .labels
+                .iter()
+                .find(|label| Some(label.key()) == self.group.as_deref())
+                .map(|label| label.value())
+        };
+        let mut listed = self.matching.clone();
+        listed.retain(|index| self.view == View::Hosts || !devices(index).is_empty());
+        listed.sort_by(|a, b| match (value(a), value(b)) {
+            (Some(a), Some(b)) => natural_order(a, b).then(a.cmp(b)),
+            (a, b) => a.is_none().cmp(&b.is_none()),
+        });
+        // One table for all groups keeps the columns aligned.
+        let gpu_table = gpus::table(&listed.iter().flat_map(devices).collect::<Vec<_>>(), Style::Plain);
+        let mut lines = gpu_table.lines().map(str::to_owned);
+        self.gpu_heading = lines.next().unwrap_or_default();
+        self.rows.clear();
+        for group in listed.chunk_by(|a, b| value(a) == value(b)) {
+            if let Some(key) = &self.group {
+                let title = value(&group[0]).map_or_else(|| format!("no {key}"), |value| format!("{key}={value}"));
+                self.rows.push(Row::Group { title, hosts: group.to_vec() });
+            }
+            for &host in group {
+                match self.view {
+                    View::Hosts => self.rows.push(Row::Host(host)),
+                    View::Gpus => {
+                        self.rows.extend(lines.by_ref().take(devices(&host).len()).map(|text| Row::Gpu { host, text }))
+                    }
+                }
+            }
         }
     }
 }
 
-/// Who says nothing comes last; the name decides between equals.
-fn by(sort: SortKey, a: &HostView, b: &HostView) -> Ordering {
-    let figure = |host: &HostView| match sort {
+/// Unknown values sort last, and names break ties.
+fn compare(sort: SortKey, a: &HostView, b: &HostView) -> Ordering {
+    let metric = |host: &HostView| match sort {
         SortKey::Best | SortKey::Name => None,
         SortKey::Load => host.load1_hundredths.map(|load| f64::from(load) / f64::from(host.cores.unwrap_or(1).max(1))),
         SortKey::Memory => host.memory_available_mib.map(|free| -f64::from(free)),
@@ -154,6 +264,6 @@ fn by(sort: SortKey, a: &HostView, b: &HostView) -> Ordering {
         SortKey::Users => Presence::of(host).map(|there| f64::from(there.users)),
         SortKey::Age => Some(host.age_hundredths as f64),
     };
-    let known = figure(b).unwrap_or(f64::NEG_INFINITY).total_cmp(&figure(a).unwrap_or(f64::NEG_INFINITY));
-    known.then_with(|| a.name.cmp(&b.name)).then(a.id.cmp(&b.id))
+    let known = metric(b).unwrap_or(f64::NEG_INFINITY).total_cmp(&metric(a).unwrap_or(f64::NEG_INFINITY));
+    known.then_with(|| natural_order(a.name.as_str(), b.name.as_str())).then(a.id.cmp(&b.id))
 }

@@ -1,5 +1,10 @@
-//! The terminal interface of `peermon top`.
+//! The terminal interface of `peermon top`. Only `app` and `terminal` do I/O.
 
+#[allow(clippy::disallowed_methods, reason = "I/O layer: uses threads and processes")]
+pub mod app;
 pub mod listing;
+mod pager;
 pub mod screen;
 pub mod table;
+#[allow(clippy::disallowed_methods, reason = "I/O layer: uses threads and signals")]
+mod terminal;

@@ -1,154 +1,161 @@
-//! What the keys do, and what is on the screen beside the table. Pure: keys go in, wishes come out.
+//! Turns keys and clicks into [`Action`]s, and draws the frame around the table.
 
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
 use ratatui::layout::Rect;
 use ratatui::style::{Modifier, Style};
 
-use super::listing::{Listing, ShownHosts};
-use super::table::{self, Look};
-use crate::cmd::top::args::SortKey;
-use crate::model::{NodeId, Timestamp};
+use super::listing::{Listing, SortKey, View};
+use super::pager::{Pager, movement, wrap};
+use super::table::{self, Theme};
+use crate::model::{HostName, Timestamp};
+use crate::placement::Filter;
+use crate::render::fold::fold;
 
-/// Of the lab one drain takes so much: a slip of the finger empties it no further.
+/// At most one in this many hosts can be drained at once, which limits the damage of a mistake.
 const HOSTS_PER_DRAIN: usize = 5;
 
-/// Lines that are no hosts: totals, headings, keys.
-const FRAME: u16 = 3;
+/// The totals and the column headings.
+const HEADER_LINES: u16 = 2;
 
-const KEYS: &str = "Enter ssh  / filter  Space tag  s page  w write  d drain  ? help  q quit";
-const KEYS_READONLY: &str = "Enter ssh  / filter  Space tag  s page  w write  ? help  q quit";
+/// The keys, for the help screen and the manual.
+pub(crate) const KEYS: &[(&str, &str)] = &[
+    ("Up, Down, j, k", "Select a row (also PgUp, PgDn, Home, End and the mouse)"),
+    ("Enter", "Log in to the selected host"),
+    ("s", "Show its details and history"),
+    ("Tab", "Switch between hosts and GPUs"),
+    ("L", "Group by the next label"),
+    ("/, \\, F4", "Filter by name, label, GPU model or --where expression"),
+    ("Esc", "Clear tags and the typed filter, then command-line filters"),
+    ("B N C M g U A", "Sort by best, name, CPU load, memory, GPUs, users or age"),
+    ("same key again", "Reverse the order"),
+    ("<, >", "Sort by the previous or next column (or click a heading)"),
+    ("Space", "Tag a host for w, d and u"),
+    ("w", "Write the tagged or selected hosts to a file"),
+    ("d", "Drain them (at most a fifth of all hosts)"),
+    ("u", "Undrain them"),
+    ("r", "Refresh now"),
+    ("?, h", "Show the keys"),
+    ("Ctrl-Z", "Suspend"),
+    ("q", "Quit"),
+];
 
-const HELP: &str = "\
-arrows, j, k, PgUp, PgDn, Home, End   another host
-/ \\ F4     only hosts where this is so (gpus_free >= 2), or with this in their name
-B N C M g U A   sort: best, name, CPU load, memory, GPUs, users, age; again: the other way round; < > the next column
-Space      tag, for w and d
-Enter      ssh to the host, and back afterwards
-s          all that is known of it
-w          write a host file of the tagged
-d          drain the tagged, after a question
-r          look again now
-q          out
-";
+const LEGEND: &str = "\nBars show what is in use. @ under USERS means that the console is in use.";
 
-/// What the loop around it is to do.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum TopWish {
-    Nothing,
+/// A request to the event loop.
+#[derive(Debug)]
+pub(super) enum Action {
+    None,
     Quit,
     Suspend,
-    Renew,
-    /// Log in there.
-    Visit(String),
-    /// Show all that is known of it.
-    Page(NodeId),
-    /// These names, into that file.
+    Refresh,
+    Login(HostName),
+    Details(HostName),
+    /// A file name and the hosts to write.
     Write(String, Vec<String>),
-    /// These hosts, for that reason.
+    /// The hosts and the reason.
     Drain(Vec<String>, String),
+    Undrain(Vec<String>),
 }
 
-/// What keys are for at the moment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// What receives the keys. Prompts hold their hosts, because a refresh can move the selection.
+#[derive(Debug, Default)]
 enum Mode {
     #[default]
     Table,
-    Filter(String),
-    FileName(String),
-    Reason(String),
-    /// Until any key.
-    Text(String),
+    Filter,
+    Write(Vec<String>, String),
+    Drain(Vec<String>, String),
+    Undrain(Vec<String>),
+    /// A host's details, or the help.
+    Pager(Pager, Option<HostName>),
 }
 
-/// The whole screen.
+/// The state of the interface.
 #[derive(Debug)]
-pub(crate) struct TopScreen {
+pub(crate) struct Screen {
     pub listing: Listing,
-    look: Look,
+    pub theme: Theme,
+    /// Why the last refresh failed.
+    pub error: Option<String>,
+    /// The result of the last action.
+    pub note: String,
     is_readonly: bool,
     mode: Mode,
-    /// Of the first line that is shown.
+    /// The first visible row.
     first: usize,
-    /// Why the table is old.
-    pub trouble: Option<String>,
-    /// What came of the last wish.
-    pub note: String,
+    /// Where the rows were last drawn.
     area: Rect,
 }
 
-impl TopScreen {
-    pub fn new(listing: Listing, look: Look, is_readonly: bool) -> Self {
-        let (mode, note, area) = (Mode::Table, String::new(), Rect::ZERO);
-        Self { listing, look, is_readonly, mode, first: 0, trouble: None, note, area }
+impl Screen {
+    pub fn new(listing: Listing, theme: Theme, is_readonly: bool) -> Self {
+        Self {
+            listing,
+            theme,
+            error: None,
+            note: String::new(),
+            is_readonly,
+            mode: Mode::Table,
+            first: 0,
+            area: Rect::ZERO,
+        }
     }
 
-    /// Shows `text` until a key is pressed.
-    pub fn show(&mut self, text: String) {
-        self.mode = Mode::Text(text);
+    /// The host whose details are open.
+    pub fn detailed_host(&self) -> Option<&HostName> {
+        if let Mode::Pager(_, name) = &self.mode { name.as_ref() } else { None }
     }
 
-    fn room(&self) -> usize {
-        self.area.height.saturating_sub(FRAME).max(1).into()
+    /// Replaces the text of the details, keeping the scroll position.
+    pub fn set_details(&mut self, text: String) {
+        if let Mode::Pager(pager, _) = &mut self.mode {
+            pager.text = text;
+        }
     }
 
-    pub fn press(&mut self, key: KeyEvent) -> TopWish {
+    pub(super) fn press(&mut self, key: KeyEvent) -> Action {
         self.note.clear();
-        let control = key.modifiers.contains(KeyModifiers::CONTROL);
-        match (key.code, control) {
-            (KeyCode::Char('c'), true) => return TopWish::Quit,
-            (KeyCode::Char('z'), true) => return TopWish::Suspend,
-            _ => {}
-        }
-        match std::mem::take(&mut self.mode) {
-            Mode::Table => self.press_in_table(key.code),
-            Mode::Text(_) => TopWish::Nothing,
-            Mode::Filter(text) => self.type_filter(text, key.code),
-            Mode::FileName(text) => match typed(text, key.code) {
-                Typing::Goes(text) => self.stay(Mode::FileName(text)),
-                Typing::Done(file) if !file.is_empty() => TopWish::Write(file, self.names()),
-                Typing::Done(_) | Typing::Given => TopWish::Nothing,
-            },
-            Mode::Reason(text) => match typed(text, key.code) {
-                Typing::Goes(text) => self.stay(Mode::Reason(text)),
-                Typing::Done(reason) if !reason.trim().is_empty() => TopWish::Drain(self.names(), reason),
-                Typing::Done(_) | Typing::Given => TopWish::Nothing,
-            },
-        }
-    }
-
-    fn stay(&mut self, mode: Mode) -> TopWish {
-        self.mode = mode;
-        TopWish::Nothing
-    }
-
-    fn names(&self) -> Vec<String> {
-        self.listing.meant().iter().map(|host| host.name.to_string()).collect()
-    }
-
-    fn type_filter(&mut self, text: String, key: KeyCode) -> TopWish {
-        let text = match typed(text, key) {
-            Typing::Goes(text) => {
-                self.mode = Mode::Filter(text.clone());
-                text
-            }
-            Typing::Done(text) => text,
-            Typing::Given => String::new(),
+        let code = match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
+            (KeyCode::Char('c'), true) => return Action::Quit,
+            (KeyCode::Char('z'), true) => return Action::Suspend,
+            (KeyCode::Char('h'), true) => KeyCode::Backspace,
+            (KeyCode::Char(_), true) => return Action::None,
+            (code, _) => code,
         };
-        self.listing.want(ShownHosts::typed(&text, &self.listing.table.hosts));
-        TopWish::Nothing
+        match (std::mem::take(&mut self.mode), code) {
+            (Mode::Table, _) => return self.press_in_table(code),
+            (Mode::Filter, KeyCode::Esc) => self.listing.set_search(String::new()),
+            (Mode::Write(names, file), KeyCode::Enter) if !file.is_empty() => return Action::Write(file, names),
+            (Mode::Drain(names, reason), KeyCode::Enter) if !reason.trim().is_empty() => {
+                return Action::Drain(names, reason);
+            }
+            (Mode::Undrain(names), KeyCode::Char('y' | 'Y')) => return Action::Undrain(names),
+            (_, KeyCode::Esc)
+            | (Mode::Undrain(_), _)
+            | (Mode::Filter, KeyCode::Enter)
+            | (Mode::Pager(..), KeyCode::Enter | KeyCode::Char('q' | 's' | '?')) => {}
+            (Mode::Filter, _) => {
+                self.listing.set_search(edit(self.listing.search.clone(), code));
+                self.mode = Mode::Filter;
+            }
+            (Mode::Write(names, file), _) => self.mode = Mode::Write(names, edit(file, code)),
+            (Mode::Drain(names, reason), _) => self.mode = Mode::Drain(names, edit(reason, code)),
+            (Mode::Pager(mut pager, name), _) => {
+                pager.scroll(code);
+                self.mode = Mode::Pager(pager, name);
+            }
+        }
+        Action::None
     }
 
-    fn press_in_table(&mut self, key: KeyCode) -> TopWish {
-        let (row, page) = (self.listing.row(), self.room());
+    fn press_in_table(&mut self, key: KeyCode) -> Action {
+        let (selected, targets) = (self.listing.selected().map(|host| host.name.clone()), self.listing.targets());
         match key {
-            KeyCode::Up | KeyCode::Char('k') => self.listing.select(row.saturating_sub(1)),
-            KeyCode::Down | KeyCode::Char('j') => self.listing.select(row + 1),
-            KeyCode::PageUp => self.listing.select(row.saturating_sub(page)),
-            KeyCode::PageDown => self.listing.select(row + page),
-            KeyCode::Home => self.listing.select(0),
-            KeyCode::End => self.listing.select(usize::MAX),
-            KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = Mode::Filter(String::new()),
+            KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = Mode::Filter,
+            KeyCode::Tab | KeyCode::BackTab => self.listing.toggle_view(),
+            KeyCode::Char('L') if self.listing.labels().is_empty() => self.note = "no host has labels".to_owned(),
+            KeyCode::Char('L') => self.listing.next_group(),
             KeyCode::Char('B') => self.listing.sort_by(SortKey::Best),
             KeyCode::Char('N') => self.listing.sort_by(SortKey::Name),
             KeyCode::Char('C') => self.listing.sort_by(SortKey::Load),
@@ -156,46 +163,58 @@ impl TopScreen {
             KeyCode::Char('g' | 'P') => self.listing.sort_by(SortKey::Gpus),
             KeyCode::Char('U') => self.listing.sort_by(SortKey::Users),
             KeyCode::Char('A') => self.listing.sort_by(SortKey::Age),
-            KeyCode::Char('<') => self.sort_beside(-1),
-            KeyCode::Char('>') => self.sort_beside(1),
+            KeyCode::Char('<') => self.sort_by_adjacent(-1),
+            KeyCode::Char('>') => self.sort_by_adjacent(1),
             KeyCode::Char(' ') => {
-                let chosen = self.listing.chosen().map(|host| host.id);
-                if let Some(id) = chosen.filter(|id| !self.listing.tagged.remove(id)) {
+                let id = self.listing.selected().map(|host| host.id);
+                if let Some(id) = id.filter(|id| !self.listing.tagged.remove(id)) {
                     self.listing.tagged.insert(id);
                 }
-                self.listing.select(row + 1);
+                self.scroll(KeyCode::Down);
             }
-            KeyCode::Enter => {
-                return self.listing.chosen().map_or(TopWish::Nothing, |host| TopWish::Visit(host.name.to_string()));
+            KeyCode::Enter => return selected.map_or(Action::None, Action::Login),
+            KeyCode::Char('s') => {
+                if let Some(name) = selected {
+                    self.mode = Mode::Pager(Pager::default(), Some(name.clone()));
+                    return Action::Details(name);
+                }
             }
-            KeyCode::Char('s') => return self.listing.chosen().map_or(TopWish::Nothing, |host| TopWish::Page(host.id)),
-            KeyCode::Char('w') if !self.listing.rows.is_empty() => self.mode = Mode::FileName("hosts".to_owned()),
-            KeyCode::Char('d') if !self.is_readonly => self.ask_to_drain(),
-            KeyCode::Char('?' | 'h') => self.show(HELP.to_owned()),
-            KeyCode::Char('r') => return TopWish::Renew,
-            KeyCode::Char('q') | KeyCode::F(10) => return TopWish::Quit,
+            KeyCode::Char('d' | 'u') if self.is_readonly => self.note = "disabled by --readonly".to_owned(),
+            KeyCode::Char('w' | 'd' | 'u') if targets.is_empty() => self.note = "no host is selected".to_owned(),
+            KeyCode::Char('w') => self.mode = Mode::Write(targets, "hosts".to_owned()),
+            KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / HOSTS_PER_DRAIN).max(1) => {
+                self.note = "use 'peermon drain' to drain more than a fifth of all hosts".to_owned();
+            }
+            KeyCode::Char('d') => self.mode = Mode::Drain(targets, String::new()),
+            KeyCode::Char('u') => self.mode = Mode::Undrain(targets),
+            KeyCode::Char('?' | 'h') => {
+                let keys: String = KEYS.iter().map(|(key, action)| format!("{key:<16}{action}\n")).collect();
+                self.mode = Mode::Pager(Pager::new(keys + LEGEND), None);
+            }
+            KeyCode::Char('r') => return Action::Refresh,
+            KeyCode::Char('q') | KeyCode::F(10) => return Action::Quit,
             KeyCode::Esc => {
+                if self.listing.search.is_empty() && self.listing.tagged.is_empty() {
+                    self.listing.filters.clear();
+                }
                 self.listing.tagged.clear();
-                self.listing.want(ShownHosts::All);
+                self.listing.set_search(String::new());
             }
-            _ => {}
+            _ => self.scroll(key),
         }
-        TopWish::Nothing
+        Action::None
     }
 
-    fn ask_to_drain(&mut self) {
-        let (meant, all) = (self.listing.meant().len(), self.listing.table.hosts.len());
-        let most = (all / HOSTS_PER_DRAIN).max(1);
-        if meant > most {
-            self.note =
-                format!("{meant} of {all} hosts are more than a fifth of the lab: drain them with peermon drain");
-        } else if meant > 0 {
-            self.mode = Mode::Reason(String::new());
+    fn scroll(&mut self, key: KeyCode) {
+        if let Mode::Pager(pager, _) = &mut self.mode {
+            pager.scroll(key);
+        } else if let Some(rows) = movement(key, self.area.height.into()) {
+            self.listing.select(self.listing.cursor.saturating_add_signed(rows));
         }
     }
 
-    /// By the next column that one can sort by.
-    fn sort_beside(&mut self, step: isize) {
+    /// Sorts by the previous or next sortable column.
+    fn sort_by_adjacent(&mut self, step: isize) {
         let columns = table::columns(&self.listing, self.area.width.into());
         let keys: Vec<SortKey> = columns.iter().filter_map(|(column, _)| column.sort()).collect();
         let at = keys.iter().position(|key| *key == self.listing.sort).map_or(0, |at| at.wrapping_add_signed(step));
@@ -204,83 +223,97 @@ impl TopScreen {
         }
     }
 
-    /// A click on a heading sorts, one on a host chooses it.
+    /// Scrolls, sorts by a heading or selects a row.
     pub fn click(&mut self, mouse: MouseEvent) {
-        let row = self.listing.row();
         match mouse.kind {
-            MouseEventKind::ScrollUp => self.listing.select(row.saturating_sub(1)),
-            MouseEventKind::ScrollDown => self.listing.select(row + 1),
-            MouseEventKind::Down(MouseButton::Left) if mouse.row == 1 => {
-                let columns = table::columns(&self.listing, self.area.width.into());
-                let column = table::column_at(&columns, mouse.column.into());
-                column.and_then(|column| column.sort()).into_iter().for_each(|key| self.listing.sort_by(key));
-            }
-            MouseEventKind::Down(MouseButton::Left) if (2..self.area.height.saturating_sub(1)).contains(&mouse.row) => {
-                self.listing.select(self.first + usize::from(mouse.row) - 2);
+            MouseEventKind::ScrollUp => self.scroll(KeyCode::Up),
+            MouseEventKind::ScrollDown => self.scroll(KeyCode::Down),
+            MouseEventKind::Down(MouseButton::Left) if matches!(self.mode, Mode::Table) => {
+                if (self.area.y..self.area.bottom()).contains(&mouse.row) {
+                    self.listing.select(self.first + usize::from(mouse.row - self.area.y));
+                } else if mouse.row == HEADER_LINES - 1 && self.listing.view == View::Hosts {
+                    let columns = table::columns(&self.listing, self.area.width.into());
+                    if let Some(key) = table::column_at(&columns, mouse.column.into()).and_then(table::Column::sort) {
+                        self.listing.sort_by(key);
+                    }
+                }
             }
             _ => {}
         }
     }
 
     pub fn draw(&mut self, now: Timestamp, area: Rect, buffer: &mut Buffer) {
-        self.area = area;
-        if let Mode::Text(text) = &self.mode {
-            for (line, text) in (area.y..area.bottom()).zip(text.lines()) {
-                buffer.set_stringn(area.x, line, text, area.width.into(), Style::new());
+        let width = usize::from(area.width);
+        let line = |buffer: &mut Buffer, y: u16, text: &str, modifier: Modifier| {
+            table::put(buffer, area.x, y, &format!("{text:width$}"), width, Style::new().add_modifier(modifier));
+        };
+        if let Mode::Pager(pager, _) = &mut self.mode {
+            let top = u16::from(self.error.is_some());
+            let body = Rect { y: area.y + top, height: area.height.saturating_sub(top + 1), ..area };
+            let footer = pager.draw(body, buffer);
+            line(buffer, body.bottom(), &footer, Modifier::REVERSED);
+        } else {
+            let footer = self.filter_lines() + &self.prompt();
+            let footer = wrap(&footer, width);
+            let height = usize::from(area.height.saturating_sub(HEADER_LINES)).saturating_sub(footer.len());
+            self.area = Rect { y: area.y + HEADER_LINES, height: height as u16, ..area };
+            // The row above the cursor stays visible, because it may be a group heading.
+            let cursor = self.listing.cursor;
+            self.first = self.first.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
+            self.first = self.first.min(self.listing.rows.len().saturating_sub(height));
+            line(buffer, area.y, &table::totals(&self.listing, &self.listing.matching), Modifier::empty());
+            let body = Rect { y: area.y + 1, height: self.area.height + 1, ..area };
+            table::draw(&self.listing, now, self.first, body, self.theme, buffer);
+            for (y, text) in (body.bottom()..area.bottom()).zip(footer) {
+                line(buffer, y, text, Modifier::BOLD);
             }
-            return;
         }
-        let (row, room) = (self.listing.row(), self.room());
-        self.first = self.first.min(row).max((row + 1).saturating_sub(room));
-        self.first = self.first.min(self.listing.rows.len().saturating_sub(room));
-        let line = |y: u16, text: &str, style: Style, buffer: &mut Buffer| {
-            if y < area.bottom() {
-                buffer.set_stringn(
-                    area.x,
-                    y,
-                    format!("{text:width$}", width = usize::from(area.width)),
-                    area.width.into(),
-                    style,
-                );
-            }
-        };
-        let (top, style) = match &self.trouble {
-            Some(trouble) => (trouble.clone(), Style::new().add_modifier(Modifier::REVERSED | Modifier::BOLD)),
-            None => (table::totals(&self.listing), Style::new()),
-        };
-        line(area.y, &top, style, buffer);
-        let table = Rect { y: area.y + 1, height: area.height.saturating_sub(2), ..area };
-        table::draw(&self.listing, now, self.first, table, self.look, buffer);
-        line(area.bottom().saturating_sub(1), &self.footer(), Style::new().add_modifier(Modifier::DIM), buffer);
+        if let Some(error) = &self.error {
+            line(buffer, area.y, error, Modifier::REVERSED | Modifier::BOLD);
+        }
     }
 
-    fn footer(&self) -> String {
-        let meant = || self.names().join(", ");
+    /// The active filters and their error, or nothing if there are none.
+    fn filter_lines(&self) -> String {
+        let Listing { filters, search, search_error, matching, table, .. } = &self.listing;
+        let typed = if matches!(self.mode, Mode::Filter) { format!("{search}_") } else { search.clone() };
+        let parts: Vec<&str> =
+            filters.iter().map(Filter::text).chain([&*typed]).filter(|text| !text.is_empty()).collect();
+        match search_error {
+            _ if parts.is_empty() => String::new(),
+            Some(error) => format!("Filter: {}\nNot applied: {error}\n", parts.join("; ")),
+            None => format!(
+                "Filter: {}  ({} of {})\n",
+                parts.join("; "),
+                matching.len(),
+                table::host_count(table.hosts.len())
+            ),
+        }
+    }
+
+    fn prompt(&self) -> String {
+        let list = |names: &[String]| fold(names.iter().map(String::as_str));
         match &self.mode {
-            Mode::Filter(text) => format!("/{text}_   {} hosts", self.listing.rows.len()),
-            Mode::FileName(text) => format!("write {} into: {text}_", meant()),
-            Mode::Reason(text) => format!("drain {}, because: {text}_   (Esc: do not)", meant()),
-            Mode::Table | Mode::Text(_) if !self.note.is_empty() => self.note.clone(),
-            Mode::Table | Mode::Text(_) if self.is_readonly => KEYS_READONLY.to_owned(),
-            Mode::Table | Mode::Text(_) => KEYS.to_owned(),
+            Mode::Filter => "Type a name, label or expression (gpus_free > 0)  Enter keep  Esc clear".to_owned(),
+            Mode::Write(names, file) => format!("Write {} to file: {file}_  (Esc cancels)", list(names)),
+            Mode::Drain(names, reason) => format!("Reason for draining {}: {reason}_  (Esc cancels)", list(names)),
+            Mode::Undrain(names) => format!("Undrain {}? (y/N)", list(names)),
+            Mode::Table | Mode::Pager(..) if !self.note.is_empty() => self.note.clone(),
+            Mode::Table | Mode::Pager(..) => {
+                let view = if self.listing.view == View::Hosts { "GPUs" } else { "hosts" };
+                let drain = if self.is_readonly { "" } else { "d drain  " };
+                format!("Enter ssh  s details  / filter  Tab {view}  L group  {drain}? help  q quit")
+            }
         }
     }
 }
 
-/// What a key makes of a line that is being typed.
-enum Typing {
-    Goes(String),
-    Done(String),
-    Given,
-}
-
-fn typed(mut text: String, key: KeyCode) -> Typing {
+/// Applies `key` to a line of input.
+fn edit(mut text: String, key: KeyCode) -> String {
     match key {
-        KeyCode::Enter => return Typing::Done(text),
-        KeyCode::Esc => return Typing::Given,
         KeyCode::Backspace => drop(text.pop()),
         KeyCode::Char(char) => text.push(char),
         _ => {}
     }
-    Typing::Goes(text)
+    text
 }

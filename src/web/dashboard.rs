@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use super::assets;
 use super::seats::Room;
-use super::{assets, search};
+use crate::cli::search::{self, status};
 use crate::client::HostTable;
 use crate::facts::{CheckResult, Presence, drain_of};
-use crate::model::{HostState, HostView, NodeId};
+use crate::model::{HostView, NodeId};
 use crate::placement::Ranking;
 use crate::render::gpus::{self, GpuRow};
 
@@ -41,16 +42,6 @@ struct HostSummary<'a> {
     note: Option<String>,
     labels: BTreeMap<&'a str, &'a str>,
     gpus: Vec<GpuRow>,
-}
-
-/// The state in one word.
-pub(super) fn status(host: &HostView) -> &'static str {
-    match host.state {
-        HostState::Suspect | HostState::Left | HostState::Dead => "down",
-        HostState::Fresh | HostState::Late if drain_of(host).is_some() => "drained",
-        HostState::Fresh | HostState::Late if host.collector => "collector",
-        HostState::Fresh | HostState::Late => "up",
-    }
 }
 
 /// The GPUs of `host`, with user names only if `shows_people`.

@@ -11,7 +11,6 @@ mod feeds;
 mod http;
 pub mod listener;
 pub(crate) mod routes;
-mod search;
 pub(crate) mod seats;
 pub(crate) mod server;
 pub(crate) mod source;

@@ -57,8 +57,8 @@ const ARROWS: &[(&str, Kind, &[&str])] = &[
         Kind::Shell,
         &["model", "gossip", "facts", "session", "render", "os", "sense", "config", "client", "daemon", "ssh"],
     ),
-    ("web", Kind::Shell, &["model", "facts", "placement", "render", "client"]),
-    ("tui", Kind::Shell, &["model", "facts", "placement", "render", "client", "cmd"]),
+    ("web", Kind::Shell, &["model", "parse", "facts", "placement", "render", "os", "client", "cli"]),
+    ("tui", Kind::Shell, &["model", "parse", "facts", "placement", "render", "os", "client", "cli"]),
     (
         "cmd",
         Kind::Shell,

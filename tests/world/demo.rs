@@ -158,7 +158,7 @@ fn a_demo_of_twelve_shows_a_whole_table_and_says_that_it_is_invented() {
     let names: Vec<&str> = demo.picture[3..15].iter().map(|line| line.split(' ').next().unwrap()).collect();
     let nodes = (1..=11).map(|number| format!("node{number}"));
     assert_eq!(names, ["login".to_owned()].into_iter().chain(nodes).collect::<Vec<_>>());
-    assert!(demo.picture[0].contains("12 real daemons") && demo.picture[0].contains("invented"), "{:?}", demo.picture);
+    assert!(demo.picture[0].contains("12 real daemons") && demo.picture[0].contains("simulated"), "{:?}", demo.picture);
     assert_eq!(demo.query(&["--count", "--all"]), "12\n");
     assert_eq!(demo.query(&["--count"]), "10\n", "one is the collector, one drained");
     let reasons = demo.query(&["--all", "--fields", "name,drain_reason", "--output", "csv"]);
@@ -191,17 +191,28 @@ fn the_loads_of_a_demo_move_and_arrive_everywhere() {
 fn what_a_demo_says_can_be_typed_works_when_it_is_pasted() {
     let demo = Demo::start(4);
     let commands = demo.commands();
-    assert_eq!(commands.len(), 4, "{commands:?}");
+    assert_eq!(commands.len(), 5, "{commands:?}");
     let said = |line: &str| {
         let Output { status, stdout, stderr } = demo.shell(line);
-        let explains = line.contains("--explain");
-        assert!(status.success() && stderr.is_empty() != explains, "{line}: {}", String::from_utf8_lossy(&stderr));
-        String::from_utf8(if explains { stderr } else { stdout }).unwrap()
+        assert!(status.success() && stderr.is_empty(), "{line}: {}", String::from_utf8_lossy(&stderr));
+        String::from_utf8(stdout).unwrap()
     };
-    assert_eq!(words(&said(commands[1])), ["node1", "node2", "node3"].into());
-    let explained = said(commands[2]);
-    assert!(["login", "collector", "node1"].iter().all(|word| explained.contains(word)), "{explained}");
-    assert_eq!(said(commands[3]), "");
+    assert!(words(&said(commands[1])).is_superset(&["login", "node1", "node2", "node3"].into()));
+    assert_eq!(said(commands[2]).matches("MI210").count(), 4);
+    // The server's default port may be in use.
+    assert!(said(&format!("{} --help", commands[3])).contains("--listen"));
+    assert_eq!(said(commands[4]), "");
+    demo.end();
+}
+
+#[test]
+fn demo_has_cores_but_no_remote_drain() {
+    let demo = Demo::start(2);
+    assert_eq!(demo.query(&["--fields", "physical_cores", "--output", "csv"]), "physical_cores\n8\n");
+    // Without a PATH, a regression cannot start ssh.
+    let output = demo.shell(&format!("PATH=/nonexistent '{}' drain node1 --reason fan", binary().display()));
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && error.lines().count() == 1 && error.contains("simulated"), "{error}");
     demo.end();
 }
 
@@ -345,11 +356,15 @@ fn check_no_demo(folder: &Path, what: &str, hint: &str) {
 #[test]
 fn a_folder_in_which_there_can_be_no_demo_is_named() {
     let folder = tempfile::tempdir().unwrap();
-    check_no_demo(&folder.path().join("missing"), "cannot make a folder for the demo", "hint: TMPDIR=");
+    check_no_demo(&folder.path().join("missing"), "cannot create the demo directory", "hint: set TMPDIR");
     // No socket has so long a name.
     let long = folder.path().join("x".repeat(100));
     fs::create_dir(&long).unwrap();
-    check_no_demo(&long, "the daemon of login ended at once: peermon daemon: cannot create", "hint: those are its own");
+    check_no_demo(
+        &long,
+        "the daemon of login failed to start: peermon daemon: cannot create",
+        "hint: try a shorter TMPDIR",
+    );
     check_nothing_left_in(&long);
 }
 

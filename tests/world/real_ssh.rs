@@ -104,6 +104,8 @@ impl Lab {
         machine.said(&format!("{sshd}{SET_UP}"));
         let begin = Instant::now();
         let demo = machine.demo("4");
+        // These hosts do run sshd.
+        machine.said("rm /tmp/peermon-demo-*/simulated-hosts");
         let export = demo.lines().find(|line| line.contains("export PEERMON_SOCKET=")).unwrap().trim().to_owned();
         let lab = Self { machine, socket: export };
         while lab.said("peermon query --count") != "3\n" {

@@ -40,7 +40,7 @@ fn a_dead_hosts_last_minutes_are_known_on_all_others() {
         past["hosts"][0]["recent"]["figures"][0]["mean"].as_array().map_or(0, Vec::len)
     };
     wait_until("it is remembered", || looks() >= 2);
-    demo.shell(demo.commands()[3]);
+    demo.shell(demo.commands().into_iter().find(|line| line.starts_with("kill ")).unwrap());
     wait_until("its end is in the diary", || said("events").contains("node1  dead"));
     let text = said("history node1");
     assert!(

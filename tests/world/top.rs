@@ -7,9 +7,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use peermon::model::HostView;
+use peermon::model::{HostState, HostView};
+use peermon::placement::{Criteria, Policy, rank};
 use tempfile::TempDir;
 
+use crate::browsing::example;
 use crate::command::binary;
 use crate::fake_daemon::FakeDaemon;
 use crate::private::PrivateDaemon;
@@ -120,8 +122,8 @@ fn five_hundred_hosts_are_shown_sorted_filtered_and_found_on_a_small_terminal() 
     let daemon = lab(500);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
     let lines = pane.expect("a table", |lines| has(lines, "node001"));
-    assert!(lines[0].starts_with("500 of 500 hosts offered") && lines[0].contains("on 4000 cores"), "{lines:?}");
-    assert!(lines[1].contains("NAME") && lines[1].contains("LOAD") && lines[1].contains("GPUS"), "{lines:?}");
+    assert!(lines[0].starts_with("500 hosts") && lines[0].contains("free: 1596 cores"), "{lines:?}");
+    assert!(lines[1].contains("NAME") && lines[1].contains("LOAD") && lines[1].contains("GPUS FREE"), "{lines:?}");
     assert!(lines[23].contains("/ filter") && lines[23].contains("q quit"), "{lines:?}");
     assert!(has(&lines, "node021") && !has(&lines, "node022"), "21 of them fit");
     pane.press(&["End"]);
@@ -131,7 +133,9 @@ fn five_hundred_hosts_are_shown_sorted_filtered_and_found_on_a_small_terminal() 
     pane.press(&["C"]);
     pane.expect("the idlest first", |lines| lines[2].contains("node001"));
     pane.press(&["/", "g", "p", "u", "s", "_", "f", "r", "e", "e", ">", "0"]);
-    pane.expect("as it is typed", |lines| has(lines, "node010") && !has(lines, "node009") && has(lines, "1 hosts"));
+    pane.expect("as it is typed", |lines| {
+        has(lines, "node010") && !has(lines, "node009") && has(lines, "1 of 500 hosts")
+    });
     pane.press(&["Escape"]);
     pane.press(&["/", "e", "4", "2"]);
     pane.expect("a part of a name", |lines| has(lines, "node420") && has(lines, "node429") && !has(lines, "node430"));
@@ -158,10 +162,10 @@ fn enter_leads_to_the_host_and_back_and_tagged_ones_are_written() {
     assert!(!has(&lines, "d drain"), "{lines:?}");
     assert!(fs::read_to_string(pane.home.path().join("went")).unwrap().trim().ends_with("node003"));
     pane.press(&["Space", "Space", "w", "Enter"]);
-    pane.expect("it is said", |lines| has(lines, "hosts has 2 hosts"));
+    pane.expect("it is said", |lines| has(lines, "wrote 2 hosts to hosts"));
     assert_eq!(fs::read_to_string(pane.home.path().join("hosts")).unwrap(), "node003\nnode004\n");
     pane.press(&["s"]);
-    pane.expect("a page", |lines| has(lines, "memory_available_bytes") || has(lines, "(any key)"));
+    pane.expect("a page", |lines| has(lines, "Available") && has(lines, "q back"));
 }
 
 #[test]
@@ -175,7 +179,7 @@ fn the_mouse_sorts_by_a_heading_and_chooses_a_host() {
     pane.expect("the busiest first", |lines| lines[2].contains("node020"));
     click(3, 5);
     pane.press(&["s"]);
-    pane.expect("the page of the third", |lines| has(lines, "node018") && has(lines, "(any key)"));
+    pane.expect("the page of the third", |lines| has(lines, "node018") && has(lines, "q back"));
 }
 
 #[test]
@@ -205,13 +209,16 @@ fn d_drains_the_host_for_a_reason_after_asking() {
     let Some(pane) = Pane::open(100, 10, &only.socket(), "") else { return };
     pane.expect("a table", |lines| has(lines, "alone"));
     pane.press(&["d"]);
-    pane.expect("a question", |lines| has(lines, "drain alone, because: _"));
+    pane.expect("a question", |lines| has(lines, "draining alone: _"));
     pane.press(&["x", "Escape"]);
     pane.expect("it is not", |lines| has(lines, "q quit"));
     pane.press(&["d"]);
-    pane.send("new disk");
+    // As a positional argument, this reason would be refused.
+    pane.send("off");
     pane.press(&["Enter"]);
-    pane.expect("it is drained", |lines| has(lines, "drained"));
+    pane.expect("it is drained", |lines| has(lines, "1 drained"));
+    pane.press(&["u", "y"]);
+    pane.expect("undrained", |lines| has(lines, "fresh") && !has(lines, "drained"));
 }
 
 #[test]
@@ -244,13 +251,13 @@ fn where_the_daemon_is_gone_its_last_figures_stay_and_grow_older_until_it_is_bac
     let first = daemon(folder.path());
     let socket = first.socket();
     let Some(pane) = Pane::open(100, 10, &socket, "") else { return };
-    pane.expect("a table", |lines| has(lines, "alone") && lines[0].contains("1 of 1 hosts"));
+    pane.expect("a table", |lines| has(lines, "alone") && lines[0].starts_with("1 host;"));
     drop(first);
-    let lines = pane.expect("it is said", |lines| lines[0].contains("these are the last figures"));
+    let lines = pane.expect("it is said", |lines| lines[0].contains("Stale data"));
     assert!(has(&lines, "alone"), "{lines:?}");
     pane.expect("they grow older", |lines| has(lines, " 5s"));
     let _second = daemon(folder.path());
-    pane.expect("it is back", |lines| lines[0].contains("1 of 1 hosts"));
+    pane.expect("it is back", |lines| lines[0].starts_with("1 host;"));
 }
 
 #[test]
@@ -273,4 +280,114 @@ fn in_a_pipe_one_picture_is_printed() {
     let lines: Vec<String> = String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect();
     assert_eq!((lines.len(), output.status.code()), (5, Some(0)), "{lines:?}");
     assert!(lines[2].contains("node001  fresh") && lines[2].contains(".......... 0.0/8"), "{lines:?}");
+}
+
+/// The exit code and all output of a command.
+fn run(daemon: &FakeDaemon, words: &str) -> (i32, String) {
+    let mut command = Command::new(binary());
+    let output = command.args(words.split(' ')).arg("--socket").arg(daemon.socket()).env("TZ", "UTC").output().unwrap();
+    (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+fn expired_hosts_stay_listed() {
+    let daemon = example::lab(12);
+    for (words, expected) in [
+        ("top", "node9    dead      seen 3h ago"),
+        ("show node9", "3 h"),
+        ("query --where state==down", "node9"),
+        ("query --all --output csv --fields name,address,state", "node9,,dead"),
+    ] {
+        let (code, text) = run(&daemon, words);
+        assert!(code == 0 && text.contains(expected), "{words}: {text}");
+    }
+    assert!(!run(&daemon, "query").1.contains("node9"));
+    assert_eq!(run(&daemon, "query --all -I").1.lines().count(), 11);
+}
+
+#[test]
+fn expired_host_keeps_loopback_eligible() {
+    let local = HostView { address: [127, 0, 0, 2].into(), ..busy("node1", 0.0, 8, 64) };
+    let expired = HostView { address: [0; 4].into(), state: HostState::Dead, ..busy("node2", 0.0, 8, 64) };
+    assert_eq!(rank(&[local, expired], &Criteria::all(Policy::Balanced { delta: 0.0 }), 0).eligible.len(), 1);
+}
+
+#[test]
+fn show_has_labels_and_drain_expiry() {
+    let (_, text) = run(&example::lab(12), "show node7");
+    assert!(["Replacing a fan", "2096-10-02", "\nMemory\n", "Uptime"].iter().all(|part| text.contains(part)), "{text}");
+    assert!(!text.contains("_seconds") && !text.contains("_bytes"), "{text}");
+}
+
+#[test]
+fn options_select_rows() {
+    let daemon = example::lab(12);
+    let (_, text) = run(&daemon, "top --view gpus --gpu a100");
+    assert_eq!((text.matches("A100").count(), text.lines().count()), (8, 10), "{text}");
+    for (words, expected) in [("top --group rom", "room, seat"), ("top --pool big", "unknown pool")] {
+        let (code, text) = run(&daemon, words);
+        assert!(code == 2 && text.contains(expected), "{words}: {text}");
+    }
+}
+
+#[test]
+fn views_filters_and_scrolling() {
+    let daemon = example::lab(40);
+    let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
+    pane.expect("hosts", |lines| has(lines, "gpu1"));
+    pane.press(&["s"]);
+    pane.expect("details", |lines| has(lines, "A100") && !has(lines, "History"));
+    pane.press(&["Down", "End"]);
+    pane.expect("their end", |lines| has(lines, "History"));
+    pane.press(&["q", "Tab", "L"]);
+    pane.expect("GPUs by room", |lines| {
+        has(lines, "room=B10: 3 hosts") && has(lines, "RTX 4090") && has(lines, "MEM USED")
+    });
+    pane.send("\t/gpu_free>2\r");
+    pane.expect("the typo", |lines| {
+        has(lines, "Filter: gpu_free>2") && has(lines, "'gpus_free'") && has(lines, "node4")
+    });
+    pane.press(&["Escape"]);
+    pane.tmux(&["resize-window", "-x", "200", "-y", "50"]);
+    pane.expect("wide columns", |lines| has(lines, "Replacing a fan") && has(lines, "▃") && !has(lines, "Filter"));
+    pane.send("/b11\r");
+    pane.expect("one room", |lines| has(lines, "10 of 40 hosts"));
+}
+
+#[test]
+fn exits_on_hangup_without_signal() {
+    use nix::fcntl::OFlag;
+    use nix::pty::{posix_openpt, ptsname_r, unlockpt};
+    use std::io::Read;
+    use std::os::unix::fs::OpenOptionsExt;
+
+    let daemon = lab(3);
+    let mut master = posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC).unwrap();
+    unlockpt(&master).unwrap();
+    let path = ptsname_r(&master).unwrap();
+    let slave = || fs::File::options().read(true).write(true).custom_flags(OFlag::O_NOCTTY.bits()).open(&path).unwrap();
+    assert!(Command::new("stty").args(["rows", "24", "cols", "80"]).stdin(slave()).status().unwrap().success());
+    let mut top = Command::new("setsid")
+        .arg(binary())
+        .args(["top", "--socket"])
+        .arg(daemon.socket())
+        .stdin(slave())
+        .stdout(slave())
+        .stderr(slave())
+        .spawn()
+        .unwrap();
+    let (mut screen, mut byte) = (Vec::new(), [0]);
+    while !screen.ends_with(b"quit") {
+        master.read_exact(&mut byte).unwrap();
+        screen.extend(byte);
+    }
+    // Let it finish drawing and wait for a key.
+    thread::sleep(Duration::from_millis(100));
+    drop(master);
+    let begin = Instant::now();
+    while top.try_wait().unwrap().is_none() && begin.elapsed() < SOON {
+        thread::sleep(Duration::from_millis(20));
+    }
+    top.kill().unwrap();
+    assert!(top.wait().unwrap().code().is_some(), "top had to be killed");
 }

@@ -6,7 +6,7 @@ use clap::Args;
 /// `peermon demo`
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// How many daemons, 1 to 60
+    /// Start this many daemons (1 to 60)
     #[arg(value_name = "N", default_value = "12", allow_hyphen_values = true)]
     pub daemons: Daemons,
 }

@@ -1,7 +1,7 @@
-//! The daemons of a demo: real processes, each at a loopback address of its own, all in one folder.
+//! The demo's daemons: one process per loopback address, sharing a temporary directory.
 //!
-//! Nothing of it outlives the demo, however that ends: each daemon ends when the pipe to it closes, and a shell waits
-//! to take the folder away. The kernel closes pipes for whoever cannot do it any more.
+//! Cleanup works even after SIGKILL. Each daemon exits when its stdin pipe closes, and a shell
+//! waiting on another pipe removes the directory.
 
 use std::env;
 use std::fs::{self, DirBuilder, File};
@@ -15,6 +15,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::machines::DemoMachine;
+use crate::cli::demo::{DIRECTORY_PREFIX, MARKER};
 use crate::client::{Client, ClientError, Daemon, HostTable, Place};
 use crate::config::Environment;
 use crate::config::paths::socket_in;
@@ -23,63 +24,63 @@ use crate::model::Dice;
 use crate::os::{entropy, new_file};
 use crate::session::new_key_file;
 
-/// T of the daemons in seconds: whoever looks on wants to see things happen.
+/// A short gossip interval, so that changes appear quickly.
 const INTERVAL_SECONDS: &str = "1";
 
-/// Daemons that are told to end do so within a second; one that was stopped (SIGSTOP) never does.
+/// How long daemons get to exit before they are killed.
 const END_MAX: Duration = Duration::from_secs(2);
 
-/// How often it is looked whether they have ended.
+/// The polling interval while they exit.
 const END_PAUSE: Duration = Duration::from_millis(5);
 
-/// Pairs of ports that are tried. One of two is free on any machine that is not full.
+/// The number of port pairs to try.
 const PORT_TRIES: usize = 64;
 
-/// Most machines that a newcomer starts from.
+/// The maximum number of seed hosts.
 const SEEDS: usize = 3;
 
-/// Why there is no demo.
+/// Why the demo could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum FleetError {
-    /// No place for its files.
-    #[error("cannot make a folder for the demo (tried {}: {error})", .folder.display())]
+    /// Its files could not be written.
+    #[error("cannot create the demo directory {}: {error}", .folder.display())]
     Folder {
-        /// What was tried.
+        /// The temporary directory.
         folder: PathBuf,
-        /// What the kernel said.
+        /// The cause.
         error: io::Error,
     },
-    /// Every pair that was tried is used at one of the addresses.
-    #[error("no UDP port is free, with the next one, at all of 127.0.0.1 to 127.0.0.{0}")]
+    /// No free pair of ports was found.
+    #[error("no two consecutive UDP ports are free on 127.0.0.1 to 127.0.0.{0}")]
     NoPorts(usize),
     /// The kernel refused to start a process.
     #[error("cannot start a daemon: {0}")]
     Start(io::Error),
     /// A daemon ended by itself.
-    #[error("the daemon of {name} ended at once: {said}")]
+    #[error("the daemon of {name} failed to start: {message}")]
     Ended {
-        /// Which.
+        /// The host name.
         name: String,
-        /// Its own last words.
-        said: String,
+        /// The error from its log.
+        message: String,
     },
 }
 
-/// Daemons that end with this value.
+/// Running daemons, which are stopped on drop.
 #[derive(Debug)]
 pub struct DemoFleet {
     members: Vec<DemoDaemon>,
     dice: Dice,
-    // Dropped last: by then nobody uses the folder any more.
+    // Dropped last, after the daemons have exited.
     folder: DemoFolder,
 }
 
-/// One daemon, and the machine that it believes to run on.
+/// One daemon and its simulated machine.
 #[derive(Debug)]
 pub struct DemoDaemon {
-    /// What others call it.
+    /// The host name.
     pub name: String,
-    /// Where clients find it.
+    /// The client socket.
     pub socket: PathBuf,
     machine: DemoMachine,
     proc_root: PathBuf,
@@ -102,11 +103,12 @@ impl DemoFleet {
         Ok(fleet)
     }
 
-    /// The key closes the network: neither daemons of this machine's own nor another demo can get into it.
+    /// Writes the seed list and a new cluster key, which keeps other daemons out.
     fn write_settings(&self, count: usize) -> io::Result<()> {
         let settings = self.folder.config().join("peermon");
         make_folder(&self.folder.config())?;
         make_folder(&settings)?;
+        File::create(self.folder.path.join(MARKER))?;
         make_folder(&self.folder.path.join("log"))?;
         new_file::create(&settings.join("gossip.key"), &new_key_file(&entropy::draw_bytes()), None)?;
         let seeds: String = (0..count.min(SEEDS)).map(|number| format!("{}\n", address(number))).collect();
@@ -114,7 +116,7 @@ impl DemoFleet {
     }
 
     fn start_member(&mut self, number: usize, port: Port, count: usize) -> Result<DemoDaemon, FleetError> {
-        // Nobody sits at a host that is alone.
+        // A single host must be eligible.
         let is_collector = number == 0 && count > 1;
         let name = if is_collector { "login".to_owned() } else { format!("node{}", number.max(1)) };
         let machine = DemoMachine::invent(number, &mut self.dice);
@@ -134,7 +136,7 @@ impl DemoFleet {
             .args(is_collector.then_some("--collector"))
             .arg("--proc-root")
             .arg(&proc_root)
-            // Nothing of the user's own reaches it.
+            // Ignore the user's settings.
             .env_clear()
             .env("XDG_CONFIG_HOME", self.folder.config())
             .env("XDG_RUNTIME_DIR", &self.folder.path)
@@ -156,26 +158,26 @@ impl DemoFleet {
         &self.members
     }
 
-    /// The daemon that is asked: the first that lives.
+    /// The daemon that clients query: the first one still running.
     pub fn asked(&self) -> Option<&DemoDaemon> {
         self.members.iter().find(|member| member.is_alive)
     }
 
-    /// The next one that may crash: any that lives and is not asked.
+    /// A running daemon that the user can kill without affecting queries.
     pub fn victim(&self) -> Option<&DemoDaemon> {
         self.members.iter().filter(|member| member.is_alive).nth(1)
     }
 
-    /// What the daemon that is asked knows. `None`: none lives.
+    /// The host table, or `None` if no daemon is running.
     pub fn table(&self) -> Option<Result<HostTable, ClientError>> {
         let place = Daemon::At(Place::Socket(self.asked()?.socket.clone()));
         Some(Client::connect(&place, &Environment::default()).and_then(|mut client| client.hosts()))
     }
 
-    /// Lets time pass on all machines, and sees which daemons have ended.
+    /// Advances the simulation and detects daemons that have exited.
     pub fn pass(&mut self, span: Duration) -> Result<(), FleetError> {
         for member in &mut self.members {
-            if !member.look() {
+            if !member.is_running() {
                 continue;
             }
             member.machine.pass(span, &mut self.dice);
@@ -184,25 +186,26 @@ impl DemoFleet {
         Ok(())
     }
 
-    /// `Err`: a daemon ended that nobody could have ended yet.
+    /// Fails if any daemon has exited.
     pub fn expect_all(&mut self) -> Result<(), FleetError> {
-        match self.members.iter_mut().find_map(|member| (!member.look()).then_some(member)) {
+        match self.members.iter_mut().find_map(|member| (!member.is_running()).then_some(member)) {
             None => Ok(()),
             Some(member) => {
                 let log = fs::read_to_string(&member.log).unwrap_or_default();
-                let said = log.lines().find(|line| !line.starts_with("hint:")).unwrap_or("it said nothing").to_owned();
-                Err(FleetError::Ended { name: member.name.clone(), said })
+                let message =
+                    log.lines().find(|line| !line.starts_with("hint:")).unwrap_or("its log is empty").to_owned();
+                Err(FleetError::Ended { name: member.name.clone(), message })
             }
         }
     }
 }
 
 impl Drop for DemoFleet {
-    /// All are told, then all are waited for.
+    /// Closes all pipes first, so that the daemons exit in parallel.
     fn drop(&mut self) {
         self.members.iter_mut().for_each(|member| drop(member.daemon.stdin.take()));
         let begin = Instant::now();
-        while self.members.iter_mut().any(DemoDaemon::look) && begin.elapsed() < END_MAX {
+        while self.members.iter_mut().any(DemoDaemon::is_running) && begin.elapsed() < END_MAX {
             thread::sleep(END_PAUSE);
         }
         for member in &mut self.members {
@@ -218,14 +221,14 @@ impl DemoDaemon {
         self.daemon.id()
     }
 
-    /// Looks whether its daemon lives.
-    fn look(&mut self) -> bool {
+    /// Checks whether the process is still running.
+    fn is_running(&mut self) -> bool {
         self.is_alive = self.is_alive && matches!(self.daemon.try_wait(), Ok(None));
         self.is_alive
     }
 }
 
-/// A folder that is gone when this process is.
+/// A directory that is removed when this process exits.
 #[derive(Debug)]
 struct DemoFolder {
     path: PathBuf,
@@ -234,12 +237,12 @@ struct DemoFolder {
 
 impl DemoFolder {
     fn make() -> Result<Self, FleetError> {
-        let path = env::temp_dir().join(format!("peermon-demo-{:08x}", entropy::draw() >> 32));
-        // Folders of the environment count only where they are absolute.
+        let path = env::temp_dir().join(format!("{DIRECTORY_PREFIX}{:08x}", entropy::draw() >> 32));
+        // XDG variables must be absolute paths.
         let path = std::path::absolute(&path).unwrap_or(path);
         let failed = |error| FleetError::Folder { folder: path.clone(), error };
         make_folder(&path).map_err(failed)?;
-        // Daemons that are just ending may be in its way: it tries twice.
+        // Retry once, because exiting daemons may still be writing.
         let cleaner = Command::new("/bin/sh")
             .args(["-c", r#"cat >/dev/null; rm -rf -- "$0" || { sleep 2; rm -rf -- "$0"; }"#])
             .arg(&path)
@@ -277,7 +280,7 @@ fn make_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)
 }
 
-/// Each in one step: a daemon that reads at the same time sees the old figures or the new ones.
+/// Replaces each file atomically, because the daemon may be reading it.
 fn write_files(folder: &Path, files: Vec<(String, String)>) -> io::Result<()> {
     for (name, text) in files {
         let (new, file) = (folder.join("new"), folder.join(name));

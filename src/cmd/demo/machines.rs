@@ -1,11 +1,11 @@
-//! Invented machines: what their `/proc` says, and how their loads move. Only values here: no files and no clock.
+//! Simulated machines: their hardware, changing load and `/proc` contents. No I/O.
 
 use std::fmt::Write;
 use std::time::Duration;
 
 use crate::model::Dice;
 
-/// What a machine is made of, and where it stands.
+/// A machine's hardware and location.
 #[derive(Clone, Copy, Debug)]
 struct Model {
     cores: u32,
@@ -13,11 +13,11 @@ struct Model {
     room: &'static str,
     /// Each with 64 GiB.
     gpus: u32,
-    /// It is somebody's desk.
+    /// Whether it is a workstation with a console user.
     is_desk: bool,
 }
 
-/// As in many a lab: desks of several ages, and a few servers.
+/// A typical lab: assorted workstations and a few servers.
 const MODELS: [Model; 6] = [
     Model { cores: 4, memory_gib: 8, room: "lab1", gpus: 0, is_desk: true },
     Model { cores: 8, memory_gib: 16, room: "lab1", gpus: 0, is_desk: true },
@@ -27,38 +27,38 @@ const MODELS: [Model; 6] = [
     Model { cores: 64, memory_gib: 512, room: "rack", gpus: 8, is_desk: false },
 ];
 
-/// What one of them has.
+/// The memory of each GPU.
 const GPU_BYTES: u64 = 64 << 30;
 
-/// Its administrator has said that this one takes no work, and why.
+/// The number of the host that starts drained.
 const DRAINED: usize = 6;
 const DRAIN_REASON: &str = "new fan on Monday";
 
-/// How fast the load follows what runs. The kernel's minute would be true, and dull to look at.
+/// The time constant of the load average, shortened so that changes are visible.
 const LOAD_FOLLOWS: Duration = Duration::from_secs(8);
 
-/// Between these times something else runs on a machine.
+/// The range of job durations.
 const JOBS_MIN: Duration = Duration::from_secs(10);
 const JOBS_MAX: Duration = Duration::from_secs(40);
 
-/// What a machine has been through before it is seen, in steps of [`LOAD_FOLLOWS`]: it looks lived in.
+/// Warm-up steps of [`LOAD_FOLLOWS`], so that loads do not start at zero.
 const PAST_STEPS: u32 = 8;
 
-/// A machine that is not there.
+/// A simulated machine.
 #[derive(Clone, Debug)]
 pub struct DemoMachine {
     model: Model,
     is_drained: bool,
     /// Processes that want a core each.
     running: u32,
-    /// Until something else runs.
+    /// The time until the jobs change.
     left: Duration,
     load: f64,
     up: Duration,
 }
 
 impl DemoMachine {
-    /// Number `number`; machines of one number are of one model.
+    /// Creates a machine. `number` determines its model.
     pub fn invent(number: usize, dice: &mut Dice) -> Self {
         let model = MODELS[number % MODELS.len()];
         let days = 1 + dice.below(90) as u64;
@@ -71,12 +71,12 @@ impl DemoMachine {
         machine
     }
 
-    /// Where it stands.
+    /// The value of its `room` label.
     pub fn room(&self) -> &'static str {
         self.model.room
     }
 
-    /// Lets time pass.
+    /// Advances the simulation.
     pub fn pass(&mut self, span: Duration, dice: &mut Dice) {
         self.up += span;
         self.left = self.left.saturating_sub(span);
@@ -107,6 +107,10 @@ impl DemoMachine {
         }
         let mut files =
             vec![("cpuinfo".to_owned(), processors), ("run/systemd/sessions/none".to_owned(), String::new())];
+        for core in 0..self.model.cores {
+            let path = format!("sysfs/devices/system/cpu/cpu{core}/topology/thread_siblings_list");
+            files.push((path, format!("{core}\n")));
+        }
         if self.is_drained {
             files.push(("etc/peermon/drain".to_owned(), format!("{DRAIN_REASON}\n")));
         }
@@ -134,7 +138,7 @@ impl DemoMachine {
             ("meminfo".to_owned(), format!("MemTotal: {total_kib:.0} kB\nMemAvailable: {available_kib:.0} kB\n")),
             ("uptime".to_owned(), format!("{:.2} 0.00\n", up.as_secs_f64())),
         ];
-        // As many GPUs work as cores, in part.
+        // The same share of GPUs is busy as of cores.
         let busy = (gpus * running).div_ceil(cores);
         for gpu in 0..gpus {
             let (percent, bytes) = if gpu < busy { (93, GPU_BYTES / 10 * 7) } else { (0, GPU_BYTES / 100) };
@@ -142,7 +146,7 @@ impl DemoMachine {
             files.push((gpu_file(gpu, "mem_info_vram_used"), format!("{bytes}\n")));
         }
         if is_desk {
-            // Whoever works there sits there.
+            // A busy workstation has a console user.
             let state = if running > 0 { "ACTIVE=1\nSTATE=active" } else { "STATE=closing" };
             let session = format!("UID=1000\nUSER=ada\nCLASS=user\nSEAT=seat0\n{state}\n");
             files.push(("run/systemd/sessions/1".to_owned(), session));

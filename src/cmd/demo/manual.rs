@@ -5,10 +5,11 @@ use crate::cmd::manual::Page;
 pub const DEMO: Page = Page {
     name: "peermon-demo",
     description: &[
-        "The daemons are real, each at a loopback address of its own; their machines and loads are invented, and move. One is a \
-         collector. They form a network of their own, which nothing else can join.",
-        "On a terminal the table is drawn every second, with what to type in a second one; elsewhere it is written once, and then a \
-         line every ten seconds. Ctrl-C, TERM and the end of the terminal end all of it, and nothing is left behind.",
+        "Starts a private network of real daemons on loopback addresses, with simulated hardware and loads. Copy the export \
+         line into a second terminal, then try peermon top, peermon gpus and peermon serve. The hosts run no ssh server, so \
+         you cannot log in to them, run jobs on them or drain them remotely.",
+        "On a terminal, the table is refreshed every second. Otherwise it is printed once, followed by a status line every \
+         ten seconds. Ctrl-C, SIGTERM or closing the terminal stops the daemons and removes their files.",
     ],
     sections: &[],
     see_also: &["peermon(1)", "peermon-query(1)"],

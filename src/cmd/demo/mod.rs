@@ -1,5 +1,4 @@
-//! `peermon demo`: a network of real daemons on this machine, whose machines and loads are invented, so that a
-//! newcomer can try everything before there is a lab.
+//! `peermon demo`: runs real daemons with simulated hardware and loads on this machine.
 
 pub mod args;
 mod fleet;
@@ -29,19 +28,19 @@ use crate::render::{Style, table};
 use args::DemoArgs;
 use fleet::{DemoFleet, FleetError};
 
-/// How often loads move and the table is drawn: T of the daemons.
+/// The simulation and refresh interval.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Daemons know each other within a second or two of their start; on a busy machine it takes longer.
+/// How long to wait for the daemons to find each other.
 const MEET_MAX: Duration = Duration::from_secs(15);
 
-/// How often it is looked whether they do.
+/// The polling interval during that wait.
 const MEET_PAUSE: Duration = Duration::from_millis(50);
 
-/// Where nobody watches a terminal, a line is written every so many pauses.
+/// Without a terminal, one status line is printed per this many refreshes.
 const PAUSES_PER_LINE: u32 = 10;
 
-/// Whoever ends a demo waits for no more than this until what is being written is taken.
+/// How long blocked output may delay the exit.
 const WRITING_MAX: Duration = Duration::from_millis(700);
 
 /// How many of the best hosts are named.
@@ -50,11 +49,11 @@ const BEST: usize = 3;
 /// Runs until Ctrl-C, TERM, or the end of its terminal.
 pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
     let end = End::wait_for().map_err(|error| {
-        Failure::new(Exit::Failed, format_args!("cannot wait for signals ({error})"), "is a limit reached? ulimit -a")
+        Failure::new(Exit::Failed, format_args!("cannot wait for signals ({error})"), "check 'ulimit -a'")
     })?;
     let mut fleet = DemoFleet::start(args.daemons).map_err(failure)?;
     let started = Instant::now();
-    while !is_whole(&fleet) && started.elapsed() < MEET_MAX {
+    while !has_converged(&fleet) && started.elapsed() < MEET_MAX {
         if end.comes_within(MEET_PAUSE) {
             return Ok(Exit::Done);
         }
@@ -74,8 +73,8 @@ pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
     }
 }
 
-/// Whether the daemon that is asked knows all others, with their loads.
-fn is_whole(fleet: &DemoFleet) -> bool {
+/// Whether the queried daemon has the metrics of every host.
+fn has_converged(fleet: &DemoFleet) -> bool {
     let knows_all = |table: &HostTable| {
         let has_gpus = |host: &&HostView| Gpus::of(host).is_some_and(|gpus| gpus.free().is_some());
         let known = table.hosts.iter().filter(|host| host.load1_hundredths.is_some() && host.cores.is_some());
@@ -87,12 +86,10 @@ fn is_whole(fleet: &DemoFleet) -> bool {
 
 fn failure(error: FleetError) -> Failure {
     let hint = match &error {
-        FleetError::Folder { .. } => "TMPDIR=/some/other/folder peermon demo puts it elsewhere",
-        FleetError::NoPorts(_) => "fewer daemons need fewer ports: peermon demo 3",
-        FleetError::Start(_) => "is a limit reached? ulimit -a; fewer daemons need less: peermon demo 3",
-        FleetError::Ended { .. } => {
-            "those are its own words; a shorter TMPDIR or fewer daemons (peermon demo 3) may do"
-        }
+        FleetError::Folder { .. } => "set TMPDIR to a writable directory",
+        FleetError::NoPorts(_) => "try fewer daemons: peermon demo 3",
+        FleetError::Start(_) => "check 'ulimit -a', or try fewer daemons: peermon demo 3",
+        FleetError::Ended { .. } => "try a shorter TMPDIR, or fewer daemons: peermon demo 3",
     };
     Failure::new(Exit::Failed, error, hint)
 }
@@ -112,7 +109,7 @@ impl End {
             for _ in signals.forever() {
                 let _ = came.send(());
                 if is_noticed.recv_timeout(WRITING_MAX) == Err(RecvTimeoutError::Timeout) {
-                    // Nobody takes what is being shown (a stopped terminal, a full pipe). Its daemons and its folder go with it.
+                    // Output is blocked. Exiting closes the pipes, which triggers the cleanup.
                     process::exit(i32::from(Exit::Done as u8));
                 }
             }
@@ -129,7 +126,7 @@ impl End {
     }
 }
 
-/// What the onlooker sees.
+/// The demo's output.
 struct Show {
     screen: Screen,
     pauses: u32,
@@ -138,9 +135,9 @@ struct Show {
 impl Show {
     fn next(&mut self, fleet: &DemoFleet, console: &Console) -> Result<(), Failure> {
         let Some(answer) = fleet.table() else {
-            return Err(Failure::new(Exit::Failed, "all daemons of the demo are gone", "peermon demo starts anew"));
+            return Err(Failure::new(Exit::Failed, "all demo daemons have exited", "run 'peermon demo' again"));
         };
-        // A daemon that was stopped or killed just now: the next look shows more.
+        // If the daemon was just killed, the next refresh queries another one.
         let hosts = answer.map(|table| table.hosts).unwrap_or_default();
         let ranking = rank(&hosts, &Criteria::all(Policy::Balanced { delta: Policy::CPU_DELTA }), 0);
         if console.is_terminal() {
@@ -151,7 +148,7 @@ impl Show {
             console.print(&format!("{}\n\n{}{notes}\n", title(fleet), rows(&hosts, Style::Plain)))?;
         } else if self.pauses.is_multiple_of(PAUSES_PER_LINE) {
             let (known, offered) = (hosts.len(), ranking.eligible.len());
-            console.print(&format!("{known} hosts known, {offered} offered; best: {}\n", best(&ranking)))?;
+            console.print(&format!("{known} hosts known, {offered} eligible; best: {}\n", best(&ranking)))?;
         }
         self.pauses += 1;
         Ok(())
@@ -161,9 +158,9 @@ impl Show {
 fn title(fleet: &DemoFleet) -> String {
     let count = fleet.members().len();
     if count == 1 {
-        return "One real daemon at 127.0.0.1; its machine and its load are invented.".to_owned();
+        return "One real daemon at 127.0.0.1, with simulated hardware and load.".to_owned();
     }
-    format!("{count} real daemons at 127.0.0.1 to 127.0.0.{count}; their machines and loads are invented.")
+    format!("{count} real daemons at 127.0.0.1 to 127.0.0.{count}, with simulated hardware and loads.")
 }
 
 /// In the order of their addresses, so that each host keeps its line.
@@ -178,20 +175,20 @@ fn best(ranking: &Ranking<'_>) -> String {
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
-/// What can be typed in another terminal, each line by itself.
+/// Suggested commands for a second terminal.
 fn what_to_try(fleet: &DemoFleet, ranking: &Ranking<'_>) -> Vec<String> {
     let peermon = own_name();
-    let mut lines = vec![String::new(), format!("Best now: {}. In a second terminal, type:", best(ranking))];
+    let mut lines = vec![String::new(), format!("Best hosts: {}. Try these in a second terminal:", best(ranking))];
     if let Some(asked) = fleet.asked() {
         lines.push(format!("    export PEERMON_SOCKET={}", crate::os::shell::path(&asked.socket)));
     }
-    lines.push(format!("    {peermon} query"));
-    lines.push(format!("    {peermon} query -n 3 --explain"));
+    lines.extend(["top", "gpus", "serve"].map(|command| format!("    {peermon} {command}")));
+    let mut last = "Ctrl-C stops the demo.".to_owned();
     if let Some(victim) = fleet.victim() {
         lines.push(format!("    kill -9 {}", victim.pid()));
-        lines.push(format!("That lets {0} crash: within 6 s nobody offers it. Then: peermon history {0}", victim.name));
+        last += &format!(" The kill command simulates a crash of {}.", victim.name);
     }
-    lines.push("Ctrl-C here ends the demo and takes all of it away.".to_owned());
+    lines.push(last);
     lines
 }
 

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
+use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
 use crate::cli::time;
@@ -103,6 +104,10 @@ fn apply(
     let own = table.map(|table| table.own);
     let id = |host: &SshHost| Some(targets::find(&host.host(), table?)?.id);
     let others: Vec<&SshHost> = hosts.iter().filter(|host| own.is_none() || id(host) != own).collect();
+    // A real host may have the same name as a simulated one.
+    if !others.is_empty() && demo::is_demo(&local.daemon) {
+        return Err(Failure::new(Exit::Failed, demo::NO_SSH, ""));
+    }
     let mut changed: Vec<NodeId> = others.iter().filter_map(|host| id(host)).collect();
     if hosts.is_empty() || others.len() < hosts.len() {
         local.send(order)?;

@@ -14,6 +14,7 @@ use super::history;
 use crate::cli::args::ChooseArgs;
 use crate::cli::ask::{HostCounts, Question, TableAnswer, nobody};
 use crate::cli::console::Console;
+use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::reminder;
 use crate::cli::reserve::{Purpose, Reserver, patience};
@@ -164,7 +165,11 @@ impl Query {
     }
 
     fn picture(&self, answer: TableAnswer) -> Picture {
-        let TableAnswer { table, mut warnings, .. } = answer;
+        let TableAnswer { mut table, mut warnings, .. } = answer;
+        // The history has no addresses to print.
+        if self.all && !self.only_self && self.naming == Naming::Names {
+            down_hosts::add(&self.question, &mut table);
+        }
         let ranking = self.question.rank(&table);
         let is_meant = |host: &&HostView| !self.only_self || host.id == table.own;
         let mut rows: Vec<&HostView> = ranking.eligible.iter().map(|ranked| ranked.host).filter(is_meant).collect();

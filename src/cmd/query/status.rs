@@ -4,12 +4,14 @@ use std::path::Path;
 
 use super::args::{OutputFormat, QueryArgs};
 use crate::cli::console::Console;
+use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
 use crate::cli::watch::Picture;
 use crate::client::{Candidate, Client, Daemon};
 use crate::config::Environment;
 use crate::config::paths::{DaemonPaths, Realm};
+use crate::model::{HostState, StateCounts};
 use crate::os::services::ServiceManager;
 use crate::render::status::HowToClose;
 use crate::render::{self, Style};
@@ -39,16 +41,32 @@ impl StatusFormat {
 
 /// Fetches and renders the status.
 pub(crate) fn picture(settings: &LoadedSettings, daemon: &Daemon, form: StatusFormat) -> Result<Picture, Failure> {
-    let (client, status, warnings) = settings.ask(daemon, Client::status)?;
+    let (client, mut status, warnings) = settings.ask(daemon, Client::status)?;
     let text = match form {
         StatusFormat::Json => render::json::status(&status),
         StatusFormat::Words(style) => {
+            count_expired(settings, daemon, &mut status.hosts);
             let explain = |reason: &str| Reject::named(reason).map(Reject::explain);
             let how_to_close = how_to_close(client.daemon(), status.pid, &settings.environment);
             render::status::status(&status, &how_to_close, explain, style)
         }
     };
     Ok(Picture { text, explanation: String::new(), warnings, shortfall: None })
+}
+
+/// Adds the down hosts that only the history knows. JSON keeps the daemon's own counts.
+fn count_expired(settings: &LoadedSettings, daemon: &Daemon, counts: &mut StateCounts) {
+    let Some(down) = down_hosts::fetch(settings, daemon).filter(|down| !down.is_empty()) else { return };
+    let Ok((_, mut table, _)) = settings.ask(daemon, Client::hosts) else { return };
+    let current = table.hosts.len();
+    down_hosts::merge(&mut table, &down);
+    for host in &table.hosts[current..] {
+        if host.state == HostState::Left {
+            counts.left += 1;
+        } else {
+            counts.dead += 1;
+        }
+    }
 }
 
 /// Builds the commands that add a cluster key, which differ between system and user daemons.

@@ -10,13 +10,13 @@ use crate::placement::HostPattern;
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-show"))]
 pub struct ShowArgs {
-    /// A name or an address
+    /// Show the host with this name or address
     #[arg(value_name = "HOST")]
     pub host: HostPattern,
-    /// One object, as peermon query --json has it
+    /// Print JSON in the format of peermon query --json
     #[arg(long)]
     pub json: bool,
+    /// The daemon to query.
     #[command(flatten)]
-    #[allow(missing_docs, reason = "said there")]
     pub client: ClientArgs,
 }

@@ -5,15 +5,15 @@ use crate::cmd::manual::{CLIENT_ENVIRONMENT, CLIENT_FILES, Page, Section};
 pub const SHOW: Page = Page {
     name: "peermon-show",
     description: &[
-        "What the host says of itself, each GPU with a bar of the memory in use, and why it would be chosen now or not. What it does not know is left out.",
-        "Several hosts may have one name: each has a page.",
+        "Prints a host's state, metrics and GPUs, and its rank or the reason why it is not eligible. Unknown values are omitted.",
+        "A down host is shown for as long as the history knows it. If several hosts share the name, all are shown.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon show node7", "all that is known of node7"),
-                ("peermon show 192.168.7.31 --json", "the host at that address, for a program"),
+                ("peermon show node7", "Show the details of node7"),
+                ("peermon show 192.168.7.31 --json", "Print the host with this address as JSON"),
             ],
         },
         CLIENT_ENVIRONMENT,

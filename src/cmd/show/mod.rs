@@ -1,29 +1,27 @@
-//! `peermon show`: a page about one host.
+//! `peermon show`: prints the details of one host.
 
 pub mod args;
 pub mod manual;
 
-use crate::cli::ask::Question;
+use crate::cli::ask::{Question, unknown_host_hint};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::config::nearest;
+use crate::cli::{down_hosts, time};
 use crate::facts::FIELDS;
 use crate::model::HostView;
 use crate::render::{json, page};
 use args::ShowArgs;
 
-/// Prints all that is known of the host.
+/// Prints every host with the given name or address.
 pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let question = Question::of_all(&args.client, console)?;
-    let table = question.ask(console)?.table;
+    let mut table = question.ask(console)?.table;
+    down_hosts::add(&question, &mut table);
     let found: Vec<&HostView> = table.hosts.iter().filter(|host| args.host.matches(host)).collect();
     if found.is_empty() {
         let typed = args.host.to_string();
-        let names: Vec<&str> = table.hosts.iter().map(|host| host.name.as_str()).collect();
-        let meant = nearest(&typed, &names)
-            .map_or("peermon query --all lists them".to_owned(), |name| format!("did you mean '{name}'?"));
-        let meant = format!("peermon history {typed} tells of one that is gone; {meant}");
-        return Err(Failure::new(Exit::NobodyEligible, format_args!("no host is called {typed}"), meant));
+        let hint = unknown_host_hint(&typed, &table);
+        return Err(Failure::new(Exit::NobodyEligible, format_args!("unknown host '{typed}'"), hint));
     }
     if args.json {
         let own = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
@@ -31,8 +29,10 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
         return Ok(Exit::Done);
     }
     let ranking = question.rank(&table);
-    let pages: Vec<String> =
-        found.into_iter().map(|host| page::host(host, &ranking, question.policy(), console.style())).collect();
+    let pages: Vec<String> = found
+        .into_iter()
+        .map(|host| page::host(host, &ranking, question.policy(), time::shown, console.style()))
+        .collect();
     console.print(&pages.join("\n"))?;
     Ok(Exit::Done)
 }

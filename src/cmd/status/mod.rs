@@ -7,7 +7,7 @@ use super::query::status::{self, StatusFormat};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
-use crate::cli::watch;
+use crate::cli::{down_hosts, watch};
 use crate::client::Client;
 use crate::render::table;
 use args::StatusArgs;
@@ -19,7 +19,8 @@ pub fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
     let format = if args.json { StatusFormat::Json } else { StatusFormat::Words(console.style()) };
     let exit = watch::once(|| status::picture(&settings, &daemon, format), console)?;
     if !args.json {
-        let (_, known, _) = settings.ask(&daemon, Client::hosts)?;
+        let (_, mut known, _) = settings.ask(&daemon, Client::hosts)?;
+        down_hosts::merge(&mut known, &down_hosts::fetch(&settings, &daemon).unwrap_or_default());
         console.print(&format!("\n{}", table::by_state(&known.hosts, console.style())))?;
     }
     Ok(exit)

@@ -1,55 +1,49 @@
 //! `peermon top`.
 
-use clap::{Args, ValueEnum};
+use clap::Args;
 
 use crate::cli::args::ClientArgs;
 use crate::cmd::manual;
 use crate::config::values::Seconds;
+use crate::facts::GpuWish;
 use crate::placement::Filter;
-
-/// In which order hosts are shown.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum SortKey {
-    /// The best first, as all commands choose them
-    #[default]
-    Best,
-    /// By name
-    Name,
-    /// The most load for each core first
-    Load,
-    /// The least free memory first
-    Memory,
-    /// The most free GPUs first
-    Gpus,
-    /// The most people first
-    Users,
-    /// The oldest figures first
-    Age,
-}
+use crate::tui::listing::{SortKey, View};
 
 /// `peermon top`
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-top"))]
 pub struct TopArgs {
-    /// Which hosts come first
-    #[arg(long, value_name = "KEY", default_value = "best")]
+    /// Sort hosts by KEY
+    #[arg(long, value_name = "KEY", default_value = "best", ignore_case = true)]
     pub sort: SortKey,
-    /// Only hosts where this is so, as 'gpus_free >= 2 && !console'
+    /// Show only hosts that match EXPR, such as 'gpus_free >= 2'
     #[arg(long = "where", value_name = "EXPR", allow_hyphen_values = true)]
     pub filter: Option<Filter>,
-    /// Seconds between two looks
+    /// Show only hosts in this pool from peermon.toml
+    #[arg(long, value_name = "NAME")]
+    pub pool: Option<String>,
+    /// Show only hosts with these GPUs free: 2, 24G, 2x24G or a100:2
+    #[arg(long, value_name = "[Nx]KIND")]
+    pub gpu: Option<GpuWish>,
+    /// Start in this view
+    #[arg(long, default_value = "hosts", ignore_case = true)]
+    pub view: View,
+    /// Group hosts by this label
+    #[arg(long, value_name = "LABEL")]
+    pub group: Option<String>,
+    /// Refresh at this interval
     #[arg(short, long, value_name = "SECS", default_value = "1")]
     pub delay: Seconds,
-    /// One picture and out
+    /// Print one snapshot and exit
     #[arg(long)]
     pub once: bool,
-    /// Offer nothing that changes hosts
+    /// Disable the drain and undrain keys
     #[arg(long)]
     pub readonly: bool,
-    /// Bars of ASCII signs alone
+    /// Draw bars with ASCII characters only
     #[arg(long)]
     pub ascii: bool,
-    /// Which daemon.
+    /// The daemon to query.
     #[command(flatten)]
     pub client: ClientArgs,
 }

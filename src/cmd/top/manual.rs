@@ -2,46 +2,27 @@
 
 use crate::cmd::manual::{CLIENT_ENVIRONMENT, CLIENT_FILES, Page, Section};
 use crate::cmd::query::manual::EXPRESSIONS;
+use crate::tui::screen::KEYS;
 
 pub const TOP: Page = Page {
     name: "peermon-top",
     description: &[
-        "The table of the lab, with bars: load against cores, and memory in use. It shows what the daemon of this host knows, so it costs the other hosts nothing. \
-         Where the daemon is away, that stands above its last figures, which grow older.",
-        "Where the output is no terminal, and with --once, one picture is printed.",
+        "Shows a live table of hosts or GPUs. It reads only the local daemon, so it puts no load on other hosts. If the daemon \
+         stops responding, the last data stays on screen with a warning. Down hosts are listed while the history knows them.",
+        "Bars show what is in use. In the USERS column, @ means that the console is in use. Wide terminals also show the load \
+         of the last ten minutes, drain reasons and labels. Free resources in the totals count only available hosts.",
+        "With --once, or if the output is not a terminal, one snapshot is printed.",
     ],
     sections: &[
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon top", "all machines"),
-                ("peermon top --sort gpus --where 'gpus > 0'", "those with GPUs, the free ones first"),
-                ("peermon top --once", "one picture and out"),
+                ("peermon top --group room", "Show all hosts by room"),
+                ("peermon top --view gpus", "Show one row per GPU"),
+                ("peermon top --once", "Print one snapshot"),
             ],
         },
-        Section {
-            title: "KEYS",
-            items: &[
-                ("arrows, j, k, Page Up, Page Down, Home, End, mouse", "Another host."),
-                (
-                    "/, \\, F4",
-                    "Only hosts where this is so, in the words of --where, or with this in their names; as you type. Escape: all again.",
-                ),
-                (
-                    "B N C M g U A",
-                    "Sort: best, name, CPU load, memory, GPUs, users, age; again: the other way round. < > and a click on a heading do it too.",
-                ),
-                ("Enter", "ssh to the host, and back afterwards."),
-                (
-                    "Space, w, d",
-                    "Tag hosts; write their names into a file; drain them, after a question, a fifth of the lab at most.",
-                ),
-                (
-                    "s, r, ?, q",
-                    "All that is known of the host; look again now; help; out. Ctrl-Z stops it, and fg goes on.",
-                ),
-            ],
-        },
+        Section { title: "KEYS", items: KEYS },
         EXPRESSIONS,
         CLIENT_ENVIRONMENT,
         CLIENT_FILES,

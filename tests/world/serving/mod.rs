@@ -97,7 +97,7 @@ impl Site {
     }
 
     pub fn kill_node1(&self) {
-        let kill = self.demo.commands()[3].to_owned();
+        let kill = self.demo.commands().into_iter().find(|line| line.starts_with("kill ")).unwrap().to_owned();
         assert!(self.demo.shell(&kill).status.success());
     }
 

@@ -1,10 +1,9 @@
-//! The dashboard's filter box, which takes search text, a host list, a pattern or a `--where` expression.
+//! The filter of the dashboard and `top`, which takes search text, a host list, a pattern or a `--where` expression.
 
-use super::dashboard::status;
-use crate::cli::ask::know_names;
+use super::ask::know_names;
 use crate::client::HostTable;
-use crate::facts::{Gpus, Presence};
-use crate::model::HostView;
+use crate::facts::{Gpus, Presence, drain_of};
+use crate::model::{HostState, HostView};
 use crate::parse::pattern::Pattern;
 use crate::placement::Filter;
 
@@ -15,7 +14,7 @@ const LENGTH_MAX: usize = 500;
 const OPERATORS: [char; 7] = ['<', '>', '=', '!', '&', '|', '('];
 
 /// Whether each host of `table` matches `text`, or a one-line error.
-pub(super) fn matches(text: &str, table: &HostTable, shows_people: bool) -> Result<Vec<bool>, String> {
+pub(crate) fn matches(text: &str, table: &HostTable, shows_people: bool) -> Result<Vec<bool>, String> {
     let text = text.trim();
     if text.chars().count() > LENGTH_MAX {
         return Err(format!("the filter is longer than {LENGTH_MAX} characters"));
@@ -31,6 +30,16 @@ pub(super) fn matches(text: &str, table: &HostTable, shows_people: bool) -> Resu
     match expression(text, table).or_else(|_| expression(&format!("name == \"{text}\""), table)) {
         Ok(filter) => evaluate(&filter, table, shows_people),
         Err(_) => Ok(found),
+    }
+}
+
+/// The state in one word.
+pub(crate) fn status(host: &HostView) -> &'static str {
+    match host.state {
+        HostState::Suspect | HostState::Left | HostState::Dead => "down",
+        HostState::Fresh | HostState::Late if drain_of(host).is_some() => "drained",
+        HostState::Fresh | HostState::Late if host.collector => "collector",
+        HostState::Fresh | HostState::Late => "up",
     }
 }
 

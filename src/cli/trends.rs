@@ -1,0 +1,57 @@
+//! The recent load of every host, for sparklines.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use super::ask::Question;
+use super::exit::Failure;
+use crate::model::{HostName, HostPast, PastQuestion};
+
+/// A sparkline covers ten minutes.
+pub(crate) const TREND_POINTS: usize = 20;
+const TREND_STEP_SECONDS: u64 = 30;
+
+/// The load of each host at one time, as a percentage of its cores.
+type Loads = BTreeMap<HostName, u16>;
+
+/// Load percentages by host name, oldest first.
+pub(crate) type Trends = BTreeMap<String, [Option<u16>; TREND_POINTS]>;
+
+/// The samples fetched so far.
+pub(crate) struct TrendCache {
+    started: Instant,
+    /// Keyed by the number of the sparkline step.
+    loads: BTreeMap<u64, Loads>,
+}
+
+impl TrendCache {
+    pub fn new() -> Self {
+        Self { started: Instant::now(), loads: BTreeMap::new() }
+    }
+
+    /// The recent load of each host, oldest first. Only steps that are not cached are fetched.
+    pub fn fetch(&mut self, question: &Question) -> Result<Trends, Failure> {
+        let elapsed = self.started.elapsed().as_secs();
+        let first = elapsed / TREND_STEP_SECONDS;
+        let last = first + TREND_POINTS as u64 - 1;
+        self.loads.retain(|step, _| *step >= first);
+        let missing: Vec<u64> = (first..=last).filter(|step| !self.loads.contains_key(step)).collect();
+        for step in missing {
+            let ago = (last - step) * TREND_STEP_SECONDS + elapsed % TREND_STEP_SECONDS;
+            let past = question.past(&PastQuestion::Then(ago as u32))?;
+            let hosts = past.hosts.iter().filter(|_| ago <= past.since_seconds);
+            self.loads.insert(step, hosts.filter_map(|host| Some((host.name.clone(), load(host)?))).collect());
+        }
+        let mut trends = BTreeMap::new();
+        for (point, loads) in self.loads.values().enumerate() {
+            for (name, load) in loads {
+                trends.entry(name.to_string()).or_insert([None; TREND_POINTS])[point] = Some(*load);
+            }
+        }
+        Ok(trends)
+    }
+}
+
+fn load(host: &HostPast) -> Option<u16> {
+    *host.recent.figures.iter().find(|series| series.figure == "load_percent")?.mean.first()?
+}

@@ -1,0 +1,76 @@
+//! Puts the terminal in raw mode and restores it on exit.
+
+use std::io::{self, Stdout};
+use std::os::fd::AsFd;
+use std::{panic, process, thread};
+
+use nix::poll::{PollFd, PollFlags, poll};
+use ratatui::Terminal;
+use ratatui::backend::CrosstermBackend;
+use ratatui::crossterm::event::{DisableMouseCapture, EnableMouseCapture};
+use ratatui::crossterm::execute;
+use ratatui::crossterm::terminal::{EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode, enable_raw_mode};
+use signal_hook::consts::{SIGHUP, SIGTERM};
+use signal_hook::iterator::Signals;
+
+/// The longest time until a hangup is noticed.
+const HANGUP_POLL_MS: u16 = 500;
+
+/// The terminal in raw mode. It is restored on drop and on panic.
+pub(super) struct RawTerminal(pub Terminal<CrosstermBackend<Stdout>>);
+
+impl RawTerminal {
+    pub fn open() -> io::Result<Self> {
+        exit_with_terminal()?;
+        let before = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            restore();
+            before(panic);
+        }));
+        begin()?;
+        Ok(Self(Terminal::new(CrosstermBackend::new(io::stdout()))?))
+    }
+
+    /// Restores the terminal while `task` runs.
+    pub fn suspend<T>(&mut self, task: impl FnOnce() -> T) -> io::Result<T> {
+        restore();
+        let result = task();
+        begin()?;
+        self.0.clear()?;
+        Ok(result)
+    }
+}
+
+fn begin() -> io::Result<()> {
+    enable_raw_mode()?;
+    execute!(io::stdout(), EnterAlternateScreen, EnableMouseCapture)
+}
+
+fn restore() {
+    let _ = execute!(io::stdout(), DisableMouseCapture, LeaveAlternateScreen, ratatui::crossterm::cursor::Show);
+    let _ = disable_raw_mode();
+}
+
+impl Drop for RawTerminal {
+    fn drop(&mut self) {
+        restore();
+    }
+}
+
+/// Exits on SIGTERM, SIGHUP or a hangup without a signal. This needs threads, because crossterm
+/// never returns from reading a terminal that has been closed.
+fn exit_with_terminal() -> io::Result<()> {
+    let mut signals = Signals::new([SIGTERM, SIGHUP])?;
+    thread::Builder::new().name("signals".to_owned()).spawn(move || {
+        if signals.forever().next().is_some() {
+            restore();
+            process::exit(0);
+        }
+    })?;
+    thread::Builder::new().name("hangup".to_owned()).spawn(|| {
+        // With no events requested, poll reports only hangups and errors.
+        while poll(&mut [PollFd::new(io::stdout().as_fd(), PollFlags::empty())], HANGUP_POLL_MS) != Ok(1) {}
+        process::exit(0);
+    })?;
+    Ok(())
+}
