@@ -63,7 +63,7 @@ pub(super) fn link(core: WakingSender<CoreCommand>) -> io::Result<(ReservationSe
 pub(crate) struct ReservationLink {
     core: WakingSender<CoreCommand>,
     events: Receiver<Topic>,
-    /// Readable when there are events.
+    /// Readable when there are events, or the daemon is stopping.
     pub(super) waker: Arc<Waker>,
     /// A call that timed out. Until it is answered, further calls fail at once.
     unanswered: Option<Receiver<Reply>>,

@@ -1,6 +1,5 @@
 //! Starts and stops the daemon's threads.
 
-use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -61,8 +60,9 @@ pub(super) struct Threads {
     goodbye: Receiver<()>,
     /// Disconnects when the client thread has cleaned up.
     tidied: Receiver<()>,
-    /// Ends the clients' thread.
-    stop: Arc<Waker>,
+    /// Ends the clients' thread at its next wake-up.
+    stop: Arc<AtomicBool>,
+    clients_waker: Arc<Waker>,
 }
 
 impl Threads {
@@ -136,7 +136,7 @@ impl Threads {
         };
         let window =
             SnapshotReader::new(WakingSender { sender: asked, waker }, views, core.snapshot(SnapshotRequest::Look));
-        let stop = Arc::new(Waker::new().map_err(system("create an eventfd"))?);
+        let (stop, clients_waker) = (Arc::new(AtomicBool::new(false)), Arc::clone(&link.waker));
         let tidied = {
             let port = settings.port.get();
             let hours = settings.history_hours;
@@ -161,7 +161,7 @@ impl Threads {
             let (held, tidied) = channel::bounded::<()>(0);
             let stop = Arc::clone(&stop);
             spawn("clients", move || {
-                serve(&listeners, &*stop, answers, most, &clients_moved);
+                serve(&listeners, &stop, answers, most, &clients_moved);
                 drop(listeners);
                 drop(held);
             })?;
@@ -195,7 +195,7 @@ impl Threads {
             core.run();
             drop(held);
         })?;
-        Ok(Self { commands, reload, goodbye, tidied, stop })
+        Ok(Self { commands, reload, goodbye, tidied, stop, clients_waker })
     }
 
     /// Requests a reload. Repeated requests are coalesced.
@@ -210,7 +210,8 @@ impl Threads {
         let _ = self.commands.send(CoreCommand::Stop);
         // Nothing is sent; this waits for the sender to be dropped.
         let _ = self.goodbye.recv_timeout(GOODBYE_MAX);
-        self.stop.wake();
+        self.stop.store(true, Ordering::Release);
+        self.clients_waker.wake();
         let _ = self.tidied.recv_timeout(TIDYING_MAX);
     }
 }
@@ -227,7 +228,7 @@ fn drained_at(source: &DaemonSource, settings: &DaemonSettings) -> PathBuf {
     folder.join(format!("{}.drained", settings.client_port))
 }
 
-fn serve(listeners: &Listeners, stop: impl AsFd, answers: RequestHandler, most: usize, moved: &AtomicBool) {
+fn serve(listeners: &Listeners, stop: &AtomicBool, answers: RequestHandler, most: usize, moved: &AtomicBool) {
     let unix = listeners.unix.iter().map(|socket| ClientListener::Unix(socket.listener()));
     let admins = listeners.admins.iter().map(|socket| ClientListener::Admins(socket.listener()));
     let open: Vec<ClientListener<'_>> = unix

@@ -253,10 +253,10 @@ pub(super) fn clients_max(files: u64) -> usize {
     usize::try_from(files.saturating_sub(FILES_RESERVED)).unwrap_or(CLIENTS_MAX).clamp(1, CLIENTS_MAX)
 }
 
-/// Answers clients until `stop` can be read.
+/// Answers clients until `stop` is set.
 pub(super) fn serve(
     listeners: &[ClientListener<'_>],
-    stop: impl AsFd,
+    stop: &AtomicBool,
     mut answers: RequestHandler,
     most: usize,
     moved: &AtomicBool,
@@ -264,26 +264,20 @@ pub(super) fn serve(
     let mut connections: Vec<Connection> = Vec::new();
     let mut closed_until = Timestamp::default();
     loop {
+        // Checked after the waker was cleared and before the next wait, so that no wake-up is lost.
+        if stop.load(Ordering::Acquire) {
+            answers.end();
+            return;
+        }
         let now = clock::now();
         let open: &[ClientListener<'_>] = if closed_until <= now { listeners } else { &[] };
         let looks = answers.remember(now);
-        let ready = match wait(
-            now,
-            open,
-            [stop.as_fd(), answers.reservations.waker.as_fd()],
-            &connections,
-            closed_until,
-            looks,
-        ) {
+        let ready = match wait(now, open, answers.reservations.waker.as_fd(), &connections, closed_until, looks) {
             Ok(ready) => ready,
             Err(Errno::EINTR) => continue,
             Err(_) => Ready::default(),
         };
         moved.store(true, Ordering::Relaxed);
-        if ready.stop {
-            answers.end();
-            return;
-        }
         let now = clock::now();
         let mut place = 0;
         connections.retain_mut(|connection| {
@@ -318,7 +312,6 @@ fn notify(connections: &mut [Connection], topics: &[Topic]) {
 
 #[derive(Debug, Default)]
 struct Ready {
-    stop: bool,
     events: bool,
     listeners: Vec<usize>,
     connections: Vec<bool>,
@@ -327,12 +320,12 @@ struct Ready {
 fn wait(
     now: Timestamp,
     listeners: &[ClientListener<'_>],
-    [stop, events]: [BorrowedFd<'_>; 2],
+    events: BorrowedFd<'_>,
     connections: &[Connection],
     closed_until: Timestamp,
     looks: Option<Timestamp>,
 ) -> nix::Result<Ready> {
-    let mut waiting = vec![PollFd::new(stop, PollFlags::POLLIN), PollFd::new(events, PollFlags::POLLIN)];
+    let mut waiting = vec![PollFd::new(events, PollFlags::POLLIN)];
     waiting.extend(listeners.iter().map(|listener| PollFd::new(listener.fd(), PollFlags::POLLIN)));
     waiting.extend(connections.iter().map(|one| PollFd::new(one.stream.fd(), one.wants())));
     let first_end = connections.iter().map(|one| one.ends).min();
@@ -343,7 +336,6 @@ fn wait(
     poll(&mut waiting, PollTimeout::from(millis))?;
     let mut ready = waiting.iter().map(|fd| fd.any().unwrap_or(true));
     Ok(Ready {
-        stop: ready.next().unwrap_or(false),
         events: ready.next().unwrap_or(false),
         listeners: ready
             .by_ref()
