@@ -12,7 +12,7 @@ _autoMPIgen_values() {
     case $1 in
     'autoMPIgen --policy') values='balanced cpu mem random classic' ;;
     'autoMPIgen --format') values='openmpi mpich intel slurm pbs hosts deepspeed torchrun ray dask parallel' ;;
-    'autoMPIgen --exclude') values=$(_autoMPIgen_hosts "${daemon[@]}") ;;
+    'autoMPIgen --exclude') values=$(_autoMPIgen_hosts "${daemon[@]}") at=, ;;
     'autoMPIgen --where') values=$(_autoMPIgen_run query --words where "${daemon[@]}") ;;
     'autoMPIgen --pool') values=$(_autoMPIgen_run query --words pool) ;;
     'autoMPIgen ARGUMENT' | 'autoMPIgen --socket') files=yes ;;

@@ -156,20 +156,25 @@ complete -c peermon -n "__fish_peermon_using_subcommand query" -l strict -d 'Fai
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand query" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l sort -d 'Which hosts come first' -r -f -a "best\t''
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l sort -d 'Sort hosts by KEY' -r -f -a "best\t''
 name\t''
 load\t''
 memory\t''
 gpus\t''
 users\t''
 age\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l where -d 'Only hosts where this is so, as \'gpus_free >= 2 && !console\'' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand top" -s d -l delay -d 'Seconds between two looks' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l where -d 'Show only hosts that match EXPR, such as \'gpus_free >= 2\'' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l pool -d 'Show only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l gpu -d 'Show only hosts with these GPUs free: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l view -d 'Start in this view' -r -f -a "hosts\t''
+gpus\t''"
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l group -d 'Group hosts by this label' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand top" -s d -l delay -d 'Refresh at this interval' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand top" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l once -d 'One picture and out'
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l readonly -d 'Offer nothing that changes hosts'
-complete -c peermon -n "__fish_peermon_using_subcommand top" -l ascii -d 'Bars of ASCII signs alone'
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l once -d 'Print one snapshot and exit'
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l readonly -d 'Disable the drain and undrain keys'
+complete -c peermon -n "__fish_peermon_using_subcommand top" -l ascii -d 'Draw bars with ASCII characters only'
 complete -c peermon -n "__fish_peermon_using_subcommand top" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand top" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand status" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
@@ -177,14 +182,17 @@ complete -c peermon -n "__fish_peermon_using_subcommand status" -l socket -d 'Co
 complete -c peermon -n "__fish_peermon_using_subcommand status" -l json -d 'Print the daemon\'s status as JSON'
 complete -c peermon -n "__fish_peermon_using_subcommand status" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand status" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand serve" -l listen -d 'Where browsers and programs find it: ADDRESS:PORT, or unix:PATH for a proxy' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand serve" -l allow -d 'Beyond this machine: who may ask, as 192.168.7.0/24 or interfaces; may be given several times' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand serve" -l name -d 'A name by which browsers reach it, beside this host\'s own; may be given several times' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand serve" -l seats -d 'A plan of the rooms: names of hosts in rows as they stand, - where nobody sits, # before the name of a room; read at the start' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand serve" -l haproxy-agent -d 'Answer agent checks of HAProxy here' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l listen -d 'Listen on PORT (loopback only), ADDRESS:PORT or unix:PATH' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l listen-group -d 'Let members of GROUP connect to the Unix socket' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l listen-mode -d 'Set the permissions of the Unix socket, in octal' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l allow -d 'Accept clients from NETWORK, such as 192.168.7.0/24 or \'interfaces\' (repeatable)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l name -d 'Accept NAME in URLs as well as this host\'s own names (repeatable)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l seats -d 'Draw the room map from the seat plan in FILE' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l haproxy-agent -d 'Answer HAProxy agent checks on this address' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand serve" -l people -d 'Beyond this machine: show people too'
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l people -d 'Show logged-in users even when listening on a network address'
+complete -c peermon -n "__fish_peermon_using_subcommand serve" -l no-people -d 'Hide logged-in users, for example behind a reverse proxy'
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand history" -l since -d 'Start at TIME, such as 3h (ago), 03:00 or \'yesterday 22:00\'' -r -f
@@ -212,7 +220,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l version -d
 complete -c peermon -n "__fish_peermon_using_subcommand inventory" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand show" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand show" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand show" -l json -d 'One object, as peermon query --json has it'
+complete -c peermon -n "__fish_peermon_using_subcommand show" -l json -d 'Print JSON in the format of peermon query --json'
 complete -c peermon -n "__fish_peermon_using_subcommand show" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand show" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand gpus" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''

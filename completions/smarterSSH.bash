@@ -11,7 +11,7 @@ _smarterSSH_command() {
 _smarterSSH_values() {
     case $1 in
     'smarterSSH --policy') values='balanced cpu mem random classic' ;;
-    'smarterSSH --exclude') values=$(_smarterSSH_hosts "${daemon[@]}") ;;
+    'smarterSSH --exclude') values=$(_smarterSSH_hosts "${daemon[@]}") at=, ;;
     'smarterSSH --where') values=$(_smarterSSH_run query --words where "${daemon[@]}") ;;
     'smarterSSH --pool') values=$(_smarterSSH_run query --words pool) ;;
     'smarterSSH --socket' | 'smarterSSH -F' | 'smarterSSH -E') files=yes ;;

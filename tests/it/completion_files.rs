@@ -56,7 +56,8 @@ fn is_valued(arg: &Arg) -> bool {
 }
 
 fn is_list(arg: &Arg) -> bool {
-    arg.get_value_delimiter() == Some(',')
+    // Host lists do their own splitting, because a comma can be inside brackets.
+    arg.get_value_delimiter() == Some(',') || arg.get_id() == "exclude"
 }
 
 /// File name and text of each of a program's completions.

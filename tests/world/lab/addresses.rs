@@ -434,7 +434,7 @@ fn doctor_says_where_a_daemon_would_be_told_and_what_a_running_one_waits_for() {
         let expected = "FAIL  address      no address is advertised yet: no route to any seed host";
         assert!(said.starts_with(expected) && said.contains("fix: "), "{said}");
         let said = String::from_utf8(lab[0].run(&["query"]).stderr).unwrap();
-        assert!(said.contains("peermon query --status"), "{said}");
+        assert!(said.contains("peermon status"), "{said}");
     });
 }
 

@@ -21,7 +21,7 @@ fn a_list_without_hosts_and_hosts_that_are_none_are_refused_before_ssh_is_run() 
     check_failure(
         &run("net up -f odd"),
         2,
-        "peermon net: odd:2: '-oProxyCommand=touch ran' is neither a host name nor an address",
+        "peermon net: odd:2: '-oProxyCommand=touch ran' contains a space",
         "one host per line",
     );
     check_failure(
