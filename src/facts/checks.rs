@@ -3,7 +3,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
-use super::fields::{Field, Unit, Value, text};
+use super::fields::{Field, Section, Unit, Value, text};
 use crate::model::{HostState, HostView, NodeId};
 
 const NUMBER: u32 = 28;
@@ -20,14 +20,16 @@ pub(super) const FACT: Fact = Fact::further(
     &[
         Field::new("check", "CHECK", "message of the worst health check; empty if all pass", Unit::Text, |host| {
             text(CheckResult::of(host).map(|found| found.reason).unwrap_or_default())
-        }),
+        })
+        .shown_in(Section::Health, "Check"),
         Field::new(
             "failing",
             "FAILING",
             "whether a health check is failing (warnings do not count)",
             Unit::Flag,
             |host| Value::Flag(CheckResult::of(host).is_some_and(|found| found.level != CheckLevel::Warning)),
-        ),
+        )
+        .shown_in(Section::Health, "Check failing"),
     ],
     |bytes| read(bytes).is_some(),
     |told, now| told.more_slow.get(NUMBER) != now.more_slow.get(NUMBER),

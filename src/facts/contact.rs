@@ -1,7 +1,7 @@
 //! Who and where a host is, and how much its news are worth: the protocol itself carries that.
 
 use super::fact::Fact;
-use super::fields::{Field, Unit, Value, text};
+use super::fields::{Field, Section, Unit, Value, text};
 
 /// Before all other facts.
 pub(super) const FACT: Fact = Fact::head(FIELDS);
@@ -11,8 +11,10 @@ const FIELDS: &[Field] = &[
     Field::ADDRESS,
     Field::new("addresses", "ADDRESSES", "all IP addresses, the advertised one first", Unit::Texts, |host| {
         Value::Texts(host.addresses.iter().map(ToString::to_string).collect())
-    }),
-    Field::new("port", "PORT", "UDP port for gossip", Unit::Count, |host| Value::Number(host.port.into())),
+    })
+    .shown_in(Section::System, "Addresses"),
+    Field::new("port", "PORT", "UDP port for gossip", Unit::Count, |host| Value::Number(host.port.into()))
+        .shown_in(Section::System, "Gossip port"),
     Field::new("state", "STATE", "fresh, late, suspect, left or dead", Unit::State, |host| text(host.state.as_str()))
         .usual(),
     Field::new("age_seconds", "AGE", "age of the latest metrics", Unit::Age, |host| Value::Number(host.age_hundredths))

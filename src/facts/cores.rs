@@ -1,13 +1,14 @@
 //! Processors that a process on a host can use.
 
 use super::fact::{Bytes, Fact, Kind};
-use super::fields::{Field, Unit, number};
+use super::fields::{Field, Section, Unit, number};
 
 pub(super) const FACT: Fact = Fact {
     number: 0,
     kind: Kind::Slow,
     fields: &[
         Field::new("cores", "CORES", "usable CPUs, counting hardware threads", Unit::Count, |host| number(host.cores))
+            .shown_in(Section::Cpu, "Logical CPUs")
             .may_be_unknown()
             .usual(),
         Field::new("load_per_core", "LOAD/CORE", "load1 / cores", Unit::JobsPerCore, |host| {

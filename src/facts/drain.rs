@@ -5,8 +5,14 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
-use super::fields::{Field, Unit, Value, number, text};
+use super::fields::{Field, Section, Unit, Value, number, text};
 use crate::model::{Further, HostView, is_unprintable};
+
+/// The name of the only text field that may be non-ASCII.
+pub const DRAIN_REASON: &str = "drain_reason";
+
+/// The name of the field that holds the expiry as a Unix time.
+pub const DRAINED_UNTIL: &str = "drained_until";
 
 /// Layout: uptime at the start (4 bytes), length of the author (1), author, reason in ASCII.
 const NUMBER: u32 = 26;
@@ -30,15 +36,18 @@ pub(super) const FACT: Fact = Fact::further(
         Field::new("drained", "DRAINED", "whether the host is drained and gets no new work", Unit::Flag, |host| {
             Value::Flag(of(host).is_some())
         }),
-        Field::new("drain_reason", "REASON", "why the host was drained", Unit::Text, |host| {
+        Field::new(DRAIN_REASON, "REASON", "why the host was drained", Unit::Text, |host| {
             text(of(host).map(|drain| drain.reason).unwrap_or_default())
-        }),
+        })
+        .shown_in(Section::Drain, "Reason"),
         Field::new("drained_by", "USER", "user, file or check that drained the host", Unit::Text, |host| {
             text(of(host).map(|drain| drain.by).unwrap_or_default())
-        }),
+        })
+        .shown_in(Section::Drain, "Drained by"),
         Field::new("drained_seconds", "SINCE", "time since the host was drained", Unit::Span, |host| {
             number(of(host).and_then(|drain| drain.lasts(host)))
         })
+        .shown_in(Section::Drain, "Drained for")
         .may_be_unknown(),
     ],
     |bytes| read(bytes).is_some(),
@@ -48,9 +57,10 @@ pub(super) const FACT: Fact = Fact::further(
 pub(super) const DETAILS: Fact = Fact::further(
     DETAILS_NUMBER,
     Kind::Slow,
-    &[Field::new("drained_until", "UNTIL", "when the drain expires, in Unix seconds", Unit::Count, |host| {
+    &[Field::new(DRAINED_UNTIL, "UNTIL", "when the drain expires, in Unix seconds", Unit::Count, |host| {
         number(of(host).and_then(|drain| drain.until))
     })
+    .shown_in(Section::Drain, "Until")
     .may_be_unknown()],
     |bytes| read_details(bytes).is_some(),
     |before, now| without_start(before, DETAILS_NUMBER) != without_start(now, DETAILS_NUMBER),

@@ -25,6 +25,8 @@ pub struct Field {
     pub is_occasional: bool,
     /// What people call it who type it often.
     is_called: Option<&'static str>,
+    /// The section and label of its row in `peermon show`, if it has one.
+    pub detail: Option<(Section, &'static str)>,
     get: for<'a> fn(&'a HostView) -> Value<'a>,
 }
 
@@ -179,6 +181,7 @@ impl Field {
             is_usual: false,
             is_occasional: false,
             is_called: None,
+            detail: None,
             get,
         }
     }
@@ -189,6 +192,10 @@ impl Field {
 
     pub(super) const fn called(self, name: &'static str) -> Self {
         Self { is_called: Some(name), ..self }
+    }
+
+    pub(super) const fn shown_in(self, section: Section, label: &'static str) -> Self {
+        Self { detail: Some((section, label)), ..self }
     }
 
     pub(super) const fn occasional(self) -> Self {
@@ -210,6 +217,19 @@ impl Field {
     pub fn of<'a>(&self, host: &'a HostView) -> Value<'a> {
         (self.get)(host)
     }
+}
+
+/// A section of `peermon show`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Section {
+    Drain,
+    Cpu,
+    Memory,
+    Disks,
+    Users,
+    Health,
+    CustomFacts,
+    System,
 }
 
 /// The list that `--fields help` prints.

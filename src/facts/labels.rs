@@ -1,7 +1,7 @@
 //! What a host's administrator says of it: at most [`LABELS_MAX`] labels, sorted, each once.
 
 use super::fact::{Bytes, Fact, Kind};
-use super::fields::{Field, Unit, Value};
+use super::fields::{Field, Section, Unit, Value};
 use crate::codec::Reader;
 use crate::model::LABELS_MAX;
 
@@ -10,7 +10,8 @@ pub(super) const FACT: Fact = Fact {
     kind: Kind::Slow,
     fields: &[Field::new("labels", "LABELS", "KEY=VALUE labels from the host's settings", Unit::Labels, |host| {
         Value::Labels(&host.labels)
-    })],
+    })
+    .shown_in(Section::System, "Labels")],
     bytes: Bytes::Item {
         write: |out, facts| out.labels(&facts.labels),
         read: |body, facts| body.set(LABELS_MAX, Reader::label).map(|labels| facts.labels = labels),

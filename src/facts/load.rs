@@ -2,7 +2,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Bytes, Fact, Kind};
-use super::fields::{Field, Unit, Value, number};
+use super::fields::{Field, Section, Unit, Value, number};
 use super::recent_load;
 
 /// Urgent news: the load moved by at least 1.0 and a quarter of the cores.
@@ -14,12 +14,14 @@ pub(super) const FACT: Fact = Fact {
     kind: Kind::Quick,
     fields: &[
         Field::new("load1", "LOAD", "1-minute load average", Unit::Jobs, |host| number(host.load1_hundredths))
+            .shown_in(Section::Cpu, "Load (1 min)")
             .may_be_unknown()
             .called("load")
             .usual(),
         Field::new("pending", "PENDING", "recently placed jobs that the load does not show yet", Unit::Jobs, |host| {
             Value::Number(host.pending_hundredths.into())
         })
+        .shown_in(Section::Cpu, "Pending jobs")
         .usual(),
     ],
     bytes: Bytes::Item {

@@ -1,7 +1,7 @@
 //! What the kernel of a host calls available memory, in MiB.
 
 use super::fact::{Bytes, Fact, Kind};
-use super::fields::{Field, Unit, bytes, number};
+use super::fields::{Field, Section, Unit, bytes, number};
 
 /// The name of the field.
 pub const NAME: &str = "memory_available_bytes";
@@ -16,6 +16,7 @@ pub(super) const FACT: Fact = Fact {
         Unit::Bytes,
         |host| number(host.memory_available_mib.map(bytes)),
     )
+    .shown_in(Section::Memory, "Available")
     .may_be_unknown()
     .called("mem")
     .usual()],

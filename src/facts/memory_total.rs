@@ -1,7 +1,7 @@
 //! All memory that a process on a host can use, in MiB.
 
 use super::fact::{Bytes, Fact, Kind};
-use super::fields::{Field, Unit, bytes, number};
+use super::fields::{Field, Section, Unit, bytes, number};
 
 /// The name of the field.
 pub const NAME: &str = "memory_total_bytes";
@@ -12,6 +12,7 @@ pub(super) const FACT: Fact = Fact {
     fields: &[Field::new(NAME, "MEMORY", "total usable memory", Unit::Bytes, |host| {
         number(host.memory_total_mib.map(bytes))
     })
+    .shown_in(Section::Memory, "Total")
     .may_be_unknown()
     .usual()],
     bytes: Bytes::Item {

@@ -35,9 +35,9 @@ mod view;
 
 pub use body::{HostFacts, Load};
 pub use checks::{CheckLevel, CheckResult, may_drain};
-pub use drain::{AUTHOR_MAX, Drain, REASON_MAX, clean_reason, of as drain_of};
+pub use drain::{AUTHOR_MAX, DRAIN_REASON, DRAINED_UNTIL, Drain, REASON_MAX, clean_reason, of as drain_of};
 pub use fact::{FURTHER, Fact, Kind};
-pub use fields::{FIELDS, Field, Unit, UnknownField, Value, help};
+pub use fields::{FIELDS, Field, Section, Unit, UnknownField, Value, help};
 pub use gpus::{
     GPUS_MAX, Gpu, GpuPublisher, GpuReservation, GpuState, GpuTrouble, GpuUnusable, GpuVendor, GpuWish, GpuWishError,
     Gpus, gpu_inventory,

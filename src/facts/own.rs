@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
-use super::fields::{Field, Unit, Value};
+use super::fields::{Field, Section, Unit, Value};
 use crate::model::HostView;
 
 const NUMBER: u32 = 20;
@@ -42,7 +42,8 @@ pub(super) const FACT: Fact = Fact::further(
     Kind::Quick,
     &[Field::new("facts", "FACTS", "custom values from the programs in facts.d", Unit::Facts, |host| {
         Value::Facts(of(host))
-    })],
+    })
+    .shown_in(Section::CustomFacts, "Values")],
     |bytes| read_numbers(bytes).is_some(),
     |_, _| false,
 );
@@ -75,7 +76,8 @@ pub(super) const ERROR: Fact = Fact::further(
         "first problem with a program in facts.d, or empty",
         Unit::Text,
         |host| Value::Text(error_of(host).unwrap_or_default()),
-    )],
+    )
+    .shown_in(Section::CustomFacts, "Error")],
     |bytes| read_error(bytes).is_some(),
     |before, now| before.more_slow.get(ERROR_NUMBER) != now.more_slow.get(ERROR_NUMBER),
 );

@@ -3,7 +3,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
-use super::fields::{Field, Unit, Value, number};
+use super::fields::{Field, Section, Unit, Value, number};
 use super::traits::Traits;
 use crate::model::HostView;
 
@@ -25,11 +25,13 @@ pub(super) const FACT: Fact = Fact::further(
         Field::new("users", "USERS", "number of logged-in users", Unit::Count, |host| {
             number(Presence::of(host).map(|there| there.users))
         })
+        .shown_in(Section::Users, "Logged in")
         .may_be_unknown()
         .occasional(),
         Field::new("console", "CONSOLE", "whether a user is at the console", Unit::Flag, |host| {
             Presence::of(host).map_or(Value::Unknown, |there| Value::Flag(there.console))
         })
+        .shown_in(Section::Users, "Console in use")
         .may_be_unknown(),
     ],
     |bytes| matches!(bytes, [byte] if *byte != 0),
@@ -42,7 +44,8 @@ pub(super) const WHO: Fact = Fact::further(
     Kind::Slow,
     &[Field::new("user_names", "WHO", "names of logged-in users, if the host shares them", Unit::Texts, |host| {
         Value::Texts(host.further.get(NAMES).and_then(names).unwrap_or_default())
-    })],
+    })
+    .shown_in(Section::Users, "Names")],
     |bytes| names(bytes).is_some(),
     |told, now| told.more_slow.get(NAMES) != now.more_slow.get(NAMES),
 );

@@ -2,7 +2,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
-use super::fields::{Field, Unit, number};
+use super::fields::{Field, Section, Unit, number};
 use super::short;
 use crate::model::HostView;
 
@@ -18,6 +18,7 @@ pub(super) const FACT: Fact = Fact::further(
         Unit::Count,
         |host| number(of(host)),
     )
+    .shown_in(Section::Cpu, "Physical cores")
     .may_be_unknown()],
     |bytes| short::read(bytes).is_some_and(|cores| cores > 0),
     |before, now| before.more_slow.get(NUMBER) != now.more_slow.get(NUMBER),

@@ -4,7 +4,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
-use super::fields::{Field, Unit, number};
+use super::fields::{Field, Section, Unit, number};
 use super::traits::Traits;
 use crate::model::HostView;
 
@@ -23,6 +23,7 @@ const FIELDS: &[Field] = &[
         Unit::Count,
         |host| number(Pressure::of(host).map(|pressure| pressure.cpu)),
     )
+    .shown_in(Section::Cpu, "Pressure")
     .may_be_unknown(),
     Field::new(
         "pressure_memory_percent",
@@ -31,6 +32,7 @@ const FIELDS: &[Field] = &[
         Unit::Count,
         |host| number(Pressure::of(host).map(|pressure| pressure.memory)),
     )
+    .shown_in(Section::Memory, "Pressure")
     .may_be_unknown(),
     Field::new(
         "pressure_io_percent",
@@ -39,6 +41,7 @@ const FIELDS: &[Field] = &[
         Unit::Count,
         |host| number(Pressure::of(host).map(|pressure| pressure.io)),
     )
+    .shown_in(Section::Disks, "I/O pressure")
     .may_be_unknown(),
 ];
 

@@ -4,7 +4,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
-use super::fields::{Field, Unit, number};
+use super::fields::{Field, Section, Unit, number};
 use super::load::is_another_job;
 use super::short;
 use crate::model::HostView;
@@ -17,6 +17,7 @@ const FIELDS: &[Field] =
     &[Field::new("recent_load", "RECENT", "runnable tasks, averaged over the last 10 s", Unit::Jobs, |host| {
         number(of(host))
     })
+    .shown_in(Section::Cpu, "Load (10 s)")
     .may_be_unknown()];
 
 /// What `host` says.

@@ -1,12 +1,13 @@
 //! The version of peermon that runs on a host.
 
 use super::fact::{Bytes, Fact, Kind};
-use super::fields::{Field, Unit, text};
+use super::fields::{Field, Section, Unit, text};
 
 pub(super) const FACT: Fact = Fact {
     number: 4,
     kind: Kind::Slow,
-    fields: &[Field::new("version", "VERSION", "peermon version", Unit::Text, |host| text(&host.software))],
+    fields: &[Field::new("version", "VERSION", "peermon version", Unit::Text, |host| text(&host.software))
+        .shown_in(Section::System, "Version")],
     bytes: Bytes::Item {
         write: |out, facts| out.text(&facts.software),
         read: |body, facts| body.software().map(|software| facts.software = software),

@@ -3,7 +3,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
-use super::fields::{Field, Unit, Value, number};
+use super::fields::{Field, Section, Unit, Value, number};
 use super::short::amount;
 use crate::model::HostView;
 
@@ -23,15 +23,18 @@ const FIELDS: &[Field] = &[
     Field::new("swap_used_bytes", "SWAPPED", "swap space in use", Unit::Bytes, |host| {
         number(of(host).and_then(|space| space.swap_used))
     })
+    .shown_in(Section::Memory, "Swap used")
     .may_be_unknown(),
     Field::new("tmp_free_bytes", "TMP", "free space in /tmp, rounded down by up to a sixth", Unit::Bytes, |host| {
         number(of(host).and_then(|space| space.free.first().and_then(|(_, free)| *free)))
     })
+    .shown_in(Section::Disks, "Free in /tmp")
     .may_be_unknown(),
     Field::new("free", "FREE", "free space in the directories configured as sense.paths", Unit::Amounts, |host| {
         let folders = of(host).map(|space| space.free).unwrap_or_default();
         Value::Amounts(folders.into_iter().skip(1).map(|(name, free)| (name.to_owned(), free)).collect())
-    }),
+    })
+    .shown_in(Section::Disks, "Free space"),
 ];
 
 /// In bytes.

@@ -3,7 +3,7 @@
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
-use super::fields::{Field, Unit, Value};
+use super::fields::{Field, Section, Unit, Value};
 use crate::model::HostView;
 
 const NUMBER: u32 = 21;
@@ -20,6 +20,7 @@ const FIELDS: &[Field] = &[
     Field::new("reboot_required", "REBOOT", "whether the host needs a reboot", Unit::Flag, |host| {
         flag(Traits::of(host).needs_reboot)
     })
+    .shown_in(Section::Health, "Reboot required")
     .may_be_unknown(),
     Field::new(
         "throttled",
@@ -28,6 +29,7 @@ const FIELDS: &[Field] = &[
         Unit::Flag,
         |host| flag(Traits::of(host).is_throttled),
     )
+    .shown_in(Section::Health, "CPU throttled")
     .may_be_unknown(),
 ];
 

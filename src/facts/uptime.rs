@@ -1,12 +1,13 @@
 //! Seconds since a host started, when its card was made: who shows it adds the card's age.
 
 use super::fact::{Bytes, Fact, Kind};
-use super::fields::{Field, Unit, number};
+use super::fields::{Field, Section, Unit, number};
 
 pub(super) const FACT: Fact = Fact {
     number: 2,
     kind: Kind::Slow,
     fields: &[Field::new("uptime_seconds", "UP", "time since boot", Unit::Span, |host| number(host.uptime_seconds))
+        .shown_in(Section::System, "Uptime")
         .may_be_unknown()
         .usual()],
     bytes: Bytes::Item {

@@ -1,7 +1,7 @@
 //! CSV: a header, then a line for each host. Quoted as RFC 4180 has it; lines end as everywhere on Unix.
 
 use super::{one_line, safe};
-use crate::facts::{Field, Gpu, OwnValue, Value};
+use crate::facts::{DRAIN_REASON, Field, Gpu, OwnValue, Value};
 use crate::model::HostView;
 
 /// `hosts` with these columns. What is unknown is empty, lists have spaces between.
@@ -19,7 +19,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> String {
     match field.of(host) {
         Value::Unknown => String::new(),
         // A reason may be in any script; other text is ASCII unless a peer is faulty.
-        Value::Text(text) if field.name == "drain_reason" => one_line(&text),
+        Value::Text(text) if field.name == DRAIN_REASON => one_line(&text),
         Value::Text(text) => safe(&text),
         Value::Texts(texts) => texts.join(" "),
         Value::Labels(labels) => labels.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),

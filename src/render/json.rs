@@ -5,7 +5,7 @@ use serde_json::Map;
 
 use super::doctor::{CheckVerdict, Finding};
 use super::safe;
-use crate::facts::{FIELDS, Field, Value};
+use crate::facts::{DRAIN_REASON, FIELDS, Field, Value};
 use crate::model::{DaemonStatus, HostName, HostView, LabPast};
 
 /// Raised when a name or a meaning changes; new names may come without.
@@ -121,7 +121,7 @@ impl Serialize for FieldObject<'_> {
         match (self.field.of(self.host), self.field.unit.steps()) {
             (Value::Unknown, _) => serializer.serialize_unit(),
             // A reason may be in any script. Control characters were rejected when it was decoded.
-            (Value::Text(text), _) if self.field.name == "drain_reason" => serializer.serialize_str(&text),
+            (Value::Text(text), _) if self.field.name == DRAIN_REASON => serializer.serialize_str(&text),
             (Value::Text(text), _) => serializer.serialize_str(&safe(&text)),
             (Value::Texts(texts), _) => serializer.collect_seq(texts),
             (Value::Labels(labels), _) => {

@@ -2,64 +2,20 @@
 
 use super::table::{Cell, Side, Tone, cell, lines};
 use super::{Style, explain, gpus, units};
-use crate::facts::{FIELDS, Value};
+use crate::facts::{DRAINED_UNTIL, FIELDS, Field, Section, Value};
 use crate::model::HostView;
 use crate::placement::{Policy, Ranking};
 
-/// The title of each section, and the label and field name of its rows.
-const SECTIONS: &[(&str, &[(&str, &str)])] = &[
-    (
-        "Drain",
-        &[
-            ("Reason", "drain_reason"),
-            ("Drained by", "drained_by"),
-            ("Drained for", "drained_seconds"),
-            ("Until", "drained_until"),
-        ],
-    ),
-    (
-        "CPU",
-        &[
-            ("Logical CPUs", "cores"),
-            ("Physical cores", "physical_cores"),
-            ("Load (1 min)", "load1"),
-            ("Load (10 s)", "recent_load"),
-            ("Pending jobs", "pending"),
-            ("Pressure", "pressure_cpu_percent"),
-        ],
-    ),
-    (
-        "Memory",
-        &[
-            ("Available", "memory_available_bytes"),
-            ("Total", "memory_total_bytes"),
-            ("Swap used", "swap_used_bytes"),
-            ("Pressure", "pressure_memory_percent"),
-        ],
-    ),
-    ("Disks", &[("Free in /tmp", "tmp_free_bytes"), ("Free space", "free"), ("I/O pressure", "pressure_io_percent")]),
-    ("Users", &[("Logged in", "users"), ("Names", "user_names"), ("Console in use", "console")]),
-    (
-        "Health",
-        &[
-            ("Check", "check"),
-            ("Check failing", "failing"),
-            ("GPU problem", "gpu_trouble"),
-            ("Reboot required", "reboot_required"),
-            ("CPU throttled", "throttled"),
-        ],
-    ),
-    ("Custom facts", &[("Values", "facts"), ("Error", "facts_error")]),
-    (
-        "System",
-        &[
-            ("Addresses", "addresses"),
-            ("Gossip port", "port"),
-            ("Labels", "labels"),
-            ("Uptime", "uptime_seconds"),
-            ("Version", "version"),
-        ],
-    ),
+/// The sections in display order.
+const SECTIONS: [(Section, &str); 8] = [
+    (Section::Drain, "Drain"),
+    (Section::Cpu, "CPU"),
+    (Section::Memory, "Memory"),
+    (Section::Disks, "Disks"),
+    (Section::Users, "Users"),
+    (Section::Health, "Health"),
+    (Section::CustomFacts, "Custom facts"),
+    (Section::System, "System"),
 ];
 
 /// Renders `host` as labelled sections, omitting unknown values. `date` formats a Unix time.
@@ -70,27 +26,30 @@ pub fn host(host: &HostView, ranking: &Ranking<'_>, policy: &Policy, date: fn(u6
         (!body.is_empty()).then(|| body.lines().fold(title, |text, line| text + "  " + line + "\n"))
     };
     let row = |label: &str, value: Cell| lines(&[vec![format!("{label:<15}").into(), value]], &[Side::Left; 2], style);
-    let fields = |fields: &[(&str, &str)]| -> String {
-        fields.iter().filter_map(|(label, name)| Some(row(label, value(host, name, date)?))).collect()
+    let fields = |wanted: Section| -> String {
+        let line = |field: &Field| {
+            let (_, label) = field.detail.filter(|(section, _)| *section == wanted)?;
+            Some(row(label, value(host, field, date)?))
+        };
+        FIELDS.iter().filter_map(line).collect()
     };
-    let summary = fields(&[("State", "state")])
+    let summary = row("State", cell(&"state".parse().expect("state is a field"), host))
         + &row("Last seen", format!("{} ago", units::age(host.age_hundredths)).into())
         + &row("Eligible", eligibility(host, ranking, policy).into());
     let mut sections =
         vec![section(host.name.as_str(), summary), section("GPUs", gpus::table(&gpus::rows(host), style))];
     // A host without an address comes from the history, which has none of these fields.
     if !host.address.is_unspecified() {
-        sections.extend(SECTIONS.iter().map(|(title, rows)| section(title, fields(rows))));
+        sections.extend(SECTIONS.iter().map(|(kind, title)| section(title, fields(*kind))));
     }
     sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
-fn value(host: &HostView, name: &str, date: fn(u64) -> String) -> Option<Cell> {
-    let field = FIELDS.iter().find(|field| field.name == name).expect("sections name existing fields");
+fn value(host: &HostView, field: &Field, date: fn(u64) -> String) -> Option<Cell> {
     match field.of(host) {
         Value::Unknown => None,
-        Value::Number(at) if name == "drained_until" => Some(date(at).into()),
-        Value::Number(_) if name.ends_with("_percent") => Some(format!("{}%", cell(field, host).text).into()),
+        Value::Number(at) if field.name == DRAINED_UNTIL => Some(date(at).into()),
+        Value::Number(_) if field.name.ends_with("_percent") => Some(format!("{}%", cell(field, host).text).into()),
         _ => Some(cell(field, host)).filter(|cell| !cell.text.is_empty()),
     }
 }
@@ -98,7 +57,12 @@ fn value(host: &HostView, name: &str, date: fn(u64) -> String) -> Option<Cell> {
 fn eligibility(host: &HostView, ranking: &Ranking<'_>, policy: &Policy) -> String {
     if let Some(index) = ranking.eligible.iter().position(|ranked| ranked.host.id == host.id) {
         let terms = explain::terms(&ranking.eligible[index], policy);
-        return format!("yes, rank {} of {}: {terms}", index + 1, ranking.eligible.len());
+        return format!(
+            "yes, rank {} of {}: {}",
+            index + 1,
+            ranking.eligible.len(),
+            terms.trim_end_matches([';', ' '])
+        );
     }
     let excluded = ranking.left_out.iter().find(|(other, _)| other.id == host.id);
     excluded.map_or_else(String::new, |(_, why)| format!("no: {why}"))

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
-use super::fields::{Field, Unit, Value, number};
+use super::fields::{Field, Section, Unit, Value, number};
 use super::traits::Traits;
 use crate::model::{Further, HostView};
 pub use device::{Gpu, GpuState, GpuUnusable, GpuVendor};
@@ -58,7 +58,8 @@ pub(super) const USAGE: Fact = Fact::further(
             "GPU or driver problems; empty if there are none",
             Unit::Text,
             |host| Value::Text(Gpus::problems(host).join("; ")),
-        ),
+        )
+        .shown_in(Section::Health, "GPU problem"),
         Field::new("gpu_list", "GPUS", "details of each GPU; shown as free/total in tables", Unit::Devices, |host| {
             Value::Devices(Gpus::of(host).unwrap_or_default().list)
         })
