@@ -40,13 +40,15 @@ fn mistake(error: &Error, command: &Command, path: &str) -> Failure {
         ErrorKind::InvalidValue => format!("invalid value '{value}' for {argument}"),
         ErrorKind::ValueValidation => {
             let why = std::error::Error::source(error).map_or(String::new(), ToString::to_string);
+            // A positional argument has only a placeholder, such as [HOST]..., which the user did not type.
+            let option = if argument.starts_with('-') { format!(" ({argument})") } else { String::new() };
             // A multi-line error already quotes the value, with a marker under the error.
             if let Some((first, picture)) = why.split_once('\n') {
                 format!("{argument}: {first}\n{picture}")
             } else if why.contains(&value) || why.starts_with('\'') {
-                format!("{why} ({argument})")
+                format!("{why}{option}")
             } else {
-                format!("'{}': {why} ({argument})", crate::parse::excerpt(&value))
+                format!("'{}': {why}{option}", crate::parse::excerpt(&value))
             }
         }
         ErrorKind::ArgumentConflict => match context(ContextKind::PriorArg) {

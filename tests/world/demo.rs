@@ -373,7 +373,7 @@ fn check_refused(count: &str) {
     let Output { status, stdout, stderr } = Command::new(binary()).args(["demo", count]).output().unwrap();
     let said = String::from_utf8(stderr).unwrap();
     assert_eq!((status.code(), stdout.as_slice()), (Some(2), [].as_slice()), "{count}");
-    let expected = format!("peermon demo: '{count}' is not a number of daemons (1 to 60) ([N])");
+    let expected = format!("peermon demo: '{count}' is not a number of daemons (1 to 60)");
     assert!(said.lines().next() == Some(&expected) && said.lines().count() == 2, "{said}");
 }
 
