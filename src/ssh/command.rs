@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_go_on_to_ssh_as_they_were_typed() {
+    fn passes_options_unchanged() {
         let options = SshOptions {
             options: vec!["Port=2222".into(), "BatchMode=yes".into()],
             local_forwards: vec!["8080:localhost:80".into()],

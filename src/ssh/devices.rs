@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_sees_its_gpus_and_is_what_was_typed() {
+    fn command_keeps_arguments_and_gets_gpus() {
         let nvidia = devices(GpuVendor::Nvidia, false);
         assert_eq!(nvidia.to_string(), "GPUs 0,3 (A100)");
         assert_eq!(

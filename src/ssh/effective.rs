@@ -127,14 +127,14 @@ mod tests {
     }
 
     #[test]
-    fn the_port_and_the_way_are_ssh_s_own() {
+    fn reads_port_and_proxy() {
         check("user ada\nhostname node1\nport 2222\nproxycommand none\n", 2222, None);
         check("port 22\nproxyjump gate.example.edu\n", 22, Some("the connection uses ProxyJump"));
         check("proxycommand nc -X 5 %h %p\nport 23\n", 23, Some("the connection uses ProxyCommand"));
     }
 
     #[test]
-    fn what_only_ssh_can_follow_is_left_to_it() {
+    fn detects_settings_that_prevent_probing() {
         for (setting, name) in [("bindaddress 10.0.0.9", "BindAddress"), ("bindinterface ib0", "BindInterface")] {
             check(setting, 22, Some(&format!("{name} requires ssh to connect by itself")));
         }
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn where_ssh_would_go_and_with_what_is_read() {
+    fn reads_destination_and_forwardings() {
         let said = "hostname 10.0.0.7\nhostkeyalias node7\naddressfamily inet6\ntcpkeepalive no\n";
         let effective = Effective::read(said);
         assert_eq!(effective.hostname.as_deref(), Some("10.0.0.7"));
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_means_port_22() {
+    fn invalid_port_defaults_to_22() {
         for text in ["", "-G -- node1", "port", "portable 7"] {
             check(text, 22, Some("ssh -G printed no configuration"));
         }
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ssh_that_refuses_its_settings_is_left_to_say_so_itself() {
+    fn failed_ssh_prevents_probing() {
         let effective = Effective::ask(OsStr::new("false"), &[], "node1");
         assert_eq!(effective.alone.as_deref(), Some("ssh -G failed"));
         let effective = Effective::ask(OsStr::new("/nonexistent/ssh"), &[], "node1");

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shell_that_says_something_of_its_own_is_found_out() {
+    fn detects_noisy_shells() {
         let folder = tempfile::tempdir().unwrap();
         let shell = |text: &str| {
             let path = folder.path().join("fish");
@@ -182,7 +182,7 @@ mod tests {
         let version = own_version();
         assert!(shell(&format!("#!/bin/sh\nprintf '{version}'\n")));
         assert!(!shell(&format!("#!/bin/sh\necho hello\nprintf '{version}'\n")));
-        assert!(!shell("#!/bin/sh\nexec cat\n"), "nobody writes to it");
+        assert!(!shell("#!/bin/sh\nexec cat\n"), "a shell that waits for input times out");
         assert!(!shell("#!/bin/sh\necho 'This account is not available.'\nexit 1\n"));
         assert!(is_quiet(Path::new("/bin/sh"), "/bin/peermon") && !is_quiet(Path::new("/nonexistent/sh"), ""));
     }

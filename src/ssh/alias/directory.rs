@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_no_ssh_and_no_shell_takes_apart_goes_into_an_ssh_config() {
+    fn rejects_special_characters() {
         for text in ["/home/ada/.local/bin/peermon", "/mnt/home of ada/peermon", "--exclude=node1,node2", "ä"] {
             assert_eq!(for_ssh(Path::new(text)).unwrap(), text);
         }

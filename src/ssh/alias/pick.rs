@@ -117,7 +117,7 @@ fn probed<'a>(
     let outcome = probe::first_to_greet(candidates.len(), target, |answers| report_retry(candidates, answers, console));
     let ports = routes.iter().map(|route| route.as_ref().map_or(0, |(_, effective)| effective.port)).collect();
     let taken = ProbeResults { candidates, ports, answers: &outcome.answers }.taken(console)?;
-    let (address, effective) = routes[taken].take().expect("whoever was taken was asked for");
+    let (address, effective) = routes[taken].take().expect("the chosen host was probed");
     let given = outcome.connection.zip(handover.ok()).and_then(|(connection, handover)| {
         // If the handover fails, ssh opens its own connection.
         handover.give(&connection, effective.keep_alive).ok()
@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_ssh_is_taken_for_ssh() {
+    fn recognises_ssh() {
         let ssh = |program: Option<&str>, name: &str| {
             let program = program.map(PathBuf::from);
             ssh_of(&Parent { mark: String::new(), program, name: name.into(), arguments: Vec::new() })
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ssh_that_shows_its_settings_goes_nowhere() {
+    fn detects_options_that_do_not_connect() {
         let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
         for line in [
             "-G lab",
