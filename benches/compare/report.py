@@ -1,0 +1,61 @@
+"""Prints the results as Markdown tables."""
+
+import os
+from collections.abc import Callable
+
+from measure import Plan, Result
+from systems import INTERVAL, System
+
+# Heading, number format and value. Lower is better in every column.
+COLUMNS: list[tuple[str, str, Callable[[Result], float | None]]] = [
+    ("CPU %", ".3f", lambda result: result.usage.cpu_percent),
+    ("Private MiB", ".2f", lambda result: result.usage.private_mib),
+    ("RSS MiB", ".1f", lambda result: result.usage.resident_mib),
+    ("Sent B/s", ",.0f", lambda result: result.sent),
+    ("Received B/s", ",.0f", lambda result: result.received),
+    ("Mean age s", ".2f", lambda result: result.mean_age),
+    ("p99 age s", ".1f", lambda result: result.p99_age),
+    ("Crash s", ".1f", lambda result: result.crash),
+    ("Syscalls/s", ".1f", lambda result: result.system_calls),
+]
+
+
+def print_header(systems: list[System], plan: Plan) -> None:
+    machine = os.uname()
+    print(f"Linux {machine.release}, {machine.machine}, {os.cpu_count()} cores")
+    for system in systems:
+        print(f"{system.name}: {system.version()}")
+    print(
+        f"Means per host over {plan.duration} s, reporting every {INTERVAL} s. CPU is a share of one core.\n",
+        flush=True,
+    )
+
+
+def cell(value: float | None, style: str) -> str:
+    return "" if value is None else format(value, style)
+
+
+def ratio(value: float | None, other: float | None) -> str:
+    return cell(value / other if value is not None and other else None, ".2f")
+
+
+def print_results(size: int, results: list[Result]) -> None:
+    columns = [column for column in COLUMNS if any(column[2](result) is not None for result in results)]
+    rows = [[f"{size} hosts", *(heading for heading, _, _ in columns)]]
+    for result in results:
+        rows.append([result.name, *(cell(value(result), style) for _, style, value in columns)])
+    first, *others = results
+    for other in others:
+        rows.append([f"{first.name} / {other.name}", *(ratio(value(first), value(other)) for _, _, value in columns)])
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    rows.insert(1, ["-" * width for width in widths])
+    print()
+    for name, *cells in rows:
+        print("|", " | ".join([name.ljust(widths[0]), *map(str.rjust, cells, widths[1:])]), "|")
+    for result in results:
+        if server := result.server:
+            print(
+                f"\nThe {result.name} row includes 1/{size} of its server, which used {server.cpu_percent:.2f}% of a core, "
+                f"{server.private_mib:.0f} MiB private and {server.resident_mib:.0f} MiB resident."
+            )
+    print(flush=True)
