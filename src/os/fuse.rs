@@ -31,7 +31,8 @@ pub fn go_first(path: &Path) {
 }
 
 /// Whether the last file system that was mounted nearest to `path` is a FUSE, as `mounts` has it (proc(5), mountinfo).
-fn is_served(mounts: &[u8], path: &Path) -> bool {
+#[must_use]
+pub fn is_served(mounts: &[u8], path: &Path) -> bool {
     let near = mounts.split(|byte| *byte == b'\n').filter_map(|line| {
         let mut words = line.split(|byte| *byte == b' ');
         let point = unescaped(words.nth(4)?);
@@ -42,7 +43,8 @@ fn is_served(mounts: &[u8], path: &Path) -> bool {
 }
 
 /// Blanks, tabs, line ends and backslashes are written as `\` and three octal digits.
-fn unescaped(mut text: &[u8]) -> PathBuf {
+#[must_use]
+pub fn unescaped(mut text: &[u8]) -> PathBuf {
     let mut bytes = Vec::with_capacity(text.len());
     while let [first, rest @ ..] = text {
         let digits = rest.get(..3).and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok());

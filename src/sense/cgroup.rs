@@ -1,24 +1,34 @@
-//! What a container allows: limits at the root of the control groups that this process can see, versions 1 and 2.
+//! Reads the CPU and memory limits of a container or of login sessions, from cgroups version 1 and 2.
 //!
-//! Limits of the daemon's own service never count, for they say nothing about other processes of the host. A
-//! limit that is absent or unreadable is no limit (docs/internals/failures.md).
+//! The limits of the daemon's own service are ignored, because they do not apply to other processes. A missing or
+//! unreadable limit counts as no limit (docs/internals/failures.md).
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use procfs::process::MountInfo;
 use procfs::{FromRead, ProcessCGroups};
 
-use super::machine::{Slice, read};
+use super::machine::{Slice, ThisMachine, ascii};
+use super::mounts::{MountTable, MountWatch};
+use super::source::{ReadContext, Source};
+use crate::model::Timestamp;
 
-/// What processes may use, as far as it is limited.
+/// Under a memory limit, usage is read for every sample, but the limits themselves at most this often.
+const SETTINGS_PERIOD: Duration = Duration::from_secs(5);
+
+/// Version 1 reports "no limit" as a number just below 2^63.
+const UNLIMITED_BYTES: u64 = 1 << 62;
+
+/// Resource limits; `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// Processors; a part of one counts as a whole one.
+    /// CPUs, rounded up.
     pub cores: Option<u32>,
     /// Memory in KiB.
     pub memory_kib: Option<u64>,
-    /// What of it is not in use, in KiB; caches count as available, as in the kernel's own figure.
+    /// Unused memory in KiB. Caches count as available, as in `MemAvailable`.
     pub memory_available_kib: Option<u64>,
 }
 
@@ -38,22 +48,67 @@ impl Limits {
     }
 }
 
-/// The limits that hold for whatever runs beside this process.
-pub(super) fn limits(proc_root: &Path, slice: Slice) -> Limits {
-    let own = read(&proc_root.join("self/cgroup"));
-    let Some(Ok(own)) = own.map(|text| ProcessCGroups::from_read(text.as_bytes())) else {
-        return Limits::default();
-    };
-    let mounts = read(&proc_root.join("self/mountinfo")).unwrap_or_default();
-    mounts.lines().filter_map(|line| Hierarchy::of(line, &own)).flat_map(|tree| tree.groups(slice)).fold(
-        Limits::default(),
-        |limits, (version, folder)| {
-            limits.and(match version {
-                CgroupVersion::One => version_1(&folder),
-                CgroupVersion::Two => version_2(&folder),
-            })
-        },
-    )
+/// The cgroups whose limits apply to users' jobs.
+#[derive(Debug)]
+pub(super) struct Cgroups {
+    membership: Source,
+    /// The `mountinfo` of a stand-in for `/proc`.
+    stand_in_mounts: Option<MountWatch>,
+    /// The membership and mounts from which `controllers` was derived.
+    discovered_from: (String, MountTable),
+    controllers: Vec<Controller>,
+    configured: Limits,
+    configured_at: Option<Timestamp>,
+}
+
+impl Cgroups {
+    pub fn new(machine: &ThisMachine) -> Self {
+        Self {
+            membership: Source::optional(machine.proc.join("self/cgroup")),
+            stand_in_mounts: (!machine.is_real).then(|| MountWatch::new(machine.proc.join("self/mountinfo"))),
+            discovered_from: Default::default(),
+            controllers: Vec::new(),
+            configured: Limits::default(),
+            configured_at: None,
+        }
+    }
+
+    /// Whether available memory depends on the usage of a cgroup.
+    pub fn limits_memory(&self) -> bool {
+        self.configured.memory_kib.is_some()
+    }
+
+    /// The tightest of all limits.
+    pub fn read(&mut self, machine: &ThisMachine, cx: &ReadContext<'_>) -> Limits {
+        if self.configured_at.is_none_or(|then| cx.now.since(then) >= SETTINGS_PERIOD) {
+            self.discover(machine, cx);
+            let limits = self.controllers.iter_mut().map(|controller| controller.read_limit(cx));
+            self.configured = limits.fold(Limits::default(), Limits::and);
+            self.configured_at = Some(cx.now);
+        }
+        let available = self.controllers.iter_mut().filter_map(|controller| controller.available_kib(cx));
+        Limits { memory_available_kib: available.min(), ..self.configured }
+    }
+
+    /// Finds the controllers again if this process has moved or the mounts have changed.
+    fn discover(&mut self, machine: &ThisMachine, cx: &ReadContext<'_>) {
+        let Some(membership) = self.membership.text(cx) else { return };
+        let mounts = self.stand_in_mounts.as_mut().map_or_else(|| cx.mounts.clone(), |watch| watch.read(machine, cx));
+        let current = (membership, mounts);
+        if current == self.discovered_from {
+            return;
+        }
+        self.discovered_from = current;
+        self.controllers.clear();
+        let (membership, mounts) = &self.discovered_from;
+        let Ok(own) = ProcessCGroups::from_read(membership.as_bytes()) else { return };
+        for tree in mounts.cgroup_lines().filter_map(|line| Hierarchy::of(&ascii(line.to_vec()), &own)) {
+            for group in tree.groups(machine.slice) {
+                self.controllers
+                    .extend(tree.controllers.iter().filter_map(|name| Controller::new(tree.version, name, &group)));
+            }
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -62,16 +117,18 @@ enum CgroupVersion {
     Two,
 }
 
-/// One mounted tree of control groups.
+/// A mounted cgroup hierarchy.
 struct Hierarchy {
     version: CgroupVersion,
     mount_point: PathBuf,
-    /// Where this process stands, below the mount point.
+    /// The controllers that may be attached to it.
+    controllers: Vec<&'static str>,
+    /// The cgroup of this process, relative to the mount point.
     own: String,
 }
 
 impl Hierarchy {
-    /// From a line of `mountinfo`. `None`: no control groups, or those of others (a bind mount of some container).
+    /// Parses a line of `mountinfo`. `None` unless it is a cgroup mount that contains this process.
     fn of(line: &str, own: &ProcessCGroups) -> Option<Self> {
         let mount = MountInfo::from_line(line).ok()?;
         let version = match mount.fs_type.as_str() {
@@ -79,6 +136,12 @@ impl Hierarchy {
             "cgroup2" => CgroupVersion::Two,
             _ => return None,
         };
+        // A controller is attached to one hierarchy only.
+        let is_attached = |name: &&str| match version {
+            CgroupVersion::One => mount.super_options.contains_key(*name),
+            CgroupVersion::Two => !own.0.iter().flat_map(|group| &group.controllers).any(|taken| taken == name),
+        };
+        let controllers = ["cpu", "cpuset", "memory"].into_iter().filter(is_attached).collect();
         let own = own.0.iter().find(|group| match version {
             CgroupVersion::One => group.controllers.iter().any(|name| mount.super_options.contains_key(name)),
             CgroupVersion::Two => group.hierarchy == 0,
@@ -86,6 +149,7 @@ impl Hierarchy {
         let own = own.pathname.strip_prefix(mount.root.trim_end_matches('/'))?;
         (own.is_empty() || own.starts_with('/')).then(|| Self {
             version,
+            controllers,
             mount_point: mount.mount_point,
             own: own.to_owned(),
         })
@@ -93,7 +157,7 @@ impl Hierarchy {
 
     /// The groups whose limits count: the root, `user.slice` (where every login lands), and for a private daemon its
     /// user's slice.
-    fn groups(self, slice: Slice) -> Vec<(CgroupVersion, PathBuf)> {
+    fn groups(&self, slice: Slice) -> Vec<PathBuf> {
         let mut groups = vec![self.mount_point.clone()];
         if slice == Slice::Host {
             groups.push(self.mount_point.join("user.slice"));
@@ -106,33 +170,80 @@ impl Hierarchy {
             }
             groups.push(users);
         }
-        groups.into_iter().map(|group| (self.version, group)).collect()
+        groups
     }
 }
 
-fn version_2(group: &Path) -> Limits {
-    let quota = read(&group.join("cpu.max")).and_then(|text| {
-        let (quota, period) = text.trim().split_once(' ')?;
-        whole_cores(quota.parse().ok()?, period.parse().ok()?)
-    });
-    // Above memory.high the kernel throttles a job so hard that the memory is of no use.
-    let memory = ["memory.max", "memory.high"].iter().filter_map(|file| read_number(&group.join(file))).min();
-    Limits { cores: quota, memory_kib: memory.map(|bytes| bytes >> 10), memory_available_kib: None }
-        .and(processors(group, "cpuset.cpus.effective"))
-        .and(available(group, memory, "memory.current", &["inactive_file ", "active_file ", "slab_reclaimable "]))
+/// The files of one controller in one cgroup.
+#[derive(Debug)]
+enum Controller {
+    CpuV1 { quota: Source, period: Source },
+    CpuV2(Source),
+    Cpuset(Source),
+    Memory { limits: Vec<Source>, limit: Option<u64>, usage: Source, stat: Source, caches: &'static [&'static str] },
 }
 
-fn version_1(group: &Path) -> Limits {
-    let quota = read_number(&group.join("cpu.cfs_quota_us"))
-        .and_then(|quota| whole_cores(quota, read_number(&group.join("cpu.cfs_period_us"))?));
-    let memory = read_number(&group.join("memory.limit_in_bytes"));
-    Limits { cores: quota, memory_kib: memory.map(|bytes| bytes >> 10), memory_available_kib: None }
-        .and(processors(group, "cpuset.effective_cpus"))
-        .and(available(group, memory, "memory.usage_in_bytes", &["total_inactive_file ", "total_active_file "]))
-}
+impl Controller {
+    fn new(version: CgroupVersion, name: &str, group: &Path) -> Option<Self> {
+        let file = |name: &str| Source::optional(group.join(name));
+        let memory = |limits: &[&str], usage: &str, caches: &'static [&'static str]| Self::Memory {
+            limits: limits.iter().copied().map(file).collect(),
+            limit: None,
+            usage: file(usage),
+            stat: file("memory.stat"),
+            caches,
+        };
+        Some(match (version, name) {
+            (CgroupVersion::One, "cpu") => {
+                Self::CpuV1 { quota: file("cpu.cfs_quota_us"), period: file("cpu.cfs_period_us") }
+            }
+            (CgroupVersion::Two, "cpu") => Self::CpuV2(file("cpu.max")),
+            (CgroupVersion::One, "cpuset") => Self::Cpuset(file("cpuset.effective_cpus")),
+            (CgroupVersion::Two, "cpuset") => Self::Cpuset(file("cpuset.cpus.effective")),
+            (CgroupVersion::One, "memory") => memory(
+                &["memory.limit_in_bytes"],
+                "memory.usage_in_bytes",
+                &["total_inactive_file ", "total_active_file "],
+            ),
+            // Above memory.high the kernel throttles a job so hard that the memory is of no use.
+            (CgroupVersion::Two, "memory") => memory(
+                &["memory.max", "memory.high"],
+                "memory.current",
+                &["inactive_file ", "active_file ", "slab_reclaimable "],
+            ),
+            _ => return None,
+        })
+    }
 
-fn read_number(path: &Path) -> Option<u64> {
-    read(path)?.trim().parse().ok()
+    fn read_limit(&mut self, cx: &ReadContext<'_>) -> Limits {
+        let cores = match self {
+            Self::CpuV1 { quota, period } => quota.number(cx).and_then(|quota| whole_cores(quota, period.number(cx)?)),
+            Self::CpuV2(max) => max.text(cx).and_then(|text| {
+                let (quota, period) = text.trim().split_once(' ')?;
+                whole_cores(quota.parse().ok()?, period.parse().ok()?)
+            }),
+            Self::Cpuset(cpus) => cpus.text(cx).and_then(|list| count_processors(&list)),
+            Self::Memory { limits, limit, .. } => {
+                *limit =
+                    limits.iter_mut().filter_map(|file| file.number(cx)).min().filter(|bytes| *bytes < UNLIMITED_BYTES);
+                return Limits { memory_kib: limit.map(|bytes| bytes >> 10), ..Limits::default() };
+            }
+        };
+        Limits { cores, ..Limits::default() }
+    }
+
+    /// The memory left under this controller's limit, if it has one.
+    fn available_kib(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
+        let Self::Memory { limit: Some(limit), usage, stat, caches, .. } = self else { return None };
+        let usage = usage.number(cx)?;
+        let statistics = stat.text(cx).unwrap_or_default();
+        let cached = statistics
+            .lines()
+            .filter_map(|line| caches.iter().find_map(|name| line.strip_prefix(name)))
+            .filter_map(|number| number.trim().parse().ok())
+            .fold(0, u64::saturating_add);
+        Some(limit.saturating_sub(usage.saturating_sub(cached)) >> 10)
+    }
 }
 
 fn whole_cores(quota: u64, period: u64) -> Option<u32> {
@@ -140,26 +251,7 @@ fn whole_cores(quota: u64, period: u64) -> Option<u32> {
     u32::try_from(cores.max(1)).ok()
 }
 
-fn processors(group: &Path, file: &str) -> Limits {
-    let cores = read(&group.join(file)).and_then(|text| count_processors(&text));
-    Limits { cores, ..Limits::default() }
-}
-
-fn available(group: &Path, limit: Option<u64>, usage: &str, caches: &[&str]) -> Limits {
-    let available = || {
-        let usage = read_number(&group.join(usage))?;
-        let statistics = read(&group.join("memory.stat")).unwrap_or_default();
-        let cached = statistics
-            .lines()
-            .filter_map(|line| caches.iter().find_map(|name| line.strip_prefix(name)))
-            .filter_map(|number| number.trim().parse().ok())
-            .fold(0, u64::saturating_add);
-        Some(limit?.saturating_sub(usage.saturating_sub(cached)) >> 10)
-    };
-    Limits { memory_available_kib: available(), ..Limits::default() }
-}
-
-/// How many processors a list like `0-3,7` names. `None`: none, or no such list.
+/// Counts the CPUs in a list like `0-3,7`. `None` if the list is empty or invalid.
 pub(super) fn count_processors(list: &str) -> Option<u32> {
     let add = |sum: u32, range: &RangeInclusive<u32>| sum.checked_add(range.end() - range.start())?.checked_add(1);
     processor_ranges(list)?.iter().try_fold(0, add)
@@ -179,8 +271,9 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::sense::tests::at;
 
-    /// A recorded tree: `proc` with what the process sees of itself, `cgroup` with what is mounted.
+    /// Checks the limits found in a stand-in tree.
     #[track_caller]
     fn check_limits(own: &str, mounts: &[&str], slice: Slice, files: &[(&str, &str)], expected: Limits) {
         let folder = tempfile::tempdir().unwrap();
@@ -193,7 +286,8 @@ mod tests {
         write("proc/self/cgroup", own);
         write("proc/self/mountinfo", &mounts.join("\n").replace("ROOT", root));
         files.iter().for_each(|(name, text)| write(name, text));
-        assert_eq!(limits(&folder.path().join("proc"), slice), expected);
+        let machine = ThisMachine::at(&folder.path().join("proc"), slice);
+        assert_eq!(at(0, |cx| Cgroups::new(&machine).read(&machine, cx)), expected);
     }
 
     const TWO: &str = "30 23 0:26 / ROOT/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate";

@@ -1,4 +1,4 @@
-//! Checks that this program brings. Each says what is wrong, that all is well, or that it cannot tell, which is no failure.
+//! The built-in health checks. A check that cannot determine its result does not count as failing.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -11,43 +11,43 @@ use procfs::process::MountInfo;
 use super::machine::{ThisMachine, read};
 use crate::os::tool;
 
-/// Who takes longer to answer is not well.
+/// The timeout for sshd and timedatectl.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// A file system with less than this free, in percent, is full for whoever starts a job.
+/// A file system with a smaller percentage free counts as full.
 const FREE_PERCENT_MIN: u64 = 2;
 
-/// All tasks wait for memory for such a part of the time: the machine only swaps (PSI, `full`, in percent).
+/// The memory pressure (PSI `full`, in percent) at which a host counts as thrashing.
 const THRASHES_AT: f64 = 20.0;
 
-/// What is looked at.
+/// A built-in health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BuiltInCheck {
-    /// sshd takes a connection and greets.
+    /// sshd accepts a connection and sends its banner.
     Sshd,
-    /// `/` and `/tmp` have room.
+    /// `/` and `/tmp` have free space.
     Disk,
     /// `/` can be written.
     ReadOnly,
-    /// The driver of its GPUs answers. Whoever makes the check asks the daemon.
+    /// The GPU driver responds. The caller gets this result from the daemon.
     Gpu,
-    /// The machine does more than swap.
+    /// The host is not thrashing.
     Swap,
-    /// Somebody sets the clock.
+    /// The clock is synchronised.
     Clock,
-    /// It does not wait for a new start.
+    /// No reboot is pending.
     Reboot,
 }
 
-/// What one of them says: what is wrong, or `None`. An error: it cannot tell.
+/// The problem found, if any, or the reason why the check could not run.
 pub type CheckOutcome = Result<Option<String>, String>;
 
 impl BuiltInCheck {
-    /// All there are.
+    /// All built-in checks.
     pub const ALL: [Self; 7] =
         [Self::Sshd, Self::Disk, Self::ReadOnly, Self::Gpu, Self::Swap, Self::Clock, Self::Reboot];
 
-    /// As in the settings.
+    /// The name used in the settings.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -61,7 +61,7 @@ impl BuiltInCheck {
         }
     }
 
-    /// Looks.
+    /// Runs the check.
     pub fn run(self, machine: &ThisMachine) -> CheckOutcome {
         match self {
             Self::Sshd => greets(SocketAddr::from((Ipv4Addr::LOCALHOST, SSH_PORT))),
@@ -103,8 +103,8 @@ fn volume(path: &str) -> Result<Statvfs, String> {
 /// Reads the superblock options. The mount's own flags, and so `statvfs`, always report read-only under systemd's
 /// `ProtectSystem=strict`. After an error, ext4 in recent kernels shows `emergency_ro` instead of `ro`.
 fn read_only_root(mountinfo: &str) -> CheckOutcome {
-    let mut mounts = mountinfo.lines().filter_map(|line| MountInfo::from_line(line).ok());
-    let root = mounts.rfind(|mount| mount.mount_point == Path::new("/")).ok_or("mountinfo does not list /")?;
+    let mut mounts = mountinfo.lines().rev().filter(|line| line.split(' ').nth(4) == Some("/"));
+    let root = mounts.find_map(|line| MountInfo::from_line(line).ok()).ok_or("mountinfo does not list /")?;
     let is_read_only = ["ro", "emergency_ro"].iter().any(|option| root.super_options.contains_key(*option));
     Ok(is_read_only.then(|| "/ is read-only".to_owned()))
 }

@@ -1,168 +1,111 @@
-//! What is read by itself, since it can hang by itself.
+//! The metrics of a host. Each is read separately, because any one read can hang.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::statvfs::statvfs;
-
-use super::cgroup::{self, Limits};
+use super::cgroup::Limits;
 use super::closed::Closed;
 use super::condition::Condition;
-use super::machine::{ThisMachine, read};
+use super::cpus::CPU_DIRECTORY;
+use super::machine::ThisMachine;
+use super::mounts::MountTable;
 use super::people::People;
-use super::procfs::{self, Memory};
-use super::{pressure, run_queue, topology};
+use super::procfs::Memory;
 use crate::facts::{Pressure, TMP};
-use crate::os::fuse;
 
-/// What changes within seconds, and decides nothing within one.
-const PAUSE: Duration = Duration::from_secs(5);
-
-/// What changes within hours, or stands on the card: a new one costs each host as much as ten reports.
-const LONG_PAUSE: Duration = Duration::from_secs(60);
-
-/// One of them.
+/// A metric, or a group of metrics with one source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Figure {
-    /// The 1-minute load, and the run queue of this moment.
+    /// The mounts that determine how the other metrics are read.
+    Mounts,
+    /// The 1-minute load and the current run queue.
     Load,
     /// Total and available memory, and swap space.
     Memory,
-    /// Processors.
+    /// Logical CPUs.
     Cores,
     /// Physical cores.
     Topology,
-    /// Since when the host runs.
+    /// Time since boot.
     Uptime,
-    /// What a container allows.
+    /// The cgroup limits.
     Limits,
-    /// How long somebody waited for something.
+    /// Pressure stall information.
     Pressure,
-    /// Who is logged in.
+    /// Logged-in users.
     People,
-    /// What its administrator should know.
+    /// Pending reboot, thermal throttling and the presence of GPUs.
     Condition,
-    /// Files that say that it takes nobody.
+    /// Files that drain the host.
     Closed,
-    /// Free space where this folder lies, under this name.
+    /// Free space in a directory, and the name under which it is reported.
     Free(Arc<str>, PathBuf),
 }
 
-/// What was read of one figure.
+/// The result of reading one [`Figure`].
 #[derive(Clone, Debug)]
 pub enum FigureValue {
-    /// In hundredths, and tasks.
+    /// The current mounts.
+    Mounts(MountTable),
+    /// The load in hundredths, and the number of runnable tasks.
     Load(Option<u32>, Option<u32>),
-    /// As the machine or the container has it.
+    /// Memory before cgroup limits are applied.
     Memory(Memory),
-    /// As many as are listed and allowed.
+    /// The number of online, allowed CPUs.
     Cores(Option<u32>),
     /// The number of physical cores.
     Topology(Option<u32>),
-    /// Seconds.
-    Uptime(Option<u64>),
-    /// `None`: not read, so that nothing is known of what they limit.
+    /// Time since boot.
+    Uptime(Option<Duration>),
+    /// If `None`, the usable CPUs and memory are unknown.
     Limits(Option<Limits>),
-    /// `None`: the kernel keeps no account of it.
+    /// `None` if the kernel does not report pressure.
     Pressure(Option<Pressure>),
-    /// `None`: nobody keeps account of them.
+    /// `None` if the host does not record logins.
     People(Option<People>),
-    /// What was found.
+    /// The host's condition.
     Condition(Condition),
-    /// `None`: no file says so.
+    /// `None` if no file drains the host.
     Closed(Option<Closed>),
-    /// Bytes, by name.
+    /// A directory's name and free bytes.
     Free(Arc<str>, Option<u64>),
 }
 
 impl Figure {
-    /// All figures of `machine`; beside `/tmp` the free space of these folders.
+    /// All metrics of `machine` in reading order, including the free space in `/tmp` and in `folders`.
     #[must_use]
     pub fn all(machine: &ThisMachine, folders: impl IntoIterator<Item = (Arc<str>, PathBuf)>) -> Vec<Self> {
-        let always = [Self::Memory, Self::Cores, Self::Uptime, Self::Limits];
+        let always = [Self::Mounts, Self::Memory, Self::Cores, Self::Uptime, Self::Limits];
         let more = [Self::Pressure, Self::People, Self::Closed, Self::Condition, Self::Topology];
         let tmp = machine.is_real.then(|| Self::Free(TMP.into(), "/tmp".into()));
         let folders = folders.into_iter().map(|(name, path)| Self::Free(name, path));
-        // The load is the last: whoever woke this reader sleeps again by then, and is no task that runs.
+        // The load comes last, so that the thread that requested the sample is asleep and not counted as runnable.
         always.into_iter().chain(more).chain(tmp).chain(folders).chain([Self::Load]).collect()
     }
 
-    /// How long what was read last is good enough.
-    #[must_use]
-    pub fn pause(&self) -> Duration {
+    /// The main file or directory that is read.
+    pub(super) fn path(&self, machine: &ThisMachine) -> PathBuf {
         match self {
-            Self::Load | Self::Memory | Self::Cores | Self::Uptime | Self::Limits => Duration::ZERO,
-            Self::Pressure | Self::People | Self::Closed => PAUSE,
-            Self::Condition | Self::Topology | Self::Free(..) => LONG_PAUSE,
-        }
-    }
-
-    fn file(&self) -> Option<&'static str> {
-        match self {
-            Self::Load => Some("loadavg"),
-            Self::Memory => Some("meminfo"),
-            Self::Cores => Some("cpuinfo"),
-            Self::Uptime => Some("uptime"),
-            Self::Limits
-            | Self::Pressure
-            | Self::People
-            | Self::Closed
-            | Self::Condition
-            | Self::Topology
-            | Self::Free(..) => None,
-        }
-    }
-
-    /// Where it stands, as people look for it.
-    #[must_use]
-    pub fn place(&self, machine: &ThisMachine) -> String {
-        let path = match self {
-            Self::Load | Self::Memory | Self::Cores | Self::Uptime => {
-                machine.proc.join(self.file().unwrap_or_default())
-            }
-            Self::Limits => return "cgroup limits".to_owned(),
+            // Even stand-in files are subject to the real mounts.
+            Self::Mounts => "/proc/self/mountinfo".into(),
+            Self::Load => machine.proc.join("loadavg"),
+            Self::Memory => machine.proc.join("meminfo"),
+            Self::Cores => machine.proc.join("cpuinfo"),
+            Self::Uptime => machine.proc.join("uptime"),
+            Self::Limits => machine.proc.join("self/cgroup"),
             Self::Pressure => machine.proc.join("pressure"),
-            Self::Topology => machine.sys.join("devices/system/cpu"),
+            Self::Topology => machine.sys.join(CPU_DIRECTORY),
             Self::People => machine.run.join("systemd/sessions"),
             Self::Closed => machine.etc.join("nologin"),
             Self::Condition => machine.run.join("reboot-required"),
             Self::Free(_, path) => path.clone(),
-        };
-        path.display().to_string()
+        }
     }
 
-    /// Reads it.
+    /// Describes the source in messages.
     #[must_use]
-    pub fn read(&self, machine: &ThisMachine) -> FigureValue {
-        let proc = &machine.proc;
-        if let Some(file) = self.file() {
-            fuse::wait_for(&proc.join(file));
-        }
-        match self {
-            Self::Load => {
-                let text = read(&proc.join("loadavg")).unwrap_or_default();
-                FigureValue::Load(procfs::load1(&text), run_queue::running(&text))
-            }
-            Self::Memory => FigureValue::Memory(Memory::measure(proc)),
-            Self::Cores => FigureValue::Cores(procfs::cores(proc)),
-            Self::Topology => FigureValue::Topology(topology::physical_cores(machine)),
-            Self::Uptime => FigureValue::Uptime(procfs::uptime(proc)),
-            Self::Limits => FigureValue::Limits(Some(cgroup::limits(proc, machine.slice))),
-            Self::Pressure => FigureValue::Pressure(pressure::measure(proc)),
-            Self::People => FigureValue::People(People::look(machine)),
-            Self::Closed => FigureValue::Closed(Closed::look(machine)),
-            Self::Condition => FigureValue::Condition(Condition::look(machine)),
-            Self::Free(name, path) => {
-                // Of a folder that a unit hides nobody knows anything: in its place lies one that nobody may enter.
-                let is_hidden = fs::metadata(path).is_ok_and(|folder| folder.mode() & 0o777 == 0);
-                // What its owner may use, not root.
-                let free = statvfs(path).ok().filter(|_| !is_hidden);
-                let free = free.map(|disk| disk.blocks_available().saturating_mul(disk.fragment_size()));
-                FigureValue::Free(Arc::clone(name), free)
-            }
-        }
+    pub fn place(&self, machine: &ThisMachine) -> String {
+        if *self == Self::Limits { "cgroup limits".to_owned() } else { self.path(machine).display().to_string() }
     }
 }

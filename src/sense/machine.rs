@@ -1,26 +1,25 @@
-//! Where a machine shows itself.
+//! The directories from which a machine's metrics are read.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
-use std::time::SystemTime;
 
-use super::people::People;
+/// The most bytes read from one file: enough for the `cpuinfo` of a thousand CPUs.
+pub(super) const FILE_MAX: u64 = 4 << 20;
 
-/// Most that is read of one file: `cpuinfo` of a thousand processors.
-const FILE_MAX: u64 = 4 << 20;
+/// Most files fit in one read of this size.
+const USUAL_SIZE: usize = 2048;
 
-/// Whose limits count beside the container's.
+/// The systemd slice whose limits apply in addition to the container's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slice {
     /// The limits that all logins share (`user.slice`).
     Host,
-    /// The user's, in which a private daemon and its clients live.
+    /// The slice of the user who runs a private daemon.
     User,
 }
 
-/// The folders in which its kernel and its services say what is to be known.
+/// The directories in which the kernel and system services publish their state.
 #[derive(Clone, Debug)]
 pub struct ThisMachine {
     /// `/proc`
@@ -34,15 +33,13 @@ pub struct ThisMachine {
     /// `/usr/share`
     pub(super) share: PathBuf,
     pub(super) slice: Slice,
-    /// This process runs there.
+    /// Whether these are the real directories rather than stand-ins.
     pub(super) is_real: bool,
-    /// Who was there when the folder of sessions changed last: a login host has hundreds of files in it.
-    pub(super) people: Arc<Mutex<Option<(SystemTime, People)>>>,
 }
 
 impl ThisMachine {
-    /// The one whose `/proc` is at `proc`. An invented or a recorded machine has the other folders in that one, as `etc`, `run`, `sysfs`
-    /// and `share`.
+    /// The machine whose `/proc` is at `proc`. A stand-in for `/proc` also holds the other directories, as `etc`, `run`,
+    /// `sysfs` and `share`.
     #[must_use]
     pub fn at(proc: &Path, slice: Slice) -> Self {
         let is_real = proc == Path::new("/proc");
@@ -55,15 +52,27 @@ impl ThisMachine {
             share: folder("/usr/share", "share"),
             slice,
             is_real,
-            people: Arc::default(),
         }
     }
 }
 
-/// The text of a file in `/proc`, `/sys` or a control group. Bytes beyond ASCII become `?`: the kernel writes none where
-/// numbers stand, and `procfs` would cut such text within a character.
+/// The text of a file in `/proc`, `/sys` or a cgroup.
 pub(super) fn read(path: &Path) -> Option<String> {
-    let mut bytes = Vec::new();
-    File::open(path).ok()?.take(FILE_MAX).read_to_end(&mut bytes).ok()?;
-    Some(bytes.into_iter().map(|byte| if byte.is_ascii() { char::from(byte) } else { '?' }).collect())
+    try_read(path).ok()
+}
+
+/// Like [`read`], but returns the error.
+pub(super) fn try_read(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::with_capacity(USUAL_SIZE);
+    File::open(path)?.take(FILE_MAX).read_to_end(&mut bytes)?;
+    bytes.shrink_to_fit();
+    Ok(ascii(bytes))
+}
+
+/// Replaces non-ASCII bytes with `?`. Numbers contain none, and the `procfs` crate would slice within a character.
+pub(super) fn ascii(mut bytes: Vec<u8>) -> String {
+    if !bytes.is_ascii() {
+        bytes.iter_mut().filter(|byte| !byte.is_ascii()).for_each(|byte| *byte = b'?');
+    }
+    String::from_utf8(bytes).expect("ASCII is valid UTF-8")
 }

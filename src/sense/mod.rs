@@ -1,27 +1,33 @@
-//! What this host finds out about itself: how busy it is, how much room it has, who sits there.
+//! Reads this host's load, memory, free space and logged-in users.
 //!
-//! Each [`Figure`] is read by itself, since each can hang by itself, and at its own pace; a [`Reading`] makes
-//! [`HostFacts`](crate::facts::HostFacts) of them. What cannot be read or is odd is unknown, never zero (docs/internals/failures.md).
+//! Each [`Figure`] has its own [`Probe`] and period, because any one read can hang. A [`Reading`] combines the results
+//! into [`HostFacts`](crate::facts::HostFacts). An unreadable or invalid value is unknown, never zero
+//! (docs/internals/failures.md).
 #![allow(clippy::disallowed_methods, reason = "I/O layer: reads kernel interfaces")]
 
 mod cgroup;
 pub mod checks;
 mod closed;
 mod condition;
+mod cpus;
 mod figure;
 pub mod gpu;
 mod machine;
+mod mounts;
 mod people;
 mod pressure;
+mod probe;
 mod procfs;
 pub mod programs;
 mod reading;
 mod run_queue;
+mod source;
 #[cfg(test)]
 mod tests;
-mod topology;
 mod utmp;
 
 pub use figure::{Figure, FigureValue};
 pub use machine::{Slice, ThisMachine};
+pub use probe::Probe;
 pub use reading::{Reading, sample};
+pub use source::{FileBudget, ReadContext};

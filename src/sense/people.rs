@@ -1,60 +1,63 @@
-//! Who is logged in, and whether somebody sits there: from the files of systemd-logind, and from utmp where there is none.
+//! Finds logged-in users and console sessions in systemd-logind's files, or in utmp on hosts without logind.
 //!
-//! The files are headed "do not parse", and any line of them may be missing in a later version: what is not there says nothing, and a session
-//! of which too little is known is nobody's. Greeters, lock screens and services are no people. That somebody is away shows
-//! in none of them, and is not told.
+//! logind's format is private, so any line may be missing; a session without a user is ignored. Greeters, lock screens
+//! and service managers do not count as users. Idle time is not in these files and is not reported.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use super::machine::{ThisMachine, read};
+use super::machine::{ThisMachine, try_read};
+use super::source::{Memo, Stamp};
 use super::utmp;
 
-/// Sessions that are looked at: more than a login host of a campus has.
+/// The most sessions that are read; more than a campus login host has.
 const SESSIONS_MAX: usize = 4_096;
 
-/// Coarser than any clock of a file system here.
-const SETTLED: Duration = Duration::from_secs(1);
-
-/// Who is there.
+/// The logged-in users.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct People {
-    /// By user id, or by name where only that is known; each once.
+    /// One name per user, sorted.
     pub(super) names: Vec<String>,
-    /// Somebody's session is in front at a seat.
+    /// Whether a user has the active session on a local seat.
     pub(super) console: bool,
 }
 
 /// One login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Login {
-    /// Two names of one user id are one person.
+    /// The user id if known, so that aliases count as one user.
     pub user: String,
     pub name: String,
     pub at_console: bool,
 }
 
-impl People {
-    /// `None`: this machine keeps no account of them.
-    pub(super) fn look(machine: &ThisMachine) -> Option<Self> {
-        let folder = machine.run.join("systemd/sessions");
-        // logind puts a new file in the place of the old one, whatever changes.
-        let Some(changed) = fs::metadata(&folder).and_then(|folder| folder.modified()).ok() else {
-            return utmp::logins(&machine.run.join("utmp")).map(Self::of);
-        };
-        let mut known = machine.people.lock().expect("a panic ends the process");
-        if let Some((_, people)) = known.as_ref().filter(|(then, _)| *then == changed) {
-            return Some(people.clone());
-        }
-        let people = Self::of(sessions(&folder)?);
-        // What changes within one tick of the file system's clock would not be seen.
-        let is_settled = changed.elapsed().is_ok_and(|age| age > SETTLED);
-        *known = is_settled.then(|| (changed, people.clone()));
-        Some(people)
-    }
+/// Reads the sessions again only after a change, because a login host has hundreds.
+#[derive(Debug, Default)]
+pub(super) struct Sessions(Memo<Stamp, People>);
 
+impl Sessions {
+    /// `None` if the host does not record logins.
+    pub fn read(&mut self, machine: &ThisMachine) -> Option<People> {
+        let folder = machine.run.join("systemd/sessions");
+        // logind replaces a session's file on every change, which updates the directory's timestamp.
+        if let Ok(stamp) = Stamp::of(&folder) {
+            return self.0.get(stamp, || sessions(&folder).map(People::of));
+        }
+        let utmp = machine.run.join("utmp");
+        self.0.get(Stamp::of(&utmp).ok()?, || utmp::logins(&utmp).map(People::of))
+    }
+}
+
+impl ThisMachine {
+    /// Whether a user is at the console.
+    #[must_use]
+    pub fn has_console_user(&self) -> bool {
+        Sessions::default().read(self).is_some_and(|people| people.console)
+    }
+}
+
+impl People {
     fn of(logins: Vec<Login>) -> Self {
         let console = logins.iter().any(|login| login.at_console);
         let people: BTreeMap<String, String> = logins.into_iter().map(|login| (login.user, login.name)).collect();
@@ -66,12 +69,23 @@ impl People {
 
 fn sessions(folder: &Path) -> Option<Vec<Login>> {
     let files = fs::read_dir(folder).ok()?.flatten().take(SESSIONS_MAX);
-    // Beside a session's file may lie the pipe that keeps it: whoever opens that waits.
+    // The directory also holds FIFOs, and opening one would block.
     let files = files.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
-    Some(files.filter_map(|entry| session(&read(&entry.path())?)).collect())
+    // Close the directory before opening its files, in case only one descriptor is free.
+    let paths: Vec<PathBuf> = files.map(|entry| entry.path()).collect();
+    let mut logins = Vec::new();
+    for path in paths {
+        match try_read(&path) {
+            Ok(text) => logins.extend(session(&text)),
+            // The session has ended, or logind is still writing its file.
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) => {}
+            Err(_) => return None,
+        }
+    }
+    Some(logins)
 }
 
-/// A session of somebody who is there (`session_save` of systemd's logind-session.c).
+/// Parses a user's session, as written by `session_save` in systemd's logind-session.c.
 fn session(text: &str) -> Option<Login> {
     let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
     let class = value("CLASS").unwrap_or("user");
@@ -94,14 +108,14 @@ mod tests {
     use super::super::machine::Slice;
     use super::*;
 
-    /// As Debian 12 (systemd 252) writes it for somebody at a desktop, with a graphical session.
+    /// A graphical session on Debian 12 (systemd 252).
     const DESK: &str = "# This is private data. Do not parse.\nUID=1000\nUSER=ada\nACTIVE=1\nIS_DISPLAY=1\nSTATE=active\nREMOTE=0\nTYPE=wayland\nORIGINAL_TYPE=wayland\nCLASS=user\nSCOPE=session-2.scope\nSEAT=seat0\nTTY=tty2\nTTY_VALIDITY=from-pam\nSERVICE=gdm-password\nVTNR=2\nPOSITION=1\nLEADER=1234\nAUDIT=2\nREALTIME=1\nMONOTONIC=1\n";
-    /// The greeter before anybody logged in.
+    /// The greeter, before any login.
     const GREETER: &str = "UID=117\nUSER=gdm\nACTIVE=1\nIS_DISPLAY=1\nSTATE=active\nREMOTE=0\nTYPE=wayland\nCLASS=greeter\nSEAT=seat0\nVTNR=1\n";
-    /// Over ssh, as Debian 13 (systemd 257) and Fedora have it: no seat, and a manager of services beside it.
+    /// An SSH session on Debian 13 (systemd 257) or Fedora. It has no seat and comes with a manager session.
     const SSH: &str = "UID=1001\nUSER=bob\nACTIVE=1\nIS_DISPLAY=0\nSTATE=active\nREMOTE=1\nLEADER_FD_SAVED=1\nTYPE=tty\nORIGINAL_TYPE=tty\nCLASS=user\nTTY=pts/0\nREMOTE_HOST=192.0.2.7\nSERVICE=sshd\n";
     const MANAGER: &str = "UID=1001\nUSER=bob\nACTIVE=1\nIS_DISPLAY=0\nSTATE=active\nREMOTE=0\nTYPE=unspecified\nCLASS=manager\nSERVICE=systemd-user\n";
-    /// Ubuntu's screen lock is a session of its own; the locked one is behind it.
+    /// Ubuntu's lock screen is a separate session, which makes the locked one inactive.
     const LOCK: &str = "UID=1000\nUSER=ada\nACTIVE=1\nSTATE=active\nCLASS=lock-screen\nSEAT=seat0\n";
     const BEHIND: &str = "UID=1000\nUSER=ada\nACTIVE=0\nSTATE=online\nREMOTE=0\nCLASS=user\nSEAT=seat0\n";
     const CLOSING: &str = "UID=1002\nUSER=eve\nACTIVE=0\nSTATE=closing\nREMOTE=1\nCLASS=user\n";
@@ -114,7 +128,7 @@ mod tests {
         for (number, text) in sessions.iter().enumerate() {
             fs::write(folder.join(number.to_string()), text).unwrap();
         }
-        let found = People::look(&ThisMachine::at(root.path(), Slice::Host)).expect("there is a folder");
+        let found = Sessions::default().read(&ThisMachine::at(root.path(), Slice::Host)).expect("there is a folder");
         assert_eq!(
             (found.names.iter().map(String::as_str).collect::<Vec<_>>(), found.console),
             (names.to_vec(), console)
@@ -143,12 +157,12 @@ mod tests {
         let folder = root.path().join("run/systemd/sessions");
         fs::create_dir_all(&folder).unwrap();
         nix::unistd::mkfifo(&folder.join("1.ref"), nix::sys::stat::Mode::S_IRUSR).unwrap();
-        assert_eq!(People::look(&ThisMachine::at(root.path(), Slice::Host)), Some(People::default()));
+        assert_eq!(Sessions::default().read(&ThisMachine::at(root.path(), Slice::Host)), Some(People::default()));
     }
 
     #[test]
     fn where_nobody_keeps_account_nothing_is_known() {
         let root = tempfile::tempdir().unwrap();
-        assert_eq!(People::look(&ThisMachine::at(root.path(), Slice::Host)), None);
+        assert_eq!(Sessions::default().read(&ThisMachine::at(root.path(), Slice::Host)), None);
     }
 }

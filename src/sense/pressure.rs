@@ -1,18 +1,29 @@
-//! How much of the time somebody waited (PSI, Documentation/accounting/psi.rst of the kernel), of the last 10 s.
+//! Reads the 10-second averages of pressure stall information (the kernel's Documentation/accounting/psi.rst).
 
 use std::path::Path;
 
-use super::machine::read;
+use super::source::{ReadContext, Source};
 use crate::facts::Pressure;
 
-/// What the kernel says; `None`: it keeps no such account.
-pub(super) fn measure(proc: &Path) -> Option<Pressure> {
-    let average = |file: &str, whose: &str| average(&read(&proc.join("pressure").join(file))?, whose);
-    // For processors "full" means nothing on a whole machine. Memory and disks hurt when everybody waits.
-    Some(Pressure { cpu: average("cpu", "some")?, memory: average("memory", "full")?, io: average("io", "full")? })
+/// The pressure files for CPU, memory and I/O.
+#[derive(Debug)]
+pub(super) struct PressureFiles([Source; 3]);
+
+impl PressureFiles {
+    pub fn new(proc: &Path) -> Self {
+        Self(["cpu", "memory", "io"].map(|file| Source::optional(proc.join("pressure").join(file))))
+    }
+
+    /// `None` if the kernel does not report pressure.
+    pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<Pressure> {
+        let [cpu, memory, io] = &mut self.0;
+        let read = |file: &mut Source, line: &str| average(&file.text(cx)?, line);
+        // "full" is undefined for the CPUs of a whole machine. Memory and I/O matter when all tasks stall.
+        Some(Pressure { cpu: read(cpu, "some")?, memory: read(memory, "full")?, io: read(io, "full")? })
+    }
 }
 
-/// `some avg10=0.12 avg60=…`: in percent, rounded down.
+/// Parses a line like `some avg10=0.12 avg60=…` into a percentage, rounded down.
 fn average(text: &str, whose: &str) -> Option<u8> {
     let mut words =
         text.lines().map(str::split_whitespace).find_map(|mut words| (words.next()? == whose).then_some(words))?;

@@ -1,30 +1,36 @@
-//! All that was read, a figure at a time, and what this host says of it.
+//! Combines separately read metrics into the facts that this host reports.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::cgroup::Limits;
 use super::closed::Closed;
 use super::condition::{Condition, Heat};
 use super::figure::{Figure, FigureValue};
 use super::machine::{Slice, ThisMachine};
+use super::mounts::MountTable;
 use super::people::People;
+use super::probe::Probe;
 use super::procfs::{Memory, within};
 use super::run_queue::RunQueue;
+use super::source::{FileBudget, ReadContext};
 use crate::facts::{HostFacts, Load, Presence, Pressure, Space, Traits, physical_cores, recent_load};
 use crate::model::Timestamp;
 use crate::os::clock;
 
-/// The last value of each figure.
+/// The latest value of each metric.
 #[derive(Clone, Debug, Default)]
 pub struct Reading {
+    mounts: MountTable,
     load: Option<u32>,
     queue: RunQueue,
     memory: Memory,
     cores: Option<u32>,
     physical_cores: Option<u32>,
-    uptime: Option<u64>,
+    /// The uptime and when it was read.
+    uptime: Option<(Duration, Timestamp)>,
     limits: Option<Limits>,
     pressure: Option<Pressure>,
     people: Option<People>,
@@ -36,9 +42,16 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// Takes in what was read at `now`.
+    /// The latest mount table.
+    #[must_use]
+    pub fn mounts(&self) -> &MountTable {
+        &self.mounts
+    }
+
+    /// Stores a value that was read at `now`.
     pub fn take(&mut self, now: Timestamp, value: FigureValue) {
         match value {
+            FigureValue::Mounts(mounts) => self.mounts = mounts,
             FigureValue::Load(load, running) => {
                 self.load = load;
                 running.into_iter().for_each(|tasks| self.queue.push(now, tasks));
@@ -46,7 +59,7 @@ impl Reading {
             FigureValue::Memory(memory) => self.memory = memory,
             FigureValue::Cores(cores) => self.cores = cores,
             FigureValue::Topology(cores) => self.physical_cores = cores,
-            FigureValue::Uptime(uptime) => self.uptime = uptime,
+            FigureValue::Uptime(uptime) => self.uptime = uptime.map(|uptime| (uptime, now)),
             FigureValue::Limits(limits) => self.limits = limits,
             FigureValue::Pressure(pressure) => self.pressure = pressure,
             FigureValue::People(people) => self.people = people,
@@ -62,7 +75,7 @@ impl Reading {
         }
     }
 
-    /// Forgets a figure whose last reading is not over.
+    /// Marks a metric as unknown because its read has stalled.
     pub fn forget(&mut self, figure: &Figure) {
         match figure {
             Figure::Load => (self.load, self.queue) = (None, RunQueue::default()),
@@ -73,8 +86,8 @@ impl Reading {
             Figure::Limits => self.limits = None,
             Figure::Pressure => self.pressure = None,
             Figure::People => self.people = None,
-            // Who took no work before its disk hung takes none now.
-            Figure::Closed => {}
+            // A drained host stays drained while its disk hangs, and the last known mounts remain in use.
+            Figure::Closed | Figure::Mounts => {}
             Figure::Condition => (self.needs_reboot, self.heat) = (None, Heat::default()),
             Figure::Free(name, _) => {
                 self.free.insert(Arc::clone(name), None);
@@ -82,21 +95,22 @@ impl Reading {
         }
     }
 
-    /// What this host can say of itself.
+    /// The facts to report at `now`.
     #[must_use]
     pub fn sample(&self, now: Timestamp) -> HostFacts {
-        // Where limits were not read, nobody knows how much of the machine is this container's.
+        // Without the limits, a container's share of the machine is unknown.
         let limited = self.limits.map(|limits| {
             let (total, available) = within(self.memory, &limits);
             (self.cores.map(|cores| cores.min(limits.cores.unwrap_or(cores)).max(1)), total, available)
         });
         let (cores, total_kib, available_kib) = limited.unwrap_or_default();
         let mib = |kib: Option<u64>| kib.and_then(|kib| u32::try_from(kib >> 10).ok());
+        let uptime = self.uptime.map(|(uptime, read)| (uptime + now.since(read)).as_secs());
         let mut facts = HostFacts {
             load: Load { load1_hundredths: self.load, memory_available_mib: mib(available_kib) },
             cores,
             memory_total_mib: mib(total_kib).filter(|mib| *mib > 0),
-            uptime_seconds: self.uptime,
+            uptime_seconds: uptime,
             ..HostFacts::default()
         };
         self.queue.mean(now).into_iter().for_each(|hundredths| recent_load::tell(&mut facts, hundredths));
@@ -114,7 +128,7 @@ impl Reading {
             has_no_gpus: self.has_gpus == Some(false),
         };
         traits.tell(&mut facts);
-        self.closed.iter().for_each(|closed| closed.as_drain(self.uptime).tell(&mut facts));
+        self.closed.iter().for_each(|closed| closed.as_drain(uptime).tell(&mut facts));
         let swap_used = self.memory.swap_used_kib.map(|kib| kib << 10);
         Space { swap_used, free: self.free.iter().map(|(name, free)| (name.as_ref(), *free)).collect() }
             .tell(&mut facts);
@@ -124,12 +138,14 @@ impl Reading {
     }
 }
 
-/// Measures once what the machine says whose `/proc` is at `proc`.
+/// Takes one sample of the machine whose `/proc` is at `proc`.
 #[must_use]
 pub fn sample(proc: &Path, slice: Slice) -> HostFacts {
     let (machine, now, mut reading) = (ThisMachine::at(proc, slice), clock::now(), Reading::default());
     for figure in Figure::all(&machine, []) {
-        reading.take(now, figure.read(&machine));
+        let cx = ReadContext { now, mounts: reading.mounts(), budget: &FileBudget::default(), may_block: true };
+        let value = Probe::new(figure, &machine).read(&machine, &cx);
+        reading.take(now, value);
     }
     reading.sample(now)
 }

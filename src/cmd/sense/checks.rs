@@ -1,4 +1,4 @@
-//! Runs checks: those of the settings (`[sense.checks]`), and the programs in `checks.d`, which end as plugins of Nagios do.
+//! Runs the built-in checks enabled in `[sense.checks]` and the programs in `checks.d`, which use Nagios exit codes.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,17 +12,17 @@ use crate::sense::ThisMachine;
 use crate::sense::checks::BuiltInCheck;
 use crate::sense::programs::{FactProgram, ProgramError, list};
 
-/// How often the checks of this program run.
+/// How often the built-in checks run.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// So many findings in a row count: what is over by the next look is nothing.
+/// A problem is reported after this many consecutive runs have found it.
 const TIMES: u32 = 3;
 
 /// Nagios' plugin API: exit codes.
 const WARNING: i32 = 1;
 const CRITICAL: i32 = 2;
 
-/// What runs.
+/// The implementation of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum CheckSource {
     BuiltIn(BuiltInCheck, CheckWish),
@@ -33,7 +33,7 @@ enum CheckSource {
 struct HostCheck {
     source: CheckSource,
     due: Timestamp,
-    /// What it has found, so many times in a row.
+    /// The latest problem, found in `times` consecutive runs.
     found: Option<(CheckLevel, String)>,
     times: u32,
     /// The last problem that was logged, so that it is not repeated on every run.
@@ -53,12 +53,12 @@ impl Checks {
         Self { folder: folder.to_owned(), wishes, checks: Vec::new() }
     }
 
-    /// Whether there is something to do.
+    /// Whether no check is configured.
     pub fn is_empty(&self) -> bool {
         self.wishes.is_empty() && list(&self.folder).is_empty()
     }
 
-    /// Runs those whose turn it is. When the next one is due.
+    /// Runs the checks that are due and returns when the next one is.
     pub fn run(&mut self, machine: &ThisMachine, speaker: &Speaker) -> Option<Timestamp> {
         let built_in = self.wishes.iter().map(|(check, wish)| CheckSource::BuiltIn(*check, *wish));
         let sources: Vec<CheckSource> =
@@ -69,13 +69,17 @@ impl Checks {
                 self.checks.push(HostCheck { source, due: Timestamp::default(), found: None, times: 0, logged: None });
             }
         }
-        for check in self.checks.iter_mut().filter(|check| check.due <= clock::now()) {
-            check.run(machine, speaker);
+        let due = self.checks.iter_mut().filter(|check| check.due <= clock::now());
+        let finished: Vec<_> = due.map(|check| (check.run(machine, speaker), check)).collect();
+        // Counting from one instant lets checks with the same interval share a wake-up and a report.
+        let now = clock::now();
+        for (pause, check) in finished {
+            check.due = now.after(pause);
         }
         self.checks.iter().map(|check| check.due).min()
     }
 
-    /// The worst that has been found often enough.
+    /// The most severe confirmed problem.
     pub fn worst(&self) -> Option<CheckResult> {
         let certain = self.checks.iter().filter(|check| check.times >= TIMES);
         let found = certain.filter_map(|check| Some((check.found.as_ref()?, check.source.name())));
@@ -94,7 +98,8 @@ impl CheckSource {
 }
 
 impl HostCheck {
-    fn run(&mut self, machine: &ThisMachine, speaker: &Speaker) {
+    /// Returns the time until the next run.
+    fn run(&mut self, machine: &ThisMachine, speaker: &Speaker) -> Duration {
         let mut warning = None;
         let (found, pause) = match &self.source {
             CheckSource::BuiltIn(check, wish) => {
@@ -104,9 +109,8 @@ impl HostCheck {
             }
             CheckSource::Program(path) => run_program(path, &mut warning),
         };
-        self.due = clock::now().after(pause);
         match found {
-            // What is not known changes nothing: a check that hangs says nothing of its machine.
+            // A check that cannot run keeps its previous result.
             Err(why) => warning = Some(why),
             Ok(found) => {
                 let is_same = self.found.as_ref().map(|(level, _)| level) == found.as_ref().map(|(level, _)| level);
@@ -118,10 +122,11 @@ impl HostCheck {
             super::say(format_args!("check {}: {problem}", self.source.name()));
         }
         self.logged = warning;
+        pause
     }
 }
 
-/// What a program finds, and when it is run again.
+/// Returns a program's result and the time until its next run.
 fn run_program(path: &Path, warning: &mut Option<String>) -> (Result<Option<(CheckLevel, String)>, String>, Duration) {
     let program = match FactProgram::open(path, privileges::own_uid()) {
         Ok(program) => program,

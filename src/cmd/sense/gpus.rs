@@ -65,8 +65,9 @@ pub(super) fn read(machine: &ThisMachine, settings: &Sense, glance: bool, consol
         if idle.has_expired(clock::now(), is_requested || gpus.list.iter().any(|gpu| gpu.state() == GpuState::Busy)) {
             return Ok(Exit::Done);
         }
-        thread::sleep(INTERVAL_MIN);
-        is_requested = requests.recv_timeout(ACTIVE_INTERVAL - INTERVAL_MIN).is_ok();
+        let finished = clock::now();
+        is_requested = requests.recv_timeout(ACTIVE_INTERVAL).is_ok();
+        thread::sleep(INTERVAL_MIN.saturating_sub(clock::now().since(finished)));
         requests.try_iter().for_each(drop);
     }
 }

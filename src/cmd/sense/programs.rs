@@ -39,10 +39,14 @@ pub(super) fn run(folder: &Path, mut checks: Checks, machine: &ThisMachine, spea
         let found = list(folder);
         programs.retain(|path, _| found.contains(path));
         for path in found {
-            let state = programs.entry(path.clone()).or_default();
-            if state.due <= clock::now() {
-                state.run(&path);
-            }
+            programs.entry(path).or_default();
+        }
+        let due = programs.iter_mut().filter(|(_, state)| state.due <= clock::now());
+        let finished: Vec<_> = due.map(|(path, state)| (state.run(path), state)).collect();
+        // Counting from one instant lets programs with the same interval share a wake-up and a report.
+        let now = clock::now();
+        for (pause, state) in finished {
+            state.due = now.after(pause);
         }
         let next_check = checks.run(machine, speaker);
         let (mut facts, problems) = merge(&programs);
@@ -67,7 +71,8 @@ pub(super) fn run(folder: &Path, mut checks: Checks, machine: &ThisMachine, spea
 }
 
 impl ProgramState {
-    fn run(&mut self, path: &Path) {
+    /// Returns the time until the next run.
+    fn run(&mut self, path: &Path) -> Duration {
         let program = FactProgram::open(path, privileges::own_uid());
         let (pause, warning) =
             program.as_ref().map_or((SCAN_INTERVAL, None), |program| (program.pause, program.warning.clone()));
@@ -85,7 +90,7 @@ impl ProgramState {
             }
         };
         self.problems = errors.iter().take(PROBLEMS_MAX).map(ToString::to_string).chain(warning).collect();
-        self.due = clock::now().after(pause);
+        pause
     }
 }
 

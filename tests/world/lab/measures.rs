@@ -2,6 +2,8 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
+use std::process::Command;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
@@ -101,5 +103,59 @@ fn what_cannot_be_read_is_unknown_and_such_a_host_is_not_offered_until_it_can() 
         let figures = lab[0].figures;
         lab[0].set(figures);
         lab.expect("it is offered", SECOND * 3 / 2, Instant::now(), |lab| lab.all_offer(&[0, 1]));
+    });
+}
+
+#[test]
+fn sampling_stays_within_its_system_call_budget() {
+    in_a_lab(|| {
+        let mut lab = Lab::new(1);
+        let log = lab[0].folder.join("calls").display().to_string();
+        lab[0].take("--proc-root");
+        lab[0].take("-n");
+        lab[0].give(&["-n", "5"]);
+        let wrapper = ["unshare", "--mount", "strace", "-D", "-f", "-qq", "-y", "-s", "0", "-o", &log];
+        lab[0].wrapper = wrapper.map(str::to_owned).to_vec();
+        let started = lab.start();
+        lab.expect("the daemon starts", SECOND * 5, started, |lab| lab.all_offer(&[0]));
+        let (began, startup) = (Instant::now(), fs::read_to_string(&log).unwrap().lines().count());
+        thread::sleep(SECOND * 13);
+        let (text, seconds) = (fs::read_to_string(&log).unwrap(), began.elapsed().as_secs() as usize);
+
+        // The thread that opened loadavg does all sampling except for the reads that cannot block.
+        let thread = text.lines().find(|line| line.contains("/proc/loadavg")).unwrap().split(' ').next();
+        let is_sampling =
+            |line: &&str| line.split(' ').next() == thread || line.contains("/loadavg") || line.contains("/meminfo");
+        let calls: Vec<&str> =
+            text.lines().skip(startup).filter(is_sampling).filter(|line| !line.contains("resumed>")).collect();
+        let count = |word: &str| calls.iter().filter(|line| line.contains(word)).count();
+        assert!(count("/loadavg") >= 4, "{calls:#?}");
+        assert_eq!(count("\"/proc/") + count("\"/sys/"), 0, "no kernel file is opened again: {calls:#?}");
+        assert_eq!(count("/cpuinfo"), 0, "{calls:#?}");
+        // A memory limit or ZFS adds reads and a thread switch to every sample.
+        let per_second = if count("memory.stat") + count("arcstats") > 0 { 12 } else { 5 };
+        assert!(calls.len() <= per_second * seconds, "{} in {seconds} s: {calls:#?}", calls.len());
+    });
+}
+
+#[test]
+fn open_files_follow_mounts() {
+    in_a_lab(|| {
+        let mut lab = Lab::new(1);
+        lab[0].take("--proc-root");
+        lab[0].wrapper = ["unshare", "--mount"].map(str::to_owned).to_vec();
+        lab.settle();
+        let pid = lab[0].daemon().pid().to_string();
+        fs::write(lab[0].folder.join("loadavg"), "987.00 0.00 0.00 1/100 1\n").unwrap();
+        let steps = [("mount --bind \"$0/loadavg\" /proc/loadavg", true), ("umount -l /proc/loadavg", false)];
+        for (script, is_mounted) in steps {
+            let status =
+                Command::new("nsenter").args(["-m", "-t", &pid, "sh", "-c", script]).arg(&lab[0].folder).status();
+            assert!(status.unwrap().success());
+            lab.expect(script, SECOND * 6, Instant::now(), |lab| {
+                let load = lab[0].view_of("host-1").and_then(|view| view.load1_hundredths).ok_or("no load")?;
+                if (load == 98_700) == is_mounted { Ok(()) } else { Err(format!("{load}")) }
+            });
+        }
     });
 }
