@@ -6,7 +6,7 @@ use super::demo;
 use super::exit::{Exit, Failure};
 use crate::client::{Client, ClientError, Daemon, NOT_REMEMBERED, Port};
 use crate::config::client::{ClientLayer, read_files};
-use crate::config::{Environment, FileSettings};
+use crate::config::{Environment, FileSettings, deployment};
 use crate::os::services::ServiceManager;
 use crate::os::{privileges, shell};
 
@@ -64,7 +64,7 @@ pub fn client_failure(error: &ClientError, daemon: &Daemon) -> Failure {
         ClientError::Settings(_) => {
             (Exit::Usage, "use an IP address instead of the name, or correct the settings".to_owned())
         }
-        ClientError::NoDaemon(_) => (Exit::NoDaemon, how_to_get_one(daemon)),
+        ClientError::NoDaemon(_) => (Exit::NoDaemon, no_daemon_hint(daemon)),
         ClientError::Untrusted(_) => (
             Exit::Refused,
             format!(
@@ -103,7 +103,26 @@ pub(crate) fn has_user_unit() -> bool {
         .any(|folder| folder.join("systemd/user/peermon.service").exists())
 }
 
-fn how_to_get_one(daemon: &Daemon) -> String {
+fn no_daemon_hint(daemon: &Daemon) -> String {
+    let environment = Environment::of_process();
+    match (daemon, deployment::client_port(&environment)) {
+        (Daemon::OfPort(port), Some(deployed)) if *port == deployed => {
+            "run this on a host of your private network; if this is one, 'peermon net up' restarts its daemon"
+                .to_owned()
+        }
+        (Daemon::OfPort(port), Some(deployed)) if demo::running().is_none() => {
+            let select = deployment::selection_hint(deployed);
+            if *port == Port::CLIENT && (has_user_unit() || environment.system_config_folder().exists()) {
+                format!("'peermon doctor' shows how to start the installed daemon; {select}")
+            } else {
+                select
+            }
+        }
+        _ => how_to_start(daemon),
+    }
+}
+
+fn how_to_start(daemon: &Daemon) -> String {
     match daemon {
         Daemon::OfPort(Port::CLIENT) => {
             if let Some(socket) = demo::running() {

@@ -10,6 +10,7 @@
 pub mod choose;
 pub mod client;
 pub mod daemon;
+pub mod deployment;
 pub mod edit;
 pub mod file;
 mod lines;

@@ -17,7 +17,13 @@ pub const SYSTEM_CONFIG_FOLDER: &str = "/etc/peermon";
 /// Sockets of the host's own network.
 pub const SYSTEM_RUNTIME_FOLDER: &str = "/run/peermon";
 
-/// What the process was given by whoever started it.
+/// Shell words for the places where another host may have peermon: PATH, the installers' and that of `peermon net up`.
+pub const PROGRAM_LOCATIONS: &str = concat!(
+    r#"peermon /usr/local/bin/peermon /usr/bin/peermon "$HOME/.local/bin/peermon" "$HOME/.cargo/bin/peermon" "#,
+    r#""${XDG_DATA_HOME:-$HOME/.local/share}/peermon/net/bin/peermon""#,
+);
+
+/// The environment variables and XDG directories that peermon uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {
     /// The XDG config folder (`~/.config`).

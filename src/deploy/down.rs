@@ -72,6 +72,7 @@ pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Con
             return Err(failure);
         }
         folder.purge();
+        console.say("removed the deployed program, the cluster key and the host list");
     }
     drop(turn);
     Ok(Exit::Done)

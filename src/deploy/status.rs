@@ -16,14 +16,17 @@ impl StatusSummary {
     }
 
     fn describe(&self) -> String {
-        let sees = match self.others {
-            0 => "sees no peers".to_owned(),
-            1 => "sees 1 peer".to_owned(),
-            others => format!("sees {others} peers"),
-        };
-        let hears = if self.isolated && self.others > 0 { ", isolated" } else { "" };
-        let open = if self.keyed { "" } else { ", without a key" };
-        format!("{sees}{hears}{open}")
+        peers(self.others, self.isolated) + if self.keyed { "" } else { ", without a key" }
+    }
+}
+
+/// An isolated daemon keeps its former peers in its table, so their number would mislead.
+fn peers(count: u32, is_isolated: bool) -> String {
+    match count {
+        0 => "sees no peers".to_owned(),
+        _ if is_isolated => "sees no peers (lost contact)".to_owned(),
+        1 => "sees 1 peer".to_owned(),
+        _ => format!("sees {count} peers"),
     }
 }
 
@@ -44,8 +47,10 @@ pub(crate) fn run(ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> 
     let apart: Vec<&str> =
         rows.iter().filter(|row| row.state == DeployState::Alone).map(|row| row.host.as_str()).collect();
     if up + apart.len() == rows.len() {
-        let what = format!("{} of {} daemons see no peers: {}", apart.len(), rows.len(), apart.join(", "));
-        let hint = "run peermon doctor -p CLIENT_PORT on those hosts to check for a firewall";
+        let verb = if apart.len() == 1 { "sees" } else { "see" };
+        let what = format!("{} of {} daemons {verb} no peers: {}", apart.len(), rows.len(), apart.join(", "));
+        let port = network.client_port().map_or_else(String::new, |port| format!(" -p {port}"));
+        let hint = format!("run 'peermon doctor{port}' on {} to check for a firewall", apart[0]);
         return Err(Failure::new(Exit::NotAll, what, hint));
     }
     let again = "peermon net up restarts them; check peermon net logs HOST for the cause";
@@ -88,5 +93,16 @@ fn row(host: &SshHost, said: &Result<RemoteReply, HostError>, is_only: bool) -> 
             up_seconds: None,
             says: if daemon.is_some() { "the daemon is not responding".to_owned() } else { String::new() },
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn isolated_daemon_counts_no_peers() {
+        assert_eq!(peers(2, false), "sees 2 peers");
+        assert!(peers(2, true).starts_with("sees no peers"));
     }
 }

@@ -11,6 +11,7 @@ use nix::libc;
 
 use super::ports::Ports;
 use crate::cli::exit::{Exit, Failure};
+use crate::config::deployment;
 use crate::config::ssh_hosts::SshHost;
 use crate::config::values::Port;
 use crate::os::lock::{self, Lock};
@@ -54,7 +55,7 @@ impl DataDir {
     /// The current user's directory, which may not exist yet.
     pub fn of_user() -> Result<Self, Failure> {
         let data = dirs::data_dir().filter(|folder| folder.is_absolute());
-        data.map(|folder| Self(folder.join("peermon").join("net")))
+        data.map(|folder| Self(folder.join(deployment::DIRECTORY)))
             .ok_or_else(|| Failure::new(Exit::Failed, "cannot determine your home directory", "set HOME"))
     }
 
@@ -179,7 +180,7 @@ impl DataDir {
     }
 
     fn network_file(&self) -> PathBuf {
-        self.0.join("network.json")
+        self.0.join(deployment::NETWORK_FILE)
     }
 }
 

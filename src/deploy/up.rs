@@ -32,7 +32,7 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(20);
 const MACHINES: usize = 32;
 
 /// The default remote data directory.
-const USUAL_FOLDER: &str = "~/.local/share/peermon/net";
+const USUAL_FOLDER: &str = "$HOME/.local/share/peermon/net";
 
 /// `peermon net up`
 pub(crate) fn up(
@@ -377,14 +377,15 @@ fn folder_to_type<'a>(mut said: impl Iterator<Item = &'a str>) -> &'a str {
     first.filter(|folder| said.all(|other| other == *folder)).unwrap_or(USUAL_FOLDER)
 }
 
-/// Prints the commands that query the new network.
+/// Prints the shell commands that select the new network.
 fn print_usage(ports: Ports, there: &str, up: usize, console: &Console) {
-    let query = format!("query -p {}", ports.client);
     let hosts = if up == 1 { "1 host is".to_owned() } else { format!("{up} hosts are") };
-    console.say(format_args!("{hosts} up; to list hosts from any of them, run: {there}/bin/peermon {query}"));
-    if Client::connect(&Daemon::OfPort(ports.client), &Environment::of_process()).is_ok() {
-        console.say(format_args!("on this machine: peermon {query}"));
-    }
+    let is_member = Client::connect(&Daemon::OfPort(ports.client), &Environment::of_process()).is_ok();
+    let place = if is_member { "run this here or on any of its hosts" } else { "log in to one of its hosts and run" };
+    console.say(format_args!(
+        "{hosts} up; to use the network, {place}:\n    export PEERMON_CLIENT_PORT={} PATH=\"$PATH:{there}/bin\"\n    peermon query",
+        ports.client
+    ));
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ impl DoctorCheck {
         Self::ClientPort,
     ];
 
-    /// The stable name used in text and JSON output.
+    /// The stable name used in JSON output.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -13,6 +13,7 @@ use nix::unistd::gethostname;
 use super::check::DoctorCheck;
 use super::input::{CheckInput, RunningDaemon, has_systemd};
 use crate::client::{ClientError, Daemon};
+use crate::config::deployment;
 use crate::config::paths::{Candidate, Realm, candidates};
 use crate::model::HostName;
 use crate::os::udp::{self, UdpSocket};
@@ -30,12 +31,35 @@ const INIT_SCRIPT: &str = "/etc/init.d/peermon";
 const LOG_TAIL: u64 = 64 << 10;
 
 pub(crate) fn answers(facts: &CheckInput) -> Finding {
+    let mut finding = diagnose(facts);
+    if let (Err(ClientError::NoDaemon(_)), Daemon::OfPort(port)) = (&facts.running, &facts.wanted)
+        && let Some(deployed) = deployment::client_port(&facts.environment).filter(|deployed| deployed != port)
+    {
+        let select = deployment::selection_hint(deployed);
+        finding.fix = Some(match finding.fix {
+            Some(fix) if facts.deployment.is_none() => format!("{fix}; {select}"),
+            Some(_) | None => select,
+        });
+    }
+    finding
+}
+
+fn no_deployed_daemon(facts: &CheckInput) -> Finding {
+    let log = last_error(facts).map_or(String::new(), |line| format!("; last error in the log: {line}"));
+    DoctorCheck::Daemon.fail(
+        format!("no daemon answers at client port {}{log}", facts.client_port()),
+        "run peermon net up on the machine where you created the network",
+    )
+}
+
+fn diagnose(facts: &CheckInput) -> Finding {
     match &facts.running {
         Ok(running) => well(facts, running),
         // The user named a socket, so the default daemon's files and ports are irrelevant.
         Err(error @ ClientError::NoDaemon(_)) if matches!(facts.wanted, Daemon::At(_)) => {
             DoctorCheck::Daemon.fail(error.to_string(), "specify the socket or HOST:PORT of a running daemon")
         }
+        Err(ClientError::NoDaemon(_)) if facts.deployment.is_some() => no_deployed_daemon(facts),
         Err(ClientError::NoDaemon(_)) if facts.is_other_network() => DoctorCheck::Daemon.fail(
             format!("no daemon answers at client port {}", facts.client_port()),
             format!(
@@ -250,7 +274,9 @@ fn last_error(facts: &CheckInput) -> Option<String> {
     let from_file = logs.iter().find_map(|log| error_in(&String::from_utf8_lossy(&tail_of(log, facts.uid)?)));
     from_file.or_else(|| {
         let words = ["-u", "peermon", "-n", "50", "-o", "cat", "--no-pager", "-q"];
-        has_systemd().then(|| tool::ask("journalctl", &words, TIMEOUT))?.and_then(|said| error_in(&said))
+        (has_systemd() && facts.deployment.is_none())
+            .then(|| tool::ask("journalctl", &words, TIMEOUT))?
+            .and_then(|said| error_in(&said))
     })
 }
 

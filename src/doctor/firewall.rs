@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::config::paths::Realm;
 use crate::os::{privileges, tool};
 
 /// Timeout for firewall tools.
@@ -13,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 const IPTABLES: [&str; 2] = ["iptables", "iptables-legacy"];
 
 /// The command that opens `port` and `port + 1`.
-pub(crate) fn how_to_open(port: u16) -> String {
+pub(crate) fn how_to_open(port: u16, realm: Realm) -> String {
     let above = port + 1;
     if fs::read_to_string("/etc/ufw/ufw.conf").is_ok_and(|text| text.lines().any(|line| line.trim() == "ENABLED=yes")) {
         return format!("ufw allow {port}:{above}/udp");
@@ -41,7 +42,13 @@ pub(crate) fn how_to_open(port: u16) -> String {
             "open UDP {port}-{above} in the firewall between the hosts; no local rule blocks incoming traffic"
         );
     }
-    format!("sudo nft insert rule inet filter input {accept}; run sudo peermon doctor to find the exact chain")
+    match realm {
+        Realm::System => {
+            format!("sudo nft insert rule inet filter input {accept}; run sudo peermon doctor to find the exact chain")
+        }
+        // Under sudo, doctor would check the system daemon instead.
+        Realm::User => format!("ask an administrator to allow incoming UDP ports {port} and {above} on this host"),
+    }
 }
 
 /// An nftables or iptables chain.

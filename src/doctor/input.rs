@@ -12,11 +12,11 @@ use crate::config::client::{ClientLayer, VariableError, read_files};
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::file::FileError;
 use crate::config::paths::{DaemonPaths, Realm};
-use crate::config::{DaemonSettings, DaemonSource, Environment, FileSettings, FileSource, FileWarning};
+use crate::config::{DaemonSettings, DaemonSource, Environment, FileSettings, FileSource, FileWarning, deployment};
 use crate::gossip::EXAMINATION_PAUSE;
 use crate::model::{Checkup, DaemonStatus, FileInUse, Hanging, RejectCount};
 use crate::os::clock;
-use crate::os::{fuse, privileges, processes, services};
+use crate::os::{fuse, privileges, processes, services, shell};
 use crate::render::units;
 
 /// Longest wait for the daemon's connectivity probe, with a margin for slow hosts.
@@ -38,6 +38,8 @@ pub(crate) struct CheckInput {
     /// The daemon's settings, or those that it would start with.
     pub settings: Result<DaemonSettings, DaemonSettingsError>,
     pub realm: Realm,
+    /// The deployment's directory, if `peermon net up` manages the daemon.
+    pub deployment: Option<PathBuf>,
     /// The user that the daemon runs as, or would run as.
     pub uid: u32,
     pub files: FilePaths,
@@ -122,23 +124,33 @@ impl CheckInput {
         // A daemon named with --socket may be untrusted and must not choose which files root opens.
         let trusted = running.as_ref().ok().filter(|running| running.is_trusted);
         let checkup = trusted.and_then(|running| running.checkup.as_ref());
+        let deployment = deployment::directory(&environment).filter(|directory| match checkup {
+            Some(checkup) => Path::new(OsStr::from_bytes(&checkup.settings.path)).starts_with(directory),
+            None => running.is_err() && directory.join("peermon").exists() && means_deployment(&wanted, &environment),
+        });
         let realm = match (checkup, &running) {
+            _ if deployment.is_some() => Realm::User,
             (Some(checkup), _) if checkup.private => Realm::User,
             (Some(_), _) => Realm::System,
             (None, Ok(running)) => realm_of(&running.at),
-            (None, Err(_)) => realm_to_look_at(private, &environment),
+            (None, Err(_)) => realm_to_look_at(private, &wanted, &environment),
         };
         let uid = trusted.and_then(|running| processes::uid_of(running.status.pid));
         let usual_uid = || match realm {
             Realm::System => privileges::account().map_or(0, |account| account.uid),
             Realm::User => privileges::own_uid(),
         };
+        let config_folder = deployment.clone().or_else(|| environment.config_folder.clone());
+        let environment = Environment { config_folder, ..environment };
         let source = DaemonSource { flags: FileSettings::default(), realm, environment: environment.clone() };
         let settings = read_settings(&source, running.as_ref().ok());
         let files = FilePaths::find(checkup, settings.as_ref().ok(), realm, &environment);
         let known = FilePaths::find(None, settings.as_ref().ok(), realm, &environment);
         let uid = uid.unwrap_or_else(usual_uid);
-        Ok((Self { environment, wanted, running, settings, realm, uid, files, known, client_settings }, client))
+        Ok((
+            Self { environment, wanted, running, settings, realm, deployment, uid, files, known, client_settings },
+            client,
+        ))
     }
 
     /// Waits for the connectivity probe to finish.
@@ -205,6 +217,20 @@ impl CheckInput {
         }
     }
 
+    /// The command that runs these checks on another host of the network.
+    pub fn remote_doctor(&self) -> String {
+        // A private installation is rarely in the PATH of a non-interactive login.
+        let own = || std::env::current_exe().ok().filter(|_| self.realm == Realm::User);
+        let program = self.deployment.as_ref().map(|directory| directory.join("bin/peermon")).or_else(own);
+        // Quoted twice, for the local and the remote shell.
+        let program = program.map_or_else(|| "peermon".to_owned(), |path| shell::word(&shell::path(&path)));
+        let deployed = self.deployment.as_ref().and_then(|_| deployment::client_port(&self.environment));
+        match deployed.unwrap_or_else(|| self.client_port()) {
+            Port::CLIENT => format!("{program} doctor"),
+            port => format!("{program} doctor -p {port}"),
+        }
+    }
+
     /// The command that reloads the daemon.
     pub fn reload(&self) -> String {
         match (self.realm, &self.running) {
@@ -223,6 +249,7 @@ impl CheckInput {
             (Realm::System | Realm::User, Ok(running)) => {
                 format!("kill {} and start the daemon again", running.status.pid)
             }
+            (_, Err(_)) if self.deployment.is_some() => "peermon net up".to_owned(),
             (Realm::System, Err(_)) => "sudo peermon daemon --detach".to_owned(),
             (Realm::User, Err(_)) => "peermon daemon --user --detach".to_owned(),
         }
@@ -273,14 +300,31 @@ fn realm_of(at: &Candidate) -> Realm {
     }
 }
 
-/// The realm to check if no daemon answers: the system's, unless only a private one is configured.
-fn realm_to_look_at(private: bool, environment: &Environment) -> Realm {
+/// Whether `wanted`, which does not answer, is the deployed daemon, or no other daemon is configured for it.
+fn means_deployment(wanted: &Daemon, environment: &Environment) -> bool {
+    let Daemon::OfPort(port) = wanted else { return false };
+    match deployment::client_port(environment) {
+        Some(deployed) if deployed == *port => true,
+        _ if has_private_key(environment) => false,
+        // `net down` removes the record of the port.
+        None if *port != Port::CLIENT => true,
+        Some(_) | None => !environment.system_config_folder().exists(),
+    }
+}
+
+fn has_private_key(environment: &Environment) -> bool {
+    DaemonPaths::of(Realm::User, environment).is_some_and(|paths| paths.key.exists())
+}
+
+/// The realm to check if no daemon answers: the system's, unless a private one is selected or the only one configured.
+fn realm_to_look_at(private: bool, wanted: &Daemon, environment: &Environment) -> Realm {
     let is_there = |realm| {
         let paths = DaemonPaths::of(realm, environment);
         paths.is_some_and(|paths| paths.settings.parent().is_some_and(Path::exists))
     };
     let only_private = privileges::own_uid() != 0 && !is_there(Realm::System) && is_there(Realm::User);
-    if private || only_private { Realm::User } else { Realm::System }
+    let is_selected = || *wanted != Daemon::default() && has_private_key(environment);
+    if private || only_private || is_selected() { Realm::User } else { Realm::System }
 }
 
 impl FilePaths {

@@ -22,10 +22,10 @@ pub(crate) fn reached(facts: &CheckInput) -> Finding {
     let Ok(running) = &facts.running else { return DoctorCheck::Reached.skip(NO_DAEMON) };
     if let Some(peer) = hosts::taken_for_another(running) {
         return DoctorCheck::Reached
-            .skip(format!("traffic from {peer} arrives but is meant for another daemon (see twins)"));
+            .skip(format!("traffic from {peer} arrives but is meant for another daemon (see duplicates)"));
     }
     match &running.checkup {
-        Some(checkup) => judge_reached(checkup, &running.status, firewall::how_to_open),
+        Some(checkup) => judge_reached(checkup, &running.status, |port| firewall::how_to_open(port, facts.realm)),
         None => DoctorCheck::Reached.skip(OLD_DAEMON),
     }
 }
@@ -113,9 +113,11 @@ pub(crate) fn seeds(facts: &CheckInput) -> Finding {
         file: facts.files.machines.path(),
         reload: &facts.reload(),
         start: &services::typed("start", "peermon"),
+        doctor: &facts.remote_doctor(),
         private: checkup.private,
+        deployed: facts.deployment.is_some(),
     };
-    judge_seeds(checkup, &running.status, &words, firewall::how_to_open)
+    judge_seeds(checkup, &running.status, &words, |port| firewall::how_to_open(port, facts.realm))
 }
 
 /// The paths and commands used in suggested fixes.
@@ -128,6 +130,10 @@ struct FixContext<'a> {
     start: &'a str,
     /// A private network, whose daemons are not system services.
     private: bool,
+    /// A network whose daemons and seed list `peermon net` manages.
+    deployed: bool,
+    /// The command that runs doctor on a peer.
+    doctor: &'a str,
 }
 
 /// A `mkdir` prefix for the fix, if the file's directory is missing.
@@ -203,7 +209,7 @@ fn silence(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
 }
 
 fn fix_for(seed: &SeedFinding, words: &FixContext<'_>) -> String {
-    let FixContext { reload, start, private, .. } = words;
+    let FixContext { reload, start, private, deployed, doctor, .. } = words;
     let file = shell::path(words.file);
     let host = shell::word(host_of(&seed.machine));
     match seed.state {
@@ -211,13 +217,15 @@ fn fix_for(seed: &SeedFinding, words: &FixContext<'_>) -> String {
         SeedState::Unresolved => {
             format!("getent hosts {host}; fix name resolution, or correct the entry in {file} and {reload}")
         }
-        SeedState::Refuses if *private => format!(
-            "peermon net up, or on {host}: peermon daemon --user --detach; or remove it from {file} and {reload}"
-        ),
+        SeedState::Refuses if *deployed => "peermon net up".to_owned(),
+        SeedState::Silent if *deployed => format!("ssh {host} {doctor}"),
+        SeedState::Refuses if *private => {
+            format!("on {host}: peermon daemon --user --detach; or remove it from {file} and {reload}")
+        }
         SeedState::Refuses => {
             format!("ssh {host} {start}; or remove it from {file} and {reload}")
         }
-        SeedState::Silent => format!("ssh {host} peermon doctor; or remove it from {file} and {reload}"),
+        SeedState::Silent => format!("ssh {host} {doctor}; or remove it from {file} and {reload}"),
     }
 }
 
@@ -272,7 +280,14 @@ mod tests {
     }
 
     fn words_of(file: &str) -> FixContext<'_> {
-        FixContext { file: Path::new(file), reload: "reload", start: "start it", private: false }
+        FixContext {
+            file: Path::new(file),
+            reload: "reload",
+            start: "start it",
+            private: false,
+            deployed: false,
+            doctor: "peermon doctor",
+        }
     }
 
     fn checkup(peers: Vec<PeerFinding>, seeds: &[(&str, SeedState)]) -> Checkup {
@@ -416,7 +431,7 @@ mod tests {
         let refused = checkup(Vec::new(), &[("b:1", Refuses)]);
         let found =
             judge_seeds(&refused, &status(), &FixContext { private: true, ..words_of("m.txt") }, |_| String::new());
-        assert!(found.fix.as_ref().unwrap().starts_with("peermon net up, or on b: "), "{found:?}");
+        assert!(found.fix.as_ref().unwrap().starts_with("on b: "), "{found:?}");
         check_seeds(
             &[("[::1]:9", Silent)],
             CheckVerdict::Fail,

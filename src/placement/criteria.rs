@@ -217,7 +217,7 @@ impl LeftOut {
 impl fmt::Display for LeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let why = match self {
-            Self::Excluded(pattern) => return write!(f, "excluded (--exclude {pattern})"),
+            Self::Excluded(pattern) => return write!(f, "matches --exclude {pattern}"),
             Self::Drained(reason) => return write!(f, "drained: {reason}"),
             Self::Unfit(part) => return write!(f, "does not match {part}"),
             Self::Swaps(percent) => {
@@ -231,7 +231,7 @@ impl fmt::Display for LeftOut {
             Self::Own => "this host (--exclude-self)",
             Self::TooOld => "older than --max-age",
             Self::Suspect => "suspect: not responding",
-            Self::Left => "left",
+            Self::Left => "left: its daemon was stopped or the host was shut down",
             Self::Dead => "dead: stopped reporting",
             Self::Nowhere => "its address is not usable from this host",
             Self::NoAddress => "none of its addresses can be published",

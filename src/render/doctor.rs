@@ -51,6 +51,17 @@ pub struct Finding {
     pub fix: Option<String>,
 }
 
+/// The name under which a check is displayed. JSON keeps the released names.
+#[must_use]
+pub fn label(check: &str) -> &str {
+    match check {
+        "twins" => "duplicates",
+        "mixture" => "versions",
+        "figures" => "metrics",
+        other => other,
+    }
+}
+
 /// Formats the findings as a table.
 #[must_use]
 pub fn findings(findings: &[Finding], style: Style) -> String {
@@ -58,7 +69,7 @@ pub fn findings(findings: &[Finding], style: Style) -> String {
     for finding in findings {
         let Finding { check, verdict, says, fix } = finding;
         let word = Cell { text: verdict.as_str().to_owned(), tone: verdict.tone() };
-        rows.push(vec![word, Cell::from((*check).to_owned()), Cell::from(safe(says))]);
+        rows.push(vec![word, Cell::from(label(check).to_owned()), Cell::from(safe(says))]);
         if let Some(fix) = fix {
             rows.push(vec![String::new().into(), String::new().into(), Cell::from(format!("fix: {}", safe(fix)))]);
         }

@@ -11,7 +11,7 @@ use crate::placement::{ClassicKey, Cost, Policy, Ranked, Ranking};
 #[must_use]
 pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming, style: Style) -> String {
     let heading = |text: &str| Cell { text: text.to_owned(), tone: Tone::Heading };
-    let mut rows = vec![["", "NAME", "COST", "WHY"].map(heading).to_vec()];
+    let mut rows = vec![["RANK", "NAME", "COST", "WHY"].map(heading).to_vec()];
     for (place, ranked) in ranking.eligible.iter().enumerate() {
         let size =
             uncounted(ranked).map(|told| format!("; {told} cores capped at {} (8 times the median)", ranked.cores));
@@ -28,8 +28,8 @@ pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming
     excluded
         .sort_by(|(a, _), (b, _)| a.state.cmp(&b.state).then_with(|| natural_order(a.name.as_str(), b.name.as_str())));
     for (host, why) in excluded {
-        let out = Cell { text: "out".to_owned(), tone: Tone::Faint };
-        rows.push(vec![out, naming.of(host).into(), String::new().into(), why.to_string().into()]);
+        let rank = Cell { text: "excluded".to_owned(), tone: Tone::Faint };
+        rows.push(vec![rank, naming.of(host).into(), String::new().into(), why.to_string().into()]);
     }
     let table = lines(&rows, &[Side::Right, Side::Left, Side::Right, Side::Left], style);
     format!("{table}\n{}\n--seed {seed} reproduces this order.\n", rule(policy))

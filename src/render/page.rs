@@ -33,7 +33,7 @@ pub fn host(host: &HostView, ranking: &Ranking<'_>, policy: &Policy, date: fn(u6
         };
         FIELDS.iter().filter_map(line).collect()
     };
-    let summary = row("State", cell(&"state".parse().expect("state is a field"), host))
+    let summary = row("State", state(host))
         + &row("Last seen", format!("{} ago", units::age(host.age_hundredths)).into())
         + &row("Eligible", eligibility(host, ranking, policy).into());
     let mut sections =
@@ -43,6 +43,15 @@ pub fn host(host: &HostView, ranking: &Ranking<'_>, policy: &Policy, date: fn(u6
         sections.extend(SECTIONS.iter().map(|(kind, title)| section(title, fields(*kind))));
     }
     sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+fn state(host: &HostView) -> Cell {
+    let cell = cell(&"state".parse().expect("state is a field"), host);
+    match cell.text.as_str() {
+        "fresh" => Cell { text: "up".to_owned(), ..cell },
+        "late" => Cell { text: "up, but its latest report is late".to_owned(), ..cell },
+        _ => cell,
+    }
 }
 
 fn value(host: &HostView, field: &Field, date: fn(u64) -> String) -> Option<Cell> {

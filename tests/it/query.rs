@@ -283,14 +283,14 @@ fn explain_shows_the_arithmetic_or_why_a_host_is_left_out() {
     let outcome = ask(&FakeDaemon::knowing(lab()), "query --explain --cpu-delta 0 --seed 1");
     assert_eq!(
         outcome.stderr,
-        "     NAME      COST  WHY
-  1  d        0.195  crowding 0.188 = (5.00 + 0.00 + 1) / 32; memory 0.008 = 1 / 128.00
-  2  c        0.227  crowding 0.219 = (6.00 + 0.00 + 1) / 32; memory 0.008 = 1 / 128.00
-  3  a        0.425  crowding 0.300 = (0.20 + 0.00 + 1) / 4; memory 0.125 = 1 / 8.00
-  4  b        1.000  crowding 0.500 = (0.00 + 0.00 + 1) / 2; memory 0.500 = 1 / 2.00
-out  watcher         collector: does not accept work
-out  shaky           suspect: not responding
-out  gone            dead: stopped reporting
+        "    RANK  NAME      COST  WHY
+       1  d        0.195  crowding 0.188 = (5.00 + 0.00 + 1) / 32; memory 0.008 = 1 / 128.00
+       2  c        0.227  crowding 0.219 = (6.00 + 0.00 + 1) / 32; memory 0.008 = 1 / 128.00
+       3  a        0.425  crowding 0.300 = (0.20 + 0.00 + 1) / 4; memory 0.125 = 1 / 8.00
+       4  b        1.000  crowding 0.500 = (0.00 + 0.00 + 1) / 2; memory 0.500 = 1 / 2.00
+excluded  watcher         collector: does not accept work
+excluded  shaky           suspect: not responding
+excluded  gone            dead: stopped reporting
 
 balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within 0 are tied and ordered at random.
 --seed 1 reproduces this order.
@@ -327,8 +327,8 @@ fn explain_says_how_many_cores_of_a_large_host_count_and_that_size_alone_does_no
 fn explain_names_the_word_that_leaves_a_host_out_and_the_words_are_counted_as_one_reason() {
     let outcome = ask(&FakeDaemon::knowing(lab()), "query --explain --exclude a,B.lab.test,c,d");
     let reasons: Vec<&str> =
-        outcome.stderr.lines().filter_map(|line| line.split_once("excluded ")).map(|(_, why)| why).collect();
-    assert_eq!(reasons, ["(--exclude a)", "(--exclude B.lab.test)", "(--exclude c)", "(--exclude d)"], "{outcome:?}");
+        outcome.stderr.lines().filter_map(|line| line.split_once("matches ")).map(|(_, why)| why).collect();
+    assert_eq!(reasons, ["--exclude a", "--exclude B.lab.test", "--exclude c", "--exclude d"], "{outcome:?}");
     assert!(
         outcome.stderr.contains("no host is eligible (excluded: 1 collector, 4 by --exclude, 1 suspect, 1 dead)"),
         "{outcome:?}"

@@ -91,10 +91,12 @@ fn status_groups_hosts() {
 #[test]
 fn drain_rejects_mistaken_reasons() {
     for (arguments, what, hint) in [
-        ("node1,node2", "host list", "--reason"),
-        ("'node[1-3]'", "host list", "--reason"),
-        ("\"$(peermon query)\"", "host list", "--reason"),
+        ("node1,node2", "reason is required", "--reason"),
+        ("'node[1-3]'", "reason is required", "--reason"),
+        ("\"$(peermon query)\"", "reason is required", "--reason"),
         ("--until tomorrow 08:00", "looks like a time", "quotes"),
+        ("node2 --reason exam --until tomorrow 08:00", "looks like a time", "--until 'tomorrow 08:00'"),
+        ("node2 --until tomorrow 08:00 exam", "looks like a time", "--until 'tomorrow 08:00'"),
         ("list", "command", "--list"),
         ("nod2 'new disk'", "unknown host 'nod2'", "did you mean 'node2'?"),
         ("'node[4-6]' --reason fan", "unknown host 'node6'", "--all"),
@@ -105,6 +107,29 @@ fn drain_rejects_mistaken_reasons() {
     }
     assert_eq!(peermon("drain --reason list").code, Some(6), "the request reaches the daemon");
     assert!(peermon(&format!("drain {}", "x".repeat(100))).stderr.contains("shortened"));
+}
+
+#[test]
+fn system_drain_uses_sudo_on_every_listed_host() {
+    let place = Place::new();
+    place.script("ssh", r#"[ "$2" != node10 ] || exit 255; HOST=$2 sh -c "$3""#);
+    place.script("id", "echo 1000");
+    place.script("sudo", r#"cat >/dev/null; shift 2; echo "$HOST $*""#);
+    let outcome = shell(&place, "PATH=$HOME:$PATH; peermon undrain 'node[1-2,10]'");
+    assert!(outcome.stdout.contains("node1 undrain\n") && outcome.stdout.contains("node2 undrain\n"), "{outcome:?}");
+    assert!(outcome.stderr.contains("returned node[1-2]") && outcome.stderr.contains("failed to undrain node10"));
+    assert_eq!(outcome.code, Some(1));
+    assert_eq!(shell(&place, "PATH=$HOME:$PATH; peermon drain -p 9 node2 fan").stdout, "node2 drain --stdin -p 9\n");
+}
+
+#[test]
+fn show_calls_a_fresh_host_up() {
+    assert!(words("show node2").contains("State up Last seen"));
+}
+
+#[test]
+fn gpu_request_without_any_gpus() {
+    assert!(peermon("query --gpu 1").stderr.contains("no available host reports a GPU"));
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn check_first_steps(guest: &Guest) -> String {
     // Which one it is changes with their loads.
     check_contains(&asked("smarterSSH -i"), &["node"]);
     let doctor = guest.shell(&format!("{socket}\npeermon doctor"));
-    check_contains(&doctor.stdout, &["ok    daemon ", "ok    figures "]);
+    check_contains(&doctor.stdout, &["ok    daemon ", "ok    metrics "]);
     doctor.stdout
 }
 

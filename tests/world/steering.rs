@@ -189,7 +189,7 @@ exec /mnt/peermon "$@"
     );
     for (typed, said) in [
         ("drain node1 node9 gone", "unknown host 'node9'"),
-        ("drain node1 node2", "'node2' looks like a host list"),
+        ("drain node1 node2", "reason is required to drain 'node2'"),
         ("drain node22", "unknown host 'node22'"),
         ("drain 'node2 is hot'", "peermon drain node2 \"is hot\""),
         ("undrain node9", "unknown host 'node9'"),
@@ -201,7 +201,7 @@ exec /mnt/peermon "$@"
     lab.said("kill $(cat /tmp/sshd/pid3); sleep 0.5");
     let Outcome { stderr, code, .. } = lab.shell("peermon drain node1 node3 gone");
     assert!(
-        code == Some(1) && stderr.contains("failed to drain node3") && stderr.contains("ssh HOST true"),
+        code == Some(1) && stderr.contains("failed to drain node3") && stderr.contains("ssh node3 true"),
         "{stderr}"
     );
 }

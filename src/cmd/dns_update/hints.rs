@@ -2,9 +2,22 @@
 
 use super::SAID_MAX;
 use crate::cli::exit::{Exit, Failure};
-use crate::dns::DnsError;
+use crate::dns::{DnsError, Owner};
 use crate::os::services;
 use crate::render::excerpt;
+
+/// Like [`dns_failure`], for the query that precedes an update. Servers refuse queries for zones that they do not serve.
+pub(super) fn lookup_failure(error: &DnsError, owner: &Owner) -> Failure {
+    let failure = dns_failure(error);
+    let zone = format!("check the spelling of --zone, and that --server answers queries for {owner}");
+    match error {
+        DnsError::Refused { code: "REFUSED", .. } => Failure { hint: zone, ..failure },
+        DnsError::Unsigned { code, .. } if code == "REFUSED" || code == "NOTAUTH" => {
+            Failure { hint: format!("{zone}; if so, {}", failure.hint), ..failure }
+        }
+        _ => failure,
+    }
+}
 
 /// Maps a DNS error to an exit code and a hint.
 pub(super) fn dns_failure(error: &DnsError) -> Failure {

@@ -30,7 +30,7 @@ use crate::placement::{LeftOut, Policy, Ranking};
 use crate::render::names::Naming;
 use crate::render::{OTHERS_LINE_MAX, excerpt};
 use args::{DnsUpdateArgs, FamilyArg};
-use hints::dns_failure;
+use hints::{dns_failure, lookup_failure};
 
 /// The default label.
 const NAME: &str = "peermon";
@@ -113,7 +113,7 @@ fn publish(
     console: &Console,
 ) -> Result<Exit, Failure> {
     let failed = |error: DnsError| dns_failure(&error);
-    let mut found = talk.read(&job.owner).map_err(failed)?;
+    let mut found = talk.read(&job.owner).map_err(|error| lookup_failure(&error, &job.owner))?;
     let mut before = found.addresses.clone();
     let mut asked_for = None;
     let mut tries = 0;

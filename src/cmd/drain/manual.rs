@@ -10,7 +10,9 @@ pub const DRAIN: Page = Page {
         "Without --reason, the last argument is the reason. It is rejected if it looks like a host list or a command. Without any \
          arguments, the drained hosts are listed with reason, user, start and expiry.",
         "A host can be drained by root, by the user that runs the daemon, and by members of group peermon-admin. To use that group, \
-         create it, add user peermon to it and restart the daemon. Other hosts are contacted over ssh, as root or with passwordless sudo.",
+         create it, add user peermon to it and restart the daemon.",
+        "Other hosts are contacted over ssh. A private network needs only your own login; system daemons need root or \
+         passwordless sudo. If some hosts fail, the others are still drained, both groups are listed, and the exit status is 1.",
         "A host is also drained while /etc/peermon/drain, /etc/nologin or /run/nologin exists. The first line of /etc/peermon/drain is the reason.",
     ],
     sections: &[

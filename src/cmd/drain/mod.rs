@@ -23,6 +23,7 @@ use crate::model::{HostView, NodeId};
 use crate::os::{privileges, processes};
 use crate::render::fold::fold;
 use args::{DrainArgs, UndrainArgs};
+use remote::Remote;
 
 /// The largest JSON request on standard input.
 const ORDER_MAX: u64 = 1_024;
@@ -39,6 +40,7 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
             .map_err(|error| Failure::new(Exit::Usage, format_args!("invalid drain request on stdin: {error}"), ""))?;
         return local.send(Some(&order)).map(|()| Exit::Done);
     }
+    targets::check_split_time(args.until.as_deref(), &args.words)?;
     let (typed, words) = match (&args.reason, args.words.split_last()) {
         _ if args.list => return print_list(&args.words, &local, console),
         (Some(reason), _) => (reason, &args.words[..]),
@@ -103,39 +105,53 @@ fn apply(
 ) -> Result<Exit, Failure> {
     let own = table.map(|table| table.own);
     let id = |host: &SshHost| Some(targets::find(&host.host(), table?)?.id);
-    let others: Vec<&SshHost> = hosts.iter().filter(|host| own.is_none() || id(host) != own).collect();
+    let (mut others, mut done): (Vec<_>, Vec<_>) = hosts.iter().partition(|host| own.is_none() || id(host) != own);
     // A real host may have the same name as a simulated one.
     if !others.is_empty() && demo::is_demo(&local.daemon) {
         return Err(Failure::new(Exit::Failed, demo::NO_SSH, ""));
     }
-    let mut changed: Vec<NodeId> = others.iter().filter_map(|host| id(host)).collect();
-    if hosts.is_empty() || others.len() < hosts.len() {
-        local.send(order)?;
-        changed.extend(own);
+    let remote = (!others.is_empty()).then(|| Remote::new(&local.args, &local.settings, &local.daemon)).transpose()?;
+    if hosts.is_empty() || !done.is_empty() {
+        match local.send(order) {
+            // The ssh login or sudo rule that covers the rest of the list probably covers this host too.
+            Err(failure) if failure.exit == Exit::Refused && remote.is_some() => others.append(&mut done),
+            result => result?,
+        }
     }
-    remote::send(&others, order)?;
-    let unchanged = local.wait_until_visible(&changed, order);
-    let names: Vec<String> = hosts.iter().map(SshHost::host).collect();
-    let names = if hosts.is_empty() { "this host".to_owned() } else { fold(names.iter().map(String::as_str)) };
+    let (reached, result) = remote.map_or((Vec::new(), Ok(())), |remote| remote.send(&others, order));
+    done.extend(reached);
+    let (names, changed): (String, Vec<NodeId>) = if hosts.is_empty() {
+        ("this host".to_owned(), own.into_iter().collect())
+    } else {
+        let names: Vec<String> = done.iter().map(|host| host.host()).collect();
+        (fold(names.iter().map(String::as_str)), done.into_iter().filter_map(id).collect())
+    };
+    if !names.is_empty() {
+        let unchanged = local.wait_until_visible(&changed, order);
+        report(&names, order, &unchanged, console.is_watched() || result.is_err(), console);
+    }
+    result.map(|()| Exit::Done)
+}
+
+/// Confirms the change to the hosts `names`. Unless `is_verbose`, prints only an expiry time or a warning.
+fn report(names: &str, order: Option<&DrainOrder>, unchanged: &[HostView], is_verbose: bool, console: &Console) {
     match order {
         Some(DrainOrder { reason, until: Some(until), .. }) => {
             console.say(format_args!("drained {names} until {}: {reason}", time::shown(*until)));
         }
-        Some(DrainOrder { reason, .. }) if console.is_watched() => {
-            console.say(format_args!("drained {names}: {reason}"))
-        }
+        Some(DrainOrder { reason, .. }) if is_verbose => console.say(format_args!("drained {names}: {reason}")),
         None if !unchanged.is_empty() => console.warn(format_args!(
             "still drained: {}; 'peermon drain --list' shows whether a file or a health check is the cause",
             fold(unchanged.iter().map(|host| host.name.as_str()))
         )),
-        None if console.is_watched() => console.say(format_args!("returned {names} to service")),
+        None if is_verbose => console.say(format_args!("returned {names} to service")),
         Some(_) | None => {}
     }
-    Ok(Exit::Done)
 }
 
 /// The daemon on this host.
 struct LocalDaemon {
+    args: ClientArgs,
     settings: LoadedSettings,
     daemon: Daemon,
 }
@@ -143,7 +159,7 @@ struct LocalDaemon {
 impl LocalDaemon {
     fn new(client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
         let settings = LoadedSettings::read(console)?;
-        Ok(Self { daemon: settings.daemon(client)?, settings })
+        Ok(Self { args: client.clone(), daemon: settings.daemon(client)?, settings })
     }
 
     fn table(&self) -> Result<HostTable, Failure> {

@@ -35,6 +35,18 @@ pub(super) fn parse(words: &[String]) -> Result<Vec<SshHost>, Failure> {
     Ok(hosts)
 }
 
+/// Fails if one of `words` is the second half of an unquoted time, as in `--until tomorrow 08:00`.
+pub(super) fn check_split_time(until: Option<&str>, words: &[String]) -> Result<(), Failure> {
+    let Some(until) = until else { return Ok(()) };
+    let Some(rest) =
+        words.iter().find(|word| time::to_come(&format!("{until} {word}")).is_ok() && !word.trim().is_empty())
+    else {
+        return Ok(());
+    };
+    let hint = format!("put quotes around the whole time: --until '{until} {rest}'");
+    Err(Failure::new(Exit::Usage, format_args!("'{rest}' looks like a time, not a host or a reason"), hint))
+}
+
 /// The row of `[USER@]HOST`.
 pub(super) fn find<'a>(word: &str, table: &'a HostTable) -> Option<&'a HostView> {
     let pattern = word.rsplit('@').next()?.parse::<HostPattern>().ok()?;
@@ -70,7 +82,6 @@ pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostT
     let given: Vec<String> = hosts.iter().map(SshHost::host).collect();
     let mut names = table.map(names).unwrap_or_default();
     names.extend(given.iter().map(String::as_str));
-    let usage = "add a reason, as in: peermon drain HOSTS --reason \"new disk\"";
     if is_host_list(reason, &names) {
         if let (Some(table), Ok(listed)) = (table, parse(&[reason.to_owned()])) {
             check_known(&listed, table, None).map_err(|failure| Failure {
@@ -78,7 +89,8 @@ pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostT
                 ..failure
             })?;
         }
-        return fail(format!("'{}' looks like a host list, not a reason", excerpt(reason)), usage.to_owned());
+        let hint = "add one, such as --reason 'new disk'";
+        return fail(format!("a reason is required to drain '{}'", excerpt(reason)), hint.to_owned());
     }
     // "node2 is hot" is a fine reason on node2, and a mistake on any other host.
     let Some((first, rest)) = reason.split_once(char::is_whitespace).filter(|_| hosts.is_empty()) else {

@@ -12,6 +12,7 @@ use super::AgentError;
 use super::record::DaemonRecord;
 use crate::client::{Client, ClientError, Daemon, Place, Port};
 use crate::config::Environment;
+use crate::config::deployment::RECORD_FILE;
 use crate::config::paths::RuntimeFolders;
 use crate::deploy::ports::Ports;
 use crate::deploy::protocol::NetDaemon;
@@ -22,9 +23,6 @@ use crate::os::{lock, new_file, privileges};
 /// How long to retry a daemon that is running but too busy to reply.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// The file that holds the [`DaemonRecord`].
-const RECORD: &str = "net";
 
 /// The deployment's directories on this host.
 pub(crate) struct Site {
@@ -57,7 +55,7 @@ impl Site {
     }
 
     fn record_file(&self) -> Option<PathBuf> {
-        self.own_files(RECORD.to_owned()).next()
+        self.own_files(RECORD_FILE.to_owned()).next()
     }
 
     /// The stored record, which may be stale.
@@ -98,7 +96,7 @@ impl Site {
     pub fn note(&self, daemon: &DaemonRecord) -> Result<(), AgentError> {
         let beside = self.sockets(daemon.daemon.ports.client).next().or_else(|| self.record_file());
         let beside = beside.ok_or_else(|| AgentError::new("write", "the daemon's runtime directory was not found"))?;
-        put(&beside.with_file_name(RECORD), &format!("{daemon}\n"))
+        put(&beside.with_file_name(RECORD_FILE), &format!("{daemon}\n"))
     }
 
     /// Queries the status of the daemon on `client_port`.
@@ -123,7 +121,7 @@ impl Site {
                     let _ = fs::remove_file(beside(kind));
                 }
             }
-            let _ = fs::remove_file(folder.join(RECORD));
+            let _ = fs::remove_file(folder.join(RECORD_FILE));
             let _ = fs::remove_dir(folder);
             // Remove the parent directories too, unless other hosts with the same home use them.
             if let Some(above) = folder.parent().filter(|above| above.ends_with("peermon")) {

@@ -141,8 +141,11 @@ impl Filter {
             let (singular, plural, object) = match part {
                 Expression::Gpus(request) => ("has", "have", {
                     let installed = gpu_inventory(hosts.iter().copied());
-                    let installed = if installed.is_empty() { "none" } else { &installed };
-                    format!("free GPUs for the request '{request}'; installed: {installed}")
+                    if installed.is_empty() {
+                        return (!hosts.is_empty()).then(|| "no available host reports a GPU".to_owned());
+                    }
+                    let together = if request.count > 1 { " (all must be on one host)" } else { "" };
+                    format!("free GPUs for the request '{request}'{together}; installed: {installed}")
                 }),
                 _ => ("matches", "match", part.shown()),
             };

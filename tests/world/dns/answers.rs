@@ -54,7 +54,8 @@ fn each_code_of_a_server_has_words_a_hint_and_an_exit_code_of_its_own() {
         (Rcode::SERVFAIL, 7, "reported a server failure (SERVFAIL)", "can write to the zone's directory"),
         (Rcode::FORMERR, 1, "returned FORMERR", "log"),
     ] {
-        check(to_queries(Act::Code(code)), exit, what, hint);
+        let query_hint = if code == Rcode::REFUSED { "spelling of --zone" } else { hint };
+        check(to_queries(Act::Code(code)), exit, what, query_hint);
         check(to_updates(Act::Code(code)), exit, what, hint);
     }
     check(

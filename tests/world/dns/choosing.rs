@@ -68,7 +68,7 @@ fn explain_shows_who_is_good_and_who_is_left_out_and_the_name_is_updated() {
     let updater = Updater::knowing(hosts);
     let outcome = updater.run(&format!("--zone lab.test --explain --seed 1 --server {}", server.address));
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    assert!(outcome.stderr.contains("\n  1  10.0.0.1 "), "{outcome:?}");
+    assert!(outcome.stderr.contains("  1  10.0.0.1 "), "{outcome:?}");
     assert!(outcome.stderr.contains("none of its addresses can be published"), "{outcome:?}");
     assert_ne!(server.came(), (0, 0));
 }

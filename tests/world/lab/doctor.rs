@@ -701,6 +701,10 @@ fn another_users_process_on_the_client_port_is_found() {
 fn the_page_has_a_row_for_each_check() {
     let page = fs::read_to_string(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("docs/troubleshooting.md")).unwrap();
     for check in DoctorCheck::ALL {
-        assert!(page.lines().any(|line| line.starts_with(&format!("| `{}` | ", check.name()))), "{check:?}");
+        assert!(
+            page.lines()
+                .any(|line| line.starts_with(&format!("| `{}` | ", peermon::render::doctor::label(check.name())))),
+            "{check:?}"
+        );
     }
 }

@@ -25,12 +25,8 @@ fn every_host_gets_the_program_and_a_daemon_that_outlives_the_session_and_sees_a
     for name in ["node1", "node2", "node3"] {
         assert!(rows.contains(&vec![name, "fresh"]), "{}", up.stdout);
     }
-    assert_eq!(
-        up.stderr,
-        format!(
-            "peermon net: 3 hosts are up; to list hosts from any of them, run: {FOLDER}/bin/peermon query -p {CLIENT_PORT}\n"
-        )
-    );
+    let export = format!("export PEERMON_CLIENT_PORT={CLIENT_PORT} PATH=\"$PATH:{FOLDER}/bin\"\n");
+    assert!(up.stderr.starts_with("peermon net: 3 hosts are up") && up.stderr.contains(&export), "{up:?}");
     let key = village.did_on(1, &format!("cat {FOLDER}/peermon/gossip.key"));
     for host in 1..=3 {
         assert_eq!(village.daemons(host, "ada").len(), 1);

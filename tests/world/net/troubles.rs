@@ -136,6 +136,10 @@ fn a_firewall_between_two_hosts_is_said_after_a_while_and_who_does_not_see_whom(
     assert!(up.stderr.contains("allow UDP ports 22726 and 22727"), "{up:?}");
     let status = village.types("ada", "peermon net status");
     assert!(status.code == Some(5) && status.stderr.contains("see no peers"), "{status:?}");
+    assert!(status.stderr.contains("doctor -p 22728"), "{status:?}");
+    let doctor = "/home/ada/.local/share/peermon/net/bin/peermon doctor -p 22728";
+    let report = village.types("ada", &format!("ssh node1 {doctor}")).stdout;
+    assert!(report.contains(&format!("ssh 10.9.0.2 {doctor}")) && !report.contains("sudo"), "{report}");
     village.did_on(2, "nft delete table ip t");
     village.does("ada", "peermon net up");
 }

@@ -1,0 +1,47 @@
+//! Locates the user's `peermon net up` network, so that other commands can refer to it.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::paths::{Environment, RuntimeFolders};
+use super::values::Port;
+use crate::os::privileges;
+
+/// The deployment's directory, relative to the XDG data directory.
+pub const DIRECTORY: &str = "peermon/net";
+
+/// The file in [`DIRECTORY`] that holds the hosts and ports, on the machine that ran `net up`.
+pub const NETWORK_FILE: &str = "network.json";
+
+/// The file next to a deployed daemon's socket that holds its process ID and ports.
+pub const RECORD_FILE: &str = "net";
+
+/// The position of the client port among the words of [`RECORD_FILE`].
+const RECORD_CLIENT_PORT: usize = 5;
+
+/// The deployment's directory, which may not exist.
+#[must_use]
+pub fn directory(environment: &Environment) -> Option<PathBuf> {
+    Some(environment.data_folder.as_ref()?.join(DIRECTORY))
+}
+
+/// The client port of the network that was deployed to or from this machine. Its daemons may be stopped.
+#[must_use]
+pub fn client_port(environment: &Environment) -> Option<Port> {
+    let directory = directory(environment).filter(|directory| directory.exists())?;
+    let runtime = RuntimeFolders::of(environment, privileges::own_uid()).detached;
+    let recorded = runtime.iter().filter(|runtime| privileges::owns(runtime)).find_map(|runtime| {
+        fs::read_to_string(runtime.join(RECORD_FILE)).ok()?.split_whitespace().nth(RECORD_CLIENT_PORT)?.parse().ok()
+    });
+    recorded.or_else(|| {
+        let mut saved: serde_json::Value =
+            serde_json::from_slice(&fs::read(directory.join(NETWORK_FILE)).ok()?).ok()?;
+        serde_json::from_value(saved.get_mut("client_port")?.take()).ok()
+    })
+}
+
+/// The hint for a user whose command went to a port other than the deployment's, which is `port`.
+#[must_use]
+pub fn selection_hint(port: Port) -> String {
+    format!("to use your private network, run: export PEERMON_CLIENT_PORT={port}")
+}

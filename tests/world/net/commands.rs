@@ -1,0 +1,37 @@
+//! Other commands on a network that `peermon net up` created.
+
+use super::village::{Homes, Village};
+
+const PROGRAM: &str = ".local/share/peermon/net/bin/peermon";
+
+#[test]
+fn drain_and_doctor_find_the_private_network() {
+    let Some(village) = Village::new(3, Homes::Separate) else { return };
+    let check = |line: &str, code: i32, parts: &[&str]| {
+        let outcome = village.types("ada", line);
+        let text = format!("{}{}", outcome.stdout, outcome.stderr);
+        assert!(outcome.code == Some(code) && parts.iter().all(|part| text.contains(part)), "{line}: {outcome:?}");
+    };
+    let export = "export PEERMON_CLIENT_PORT=22728";
+    check("peermon net up 'node[1-3]'", 0, &[export]);
+    check("peermon query", 3, &[export]);
+    check("peermon query -p 22728", 3, &["on a host of your private network"]);
+    check(&format!("ssh node1 {PROGRAM} query"), 3, &[export]);
+    check(&format!("ssh node1 {PROGRAM} doctor"), 1, &[export, " duplicates ", " versions ", " metrics "]);
+
+    let drained = |count: usize| {
+        let query = format!("ssh node1 {PROGRAM} query -p 22728 --where drained --count");
+        check(&format!("for _ in $(seq 60); do {query} | grep -qx {count} && exit; sleep 0.5; done; false"), 0, &[]);
+    };
+    check(&format!("{export}; peermon drain 'node[1-3]' exam --until tomorrow"), 0, &["drained node[1-3] until"]);
+    drained(3);
+    check("peermon undrain -p 22728 'node[2-3]'", 0, &[]);
+    drained(1);
+
+    check("peermon net down node3", 0, &[]);
+    let partial = ["drained node[1-2]: fan", "failed to drain node3", "start the daemon on node3"];
+    check("peermon drain -p 22728 'node[1-3]' fan", 1, &partial);
+    let stopped = ["run peermon net up", "/peermon/net/peermon: 3 seed hosts", "a cluster key is configured"];
+    check(&format!("ssh node3 {PROGRAM} doctor -p 22728"), 1, &stopped);
+    check("peermon net down --purge", 0, &["removed the deployed program"]);
+}
