@@ -1,8 +1,7 @@
-//! peermon: every host of a lab knows how busy all the others are, with no server.
+//! A peer-to-peer load monitor that finds idle CPUs and GPUs in a Linux lab.
 //!
-//! The public face of this library is [`client`] and the rows that it returns ([`model::HostView`]).
-//! Everything else is open for the simulator, the benches and the tests, and may change at any time.
-//! docs/internals/architecture.md is the map.
+//! The stable API is [`client`] and the types that it uses, such as [`model::HostView`]. Other modules are public only
+//! for tests and benchmarks, and may change at any time. docs/internals/architecture.md describes them.
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
 // A direct dependency only to enable its `zeroize` feature.

@@ -86,7 +86,8 @@ pub fn client_failure(error: &ClientError, daemon: &Daemon) -> Failure {
         ClientError::Refused(why) if why.starts_with(NOT_REMEMBERED) => {
             let hint =
                 "free some disk space and repeat the command, or the change will be lost when the daemon restarts";
-            return Failure::new(Exit::Failed, why, hint);
+            let what = why.replacen(NOT_REMEMBERED, "the change took effect but could not be saved", 1);
+            return Failure::new(Exit::Failed, what, hint);
         }
         ClientError::Refused(why) if why.contains("root") => (Exit::Refused, "run the command with sudo".to_owned()),
         ClientError::Refused(_) => (Exit::Refused, "if peermon was upgraded, restart the daemon".to_owned()),

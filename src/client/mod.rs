@@ -13,7 +13,7 @@
 //! [`Client::find`] locates the daemon as `peermon query` does. Unless a socket is configured explicitly, the daemon
 //! must run as root, as user `peermon` or as the current user. [`Client::connect`] connects to a specific daemon.
 //! Call [`Client::place`] before you start a job, so that other clients do not all choose the same host.
-#![allow(clippy::disallowed_methods, reason = "the shell: a client has deadlines and waits")]
+#![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks and sockets")]
 
 mod discover;
 mod holding;

@@ -60,12 +60,12 @@ impl fmt::Display for Place {
     }
 }
 
-/// What one source of settings says of it.
+/// The daemon selection from one source: flags, environment or file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientLayer {
-    /// Its client port.
+    /// The client port.
     pub port: Option<Port>,
-    /// Exactly where it is; counts before the port.
+    /// An explicit address, which overrides the port.
     pub socket: Option<Place>,
 }
 

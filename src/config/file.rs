@@ -496,9 +496,9 @@ mod tests {
             ("[gossip]\nport = 70000\n", "peermon.toml:2: '70000' is not a port (1 to 65534)"),
             ("[gossip]\n\ninterval = \"x\"\n", "peermon.toml:3: 'x' is not an interval"),
             ("log = 7", "peermon.toml:1: '7' is not a log level"),
-            ("[host]\nlabels = [\"rack\"]\n", "peermon.toml:2: a label is KEY=VALUE"),
+            ("[host]\nlabels = [\"rack\"]\n", "peermon.toml:2: a label must have the form KEY=VALUE"),
             ("[choose]\npolicy = \"best\"\n", "peermon.toml:2: 'best' is not a policy"),
-            ("[choose]\nexclude = [\"-x\"]\n", "peermon.toml:2: a host name begins with a letter or a digit"),
+            ("[choose]\nexclude = [\"-x\"]\n", "peermon.toml:2: a host name cannot start with '-' or '.'"),
             ("[host]\ncollector = 1\n", "peermon.toml:2: invalid type"),
             ("[gossip\n", "peermon.toml:1: "),
         ] {

@@ -11,7 +11,7 @@ use super::values::{Port, ValueError};
 use crate::model::HostName;
 use crate::parse::{excerpt, hostlist};
 
-/// Most machines that are used: a few suffice, each is said hello to once a second at the start.
+/// The maximum number of seed hosts. Each is contacted once a second at startup.
 pub const MACHINES_MAX: usize = 1000;
 
 /// A host and a port.
@@ -23,10 +23,10 @@ pub enum Machine {
     Name(HostName, u16),
 }
 
-/// Why a line names no machine.
+/// An error while parsing a [`Machine`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MachineError {
-    /// The part before the port.
+    /// An invalid host name or address.
     #[error("'{0}' is neither an address nor a host name")]
     Host(String),
     /// An invalid port or host range.
@@ -35,7 +35,7 @@ pub enum MachineError {
 }
 
 impl Machine {
-    /// `IP:port`, `name:port`, `[v6]:port`, or one of them without a port: then it is `default`.
+    /// Parses `IP:PORT`, `NAME:PORT` or `[IPv6]:PORT`. If the port is omitted, `default` is used.
     pub fn parse(text: &str, default: Port) -> Result<Self, MachineError> {
         if let Ok(address) = IpAddr::from_str(text) {
             return Ok(Self::Address((address.to_canonical(), default.get()).into()));

@@ -5,7 +5,7 @@
 //! and a key in the file have in common is parsed there once. [`client`] and [`choose`] settle what every client
 //! needs to know. Nothing here changes the environment or the disk, and nothing prints: what is odd but no
 //! obstacle comes back as a [`FileWarning`].
-#![allow(clippy::disallowed_methods, reason = "the shell: here the environment is read")]
+#![allow(clippy::disallowed_methods, reason = "I/O layer: reads the environment")]
 
 pub mod choose;
 pub mod client;

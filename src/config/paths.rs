@@ -26,20 +26,20 @@ pub const PROGRAM_LOCATIONS: &str = concat!(
 /// The environment variables and XDG directories that peermon uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {
-    /// The XDG config folder (`~/.config`).
+    /// The XDG configuration directory (`~/.config`).
     pub config_folder: Option<PathBuf>,
-    /// The XDG data folder (`~/.local/share`).
+    /// The XDG data directory (`~/.local/share`).
     pub data_folder: Option<PathBuf>,
-    /// The XDG state folder (`~/.local/state`).
+    /// The XDG state directory (`~/.local/state`).
     pub state_folder: Option<PathBuf>,
-    /// The XDG runtime folder (`/run/user/UID`), gone at logout.
+    /// The XDG runtime directory (`/run/user/UID`), which is removed at logout.
     pub runtime_folder: Option<PathBuf>,
-    /// This host's own folder in the state folder (`~/.local/state/peermon/HOST`): several hosts may share a home. `None` where the
-    /// host has no name that tells it from others.
+    /// `~/.local/state/peermon/HOST`, which separates hosts that share a home. `None` if the host name is invalid or
+    /// `localhost`.
     pub host_state_folder: Option<PathBuf>,
     /// `STATE_DIRECTORY`, which systemd gives a service.
     pub service_state_folder: Option<PathBuf>,
-    /// `PEERMON_CONFIG_DIR`, in place of `/etc/peermon`: set by units and init scripts of an installation that has it elsewhere.
+    /// `PEERMON_CONFIG_DIR`, which replaces `/etc/peermon`.
     pub system_config_folder: Option<PathBuf>,
     /// `PEERMON_CLIENT_PORT`
     pub client_port: Option<OsString>,
@@ -54,7 +54,7 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// This process's own. A variable that is set to nothing counts as not set.
+    /// Reads the current process's environment. Empty variables count as unset.
     #[must_use]
     pub fn of_process() -> Self {
         let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
@@ -81,13 +81,13 @@ impl Environment {
         self.config_folder.as_ref().map(|folder| folder.join("peermon"))
     }
 
-    /// Whether the file at `path` belongs into the user's own folder of settings, which is made where it is missing.
+    /// Returns whether `path` is directly inside the user's configuration directory.
     #[must_use]
     pub fn is_in_own_folder(&self, path: &Path) -> bool {
         self.user_config_folder().is_some_and(|folder| path.parent() == Some(&folder))
     }
 
-    /// The host's own folder of settings.
+    /// Returns the system configuration directory.
     #[must_use]
     pub fn system_config_folder(&self) -> PathBuf {
         self.system_config_folder.clone().unwrap_or_else(|| SYSTEM_CONFIG_FOLDER.into())
@@ -179,12 +179,12 @@ pub fn socket_in(folder: &Path, client_port: Port) -> PathBuf {
     folder.join(format!("{client_port}.sock"))
 }
 
-/// A place where a daemon may answer.
+/// An address at which a daemon may be listening.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Candidate {
     /// A Unix socket.
     Unix(PathBuf),
-    /// TCP.
+    /// A TCP address.
     Tcp(SocketAddr),
 }
 

@@ -5,7 +5,7 @@
 //!
 //! [`Zone`] and [`Owner`] are names that may stand in an update, [`TsigKey`] what signs it. `message` builds what is asked
 //! and reads what is answered, and is pure; [`DnsClient`] sends it, and believes only an answer that belongs to what was asked.
-#![allow(clippy::disallowed_methods, reason = "the shell: a signature has a time, and an answer is waited for")]
+#![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks and sockets")]
 
 mod error;
 mod exchange;

@@ -30,13 +30,13 @@ pub struct Label {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LabelError {
     /// The `=` or the key is missing.
-    #[error("a label is KEY=VALUE")]
+    #[error("a label must have the form KEY=VALUE")]
     Form,
     /// A part is too long.
-    #[error("a label's key and value have at most {LABEL_PART_MAX} characters each")]
+    #[error("a label's key and value are limited to {LABEL_PART_MAX} characters each")]
     TooLong,
     /// The label contains a character that is not allowed.
-    #[error("a label has only letters, digits and -_./:+@% in it")]
+    #[error("a label may contain only letters, digits and -_./:+@%")]
     Character,
 }
 

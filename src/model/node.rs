@@ -175,7 +175,7 @@ impl Version {
     }
 }
 
-/// Longest host name: 253 characters are what DNS allows (RFC 1035, 2.3.4).
+/// The maximum length of a host name in DNS (RFC 1035, 2.3.4).
 pub const HOST_NAME_MAX: usize = 253;
 
 /// A host's name, safe to hand to `ssh`, to a host file and to a terminal: letters, digits, `-`, `_` and
@@ -190,16 +190,16 @@ pub enum HostNameError {
     #[error("a host name cannot be empty")]
     Empty,
     /// More than [`HOST_NAME_MAX`] bytes.
-    #[error("a host name has at most {HOST_NAME_MAX} characters")]
+    #[error("a host name is limited to {HOST_NAME_MAX} characters")]
     TooLong,
     /// Something other than letters, digits, `-`, `_` and `.`.
-    #[error("a host name has only letters, digits, '-', '_' and '.'")]
+    #[error("a host name may contain only letters, digits, '-', '_' and '.'")]
     Character,
     /// The name ends in more than one dot.
-    #[error("a host name does not end in two dots")]
+    #[error("a host name cannot end in two dots")]
     Dots,
     /// Begins with `-` or `.`.
-    #[error("a host name begins with a letter or a digit")]
+    #[error("a host name cannot start with '-' or '.'")]
     Start,
 }
 

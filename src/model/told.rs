@@ -20,7 +20,7 @@ pub(super) mod seconds {
 
     pub fn deserialize<'de, T: TryFrom<u64>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
         let hundredths = (f64::deserialize(deserializer)? * 100.0).round().clamp(0.0, SPAN_MAX);
-        T::try_from(hundredths as u64).map_err(|_| Error::custom("a span that is too long"))
+        T::try_from(hundredths as u64).map_err(|_| Error::custom("the duration is out of range"))
     }
 }
 

@@ -75,7 +75,7 @@ impl ClientProcess {
 
 /// The same client placed less than a second ago, or too many of the same user do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("one placement request a second per client")]
+#[error("too many placement requests (the limit is one per second per client)")]
 pub struct TooOften;
 
 /// So many jobs for one host.

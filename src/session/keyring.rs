@@ -233,8 +233,8 @@ impl fmt::Debug for Keyring {
 pub fn new_key_file(entropy: &[u8; KEY_BYTES]) -> String {
     let digits: String = entropy.iter().map(|byte| format!("{byte:02x}")).collect();
     format!(
-        "# Key of a peermon network. Who has it can speak and listen there: keep it secret (mode 0600, or\n\
-         # 0640 with group peermon), and copy it to every host. Up to {KEYS_MAX} keys, one a line; the first seals.\n\
+        "# peermon cluster key. Anyone who has it can join the network, so keep it secret (mode 0600, or\n\
+         # 0640 with group peermon). Copy it to every host. Up to {KEYS_MAX} keys, one per line; the first is primary.\n\
          {digits}\n"
     )
 }

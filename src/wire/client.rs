@@ -38,7 +38,7 @@ pub enum Request {
     Checkup,
     /// From who reads what the daemon cannot: facts of this host, as [`HostFacts`](crate::facts::HostFacts) has them, by number.
     Tell(Further),
-    /// A request to stop sending new work to a host.
+    /// Drains this host, or undrains it if `None`.
     Drain(Option<DrainOrder>),
     /// Somebody wants to go to that host. Asked again until an answer of that host is there.
     Claim(NodeId, Claim),
@@ -52,7 +52,7 @@ pub enum Request {
     Subscribe(Topic),
 }
 
-/// Why a host takes no work.
+/// A request to stop sending new work to a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainOrder {
     /// The name of the user who drains the host.
@@ -128,7 +128,7 @@ pub enum FrameError {
     /// A kind of request or reply that this version does not know.
     #[error("unknown frame type {0} from a newer version")]
     UnknownKind(u64),
-    /// Not canonical CBOR of the expected shape, or something is left over.
+    /// The body is not canonical CBOR of the expected shape, or has trailing bytes.
     #[error("malformed frame")]
     Malformed,
     /// A value is outside its range, or a list is longer than its limit.

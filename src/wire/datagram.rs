@@ -14,13 +14,13 @@ pub use super::record::{CardError, check_card};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// Not canonical CBOR of the expected shape, or something is left over.
-    #[error("not a message of ours")]
+    #[error("malformed message")]
     Malformed,
     /// A value is outside its range, or a list is longer than its limit.
     #[error("a value is out of range")]
     OutOfRange,
     /// A message kind that this version does not know.
-    #[error("a message kind of a newer version")]
+    #[error("unknown message type from a newer version")]
     UnknownKind,
 }
 

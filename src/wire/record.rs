@@ -107,10 +107,10 @@ fn write_card<'a>(out: &mut Writer, card: &'a Card) -> &'a Body {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CardError {
     /// Name, labels and addresses are too much together.
-    #[error("name, labels and addresses make a card of {0} bytes, where {CARD_MAX} are the most")]
+    #[error("the host's name, labels and addresses are too large ({0} bytes; maximum {CARD_MAX})")]
     TooLong(usize),
     /// A value is outside its range, or a list is not sorted.
-    #[error("a card with a value that is out of range")]
+    #[error("a value in the host metadata is out of range")]
     OutOfRange,
 }
 

@@ -104,7 +104,7 @@ fn other_values_are_refused_in_words_that_show_them() {
         ("query --max-age soon", "'soon' is not a duration"),
         ("query --min none", "'none' is not a positive integer"),
         ("query --seed x", "'x' is not a seed"),
-        ("query --exclude -oProxyCommand=x", "'-oProxyCommand=x': a host name has only"),
+        ("query --exclude -oProxyCommand=x", "'-oProxyCommand=x': a host name may contain only"),
         ("query --watch 0", "--watch interval must be at least 0.1s"),
         ("query --watch soon", "'soon' is not a duration"),
         ("query --socket :", "'' is not a port"),

@@ -100,7 +100,7 @@ fn a_drain_that_a_full_disk_forgets_is_no_refusal() {
     let said = format!("{NOT_REMEMBERED}: No space left on device");
     let daemon = FakeDaemon::answering(Answer::Always(Reply::Refused(said)));
     let outcome = ask(&daemon, "undrain");
-    check_failure(&outcome, 1, "not remembered: No space left", "free some disk space");
+    check_failure(&outcome, 1, "could not be saved: No space left", "free some disk space");
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub const QUERY: Page = Page {
          state == drained.",
         "The policy gives each host a cost, and lower is better. balanced uses (load + pending + 1) / cores + 1 / GiB of available memory. \
          cpu uses (load + pending) / cores. mem prefers more available memory, random treats all hosts alike, and classic uses the formula \
-         of PeerMon 1.1. Pending is work that was recently sent from this host and does not show in the load yet. By default, a user at \
+         of PeerMon 1.1. Pending is work that was recently sent to the host and does not show in the load yet. By default, a user at \
          the console adds 1 to the cost.",
         "Hosts whose costs differ by at most --cpu-delta or --mem-delta are ordered at random, which spreads simultaneous users over \
          several hosts. --cpu-delta 0 gives the exact order.",

@@ -14,10 +14,10 @@ pub const UPGRADE_CHECK: Page = Page {
         Section {
             title: "EXAMPLES",
             items: &[
-                ("peermon upgrade-check", "show each host's version"),
+                ("peermon upgrade-check", "Show each host's version"),
                 (
                     "peermon upgrade-check --json | jq -r '.versions[1:][].hosts[]'",
-                    "list the hosts that need an upgrade",
+                    "List the hosts that need an upgrade",
                 ),
             ],
         },
