@@ -1,4 +1,4 @@
-//! The chain of hashes that a host's reports show, link by link, from the one that its card names to the last.
+//! The one-way hash chain that authenticates a host's reports. Its anchor is in the host's signed metadata.
 
 use super::keys::{SessionKeys, hash};
 use crate::model::{HashLink, Report, SessionId, Signed};

@@ -1,4 +1,4 @@
-//! The keys of a session.
+//! A session's key pair, used for signatures and key agreement.
 
 use std::fmt;
 use std::sync::Arc;

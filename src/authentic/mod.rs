@@ -1,14 +1,15 @@
-//! Whose word something is. Pure.
+//! Origin authentication of gossip records. This module does no I/O.
 //!
-//! Whoever holds the network's key can seal, and so can say anything in anybody's name. So a host draws a key of its own for each
-//! session, of which nothing is stored: its session is a hash of the public key, and what it says is shown to be its own by that.
+//! The cluster key alone would let any member impersonate another. Each host therefore generates a key pair per session
+//! and never stores it. The session id is a hash of the public key.
 //!
-//! - [`SessionKeys`]: what is sealed for one other host (X25519), and what is signed (Ed25519).
-//! - [`sign_card`], [`is_its_owners`]: cards are signed. So are suspicions: [`sign_suspicion`], [`is_its_accusers`].
-//! - [`HashChain`]: reports are too many for signatures. Each shows the next link of a chain of hashes, of which the card names the
-//!   beginning, and a code under the link that comes after it (as in TESLA, RFC 4082). The last link says goodbye.
+//! - [`SessionKeys`]: pairwise key agreement (X25519) and signatures (Ed25519).
+//! - [`sign_card`] and [`is_its_owners`] sign and verify host metadata; [`sign_suspicion`] and [`is_its_accusers`] do
+//!   the same for suspicions.
+//! - [`HashChain`]: reports are too frequent to sign. Each discloses one link of a hash chain and carries a MAC keyed
+//!   with the next, as in TESLA (RFC 4082). The last link authenticates the host's departure.
 //!
-//! docs/internals/cryptography.md has the protocol, what it protects against, and what it does not.
+//! docs/internals/cryptography.md describes the protocol and its limits.
 
 mod chain;
 mod keys;

@@ -1,7 +1,7 @@
-//! What the hosts of a fleet in virtual time would each compute for themselves: whose signature something bears, and the secret of
-//! two of them. All get the same result, so it is computed once; half of a simulation's time went there.
+//! A cache of signature checks and shared secrets for the simulator, whose hosts would otherwise spend half of a run
+//! repeating the same computations.
 //!
-//! A daemon never turns this on: it is one host, and what it agrees on with another is nobody else's.
+//! Daemons never enable it: they have no one to share results with, and must keep their secrets private.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! What is signed, as bytes: each kind of thing begins with words of its own, and what has no fixed length with its length.
+//! The byte strings that are signed. Each has a domain separator, and variable-length fields have a length prefix.
 
 use std::net::IpAddr;
 

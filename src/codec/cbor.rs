@@ -1,5 +1,5 @@
-//! Items of canonical CBOR: shortest integers, definite lengths, no maps, tags or floats. What serde writes and reads stands
-//! among them.
+//! Reads and writes canonical CBOR: shortest integers, definite lengths, and no maps, tags or floats except inside
+//! embedded serde values.
 
 use ciborium_ll::{Decoder, Encoder, Header, simple};
 use serde::Serialize;

@@ -1,4 +1,4 @@
-//! Every bound of both protocols, in one place, each with its reason.
+//! The size and range limits of the gossip and client protocols.
 
 /// Largest UDP payload unless `--max-datagram` says otherwise. Fits the IPv6 minimum MTU of 1280 after all
 /// headers, so it is never fragmented; a lost fragment would lose every record in it.

@@ -1,6 +1,6 @@
-//! Canonical CBOR, as far as peermon uses it: items, and the values that facts, datagrams and the client protocol share. Pure.
+//! The subset of canonical CBOR that metrics, gossip and the client protocol share. This module does no I/O.
 //!
-//! Everything from outside is checked here, once, against [`limits`].
+//! Untrusted input is checked against [`limits`] as it is decoded.
 
 mod cbor;
 pub mod limits;

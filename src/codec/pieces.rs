@@ -1,4 +1,4 @@
-//! The values that both protocols share: each is written and read in one place.
+//! Encoders and decoders for the values that both protocols share.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

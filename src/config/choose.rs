@@ -1,4 +1,4 @@
-//! What makes a host good, by its name.
+//! The names of the ranking policies.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! Which daemon a client asks, and the files that say so: the same for all commands.
+//! Loads the client settings and selects the daemon to query.
 
 use std::ffi::OsStr;
 use std::fmt;

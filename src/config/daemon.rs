@@ -1,4 +1,4 @@
-//! What a daemon is told: flags, environment and file, merged and checked.
+//! Merges and validates the daemon's flags, environment and settings file.
 
 use std::ffi::OsStr;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! `peermon.toml` as it is written, one key at a time: comments, order and blanks stay.
+//! Edits one key of `peermon.toml`, preserving comments, order and white space.
 
 use std::fmt;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! `peermon.toml`: every table and key, checked.
+//! The schema and validation of `peermon.toml`.
 
 use std::io;
 use std::net::IpAddr;

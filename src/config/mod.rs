@@ -1,10 +1,10 @@
-//! Flags, environment and files to checked settings.
+//! Turns flags, environment variables and files into validated settings.
 //!
-//! [`paths`] says where things lie, [`file`] reads `peermon.toml` and [`edit`] changes it, [`machines`] and [`valid_ips`] read the
-//! files of lines that PeerMon 1.1 had, [`values`] are the types of single settings: what a flag, a variable
-//! and a key in the file have in common is parsed there once. [`client`] and [`choose`] settle what every client
-//! needs to know. Nothing here changes the environment or the disk, and nothing prints: what is odd but no
-//! obstacle comes back as a [`FileWarning`].
+//! [`paths`] locates the files, [`file`] reads `peermon.toml` and [`edit`] changes its text. [`machines`] and
+//! [`valid_ips`] read the line-based formats of PeerMon 1.1. [`values`] has the value types that all sources share, and
+//! [`client`] and [`choose`] the settings common to all clients.
+//!
+//! This module neither writes files nor prints. Non-fatal problems are returned as [`FileWarning`]s.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: reads the environment")]
 
 pub mod choose;

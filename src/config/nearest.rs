@@ -1,4 +1,4 @@
-//! The name that was probably meant.
+//! Suggests the closest match for a misspelt name.
 
 /// Farthest that a misspelling may be from the name that is suggested: beyond two slips it is another word.
 const SLIPS_MAX: usize = 2;

@@ -1,4 +1,4 @@
-//! Where things lie. Everything is computed from an [`Environment`], which the rim takes once.
+//! The locations of configuration files and sockets, derived from an [`Environment`].
 
 use std::env;
 use std::ffi::OsString;

@@ -1,4 +1,4 @@
-//! `[pool.NAME]`: hosts that are often wanted together, under a name.
+//! `[pool.NAME]`: named host filters.
 
 use std::collections::BTreeMap;
 

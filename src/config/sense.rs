@@ -1,4 +1,4 @@
-//! What a host tells of itself beside its load: settings of `[host]` and `[sense]`.
+//! The `[host]` and `[sense]` settings that control which metrics a host reports.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Hosts as ssh knows them: on a command line, or in a file, one a line.
+//! Parses ssh destinations, `[USER@]HOST`, from arguments and files.
 
 use std::fmt;
 use std::io;

@@ -1,4 +1,4 @@
-//! `valid_ips.txt`: which addresses may take part, one prefix a line.
+//! `valid_ips.txt`: the address allowlist, with one prefix per line.
 
 use std::io;
 use std::path::{Path, PathBuf};

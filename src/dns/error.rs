@@ -1,4 +1,4 @@
-//! Why a name was not read or changed.
+//! Errors of DNS queries and updates.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Sending, waiting, and whom to believe: UDP first, TCP for what does not fit a datagram.
+//! Sends DNS requests and waits for a valid response. Uses UDP, or TCP for large messages.
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};

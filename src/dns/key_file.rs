@@ -1,4 +1,4 @@
-//! What stands in key files: the forms in which the programs write keys that make them. Whatever else they print is passed over.
+//! Parses the output of TSIG key generators, ignoring text that is not part of a key.
 
 use super::key::TsigKeyError;
 

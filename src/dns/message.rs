@@ -1,4 +1,4 @@
-//! What is asked and what is answered, as bytes. Pure: no sockets, and the time comes from the caller.
+//! Encodes DNS requests and validates responses. It does no I/O; the caller supplies the time.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

@@ -1,10 +1,8 @@
-//! One DNS name: its addresses are read from a server, and replaced there by one update (RFC 2136) that is signed
-//! (TSIG, RFC 8945) and holds only while the addresses are still those that were read.
+//! Reads the addresses of a DNS name and replaces them in one dynamic update (RFC 2136). The update is signed with TSIG
+//! (RFC 8945) and applies only if the records have not changed since they were read.
 //!
-//! [`Resolvers`] asks where a service is (SRV).
-//!
-//! [`Zone`] and [`Owner`] are names that may stand in an update, [`TsigKey`] what signs it. `message` builds what is asked
-//! and reads what is answered, and is pure; [`DnsClient`] sends it, and believes only an answer that belongs to what was asked.
+//! [`Zone`] and [`Owner`] are validated names, and [`TsigKey`] is the signing key. [`DnsClient`] sends requests and
+//! accepts only responses that match them. [`Resolvers`] looks up SRV records.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks and sockets")]
 
 mod error;

@@ -1,4 +1,4 @@
-//! Names that may stand in an update: of letters, digits, `-` and `_`, within the limits of RFC 1035, 2.3.4.
+//! Validated DNS names: letters, digits, `-` and `_`, within the limits of RFC 1035, 2.3.4.
 
 use std::fmt;
 use std::str::FromStr;

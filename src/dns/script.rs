@@ -1,4 +1,4 @@
-//! An update in the words of nsupdate(1).
+//! Formats an update as an nsupdate(1) script.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;

@@ -1,5 +1,4 @@
-//! Where a service is said to be: SRV records (RFC 2782), asked of the servers that this machine asks for names
-//! (resolv.conf(5)). The system's resolver tells addresses alone.
+//! Looks up SRV records (RFC 2782) on the servers in resolv.conf(5), because getaddrinfo returns only addresses.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Messages for members of whom only a card says where they are: they wait until a hello to that address was answered.
+//! Queues messages for a member until a handshake has verified its advertised address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,18 +1,18 @@
-//! One host's membership: its gossip and its sealing as one. Pure.
+//! Combines the gossip state machine ([`Node`]) with the secure transport ([`Session`]). This module does no I/O.
 //!
-//! The only driver around the state machine ([`Node`]) and the sealing ([`Session`]), as quinn-proto's `Endpoint` is for QUIC:
-//! datagrams and deadlines go in, datagrams and wishes come out, and whoever has sockets and a clock is a loop around it. The
-//! daemon is one such loop, each machine of the simulator another.
+//! Like quinn-proto's `Endpoint`, it takes datagrams and timer events and returns actions. The daemon and each
+//! simulated host drive it from an event loop:
 //!
 //! ```text
-//! receive(now, from, to, lag, bytes)   a datagram came
-//! step(now, input)                     something else happened; tick(now): the deadline has come
-//! poll(now)                            what is to be done, one after the other, until nothing is left
-//! deadline()                           when to tick at the latest
+//! receive(now, from, to, lag, bytes)   handle a datagram
+//! step(now, input)                     handle another event
+//! tick(now)                            handle the deadline
+//! poll(now)                            take the next action, until there is none
+//! deadline()                           the latest time for the next tick
 //! ```
 //!
-//! One queue holds all that is to be done, and [`Membership::poll`] alone takes from it: a new session begins between what is
-//! sealed in the old one and what is sealed in the new one, and a message is sealed when it leaves, not before.
+//! All actions pass through one queue, which only [`Membership::poll`] drains. Messages are encrypted as they leave it,
+//! so a session change stays in order with the messages around it.
 
 mod held;
 #[cfg(test)]

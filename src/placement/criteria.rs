@@ -1,4 +1,4 @@
-//! Who may be chosen at all.
+//! Decides whether a host is eligible, and gives the reason if it is not.
 
 use std::fmt;
 use std::net::IpAddr;

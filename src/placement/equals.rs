@@ -1,7 +1,7 @@
-//! Who is as good as the best host, and which of them is taken.
+//! Breaks ties among the best hosts.
 //!
-//! A host tells its cores and its memory itself, and may lie. So cores far above the usual number count for nothing, and who
-//! is ahead for its size alone is taken no more often than it has a share in the cores of all that are as idle.
+//! Hosts report their own size and may lie. Core counts far above the median are therefore capped, and a host that
+//! leads only by size is chosen at most in proportion to its share of the cores of equally idle hosts.
 
 use super::policy::Cost;
 use super::rank::Ranked;

@@ -1,9 +1,8 @@
-//! Which host: rows, policy and seed to an order. Pure.
+//! Ranks hosts for all commands. This module does no I/O, and the caller supplies the random seed.
 //!
-//! One ranking serves every command, so they can't disagree: [`rank()`] puts the eligible hosts in order and says
-//! of each other one why it is left out; [`pick`] takes the first few. [`Policy`] is what makes a host good,
-//! [`Criteria`] who may be chosen at all, [`pending`] the daemon's memory of who is on the way, [`publish`] which of the best
-//! a DNS name should lead to. Randomness comes from a seed that is passed in.
+//! [`rank()`] orders the eligible hosts and records why the others are excluded; [`pick`] takes the best few.
+//! [`Policy`] defines a host's cost and [`Criteria`] its eligibility. [`pending`] tracks recently placed jobs, and
+//! [`publish`] selects the hosts for a DNS name.
 
 mod criteria;
 mod equals;

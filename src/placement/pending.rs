@@ -1,10 +1,10 @@
-//! Who is on the way: jobs that clients of this daemon have sent to a host and that its load doesn't show yet.
+//! Tracks jobs that were sent to a host but do not show in its load yet.
 //!
-//! A placement counts e^(-t/60 s), t seconds later: the mirror of how the kernel's 1-minute average rises, so
-//! that load + pending stays level while the job starts to show.
+//! After t seconds a placement counts as e^(-t/60). This mirrors the rise of the kernel's 1-minute load average, so
+//! load + pending stays constant while the job starts.
 //!
-//! What a user placed counts in full for that user's own choices. What it counts for others is bounded, since a user
-//! can say so without doing it: docs/security.md has the table of these bounds.
+//! Users can report jobs that they never start, so the effect of one user's placements on other users is capped.
+//! docs/security.md lists the limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What makes a host good: the policies, and what a host costs under each. Lower is better.
+//! The ranking policies and their cost functions. A lower cost is better.
 
 use crate::facts::Presence;
 use crate::model::HostView;

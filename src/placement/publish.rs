@@ -1,5 +1,4 @@
-//! Which addresses a name should have: those of the best hosts, and those that it has already and that are still good
-//! enough. Pure; `peermon dns-update` carries it out.
+//! Selects the addresses that `peermon dns-update` publishes, with hysteresis in favour of the current ones.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! The one ranking.
+//! Orders the eligible hosts by cost.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! What may come from an address, and how much may go there, before a member's card vouches for it.
+//! Rate and amplification limits for addresses that do not belong to a known member.
 
 use std::net::IpAddr;
 use std::time::Duration;

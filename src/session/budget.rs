@@ -1,4 +1,4 @@
-//! Token buckets: so much at once, so much per time.
+//! Token bucket rate limiters.
 
 use std::time::Duration;
 

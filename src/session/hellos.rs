@@ -1,4 +1,4 @@
-//! Hellos: those that this host sent and waits for, and those that it has answered.
+//! Tracks outstanding handshakes and the hellos that this host has answered.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! The keys of a network: read from a key file, or derived from the network's name where there is none.
+//! Cluster keys, read from a key file or, in an open network, derived from the network name.
 
 use std::fmt;
 

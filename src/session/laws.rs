@@ -1,5 +1,5 @@
-//! Laws that hold whatever arrives: bounds of the tables, and of what is sent to strangers. What hosts
-//! promise each other is in tests/it/sealing.rs.
+//! Tests that table sizes and traffic to unverified addresses stay bounded for any input. Tests of exchanges between
+//! hosts are in tests/it/sealing.rs.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};

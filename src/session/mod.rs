@@ -1,18 +1,17 @@
-//! Who may speak: keys, sealing, replay windows, budgets. Pure.
+//! The secure transport: keys, authenticated encryption, replay protection and rate limits. This module does no I/O.
 //!
-//! [`Session::open`] takes a datagram from outside to a message or to a counted reason, [`Session::seal`] a
-//! message to datagrams. docs/internals/cryptography.md says what each field and each check is for.
+//! [`Session::open`] decrypts a datagram or counts the reason for rejecting it. [`Session::seal`] encrypts a message.
+//! docs/internals/cryptography.md explains each field and check.
 //!
 //! # Invariants
 //!
-//! - What opened once never opens again, and nothing opens that was sealed for another host, or for another
-//!   session of this one. Hellos are the exception: only copies of the last 4,096 are refused, and a hello
-//!   changes nothing.
-//! - What does not open changes nothing but a counter in [`Session::rejects`].
-//! - No more bytes are sealed for an address than came from it, unless a member's card says that it is
-//!   there, or it answered a hello of ours a moment ago. Whether the card is right, [`Session::may_send`] says.
-//! - Every table has an upper size. With all of them full a session takes about 15 MiB.
-//! - No key is ever shown, not in an error or a debug text either.
+//! - A datagram is accepted at most once, and only by the host and session that it was encrypted for. Hellos are the
+//!   exception: only replays of the last 4,096 are detected, and a hello has no lasting effect.
+//! - A rejected datagram changes only a counter in [`Session::rejects`].
+//! - No more bytes are sent to an address than were received from it, unless a member advertises it or it recently
+//!   answered a hello. [`Session::may_send`] checks an advertised address.
+//! - All tables are bounded. Together they take at most about 15 MiB.
+//! - Keys never appear in errors or debug output.
 
 mod addresses;
 mod budget;

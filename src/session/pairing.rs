@@ -1,9 +1,8 @@
-//! How a machine gets the key of a network over a wire that anybody may read and change: both sides know one short code.
+//! Transfers the cluster key over an untrusted network, authenticated by a short invitation code.
 //!
-//! SPAKE2 makes a secret of the code that nobody learns who only listens, and of which whoever stands between can try one code
-//! each time. Both sides show that they have it before anything is told: who does not know the code learns nothing, not even
-//! whether it was nearly right. The version, both roles and all that was said are part of the secret. docs/internals/cryptography.md has the
-//! messages, one after the other.
+//! SPAKE2 derives a shared secret from the code. An eavesdropper learns nothing, and an active attacker gets one guess
+//! per attempt. Both sides confirm the secret before the key is sent. The secret is bound to the protocol version, both
+//! roles and the transcript. docs/internals/cryptography.md lists the messages.
 
 use std::fmt;
 use std::str::FromStr;

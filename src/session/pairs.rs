@@ -1,5 +1,4 @@
-//! What is sealed for one other host: the secret that two hosts share whose sessions have keys, and how a hello and its welcome
-//! make the keys known.
+//! Pairwise secrets between hosts, and the exchange of their public keys in the handshake.
 
 use std::time::Duration;
 

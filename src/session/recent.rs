@@ -1,4 +1,4 @@
-//! A table that has an upper size: what was used longest ago makes room.
+//! A bounded map that evicts the least recently used entry.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Why datagrams are refused: one reason each, counted, with the last sender.
+//! The reasons for rejecting a datagram, each with a counter and its last sender.
 
 use std::net::IpAddr;
 

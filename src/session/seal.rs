@@ -1,4 +1,4 @@
-//! The sealed datagram, byte by byte: header, ciphertext, tag. docs/internals/cryptography.md says why each field is there.
+//! The layout of an encrypted datagram: header, ciphertext and tag. docs/internals/cryptography.md explains the fields.
 
 use aes_gcm_siv::aead::AeadInOut;
 use aes_gcm_siv::{Nonce, Tag};

@@ -1,8 +1,8 @@
-//! Who has been heard in which session, and which counters came: members, strangers, and those put aside.
+//! The replay windows of all known sender sessions.
 //!
-//! A session has one window, whoever claims it. While a member claims it, the window stays; other sessions
-//! share a table, and of those that must leave it the highest counter is kept. So nothing that came once
-//! opens again as long as this host's own session lasts, and a host that was away for long still opens.
+//! Each session has one window, which is kept while a member uses that session. Other sessions share a bounded table,
+//! and their highest counter is retained on eviction. A replay is therefore rejected for as long as the local session
+//! lasts, while a host that returns after a long absence is still accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

@@ -1,5 +1,5 @@
-//! Datagrams that were sealed for another session: of this host before it started anew, or of whoever had its address.
-//! Their senders believe that they are known here.
+//! Tracks senders that still encrypt for an obsolete session: this host's before a restart, or that of the previous
+//! owner of its address.
 
 use std::net::IpAddr;
 use std::time::Duration;

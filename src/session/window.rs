@@ -1,4 +1,4 @@
-//! Which counters of one sender have come already (in the manner of RFC 6479).
+//! A sliding anti-replay window for one sender, based on RFC 6479.
 
 /// How many counters back a datagram may come late. A sender counts over all its receivers, so this is what
 /// it says to everybody in some seconds, even in a large network. 128 bytes for each sender.

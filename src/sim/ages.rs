@@ -1,7 +1,7 @@
-//! What is true of the figures in a table: whose they are, and how old.
+//! Checks the origin and age of the metrics in a host table against ground truth.
 //!
-//! Every reading has a number of its own, as its free memory, which changes nothing that hosts do. So each figure that
-//! anybody shows leads to the moment when it was read, and to the host that read it.
+//! Each sample carries a unique number as its free memory, which does not affect the protocol. That number identifies
+//! the host that took the sample and the time.
 
 use std::time::Duration;
 

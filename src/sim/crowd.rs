@@ -1,13 +1,13 @@
-//! A network too large to be run whole: some whole hosts among stand-ins that send them what hosts send.
+//! Simulates a very large network as a few complete hosts among traffic generators.
 //!
-//! A stand-in has a real session, a card and reports, but no table. It does what whole hosts would notice:
-//! - each T it hands a report to one member of each group, always the same. A whole relay gets a sealed datagram; a stand-in relay
-//!   queues it, and after T / 4 bundles its queue to the whole members of its group;
-//! - it relays what whole hosts hand to it in the same way;
-//! - it sends its whole watchers a heartbeat every H, and answers pings, inquiries and looks.
+//! A generator has a real session, metadata and reports, but no host table. It produces the traffic that complete hosts
+//! would see:
+//! - Every T it sends a report to a fixed relay in each group. A complete relay gets an encrypted datagram; a generator
+//!   queues the report and after T / 4 sends a bundle to the complete hosts in its group.
+//! - It relays the reports of complete hosts in the same way.
+//! - Every H it sends heartbeats to the complete hosts that monitor it, and it answers probes.
 //!
-//! What stand-ins would say to each other is left out, and so are their comparisons of cards: all tables are
-//! alike. Nothing is lost, nobody dies.
+//! Traffic between generators and their metadata repair are omitted. There is no packet loss and no host fails.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

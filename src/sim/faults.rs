@@ -1,4 +1,4 @@
-//! What befalls a fleet: crashes, restarts, leaves, sleep, snapshots, clones, clocks, splits.
+//! Fault injection: crashes, restarts, shutdowns, suspends, snapshots, clones, clock changes and partitions.
 
 use std::net::SocketAddr;
 use std::time::Duration;

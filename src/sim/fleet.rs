@@ -1,5 +1,4 @@
-//! The fleet: hosts are added, started and run. What befalls them is in [`super::faults`], what they are
-//! asked in [`super::measure`].
+//! Builds and runs a simulated fleet. [`super::faults`] injects faults, and [`super::measure`] observes the results.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! One machine: its clocks, its socket, and the daemon on it, which is a loop around the same [`Membership`] as the real one.
+//! A simulated host: its clocks, its socket and an event loop around the daemon's [`Membership`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

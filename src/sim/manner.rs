@@ -1,4 +1,4 @@
-//! What members say of others that don't keep to the protocol.
+//! The ways in which a malicious member can misreport other hosts.
 
 use crate::facts::Load;
 use crate::model::{Message, NodeId, Record, Verdict};

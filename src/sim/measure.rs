@@ -1,4 +1,4 @@
-//! What a fleet is asked: who offers whom, how old what they hold is, what it costs.
+//! Measures a fleet's membership views, data age and traffic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
-//! A fleet in virtual time, through the real codec and the real sessions. Pure.
+//! A deterministic simulator that uses the real protocol, encoding and encryption. This module does no I/O.
 //!
-//! [`Fleet`] runs any number of hosts in one thread: each is a loop around the same [`crate::member::Membership`] as a
-//! real daemon. `network` is what lies between them; it loses, delays, doubles and parts. Nothing here knows the real
-//! time: a run follows from its seed alone, so any failure can be replayed, and a run that is done twice has one
-//! [`Fleet::fingerprint`].
+//! [`Fleet`] runs any number of hosts in one thread in virtual time, each with the daemon's
+//! [`crate::member::Membership`]. A run depends only on its seed, so failures can be replayed and identical runs have
+//! the same [`Fleet::fingerprint`].
 //!
 //! ```
 //! use std::time::Duration;
@@ -16,17 +15,14 @@
 //! fleet.assert_everyone_knows_everyone();
 //! ```
 //!
-//! - `fleet`: hosts are added, started and run.
-//! - `faults`: what befalls hosts and network on the way.
-//! - `host`: one machine, its clocks, its socket and its daemon.
-//! - `outsider`: who captures, replays and forges.
-//! - `manner`: what members say of others that don't keep to the protocol.
-//! - `neighbours`: the kernels' tables of hardware addresses.
-//! - `measure`: what the fleet is asked: who offers whom, ages, traffic.
-//! - `crowd`: a few whole hosts among thousands of stand-ins.
-//! - `ages`: what is true of the figures in a table.
-//! - `scenario`: one lab from its start to its end, as `peermon simulate` shows it.
-//! - `rivals`: models of other people's protocols, for comparison; `original`: the PeerMon of the paper, round by round.
+//! - `fleet`, `host`: the fleet and its hosts.
+//! - `network`, `neighbours`: packet delivery and ARP caches.
+//! - `faults`: host and network failures.
+//! - `outsider`, `manner`: network attackers and malicious members.
+//! - `measure`, `ages`: measurements and their ground truth.
+//! - `crowd`: a few complete hosts among thousands of traffic generators.
+//! - `scenario`: one run of `peermon simulate`.
+//! - `rivals`, `original`: models of other protocols and of the PeerMon paper.
 
 mod ages;
 mod crowd;

@@ -1,7 +1,8 @@
-//! The table in which each kernel keeps which hardware address its neighbours have (arp(7)), at Linux's defaults.
+//! A model of Linux's ARP cache (arp(7)) with default settings.
 //!
-//! Who is not in it is looked up by a broadcast, which wakes every host of the network. So what a host costs on a wire is not only what it
-//! sends, but also to how many. Modelled from `net/core/neighbour.c`: when entries come and go, not what lookups take.
+//! A cache miss causes a broadcast that wakes every host, so the cost of a protocol depends on the number of
+//! destinations as well as on its traffic. Entry lifetimes follow `net/core/neighbour.c`; lookup latency is not
+//! modelled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

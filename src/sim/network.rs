@@ -1,5 +1,5 @@
-//! What lies between hosts: delay, loss, doubling, reordering, partitions, one-way links, deaf hosts. Also
-//! the count of what each host sends and receives.
+//! The simulated network: delay, loss, duplication, reordering, partitions, one-way links and hosts that receive
+//! nothing. It also counts each host's traffic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

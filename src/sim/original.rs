@@ -1,10 +1,9 @@
-//! PeerMon as its paper describes it, for comparison: every T a host sends its whole table to three hosts;
-//! who receives it keeps what is newer; what is older than ten rounds is dropped (Newhall, Libeks, Greenwood,
-//! Knerr: PeerMon: A Peer-to-Peer Network Monitoring System, LISA 2010). The released program, version 1.1,
-//! does worse: it never clears its list of peers.
+//! A round-based model of the original PeerMon (Newhall, Libeks, Greenwood, Knerr: PeerMon: A Peer-to-Peer Network
+//! Monitoring System, LISA 2010). Every T, a host sends its table to three peers, which keep the newer entries. Entries
+//! expire after ten rounds. PeerMon 1.1 performs worse than this model, because it never clears its peer list.
 //!
-//! A model, not a program: tables are arrays of times, a table arrives whole and at once. Bytes are counted
-//! as if it had this project's reports and sealing, so that only the algorithms differ.
+//! Tables are arrays of timestamps and are delivered instantly. Traffic is counted with peermon's report size and
+//! encryption overhead, so that only the algorithms differ.
 
 use std::time::Duration;
 

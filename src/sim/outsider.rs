@@ -1,5 +1,4 @@
-//! Somebody on the wire who is no host: captures what passes, and says what it likes under any address. With the
-//! key it is a member gone mad, without it a neighbour.
+//! A simulated network attacker that captures, replays and forges datagrams, with or without the cluster key.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

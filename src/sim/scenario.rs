@@ -1,5 +1,4 @@
-//! One lab from its start to its end, with what befalls it on the way, and what that was like. The same for this program and for models of
-//! others, so that they stand side by side.
+//! Runs one scenario with its faults and collects comparable results for peermon or another protocol's model.
 
 use std::time::Duration;
 

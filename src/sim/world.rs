@@ -1,4 +1,4 @@
-//! What all hosts share: the time, the events to come, the network, the entropy, the truth about who runs.
+//! The state that simulated hosts share: virtual time, the event queue, the network, randomness and true liveness.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};

@@ -1,4 +1,4 @@
-//! What is asked of a host before somebody goes there, as fields of a message and of a frame.
+//! Encodes reservation requests and replies for both protocols.
 
 use crate::codec::{Fault, Reader, Writer};
 use crate::model::{Claim, ClaimAnswer};

@@ -1,4 +1,4 @@
-//! Messages between daemons, as the plaintext inside a sealed datagram: `[kind, fields…]`.
+//! Encodes gossip messages, `[kind, fields…]`, which form the plaintext of an encrypted datagram.
 
 use crate::model::{Age, Aged, Inquiry, Known, Message, NodeId, PastTalk, Record, Urgency, Verdict};
 

@@ -1,4 +1,4 @@
-//! What is refused where it arrives.
+//! Tests that the decoders reject malformed input.
 
 use super::datagram::{DecodeError, decode, encode};
 use super::limits::PLAINTEXT_MAX;

@@ -1,4 +1,4 @@
-//! Laws of both protocols, searched for counterexamples by proptest.
+//! Property tests of both protocols.
 
 use ciborium::Value;
 use proptest::collection::vec;

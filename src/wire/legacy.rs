@@ -1,7 +1,7 @@
-//! What PeerMon 1.1's own clients read: the table as its daemon dumped it, for `--legacy-clients`.
+//! The host table in PeerMon 1.1's client format, for `--legacy-clients`.
 //!
-//! A native 32-bit length in bytes, then seven native 32-bit words for each host: IPv4 address in network order, port, TTL,
-//! in-degree, cores, memory in KiB, load in thousandths. Nothing follows it.
+//! It is a length in bytes followed by seven words per host: IPv4 address, port, TTL, in-degree, cores, memory in KiB
+//! and load in thousandths. All values have 32 bits and native byte order, except that the address is in network order.
 
 use std::net::IpAddr;
 

@@ -1,5 +1,5 @@
-//! What the sealing of one host says to that of another: a plaintext in the form of a message, whose kind is above
-//! those of [`super::datagram`]. It never reaches the state machine.
+//! Control messages of the session layer. Their kinds are numbered above those of [`super::datagram`], and they never
+//! reach the gossip state machine.
 
 use crate::codec::{Fault, Reader, Writer};
 

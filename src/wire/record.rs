@@ -1,10 +1,8 @@
-//! One record, as it travels from host to host: a byte string of its own, so that one which is longer than
-//! expected, or of a kind that is not known, derails nobody. A report, by far the most frequent, is the bare
-//! byte string; any other is `[kind, byte string]`.
+//! Encodes gossip records. Each is wrapped in a byte string, so that a decoder can skip unknown kinds and extra fields.
+//! A report, the most frequent kind, is the bare byte string; other kinds are `[kind, byte string]`.
 //!
-//! In the byte string stand items one behind the other (a CBOR sequence, RFC 8742): age, id, version, the
-//! fields of the kind, and up to the end its body, which is kept as it came: what a host says of itself in a report and on a
-//! card, and else what a newer version added.
+//! The byte string is a CBOR sequence (RFC 8742) of age, id, version, the kind's fields and a body. The body holds a
+//! host's metrics or the fields of newer versions, and is relayed unchanged.
 
 use crate::model::{
     Age, Aged, Body, Card, ChainLink, Departure, Endpoint, NETWORK_ADDRESSES_MAX, NodeId, Record, RecordKind, Report,

@@ -1,4 +1,4 @@
-//! Values to test with: examples, and whatever proptest draws.
+//! Example values and proptest strategies.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! A list that is too long for one datagram, in as few parts as it takes.
+//! Splits a long list across as few datagrams as possible.
 
 use std::slice;
 

@@ -1,5 +1,5 @@
-//! The table of hosts in a reply: one row a host. Written by hand, because it is asked for each second by whole crowds: serde
-//! takes several times as long (`cargo bench --bench wire`).
+//! Encodes the host table for clients. Many clients poll it every second, so it avoids serde, which takes several times
+//! as long (`cargo bench --bench wire`).
 
 use crate::model::{Further, Hanging, HostState, HostView, LABELS_MAX, NETWORK_ADDRESSES_MAX};
 

@@ -1,4 +1,4 @@
-//! What expressions mean.
+//! Tests of expression parsing and evaluation.
 
 use proptest::prelude::*;
 

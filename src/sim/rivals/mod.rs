@@ -1,5 +1,5 @@
-//! Other people's protocols, as models written from their papers: what is sent, when, and what is believed then. Bytes are counted as
-//! if each had this project's reports, sealing and framing, so that only the algorithms differ.
+//! Models of other protocols, written from their papers. Traffic is counted with peermon's report size, encryption and
+//! framing, so that only the algorithms differ.
 
 pub(super) mod paper;
 pub(super) mod scuttlebutt;

@@ -1,5 +1,5 @@
-//! PeerMon as its paper has it (Newhall, Libeks, Greenwood, Knerr: PeerMon: A Peer-to-Peer Network Monitoring System, LISA 2010): every T a
-//! host sends its whole table to three; what is older than ten rounds is dropped.
+//! The original PeerMon (Newhall, Libeks, Greenwood, Knerr: PeerMon: A Peer-to-Peer Network Monitoring System, LISA
+//! 2010). Every T, a host sends its table to three peers. Entries expire after ten rounds.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Scuttlebutt (van Renesse, Dumitriu, Gough, Thomas: Efficient Reconciliation and Flow Control for Anti-Entropy Protocols, LADIS 2008): each
-//! second a host tells one other which version it holds of whom; what is newer goes back, and then the other way, as much as fits a
-//! datagram, from whom most is missing first. Who is gone is found as Cassandra finds it (Hayashibara and others: The φ Accrual Failure
-//! Detector, SRDS 2004, with φ = 8 and pauses that are taken for exponential).
+//! Scuttlebutt (van Renesse, Dumitriu, Gough, Thomas: Efficient Reconciliation and Flow Control for Anti-Entropy
+//! Protocols, LADIS 2008). Every second, a host sends a version digest to one peer. Each side then sends one datagram
+//! of deltas, most outdated hosts first. Failures are detected as in Cassandra (Hayashibara and others: The φ Accrual
+//! Failure Detector, SRDS 2004), with φ = 8 and exponentially distributed arrival intervals.
 
 use std::time::Duration;
 

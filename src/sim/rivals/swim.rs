@@ -1,7 +1,7 @@
-//! SWIM (Das, Gupta, Motivala: SWIM: Scalable Weakly-consistent Infection-style Process Group Membership Protocol, DSN 2002) with what
-//! Lifeguard adds (Dadgar, Phillips, Currey: Lifeguard: Local Health Awareness for More Accurate Failure Detection, 2017): a host that
-//! fails to reach others doubts itself first, suspicions end sooner the more hosts confirm them, and a suspect is told of it. Periods
-//! and factors are those that memberlist has for a LAN. The load travels as one more update of the host, each T.
+//! SWIM (Das, Gupta, Motivala: SWIM: Scalable Weakly-consistent Infection-style Process Group Membership Protocol, DSN
+//! 2002) with Lifeguard (Dadgar, Phillips, Currey: Lifeguard: Local Health Awareness for More Accurate Failure
+//! Detection, 2017): local health awareness, suspicion timeouts that shrink with confirmations, and notification of the
+//! suspect. The parameters are memberlist's LAN defaults. Each host publishes its load as a membership update every T.
 
 use std::time::Duration;
 
