@@ -17,8 +17,11 @@ use super::rate_limit::TokenBucket;
 use super::state::incarnation::IncarnationClock;
 use super::{Event, Identity};
 
-/// Sampling period between reports, so that a job start is detected within seconds.
+/// Longest time between samples, so that a job start is detected within seconds.
 const EARLY_LOOK_MAX: Duration = Duration::from_secs(2);
+
+/// With a short T, the longest time between samples as a percentage of T. It leaves one sample between two reports.
+const EARLY_LOOK_PERCENT: u32 = 60;
 
 /// Burst limit for early reports, refilled at one per T.
 const EARLY_BURST: u32 = 3;
@@ -67,6 +70,8 @@ pub(crate) struct LocalHost {
     /// The card changed and will be broadcast with the next sample.
     card_untold: bool,
     report_due: Timestamp,
+    /// The next sample between reports is taken in this window.
+    early_ready: Timestamp,
     early_due: Timestamp,
     early_budget: TokenBucket,
     refutations: TokenBucket,
@@ -92,7 +97,8 @@ impl LocalHost {
             measuring: None,
             card_untold: false,
             report_due: now,
-            early_due: now.after(interval.min(EARLY_LOOK_MAX)),
+            early_ready: now,
+            early_due: now,
             early_budget: TokenBucket::new(now, EARLY_BURST, interval),
             refutations: TokenBucket::new(now, REFUTATION_BURST, REFUTATION_PAUSE),
             witnesses: LivenessRequests::new(now),
@@ -101,6 +107,11 @@ impl LocalHost {
             session_drawn: now,
             id_drawn: None,
         }
+    }
+
+    /// From this time, any tick takes a sample.
+    pub fn ready(&self) -> Timestamp {
+        self.early_ready
     }
 
     pub fn due(&self) -> Timestamp {
@@ -146,10 +157,11 @@ impl LocalHost {
                 Some(_) => dice.jitter(interval, 5),
             };
             self.report_due = cx.now.after(pause);
+            self.plan_sample(cx);
             self.measure(Purpose::Routine, out);
         }
-        if self.early_due <= cx.now {
-            self.early_due = cx.now.after(interval.min(EARLY_LOOK_MAX));
+        if self.early_ready <= cx.now {
+            self.plan_sample(cx);
             self.measure(Purpose::Early, out);
         }
         if self.refutation_due.is_some_and(|due| due <= cx.now) && self.refutations.take(cx.now) {
@@ -163,6 +175,15 @@ impl LocalHost {
         if self.rises.is_empty() {
             self.is_twin = false;
         }
+    }
+
+    /// Schedules the next sample. It may be up to a quarter early, unless that adds a sample before the next report.
+    fn plan_sample(&mut self, cx: &Context) {
+        let gap = (cx.settings.interval * EARLY_LOOK_PERCENT / 100).min(EARLY_LOOK_MAX);
+        let left = self.report_due.since(cx.now).as_micros();
+        let remainder = left.saturating_sub(1) % gap.as_micros().max(1) + 1;
+        let remainder = u64::try_from(remainder).map_or(gap, Duration::from_micros);
+        (self.early_ready, self.early_due) = (cx.now.after(remainder.max(gap - gap / 4)), cx.now.after(gap));
     }
 
     /// Samples and broadcasts immediately because the local state changed.

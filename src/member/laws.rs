@@ -24,6 +24,9 @@ struct Pair {
     drawn: u8,
     /// What the hosts have sent since this was last emptied: who, and what.
     sent: Vec<(usize, Transmit)>,
+    /// When the first host took samples, and when it ran its timers.
+    samples: Vec<Timestamp>,
+    ticks: Vec<Timestamp>,
 }
 
 impl Pair {
@@ -50,7 +53,7 @@ impl Pair {
             let life = Life { keys: SessionKeys::draw([host as u8; 32], true), wall_seconds: 1_790_000_000, seed };
             Membership::new(now, settings, identity, "lab", keyring, life)
         });
-        let mut pair = Self { now, hosts, drawn: 100, sent: Vec::new() };
+        let mut pair = Self { now, hosts, drawn: 100, sent: Vec::new(), samples: Vec::new(), ticks: Vec::new() };
         pair.hosts[1].step(now, Input::Seeds(vec![(v4(0), PORT).into()]));
         pair
     }
@@ -70,6 +73,7 @@ impl Pair {
             for host in 0..self.hosts.len() {
                 if self.hosts[host].deadline() <= self.now {
                     self.hosts[host].tick(self.now);
+                    self.ticks.extend((host == 0).then_some(self.now));
                 }
             }
             let begin = self.sent.len();
@@ -91,6 +95,7 @@ impl Pair {
             match action {
                 Action::Transmit(transmit) => self.sent.push((host, transmit)),
                 Action::Measure => {
+                    self.samples.extend((host == 0).then_some(self.now));
                     let load = Load { load1_hundredths: Some(25), memory_available_mib: Some(1_000) };
                     let facts = HostFacts { load, cores: Some(4), ..HostFacts::default() };
                     self.hosts[host].publish(self.now, &facts);
@@ -182,4 +187,24 @@ fn a_spent_session_gives_way_to_a_new_one_and_nobody_is_lost() {
     assert_ne!(pair.hosts[0].session().id(), before);
     let offered = |host: &Membership| host.hosts(pair.now).iter().filter(|row| row.is_offered()).count();
     assert_eq!(pair.hosts.iter().map(offered).collect::<Vec<_>>(), [2, 2]);
+}
+
+#[test]
+fn idle_timers_share_ticks() {
+    let mut pair = Pair::settled();
+    pair.run(Duration::from_secs(20));
+    pair.ticks.clear();
+    pair.run(Duration::from_secs(100));
+    // Independent timers need over 650, and heartbeats alone 125.
+    assert!((125..=350).contains(&pair.ticks.len()), "{}", pair.ticks.len());
+}
+
+#[test]
+fn samples_are_few_but_at_most_two_seconds_apart() {
+    let mut pair = Pair::settled();
+    pair.samples.clear();
+    pair.run(Duration::from_secs(100));
+    assert!((50..=62).contains(&pair.samples.len()), "{}", pair.samples.len());
+    let longest = pair.samples.windows(2).map(|two| two[1].since(two[0])).max().unwrap();
+    assert!(longest <= Duration::from_secs(2) + MILLI, "{longest:?}");
 }

@@ -72,7 +72,7 @@ pub(crate) struct FailureDetector {
     /// Hosts that send us heartbeats but are not our ring neighbours, because they reach fewer peers.
     asked_to: BTreeSet<NodeId>,
     patience: BTreeMap<NodeId, Backoff>,
-    /// Cached deadline. Traffic can only postpone it, so it is not recomputed at every step.
+    /// Cached deadline. Traffic can only postpone it.
     due: Option<Timestamp>,
 }
 
@@ -179,6 +179,13 @@ impl FailureDetector {
 
     pub fn due(&self) -> Option<Timestamp> {
         self.due
+    }
+
+    /// Moves the deadline back if traffic has made it unnecessary.
+    pub fn postpone(&mut self, cx: &Context) {
+        if self.due.is_some_and(|due| due > cx.now) {
+            self.update_deadline(cx);
+        }
     }
 
     /// Recomputes watchers and watched hosts from the ring. Each newly watched host is checked for reachability.

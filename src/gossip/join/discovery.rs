@@ -22,6 +22,9 @@ const HELLO_PAUSE_LATER: Duration = Duration::from_secs(10);
 /// A host is isolated after hearing no member for this long.
 const ISOLATED_AFTER: Duration = Duration::from_secs(10);
 
+/// Healing waits up to T divided by this for another event to wake the process.
+const HEAL_SLACK_DIVISOR: u32 = 20;
+
 /// Discovery timers and isolation state.
 #[derive(Clone, Debug)]
 pub(crate) struct Discovery {
@@ -60,9 +63,17 @@ impl Discovery {
         self.heard_anybody.then_some(self.heard)
     }
 
-    pub fn due(&self) -> Timestamp {
-        let alone = if self.isolated { self.hello_due } else { self.heard.after(ISOLATED_AFTER).max(self.hello_due) };
-        self.seeds.due().into_iter().fold(self.heal_due.min(self.hello_due).min(alone), Timestamp::min)
+    /// From this time, any tick tries to heal partitions.
+    pub fn ready(&self) -> Timestamp {
+        self.heal_due
+    }
+
+    pub fn due(&self, cx: &Context) -> Timestamp {
+        // A host with peers sends no hellos until it becomes isolated.
+        let has_peers = !self.isolated && cx.live_set.living.len() > 1;
+        let hello = if has_peers { self.heard.after(ISOLATED_AFTER).max(self.hello_due) } else { self.hello_due };
+        let heal = self.heal_due.after(cx.settings.interval / HEAL_SLACK_DIVISOR);
+        self.seeds.due().into_iter().fold(heal.min(hello), Timestamp::min)
     }
 
     /// The seed addresses.
@@ -203,7 +214,7 @@ mod tests {
             join.tick(&fixture.context(), &mut dice, &gone, &mut out);
             let count = out.iter().filter(|effect| **effect == Effect::Hello(seed())).count();
             greeted.extend(vec![after; if after >= from { count } else { 0 }]);
-            fixture.now = join.due().max(fixture.now.after(Duration::from_millis(1)));
+            fixture.now = join.due(&fixture.context()).max(fixture.now.after(Duration::from_millis(1)));
         }
     }
 

@@ -86,9 +86,14 @@ impl Components {
         }
     }
 
+    /// The earliest time at which a timer may run ahead of its deadline.
+    pub fn ready(&self) -> Timestamp {
+        self.own.ready().min(self.repair.ready()).min(self.join.ready())
+    }
+
     /// The earliest deadline of any component.
-    pub fn due(&self) -> Timestamp {
-        let always = [self.own.due(), self.repair.due(), self.sync.due(), self.join.due()];
+    pub fn due(&self, cx: &Context) -> Timestamp {
+        let always = [self.own.due(), self.repair.due(), self.sync.due(), self.join.due(cx)];
         let rare = [
             self.diagnostics.due(),
             self.reconnect.due(),

@@ -8,7 +8,7 @@ use crate::model::{NodeId, Timestamp};
 impl Node {
     /// Refreshes the live set if that is due.
     pub(super) fn refresh_if_due(&mut self, now: Timestamp) {
-        if self.live_set.due() <= now {
+        if self.live_set.ready() <= now {
             self.refresh_live_set(now);
         }
     }

@@ -142,9 +142,19 @@ impl Node {
         for (to, message) in self.parts.outbox.take_due(now) {
             self.send(now, to, message);
         }
-        // A deadline in the past would make the next step look like a stall.
-        self.deadline = self.parts.due().min(self.live_set.due()).max(now);
+        self.deadline = self.plan_tick(now);
         out.append(&mut self.out);
+    }
+
+    /// Chooses the time of the next tick. Waking costs more than most timers' work, so a timer that may already run
+    /// does so now, while the process is awake.
+    fn plan_tick(&mut self, now: Timestamp) -> Timestamp {
+        if self.parts.ready() <= now {
+            return now;
+        }
+        self.run(now, |parts, cx, _| parts.detector.postpone(cx));
+        // A deadline in the past would make the next step look like a stall.
+        self.parts.due(&self.context(now)).min(self.live_set.due()).max(now)
     }
 
     /// When the next [`Input::Tick`] is due.

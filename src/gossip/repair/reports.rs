@@ -61,6 +61,7 @@ struct Missed {
 #[derive(Clone, Debug)]
 pub(crate) struct ReportRepair {
     walk: PeerOrder,
+    ready: Timestamp,
     due: Timestamp,
     /// Recent card requests.
     questions: BTreeMap<NodeId, CardBackoff>,
@@ -70,9 +71,15 @@ pub(crate) struct ReportRepair {
 
 impl ReportRepair {
     pub fn new(now: Timestamp) -> Self {
-        Self { walk: PeerOrder::default(), due: now, questions: BTreeMap::new(), missed: BTreeMap::new() }
+        Self { walk: PeerOrder::default(), ready: now, due: now, questions: BTreeMap::new(), missed: BTreeMap::new() }
     }
 
+    /// From this time, any tick scans the table.
+    pub fn ready(&self) -> Timestamp {
+        self.ready
+    }
+
+    /// When a scan needs a tick of its own, because it may find something.
     pub fn due(&self) -> Timestamp {
         self.due
     }
@@ -90,6 +97,7 @@ impl ReportRepair {
 
     /// Like [`Self::wants_card`], after a record that does not match the stored card.
     pub fn wants_another_card(&mut self, now: Timestamp, id: NodeId) -> bool {
+        self.due = self.ready;
         let asked = self.questions.get(&id).filter(|asked| now.since(asked.last) <= QUESTIONS_FORGOTTEN);
         let doublings = match asked {
             Some(asked) if now.since(asked.last) < QUESTION_PAUSE * 2u32.pow(asked.doublings) => return false,
@@ -104,11 +112,18 @@ impl ReportRepair {
     }
 
     pub fn tick(&mut self, cx: &Context, dice: &mut Dice, peers: &Peers, out: &mut Effects) {
-        if self.due > cx.now {
+        if self.ready > cx.now {
             return;
         }
-        self.due = cx.now.after(dice.jitter(cx.settings.interval / LOOKS_PER_INTERVAL, 5));
+        let pause = dice.jitter(cx.settings.interval / LOOKS_PER_INTERVAL, 5);
+        let next_gap = next_gap(cx);
+        self.ready = cx.now.after(pause);
+        // Half a period is the mean delay of a periodic scan.
+        self.due = next_gap.after(pause / 2).max(self.ready);
         self.questions.retain(|_, asked| cx.now.since(asked.last) <= QUESTIONS_FORGOTTEN);
+        if next_gap > cx.now {
+            return;
+        }
         let mut old = if cx.settings.is_without(Omission::Looks) { Vec::new() } else { old_reports(cx, dice) };
         let strangers = self.hosts_without_card(cx);
         if old.is_empty() && strangers.is_empty() {
@@ -161,12 +176,31 @@ impl ReportRepair {
     }
 }
 
+/// The age at which the report of `host` is overdue.
+fn age_limit(cx: &Context, host: &Host) -> Duration {
+    cx.live_set.expiry(host).interval * OLD_PERCENT / 100
+}
+
+/// The earliest time at which there can be something to request if nothing arrives, at most T from now.
+fn next_gap(cx: &Context) -> Timestamp {
+    let mut first = cx.now.after(cx.settings.interval);
+    for (id, host) in cx.roster.iter().filter(|(id, _)| *id != cx.me) {
+        let overdue = host.report.as_ref().map_or(cx.now, |held| held.made.after(age_limit(cx, host)));
+        if overdue < first && cx.live_set.is_living(id) {
+            first = overdue;
+        }
+        if first <= cx.now || !host.card_is_current() {
+            return cx.now;
+        }
+    }
+    first
+}
+
 /// Live, unsuspected hosts with overdue reports; a random subset if there are too many.
 fn old_reports(cx: &Context, dice: &mut Dice) -> Vec<Known> {
     let mut old = Vec::new();
     for (id, host) in cx.roster.iter() {
-        let limit = cx.live_set.expiry(host).interval * OLD_PERCENT / 100;
-        let is_old = host.report.as_ref().is_none_or(|held| cx.now.since(held.made) > limit);
+        let is_old = host.report.as_ref().is_none_or(|held| cx.now.since(held.made) > age_limit(cx, host));
         if is_old && id != cx.me && cx.live_set.is_living(id) && !host.is_suspected() {
             old.push(Known { id, version: host.version() });
         }

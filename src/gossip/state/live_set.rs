@@ -37,6 +37,7 @@ pub(crate) struct LiveSet {
     /// Per-host state for change detection, sorted by id.
     marks: Vec<(NodeId, Mark)>,
     taken: Timestamp,
+    ready: Timestamp,
     due: Timestamp,
 }
 
@@ -69,6 +70,7 @@ impl LiveSet {
             counts: StateCounts::default(),
             marks: Vec::new(),
             taken: now.before(REFRESH_PAUSE),
+            ready: now,
             due: now,
         }
     }
@@ -78,6 +80,12 @@ impl LiveSet {
         self.due = self.due.min(self.taken.after(REFRESH_PAUSE));
     }
 
+    /// From this time, any step refreshes the set.
+    pub fn ready(&self) -> Timestamp {
+        self.ready.min(self.due)
+    }
+
+    /// When a refresh needs a tick of its own.
     pub fn due(&self) -> Timestamp {
         self.due
     }
@@ -158,9 +166,10 @@ impl LiveSet {
             _ if is_same => self.bits,
             _ => groups::bits(&live_set.living),
         };
-        let age = live_set.median / REFRESH_DIVISOR;
+        let age = (live_set.median / REFRESH_DIVISOR).clamp(REFRESH_MIN, REFRESH_MAX);
         live_set.taken = now;
-        live_set.due = now.after(age.clamp(REFRESH_MIN, REFRESH_MAX)).min(graces_end);
+        live_set.ready = now.after(age);
+        live_set.due = now.after(age + age / 2).min(graces_end);
         (live_set, changes)
     }
 }
