@@ -3,9 +3,10 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use clap::{Arg, ArgAction, CommandFactory, FromArgMatches};
+use clap::{Arg, ArgAction, Args, CommandFactory, FromArgMatches, Subcommand};
 
 use crate::cmd::args::{Cli, Command};
+use crate::cmd::daemon::args::DaemonArgs;
 use crate::cmd::mpigen::args::MpigenArgs;
 use crate::cmd::ssh::args::SshArgs;
 
@@ -159,7 +160,7 @@ impl Invocation {
         let typed = self.arguments.first().and_then(|first| first.to_str());
         let is_ssh = match self.program {
             Program::SmarterSsh => true,
-            Program::Peermon if typed == Some("run") => return true,
+            Program::Peermon if matches!(typed, Some("run" | "workers")) => return true,
             Program::Peermon => typed == Some("ssh"),
             Program::AutoMpigen => false,
         };
@@ -183,7 +184,8 @@ impl Invocation {
         let name = self.program.name();
         let typed =
             self.arguments.first().and_then(|first| first.to_str()).filter(|_| self.program == Program::Peermon);
-        let known = typed.filter(|typed| Cli::command().find_subcommand(typed).is_some());
+        let known =
+            typed.filter(|typed| Command::has_subcommand(typed) || Cli::command().find_subcommand(typed).is_some());
         match known {
             // Only the installer runs `setup`.
             Some("setup") => "install.sh".to_owned(),
@@ -205,8 +207,21 @@ impl Invocation {
         (command, title)
     }
 
+    /// Parses a valid `peermon daemon` command line without defining the other commands, whose heap, stack and code
+    /// would stay resident. Help and errors are left to the full parser.
+    fn parse_daemon(&self) -> Option<DaemonArgs> {
+        if self.program != Program::Peermon || self.arguments.first()? != "daemon" {
+            return None;
+        }
+        let command = ignoring_case(DaemonArgs::augment_args(clap::Command::new("daemon")));
+        DaemonArgs::from_arg_matches(&command.try_get_matches_from(&self.arguments).ok()?).ok()
+    }
+
     /// The command with its arguments.
     pub fn parse(&self) -> Result<Command, clap::Error> {
+        if let Some(args) = self.parse_daemon() {
+            return Ok(Command::Daemon(Box::new(args)));
+        }
         let argv = std::iter::once(OsString::from(self.program.name())).chain(self.arguments.clone());
         let matches = self.program.command().try_get_matches_from(argv)?;
         match self.program {
