@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, Sender};
-use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tracing::{debug, error, info, warn};
 
@@ -29,6 +28,7 @@ use super::sensors::health::HealthState;
 use super::shared::Shared;
 use super::startup;
 use super::store::drain::Drained;
+use super::store::history_feed::{HistoryFeed, HistorySample};
 use super::waker::{Waker, WakingSender};
 use crate::config::{DaemonSettings, DaemonSource};
 use crate::facts::{self, HostFacts, Presence, Teller};
@@ -40,7 +40,7 @@ use crate::os::sockets::ReceiveBuffer;
 /// Longest poll. Kernel timers stop during suspend, so this bounds the delay of the first report after a resume.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Bounds on the time between address scans. There are two per gossip interval, because two scans must agree.
+/// Bounds on the time between address checks. There are two per gossip interval, because two scans must agree.
 const ADDRESSES_PAUSE_MIN: Duration = Duration::from_secs(1);
 const ADDRESSES_PAUSE_MAX: Duration = Duration::from_secs(5);
 
@@ -83,6 +83,8 @@ pub(super) struct Core {
     pub shown: Sender<Snapshot>,
     /// The rows of the last snapshot, reused if unchanged.
     pub rows: Vec<Arc<Row>>,
+    /// `None` if history is disabled.
+    pub history: Option<HistoryFeed>,
     /// Set when a reload is requested.
     pub wanted: Arc<AtomicBool>,
     /// Requests to the seed resolver.
@@ -115,13 +117,23 @@ impl Core {
     pub fn run(mut self) {
         let mut buffer = ReceiveBuffer::default();
         let mut periodic = Periodic::new(clock::now(), self.settings.interval.get());
+        let (sockets, waker) = (Arc::clone(&self.transport.sockets), Arc::clone(&self.waker));
+        let descriptors = sockets.descriptors().chain([waker.as_fd()]);
+        let mut polled: Vec<PollFd<'_>> = descriptors.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
         loop {
-            let went_wrong = self.wait(&periodic);
+            // After a signal or a temporary lack of memory, any descriptor may be ready.
+            let failed = poll(&mut polled, self.timeout(&periodic)).is_err();
+            let has = |fd: &PollFd<'_>, event| failed || fd.revents().is_none_or(|events| events.contains(event));
+            if polled.last().is_some_and(|fd| has(fd, PollFlags::POLLIN)) {
+                waker.clear();
+            }
             self.shared.note_move(self.is_cut_off());
-            if went_wrong {
+            let has_errors = polled.iter().any(|fd| has(fd, PollFlags::POLLERR));
+            if has_errors {
                 self.transport.receive_errors(&mut buffer);
             }
-            self.transport.go_on(&mut buffer);
+            // An error that is not in the error queue is cleared only by a read.
+            self.transport.go_on(&mut buffer, |index| has_errors || has(&polled[index], PollFlags::POLLIN));
             while let Ok(command) = self.commands.try_recv() {
                 match command {
                     CoreCommand::FilesRead(read) => self.end_reload(&mut periodic, read),
@@ -154,7 +166,7 @@ impl Core {
                         if self.place.waits().is_none() {
                             self.transport.act(Input::Seeds(self.place.seeds().addresses.clone()));
                         }
-                        periodic.addresses_due = clock::now();
+                        self.transport.wants_look = true;
                     }
                     CoreCommand::Stop => return self.transport.act(Input::Leave),
                 }
@@ -168,29 +180,23 @@ impl Core {
         }
     }
 
-    /// Waits for a datagram, a wake-up or a timer. Returns whether a socket has a pending error.
-    fn wait(&self, periodic: &Periodic) -> bool {
+    /// The time until the next timer that needs a wake-up of its own.
+    fn timeout(&self, periodic: &Periodic) -> PollTimeout {
         let now = clock::now();
-        let mut most = periodic.addresses_due.since(now).min(WAIT_MAX);
-        if let Some(deadline) = self.reservations.deadline(&self.transport) {
-            most = most.min(deadline.since(now));
-        }
-        if let Some(patience) = self.sensors.patience(now) {
-            most = most.min(patience);
-        }
+        let is_reload_wanted = self.wanted.load(Ordering::Relaxed);
+        let deadlines = [
+            Some(periodic.addresses_due),
+            self.reservations.deadline(&self.transport),
+            self.history.as_ref().map(HistoryFeed::deadline),
+            is_reload_wanted.then_some(periodic.reload_due),
+            // An overdue notification is waiting for the client thread.
+            Some(periodic.alive_due).filter(|due| *due > now),
+        ];
+        let waits = deadlines.into_iter().flatten().map(|deadline| deadline.since(now));
+        let most = waits.chain(self.sensors.patience(now)).fold(WAIT_MAX, Duration::min);
         // Round up, or the poll returns just before the deadline.
         let millis = self.transport.patience(now, most).as_micros().div_ceil(1_000);
-        let descriptors = self.transport.sockets.descriptors().chain([self.waker.as_fd()]);
-        let mut waiting: Vec<PollFd<'_>> = descriptors.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
-        match poll(&mut waiting, PollTimeout::from(u16::try_from(millis).unwrap_or(u16::MAX))) {
-            Ok(_) | Err(Errno::EINTR) => {}
-            // A temporary lack of memory; the next poll may succeed.
-            Err(_) => return false,
-        }
-        if waiting.last().is_some_and(|waker| waker.any().unwrap_or(false)) {
-            self.waker.clear();
-        }
-        waiting.iter().filter_map(PollFd::revents).any(|events| events.contains(PollFlags::POLLERR))
+        PollTimeout::from(u16::try_from(millis).unwrap_or(u16::MAX))
     }
 
     /// Starts a sample if one is due, and publishes a finished one.
@@ -230,13 +236,18 @@ impl Core {
         let _ = self.shown.try_send(snapshot);
     }
 
+    /// The rows of all hosts that have an address.
+    fn current_rows(&mut self, now: Timestamp) -> Vec<Arc<Row>> {
+        self.rows = self.transport.member.node().rows(now, &self.rows);
+        self.rows.retain(|row| !row.card.endpoint.address.is_unspecified());
+        self.rows.clone()
+    }
+
     /// Copies the state that clients can see.
     pub fn snapshot(&mut self, question: SnapshotRequest) -> Snapshot {
-        let (now, member) = (clock::now(), &self.transport.member);
-        let (node, session) = (member.node(), member.session());
-        let mut rows = node.rows(now, &self.rows);
-        rows.retain(|row| !row.card.endpoint.address.is_unspecified());
-        self.rows.clone_from(&rows);
+        let now = clock::now();
+        let rows = self.current_rows(now);
+        let (node, session) = (self.transport.member.node(), self.transport.member.session());
         let found =
             || ProbeResults { examination: node.examination(now).unwrap_or_default(), intervals: node.intervals() };
         Snapshot {
@@ -274,10 +285,19 @@ impl Core {
             info!("the wall clock jumped, possibly after a suspend or restore; rejoining the network");
             self.transport.act(Input::ClockJumped { wall_seconds: clock::wall_seconds() });
         }
-        if std::mem::take(&mut self.transport.wants_look) || periodic.addresses_due <= now {
+        if std::mem::take(&mut self.transport.wants_look) || periodic.addresses_ready <= now {
             self.follow_name();
             self.track_address(now, periodic);
-            periodic.addresses_due = now.after(self.place.pause(now, periodic.addresses_pause));
+            let pause = self.place.pause(now, periodic.addresses_pause);
+            (periodic.addresses_ready, periodic.addresses_due) = (now.after(pause - pause / 4), now.after(pause));
+        }
+        if let Some(mut feed) = self.history.take_if(|feed| feed.due <= now) {
+            feed.send(HistorySample {
+                taken: now,
+                own: self.transport.member.node().id(),
+                rows: self.current_rows(now),
+            });
+            self.history = Some(feed);
         }
         if periodic.summary_due <= now {
             periodic.summary_due = now.after(SUMMARY_PAUSE);
@@ -437,6 +457,8 @@ struct Periodic {
     began: Timestamp,
     was_alone: bool,
     addresses_pause: Duration,
+    /// From this time, the address check runs early if the thread is awake anyway.
+    addresses_ready: Timestamp,
     addresses_due: Timestamp,
     summary_due: Timestamp,
     reload: Reload,
@@ -455,6 +477,7 @@ impl Periodic {
             began: now,
             was_alone: true,
             addresses_pause,
+            addresses_ready: now,
             addresses_due: now,
             summary_due: now.after(SUMMARY_PAUSE),
             reload: Reload::default(),

@@ -25,6 +25,7 @@ use super::shared::Shared;
 use super::stalls::StallTracker;
 use super::startup::{Listeners, Resources, StartError};
 use super::store::history::HistoryStore;
+use super::store::history_feed::HistoryFeed;
 use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
 use super::{Start, reservations, system};
@@ -67,7 +68,8 @@ pub(super) struct Threads {
 
 impl Threads {
     pub fn start(start: Start, resources: Resources, board: StallTracker, log: Log) -> Result<Self, StartError> {
-        let Resources { name, sockets, listeners, machines, valid, keyring, place, files: most_files } = resources;
+        let Resources { name, sockets, listeners, machines, valid, keyring, mut place, files: most_files } = resources;
+        place.watch_changes(most_files);
         let Start { source, settings, proc_root, .. } = start;
         let now = clock::now();
         let (interval, max_datagram) = (settings.interval.get(), settings.max_datagram.get());
@@ -110,7 +112,13 @@ impl Threads {
         let (shown, views) = channel::bounded(QUESTIONS_MAX);
         let (clients_moved, reload) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
         let (reservations, link) = reservations::link(commands.clone()).map_err(system("create an eventfd"))?;
+        let (sender, samples) = channel::bounded(1);
+        let (hours, path) = (settings.history_hours, drained.with_extension("history"));
+        let past =
+            (hours > 0).then(|| HistoryStore::begin(now, path, hours, settings.history_has_people, past, samples));
+        let samples = WakingSender { sender, waker: Arc::clone(&link.waker) };
         let mut core = Core {
+            history: past.as_ref().map(|past| HistoryFeed { due: past.due(), samples }),
             reservations,
             transport,
             shared: Arc::clone(&shared),
@@ -139,10 +147,6 @@ impl Threads {
         let (stop, clients_waker) = (Arc::new(AtomicBool::new(false)), Arc::clone(&link.waker));
         let tidied = {
             let port = settings.port.get();
-            let hours = settings.history_hours;
-            let remembered = drained.with_extension("history");
-            let past =
-                (hours > 0).then(|| HistoryStore::begin(now, remembered, hours, settings.history_has_people, past));
             let facts = DaemonInfo {
                 name,
                 network: settings.network.as_str().to_owned(),
@@ -153,7 +157,8 @@ impl Threads {
                 bound: address::bound(&settings),
                 own: User(privileges::own_uid()),
                 drained,
-                programs: privileges::runner_of_programs().map(User),
+                // A private daemon serves no other user, and the lookup would load the name service modules.
+                programs: (settings.realm == Realm::System).then(privileges::runner_of_programs).flatten().map(User),
                 private_to: (settings.realm == Realm::User).then(|| User(privileges::own_uid())),
             };
             let answers = RequestHandler::new(Arc::clone(&shared), window, facts, commands.clone(), past, link);

@@ -11,6 +11,7 @@ pub mod links;
 pub mod listeners;
 pub mod lock;
 pub mod logind;
+pub mod netlink;
 pub mod new_file;
 pub mod parent;
 pub mod peer;

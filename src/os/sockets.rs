@@ -34,6 +34,10 @@ const BIND_TRIES: u32 = 25;
 /// Longest datagram that is taken whole; what is cut here is longer than any of ours and does not open.
 const DATAGRAM_BUFFER: usize = 2048;
 
+/// A datagram that was queued for less than this shows that there is no backlog, so another read would probably find
+/// nothing.
+const BACKLOG_AFTER: Duration = Duration::from_millis(1);
+
 /// Where to listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listen {
@@ -162,11 +166,18 @@ impl GossipSockets {
         self.all().map(|socket| socket.socket.as_fd())
     }
 
-    /// Hands what has arrived to `each`, at most `most` arrivals of each socket; never waits. Whether the sockets
-    /// were read empty.
-    pub fn receive(&self, buffer: &mut ReceiveBuffer, most: usize, mut each: impl FnMut(Arrival<'_>)) -> bool {
-        let left = self.all().filter(|socket| !socket.receive(buffer, most, &mut each)).count();
-        left == 0
+    /// Passes up to `most` datagrams from each ready socket to `each`, without blocking. `is_ready` takes an index into
+    /// [`Self::descriptors`]. Datagrams that arrived within the last millisecond may be left for the next call.
+    pub fn receive(
+        &self,
+        buffer: &mut ReceiveBuffer,
+        most: usize,
+        is_ready: impl Fn(usize) -> bool,
+        mut each: impl FnMut(Arrival<'_>),
+    ) {
+        for (_, socket) in self.all().enumerate().filter(|(index, _)| is_ready(*index)) {
+            socket.receive(buffer, most, &mut each);
+        }
     }
 
     /// Hands what went wrong with datagrams of ours to `each`, at most `most` of each socket: to be called when `poll` says
@@ -244,17 +255,23 @@ impl GossipSocket {
         family.ok_or_else(|| io::Error::from_raw_os_error(libc::EAFNOSUPPORT))
     }
 
-    fn receive(&self, buffer: &mut ReceiveBuffer, most: usize, each: &mut impl FnMut(Arrival<'_>)) -> bool {
+    fn receive(&self, buffer: &mut ReceiveBuffer, most: usize, each: &mut impl FnMut(Arrival<'_>)) {
         for _ in 0..most {
-            // Any other error: it was interrupted, or something sent earlier went wrong, and the error queue says what.
-            if let Err(Errno::EAGAIN) = self.receive_one(buffer, each) {
-                return true;
+            match self.receive_one(buffer, each) {
+                Ok(Some(lag)) if lag < BACKLOG_AFTER => return,
+                Err(Errno::EAGAIN) => return,
+                // Other errors are interruptions, or concern an earlier send and are also in the error queue.
+                Ok(_) | Err(_) => {}
             }
         }
-        false
     }
 
-    fn receive_one(&self, buffer: &mut ReceiveBuffer, each: &mut impl FnMut(Arrival<'_>)) -> nix::Result<()> {
+    /// Returns how long the datagram was queued, if that is known.
+    fn receive_one(
+        &self,
+        buffer: &mut ReceiveBuffer,
+        each: &mut impl FnMut(Arrival<'_>),
+    ) -> nix::Result<Option<Duration>> {
         let mut space = [IoSliceMut::new(&mut buffer.bytes[..])];
         let message = recvmsg::<SockaddrStorage>(
             self.socket.as_raw_fd(),
@@ -262,12 +279,12 @@ impl GossipSocket {
             Some(&mut buffer.control),
             MsgFlags::MSG_DONTWAIT,
         )?;
-        let (mut to, mut lag) = (None, Duration::ZERO);
+        let (mut to, mut lag) = (None, None);
         for control in message.cmsgs()? {
             match control {
                 ControlMessageOwned::ScmTimestampns(stamp) => {
                     let arrived = stamp.tv_sec() * 1_000_000 + stamp.tv_nsec() / 1000;
-                    lag = Duration::from_micros(u64::try_from(wall_micros() - arrived).unwrap_or(0));
+                    lag = u64::try_from(wall_micros() - arrived).ok().map(Duration::from_micros);
                 }
                 ControlMessageOwned::Ipv4PacketInfo(info) => {
                     to = Some(IpAddr::from(Ipv4Addr::from(info.ipi_addr.s_addr.to_ne_bytes())));
@@ -279,10 +296,10 @@ impl GossipSocket {
                 _ => {}
             }
         }
-        let Some(from) = message.address.as_ref().and_then(socket_address) else { return Ok(()) };
+        let Some(from) = message.address.as_ref().and_then(socket_address) else { return Ok(lag) };
         let length = message.bytes;
-        each(Arrival::Datagram { from, to, lag, bytes: &buffer.bytes[..length] });
-        Ok(())
+        each(Arrival::Datagram { from, to, lag: lag.unwrap_or_default(), bytes: &buffer.bytes[..length] });
+        Ok(lag)
     }
 
     fn read_error_queue(&self, buffer: &mut ReceiveBuffer, most: usize, each: &mut impl FnMut(Arrival<'_>)) {
@@ -387,12 +404,16 @@ mod tests {
         peer.send_to(b"hello", asked).unwrap();
         wait(&sockets);
         let mut seen = Vec::new();
-        let empty = sockets.receive(&mut ReceiveBuffer::default(), 10, |arrival| {
-            let Arrival::Datagram { from, to, lag, bytes } = arrival else { panic!("{arrival:?}") };
-            assert!(lag < Duration::from_secs(5), "{lag:?}");
-            seen.push((from, to, bytes.to_vec()));
-        });
-        assert!(empty);
+        sockets.receive(
+            &mut ReceiveBuffer::default(),
+            10,
+            |_| true,
+            |arrival| {
+                let Arrival::Datagram { from, to, lag, bytes } = arrival else { panic!("{arrival:?}") };
+                assert!(lag < Duration::from_secs(5), "{lag:?}");
+                seen.push((from, to, bytes.to_vec()));
+            },
+        );
         assert_eq!(seen, [(peer.local_addr().unwrap(), Some(asked.ip()), b"hello".to_vec())]);
         sockets.answer(Some(asked.ip()), peer.local_addr().unwrap(), b"answer").unwrap();
         sockets.send(peer.local_addr().unwrap(), b"news").unwrap();
@@ -404,7 +425,7 @@ mod tests {
     /// The addresses where nobody listened, as `sockets` were told, and what was quoted.
     fn refused(sockets: &GossipSockets) -> Vec<(SocketAddr, Vec<u8>)> {
         let (mut buffer, mut refused) = (ReceiveBuffer::default(), Vec::new());
-        sockets.receive(&mut buffer, 10, |arrival| panic!("{arrival:?}"));
+        sockets.receive(&mut buffer, 10, |_| true, |arrival| panic!("{arrival:?}"));
         sockets.receive_errors(&mut buffer, 10, |arrival| match arrival {
             Arrival::Refused { address, quoted } => refused.push((address, quoted.to_vec())),
             Arrival::Datagram { .. } => panic!("{arrival:?}"),
@@ -457,10 +478,15 @@ mod tests {
         peer.send_to(b"six", (Ipv6Addr::LOCALHOST, port)).unwrap();
         wait(&sockets);
         let mut seen = Vec::new();
-        sockets.receive(&mut ReceiveBuffer::default(), 10, |arrival| {
-            let Arrival::Datagram { from, to, .. } = arrival else { panic!("{arrival:?}") };
-            seen.push((from, to));
-        });
+        sockets.receive(
+            &mut ReceiveBuffer::default(),
+            10,
+            |_| true,
+            |arrival| {
+                let Arrival::Datagram { from, to, .. } = arrival else { panic!("{arrival:?}") };
+                seen.push((from, to));
+            },
+        );
         assert_eq!(seen, [(peer.local_addr().unwrap(), Some(Ipv6Addr::LOCALHOST.into()))]);
         sockets.answer(Some(Ipv6Addr::LOCALHOST.into()), peer.local_addr().unwrap(), b"six").unwrap();
     }

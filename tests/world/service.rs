@@ -33,7 +33,7 @@ const FORBIDDEN: [&str; 7] =
     ["ProcSubset", "IPAddressDeny", "PrivateNetwork", "CPUQuota", "AllowedCPUs", "MemoryMax", "MemoryHigh"];
 
 #[test]
-fn every_unit_is_closed_up_to_1_2_and_has_no_setting_that_falsifies_figures() {
+fn units_are_sandboxed_without_distorting_metrics() {
     for unit in units() {
         // What reads GPUs has no use for a network.
         let needs_none =
@@ -52,8 +52,9 @@ fn every_unit_is_closed_up_to_1_2_and_has_no_setting_that_falsifies_figures() {
         let said = String::from_utf8_lossy(&output.stdout);
         let (_, exposure) = said.split_once("Overall exposure level for ").unwrap_or_else(|| panic!("{output:?}"));
         let exposure: f64 = exposure.split_whitespace().nth(1).unwrap().parse().unwrap();
-        // 0.2 of it is that the daemon sees which user asks.
-        assert!(exposure <= 1.2, "{}: {exposure}", unit.display());
+        // 0.2 of it is that the daemon sees which user asks. Netlink, which only the daemon may use, adds 0.1.
+        let limit = if unit.ends_with("peermon.service") { 1.3 } else { 1.2 };
+        assert!(exposure <= limit, "{}: {exposure}", unit.display());
     }
 }
 

@@ -26,8 +26,9 @@ use requests::{RequestHandler, SharedReply};
 /// Maximum connections, enough for a busy login host. At the limit, the one with the earliest deadline is closed.
 const CLIENTS_MAX: usize = 1_200;
 
-/// File descriptors reserved for other uses.
-const FILES_RESERVED: u64 = 32;
+/// A quarter of the file descriptors, within these bounds, is reserved for other uses such as open metric files.
+const FILES_RESERVED_MIN: u64 = 32;
+const FILES_RESERVED_MAX: u64 = 64;
 
 /// Timeout for an idle connection.
 const IDLE_MAX: Duration = Duration::from_secs(30);
@@ -44,8 +45,8 @@ const WAITING_REPLIES_MAX: usize = 32 << 20;
 /// Connections accepted before existing ones are served again.
 const ACCEPTS_AT_ONCE: usize = 64;
 
-/// Longest poll in milliseconds. The watchdog needs to see this thread make progress.
-const WAIT_MAX_MILLIS: u16 = 2_000;
+/// Iterations per watchdog timeout. The core notifies systemd twice in that time, and must see progress in between.
+const ITERATIONS_PER_WATCHDOG: u32 = 4;
 
 /// How long accepting pauses when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -250,7 +251,8 @@ fn is_for_later(error: &io::Error) -> bool {
 
 /// The connection limit for a limit of `files` descriptors.
 pub(super) fn clients_max(files: u64) -> usize {
-    usize::try_from(files.saturating_sub(FILES_RESERVED)).unwrap_or(CLIENTS_MAX).clamp(1, CLIENTS_MAX)
+    let reserved = (files / 4).clamp(FILES_RESERVED_MIN, FILES_RESERVED_MAX);
+    usize::try_from(files.saturating_sub(reserved)).unwrap_or(CLIENTS_MAX).clamp(1, CLIENTS_MAX)
 }
 
 /// Answers clients until `stop` is set.
@@ -263,6 +265,7 @@ pub(super) fn serve(
 ) {
     let mut connections: Vec<Connection> = Vec::new();
     let mut closed_until = Timestamp::default();
+    let wait_max = super::notify::watchdog().map(|limit| limit / ITERATIONS_PER_WATCHDOG);
     loop {
         // Checked after the waker was cleared and before the next wait, so that no wake-up is lost.
         if stop.load(Ordering::Acquire) {
@@ -271,8 +274,9 @@ pub(super) fn serve(
         }
         let now = clock::now();
         let open: &[ClientListener<'_>] = if closed_until <= now { listeners } else { &[] };
-        let looks = answers.remember(now);
-        let ready = match wait(now, open, answers.reservations.waker.as_fd(), &connections, closed_until, looks) {
+        answers.remember(now);
+        let alive_due = wait_max.map(|most| now.after(most));
+        let ready = match wait(now, open, answers.reservations.waker.as_fd(), &connections, closed_until, alive_due) {
             Ok(ready) => ready,
             Err(Errno::EINTR) => continue,
             Err(_) => Ready::default(),
@@ -323,17 +327,16 @@ fn wait(
     events: BorrowedFd<'_>,
     connections: &[Connection],
     closed_until: Timestamp,
-    looks: Option<Timestamp>,
+    alive_due: Option<Timestamp>,
 ) -> nix::Result<Ready> {
     let mut waiting = vec![PollFd::new(events, PollFlags::POLLIN)];
     waiting.extend(listeners.iter().map(|listener| PollFd::new(listener.fd(), PollFlags::POLLIN)));
     waiting.extend(connections.iter().map(|one| PollFd::new(one.stream.fd(), one.wants())));
     let first_end = connections.iter().map(|one| one.ends).min();
     let reopens = listeners.is_empty().then_some(closed_until);
-    let until = first_end.into_iter().chain(reopens).chain(looks).min();
-    let millis = until.map_or(u128::from(WAIT_MAX_MILLIS), |until| until.since(now).as_millis() + 1);
-    let millis = u16::try_from(millis).unwrap_or(WAIT_MAX_MILLIS).min(WAIT_MAX_MILLIS);
-    poll(&mut waiting, PollTimeout::from(millis))?;
+    let until = first_end.into_iter().chain(reopens).chain(alive_due).min();
+    let timeout = |until: Timestamp| u16::try_from(until.since(now).as_millis() + 1).unwrap_or(u16::MAX);
+    poll(&mut waiting, PollTimeout::from(until.map(timeout)))?;
     let mut ready = waiting.iter().map(|fd| fd.any().unwrap_or(true));
     Ok(Ready {
         events: ready.next().unwrap_or(false),

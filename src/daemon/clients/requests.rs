@@ -19,8 +19,8 @@ use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
 use crate::facts::{self, Teller, kind_of_told};
 use crate::model::{
-    Checkup, DaemonStatus, Examination, Further, HostName, HostState, IntervalInUse, NodeId, PeerFinding, Reach,
-    RejectCount, Row, SeedFinding, SeedState, Timestamp,
+    Checkup, DaemonStatus, Examination, Further, HostName, IntervalInUse, NodeId, PeerFinding, Reach, RejectCount, Row,
+    SeedFinding, SeedState, Timestamp,
 };
 use crate::os::clock;
 use crate::placement::pending::{ClientProcess, Pending, Placed, User};
@@ -111,20 +111,12 @@ impl RequestHandler {
         }
     }
 
-    /// Records a history sample if one is due, and returns the time of the next.
-    pub fn remember(&mut self, now: Timestamp) -> Option<Timestamp> {
-        let past = self.past.as_mut()?;
-        if past.due() <= now {
-            let Snapshot { rows, own, .. } = self.window.look();
-            past.note(now, rows.iter().map(|row| facts::view(row, now)));
-            let is_there = |row: &&Arc<Row>| row.state == HostState::Fresh && row.card.id != *own;
-            let said = past.talk(now, *own, || rows.iter().filter(is_there).map(|row| row.card.id).collect());
-            if !said.is_empty() {
-                // The core is gone only when this process ends.
-                let _ = self.core.send(CoreCommand::Past(said));
-            }
+    /// Records a history sample if the core has sent one.
+    pub fn remember(&mut self, now: Timestamp) {
+        if let Some(said) = self.past.as_mut().map(|past| past.record(now)).filter(|said| !said.is_empty()) {
+            // The core is gone only when this process ends.
+            let _ = self.core.send(CoreCommand::Past(said));
         }
-        Some(past.due())
     }
 
     /// Saves state at shutdown.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tracing::warn;
 
+use super::scan_gate::ScanGate;
 use crate::config::{DaemonSettings, FileSource};
 use crate::facts::HostFacts;
 use crate::gossip::Identity;
@@ -64,6 +65,7 @@ pub(crate) struct AddressTracker {
     is_lost: bool,
     /// A candidate that awaits a second scan, because an interface gains its addresses one by one.
     seen: Option<Identity>,
+    gate: ScanGate,
 }
 
 /// The seed addresses resolved so far.
@@ -124,7 +126,18 @@ impl AddressTracker {
         };
         let told = Advertising::Waiting(AdvertiseError::NoNetwork);
         let interval = settings.interval.get();
-        let mut place = Self { wish, interval, valid, seeds, identity, told, silent: None, is_lost: false, seen: None };
+        let mut place = Self {
+            wish,
+            interval,
+            valid,
+            seeds,
+            identity,
+            told,
+            silent: None,
+            is_lost: false,
+            seen: None,
+            gate: ScanGate::default(),
+        };
         match place.choose(&[]) {
             Ok(advertised) => {
                 place.identity = place.at(advertised)?;
@@ -139,6 +152,14 @@ impl AddressTracker {
             Err(why) => return Err(why.into()),
         }
         Ok(place)
+    }
+
+    /// From now on, scans only after changes. `files` is the limit on open files.
+    pub fn watch_changes(&mut self, files: u64) {
+        // A configured address is never scanned again once it is advertised.
+        if !matches!(self.wish, Wish::Address(_)) {
+            self.gate = ScanGate::subscribe(files);
+        }
     }
 
     /// This host's identity. Its address is a placeholder until one is advertised.
@@ -186,6 +207,7 @@ impl AddressTracker {
     /// Updates the seeds, whose routes determine the address.
     pub fn set_seeds(&mut self, seeds: ResolvedSeeds) {
         self.seeds = seeds;
+        self.gate.invalidate();
     }
 
     /// The current seeds.
@@ -198,6 +220,8 @@ impl AddressTracker {
         let mut identity = Identity { slow: slow(labels), key_ids, ..self.identity.clone() };
         fit(&mut identity, self.interval)?;
         self.identity = identity;
+        // More secondary addresses may fit now.
+        self.gate.invalidate();
         Ok(())
     }
 
@@ -218,6 +242,7 @@ impl AddressTracker {
         }
         let mut identity = Identity { name, ..self.identity.clone() };
         fit(&mut identity, self.interval).ok()?;
+        self.gate.invalidate();
         self.identity = identity.clone();
         Some(identity)
     }
@@ -230,6 +255,7 @@ impl AddressTracker {
     /// Applies a reloaded valid_ips.
     pub fn set_valid(&mut self, valid: NetworkList) {
         self.valid = valid;
+        self.gate.invalidate();
     }
 
     /// Time until the next scan. `usual` applies once the address is stable.
@@ -241,12 +267,18 @@ impl AddressTracker {
         if is_settled { usual } else { LOOK_PAUSE.min(usual) }
     }
 
-    /// Rescans the addresses. Returns the new identity when a change is confirmed.
+    /// Rescans the addresses if they may have changed. Returns the new identity when a change is confirmed.
     pub fn look(&mut self, now: Timestamp, up: Duration, heard: &PeerActivity) -> Option<Identity> {
         if matches!((&self.wish, &self.told), (Wish::Address(_), Advertising::Since(_))) {
             return None;
         }
         let gives_way = self.gives_way(now, heard);
+        if gives_way {
+            self.gate.invalidate();
+        }
+        if !self.gate.needs_scan(now, &heard.others) {
+            return None;
+        }
         let advertised = match self.choose(&heard.others) {
             Ok(advertised) => advertised,
             Err(why) => return self.handle_no_address(up, why),
@@ -261,6 +293,7 @@ impl AddressTracker {
             Advertising::Since(_) => gives_way,
         };
         if is_same && self.waits().is_none() {
+            self.gate.confirm(now);
             self.seen = None;
             return None;
         }

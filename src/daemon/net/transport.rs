@@ -44,7 +44,7 @@ pub(crate) struct Transport {
     pub line_limit: LineLimit,
     /// A sample of this host's metrics is due.
     pub wants_figures: bool,
-    /// An address scan is due, because a peer reached this host before it had an address.
+    /// An address scan is due, for example because a peer reached this host before it had an address.
     pub wants_look: bool,
     witness: Option<SocketAddr>,
     /// When a valid datagram addressed to this host last arrived over IPv4 and over IPv6.
@@ -85,9 +85,9 @@ impl Transport {
     }
 
     /// Receives datagrams, then runs timers. In this order, a queued heartbeat is not counted as missed.
-    pub fn go_on(&mut self, buffer: &mut ReceiveBuffer) {
+    pub fn go_on(&mut self, buffer: &mut ReceiveBuffer, is_ready: impl Fn(usize) -> bool) {
         let sockets = Arc::clone(&self.sockets);
-        sockets.receive(buffer, ARRIVALS_AT_ONCE, |arrival| self.take(arrival));
+        sockets.receive(buffer, ARRIVALS_AT_ONCE, is_ready, |arrival| self.take(arrival));
         if self.member.deadline() <= clock::now() {
             self.act(Input::Tick);
         }

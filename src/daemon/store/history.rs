@@ -11,8 +11,10 @@ use crossbeam::channel::Receiver;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
+use super::history_feed::HistorySample;
+use crate::facts;
 use crate::history::{History, RestoreError};
-use crate::model::{HostView, LabPast, NodeId, PastQuestion, PastTalk, Timestamp};
+use crate::model::{HostState, LabPast, NodeId, PastQuestion, PastTalk, Timestamp};
 use crate::os::{clock, new_file};
 
 /// Time between saves, and so the most history that a crash loses.
@@ -40,6 +42,7 @@ pub(crate) struct HistoryStore {
     saved: Timestamp,
     /// Incoming backfill messages.
     heard: Receiver<(NodeId, PastTalk)>,
+    samples: Receiver<HistorySample>,
 }
 
 impl HistoryStore {
@@ -50,6 +53,7 @@ impl HistoryStore {
         hours: u8,
         has_people: bool,
         heard: Receiver<(NodeId, PastTalk)>,
+        samples: Receiver<HistorySample>,
     ) -> Self {
         let new = || History::new(now, hours, has_people);
         let (history, may_save) = match restore(now, &path, new()) {
@@ -61,28 +65,27 @@ impl HistoryStore {
                 (new(), moved.is_ok())
             }
         };
-        Self { history, path: may_save.then_some(path), saved: now, heard }
+        Self { history, path: may_save.then_some(path), saved: now, heard, samples }
     }
 
     pub fn due(&self) -> Timestamp {
         self.history.due()
     }
 
-    pub fn note(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
-        self.history.note(now, hosts);
+    /// Records the core's sample, if there is a new one. Returns the backfill messages to send.
+    pub fn record(&mut self, now: Timestamp) -> Vec<(NodeId, PastTalk)> {
+        let Ok(HistorySample { taken, own, rows }) = self.samples.try_recv() else { return Vec::new() };
+        self.history.note(taken, rows.iter().map(|row| facts::view(row, taken)));
         if now.since(self.saved) >= SAVED_EACH {
             self.saved = now;
             drop(self.write());
         }
+        let fresh = rows.iter().filter(|row| row.state == HostState::Fresh).map(|row| row.card.id);
+        self.talk(now, own, || fresh.filter(|id| *id != own).collect())
     }
 
     /// Processes backfill messages and returns those to send. `living` lists the live peers.
-    pub fn talk(
-        &mut self,
-        now: Timestamp,
-        own: NodeId,
-        living: impl FnOnce() -> Vec<NodeId>,
-    ) -> Vec<(NodeId, PastTalk)> {
+    fn talk(&mut self, now: Timestamp, own: NodeId, living: impl FnOnce() -> Vec<NodeId>) -> Vec<(NodeId, PastTalk)> {
         let (mut said, mut answered) = (Vec::new(), 0);
         while let Ok((by, talk)) = self.heard.try_recv() {
             said.extend(self.history.hear(now, by, &talk, &mut answered).into_iter().map(|piece| (by, piece)));

@@ -2,6 +2,7 @@
 
 pub(super) mod drain;
 pub(super) mod history;
+pub(super) mod history_feed;
 pub(super) mod rename;
 
 use std::path::Path;

@@ -14,6 +14,7 @@ mod families;
 mod faults;
 mod flood;
 mod hanging;
+mod idle;
 mod lab_itself;
 mod life;
 mod log_lines;

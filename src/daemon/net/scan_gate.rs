@@ -1,0 +1,61 @@
+//! Decides whether the local addresses must be scanned again. A scan takes hundreds of system calls; asking netlink
+//! whether anything changed takes one.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tracing::info;
+
+use crate::model::Timestamp;
+use crate::os::netlink::NetworkChanges;
+
+/// Below this limit on open files, the descriptor is left for sampling and clients.
+const FILES_MIN: u64 = 64;
+
+/// Scans that must confirm the current address. The kernel announces some changes before it has completed them.
+const CONFIRMATIONS: u8 = 2;
+
+/// Longest time without a scan, for changes that the kernel does not announce, such as sysctl settings.
+const SCAN_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// Tracks whether the last scan is still valid. The default value always asks for a scan.
+#[derive(Debug, Default)]
+pub(crate) struct ScanGate {
+    changes: Option<NetworkChanges>,
+    /// The peers whose routes were scanned.
+    peers: Vec<SocketAddr>,
+    confirmations: u8,
+    scanned: Timestamp,
+}
+
+impl ScanGate {
+    /// Subscribes to changes, or logs why that is not possible. `files` is the limit on open files.
+    pub fn subscribe(files: u64) -> Self {
+        let changes = if files < FILES_MIN {
+            Err(format!("the limit of {files} open files leaves none for netlink"))
+        } else {
+            NetworkChanges::subscribe().map_err(|error| format!("cannot use AF_NETLINK: {error}"))
+        };
+        let changes = changes.inspect_err(|why| info!("polling for address changes, which uses more CPU: {why}"));
+        Self { changes: changes.ok(), ..Self::default() }
+    }
+
+    /// Whether a scan could give a new result.
+    pub fn needs_scan(&mut self, now: Timestamp, peers: &[SocketAddr]) -> bool {
+        if self.changes.as_ref().is_none_or(NetworkChanges::take) || self.peers != peers {
+            peers.clone_into(&mut self.peers);
+            self.invalidate();
+        }
+        self.confirmations < CONFIRMATIONS || now.since(self.scanned) >= SCAN_PAUSE_MAX
+    }
+
+    /// Records a scan that found the advertised addresses unchanged.
+    pub fn confirm(&mut self, now: Timestamp) {
+        (self.confirmations, self.scanned) = (self.confirmations.saturating_add(1), now);
+    }
+
+    /// Requests scans, because another input of the choice changed.
+    pub fn invalidate(&mut self) {
+        self.confirmations = 0;
+    }
+}

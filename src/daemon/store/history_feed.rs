@@ -1,0 +1,44 @@
+//! Carries the table from the core to the history store once per step. The core sends it while it is awake anyway, so
+//! a sample costs one wake-up instead of the three of a snapshot request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::daemon::waker::WakingSender;
+use crate::history::STEP;
+use crate::model::{NodeId, Row, Timestamp};
+
+/// How long a sample may wait for another event to wake the core.
+const SLACK: Duration = Duration::from_millis(500);
+
+/// The table at one step.
+#[derive(Debug)]
+pub(crate) struct HistorySample {
+    pub taken: Timestamp,
+    pub own: NodeId,
+    pub rows: Vec<Arc<Row>>,
+}
+
+/// The core's end of the channel.
+#[derive(Debug)]
+pub(crate) struct HistoryFeed {
+    /// The start of the next step.
+    pub due: Timestamp,
+    pub samples: WakingSender<HistorySample>,
+}
+
+impl HistoryFeed {
+    /// When the core must wake for the next sample.
+    pub fn deadline(&self) -> Timestamp {
+        self.due.after(SLACK)
+    }
+
+    /// Never blocks. If the client thread has stalled, the history gets a gap.
+    pub fn send(&mut self, sample: HistorySample) {
+        let missed = sample.taken.since(self.due).as_secs() / STEP.as_secs();
+        self.due = self.due.after(Duration::from_secs((missed + 1) * STEP.as_secs()));
+        if self.samples.sender.try_send(sample).is_ok() {
+            self.samples.waker.wake();
+        }
+    }
+}
