@@ -48,6 +48,8 @@ pub(crate) enum Purpose {
     /// A job of `peermon run`. It waits by default, so an impossible request is an error, and without GPUs it queues only
     /// if no host is eligible at first.
     Job,
+    /// A worker of `peermon workers`. It may wait for days, so it queues only for GPUs.
+    Worker,
 }
 
 /// Permission to start on a host.
@@ -66,6 +68,8 @@ pub(crate) struct Reserver {
     gpus: Option<GpuWish>,
     patience: Patience,
     purpose: Purpose,
+    /// The number of hosts that a job needs.
+    hosts: usize,
     started: Timestamp,
     has_waited: bool,
     is_feasibility_known: bool,
@@ -87,6 +91,7 @@ impl Reserver {
             gpus: gpus.cloned(),
             patience,
             purpose,
+            hosts: 1,
             started,
             has_waited: false,
             is_feasibility_known: false,
@@ -96,9 +101,26 @@ impl Reserver {
         }
     }
 
+    /// Makes the request impossible unless this many hosts could satisfy it.
+    pub fn for_hosts(self, hosts: usize) -> Self {
+        Self { hosts, ..self }
+    }
+
+    /// A further request of the same kind. It repeats no warnings, and outlasts a restart of the daemon from the start.
+    pub fn successor(&mut self) -> Self {
+        self.subscription = None;
+        let new = Self::new(self.gpus.as_ref(), self.patience, self.purpose);
+        Self { has_waited: true, is_feasibility_known: true, reported: self.reported.take(), ..new }
+    }
+
     /// Whether a host has to agree before the work starts.
     pub fn needs_grant(&self) -> bool {
-        self.gpus.is_some() || self.patience != Patience::None && (self.has_waited || self.purpose != Purpose::Job)
+        let queues = match self.purpose {
+            Purpose::Listing | Purpose::Session => true,
+            Purpose::Job => self.has_waited,
+            Purpose::Worker => false,
+        };
+        self.gpus.is_some() || self.patience != Patience::None && queues
     }
 
     /// Whether this is the first round.
@@ -192,7 +214,7 @@ impl Reserver {
         console: &Console,
     ) -> Result<(), Failure> {
         let can_change = matches!(why.exit, Exit::NobodyEligible | Exit::NotAll);
-        if can_change && self.patience != Patience::None {
+        if can_change && self.patience != Patience::None && self.purpose != Purpose::Worker {
             let unfit = ranking.not_as_wanted().filter(|host| self.has_hardware(host) == Some(true));
             for host in self.waiter.shortlist(unfit.map(|host| host.id).collect()) {
                 let claim = self.waiter.ask(clock::now(), host, 0);
@@ -238,7 +260,7 @@ impl Reserver {
     }
 
     /// Takes enough hosts or none, so that two competing requests cannot deadlock.
-    fn take_all(
+    pub fn take_all(
         &mut self,
         client: &mut Client,
         ranking: &Ranking<'_>,
@@ -289,19 +311,25 @@ impl Reserver {
 
     /// Fails or warns, once, if no known host could ever satisfy the request.
     fn check_feasible(&mut self, question: &Question, table: &HostTable, console: &Console) -> Result<(), Failure> {
-        if self.is_feasibility_known || self.gpus.is_none() && self.purpose != Purpose::Job {
+        if self.is_feasibility_known || self.gpus.is_none() && !matches!(self.purpose, Purpose::Job | Purpose::Worker) {
             return Ok(());
         }
         let allowed = || table.hosts.iter().filter(|host| !host.collector && question.could_match(host, table));
-        self.is_feasibility_known = allowed().any(|host| self.has_hardware(host) == Some(true));
+        let capable = allowed().filter(|host| self.has_hardware(host) == Some(true)).count();
+        self.is_feasibility_known = capable >= self.hosts;
         let waits = self.patience != Patience::None;
-        let awaits_sensor =
-            clock::now().since(self.started) < SENSOR_STARTUP && allowed().any(|host| Gpus::of(host).is_none());
+        let awaits_sensor = self.gpus.is_some()
+            && clock::now().since(self.started) < SENSOR_STARTUP
+            && allowed().any(|host| Gpus::of(host).is_none());
         if self.is_feasibility_known || waits && (table.up_seconds < JOINING_SECONDS || awaits_sensor) {
             return Ok(());
         }
         self.is_feasibility_known = true;
         let (what, hint) = match self.gpus.as_ref().filter(|_| allowed().next().is_some()) {
+            _ if capable > 0 => (
+                format!("-n {}: only {capable} of the known hosts can satisfy this request", self.hosts),
+                "'peermon query --all' lists the hosts",
+            ),
             Some(request) => {
                 let known = Some(gpu_inventory(allowed())).filter(|list| !list.is_empty());
                 let known = known.as_deref().unwrap_or("none");

@@ -30,6 +30,7 @@ use super::ssh_config::args::SshConfigArgs;
 use super::status::args::StatusArgs;
 use super::top::args::TopArgs;
 use super::upgrade_check::args::UpgradeCheckArgs;
+use super::workers::args::WorkersArgs;
 
 /// Find and use idle hosts in a Linux lab, with no central server
 #[derive(Debug, Parser)]
@@ -72,6 +73,8 @@ pub enum Command {
     Ssh(Box<SshArgs>),
     /// Run a command on the best host or the next free GPU
     Run(Box<RunArgs>),
+    /// Keep a command running on N idle hosts
+    Workers(Box<WorkersArgs>),
     /// Start a job and hold its reservation (internal)
     #[command(hide = true)]
     Hold(HoldArgs),

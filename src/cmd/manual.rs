@@ -59,6 +59,7 @@ pub const PAGES: &[Page] = &[
     super::gpus::manual::GPUS,
     super::ssh::manual::SSH,
     super::run::manual::RUN,
+    super::workers::manual::WORKERS,
     super::ssh_config::manual::SSH_CONFIG,
     super::ssh_config::manual::SSH_CONFIG_INSTALL,
     super::ssh_config::manual::SSH_CONFIG_REMOVE,

@@ -40,6 +40,7 @@ pub(crate) mod ssh_config;
 mod status;
 pub(crate) mod top;
 mod upgrade_check;
+mod workers;
 
 use std::env;
 use std::ffi::OsString;
@@ -92,6 +93,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::Gpus(args) => gpus::run(&args, console),
         Command::Show(args) => show::run(&args, console),
         Command::Run(args) => run::run(&args, console),
+        Command::Workers(args) => workers::run(&args, console),
         Command::Hold(args) => hold::run(&args.step, console),
         Command::Ssh(args) => ssh::run(&args, console),
         Command::SshConfig(args) => ssh_config::run(&args.action, console),

@@ -29,6 +29,7 @@ pub(crate) fn session(ticket: &Ticket, devices: &Devices, command: &[OsString]) 
     let joined = command.iter().map(|word| word.as_bytes()).collect::<Vec<_>>().join(&b' ');
     let warning = "smarterSSH: warning: found no current peermon on $(uname -n); the GPUs are reserved only briefly";
     script(
+        "",
         r#"shell -- "$(printf %b "$1")" "$(printf %b "$2")" "$(printf %b "$3")""#,
         &format!(r#"echo "{warning}" >&2; eval "$(printf %b "$3")""#),
         &[ticket.to_json().as_bytes(), &joined, devices.command(command).as_bytes()],
@@ -36,16 +37,17 @@ pub(crate) fn session(ticket: &Ticket, devices: &Devices, command: &[OsString]) 
 }
 
 /// Starts a supervisor, which reads the job from its standard input.
-pub(crate) fn supervisor() -> String {
-    script("supervise", &format!("echo {NOT_FOUND}"), &[])
+pub(crate) fn supervisor(nice: u8) -> String {
+    let wrapper = if nice == 0 { String::new() } else { format!("nice -n {nice} ") };
+    script(&wrapper, "supervise", &format!("echo {NOT_FOUND}"), &[])
 }
 
 /// The caller's own path is tried last, and only if the file has the same owner there: in `/tmp` anyone could create it.
-fn script(action: &str, otherwise: &str, arguments: &[&[u8]]) -> String {
+fn script(wrapper: &str, action: &str, otherwise: &str, arguments: &[&[u8]]) -> String {
     let own = own_executable().unwrap_or_default();
     let owner = fs::metadata(&own).map_or(0, |metadata| metadata.uid());
     let attempt = format!(
-        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{PROTOCOL}*) exec "$peermon" hold {action};; esac"#
+        r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{PROTOCOL}*) exec {wrapper}"$peermon" hold {action};; esac"#
     );
     let words = [own.as_os_str().as_bytes()].into_iter().chain(arguments.iter().copied());
     let words: Vec<String> = words.map(|word| format!("'{}'", escaped(word))).collect();

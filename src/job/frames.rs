@@ -4,12 +4,14 @@
 
 use std::ffi::OsString;
 use std::io::{self, Read, Write};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use super::daemon::HostDaemon;
 use super::takeover::Ticket;
 
 /// The supervisor's first line. Anything before it comes from the user's shell startup files.
@@ -38,6 +40,54 @@ pub(crate) struct JobSpec {
     pub lost_after: Duration,
     /// Time from the first signal to `KILL`.
     pub grace: Duration,
+    pub nice: u8,
+    pub role: Role,
+}
+
+/// The job's part in the caller's request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Role {
+    Single,
+    /// One of several copies that start together, on the host with this address.
+    Rank {
+        address: IpAddr,
+        is_first: bool,
+    },
+    /// Runs until it is withdrawn. `retire` is a shell command.
+    Worker {
+        daemon: HostDaemon,
+        retire: Option<OsString>,
+    },
+}
+
+/// Why a worker is withdrawn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Withdrawal {
+    Console,
+    Drained,
+    Scaled,
+    Shutdown,
+}
+
+impl Withdrawal {
+    /// The name in JSON events and `PEERMON_REASON`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Console => "console",
+            Self::Drained => "drained",
+            Self::Scaled => "scaled",
+            Self::Shutdown => "shutdown",
+        }
+    }
+
+    pub fn explanation(self) -> &'static str {
+        match self {
+            Self::Console => "a user is at the console",
+            Self::Drained => "the host is drained",
+            Self::Scaled => "fewer workers are needed",
+            Self::Shutdown => "shutting down",
+        }
+    }
 }
 
 /// From the caller, after the [`JobSpec`].
@@ -48,6 +98,10 @@ pub(super) enum Order {
     EndOfInput,
     /// End the job, starting with this signal.
     Stop(i32),
+    /// All ranks are ready, and will meet at this port.
+    Start(u16),
+    /// Withdraw the worker, because it is no longer needed.
+    Retire,
 }
 
 /// From the supervisor.
@@ -59,6 +113,10 @@ pub(super) enum Report {
     Stdout(ByteBuf),
     Stderr(ByteBuf),
     Warning(String),
+    /// The rank awaits [`Order::Start`]. The first rank offers a free port.
+    Ready(Option<u16>),
+    Started,
+    Leaving(Withdrawal),
     Ended(JobEnd),
 }
 
@@ -68,7 +126,9 @@ pub(crate) enum JobEnd {
     Exited(i32),
     Signalled(i32),
     NoDirectory(String),
-    NoReservation(String),
+    SetupFailed(String),
+    /// The worker was not started, because it would have been withdrawn at once.
+    Declined(Withdrawal),
     NotFound,
     NotExecutable(String),
 }

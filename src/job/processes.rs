@@ -4,10 +4,14 @@
 //! environment. Each test alone misses a common case: Python's `subprocess`, `setsid` and `env -i` respectively.
 
 use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{fs, io, thread};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::Pid;
 use procfs::process::{Process, Stat, all_processes};
 use serde::{Deserialize, Serialize};
 
@@ -74,18 +78,52 @@ impl JobProcesses {
     }
 
     fn find_member(&self) -> Option<Stat> {
-        let has_marker = |pid: i32| {
-            let variables = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-            variables.split(|byte| *byte == 0).any(|variable| variable == self.marker.as_bytes())
-        };
         let Leader { pid, started } = self.leader;
-        running().find(|stat| stat.starttime >= started && (stat.session == pid || has_marker(stat.pid)))
+        running()
+            .find(|stat| stat.starttime >= started && (stat.session == pid || has_variable(stat.pid, &self.marker)))
     }
 }
 
-/// Whether a process group has a member other than a zombie.
-pub(super) fn group_is_running(group: i32) -> bool {
-    running().any(|stat| stat.pgrp == group)
+/// The processes that a supervisor ends: a process group and, if marked, descendants that have left it.
+pub(super) struct ProcessSet {
+    pub group: Pid,
+    /// `NAME=VALUE` in the environment of those descendants, and the supervisor, which is older than all of them.
+    pub marker: Option<(String, Leader)>,
+}
+
+impl ProcessSet {
+    /// Whether any member other than a zombie is left.
+    pub fn is_running(&self) -> bool {
+        running().any(|stat| stat.pgrp == self.group.as_raw() || self.is_marked(&stat))
+    }
+
+    /// Errors are ignored, because any member may already have ended.
+    pub fn signal(&self, signal: Signal) {
+        let others: Vec<Stat> =
+            running().filter(|stat| stat.pgrp != self.group.as_raw() && self.is_marked(stat)).collect();
+        let _ = killpg(self.group, signal);
+        for stat in others {
+            let _ = kill(Pid::from_raw(stat.pid), signal);
+        }
+    }
+
+    /// Starts a process that kills the group if this process dies before killing it.
+    pub fn guard(&self) -> io::Result<Child> {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", &format!("read -r _; kill -s KILL -- -{}", self.group)]).process_group(0);
+        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+    }
+
+    fn is_marked(&self, stat: &Stat) -> bool {
+        self.marker
+            .as_ref()
+            .is_some_and(|(marker, parent)| stat.starttime >= parent.started && has_variable(stat.pid, marker))
+    }
+}
+
+fn has_variable(pid: i32, assignment: &str) -> bool {
+    let variables = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+    variables.split(|byte| *byte == 0).any(|variable| variable == assignment.as_bytes())
 }
 
 fn running() -> impl Iterator<Item = Stat> {

@@ -2,7 +2,7 @@
 //!
 //! A [`RemoteJob`] installs no signal handlers and uses only the streams given to it, so one process can control several.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
@@ -13,7 +13,7 @@ use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::Pid;
 
 use super::bootstrap::{self, NOT_FOUND};
-use super::frames::{self, GREETING, HEARTBEAT, JobEnd, JobSpec, Order, Report};
+use super::frames::{self, GREETING, HEARTBEAT, JobEnd, JobSpec, Order, Report, Withdrawal};
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::reservation::ledger::ARRIVAL_TIMEOUT;
@@ -21,6 +21,12 @@ use crate::ssh::command::SshCommand;
 
 /// The user is warned after this long without contact.
 pub(crate) const WARN_AFTER: Duration = Duration::from_secs(15);
+
+/// After this long without contact, gossip that the host is down is believed.
+const OVERDUE_AFTER: Duration = Duration::from_secs(3);
+
+/// How often a silent connection is checked.
+pub(super) const SILENCE_POLL: Duration = Duration::from_millis(200);
 
 /// Time beyond the grace period for the host to confirm that a stopped job has ended.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,12 +49,30 @@ pub(crate) struct Streams {
     pub errors: Box<dyn Write + Send>,
 }
 
-/// What the user should hear about while the job runs.
+impl Streams {
+    /// The streams of this process.
+    pub fn inherited() -> Self {
+        Self {
+            input: Box::new(io::stdin()),
+            is_terminal: io::stdin().is_terminal(),
+            output: Box::new(io::stdout()),
+            errors: Box::new(io::stderr()),
+        }
+    }
+}
+
+/// What happens while the job runs.
 #[derive(Debug)]
 pub(crate) enum Notice {
     Warning(String),
     Silent,
     Recovered,
+    /// Repeated while heartbeats are missing. See [`JobHandle::host_is_down`].
+    Overdue,
+    /// The rank awaits [`JobHandle::start`]. The first rank offers a free port.
+    Ready(Option<u16>),
+    Started,
+    Leaving(Withdrawal),
 }
 
 /// The result of [`RemoteJob::wait`].
@@ -65,6 +89,7 @@ pub(crate) enum Outcome {
     StreamFailed(io::Error),
     Disconnected,
     TimedOut,
+    HostDown,
 }
 
 enum Event {
@@ -72,20 +97,37 @@ enum Event {
     Contact,
     /// The reader is writing output. A slow consumer can block it for any length of time.
     Writing,
-    Warning(String),
+    Notice(Notice),
+    Order(Order),
+    HostDown,
     StreamFailed(io::Error),
     Stop(Signal),
     Over(Outcome),
 }
 
-/// Stops a job from another thread.
+/// Controls a job from another thread.
 #[derive(Clone)]
-pub(crate) struct StopHandle(Sender<Event>);
+pub(crate) struct JobHandle(Sender<Event>);
 
-impl StopHandle {
+impl JobHandle {
     /// Sends `signal` to the job's process group, and `KILL` after the grace period. Returns false if the job is over.
     pub fn stop(&self, signal: Signal) -> bool {
         self.0.send(Event::Stop(signal)).is_ok()
+    }
+
+    /// Lets a rank that is ready start.
+    pub fn start(&self, port: u16) {
+        let _ = self.0.send(Event::Order(Order::Start(port)));
+    }
+
+    /// Withdraws a worker.
+    pub fn retire(&self) {
+        let _ = self.0.send(Event::Order(Order::Retire));
+    }
+
+    /// Gives the job up, unless its connection shows that the host is alive.
+    pub fn host_is_down(&self) {
+        let _ = self.0.send(Event::HostDown);
     }
 }
 
@@ -110,7 +152,10 @@ impl RemoteJob {
         let ssh = ssh.with(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
         // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
         let mut command = Command::new("/bin/sh");
-        command.args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"]).args(ssh.words()).arg(bootstrap::supervisor());
+        command
+            .args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"])
+            .args(ssh.words())
+            .arg(bootstrap::supervisor(spec.nice));
         // ssh would make a shared stderr non-blocking.
         let mut ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
@@ -136,14 +181,14 @@ impl RemoteJob {
         Ok(Self { ssh, spec, sender, events, orders, uplink: Some((stdin, queued)), ssh_done })
     }
 
-    pub fn stop_handle(&self) -> StopHandle {
-        StopHandle(self.sender.clone())
+    pub fn handle(&self) -> JobHandle {
+        JobHandle(self.sender.clone())
     }
 
     /// Waits for the end of the job, then closes the connection.
     pub fn wait(mut self, notify: impl FnMut(Notice)) -> Outcome {
         let outcome = self.follow(notify);
-        if !matches!(outcome, Outcome::Cancelled(_) | Outcome::TimedOut) {
+        if !matches!(outcome, Outcome::Cancelled(_) | Outcome::TimedOut | Outcome::HostDown) {
             let _ = self.ssh_done.recv_timeout(EXIT_TIMEOUT);
         }
         // HUP lets ssh restore the terminal if it is prompting. Under nohup only KILL works.
@@ -160,7 +205,8 @@ impl RemoteJob {
         let (mut contact, mut is_silent) = (Some(clock::now()), false);
         let (mut stopped, mut failure): (Option<Timestamp>, _) = (None, None);
         loop {
-            let (event, now) = (self.events.recv_timeout(HEARTBEAT), clock::now());
+            let (event, now) = (self.events.recv_timeout(SILENCE_POLL), clock::now());
+            let is_overdue = contact.is_some_and(|contact| now.since(contact) >= OVERDUE_AFTER);
             match event {
                 Ok(Event::Greeted) => {
                     contact = Some(now);
@@ -168,10 +214,13 @@ impl RemoteJob {
                 }
                 Ok(Event::Contact) => contact = Some(now),
                 Ok(Event::Writing) => contact = None,
-                Ok(Event::Warning(text)) => notify(Notice::Warning(text)),
+                Ok(Event::Notice(notice)) => notify(notice),
+                Ok(Event::Order(order)) => drop(self.orders.send(order)),
+                Ok(Event::HostDown) if is_overdue => return Outcome::HostDown,
+                Err(_) if is_overdue => notify(Notice::Overdue),
                 Ok(Event::StreamFailed(error)) if failure.is_none() => {
                     failure = Some(error);
-                    self.stop_handle().stop(Signal::SIGTERM);
+                    self.handle().stop(Signal::SIGTERM);
                 }
                 Ok(Event::Stop(signal)) if self.uplink.is_some() => return Outcome::Cancelled(signal),
                 Ok(Event::Stop(signal)) => {
@@ -179,7 +228,7 @@ impl RemoteJob {
                     stopped.get_or_insert(now);
                 }
                 Ok(Event::Over(outcome)) => return failure.map_or(outcome, Outcome::StreamFailed),
-                Ok(Event::StreamFailed(_)) | Err(_) => {}
+                Ok(Event::StreamFailed(_) | Event::HostDown) | Err(_) => {}
             }
             let silence = contact.map_or(Duration::ZERO, |contact| now.since(contact));
             let login_time = if self.uplink.is_some() { ARRIVAL_TIMEOUT } else { Duration::ZERO };
@@ -223,13 +272,17 @@ impl Reader {
             return outcome;
         }
         let _ = self.events.send(Event::Greeted);
+        let notify = |notice| drop(self.events.send(Event::Notice(notice)));
         while let Ok(report) = frames::read(&mut ssh) {
             match report {
                 Report::Heartbeat => {}
                 Report::WantInput => drop(self.window.send(())),
                 Report::Stdout(bytes) => self.write(&self.output, &bytes),
                 Report::Stderr(bytes) => self.write(&self.errors, &bytes),
-                Report::Warning(text) => drop(self.events.send(Event::Warning(text))),
+                Report::Warning(text) => notify(Notice::Warning(text)),
+                Report::Ready(port) => notify(Notice::Ready(port)),
+                Report::Started => notify(Notice::Started),
+                Report::Leaving(reason) => notify(Notice::Leaving(reason)),
                 Report::Ended(end) => return Outcome::Ended(end),
             }
             let _ = self.events.send(Event::Contact);
@@ -262,8 +315,12 @@ impl Reader {
     }
 }
 
-fn write_out(to: &SharedWriter, mut bytes: &[u8]) -> io::Result<()> {
-    let mut to = to.lock().expect("a panic ends the process");
+fn write_out(to: &SharedWriter, bytes: &[u8]) -> io::Result<()> {
+    write_blocking(&mut *to.lock().expect("a panic ends the process"), bytes)
+}
+
+/// Writes and flushes all of `bytes`, even if the stream is non-blocking.
+pub(super) fn write_blocking(mut to: impl Write, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         match when_ready(|| to.write(bytes))? {
             0 => return Err(io::ErrorKind::WriteZero.into()),

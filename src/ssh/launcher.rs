@@ -77,12 +77,22 @@ impl<'a> Launcher<'a> {
 
     /// Returns the best host that grants the request and whose sshd answers, waiting as long as `reserver` allows.
     pub fn connect(&mut self, reserver: &mut Reserver) -> Result<Connection, Failure> {
+        self.connect_among(reserver, |_| Ok(()))
+    }
+
+    /// Like [`Launcher::connect`], but `narrow` can change the ranking of each round, or fail the round.
+    pub fn connect_among(
+        &mut self,
+        reserver: &mut Reserver,
+        mut narrow: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
+    ) -> Result<Connection, Failure> {
         // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
         let question = self.question.clone().even_busy();
         loop {
             let TableAnswer { mut client, table, .. } = reserver.begin_round(&question, self.console)?;
-            let ranking = self.rank(&question, &table, reserver.is_first_round());
-            let found = self.candidates(&table, &ranking, Some(reserver)).and_then(|hosts| {
+            let mut ranking = self.rank(&question, &table, reserver.is_first_round());
+            let hosts = narrow(&mut ranking).and_then(|()| self.candidates(&table, &ranking, Some(reserver)));
+            let found = hosts.and_then(|hosts| {
                 if reserver.needs_grant() {
                     self.first_granted(&hosts, reserver, &mut client, &table)
                 } else {
@@ -100,6 +110,23 @@ impl<'a> Launcher<'a> {
                 Err(why) if why.what == demo::NO_SSH => {
                     reserver.cancel(&mut client, |_| true);
                     return Err(why);
+                }
+                Err(why) => reserver.end_round(&question, &mut client, &ranking, why, self.console)?,
+            }
+        }
+    }
+
+    /// Returns `count` hosts. It holds no grant while it waits, so competing requests cannot deadlock.
+    pub fn connect_all(&mut self, reserver: &mut Reserver, count: usize) -> Result<Vec<Connection>, Failure> {
+        let question = self.question.clone().even_busy();
+        loop {
+            let TableAnswer { mut client, table, .. } = reserver.begin_round(&question, self.console)?;
+            let mut ranking = self.rank(&question, &table, reserver.is_first_round());
+            let found = question.has_all(&ranking, &table, count);
+            match found.and_then(|()| self.all_reachable(&mut ranking, count, reserver, &mut client, &table)) {
+                Ok(connections) => {
+                    place(&mut client, connections.iter().map(|connection| (&connection.host, 1)));
+                    return Ok(connections);
                 }
                 Err(why) => reserver.end_round(&question, &mut client, &ranking, why, self.console)?,
             }
@@ -157,12 +184,9 @@ impl<'a> Launcher<'a> {
                 (ranking.best(usize::MAX), to_try(&self.question, table, ranking, self.tries)?.len())
             }
         };
-        let now = clock::now();
-        let failure =
-            |host: &HostView| self.excluded.get(&host.id).filter(|(_, retry)| retry.is_none_or(|at| now < at));
-        let first_failure = hosts.iter().find_map(|host| failure(host));
-        hosts.retain(|host| failure(host).is_none());
-        if let Some((why, _)) = first_failure.filter(|_| hosts.is_empty()) {
+        let first_failure = hosts.iter().find_map(|host| self.failure(host));
+        hosts.retain(|host| self.failure(host).is_none());
+        if let Some(why) = first_failure.filter(|_| hosts.is_empty()) {
             return Err(why.clone());
         }
         match reserver.filter(|reserver| reserver.needs_grant()) {
@@ -177,6 +201,52 @@ impl<'a> Launcher<'a> {
             self.console.explain(&table::hosts(&hosts, &fields, render::Style::Plain));
         }
         Ok(hosts)
+    }
+
+    /// Why `host` is excluded at present.
+    fn failure(&self, host: &HostView) -> Option<&Failure> {
+        let (why, retry) = self.excluded.get(&host.id)?;
+        retry.is_none_or(|at| clock::now() < at).then_some(why)
+    }
+
+    /// Probes only once enough hosts have agreed, because sshd penalises connections that are not used.
+    fn all_reachable(
+        &mut self,
+        ranking: &mut Ranking<'_>,
+        count: usize,
+        reserver: &mut Reserver,
+        client: &mut Client,
+        table: &HostTable,
+    ) -> Result<Vec<Connection>, Failure> {
+        let mut probed = BTreeMap::new();
+        loop {
+            let failure = ranking.eligible.iter().find_map(|ranked| self.failure(ranked.host));
+            ranking.eligible.retain(|ranked| self.failure(ranked.host).is_none());
+            if let Some(why) = failure.filter(|_| ranking.eligible.len() < count) {
+                return Err(why.clone());
+            }
+            let (mut hosts, mut grants) = (ranking.best(usize::MAX), BTreeMap::new());
+            if reserver.needs_grant() {
+                let taken = reserver.take_all(client, ranking, |taken| taken.len() == count, self.console);
+                grants.extend(taken.ok_or_else(|| reserver.refusal(table))?);
+                hosts.retain(|host| grants.contains_key(&host.id));
+            }
+            let mut connections = Vec::new();
+            for host in hosts.into_iter().take(count) {
+                match probed.remove(&host.id).map_or_else(|| self.first_reachable(&[host]), Ok) {
+                    Ok(connection) => connections.push(Connection { grant: grants.remove(&host.id), ..connection }),
+                    Err(why) if why.what == demo::NO_SSH => return Err(why),
+                    Err(why) => {
+                        reserver.cancel(client, |asked| asked == host.id);
+                        self.excluded.insert(host.id, (why, Some(clock::now().after(UNREACHABLE_PAUSE))));
+                    }
+                }
+            }
+            if connections.len() == count {
+                return Ok(connections);
+            }
+            probed.extend(connections.into_iter().map(|connection| (connection.host.id, connection)));
+        }
     }
 
     fn first_granted(

@@ -50,7 +50,11 @@ const ARROWS: &[(&str, Kind, &[&str])] = &[
     ),
     ("cli", Kind::Shell, &["model", "parse", "facts", "reservation", "placement", "render", "os", "config", "client"]),
     ("ssh", Kind::Shell, &["model", "facts", "reservation", "placement", "render", "os", "config", "client", "cli"]),
-    ("job", Kind::Shell, &["model", "reservation", "os", "config", "client", "cli", "ssh"]),
+    (
+        "job",
+        Kind::Shell,
+        &["model", "facts", "reservation", "placement", "os", "sense", "config", "client", "cli", "ssh"],
+    ),
     ("deploy", Kind::Shell, &["model", "session", "render", "os", "config", "client", "cli"]),
     (
         "doctor",

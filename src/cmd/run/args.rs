@@ -8,31 +8,42 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cmd::manual;
-use crate::config::values::WaitTime;
+use crate::config::values::{Count, WaitTime};
 use crate::job::environment::Variable;
 
 /// `peermon run`
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-run"))]
 pub struct RunArgs {
-    /// The command and its arguments; no shell interprets them
-    #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
-    pub command: Vec<OsString>,
+    /// Start one copy on each of N hosts, all or none, with the variables that torchrun needs
+    #[arg(short, long, value_name = "N", allow_hyphen_values = true)]
+    pub num: Option<Count>,
     /// Wait at most TIME for a host, such as 10m [default: no limit]
     #[arg(long, value_name = "TIME", num_args = 0..=1)]
     pub wait: Option<Option<WaitTime>>,
     /// Fail if no host is available now
     #[arg(long, conflicts_with = "wait")]
     pub no_wait: bool,
+    /// End the job after TIME without contact
+    #[arg(long, value_name = "TIME", default_value = "5m")]
+    pub lost_after: WaitTime,
+    /// The job.
+    #[command(flatten)]
+    pub job: JobArgs,
+}
+
+/// The arguments that `run` and `workers` share.
+#[derive(Clone, Debug, Args)]
+pub struct JobArgs {
+    /// The command and its arguments; no shell interprets them
+    #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
+    pub command: Vec<OsString>,
     /// Run in DIR [default: the current directory]
     #[arg(long, value_name = "DIR")]
     pub chdir: Option<PathBuf>,
     /// Pass or set an environment variable; may be repeated
     #[arg(long, value_name = "NAME[=VALUE]", value_parser = OsStringValueParser::new().try_map(|text| Variable::parse(&text)))]
     pub env: Vec<Variable>,
-    /// End the job after TIME without contact
-    #[arg(long, value_name = "TIME", default_value = "5m")]
-    pub lost_after: WaitTime,
     /// Kill the job if it is still running TIME after a signal
     #[arg(long, value_name = "TIME", default_value = "5s", hide_short_help = true)]
     pub grace: WaitTime,

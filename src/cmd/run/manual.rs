@@ -16,6 +16,10 @@ pub const RUN: Page = Page {
         "INT and TERM are forwarded to the command's process group, followed by KILL after --grace. The job also ends if peermon run \
          is killed. After 15 seconds without contact, peermon run prints a warning; after --lost-after, it exits and the host ends \
          the job. Jobs are never retried.",
+        "With -n, one copy starts on each of N hosts once all of them are ready, and --gpu applies to each host. If a copy fails, \
+         the others are ended and its status is returned. Rank 0 gets the standard input. If N is above 1, output lines start with \
+         the host name and ssh does not prompt. Each copy gets PEERMON_RANK, PEERMON_HOSTS, MASTER_ADDR, MASTER_PORT, torchrun's \
+         PET_* variables and, unless it is set, GLOO_SOCKET_IFNAME.",
     ],
     sections: &[
         Section {
@@ -23,6 +27,7 @@ pub const RUN: Page = Page {
             items: &[
                 ("peermon run -- make -j8", "Build on the best host."),
                 ("peermon run --gpu 2x24G -- python train.py", "Wait for two GPUs with 24 GB each."),
+                ("peermon run -n 2 --gpu 2 -- torchrun train.py", "Train on two hosts with two GPUs each."),
                 (
                     "parallel -j8 peermon run --gpu 1 -- python train.py --seed {} ::: {1..100}",
                     "Run 100 jobs, eight at a time, each on its own GPU.",
@@ -45,5 +50,5 @@ pub const RUN: Page = Page {
         EXPRESSIONS,
         CLIENT_ENVIRONMENT,
     ],
-    see_also: &["peermon-gpus(1)", "peermon-ssh(1)", "peermon-query(1)", "parallel(1)"],
+    see_also: &["peermon-workers(1)", "peermon-gpus(1)", "peermon-ssh(1)", "peermon-query(1)", "parallel(1)"],
 };

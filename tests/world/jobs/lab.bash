@@ -5,6 +5,18 @@ set -eEu
 trap 'echo "failed: $BASH_COMMAND" >&2; tail -n 20 /tmp/lab/*.log >&2' ERR
 umask 022
 export PEERMON_CLIENT_PORT=1
+NET=127.0.0
+
+# entry HOST: sets `enter` to the words that run a program on that host. network.bash replaces both functions.
+entry() { enter=(); }
+create_host() { :; }
+
+# on HOST COMMAND...
+on() {
+    local enter
+    entry "$1"
+    PEERMON_CLIENT_PORT=$1 "${enter[@]}" "${@:2}"
+}
 
 # eventually COMMAND...: retries for up to a minute.
 eventually() {
@@ -24,14 +36,14 @@ exits() {
 
 same() { [ "$1" = "$2" ] || { echo "got '$1', expected '$2'" >&2 && return 1; }; }
 ended() { ! grep -qs '^State:.[^Z]' "/proc/$1/status"; }
-reserved() { exits 125 'reserved or busy' peermon run -p 2 --gpu 1 --no-wait -- true; }
-available() { peermon run -p 2 --gpu 1 --wait 20 -- true; }
+reserved() { exits 125 'reserved or busy' on 2 peermon run --gpu 1 --no-wait -- true; }
+available() { on 2 peermon run --gpu 1 --wait 20 -- true; }
 
 # free_gpus COUNT: whether both login hosts see that many.
 free_gpus() {
     local port
     for port in 1 2; do
-        [ "$(peermon query -p $port --fields gpus_free --output csv 2>&1 | awk '{ n += $1 } END { print n }')" = "$1" ] || return 1
+        [ "$(on $port peermon query --fields gpus_free --output csv 2>&1 | awk '{ n += $1 } END { print n }')" = "$1" ] || return 1
     done
 }
 
@@ -44,10 +56,11 @@ use_gpu() {
 
 # start_daemon HOST [PROGRAM]
 start_daemon() {
-    local role=()
+    local role=() enter
+    entry "$1"
     [ "$1" -gt 2 ] || role=(--collector)
-    "${2:-peermon}" daemon --user --no-tcp --port $((2000 + 2 * $1)) --client-port "$1" --advertise "127.0.0.$1" \
-        --name "node$1" --proc-root "/tmp/lab/$1" --log warn "${role[@]}" >>"/tmp/lab/daemon$1.log" 2>&1 &
+    "${enter[@]}" "${2:-peermon}" daemon --user --no-tcp --port $((2000 + 2 * $1)) --client-port "$1" \
+        --advertise "$NET.$1" --name "node$1" --proc-root "/tmp/lab/$1" --log warn "${role[@]}" >>"/tmp/lab/daemon$1.log" 2>&1 &
     echo $! >"/tmp/lab/$1/pid"
     disown
 }
@@ -60,9 +73,18 @@ restart_daemon() {
     start_daemon "$@"
 }
 
+start_sshd() {
+    local enter
+    entry "$1"
+    "${enter[@]}" /usr/sbin/sshd -f /dev/null -h /tmp/lab/key -o "ListenAddress=$NET.$1" -o "SetEnv=HOST_NUMBER=$1" \
+        -o AuthorizedKeysFile=.ssh/id_ed25519.pub -o StrictModes=no -o MaxStartups=100 -o "PidFile=/tmp/lab/$1/sshd"
+}
+
+# add_host HOST GPUS
 add_host() {
     local root=/tmp/lab/$1 gpu device
     mkdir -p "$root"
+    create_host "$1"
     printf 'processor\t: %s\n\n' 0 1 2 3 >"$root/cpuinfo"
     printf 'MemTotal: 16777216 kB\nMemAvailable: 16000000 kB\n' >"$root/meminfo"
     echo '0.00 0.00 0.00 1/200 1' >"$root/loadavg"
@@ -76,6 +98,7 @@ add_host() {
         use_gpu "$1" $gpu 0
     done
     start_daemon "$1"
+    [ "$1" -le 2 ] || start_sshd "$1"
 }
 
 # start_lab GPUS...: the number of GPUs on host 3, host 4 and so on.
@@ -90,17 +113,15 @@ start_lab() {
     ssh-keygen -q -t ed25519 -N '' -f /tmp/lab/key
     echo "* $(</tmp/lab/key.pub)" >~/.ssh/known_hosts
     echo 'BatchMode yes' >~/.ssh/config
-    printf '127.0.0.1:2002\n127.0.0.2:2004\n' >~/.config/peermon/machines.txt
-    echo 127.0.0.0/8 >~/.config/peermon/valid_ips.txt
-    printf '127.0.0.%s node%s\n' 3 3 4 4 >/tmp/lab/hosts
+    printf '%s\n' "$NET.1:2002" "$NET.2:2004" >~/.config/peermon/machines.txt
+    echo "$NET.0/24" >~/.config/peermon/valid_ips.txt
+    seq 3 9 | sed "s/.*/$NET.& node&/" >/tmp/lab/hosts
     mount --bind /tmp/lab/hosts /etc/hosts
     add_host 1 0
     add_host 2 0
     for gpus; do
         host=$((host + 1)) total=$((total + gpus))
         add_host $host "$gpus"
-        /usr/sbin/sshd -f /dev/null -h /tmp/lab/key -o "ListenAddress=127.0.0.$host" -o "SetEnv=HOST_NUMBER=$host" \
-            -o AuthorizedKeysFile=.ssh/id_ed25519.pub -o StrictModes=no -o MaxStartups=100 -o "PidFile=/tmp/lab/$host/sshd"
     done
     cd '/tmp/my project'
     # A job that occupies its GPU for $1 seconds and records any collision.

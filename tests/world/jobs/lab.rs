@@ -19,3 +19,10 @@ pub fn run(script: &str) -> Option<String> {
     assert_eq!(status, Some(0), "{}", machine.said("cat /tmp/stdout /tmp/stderr"));
     Some(machine.said("cat /tmp/stdout"))
 }
+
+/// Like [`run`], but each host has its own network namespace. `network.bash` has further functions.
+#[track_caller]
+#[allow(dead_code, reason = "benchmarks include this file too")]
+pub fn run_on_network(script: &str) -> Option<String> {
+    run(&format!("{}\n{script}", include_str!("network.bash")))
+}

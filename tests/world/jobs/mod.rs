@@ -1,5 +1,7 @@
-//! `peermon run` and GPU reservations, through real sshds.
+//! `peermon run`, `peermon workers` and GPU reservations, through real sshds.
 
-mod lab;
+pub mod lab;
+mod ranks;
 mod reservations;
 mod run;
+mod workers;
