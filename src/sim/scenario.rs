@@ -42,6 +42,12 @@ const STANDS_STILL: usize = 10;
 const GLANCE: Duration = Duration::from_millis(100);
 const GLANCES_MAX: Duration = Duration::from_secs(60);
 
+/// The simulated time between progress reports.
+const PROGRESS_STEP: Duration = Duration::from_millis(250);
+
+/// The usual time to detect a crash and a departure. Only used to estimate progress.
+const DETECTION_ESTIMATE: Duration = Duration::from_secs(6);
+
 /// Whose rules the hosts follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -194,6 +200,11 @@ impl Scenario {
             && [self.kill, self.cut, self.churn, self.slow].iter().all(|share| *share == 0.0)
     }
 
+    /// The time allowed for recovering from faults before crash detection is measured.
+    fn recovery(&self) -> Duration {
+        (self.interval * 2).max(Duration::from_secs(10))
+    }
+
     fn open(&self) -> Box<dyn Lab> {
         let Self { hosts, interval, delay: (least, most), .. } = *self;
         match self.system {
@@ -222,9 +233,22 @@ impl Scenario {
     #[must_use]
     pub fn run(&self, mut progress: impl FnMut(f64)) -> Findings {
         let whole = if self.is_whole() { self.hosts } else { WHOLE_OF_MANY };
-        let mut course =
-            SimulatedRun { lab: self.open(), dice: Dice::new(self.seed ^ 0x5eed), scenario: self, down: Vec::new() };
-        course.lab.run((self.interval * 3).max(Duration::from_secs(30)));
+        let warm_up = (self.interval * 3).max(Duration::from_secs(30));
+        let ending = if self.is_whole() { self.recovery() + DETECTION_ESTIMATE } else { Duration::ZERO };
+        let (planned, mut simulated) = (warm_up + self.span + ending, Duration::ZERO);
+        progress(0.0);
+        let mut on_advance = |span: Duration| {
+            simulated += span;
+            progress(simulated.div_duration_f64(planned).min(0.99));
+        };
+        let mut course = SimulatedRun {
+            lab: self.open(),
+            dice: Dice::new(self.seed ^ 0x5eed),
+            scenario: self,
+            down: Vec::new(),
+            on_advance: &mut on_advance,
+        };
+        course.advance(warm_up);
         course.cut_links();
         let slow = course.some(self.slow);
         let (before, suspected) = (course.lab.traffic(), course.lab.wrong_suspicions());
@@ -238,7 +262,7 @@ impl Scenario {
         let (mut passed, mut looked) = (Duration::ZERO, Duration::ZERO);
         while passed < self.span {
             course.befall(passed, step, &slow);
-            course.lab.run(step);
+            course.advance(step);
             passed += step;
             let now = course.lab.traffic().sent_bytes;
             bytes.push((now - sent) as f64 / whole as f64 / step.as_secs_f64());
@@ -247,7 +271,6 @@ impl Scenario {
                 looked = passed;
                 course.lab.look(&mut survey, watchers);
             }
-            progress(0.9 * passed.as_secs_f64() / self.span.as_secs_f64());
         }
         let traffic = course.lab.traffic().since(&before);
         let seconds = passed.as_secs_f64();
@@ -258,6 +281,7 @@ impl Scenario {
         let (crashed, crash_seconds, offered) =
             if self.is_whole() { course.crash_some() } else { (0, None, Vec::new()) };
         let leave_seconds = if self.is_whole() { course.leave_one() } else { None };
+        let fingerprint = format!("{:016x}", course.lab.fingerprint());
         progress(1.0);
         Findings {
             system: self.system,
@@ -277,7 +301,7 @@ impl Scenario {
             leave_seconds,
             wrong_suspicions: suspected
                 .map(|(after, before)| (after - before) as f64 / self.hosts as f64 / (seconds / 86_400.0)),
-            fingerprint: format!("{:016x}", course.lab.fingerprint()),
+            fingerprint,
             ages: ages.clone(),
             bytes,
             offered,
@@ -292,9 +316,20 @@ struct SimulatedRun<'a> {
     scenario: &'a Scenario,
     /// Who is started again, and when.
     down: Vec<(Duration, usize)>,
+    /// Called with each span of simulated time.
+    on_advance: &'a mut dyn FnMut(Duration),
 }
 
 impl SimulatedRun<'_> {
+    fn advance(&mut self, mut span: Duration) {
+        while !span.is_zero() {
+            let step = span.min(PROGRESS_STEP);
+            self.lab.run(step);
+            (self.on_advance)(step);
+            span -= step;
+        }
+    }
+
     /// That share of all hosts.
     fn some(&mut self, share: f64) -> Vec<usize> {
         let mut all: Vec<usize> = (0..self.scenario.hosts).collect();
@@ -353,7 +388,7 @@ impl SimulatedRun<'_> {
             return (None, offered);
         }
         while passed < GLANCES_MAX + self.scenario.interval * 6 {
-            self.lab.run(GLANCE);
+            self.advance(GLANCE);
             passed += GLANCE;
             let left = self.lab.offered(gone);
             offered.push((passed.as_secs_f64(), left as f64 / pairs));
@@ -369,7 +404,7 @@ impl SimulatedRun<'_> {
         all_up.into_iter().for_each(|host| self.lab.start(host));
         self.lab.network().islands.fill(0);
         (0..self.scenario.hosts).for_each(|host| self.lab.go_on(host));
-        self.lab.run((self.scenario.interval * 2).max(Duration::from_secs(10)));
+        self.advance(self.scenario.recovery());
         let mut gone = self.some(self.scenario.kill.max(1.0 / self.scenario.hosts as f64));
         // Somebody is to notice it.
         gone.truncate(self.scenario.hosts - 1);

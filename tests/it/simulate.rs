@@ -1,6 +1,8 @@
 //! `peermon simulate`: labs that are nowhere.
 
 use std::fs;
+use std::io::Read;
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
@@ -98,4 +100,29 @@ fn above_a_thousand_most_are_stand_ins_and_no_fault_is_simulated() {
         let output = peermon(&format!("simulate {wrong}"));
         assert!(output.code == Some(2) && output.stderr.lines().count() == 2, "{wrong}: {}", output.stderr);
     }
+}
+
+#[test]
+fn progress_covers_the_warm_up_and_needs_a_terminal() {
+    let words = "simulate --json -n 4 --interval 5 --hours 0.002";
+    let terminal = nix::pty::openpty(None, None).unwrap();
+    let child = Command::new(env!("CARGO_BIN_EXE_peermon"))
+        .args(words.split(' '))
+        .stdout(Stdio::piped())
+        .stderr(terminal.slave)
+        .spawn()
+        .unwrap();
+    let (mut screen, mut shown) = (fs::File::from(terminal.master), String::new());
+    // The last update erases the line.
+    while !(shown.contains("100 %") && shown.ends_with("\r\x1b[K")) {
+        let mut byte = [0];
+        screen.read_exact(&mut byte).expect(&shown);
+        shown.push(byte[0].into());
+    }
+    for percent in [0, 1, 25, 50, 75] {
+        assert!(shown.contains(&format!("4 hosts: {percent} %")), "{shown:?}");
+    }
+    let piped = peermon(words);
+    assert_eq!(piped.stderr, "");
+    assert_eq!(piped.stdout.as_bytes(), child.wait_with_output().unwrap().stdout);
 }

@@ -10,7 +10,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::values::{Count, Percent};
 use crate::gossip::HOSTS_MAX;
-use crate::os::new_file;
+use crate::os::{clock, new_file};
 use crate::sim::plot::{self, PlottedRun};
 use crate::sim::{Findings, Scenario, SplitLab, SystemModel, WHOLE_MAX};
 use args::{Hours, SimulateArgs, SystemArg};
@@ -22,17 +22,18 @@ const HOURS_MAX: f64 = 24.0 * 366.0;
 pub fn run(args: &SimulateArgs, console: &Console) -> Result<Exit, Failure> {
     let scenarios = args.system.iter().map(|system| scenario(args, *system)).collect::<Result<Vec<_>, _>>()?;
     let mut found: Vec<Findings> = Vec::new();
+    let (is_watched, started, mut shown) = (console.is_watched(), clock::now(), None);
     for scenario in &scenarios {
-        let (mut shown, before) = (0, found.len() as f64);
+        let before = found.len() as f64;
         found.push(scenario.run(|done| {
             let percent = (100.0 * (before + done) / scenarios.len() as f64) as u32;
-            if percent > shown && console.is_watched() {
-                shown = percent;
-                console.progress(&format!("{percent} %"));
+            let seconds = clock::now().since(started).as_secs();
+            if is_watched && shown.replace((percent, seconds)) != Some((percent, seconds)) {
+                console.progress(&format!("simulating {} hosts: {percent} %, {seconds} s elapsed", scenario.hosts));
             }
         }));
     }
-    if console.is_watched() {
+    if is_watched {
         console.progress("");
     }
     console.print(&if args.json { report::json(&found) } else { report::text(&found) })?;
