@@ -4,10 +4,14 @@
 //! reports of invented hosts, sealed as any member's. Then whole processes are timed, `peermon query` and
 //! `peermon --version` (the floor: a process that only starts) in turn, and the daemon's part by itself: one request and
 //! its reply, read to the end and not decoded. Exits 1 where a figure is above what is promised.
+//!
+//! With `PEERMON_BASELINE=FILE` it instead compares `mpigen` and `query` at 2,000 hosts with another executable, each
+//! against its own daemon, and exits 1 if a command has become slower.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a bench measures")]
 
 mod filled;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -16,6 +20,9 @@ use filled::{Daemon, Words, binary, fill};
 const RUNS: usize = 60;
 
 fn main() -> ExitCode {
+    if let Some(baseline) = std::env::var_os("PEERMON_BASELINE") {
+        return compare(baseline.into());
+    }
     let mut kept = true;
     println!("{:<44} {:>9} {:>9} {:>9}  promise", "", "median", "p90", "ratio");
     for (hosts, whole_max) in [(100, 5.0), (2_000, 15.0)] {
@@ -38,6 +45,38 @@ fn main() -> ExitCode {
     let size = std::fs::metadata(binary()).unwrap().len() as f64 / 1e6;
     println!("\n{:<44} {size:>6.1} MB  5 MB stripped (this one keeps its symbol table)", binary().display());
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Alternates between the executables and keeps each one's best median. Instruction counts do not depend on the load.
+fn compare(baseline: PathBuf) -> ExitCode {
+    const HOSTS: usize = 2_000;
+    const ROUNDS: usize = 2;
+    // With -I, mpigen does not ask DNS for the invented names; with -i, it leaves no pending jobs behind.
+    const COMMANDS: [&str; 5] = ["query", "query --output table", "query --json", "query -n 5", "mpigen -n 100 -I -i"];
+    let mut results = [[(f64::INFINITY, None); 2]; COMMANDS.len()];
+    for _ in 0..ROUNDS {
+        for (side, (label, executable)) in
+            [("baseline", baseline.clone()), ("current", binary())].into_iter().enumerate()
+        {
+            let daemon = Daemon::start_from(executable, "");
+            fill(HOSTS - 1, Words::Plain);
+            daemon.wait_for(HOSTS);
+            for (command, result) in COMMANDS.iter().zip(&mut results) {
+                let arguments: Vec<&str> = command.split(' ').collect();
+                let (millis, instructions) = &mut result[side];
+                *instructions = instructions.or_else(|| daemon.instructions(label, &arguments));
+                *millis = summary(|| timed(|| daemon.peermon(&arguments))).0.min(*millis);
+            }
+        }
+    }
+    println!("{:<22} {:>9} {:>9} {:>6}   million instructions", "2,000 hosts", "baseline", "current", "ratio");
+    for (command, [(old, old_count), (new, new_count)]) in COMMANDS.iter().zip(results) {
+        let counts = old_count.zip(new_count).map_or("needs valgrind".to_owned(), |(old, new)| {
+            format!("{:>6.1} {:>6.1} {:>6.2}", old / 1e6, new / 1e6, new / old)
+        });
+        println!("{command:<22} {old:>6.2} ms {new:>6.2} ms {:>6.2}   {counts}", new / old);
+    }
+    if results.iter().all(|[old, new]| new.0 <= old.0) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Of a daemon without history that knows 10,000 hosts, after clients have asked for all of them. What is not its own are

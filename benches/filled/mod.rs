@@ -29,16 +29,22 @@ pub fn binary() -> PathBuf {
 /// It ends with this value.
 pub struct Daemon {
     pub folder: tempfile::TempDir,
+    executable: PathBuf,
     process: Child,
 }
 
 impl Daemon {
     /// `settings`: its peermon.toml.
     pub fn start(settings: &str) -> Self {
+        Self::start_from(binary(), settings)
+    }
+
+    /// Uses `executable` for the daemon and its clients.
+    pub fn start_from(executable: PathBuf, settings: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         std::fs::DirBuilder::new().mode(0o700).create(folder.path().join("peermon")).unwrap();
         std::fs::write(folder.path().join("peermon/peermon.toml"), settings).unwrap();
-        let process = Command::new(binary())
+        let process = Command::new(&executable)
             .args(["daemon", "-u", "--no-tcp", "-n", "300", "--advertise", "127.0.0.1", "--log", "error"])
             .args(["-p", &PORT.to_string(), "-l", &CLIENT_PORT.to_string()])
             .env("XDG_RUNTIME_DIR", folder.path())
@@ -47,7 +53,7 @@ impl Daemon {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let daemon = Self { folder, process };
+        let daemon = Self { folder, executable, process };
         let deadline = Instant::now() + Duration::from_secs(10);
         while !daemon.socket().exists() {
             assert!(Instant::now() < deadline, "no daemon");
@@ -70,14 +76,29 @@ impl Daemon {
     }
 
     pub fn peermon(&self, arguments: &[&str]) {
-        let status = Command::new(binary())
+        self.run(&mut Command::new(&self.executable), arguments);
+    }
+
+    /// The instructions that a client executes, or `None` without valgrind. The profile stays in `target/tmp`.
+    pub fn instructions(&self, label: &str, arguments: &[&str]) -> Option<f64> {
+        Command::new("valgrind").arg("--version").output().ok()?;
+        let file = format!("{}/callgrind.{label}.{}", env!("CARGO_TARGET_TMPDIR"), arguments.concat());
+        let mut valgrind = Command::new("valgrind");
+        valgrind.args(["-q", "--tool=callgrind", &format!("--callgrind-out-file={file}")]);
+        self.run(valgrind.arg(&self.executable), arguments);
+        let counts = std::fs::read_to_string(file).unwrap();
+        Some(counts.lines().find_map(|line| line.strip_prefix("summary: ")).unwrap().parse().unwrap())
+    }
+
+    fn run(&self, command: &mut Command, arguments: &[&str]) {
+        let output = command
             .args(arguments)
             .env("PEERMON_SOCKET", self.socket())
             .env("XDG_CONFIG_HOME", self.folder.path())
             .stdout(Stdio::null())
-            .status()
+            .output()
             .unwrap();
-        assert!(status.success(), "{arguments:?}: {status}");
+        assert!(output.status.success(), "{arguments:?}: {output:?}");
     }
 
     /// How long a reply takes, in milliseconds; each is made anew.
@@ -92,7 +113,7 @@ impl Daemon {
     pub fn wait_for(&self, hosts: usize) {
         let deadline = Instant::now() + Duration::from_secs(30);
         loop {
-            let output = Command::new(binary())
+            let output = Command::new(&self.executable)
                 .args(["query", "--count"])
                 .env("PEERMON_SOCKET", self.socket())
                 .env("XDG_CONFIG_HOME", self.folder.path())

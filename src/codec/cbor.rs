@@ -7,6 +7,9 @@ use serde::de::DeserializeOwned;
 
 use super::limits::NESTING_MAX;
 
+/// The only canonical encoding of null (RFC 8949, section 3.3).
+const NULL_BYTE: u8 = 0xf6;
+
 /// Why bytes are not what they should be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -146,10 +149,9 @@ impl<'a> Reader<'a> {
 
     /// Steps over a null, where the next item is one.
     pub fn null(&mut self) -> bool {
-        let mut ahead = self.clone();
-        let is_null = ahead.pull() == Ok(Header::Simple(simple::NULL));
+        let is_null = self.rest.first() == Some(&NULL_BYTE);
         if is_null {
-            *self = ahead;
+            self.rest = &self.rest[1..];
         }
         is_null
     }

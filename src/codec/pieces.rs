@@ -141,5 +141,5 @@ impl Reader<'_> {
 /// Fails where two of `values` are the same.
 pub(crate) fn check_unique<T: Ord>(values: impl ExactSizeIterator<Item = T>) -> Result<(), Fault> {
     let count = values.len();
-    if values.collect::<BTreeSet<_>>().len() == count { Ok(()) } else { Err(Fault::OutOfRange) }
+    if count < 2 || values.collect::<BTreeSet<_>>().len() == count { Ok(()) } else { Err(Fault::OutOfRange) }
 }

@@ -83,9 +83,16 @@ pub(super) fn load(host: &Ranked<'_>) -> f64 {
 /// often as it has cores. All are places in `sorted`.
 pub(super) fn take(sorted: &[Ranked<'_>], tie: &mut Vec<usize>, smaller: &[usize], dice: &mut Dice) -> usize {
     let cores = |place: &usize| u64::from(sorted[*place].cores);
-    let most = tie.iter().map(cores).max().unwrap_or(0) * tie.len() as u64;
-    let all: u64 = tie.iter().chain(smaller).map(cores).sum();
-    if smaller.is_empty() || all * 4 <= most * SHARE_FOURTHS {
+    let (mut largest, mut all) = (0, 0);
+    // Without smaller hosts the totals are not needed, and computing them would make ranking quadratic.
+    if !smaller.is_empty() {
+        for place in tie.iter() {
+            largest = largest.max(cores(place));
+            all += cores(place);
+        }
+        all += smaller.iter().map(cores).sum::<u64>();
+    }
+    if smaller.is_empty() || all * 4 <= largest * tie.len() as u64 * SHARE_FOURTHS {
         return tie.swap_remove(dice.below(tie.len()));
     }
     let mut drawn = dice.below(usize::try_from(all).unwrap_or(usize::MAX)) as u64;

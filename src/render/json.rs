@@ -1,7 +1,7 @@
 //! JSON: one object, one line. Its shape is a promise to users and carries a number, `schema`.
 
 use serde::ser::{Serialize, SerializeMap, Serializer};
-use serde_json::Map;
+use serde_json::{Map, json};
 
 use super::doctor::{CheckVerdict, Finding};
 use super::safe;
@@ -15,20 +15,21 @@ const SCHEMA: u32 = 1;
 /// the daemon's own host is not in its table.
 #[must_use]
 pub fn hosts(own: Option<&HostName>, interval_hundredths: u32, hosts: &[&HostView], fields: &[Field]) -> String {
-    #[derive(serde::Serialize)]
-    struct TableObject<'a> {
-        schema: u32,
-        #[serde(rename = "self")]
-        own: Option<&'a str>,
-        interval_seconds: f64,
-        nodes: Vec<NodeObject<'a>>,
+    // Field names are most of the output, so they are encoded once instead of once per host.
+    let key = |(index, field): (usize, &Field)| format!("{}{}:", if index == 0 { "" } else { "," }, json!(field.name));
+    let keys: Vec<String> = fields.iter().enumerate().map(key).collect();
+    let (own, interval) = (json!(own.map(HostName::as_str)), json!(seconds(interval_hundredths.into())));
+    let mut out = format!(r#"{{"schema":{SCHEMA},"self":{own},"interval_seconds":{interval},"nodes":["#).into_bytes();
+    for (index, host) in hosts.iter().enumerate() {
+        out.extend_from_slice(if index == 0 { b"{" } else { b",{" });
+        for (key, field) in keys.iter().zip(fields) {
+            out.extend_from_slice(key.as_bytes());
+            serde_json::to_writer(&mut out, &FieldObject { field, host }).expect("every map key is a string");
+        }
+        out.push(b'}');
     }
-    line(&TableObject {
-        schema: SCHEMA,
-        own: own.map(HostName::as_str),
-        interval_seconds: seconds(interval_hundredths.into()),
-        nodes: hosts.iter().map(|host| NodeObject { host, fields }).collect(),
-    })
+    out.extend_from_slice(b"]}\n");
+    String::from_utf8(out).expect("JSON is UTF-8")
 }
 
 /// The daemon itself, as `--status --json` has it.

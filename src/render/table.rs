@@ -1,5 +1,6 @@
 //! The table for people: human units, aligned columns.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::fold::fold;
@@ -142,15 +143,15 @@ pub(super) fn lines(rows: &[Vec<Cell>], sides: &[Side], style: Style) -> String 
     text
 }
 
-fn toned(cell: &Cell, style: Style) -> String {
+fn toned(cell: &Cell, style: Style) -> Cow<'_, str> {
     let code = match (style, cell.tone) {
-        (Style::Plain, _) | (Style::Colour, Tone::Plain) => return cell.text.clone(),
+        (Style::Plain, _) | (Style::Colour, Tone::Plain) => return Cow::Borrowed(&cell.text),
         (Style::Colour, Tone::Heading) => 1,
         (Style::Colour, Tone::Faint) => 2,
         (Style::Colour, Tone::Caution) => 33,
         (Style::Colour, Tone::Alarm) => 31,
     };
-    format!("\x1b[{code}m{}\x1b[0m", cell.text)
+    format!("\x1b[{code}m{}\x1b[0m", cell.text).into()
 }
 
 fn side(unit: Unit) -> Side {
