@@ -7,6 +7,7 @@ use crate::cmd::demo::args::DemoArgs;
 use crate::cmd::keygen::args::KeygenArgs;
 
 use super::completions::args::CompletionsArgs;
+use super::connect::args::ConnectArgs;
 use super::dns_update::args::DnsUpdateArgs;
 use super::doctor::args::DoctorArgs;
 use super::drain::args::{DrainArgs, UndrainArgs};
@@ -80,6 +81,8 @@ pub enum Command {
     Hold(HoldArgs),
     /// Make 'ssh lab', scp, rsync and git use the best host
     SshConfig(SshConfigArgs),
+    /// Relay a laptop's ssh connection to the best host
+    Connect(Box<ConnectArgs>),
     /// Write an MPI host file of the best hosts
     Mpigen(Box<MpigenArgs>),
     /// Point a DNS name to the best hosts

@@ -7,7 +7,7 @@ use super::manual;
 /// Headings and their commands, in display order. All other commands appear under [`ADMINISTRATION`].
 const GROUPS: [(&str, &[&str]); 3] = [
     ("Everyday use", &["top", "query", "gpus", "show", "status", "history", "events", "demo"]),
-    ("Running work", &["ssh", "run", "workers", "mpigen", "ssh-config"]),
+    ("Running work", &["ssh", "run", "workers", "mpigen", "ssh-config", "connect"]),
     ("Integrations", &["serve", "dns-update", "inventory", "completions"]),
 ];
 

@@ -10,6 +10,7 @@
 
 pub mod args;
 mod completions;
+mod connect;
 pub(crate) mod daemon;
 mod demo;
 mod dns_update;
@@ -96,6 +97,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::Workers(args) => workers::run(&args, console),
         Command::Hold(args) => hold::run(&args.step, console),
         Command::Ssh(args) => ssh::run(&args, console),
+        Command::Connect(args) => connect::run(&args, console),
         Command::SshConfig(args) => ssh_config::run(&args.action, console),
         Command::Mpigen(args) => mpigen::run(&args, console),
         Command::DnsUpdate(args) => dns_update::run(*args, console),

@@ -1,13 +1,13 @@
 //! Reads ssh's effective configuration for one destination from `ssh -G`.
 
 use std::ffi::{OsStr, OsString};
-use std::fs;
 use std::net::IpAddr;
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 /// The default ssh port.
-const SSH_PORT: u16 = 22;
+pub(crate) const SSH_PORT: u16 = 22;
 
 /// Forwardings that let the remote host act as the user or read the user's display.
 const FORWARDED: [&str; 2] = ["ForwardAgent", "ForwardX11"];
@@ -29,6 +29,12 @@ pub(crate) struct Effective {
     pub forwarded: Vec<&'static str>,
     /// Why ssh must open the connection itself, which rules out a probe.
     pub alone: Option<String>,
+    /// Whether ssh will use a running ControlMaster.
+    pub has_master: bool,
+    /// `UserKnownHostsFile` and `GlobalKnownHostsFile`
+    pub known_hosts: Vec<PathBuf>,
+    /// `RevokedHostKeys`
+    pub revoked_keys: Option<String>,
 }
 
 /// `AddressFamily`
@@ -77,6 +83,9 @@ impl Effective {
         let is_on = |keyword: &str| value(keyword).is_some_and(|value| value != "no");
         let through = |name: &str| Some(format!("the connection uses {name}"));
         let by_itself = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
+        // A killed master leaves its socket behind.
+        let has_master = !matches!(value("controlmaster"), Some("true" | "yes" | "ask"))
+            && value("controlpath").is_some_and(|path| UnixStream::connect(path).is_ok());
         let alone = if is_set("proxyjump") {
             through("ProxyJump")
         } else if is_set("proxycommand") {
@@ -87,7 +96,7 @@ impl Effective {
             by_itself("BindInterface")
         } else if value("canonicalizehostname").is_some_and(|value| !matches!(value, "no" | "false")) {
             by_itself("CanonicalizeHostname")
-        } else if value("controlpath").is_some_and(is_socket) {
+        } else if has_master {
             Some("ssh reuses an existing connection (ControlPath)".to_owned())
         } else if !is_set("hostname") && !is_set("port") {
             // The program may not be OpenSSH.
@@ -108,12 +117,24 @@ impl Effective {
             keep_alive: value("tcpkeepalive") != Some("no"),
             forwarded: FORWARDED.into_iter().filter(|keyword| is_on(&keyword.to_ascii_lowercase())).collect(),
             alone,
+            has_master,
+            known_hosts: ["userknownhostsfile", "globalknownhostsfile"]
+                .into_iter()
+                .filter_map(value)
+                .flat_map(paths)
+                .collect(),
+            revoked_keys: value("revokedhostkeys").map(str::to_owned),
         }
     }
 }
 
-fn is_socket(path: &str) -> bool {
-    fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket())
+/// Splits a list of files. ssh prints them unquoted, so a space separates two only before `/` or `~`.
+fn paths(list: &str) -> Vec<PathBuf> {
+    let expand = |path: &str| match path.strip_prefix("~/").zip(dirs::home_dir()) {
+        Some((rest, home)) => home.join(rest),
+        None => PathBuf::from(path),
+    };
+    list.replace(" /", "\n/").replace(" ~", "\n~").lines().map(expand).collect()
 }
 
 #[cfg(test)]

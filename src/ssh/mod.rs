@@ -2,13 +2,17 @@
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
 
 pub mod alias;
+mod banner;
 pub mod candidates;
+mod choose_words;
 pub mod command;
 pub mod devices;
 pub mod effective;
+pub mod gateway;
 pub mod handover;
 pub mod last_host;
 pub mod launcher;
 pub mod options;
 pub mod resolve;
 pub mod route;
+pub mod sticky;

@@ -49,7 +49,11 @@ const ARROWS: &[(&str, Kind, &[&str])] = &[
         ],
     ),
     ("cli", Kind::Shell, &["model", "parse", "facts", "reservation", "placement", "render", "os", "config", "client"]),
-    ("ssh", Kind::Shell, &["model", "facts", "reservation", "placement", "render", "os", "config", "client", "cli"]),
+    (
+        "ssh",
+        Kind::Shell,
+        &["model", "parse", "facts", "reservation", "placement", "render", "os", "config", "client", "cli"],
+    ),
     (
         "job",
         Kind::Shell,

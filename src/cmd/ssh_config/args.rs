@@ -4,9 +4,12 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
+use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cmd::manual;
 use crate::model::HostName;
 use crate::ssh::alias::options::AliasOptions;
+use crate::ssh::gateway::GatewayOptions;
+use crate::ssh::gateway::stanza::Gateway;
 
 /// `peermon ssh-config`
 #[derive(Debug, Args)]
@@ -25,6 +28,14 @@ pub enum SshConfigAction {
     Install(Box<AliasOptions>),
     /// Remove aliases
     Remove(RemoveArgs),
+    /// Print an alias for a laptop that connects through this host
+    #[command(after_long_help = manual::examples("peermon-ssh-config-print"))]
+    Print(Box<PrintArgs>),
+    /// Print the known-hosts lines for a laptop's alias
+    #[command(after_long_help = manual::examples("peermon-ssh-config-keys"))]
+    Keys(Box<LaptopArgs>),
+    /// Make a sticky alias choose its host again
+    Forget(Box<ForgetArgs>),
     /// Choose a host for the calling ssh
     #[command(hide = true)]
     Pick(Box<PickArgs>),
@@ -34,6 +45,51 @@ pub enum SshConfigAction {
     /// Pass that connection to the calling ssh
     #[command(hide = true)]
     Take(TakeArgs),
+    /// Keep the sticky host while an ssh is connected
+    #[command(hide = true)]
+    Watch(WatchArgs),
+}
+
+/// `peermon ssh-config print`
+#[derive(Clone, Debug, Args)]
+pub struct PrintArgs {
+    /// Reach this host from the laptop as GATEWAY, such as gate or ada@gate:2222
+    #[arg(long, value_name = "GATEWAY")]
+    pub via: Gateway,
+    /// The alias.
+    #[command(flatten)]
+    pub laptop: LaptopArgs,
+}
+
+/// A laptop's alias.
+#[derive(Clone, Debug, Args)]
+pub struct LaptopArgs {
+    /// Name the alias, as in `ssh lab`
+    #[arg(long, value_name = "NAME", default_value = "lab")]
+    pub name: HostName,
+    /// The hosts and how to reach them.
+    #[command(flatten)]
+    pub options: GatewayOptions,
+}
+
+/// `peermon ssh-config forget`
+#[derive(Clone, Debug, Args)]
+pub struct ForgetArgs {
+    /// Host selection.
+    #[command(flatten)]
+    pub choose: ChooseArgs,
+    /// Daemon selection.
+    #[command(flatten)]
+    pub client: ClientArgs,
+}
+
+/// `peermon ssh-config watch`
+#[derive(Clone, Debug, Args)]
+pub struct WatchArgs {
+    /// The id and start time of the ssh process
+    pub process: String,
+    /// The inode of its socket
+    pub inode: Option<u64>,
 }
 
 /// `peermon ssh-config pick`

@@ -5,7 +5,8 @@ pub mod manual;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::ssh::{alias, handover};
+use crate::ssh::gateway::{keys, stanza};
+use crate::ssh::{alias, handover, sticky};
 use args::SshConfigAction;
 
 /// Runs a subcommand.
@@ -13,6 +14,10 @@ pub fn run(action: &SshConfigAction, console: &Console) -> Result<Exit, Failure>
     match action {
         SshConfigAction::Install(args) => alias::install(args, console),
         SshConfigAction::Remove(args) => alias::remove(args.name.as_ref()),
+        SshConfigAction::Print(args) => stanza::print(&args.laptop.name, &args.via, &args.laptop.options, console),
+        SshConfigAction::Keys(args) => keys::print(&args.name, &args.options, console),
+        SshConfigAction::Forget(args) => sticky::forget(&args.choose, &args.client, console),
+        SshConfigAction::Watch(args) => Ok(sticky::lease::watch(&args.process, args.inode)),
         SshConfigAction::Pick(args) => alias::pick::run(&args.lab, &args.folder, console),
         SshConfigAction::Keep => handover::keep(),
         SshConfigAction::Take(args) => handover::take(&args.connection, &args.host, args.port),

@@ -12,8 +12,9 @@ use std::env;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
@@ -29,7 +30,7 @@ pub(crate) use directory::for_ssh;
 
 /// Creates or updates an alias.
 pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Failure> {
-    check(args, console)?;
+    check(&args.choose, &args.client, console)?;
     let directory = SshDirectory::of_user()?;
     directory.make()?;
     let drop_in = directory.drop_in(&args.name);
@@ -57,29 +58,31 @@ pub(crate) fn install(args: &AliasOptions, console: &Console) -> Result<Exit, Fa
 }
 
 /// Rejects options that would make every later ssh fail.
-fn check(args: &AliasOptions, console: &Console) -> Result<(), Failure> {
-    if args.choose.explain {
+pub(super) fn check(choose: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Question, Failure> {
+    if choose.explain {
         let hint = "use 'smarterSSH -i --explain' to see the ranking";
-        return Err(Failure::new(Exit::Usage, "--explain cannot be used with install", hint));
+        return Err(Failure::new(Exit::Usage, "--explain cannot be used in an alias", hint));
     }
-    match Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?.daemon {
-        Daemon::At(Place::Socket(path)) if args.client.socket.is_some() && path.is_relative() => {
+    let question = Question::read(choose, client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    match &question.daemon {
+        Daemon::At(Place::Socket(path)) if client.socket.is_some() && path.is_relative() => {
             let what = format!("--socket: '{}' is a relative path", path.display());
             Err(Failure::new(Exit::Usage, what, "use an absolute path"))
         }
-        Daemon::At(_) | Daemon::OfPort(_) => Ok(()),
+        Daemon::At(_) | Daemon::OfPort(_) => Ok(question),
     }
+}
+
+pub(super) fn executable() -> Result<PathBuf, Failure> {
+    env::current_exe().map_err(|error| {
+        let what = format!("cannot locate the peermon executable ({error})");
+        Failure::new(Exit::Failed, what, "check that /proc is mounted")
+    })
 }
 
 /// ssh tests `originalhost` first, so other destinations cost nothing. `exec` makes ssh the command's direct parent.
 fn drop_in_text(directory: &SshDirectory, args: &AliasOptions) -> Result<String, Failure> {
-    let program = env::current_exe().map_err(|error| {
-        Failure::new(
-            Exit::Failed,
-            format_args!("cannot locate the peermon executable ({error})"),
-            "check that /proc is mounted",
-        )
-    })?;
+    let program = executable()?;
     let (program, own) = (for_ssh(&program)?, for_ssh(directory.path())?);
     let mut command = vec![format!("'{program}' ssh-config pick --folder '{own}'")];
     // The options after `peermon ssh-config install`.

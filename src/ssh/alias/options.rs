@@ -12,6 +12,9 @@ pub struct AliasOptions {
     /// Name the alias, as in `ssh lab`
     #[arg(long, value_name = "NAME", default_value = "lab")]
     pub name: HostName,
+    /// Keep one host while any connection is open, and for 8 hours afterwards
+    #[arg(long)]
+    pub sticky: bool,
     /// Try at most N hosts [default: all tied for best, plus 5]
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true, hide_short_help = true)]
     pub num: Option<Count>,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::directory::{READ, SshDirectory, for_ssh};
 use super::not_changed;
 use super::options::AliasOptions;
-use crate::cli::ask::{Question, TableAnswer, place};
+use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::model::HostView;
@@ -19,10 +19,12 @@ use crate::os::new_file;
 use crate::os::parent::{self, Parent};
 use crate::os::probe::{self, ProbeTarget};
 use crate::placement::Policy;
-use crate::ssh::candidates::{ProbeResults, keep_trusted_names, probes, report_retry, to_try};
+use crate::ssh::banner;
+use crate::ssh::candidates::{ProbeResults, probes, report_retry};
 use crate::ssh::effective::Effective;
 use crate::ssh::handover::Handover;
 use crate::ssh::route::address_of;
+use crate::ssh::sticky::{Chooser, lease};
 
 /// Set while we run `ssh -G`, to stop the recursion.
 const INNER: &str = "PEERMON_SSH_CONFIG_INNER";
@@ -65,46 +67,62 @@ fn pick(args: &AliasOptions, directory: &SshDirectory, console: &Console) -> Res
     }
     remove_orphaned_picks(directory, &realm);
     let question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let TableAnswer { mut client, table, .. } = question.ask(console)?;
-    let mut ranking = question.rank(&table);
-    keep_trusted_names(&question, &mut ranking, Some(console));
-    let candidates = to_try(&question, &table, &ranking, args.num)?;
-    let connects = !does_not_connect(&parent.arguments);
-    let picked = if connects && probes(&question.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
-        probed(&ssh, &parent, &candidates, console)?
+    let mut chooser = if args.sticky {
+        Chooser::sticky(&question, &args.choose, console)
     } else {
-        Picked { host: candidates[0], address: candidates[0].address, given: Vec::new() }
+        Chooser::stateless(&question, console)
     };
+    chooser.counts_as_pending = !args.no_pending;
+    let connects = !does_not_connect(&parent.arguments);
+    let picked = chooser.choose(args.num, |candidates| {
+        if connects && probes(&question.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
+            return probed(&ssh, &parent, candidates, args.sticky, console);
+        }
+        let host = candidates[0].clone();
+        let has_master = connects && effective(&ssh, &parent, Some(&host)).has_master;
+        Ok(Picked { address: host.address, host, given: Vec::new(), has_master, socket_inode: None })
+    })?;
     directory.make_for_picks()?;
     let text = text(args, &picked, &parent.mark, &path)?;
     new_file::pass(&path, &text).map_err(|error| not_changed(&path, &error))?;
     remove_expired_picks(directory, &realm, &path);
-    if connects && !args.no_pending {
-        place(&mut client, [(picked.host, 1)]);
+    // If the ControlPath does not depend on the host, ssh ignores the pick and stays on the master's host.
+    let is_ignored = picked.has_master && effective(&ssh, &parent, None).has_master;
+    if connects
+        && !is_ignored
+        && let Some(lease) = chooser.commit(&picked.host)
+        && let Err(error) = lease.hold_for_ssh(&parent.mark, picked.socket_inode)
+    {
+        console.warn(format_args!("cannot track this connection ({error}); later ones may reach another host"));
     }
     Ok(Exit::Done)
 }
 
 /// The chosen destination.
-struct Picked<'a> {
-    host: &'a HostView,
+struct Picked {
+    host: HostView,
     address: IpAddr,
     /// The ssh options that hand over the probed connection.
     given: Vec<(&'static str, String)>,
+    /// Whether ssh will use a running ControlMaster.
+    has_master: bool,
+    /// Identifies the probed connection.
+    socket_inode: Option<u64>,
 }
 
 /// Returns the best host whose sshd answers, or simply the best if probing is not possible.
-fn probed<'a>(
+fn probed(
     ssh: &Path,
     parent: &Parent,
-    candidates: &[&'a HostView],
+    candidates: &[&HostView],
+    is_sticky: bool,
     console: &Console,
-) -> Result<Picked<'a>, Failure> {
+) -> Result<Picked, Failure> {
     let handover = Handover::prepare();
     let mut routes: Vec<Option<(IpAddr, Effective)>> = vec![None; candidates.len()];
     let target = |place: usize| {
         let host = candidates[place];
-        let effective = effective(ssh, parent, host);
+        let effective = effective(ssh, parent, Some(host));
         let address = address_of(host, effective.family);
         let target = match address {
             _ if effective.alone.is_some() || handover.is_err() => ProbeTarget::Unseen,
@@ -114,20 +132,28 @@ fn probed<'a>(
         routes[place] = Some((address.unwrap_or(host.address), effective));
         target
     };
-    let outcome = probe::first_to_greet(candidates.len(), target, |answers| report_retry(candidates, answers, console));
+    let outcome = if is_sticky {
+        banner::first(candidates, target, console)
+    } else {
+        probe::first_to_greet(candidates.len(), target, |answers| report_retry(candidates, answers, console))
+    };
     let ports = routes.iter().map(|route| route.as_ref().map_or(0, |(_, effective)| effective.port)).collect();
     let taken = ProbeResults { candidates, ports, answers: &outcome.answers }.taken(console)?;
     let (address, effective) = routes[taken].take().expect("the chosen host was probed");
+    let socket_inode = outcome.connection.as_ref().and_then(lease::socket_inode);
     let given = outcome.connection.zip(handover.ok()).and_then(|(connection, handover)| {
         // If the handover fails, ssh opens its own connection.
         handover.give(&connection, effective.keep_alive).ok()
     });
-    Ok(Picked { host: candidates[taken], address, given: given.into_iter().flatten().collect() })
+    let given = given.into_iter().flatten().collect();
+    Ok(Picked { host: candidates[taken].clone(), address, given, has_master: effective.has_master, socket_inode })
 }
 
-/// The configuration that the calling ssh would use for `host`.
-fn effective(ssh: &Path, parent: &Parent, host: &HostView) -> Effective {
-    let options = [format!("-oHostName={}", host.address), format!("-oHostKeyAlias={}", host.name)];
+/// The configuration that the calling ssh would use for `host`, or without a pick.
+fn effective(ssh: &Path, parent: &Parent, host: Option<&HostView>) -> Effective {
+    let options = host
+        .into_iter()
+        .flat_map(|host| [format!("-oHostName={}", host.address), format!("-oHostKeyAlias={}", host.name)]);
     Effective::said_by(Command::new(ssh).arg("-G").args(options).args(&parent.arguments).env(INNER, "1"))
 }
 
@@ -180,7 +206,7 @@ fn does_not_connect(arguments: &[OsString]) -> bool {
 
 /// The pick matches only the ssh identified by `mark`, and moves itself away once read. It uses `sh` because the user's
 /// shell is unknown.
-fn text(args: &AliasOptions, picked: &Picked<'_>, mark: &str, path: &Path) -> Result<String, Failure> {
+fn text(args: &AliasOptions, picked: &Picked, mark: &str, path: &Path) -> Result<String, Failure> {
     let (directory, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
     let directory = for_ssh(directory)?;
     let is_mine = format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {mark} || exit 1");

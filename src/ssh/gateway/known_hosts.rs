@@ -1,0 +1,63 @@
+//! Reads known-hosts files. `ssh-keygen -F` matches the names, so hashes, wildcards and negations work as in ssh.
+
+use std::path::Path;
+use std::process::Command;
+use std::{fmt, fs};
+
+use crate::cli::exit::{Exit, Failure};
+
+/// What a line says about its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Role {
+    Host,
+    Authority,
+    Revoked,
+}
+
+/// A line without its host names and comment.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Entry {
+    pub role: Role,
+    /// `TYPE BASE64`
+    pub key: String,
+}
+
+impl Entry {
+    fn parse(line: &str) -> Option<Self> {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["@cert-authority", _, kind, key, ..] => Some((Role::Authority, kind, key)),
+            ["@revoked", _, kind, key, ..] => Some((Role::Revoked, kind, key)),
+            [names, kind, key, ..] if !names.starts_with(['#', '@']) => Some((Role::Host, kind, key)),
+            _ => None,
+        }
+        .map(|(role, kind, key)| Self { role, key: format!("{kind} {key}") })
+    }
+}
+
+/// The entries of `file` that apply to `name`.
+pub(super) fn find(file: &Path, name: &str) -> Result<Vec<Entry>, Failure> {
+    let output = Command::new("ssh-keygen").args(["-F", name, "-f"]).arg(file).output().map_err(|error| {
+        Failure::new(Exit::Failed, format_args!("cannot run ssh-keygen ({error})"), "install openssh-client")
+    })?;
+    // Status 1 means that nothing matched.
+    if !matches!(output.status.code(), Some(0 | 1)) {
+        return Err(unreadable(file, String::from_utf8_lossy(&output.stderr).trim()));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(Entry::parse).collect())
+}
+
+/// The keys that `file` revokes for any name.
+pub(super) fn revoked(file: &Path) -> Result<Vec<String>, Failure> {
+    let bytes = fs::read(file).map_err(|error| unreadable(file, error))?;
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text
+        .lines()
+        .filter_map(Entry::parse)
+        .filter(|entry| entry.role == Role::Revoked)
+        .map(|entry| entry.key)
+        .collect())
+}
+
+fn unreadable(file: &Path, why: impl fmt::Display) -> Failure {
+    Failure::new(Exit::Failed, format_args!("cannot read {} ({why})", file.display()), "")
+}

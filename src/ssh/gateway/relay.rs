@@ -1,0 +1,69 @@
+//! Copies bytes between the standard streams and a TCP connection, with one thread per direction.
+//!
+//! `io::copy` is avoided because it uses splice(2), which can lock a pipe against its reader while the socket is idle.
+
+use std::io;
+use std::net::{Shutdown, TcpStream};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::thread;
+use std::time::Duration;
+
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::unistd::{read, write};
+use socket2::{SockRef, TcpKeepalive};
+
+/// Holds several of ssh's 32 KiB packets.
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// With the kernel's nine probes, an idle connection to a host that lost power ends after ten minutes.
+const KEEPALIVE: Duration = Duration::from_secs(60);
+
+/// Returns when the host closes the connection or stdout has no reader. The end of stdin is passed on as a half-close.
+pub(super) fn run(connection: &TcpStream) -> io::Result<()> {
+    connection.set_nodelay(true)?;
+    SockRef::from(connection).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
+    let upstream = connection.try_clone()?;
+    thread::Builder::new().spawn(move || {
+        // After an error here, the other direction still delivers what the host has sent, and then ends.
+        let _ = copy(io::stdin().as_fd(), upstream.as_fd());
+        let _ = upstream.shutdown(Shutdown::Write);
+    })?;
+    match copy(connection.as_fd(), io::stdout().as_fd()) {
+        // sshd resets the connection if it exits with unread input. The laptop's ssh reports an unexpected end.
+        Ok(()) | Err(Errno::EPIPE | Errno::ECONNRESET) => Ok(()),
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+/// Copies until either end is closed. The descriptors may be non-blocking.
+fn copy(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> nix::Result<()> {
+    let mut buffer = vec![0; BUFFER_BYTES];
+    loop {
+        let mut ends = [PollFd::new(from, PollFlags::POLLIN), PollFd::new(to, PollFlags::empty())];
+        wait(&mut ends)?;
+        if ends[1].any() == Some(true) {
+            return Ok(());
+        }
+        let mut data = match read(from, &mut buffer) {
+            Ok(0) => return Ok(()),
+            Err(Errno::EINTR | Errno::EAGAIN) => continue,
+            length => &buffer[..length?],
+        };
+        while !data.is_empty() {
+            match write(to, data) {
+                Err(Errno::EINTR | Errno::EAGAIN) => wait(&mut [PollFd::new(to, PollFlags::POLLOUT)])?,
+                length => data = &data[length?..],
+            }
+        }
+    }
+}
+
+fn wait(descriptors: &mut [PollFd<'_>]) -> nix::Result<()> {
+    loop {
+        match poll(descriptors, PollTimeout::NONE) {
+            Err(Errno::EINTR) => {}
+            result => return result.map(drop),
+        }
+    }
+}
