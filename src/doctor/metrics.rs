@@ -318,7 +318,8 @@ fn judge_sshd(address: SocketAddr, listener: Option<Listener>, holder: Option<Pr
         return DoctorCheck::Sshd.fail(says, start_sshd());
     };
     let user = processes::user_name(uid);
-    let who = holder.map_or_else(|| user.clone(), |process| format!("{} (process {})", process.name, process.pid));
+    let who =
+        holder.map_or_else(|| "a process".to_owned(), |process| format!("{} (process {})", process.name, process.pid));
     if waiting > 0 {
         let says = format!("{who} listens at {address} but is not accepting connections ({waiting} queued)");
         return DoctorCheck::Sshd.fail(says, start_sshd());

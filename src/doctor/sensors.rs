@@ -34,6 +34,8 @@ struct SensorState {
     facts_error: Option<String>,
     /// The helpers run as systemd units.
     is_service: bool,
+    /// The daemon starts its own helpers. A system daemon does not.
+    is_private: bool,
 }
 
 pub(crate) fn judge(facts: &CheckInput) -> Finding {
@@ -52,6 +54,7 @@ pub(crate) fn judge(facts: &CheckInput) -> Finding {
         refused: programs::list(&folder).into_iter().filter_map(refused).collect(),
         facts_error: own.and_then(crate::facts::own_error_of),
         is_service: facts.realm == Realm::System && has_systemd(),
+        is_private: facts.realm == Realm::User,
     })
 }
 
@@ -85,8 +88,10 @@ fn judge_state(state: &SensorState) -> Finding {
     if state.has_gpus && told.list.is_empty() {
         let fix = if state.is_service {
             "systemctl start peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
+        } else if !state.is_private {
+            "without systemd, start the GPU sensor at each boot: su -s /bin/sh peermon -c 'setsid -f peermon sense'"
         } else {
-            "check the permissions of /dev/nvidia* and /dev/dri, then restart the daemon"
+            "check the permissions of /dev/nvidia* and /dev/dri and, for NVIDIA, that nvidia-smi works; then restart the daemon"
         };
         return check.warn("this host has GPUs, but the daemon reports none", fix);
     }
@@ -131,6 +136,12 @@ mod tests {
     fn well() -> SensorState {
         let gpu = Gpu { free: Some(true), asleep: true, ..Gpu::default() };
         SensorState { has_gpus: true, told: Some(Gpus { trouble: None, list: vec![gpu] }), ..SensorState::default() }
+    }
+
+    #[test]
+    fn fix_names_the_sensor_command_without_systemd() {
+        let fix = |is_private| judge_state(&SensorState { told: None, is_private, ..well() }).fix.unwrap();
+        assert!(fix(false).contains("peermon sense") && !fix(true).contains("peermon sense"));
     }
 
     #[test]

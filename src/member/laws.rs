@@ -1,4 +1,4 @@
-//! What holds for any loop around a membership. Two hosts, and datagrams that are carried by hand.
+//! Tests of the contract between a membership and its event loop, with two hosts and no network.
 
 use super::*;
 use crate::facts::{HostFacts, Load};

@@ -108,7 +108,8 @@ impl Remote {
             (_, Some(port)) => deployment::selection_hint(port),
             (Ok(Some(code)), _) if code == Exit::NoDaemon as i32 => format!("start the daemon on {host} and try again"),
             _ if !self.is_private => {
-                "allow 'sudo peermon' without a password on those hosts, or give them as root@HOST".to_owned()
+                "give the hosts as root@HOST, or allow passwordless sudo for 'peermon drain' and 'peermon undrain'"
+                    .to_owned()
             }
             (Ok(Some(NOT_FOUND)), _) => format!("peermon was not found on {host}; install it in ~/.local/bin"),
             _ => String::new(),

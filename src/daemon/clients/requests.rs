@@ -247,7 +247,7 @@ impl RequestHandler {
         let claims = self.claims.entry((client.user, matches!(operation, Operation::Claim(..)))).or_default();
         *claims += 1;
         if *claims > CLAIMS_MAX {
-            return Reply::Refused("too many claims in a second".to_owned());
+            return Reply::Refused("too many reservation requests per second".to_owned());
         }
         self.reservations.call(client, operation)
     }
