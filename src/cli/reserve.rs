@@ -77,6 +77,8 @@ pub(crate) struct Reserver {
     broken: Option<ClientError>,
     subscription: Option<Subscription>,
     reported: Option<(Timestamp, String)>,
+    /// What `wait_for` obtained.
+    grants: Vec<(NodeId, Grant)>,
 }
 
 impl Reserver {
@@ -98,6 +100,7 @@ impl Reserver {
             broken: None,
             subscription: None,
             reported: None,
+            grants: Vec::new(),
         }
     }
 
@@ -252,11 +255,18 @@ impl Reserver {
             match taken {
                 Ok(hosts) => {
                     question.limit_to(hosts.iter().map(|(host, _)| *host).collect());
+                    self.grants = hosts;
                     return Ok(TableAnswer { client, table, warnings: Vec::new() });
                 }
                 Err(why) => self.end_round(question, &mut client, &ranking, why, console)?,
             }
         }
+    }
+
+    /// The slot mask of the GPUs that [`Self::wait_for`] reserved on `host`.
+    pub fn granted(&self, host: NodeId) -> u32 {
+        let grant = self.grants.iter().find(|(id, _)| *id == host && self.gpus.is_some());
+        grant.map_or(0, |(_, grant)| grant.devices)
     }
 
     /// Takes enough hosts or none, so that two competing requests cannot deadlock.

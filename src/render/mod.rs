@@ -5,6 +5,7 @@
 //! [`safe`].
 
 pub mod csv;
+pub mod deepspeed;
 pub mod doctor;
 pub mod explain;
 pub mod fold;

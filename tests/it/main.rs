@@ -10,6 +10,7 @@ mod ci_stages;
 mod client;
 mod command_line;
 mod completion_files;
+mod deepspeed;
 mod doctor;
 mod end_to_end;
 mod feeds;

@@ -70,6 +70,9 @@ pub struct MpigenArgs {
     /// Write the format of this launcher [default: openmpi]
     #[arg(long, value_parser = format_parser(), ignore_case = true)]
     pub format: Option<HostfileFormat>,
+    /// Print the value for deepspeed --include that selects the free GPUs
+    #[arg(long, hide_short_help = true, conflicts_with = "info")]
+    pub print_include: bool,
     /// Do not count the job as pending load on the chosen hosts
     #[arg(long, hide_short_help = true)]
     pub no_pending: bool,

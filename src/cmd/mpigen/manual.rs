@@ -11,6 +11,8 @@ pub const MPIGEN: Page = Page {
         "Without -s or -q, each line is only a host name, and Open MPI uses one slot per physical core. -s cores writes \
          that number explicitly. -q counts hardware threads instead, so on hyperthreaded hosts it needs mpirun \
          --use-hwthread-cpus. Both are capped at 8 times the median CPU count of all hosts, in case a host misreports.",
+        "DeepSpeed reads slots=N as GPUs 0 to N-1, so its host file counts up to the highest chosen GPU. Pass the output \
+         of --print-include to deepspeed --include to skip the other GPUs in that range.",
         "A host whose name does not resolve to it is written as an IP address. -v shows which hosts and why.",
         "HOSTFILE is replaced atomically and is unchanged after an error. It keeps its permissions. If it is a symbolic \
          link, the target is replaced. Use - for stdout.",
@@ -32,8 +34,8 @@ pub const MPIGEN: Page = Page {
                     "Write a file for SLURM_HOSTFILE=h srun --distribution=arbitrary",
                 ),
                 (
-                    "autoMPIgen -n 4 -s gpus --format deepspeed hosts",
-                    "Choose four GPU hosts, with one slot per free GPU",
+                    "autoMPIgen -n 4 -s gpus --format deepspeed --print-include hosts",
+                    "Choose four GPU hosts, and print their free GPUs for deepspeed --include",
                 ),
                 (
                     "torchrun $(autoMPIgen -n 2 -s gpus --format torchrun -) train.py",

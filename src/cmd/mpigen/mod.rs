@@ -22,6 +22,7 @@ use crate::model::HostView;
 use crate::os::addresses::is_here;
 use crate::os::{new_file, resolver};
 use crate::placement::{Policy, Share, Shares, Slots, Wanted, share};
+use crate::render::deepspeed::{self, Selection};
 use crate::render::hostfile::{self, HostfileFormat};
 use crate::render::names::Naming;
 use crate::render::spelling::{self, NameDoubt, Surroundings};
@@ -43,12 +44,18 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let format = format(args, &question.settings)?;
     let slots = slots(args)?;
     let wanted = wanted(args)?;
+    let path = args.hostfile.as_deref().unwrap_or(Path::new("-"));
+    let to_stdout = args.info || path == Path::new("-") || new_file::is_stdout(path);
+    if args.print_include && (to_stdout || format != HostfileFormat::DeepSpeed) {
+        let what = "--print-include requires --format deepspeed and a HOSTFILE other than stdout";
+        return Err(Failure::new(Exit::Usage, what, ""));
+    }
     if slots == Slots::PerFreeGpu {
         question.want("gpus_free >= 1");
     }
+    let mut reserver = Reserver::new(args.choose.gpu.as_ref(), patience(args.wait), Purpose::Listing);
     let TableAnswer { mut client, table: known, .. } = if args.wait.is_some() {
         let count = if let Wanted::Hosts(count) = wanted { count } else { 1 };
-        let mut reserver = Reserver::new(args.choose.gpu.as_ref(), patience(args.wait), Purpose::Listing);
         reserver.wait_for(&mut question, count, |hosts| share(hosts, wanted, slots).missing, console)?
     } else {
         question.ask(console)?
@@ -79,12 +86,25 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     }
     let texts = spelled(&rows, &known, format, naming, args, console)?;
     warn_about_threads(&shares, slots, format, console);
-    let text = hostfile::lines(&shares, &texts, format);
-    let path = args.hostfile.as_deref().unwrap_or(Path::new("-"));
-    if args.info || path == Path::new("-") || new_file::is_stdout(path) {
+    let mut written = shares.clone();
+    let include = if format == HostfileFormat::DeepSpeed {
+        select_gpus(&mut written, &texts, &reserver, args, console)?
+    } else {
+        None
+    };
+    let text = hostfile::lines(&written, &texts, format);
+    if to_stdout {
         console.print(&text)?;
     } else {
         new_file::replace(path, &text).map_err(|error| not_written(path, &error))?;
+    }
+    match include {
+        Some(include) if args.print_include => console.print(&format!("{include}\n"))?,
+        Some(include) => console.warn(format_args!(
+            "the slots also cover GPUs that are busy or do not match; run deepspeed with --include {include} \
+             (scripts can use --print-include)"
+        )),
+        None => {}
     }
     if args.info {
         return Ok(Exit::Done);
@@ -93,6 +113,35 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         place(&mut client, shares.iter().map(|share| (share.host, share.jobs())));
     }
     Ok(Exit::Done)
+}
+
+/// Sets the slot counts for DeepSpeed. Returns the value of its `--include` if that is needed or was requested.
+fn select_gpus(
+    shares: &mut [Share<'_>],
+    names: &[String],
+    reserver: &Reserver,
+    args: &MpigenArgs,
+    console: &Console,
+) -> Result<Option<String>, Failure> {
+    let request = args.choose.gpu.as_ref();
+    let mut selections = Vec::new();
+    for share in shares {
+        let count = share.slots.map_or(request.map_or(1, |request| request.count), |slots| slots as usize);
+        let count = (args.slots != Some(SlotsArg::Gpus)).then_some(count);
+        let selection = Selection::new(share.host, request, count, reserver.granted(share.host.id));
+        if let Some(caveat) = selection.caveat {
+            console.warn(format_args!("DeepSpeed may use the wrong GPUs on {}: {caveat}", share.host.name));
+        }
+        share.slots = Some(selection.slots());
+        selections.push(selection);
+    }
+    if !args.print_include && !selections.iter().any(Selection::needs_include) {
+        return Ok(None);
+    }
+    deepspeed::include(names, &selections).map(Some).map_err(|address| {
+        let what = format!("deepspeed --include cannot hold the IPv6 address {address}");
+        Failure::new(Exit::Usage, what, "omit -I, and add the host's name to DNS or /etc/hosts")
+    })
 }
 
 /// Warns if the slots count hardware threads although the launcher or the user expects cores.

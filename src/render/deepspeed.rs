@@ -1,0 +1,66 @@
+//! DeepSpeed's selection of GPUs.
+//!
+//! `slots=N` in a host file means devices 0 to N − 1. Any other set needs a slot count that covers its highest device, and
+//! `--include` on DeepSpeed's command line.
+
+use crate::facts::{Gpu, GpuVendor, GpuWish, Gpus};
+use crate::model::HostView;
+
+/// The devices that a job uses on one host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Selection {
+    /// Device numbers in ascending order.
+    pub devices: Vec<usize>,
+    /// Why they may not be the free GPUs.
+    pub caveat: Option<&'static str>,
+}
+
+impl Selection {
+    /// Selects `count` free GPUs that match `request`, or all of them. Those in the slot mask `granted` come first.
+    #[must_use]
+    pub fn new(host: &HostView, request: Option<&GpuWish>, count: Option<usize>, granted: u32) -> Self {
+        let gpus = Gpus::slots(host).unwrap_or_default().list;
+        let matching = request.map_or(u32::MAX, |request| request.places(host));
+        let is_in = |mask: u32, gpu: &Gpu| mask & (1 << gpu.slot) != 0;
+        let is_usable = |gpu: &&Gpu| is_in(granted, gpu) || is_in(matching, gpu) && gpu.free == Some(true);
+        let mut usable: Vec<&Gpu> = gpus.iter().filter(is_usable).collect();
+        usable.sort_by_key(|gpu| (!is_in(granted, gpu), gpu.vendor as u8));
+        // Each vendor numbers its devices separately.
+        let vendor = usable.first().map(|gpu| gpu.vendor);
+        usable.retain(|gpu| Some(gpu.vendor) == vendor);
+
+        let count = count.unwrap_or(usable.len().max(1));
+        if usable.len() < count {
+            // On a host without GPUs, the slots are CPU processes.
+            let caveat = (!gpus.is_empty()).then_some("it has fewer free GPUs than slots; use -s gpus or --gpu N");
+            return Self { devices: (0..count).collect(), caveat };
+        }
+        let mut devices: Vec<usize> = usable[..count].iter().map(|gpu| gpu.index).collect();
+        devices.sort_unstable();
+        let is_irregular = vendor == Some(GpuVendor::Nvidia)
+            && gpus.iter().any(|gpu| gpu.vendor == GpuVendor::Nvidia && (gpu.mig || gpu.unusable.is_some()));
+        let caveat = "MIG or an unusable card changes CUDA's device numbers; use 'peermon run -n' with torchrun";
+        Self { devices, caveat: is_irregular.then_some(caveat) }
+    }
+
+    /// The slot count for the host file.
+    #[must_use]
+    pub fn slots(&self) -> u32 {
+        self.devices.last().map_or(0, |last| *last as u32 + 1)
+    }
+
+    /// Whether the host file alone would select other devices too.
+    #[must_use]
+    pub fn needs_include(&self) -> bool {
+        self.devices.len() != self.slots() as usize
+    }
+}
+
+/// The value of `--include`, such as `a:2,3@b:1`. Fails with the first name that this syntax cannot express.
+pub fn include<'a>(names: &'a [String], selections: &[Selection]) -> Result<String, &'a str> {
+    let entry = |(name, selection): (&'a String, &Selection)| {
+        let devices: Vec<String> = selection.devices.iter().map(usize::to_string).collect();
+        if name.contains(':') { Err(name.as_str()) } else { Ok(format!("{name}:{}", devices.join(","))) }
+    };
+    Ok(names.iter().zip(selections).map(entry).collect::<Result<Vec<_>, _>>()?.join("@"))
+}
