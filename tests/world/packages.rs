@@ -85,6 +85,7 @@ fn the_deb_is_for_this_machine_and_has_files_where_debian_has_them() {
         "./usr/share/doc/peermon/docs/admin.md",
         "./usr/share/doc/peermon/THIRD-PARTY-NOTICES",
         "./usr/lib/python3/dist-packages/peermonlib/__init__.py",
+        "./usr/lib/python3/dist-packages/peermonlib/dask.py",
         "./usr/lib/python3/dist-packages/peermonlib/py.typed",
     ] {
         assert!(listed.lines().any(|line| line.ends_with(&format!(" {file}"))), "{file}: {listed}");
@@ -327,7 +328,9 @@ fn the_rpm_has_the_same_files_and_keeps_settings() {
     let Some((_folder, rpm)) = build(Path::new(PROJECT), "rpm") else { return };
     let path = rpm.to_str().unwrap();
     let listed = output("rpm", &["-qpl", path]).unwrap().stdout;
-    assert!(listed.lines().any(|line| line.ends_with("/peermonlib/__init__.py")), "{listed}");
+    for module in ["/peermonlib/__init__.py", "/peermonlib/dask.py"] {
+        assert!(listed.lines().any(|line| line.ends_with(module)), "{listed}");
+    }
     for file in [
         "/usr/bin/peermon",
         "/usr/bin/smarterSSH",

@@ -62,6 +62,11 @@ fn pip_installs_the_program_by_all_its_names_with_its_library_and_pages() {
     let program = said(bin.join("python"), &["-c", "import peermonlib; print(peermonlib._program(), end='')"]);
     assert_eq!(fs::canonicalize(program).unwrap(), fs::canonicalize(bin.join("peermon")).unwrap());
     assert!(folder.path().join("share/man/man1/smarterSSH.1").is_file());
+    let import = ["-c", "from peermonlib.dask import LabCluster"];
+    let without_extra: Outcome = Command::new(bin.join("python")).args(import).output().unwrap().into();
+    assert!(without_extra.stderr.contains("pip install distributed"), "{without_extra:?}");
+    said(bin.join("pip"), &["install", "--quiet", &format!("{}[dask]", wheel.display())]);
+    said(bin.join("python"), &import);
     said(bin.join("pip"), &["uninstall", "--quiet", "--yes", "peermon"]);
     assert!(!bin.join("peermon").exists() && !folder.path().join("share/man/man1/peermon.1").exists());
 }
