@@ -35,6 +35,7 @@ use_open_mpi_5() {
 
 stage_system() {
     use_open_mpi_5
+    install_dask || echo "cannot install Dask; its tests cannot run" >&2
     use_program
     nextest system --test world
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154 # stages.sh sets $target
-# Installs what the checks need: Debian packages on the system (as root only), everything else in target/tools.
+# Installs what the checks need: Debian packages and $ENGINES on the system (as root only), everything else in target/tools.
 
 tools=$target/tools
 # Debian keeps ip and nft in sbin, which is not in an ordinary user's PATH.
@@ -25,7 +25,7 @@ missing_packages() {
     ! ldd /bin/busybox >/dev/null 2>&1 || echo busybox-static
     [ -e /usr/aarch64-linux-gnu/lib/ld-linux-aarch64.so.1 ] || echo libc6-arm64-cross
     [ -n "$(find /usr/lib /lib/ -maxdepth 3 -name pam_systemd.so -print -quit 2>/dev/null)" ] || echo libpam-systemd
-    python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv
+    /usr/bin/python3 -c 'import ensurepip, venv' 2>/dev/null || echo python3-venv
     for module in paramiko invoke asyncssh; do
         /usr/bin/python3 -c "import importlib.util as u; exit(not u.find_spec('$module'))" 2>/dev/null || echo "python3-$module"
     done
@@ -84,6 +84,27 @@ use_python_tools() {
     [ -x "$tools/python/bin/pip" ] || python3 -m venv "$tools/python"
     "$tools/python/bin/pip" install --quiet --disable-pip-version-check --no-compile "$@"
     PATH=$tools/python/bin:$PATH
+}
+
+# Test labs hide /root, /tmp and /mnt, where the source tree may be, so their Python environments are kept outside it.
+readonly ENGINES=/var/cache/peermon-tests
+
+# install_dask, install_torch: only root can run the tests that need these.
+install_dask() {
+    local prefix=$ENGINES/dask packages=(distributed==2026.11.0 cryptography asyncssh)
+    [ "$(id -u)" = 0 ] && ! grep -sqxF "${packages[*]}" $prefix/installed || return 0
+    /usr/bin/python3 -m venv --clear $prefix &&
+        $prefix/bin/pip install --quiet --disable-pip-version-check "${packages[@]}" &&
+        echo "${packages[*]}" >$prefix/installed
+}
+
+install_torch() {
+    local prefix=$ENGINES/torch packages=(python=3.12 pip numpy pytorch-cpu=2 nomkl) deepspeed=deepspeed==0.19.8
+    [ "$(id -u)" = 0 ] && ! grep -sqxF "${packages[*]} $deepspeed" $prefix/installed || return 0
+    rm -rf $prefix
+    micromamba create --quiet --yes --prefix $prefix --channel conda-forge "${packages[@]}" &&
+        DS_ACCELERATOR=cpu $prefix/bin/pip install --quiet --disable-pip-version-check --root-user-action ignore $deepspeed &&
+        echo "${packages[*]} $deepspeed" >$prefix/installed
 }
 
 # nextest PROFILE ARGUMENT...: runs the tests that PROFILE selects in .config/nextest.toml.

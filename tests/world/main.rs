@@ -14,6 +14,7 @@ mod container;
 mod demo;
 mod dns;
 mod documents;
+mod engines;
 mod guest;
 mod install;
 mod install_machine;
