@@ -59,7 +59,9 @@ def square(number: int) -> int:
 
 
 def faults() -> None:
-    with LabCluster(3, where="mem > 8G", worker_options={"nthreads": 2}) as cluster, cluster.get_client() as client:
+    # At the default priority, tests that run alongside would starve the workers.
+    with LabCluster(3, where="mem > 8G", worker_options={"nthreads": 2}, nice=0, grace=120) as cluster:
+        client = cluster.get_client()
         cluster.wait_for_workers(3, timeout=120)
         (dead, dead_address), (desktop, desktop_address), _ = hosts(client).items()
         # Scattered data cannot be recomputed, so it survives only a graceful retirement.
@@ -92,7 +94,7 @@ def check_private(cluster: LabCluster, host: str) -> None:
 
 
 def lifecycle() -> None:
-    with LabCluster(0, gpu=1, env={"GREETING": "a b"}, grace=120) as cluster, cluster.get_client() as client:
+    with LabCluster(0, gpu=1, env={"GREETING": "a b"}, nice=0, grace=120) as cluster, cluster.get_client() as client:
         cluster.scale(1)
         environment = client.submit(lambda: dict(os.environ), resources={"GPU": 1}).result(timeout=120)
         assert (environment["ROCR_VISIBLE_DEVICES"], environment["GREETING"]) == ("0", "a b")

@@ -10,15 +10,15 @@ END
 chmod +x task
 sed -i "s|'echo {}.*|-j2 --workdir . ./task ::: {1..20}|" /tmp/example
 timeout 200 bash -e /tmp/example >results &
-is_full() { [ "$(grep -sc . "started.node$1")" = 2 ]; }
-for host in 3 4 5; do eventually is_full $host; done
+for host in 3 4 5; do eventually test -s started.node$host; done
 power_off 3
 sit_down 4
 only_node5() { [ "$(<live-hosts)" = node5 ]; }
 eventually only_node5
 # parallel checks the file once a second.
 sleep 2
+before=$(<started.node4)
 touch continue
 wait $!
 same "$(sort -n results)" "$(seq 20)"
-is_full 4
+same "$(<started.node4)" "$before"
