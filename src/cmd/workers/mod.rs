@@ -8,12 +8,11 @@ use std::process;
 use super::run::{launcher, spec};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::reserve::{Purpose, Reserver};
+use crate::cli::reserve::{Purpose, Reserver, patience};
 use crate::job::frames::JobSpec;
 use crate::job::signals::SignalRelay;
 use crate::job::status::cannot;
 use crate::job::workers::{self, Plan};
-use crate::reservation::waiter::Patience;
 use crate::ssh::launcher::explain_port;
 use args::WorkersArgs;
 
@@ -38,7 +37,7 @@ fn keep(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failure> {
     let launcher = launcher(&job, false, console)?;
     // Reports a missing daemon or a mistyped filter now, even with `-n 0`.
     launcher.question.look()?;
-    let reserver = Reserver::new(job.choose.gpu.as_ref(), Patience::Forever, Purpose::Worker);
+    let reserver = Reserver::new(job.choose.gpu.as_ref(), patience(Some(None)), Purpose::Worker);
     let signals = SignalRelay::install().map_err(cannot("handle signals"))?;
     let plan = Plan { count, spec, retire, gpus_by_uuid: job.gpu_uuid, json, control };
     let code = workers::run(plan, launcher, reserver, &signals, console).report(console);
