@@ -68,6 +68,8 @@ async def _main(scheduler: str) -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
     endings = [asyncio.create_task(end) for end in (_retire(nanny, withdrawn), terminated.wait(), nanny.finished())]
     await asyncio.wait(endings, return_when=asyncio.FIRST_COMPLETED)
+    # Dask logs a traceback for each connection that the shutdown interrupts.
+    logging.disable(logging.ERROR)
     await nanny.close(timeout=_CLOSE_SECONDS)
 
 

@@ -243,7 +243,10 @@ class LabCluster(SpecCluster):
             address = self.scheduler.aliases.get(event["worker"])
             if address and event["event"] in ("lost", "left") and not self._stopping:
                 # Dask itself notices a power loss only when TCP times out.
+                connection = self.scheduler.stream_comms.get(address)
                 await self.scheduler.remove_worker(address, stimulus_id=f"peermon-{event['event']}-{event['worker']}")
+                if connection is not None:
+                    connection.abort()
 
     async def _relay_output(self, stream: asyncio.StreamReader) -> None:
         decoder = codecs.getincrementaldecoder("utf-8")("replace")
