@@ -1,21 +1,30 @@
-//! `cargo bench --bench see`: what `peermon serve` and `peermon top` take, with many hosts.
+//! Measures the history, `peermon serve`, the dashboard in Chromium and `peermon top` with many hosts.
 //!
-//! The release executable asks a stand-in daemon that has a table of invented hosts which say all that can be said. Exits 1 where a
-//! figure is above what is promised.
+//!     cargo bench --bench see                            every part
+//!     cargo bench --bench see -- --rows dashboard,top    selected parts: history, serve, dashboard, top
+//!
+//! A stand-in daemon supplies the hosts. `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a bench measures")]
+#![allow(dead_code, reason = "the modules are shared with the tests")]
 
-#[allow(dead_code, reason = "shared with the tests")]
+#[path = "../tests/world/browsing/driver.rs"]
+mod driver;
+#[path = "../tests/world/browsing/example.rs"]
+mod example;
 #[path = "../tests/support/fake_daemon.rs"]
 mod fake_daemon;
-#[allow(dead_code, reason = "shared with the tests")]
 #[path = "../tests/support/rows.rs"]
 mod rows;
+#[path = "shared/selection.rs"]
+mod selection;
+#[path = "../tests/world/serving/process.rs"]
+mod serving;
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::fd::OwnedFd;
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -24,30 +33,44 @@ use peermon::history::{History, STEP};
 use peermon::model::Timestamp;
 use peermon::wire::client::{Reply, encode_reply};
 
+use driver::Browser;
 use fake_daemon::{Answer, FakeDaemon, table};
 use rows::{busy, talkative};
+use serving::{Helper, SOON, free_port};
 
 const RUNS: usize = 30;
 
+/// A name, and a measurement that returns whether its limits were met.
+type Part = (&'static str, fn() -> bool);
+
+const PARTS: [Part; 4] = [
+    ("history", || remember(100, 0.4) & remember(500, 1.6)),
+    ("serve", || serve(500)),
+    ("dashboard", || dashboard(2_000)),
+    ("top", || top(16_384)),
+];
+
 fn main() -> ExitCode {
-    let remembered = remember(100, 0.4) & remember(500, 1.6);
-    let served = serve(500);
-    let keyed = top(16_384);
-    if remembered && served && keyed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let selected = selection::selected(PARTS.iter().map(|(name, _)| *name));
+    let mut kept = true;
+    for (_, part) in PARTS.iter().filter(|(name, _)| selected.as_ref().is_none_or(|names| names.contains(name))) {
+        kept &= part();
+    }
+    if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn daemon(count: u32) -> FakeDaemon {
     let host = |number: u32| talkative(busy(&format!("node{number}"), f64::from(number % 97) / 10.0, 16, 64));
-    // Its own time is none of theirs: what it says was written before.
+    // The reply is encoded in advance, so that the stand-in adds no time.
     let table = table((1..=count).map(host).collect());
     FakeDaemon::answering(Answer::Bytes(encode_reply(&Reply::Hosts(table))))
 }
 
-/// What the last day of so many hosts with GPUs takes, beside what a daemon has anyway.
+/// Measures the memory that a day of history adds for `count` hosts with GPUs.
 fn remember(count: u32, most: f64) -> bool {
     let begin = Timestamp::ZERO;
     let hosts: Vec<_> = (1..=count).map(|number| talkative(busy(&format!("node{number}"), 1.0, 16, 64))).collect();
-    // What looking takes for a moment is there already.
+    // Exclude temporary allocations from the measurement.
     History::new(begin, 24, false).note(begin, hosts.iter().cloned());
     let before = resident_mib("self");
     let mut history = History::new(begin, 24, false);
@@ -56,22 +79,11 @@ fn remember(count: u32, most: f64) -> bool {
     }
     let grown = resident_mib("self") - before;
     let each = grown * 1_024.0 / f64::from(count);
-    print(&format!("history of {count} hosts: resident"), grown, "MiB", most)
-        & print("for each of them", each, "KiB", 3.0)
+    print(&format!("history of {count} hosts: resident"), grown, "MiB", most) & print("  per host", each, "KiB", 3.0)
 }
 
 fn program() -> Command {
     Command::new(std::env::var_os("PEERMON_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_peermon").into()))
-}
-
-/// It ends with this value.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 fn resident_mib(process: &str) -> f64 {
@@ -80,39 +92,70 @@ fn resident_mib(process: &str) -> f64 {
     line.trim().trim_end_matches(" kB").parse::<f64>().unwrap() / 1_024.0
 }
 
-fn serve(count: u32) -> bool {
-    let daemon = daemon(count);
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let listen = format!("127.0.0.1:{port}");
+/// Starts `peermon serve` and returns it with its port.
+fn start_server(daemon: &FakeDaemon) -> (Helper, u16) {
+    let (port, begin) = (free_port(), Instant::now());
     let mut command = program();
-    command.args(["serve", "--listen", &listen]).env("PEERMON_SOCKET", daemon.socket()).stderr(Stdio::null());
-    let server = Running(command.spawn().unwrap());
-    while TcpStream::connect(&listen).is_err() {
+    command.args(["serve", "--listen", &format!("127.0.0.1:{port}")]).env("PEERMON_SOCKET", daemon.socket());
+    let server = Helper(command.stderr(Stdio::null()).spawn().unwrap());
+    while TcpStream::connect(("127.0.0.1", port)).is_err() {
+        assert!(begin.elapsed() < SOON, "peermon serve did not start");
         thread::sleep(Duration::from_millis(10));
     }
-    // Until the first byte, and how many there are.
+    (server, port)
+}
+
+fn dashboard(count: u32) -> bool {
+    if Command::new("chromedriver").arg("--version").output().is_err() {
+        println!("skipped: the dashboard requires the packages chromium and chromium-driver");
+        return true;
+    }
+    let daemon = example::lab(count);
+    let ((_server, port), browser) = (start_server(&daemon), Browser::open());
+    // Resolves after the first frame that contains hosts, with the time since navigation.
+    let painted = "new Promise(done => { const check = () => document.querySelector('td.name, a.tile') \
+                   ? setTimeout(() => done(performance.now())) : requestAnimationFrame(check); requestAnimationFrame(check); })";
+    let mut kept = true;
+    for view in ["grid", "hosts"] {
+        let times = (0..5).map(|run| {
+            browser.visit(port, &format!("?run={run}#/{view}"));
+            browser.run(painted).as_f64().unwrap()
+        });
+        kept &=
+            print(&format!("dashboard, {count} hosts, {view} view: load time"), median(times.collect()), "ms", 1_000.0);
+    }
+    kept
+}
+
+fn serve(count: u32) -> bool {
+    let daemon = daemon(count);
+    let (server, port) = start_server(&daemon);
+    // Returns the milliseconds to the first byte and the size of the reply in kB.
     let ask = |path: &str| {
-        let mut stream = TcpStream::connect(&listen).unwrap();
+        let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
         let begin = Instant::now();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nAccept-Encoding: gzip\r\n\r\n").unwrap();
+        let request =
+            format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nAccept-Encoding: gzip\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).unwrap();
         let mut bytes = vec![0];
         stream.read_exact(&mut bytes).unwrap();
         let first = begin.elapsed();
         stream.read_to_end(&mut bytes).unwrap();
+        assert!(bytes.starts_with(b"HTTP/1.1 200 "), "{path}: {}", String::from_utf8_lossy(&bytes));
         (first.as_secs_f64() * 1e3, bytes.len() as f64 / 1e3)
     };
     let mut kept = true;
-    for path in ["/", "/api/v1/hosts?all=1"] {
+    for path in ["/data/overview", "/api/v1/hosts?all=1"] {
         let looks: Vec<(f64, f64)> = (0..RUNS)
             .map(|_| {
-                // The table of a moment ago would be shown again (web::source::TABLE_AGE_MAX).
+                // Wait for the cached table to expire (web::source::TABLE_AGE_MAX).
                 thread::sleep(Duration::from_millis(510));
                 ask(path)
             })
             .collect();
         let first = median(looks.iter().map(|(first, _)| *first).collect());
         kept &= print(&format!("serve, {count} hosts, {path}: first byte"), first, "ms", 5.0);
-        kept &= print(&format!("serve, {count} hosts, {path}: weight"), looks[0].1, "kB", 60.0);
+        kept &= print(&format!("serve, {count} hosts, {path}: compressed size"), looks[0].1, "kB", 60.0);
     }
     kept & print(&format!("serve, {count} hosts: resident"), resident_mib(&server.0.id().to_string()), "MiB", 12.0)
 }
@@ -124,25 +167,25 @@ fn top(count: u32) -> bool {
     let end = || -> Stdio { terminal.slave.try_clone().unwrap().into() };
     let mut command = program();
     command.args(["top", "--delay", "60", "--socket"]).arg(daemon.socket()).env("TERM", "xterm-256color");
-    let screen = Running(command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap());
+    let screen = Helper(command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap());
     let (mut keys, mut picture) = (fs::File::from(terminal.master.try_clone().unwrap()), shown(terminal.master));
-    picture(Duration::from_secs(30)).expect("a first picture");
+    picture(Duration::from_secs(30)).expect("top draws a first frame");
     let mut times = Vec::new();
     for key in ["j", "\x1b[6~", "C", "G", "M", "g", "N"].into_iter().cycle().take(RUNS) {
-        // What came by itself, since ages grow.
+        // Discard redraws that only update the ages.
         thread::sleep(Duration::from_millis(120));
         while picture(Duration::ZERO).is_some() {}
         let begin = Instant::now();
         keys.write_all(key.as_bytes()).unwrap();
-        let answer = picture(Duration::from_secs(10)).expect("an answer").duration_since(begin);
+        let answer = picture(Duration::from_secs(10)).expect("top redraws after a key").duration_since(begin);
         times.push(answer.as_secs_f64() * 1e3);
     }
-    let kept = print(&format!("top, {count} hosts: a key's answer"), median(times), "ms", 50.0);
+    let kept = print(&format!("top, {count} hosts: response to a key"), median(times), "ms", 50.0);
     println!("{:<64} {:>8.1} MiB", format!("top, {count} hosts: resident"), resident_mib(&screen.0.id().to_string()));
     kept
 }
 
-/// When something came on the screen; `None`: nothing within that time.
+/// Returns a function that waits for terminal output and gives its time, or `None` after a timeout.
 fn shown(master: OwnedFd) -> impl FnMut(Duration) -> Option<Instant> {
     let (sender, receiver) = std::sync::mpsc::channel();
     thread::spawn(move || {
@@ -158,6 +201,9 @@ fn median(mut figures: Vec<f64>) -> f64 {
 }
 
 fn print(what: &str, figure: f64, unit: &str, most: f64) -> bool {
-    println!("{what:<64} {figure:>8.2} {unit:<4} {most} {unit}: {}", if figure <= most { "kept" } else { "NOT kept" });
+    println!(
+        "{what:<64} {figure:>8.2} {unit:<4} limit {most} {unit}: {}",
+        if figure <= most { "met" } else { "MISSED" }
+    );
     figure <= most
 }

@@ -243,26 +243,6 @@ fn rooms_are_drawn_from_labels_or_from_a_plan() {
 }
 
 #[test]
-#[ignore = "benchmark: needs an idle machine and a release build in PEERMON_BINARY"]
-fn load_time_with_2000_hosts() {
-    let daemon = example::lab(2_000);
-    let (server, browser) = (Server::start(&daemon, ""), Browser::open());
-    // Resolves after the first frame that contains hosts, with the time since navigation.
-    let painted = "new Promise(done => { const check = () => document.querySelector('td.name, a.tile') \
-                   ? setTimeout(() => done(performance.now())) : requestAnimationFrame(check); requestAnimationFrame(check); })";
-    let medians = ["grid", "hosts"].map(|view| {
-        let mut times = [1, 2, 3, 4, 5].map(|run| {
-            browser.visit(server.port, &format!("?run={run}#/{view}"));
-            browser.run(painted).as_f64().unwrap()
-        });
-        times.sort_by(f64::total_cmp);
-        eprintln!("{view}, 2,000 hosts: usable after {times:.0?} ms");
-        times[2]
-    });
-    assert!(medians.iter().all(|median| *median < 1_000.0));
-}
-
-#[test]
 #[ignore = "for work on the page: serves example labs until Enter is pressed"]
 fn preview() {
     let _labs = [12, 300].map(|size| {

@@ -1,15 +1,16 @@
 //! `peermon serve`: its feeds in the programs that they are for.
 
 mod http;
+mod process;
 pub mod server;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -20,9 +21,7 @@ use crate::command::binary;
 use crate::demo::Demo;
 use crate::readme::blocks;
 use crate::skip;
-
-/// A crashed host is dead for others after this, and two noisy cores run all other tests.
-pub const SOON: Duration = Duration::from_secs(45);
+pub use process::{Helper, SOON, free_port};
 
 /// A demo of four, and what is served of it.
 pub struct Site {
@@ -31,10 +30,6 @@ pub struct Site {
     pub port: u16,
     agents: u16,
     pub folder: TempDir,
-}
-
-pub fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 impl Site {
@@ -114,16 +109,6 @@ fn ask(port: u16, request: &str) -> (String, String) {
     stream.read_to_string(&mut answer).unwrap();
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
     (head.to_owned(), body.to_owned())
-}
-
-/// Ends with this value.
-pub struct Helper(pub Child);
-
-impl Drop for Helper {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 #[test]
