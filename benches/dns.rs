@@ -1,8 +1,7 @@
-//! `cargo bench --bench dns`: how long one `peermon dns-update` takes, whole processes, against a real BIND on this host and a
-//! daemon with 1,000 hosts, beside the same by `peermon query` and `nsupdate` in a shell. Exits 1 where a figure is above
-//! its goal.
+//! `cargo bench --bench dns` times `peermon dns-update` against a local BIND, compared with `peermon query | nsupdate`.
 //!
-//! The daemon is one of words (that of the tests): it has its table at hand, which a real one makes in a millisecond.
+//! A stand-in daemon supplies 1,000 hosts; a real one would add about a millisecond to build the table.
+//! `PEERMON_BINARY` selects the executable. Exits 1 if a goal is missed.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a bench measures")]
 #![allow(dead_code, reason = "the tests use more of it")]
 
@@ -33,7 +32,7 @@ const CHANGED_MAX: f64 = 60.0;
 fn main() -> ExitCode {
     let zone = "zone \"open.test\" { type primary; file \"{D}/open.test.db\"; allow-update { 127.0.0.1; }; };";
     let Some(server) = Server::bind(zone, &["open.test"]) else {
-        println!("no named here: apt-get install bind9 bind9-dnsutils");
+        println!("skipped: BIND is not installed; run apt-get install bind9 bind9-dnsutils");
         return ExitCode::SUCCESS;
     };
     let daemon = FakeDaemon::knowing(hosts(0));
@@ -64,21 +63,21 @@ fn main() -> ExitCode {
     run(ours(&arguments));
     println!("{:<52} {:>9} {:>9}  goal", format!("{HOSTS} hosts, medians of {RUNS}"), "median", "p90");
     let mut kept = true;
-    kept &= print("peermon --version (floor)", None, || timed(ours("--version")));
+    kept &= print("peermon --version (process start)", None, || timed(ours("--version")));
     kept &= print("peermon dns-update, nothing to change", Some(UNCHANGED_MAX), || timed(ours(&arguments)));
-    kept &= print("peermon dns-update, five other hosts", Some(CHANGED_MAX), || {
+    kept &= print("peermon dns-update, five hosts replaced", Some(CHANGED_MAX), || {
         other_hosts();
         timed(ours(&arguments))
     });
     kept &= print("peermon query | nsupdate, nothing to change", None, || timed(shell()));
-    kept &= print("peermon query | nsupdate, five other hosts", None, || {
+    kept &= print("peermon query | nsupdate, five hosts replaced", None, || {
         other_hosts();
         timed(shell())
     });
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Of which five are far better than all others; which five, depends on `turn`.
+/// A fleet with five idle hosts, selected by `turn`.
 fn hosts(turn: usize) -> Vec<HostView> {
     let is_best = |number: usize| (turn * 5..turn * 5 + 5).contains(&number);
     let load = |number: usize| if is_best(number) { 0.0 } else { 20.0 + number as f64 / 100.0 };

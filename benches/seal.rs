@@ -1,11 +1,6 @@
-//! What sealing costs: `cargo bench --bench seal`. Without AES instructions:
+//! Measures the cost of encryption: `cargo bench --bench seal`. Without AES instructions:
 //! `RUSTFLAGS='--cfg aes_backend="soft" --cfg polyval_backend="soft"' cargo bench --bench seal --target-dir target/soft`.
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    clippy::disallowed_macros,
-    reason = "benches stand outside: they measure and print"
-)]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
 use std::hint::black_box;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -45,8 +40,8 @@ fn main() {
     let decode = median(|| drop(black_box(datagram::decode(black_box(&plaintext)))));
     let sealing = median(|| drop(black_box(seal(&mut a, now, &to_b, &full))));
     line("encode a full bundle", plaintext.len(), encode);
-    line("encode and seal it", datagram.len(), sealing);
-    line("  of which sealing", datagram.len(), sealing.saturating_sub(encode));
+    line("encode and encrypt it", datagram.len(), sealing);
+    line("  of which encryption", datagram.len(), sealing.saturating_sub(encode));
     let opening = {
         let (a, b, now) = (&mut a, &mut b, &mut now);
         let fresh = || (0..BATCH).map(|_| seal(a, Timestamp::ZERO, &to_b, &full)).collect::<Vec<_>>();
@@ -56,21 +51,21 @@ fn main() {
         })
     };
     line("decode a full bundle", plaintext.len(), decode);
-    line("open and decode it", datagram.len(), opening);
-    line("  of which opening", datagram.len(), opening.saturating_sub(decode));
+    line("decrypt and decode it", datagram.len(), opening);
+    line("  of which decryption", datagram.len(), opening.saturating_sub(decode));
 
     let mut refuse = |what: &str, datagram: &[u8], reason: Reject| {
         let time = median(|| assert_eq!(b.open(now, from.address, black_box(datagram)), Err(reason)));
-        line(&format!("refuse {what}"), datagram.len(), time);
+        line(&format!("reject {what}"), datagram.len(), time);
     };
-    refuse("another program's words", b"GET / HTTP/1.1\r\n\r\n", Reject::NotOurs);
-    refuse("a copy", &datagram, Reject::Replay);
+    refuse("another protocol", b"GET / HTTP/1.1\r\n\r\n", Reject::NotOurs);
+    refuse("a replay", &datagram, Reject::Replay);
     let mut damaged = seal(&mut a, now, &to_b, &full);
     damaged[100] ^= 1;
-    refuse("what is damaged", &damaged, Reject::DoesNotOpen);
+    refuse("a corrupt datagram", &damaged, Reject::DoesNotOpen);
 
     let hello = median(|| drop(black_box(a.hello(now, to.address))));
-    line("say hello", 36, hello);
+    line("create a hello", a.hello(now, to.address).datagrams[0].len(), hello);
     memory();
 }
 

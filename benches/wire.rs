@@ -1,10 +1,5 @@
-//! How long bytes take: `cargo bench --bench wire`. Prints each figure beside its goal.
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    clippy::disallowed_macros,
-    reason = "benches stand outside: they measure and print"
-)]
+//! Measures encoding and decoding times: `cargo bench --bench wire`.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
 #[path = "shared/plaintexts.rs"]
 mod plaintexts;
@@ -136,9 +131,9 @@ fn messages() -> Vec<(&'static str, Message)> {
     let known = (0..100).map(|host| Known { id: endpoint(host).id(), version: version(host) }).collect();
     vec![
         ("reports", bundle(|host| Record::Report(report(host)))),
-        ("cards", bundle(|host| Record::Card(Box::new(card(host))))),
+        ("host metadata", bundle(|host| Record::Card(Box::new(card(host))))),
         ("unknown kinds", bundle(unknown)),
-        ("a look", Message::Look { known }),
+        ("a version list", Message::Look { known }),
         ("buckets", Message::Buckets { hashes: vec![0x1234_5678; Message::BUCKETS] }),
     ]
 }

@@ -1,4 +1,4 @@
-//! This design beside a model of the original and the limit that no design can beat.
+//! Compares peermon with a model of the original PeerMon and with the theoretical minimum traffic.
 
 use peermon::sim::original::{self, Choice};
 
@@ -16,9 +16,9 @@ pub fn designs(_: &mut Report, effort: Effort) {
         "N",
         "T, s",
         "N r / T",
-        "this: B/s mean p99",
+        "peermon: B/s mean p99",
         "original, random: B/s mean p99 miss",
-        "original, three ways: … herd"
+        "original, heuristics: same, herd"
     );
     for (hosts, interval) in [(10, 5.0), (32, 5.0), (100, 5.0), (500, 20.0), (2_000, 20.0), (10_000, 20.0)] {
         if effort == Effort::Quick && hosts > 100 {

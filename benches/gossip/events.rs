@@ -1,4 +1,4 @@
-//! Something happens: crashes, leaves, newcomers, cold starts, partitions.
+//! Crashes, shutdowns, joins, cold starts and partitions.
 
 use peermon::model::NodeId;
 use peermon::sim::Fleet;
@@ -20,7 +20,7 @@ pub fn crash(report: &mut Report, effort: Effort) {
             fleet.start(turn).run(seconds(interval.max(10.0)));
         }
         report.row(
-            &format!("crash: offered by nobody after, s, N={hosts}, T={interval} s"),
+            &format!("crash known to all, s, N={hosts}, T={interval} s"),
             Some(5.0),
             (*interval <= 5.0).then_some(3.0),
             worst,
@@ -46,12 +46,12 @@ pub fn a_tenth_crashes(report: &mut Report, effort: Effort) {
         }
     }
     last.sort_by(f64::total_cmp);
-    let case = format!("N={hosts}, T={interval} s, {} times", last.len());
-    let name = format!("a tenth crashes, 10 % loss: share of pairs still offered after 6 s, {case}");
+    let case = format!("N={hosts}, T={interval} s, {} runs", last.len());
+    let name = format!("10 % of hosts crash, 10 % loss: share undetected after 6 s, {case}");
     report.row(&name, Some(0.005), Some(0.0005), left as f64 / pairs as f64);
-    let name = format!("a tenth crashes, 10 % loss: the last pair is gone after, s, 95 of 100, {case}");
+    let name = format!("10 % of hosts crash, 10 % loss: known to all, s, p95, {case}");
     report.row(&name, Some(8.0), None, last[(last.len() * 95).div_ceil(100) - 1]);
-    let name = format!("a tenth crashes, 10 % loss: the last pair is gone after, s, the worst, {case}");
+    let name = format!("10 % of hosts crash, 10 % loss: known to all, s, worst, {case}");
     report.row(&name, Some(12.0), None, last[last.len() - 1]);
 }
 
@@ -74,7 +74,7 @@ pub fn leave(report: &mut Report, effort: Effort) {
                 worst = worst.max(until_gone(&mut fleet, &[id], 60.0));
                 fleet.run(seconds(3.0));
             }
-            report.row(&format!("leave: offered by nobody after, s, N={hosts}, {loss} % loss"), must, Some(2.0), worst);
+            report.row(&format!("shutdown known to all, s, N={hosts}, {loss} % loss"), must, Some(2.0), worst);
         }
     }
 }
@@ -96,7 +96,7 @@ pub fn newcomer(report: &mut Report, effort: Effort) {
         worst = worst.max(took.map_or(f64::INFINITY, |took| took.as_secs_f64()));
         fleet.run(seconds(5.0));
     }
-    report.row(&format!("newcomer: knows all and is known by all after, s, N={hosts}"), Some(5.0), Some(2.0), worst);
+    report.row(&format!("convergence after one host joins, s, N={hosts}"), Some(5.0), Some(2.0), worst);
 }
 
 /// No segment of a campus has more: a kernel has 1,024 places for neighbours, and at a start each seed meets all.
@@ -113,17 +113,17 @@ pub fn cold_start(report: &mut Report, effort: Effort) {
         let mut row = |what: &str, must, goal, measured| {
             report.row(&format!("cold start from three seeds: {what}, N={hosts}"), must, goal, measured);
         };
-        row("all know all after, s", Some(must), Some(goal), took);
+        row("convergence, s", Some(must), Some(goal), took);
         fleet.run(seconds(20.0).saturating_sub(fleet.elapsed()));
         let met = (0..hosts).map(|host| fleet.destinations(host)).sum::<usize>();
-        row("others that a host speaks with", None, None, met as f64 / hosts as f64);
+        row("peers contacted per host", None, None, met as f64 / hosts as f64);
         let all = fleet.total_traffic().sent as f64;
         let most = (0..hosts).map(|host| fleet.traffic(host).sent).max().unwrap_or(0) as f64;
         let quiet = fleet.run(seconds(20.0)).total_traffic().sent as f64 - all;
-        row("datagrams of a host in 20 s", None, None, all / hosts as f64);
-        row("of a quiet T's", None, Some(5.0), all / quiet);
-        row("those of the busiest seed", None, Some(10.0), most * hosts as f64 / quiet);
-        row("hosts wrongly suspected", Some(0.0), None, fleet.suspicions_since(seconds(0.0)).count() as f64);
+        row("datagrams per host in 20 s", None, None, all / hosts as f64);
+        row("datagram rate relative to idle", None, Some(5.0), all / quiet);
+        row("busiest seed's rate relative to idle", None, Some(10.0), most * hosts as f64 / quiet);
+        row("false suspicions", Some(0.0), None, fleet.suspicions_since(seconds(0.0)).count() as f64);
     }
 }
 
@@ -136,7 +136,7 @@ pub fn partition(report: &mut Report, effort: Effort) {
         fleet.split(hosts / 2).run_rounds(rounds);
         fleet.heal();
         let took = fleet.run_until(seconds(10.0 * interval), seconds(0.1), Fleet::everyone_knows_everyone);
-        let name = format!("split for {rounds} T, healed: whole again after, s, N={hosts}, T={interval} s");
+        let name = format!("convergence after a partition of {rounds} T, s, N={hosts}, T={interval} s");
         report.row(&name, Some(2.0 * interval + 5.0), None, took.map_or(f64::INFINITY, |took| took.as_secs_f64()));
     }
 }

@@ -5,13 +5,8 @@
 //!     cargo bench --bench gossip -- --quick          small samples, under three minutes
 //!     cargo bench --bench gossip -- --rows crash     only rows whose name contains a word
 //!
-//! Exits 1 when a measured value is above a MUST.
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    clippy::disallowed_macros,
-    reason = "a bench stands outside: it prints, and takes its time"
-)]
+//! Exits 1 if a limit is exceeded.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
 mod compare;
 #[allow(dead_code, reason = "shared with the tests")]
@@ -20,6 +15,8 @@ mod dice;
 mod events;
 mod quiet;
 mod rows;
+#[path = "../shared/selection.rs"]
+mod selection;
 mod wires;
 
 use std::process::ExitCode;

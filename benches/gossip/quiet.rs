@@ -1,4 +1,4 @@
-//! Nothing happens, or nothing but load: bytes, ages, looks, evenness, cost.
+//! The steady state: traffic, data age, false suspicions, load balance and CPU cost.
 
 use std::time::Instant;
 
@@ -45,10 +45,20 @@ pub fn proving(report: &mut Report, effort: Effort) {
         };
         let (plain, proven) = (costs(Fleet::new(9).plain()), costs(Fleet::new(9)));
         let case = format!("N={hosts}, T={interval} s");
-        report.row(&format!("bytes per host and second without proofs, {case}"), bytes_max, None, plain.0);
-        report.row(&format!("with them, {case}"), Some(1_350.0), None, proven.0);
-        report.row(&format!("CPU without proofs, % of a core, {case}"), None, None, plain.1);
-        report.row(&format!("more with them, {case}"), cpu_max, None, proven.1 - plain.1);
+        report.row(&format!("bytes per host and second without host authentication, {case}"), bytes_max, None, plain.0);
+        report.row(
+            &format!("bytes per host and second with host authentication, {case}"),
+            Some(1_350.0),
+            None,
+            proven.0,
+        );
+        report.row(&format!("CPU without host authentication, % of a core, {case}"), None, None, plain.1);
+        report.row(
+            &format!("extra CPU for host authentication, % of a core, {case}"),
+            cpu_max,
+            None,
+            proven.1 - plain.1,
+        );
     }
 }
 
@@ -63,9 +73,9 @@ pub fn looks(report: &mut Report, effort: Effort) {
         let share = survey.missing as f64 / survey.looks as f64;
         let host_days = hosts as f64 * (fleet.elapsed() - start).as_secs_f64() / 86_400.0;
         let wrong = fleet.suspicions_since(start).count() as f64 / host_days;
-        let name = format!("share of {} looks at which a living host is missing, {loss} % loss", survey.looks);
+        let name = format!("share of {} samples with a live host missing, {loss} % loss", survey.looks);
         report.row(&name, Some(0.0), None, share);
-        let name = format!("wrong suspicions per host and day, {loss} % loss ({host_days:.0} host days)");
+        let name = format!("false suspicions per host and day, {loss} % loss ({host_days:.0} host days)");
         report.row(&name, Some(0.1), goal, wrong);
     }
 }
@@ -83,7 +93,7 @@ pub fn evenness(report: &mut Report, effort: Effort) {
             worst = worst.max(received.iter().max().copied().unwrap_or(0) as f64 / mean);
         }
         report.row(
-            &format!("datagrams that one host receives in a T, of the mean, N={hosts}"),
+            &format!("peak datagrams received per interval, relative to the mean, N={hosts}"),
             Some(3.0),
             Some(2.0),
             worst,
@@ -98,8 +108,8 @@ pub fn mixed_intervals(report: &mut Report, effort: Effort) {
     let mut fleet = fleet.interval(seconds(1.0)).hosts(half).interval(seconds(20.0)).hosts(half);
     fleet.run(seconds(60.0));
     let survey = fleet.survey(seconds(200.0), seconds(1.0));
-    report.row("living hosts missing, half T=1 s, half T=20 s", Some(0.0), Some(0.0), survey.missing as f64);
-    report.row("p99 age by the larger T, half T=1 s, half T=20 s", Some(1.6), None, survey.age_percentile(99.0));
+    report.row("live hosts missing, half T=1 s, half T=20 s", Some(0.0), Some(0.0), survey.missing as f64);
+    report.row("p99 age in the larger T, half T=1 s, half T=20 s", Some(1.6), None, survey.age_percentile(99.0));
 }
 
 /// A job starts on every host within 2 s.
@@ -111,23 +121,18 @@ pub fn job_start(report: &mut Report, effort: Effort) {
     let quiet = fleet.total_traffic().sent - before;
     fleet.start_job_everywhere(seconds(2.0), 1_600).run(seconds(20.0));
     let ratio = (fleet.total_traffic().sent - before - quiet) as f64 / quiet as f64;
-    report.row(
-        &format!("a job starts everywhere: datagrams in 20 s, of a quiet T's, N={hosts}"),
-        Some(2.0),
-        None,
-        ratio,
-    );
+    report.row(&format!("job on every host: datagram rate relative to idle, N={hosts}"), Some(2.0), None, ratio);
 }
 
-/// Ten thousand hosts: a hundred whole ones among stand-ins.
+/// Ten thousand hosts: a hundred full hosts among stand-ins.
 pub fn ten_thousand(report: &mut Report, effort: Effort) {
     let (whole, hosts, bits, interval) = effort.pick((20, 1_000, 6, 20.0), (100, 10_000, 7, 20.0));
     let (survey, rate) = among_standins(whole, hosts, bits, interval);
-    let case = format!("N={hosts}, T={interval} s, {whole} whole ones among stand-ins");
+    let case = format!("N={hosts}, T={interval} s, {whole} full hosts among stand-ins");
     report.row(&format!("bytes per host and second, {case}"), None, Some(20_000.0), rate);
     report.row(&format!("mean age in T, {case}"), None, Some(0.68), survey.mean_age());
     report.row(&format!("p99 age in T, {case}"), None, Some(1.3), survey.age_percentile(99.0));
-    report.row(&format!("living hosts missing, {case}"), None, Some(0.0), survey.missing as f64);
+    report.row(&format!("live hosts missing, {case}"), None, Some(0.0), survey.missing as f64);
 }
 
 /// As [`quiet`], for whole hosts among stand-ins.
@@ -150,7 +155,7 @@ pub fn cost(report: &mut Report, effort: Effort) {
     let start = Instant::now();
     fleet.run(seconds(effort.pick(50.0, 200.0)));
     let share = start.elapsed().as_secs_f64() / effort.pick(50.0, 200.0) / 100.0 * 100.0;
-    report.row("CPU without the kernel's part, % of a core, N=100, T=5 s", Some(0.2), Some(0.05), share);
+    report.row("user CPU, % of a core, N=100, T=5 s", Some(0.2), Some(0.05), share);
     let hosts = effort.pick(500, 2_000);
     let fleet = settled(6, hosts, 20.0, 0);
     // One host asked again and again, as a daemon's table that is in use.
@@ -159,5 +164,5 @@ pub fn cost(report: &mut Report, effort: Effort) {
     rows += (1..10).map(|_| fleet.table(0).len()).sum::<usize>();
     let each = start.elapsed().as_secs_f64() * 1e3 / 9.0;
     assert_eq!(rows, 10 * hosts);
-    report.row(&format!("a client's whole table before it is bytes, ms, N={hosts}"), Some(5.0), Some(2.0), each);
+    report.row(&format!("building a client's table, without encoding, ms, N={hosts}"), Some(5.0), Some(2.0), each);
 }

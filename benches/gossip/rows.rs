@@ -1,4 +1,4 @@
-//! Rows of the table, and what both kinds of part share.
+//! Runs the parts of a benchmark and prints each result with its limit and goal.
 
 use std::env;
 use std::process::ExitCode;
@@ -32,13 +32,13 @@ pub fn run(parts: &[Part], only_by_name: &[&str]) -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     // `cargo bench` says `--bench`, `cargo test --benches` does not.
     let effort = if arguments.iter().any(|argument| argument == "--quick") { Effort::Quick } else { Effort::Whole };
-    let rows = arguments.iter().position(|argument| argument == "--rows").map(|place| &arguments[place + 1..]);
-    let wanted = |name: &str| match rows {
-        Some(rows) => rows.iter().any(|row| name.contains(row.as_str())),
+    let selected = crate::selection::selected(parts.iter().map(|(name, _)| *name));
+    let wanted = |name: &str| match &selected {
+        Some(names) => names.contains(&name),
         None => !only_by_name.contains(&name),
     };
     let mut report = Report::default();
-    println!("{:<74} {:>9} {:>9} {:>9}", "", "MUST", "GOAL", "measured");
+    println!("{:<74} {:>9} {:>9} {:>9}", "", "limit", "goal", "measured");
     for (name, part) in parts.iter().filter(|(name, _)| wanted(name)) {
         let start = Instant::now();
         part(&mut report, effort);
@@ -77,9 +77,9 @@ impl Report {
     fn end(self) -> ExitCode {
         println!();
         self.above_goal.iter().for_each(|name| println!("above the goal: {name}"));
-        self.above_must.iter().for_each(|name| println!("above the MUST: {name}"));
+        self.above_must.iter().for_each(|name| println!("above the limit: {name}"));
         println!(
-            "{} rows, {} above the goal, {} above the MUST",
+            "{} rows, {} above the goal, {} above the limit",
             self.rows,
             self.above_goal.len(),
             self.above_must.len()

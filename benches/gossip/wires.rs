@@ -1,4 +1,4 @@
-//! What the gossip costs a network besides its bytes, and what each of its rules is good for.
+//! ARP and firewall load, and the effect of disabling each gossip mechanism.
 
 use std::time::Duration;
 
@@ -24,17 +24,17 @@ pub fn lookups(report: &mut Report, effort: Effort) {
             let all = (0..hosts).map(|host| fleet.lookups(host));
             let sums = all.fold((0, 0), |sum, one| (sum.0 + one.broadcasts, sum.1 + one.probes));
             let entries = (0..hosts).map(|host| fleet.neighbours(host)).max().unwrap_or(0);
-            let name = if omission.is_some() { "other relays each time" } else { "relays that stay" };
+            let name = if omission.is_some() { "changing relays" } else { "stable relays" };
             let case = format!("N={hosts}, T={interval} s, {name}");
             let limits = broadcasts.filter(|_| omission.is_none());
             let (must, goal) = (limits.map(|limits| limits.0), limits.map(|limits| limits.1));
             report.row(&format!("ARP broadcasts a second, 60 to 100 s, {case}"), must, goal, sums.0 as f64 / 40.0);
             report.row(&format!("unicast lookups a second, {case}"), None, None, sums.1 as f64 / 40.0);
-            report.row(&format!("entries in a kernel's table, {case}"), None, None, entries as f64);
+            report.row(&format!("neighbour entries, {case}"), None, None, entries as f64);
             fleet.count_anew();
             fleet.run(CONNECTION);
             let told = (0..hosts).map(|host| fleet.destinations(host)).max().unwrap_or(0);
-            report.row(&format!("connections that a stateful firewall follows, {case}"), None, None, 2.0 * told as f64);
+            report.row(&format!("firewall connection entries, {case}"), None, None, 2.0 * told as f64);
         }
     }
     let crowds = [(1_000, 6, Some(150.0), None), (2_000, 6, None, Some(256.0)), (10_000, 7, None, Some(400.0))];
@@ -47,19 +47,19 @@ pub fn lookups(report: &mut Report, effort: Effort) {
         let fleet = crowd.fleet();
         let most = |of: &dyn Fn(usize) -> usize| (0..whole).map(of).max().unwrap_or(0) as f64;
         let mean = |of: &dyn Fn(usize) -> usize| (0..whole).map(of).sum::<usize>() as f64 / whole as f64;
-        let case = format!("N={hosts}, T=20 s, {whole} whole ones among stand-ins");
+        let case = format!("N={hosts}, T=20 s, {whole} full hosts among stand-ins");
         let told = |host| fleet.destinations(host);
         let known = |host| fleet.neighbours(host);
-        report.row(&format!("destinations of a host in ten minutes, {case}"), destinations, None, mean(&told));
-        report.row(&format!("the most of any, {case}"), None, None, most(&told));
-        report.row(&format!("entries in a kernel's table, the most of any, {case}"), entries, None, most(&known));
+        report.row(&format!("mean destinations per host in ten minutes, {case}"), destinations, None, mean(&told));
+        report.row(&format!("maximum destinations per host in ten minutes, {case}"), None, None, most(&told));
+        report.row(&format!("maximum neighbour entries, {case}"), entries, None, most(&known));
         let broadcasts = (0..whole).map(|host| fleet.lookups(host).broadcasts).sum::<u64>() as f64;
         let all = broadcasts / 600.0 / whole as f64 * hosts as f64;
-        report.row(&format!("ARP broadcasts a second of all hosts, {case}"), None, None, all);
+        report.row(&format!("ARP broadcasts a second from all hosts, {case}"), None, None, all);
         crowd.count_anew();
         crowd.run(CONNECTION);
         let told = (0..whole).map(|host| crowd.fleet().destinations(host)).max().unwrap_or(0);
-        report.row(&format!("connections that a stateful firewall follows, {case}"), None, None, 2.0 * told as f64);
+        report.row(&format!("firewall connection entries, {case}"), None, None, 2.0 * told as f64);
     }
 }
 
@@ -77,7 +77,7 @@ pub fn ablation(report: &mut Report, effort: Effort) {
     ];
     let (hosts, interval) = (100, 5.0);
     for omission in cases {
-        let case = omission.map_or("all rules".to_owned(), |omission| format!("without {omission:?}"));
+        let case = omission.map_or("all mechanisms".to_owned(), |omission| format!("without {omission:?}"));
         let with_loss = |loss| {
             let fleet = omission.into_iter().fold(Fleet::new(3), Fleet::without);
             settle(fleet, hosts, interval, loss)
@@ -99,7 +99,7 @@ pub fn ablation(report: &mut Report, effort: Effort) {
             until_gone(fleet.crash(host), &[id], 120.0)
         };
         let mean = (50..50 + crashes).map(crash).sum::<f64>() / crashes as f64;
-        report.row(&format!("crash: offered by nobody after, s, mean, {case}"), None, None, mean);
+        report.row(&format!("crash known to all, s, mean, {case}"), None, None, mean);
         let mut fleet = with_loss(10);
         let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 4.0));
         report.row(&format!("p99 age in T, 10 % loss, {case}"), None, None, survey.age_percentile(99.0));
@@ -109,7 +109,7 @@ pub fn ablation(report: &mut Report, effort: Effort) {
             until_gone(&mut fleet, &gone, 120.0)
         });
         report.row(
-            &format!("a tenth crashes, 10 % loss: gone after, s, worst, {case}"),
+            &format!("10 % of hosts crash, 10 % loss: known to all, s, worst, {case}"),
             None,
             None,
             last.fold(0.0, f64::max),
@@ -119,6 +119,6 @@ pub fn ablation(report: &mut Report, effort: Effort) {
         let known = |fleet: &Fleet| fleet.everyone_knows_everyone();
         let took =
             fleet.run_until(seconds(120.0), seconds(0.1), known).map_or(f64::INFINITY, |took| took.as_secs_f64());
-        report.row(&format!("newcomer at 10 % loss: whole after, s, {case}"), None, None, took);
+        report.row(&format!("convergence after a join at 10 % loss, s, {case}"), None, None, took);
     }
 }

@@ -1,4 +1,4 @@
-//! Real daemons: garbage, clients that say nothing, hosts that are invented.
+//! Real daemons under garbage traffic, stalled clients, forged hosts and restarts.
 
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -25,13 +25,13 @@ const T: f64 = 1.0;
 /// The first three hosts run and know each other; the last is the attacker's.
 fn lab() -> Option<Lab> {
     if let Err(why) = Namespace::new() {
-        println!("not measured here: {why}");
+        println!("skipped: cannot create a network namespace: {why}");
         return None;
     }
     let mut lab = Lab::new(4);
     lab.seeds(1);
     lab.hosts_mut()[..3].iter_mut().for_each(Host::start);
-    lab.expect("everybody knows everybody", SECOND * 2, Instant::now(), |lab| lab.all_offer(&[0, 1, 2]));
+    lab.expect("the fleet converges", SECOND * 2, Instant::now(), |lab| lab.all_offer(&[0, 1, 2]));
     thread::sleep(SECOND * 3);
     Some(lab)
 }
@@ -126,16 +126,16 @@ pub fn garbage(report: &mut Report, effort: Effort) {
     let cpu = (ticks(&mut lab[0]) - busy) as f64 / span.as_secs_f64();
     let rate = sent as f64 / span.as_secs_f64();
     let case = format!("{rate:.0} garbage datagrams a second");
-    report.row(&format!("{case}: a client's query, p99, ms"), Some(50.0), None, noticed.percentile_ms(99));
+    report.row(&format!("{case}: query p99, ms"), Some(50.0), None, noticed.percentile_ms(99));
     // A report is made every T, with 5 % jitter, and may be another T late.
-    report.row(&format!("{case}: oldest that the others hold, T"), Some(2.1), Some(1.6), noticed.oldest);
-    report.row(&format!("{case}: looks at which somebody was missing"), Some(0.0), None, noticed.missing as f64);
+    report.row(&format!("{case}: maximum age on peers, T"), Some(2.1), Some(1.6), noticed.oldest);
+    report.row(&format!("{case}: samples with a host missing"), Some(0.0), None, noticed.missing as f64);
     let lost = lab[0].status().map_or(f64::INFINITY, |status| status.kernel_drops as f64 / sent as f64 * 100.0);
     report.row(&format!("{case}: dropped by the kernel, %"), None, None, lost);
-    report.row(&format!("{case}: CPU of the host, % of a core"), None, Some(50.0), cpu);
+    report.row(&format!("{case}: CPU, % of a core"), None, Some(50.0), cpu);
     thread::sleep(Duration::from_secs_f64(T));
     let after = lab[1].view_of("host-1").map_or(f64::INFINITY, |view| view.age_hundredths as f64 / 100.0 / T);
-    report.row(&format!("{case}: its age 1 T afterwards, T"), Some(1.6), None, after);
+    report.row(&format!("{case}: age one interval later, T"), Some(1.6), None, after);
 }
 
 /// A thousand clients that say nothing, half of something, or never read.
@@ -165,10 +165,10 @@ pub fn clients(report: &mut Report, effort: Effort) {
         }
         held
     });
-    let case = format!("{held} idle, slow or half-sent clients");
-    report.row(&format!("{case}: a new query, worst, ms"), Some(100.0), Some(20.0), noticed.percentile_ms(100));
-    report.row(&format!("{case}: oldest that the others hold, T"), Some(2.1), Some(1.6), noticed.oldest);
-    report.row(&format!("{case}: looks at which somebody was missing"), Some(0.0), None, noticed.missing as f64);
+    let case = format!("{held} stalled clients");
+    report.row(&format!("{case}: slowest query, ms"), Some(100.0), Some(20.0), noticed.percentile_ms(100));
+    report.row(&format!("{case}: maximum age on peers, T"), Some(2.1), Some(1.6), noticed.oldest);
+    report.row(&format!("{case}: samples with a host missing"), Some(0.0), None, noticed.missing as f64);
 }
 
 /// A million hosts that a key holder invents, from addresses that it forges.
@@ -210,24 +210,19 @@ pub fn invented(report: &mut Report, effort: Effort) {
     });
     let resident = resident_mib(&mut lab[0]);
     let table = lab[0].table().map_or(0, |table| table.hosts.len());
-    let case = format!("{hosts} invented hosts");
-    report.row(&format!("{case}: resident MiB of the host ({before:.1} before)"), Some(64.0), Some(32.0), resident);
-    report.row(&format!("{case}: rows of its table"), Some(16_384.0), None, table as f64);
-    report.row(&format!("{case}: looks at tables without a real host"), Some(0.0), None, noticed.gone as f64);
+    let case = format!("{hosts} forged hosts");
+    report.row(&format!("{case}: resident MiB ({before:.1} before)"), Some(64.0), Some(32.0), resident);
+    report.row(&format!("{case}: table rows"), Some(16_384.0), None, table as f64);
+    report.row(&format!("{case}: samples with a real host missing"), Some(0.0), None, noticed.gone as f64);
     let share = noticed.missing as f64 / noticed.looks as f64 * 100.0;
-    report.row(&format!("{case}: looks at which a real host was not offered, %"), None, Some(0.0), share);
-    report.row(
-        &format!("{case}: a client's query of all of them, p99, ms"),
-        None,
-        Some(100.0),
-        noticed.percentile_ms(99),
-    );
+    report.row(&format!("{case}: samples with a real host unavailable, %"), None, Some(0.0), share);
+    report.row(&format!("{case}: full-table query p99, ms"), None, Some(100.0), noticed.percentile_ms(99));
 }
 
 /// Of 50 daemons one is killed and started every 200 ms, for a minute.
 pub fn restarts(report: &mut Report, effort: Effort) {
     if let Err(why) = Namespace::new() {
-        println!("not measured here: {why}");
+        println!("skipped: cannot create a network namespace: {why}");
         return;
     }
     let (count, span) = effort.pick((20, SECOND * 15), (50, SECOND * 60));
@@ -235,7 +230,7 @@ pub fn restarts(report: &mut Report, effort: Effort) {
     lab.seeds(3);
     lab.start();
     let all: Vec<usize> = (0..count).collect();
-    lab.expect("everybody knows everybody", SECOND * 4, Instant::now(), |lab| lab.all_offer(&all));
+    lab.expect("the fleet converges", SECOND * 4, Instant::now(), |lab| lab.all_offer(&all));
     // The first four are never restarted: they are followed.
     const FOLLOWED: usize = 4;
     let (begin, mut turn, mut missing, mut early) = (Instant::now(), 0, 0u64, None);
@@ -265,11 +260,11 @@ pub fn restarts(report: &mut Report, effort: Effort) {
         }
     };
     let case = format!("{turn} restarts among {count} daemons");
-    report.row(&format!("{case}: looks that miss who always runs"), Some(0.0), None, missing as f64);
-    report.row(&format!("{case}: memory at the end, of that after a third"), Some(1.1), Some(1.02), grown);
-    report.row(&format!("{case}: descriptors more than then"), Some(2.0), Some(0.0), opened);
-    report.row(&format!("{case}: rows of a table"), Some(count as f64), None, rows);
-    report.row(&format!("{case}: all know all after the last, s"), Some(6.0), Some(2.0), whole);
+    report.row(&format!("{case}: samples with a stable host missing"), Some(0.0), None, missing as f64);
+    report.row(&format!("{case}: memory growth factor after warm-up"), Some(1.1), Some(1.02), grown);
+    report.row(&format!("{case}: descriptors gained after warm-up"), Some(2.0), Some(0.0), opened);
+    report.row(&format!("{case}: table rows"), Some(count as f64), None, rows);
+    report.row(&format!("{case}: convergence after the last restart, s"), Some(6.0), Some(2.0), whole);
 }
 
 fn files(host: &mut Host) -> f64 {

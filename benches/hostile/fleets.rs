@@ -48,9 +48,9 @@ pub fn job_start(report: &mut Report, effort: Effort) {
     let (ratio, wrong) = storm(&mut fleet, &[], |fleet| {
         fleet.start_job_everywhere(seconds(2.0), 1_600);
     });
-    let name = format!("a job starts everywhere: datagrams in 20 s, of a quiet T's, N={hosts}");
+    let name = format!("job on every host: datagram rate relative to idle, N={hosts}");
     report.row(&name, Some(5.0), Some(2.0), ratio);
-    report.row(&format!("a job starts everywhere: hosts wrongly suspected, N={hosts}"), Some(0.0), None, wrong as f64);
+    report.row(&format!("job on every host: false suspicions, N={hosts}"), Some(0.0), None, wrong as f64);
 }
 
 /// A tenth of all crashes at once.
@@ -63,9 +63,9 @@ pub fn a_tenth_crashes(report: &mut Report, effort: Effort) {
             fleet.crash(7 + nth * 10);
         });
     });
-    let name = format!("a tenth crashes: datagrams in 20 s, of a quiet T's, N={hosts}");
+    let name = format!("10 % of hosts crash: datagram rate relative to idle, N={hosts}");
     report.row(&name, Some(5.0), Some(2.0), ratio);
-    report.row(&format!("a tenth crashes: living hosts suspected, N={hosts}"), Some(0.0), None, wrong as f64);
+    report.row(&format!("10 % of hosts crash: false suspicions, N={hosts}"), Some(0.0), None, wrong as f64);
 }
 
 /// One host behind a link that loses 30 %, for an hour: how often it is wrong about others, and they about it.
@@ -76,9 +76,9 @@ pub fn lossy_watcher(report: &mut Report, effort: Effort) {
     let after = fleet.elapsed();
     let survey = fleet.survey(seconds(hours * 3_600.0), seconds(20.0));
     let raised = fleet.suspicions_since(after).count() as f64;
-    let name = format!("a watcher behind 30 % loss: suspicions in {hours} h, N={hosts}");
+    let name = format!("one host with 30 % loss: suspicions in {hours} h, N={hosts}");
     report.row(&name, Some(1.0), Some(0.0), raised);
-    let name = format!("a watcher behind 30 % loss: share of looks that miss a living host, N={hosts}");
+    let name = format!("one host with 30 % loss: share of samples missing a live host, N={hosts}");
     report.row(&name, Some(1e-5), Some(0.0), survey.missing as f64 / survey.looks as f64);
 }
 
@@ -116,10 +116,10 @@ fn churn_for(report: &mut Report, span: u32) {
         }
     }
     let grown = resident_mib() / resident.unwrap_or(1.0);
-    let case = format!("churn, {span} s of 50 hosts, one restarted every 200 ms");
-    report.row(&format!("{case}: of {looks} looks so many miss a host"), Some(0.0), None, missing as f64);
-    report.row(&format!("{case}: entries of the largest table"), Some(50.0), None, largest as f64);
-    report.row(&format!("{case}: memory at the end, of that after a fifth"), Some(1.1), Some(1.02), grown);
+    let case = format!("50 hosts, 5 restarts/s for {span} s");
+    report.row(&format!("{case}: misses in {looks} samples"), Some(0.0), None, missing as f64);
+    report.row(&format!("{case}: maximum table rows"), Some(50.0), None, largest as f64);
+    report.row(&format!("{case}: memory growth factor after warm-up"), Some(1.1), Some(1.02), grown);
 }
 
 fn resident_mib() -> f64 {

@@ -1,17 +1,12 @@
-//! The promises of docs/internals/failures.md that are figures: floods, crowds of clients, invented hosts, churn, storms.
+//! Checks the limits in docs/internals/failures.md under floods, stalled clients, forged hosts and churn.
 //!
 //!     cargo bench --bench hostile                     everything, about ten minutes; needs root
 //!     cargo bench --bench hostile -- --quick          small samples, two minutes
 //!     cargo bench --bench hostile -- --rows churn     only parts whose name contains a word
 //!     cargo bench --bench hostile -- --rows day       a simulated day of churn, which takes an hour
 //!
-//! Exits 1 when a measured value is above a MUST. Parts with real daemons make network namespaces.
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    clippy::disallowed_macros,
-    reason = "a bench stands outside: it starts daemons, prints, and takes its time"
-)]
+//! `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded. Real daemons run in network namespaces.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/fleets/forged.rs"]
@@ -21,6 +16,8 @@ mod plaintexts;
 #[allow(dead_code, reason = "shared with the bench of the gossip")]
 #[path = "../gossip/rows.rs"]
 mod rows;
+#[path = "../shared/selection.rs"]
+mod selection;
 #[allow(dead_code, unused_imports, reason = "shared with the tests")]
 #[path = "../../tests/world/lab/world/mod.rs"]
 mod world;

@@ -1,4 +1,4 @@
-//! What a start costs a machine, and a machine that has far too much to do.
+//! Measures the CPU cost of a cold start, and a fleet's behaviour on an overloaded machine.
 
 use std::fs;
 use std::path::PathBuf;
@@ -34,21 +34,21 @@ pub fn start(count: usize, interval: Duration) -> ExitCode {
         thread::sleep(SPAN);
         let used = fleets::processor(&mut lab);
         let all: Vec<usize> = (0..count).collect();
-        lab.expect("everybody knows everybody", Duration::from_secs(30), started, |lab| lab.all_offer(&all));
-        print_start(&format!("authentic = {authentic}, 10 s from the start on"), count, used);
+        lab.expect("the fleet converges", Duration::from_secs(30), started, |lab| lab.all_offer(&all));
+        print_start(&format!("authentic = {authentic}, first 10 s"), count, used);
         thread::sleep(SPAN);
         let before = fleets::processor(&mut lab);
         thread::sleep(SPAN);
         let after = fleets::processor(&mut lab);
         let quiet = Processor { own: after.own - before.own, kernel: after.kernel - before.kernel };
-        print_start(&format!("authentic = {authentic}, 10 quiet s"), count, quiet);
+        print_start(&format!("authentic = {authentic}, 10 s when idle"), count, quiet);
     }
     ExitCode::SUCCESS
 }
 
 fn print_start(when: &str, count: usize, Processor { own, kernel }: Processor) {
     let each = (own + kernel) * 1_000.0 / count as f64;
-    println!("N={count}, {when}: {own:.2} s of their own and {kernel:.2} s in the kernel, {each:.0} ms each");
+    println!("N={count}, {when}: {own:.2} s user, {kernel:.2} s system, {each:.0} ms per host");
 }
 
 /// The machine of a whole fleet has a load of ten per core for a minute, and the fleet has one part of eleven.
@@ -56,7 +56,7 @@ pub fn overload(count: usize, interval: Duration) -> ExitCode {
     let mut lab = fleets::lab(count, interval);
     let started = lab.start();
     let all: Vec<usize> = (0..count).collect();
-    lab.expect("everybody knows everybody", Duration::from_secs(30), started, |lab| lab.all_offer(&all));
+    lab.expect("the fleet converges", Duration::from_secs(30), started, |lab| lab.all_offer(&all));
     thread::sleep(interval * 3);
     let pids: Vec<u32> = lab.hosts_mut().iter_mut().map(|host| host.daemon().pid()).collect();
     let suspected = lines(&lab, "suspected: ");
@@ -82,9 +82,9 @@ pub fn overload(count: usize, interval: Duration) -> ExitCode {
     }
     let took = ended.elapsed();
     println!("N={count}, T={} s, a load of {LOAD} per core for {seconds} s", interval.as_secs());
-    println!("  not offered by one of them, each 5 s: {missing:?}");
-    println!("  whole again {:.1} s after it ended (MUST {})", took.as_secs_f64(), WHOLE_AGAIN.as_secs());
-    println!("  suspicions that lasted, in the logs of all: {}", lines(&lab, "suspected: ") - suspected);
+    println!("  hosts unavailable on the first host, every 5 s: {missing:?}");
+    println!("  converged {:.1} s after the load ended (limit {} s)", took.as_secs_f64(), WHOLE_AGAIN.as_secs());
+    println!("  false suspicions logged by all hosts: {}", lines(&lab, "suspected: ") - suspected);
     if took <= WHOLE_AGAIN { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

@@ -27,9 +27,9 @@ pub fn run(minutes: u64) -> ExitCode {
     lab.seeds(3);
     lab.start();
     let all: Vec<usize> = (0..CHURNED).collect();
-    lab.expect("everybody knows everybody", Duration::from_secs(5), Instant::now(), |lab| lab.all_offer(&all));
+    lab.expect("the fleet converges", Duration::from_secs(5), Instant::now(), |lab| lab.all_offer(&all));
     lab.lose(CHURN_LOSS);
-    println!("minute  restarts     looks   missing  RSS MiB: first   median     most   grown  files");
+    println!("minute  restarts   samples   missing  RSS MiB: first   median      max  growth  files");
     let (begin, mut restarts, mut looks, mut missing) = (Instant::now(), 0, 0u64, 0u64);
     let mut started = vec![begin; CHURNED];
     let (mut at_rest, mut grown) = (None, 0.0);
@@ -77,7 +77,7 @@ fn look_for(lab: &Lab, span: Duration, started: &[Instant], looks: &mut u64, mis
             let lacks: Vec<&str> =
                 living.iter().map(|about| lab[*about].name.as_str()).filter(|name| !offered.contains(*name)).collect();
             if !lacks.is_empty() {
-                println!("        {} lacks {lacks:?}", lab[*who].name);
+                println!("        {} is missing {lacks:?}", lab[*who].name);
                 *missing += lacks.len() as u64;
             }
         }

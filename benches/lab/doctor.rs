@@ -27,11 +27,11 @@ pub fn run(hosts: usize) -> ExitCode {
     lab[1].write_config("machines.txt", &format!("{machines}10.77.200.200\n"));
     let started = lab.start();
     let all: Vec<usize> = (0..hosts).collect();
-    lab.expect("everybody knows everybody", Duration::from_secs(10), started, |lab| lab.all_offer(&all));
+    lab.expect("the fleet converges", Duration::from_secs(10), started, |lab| lab.all_offer(&all));
     thread::sleep(Duration::from_secs(5));
-    println!("{:<32} {:>9} {:>9} {:>9}", "doctor", "median s", "most s", "goal s");
+    println!("{:<32} {:>9} {:>9} {:>9}", "doctor", "median s", "max s", "goal s");
     let mut most = Duration::ZERO;
-    for (place, what) in [(0, "all is well"), (1, "a seed and all peers are waited for")] {
+    for (place, what) in [(0, "healthy"), (1, "firewall and unresponsive seed")] {
         if place == 1 {
             let rules = "add table inet lab; add chain inet lab in { type filter hook input priority 0; }; \
                          add rule inet lab in udp dport 1288 drop";

@@ -1,4 +1,4 @@
-//! What is measured of a fleet: the same looks at real daemons, as time passes, and at hosts in virtual time.
+//! Takes the same measurements of real daemons and of a simulated fleet.
 
 use std::fs;
 use std::thread;
@@ -146,7 +146,7 @@ fn reported(view: &HostView) -> HostFacts {
 fn look(hosts: &mut dyn Hosts, count: usize, interval: Duration) -> Figures {
     let watchers = WATCHERS.min(count);
     while !hosts.is_whole(watchers) || !hosts.is_whole(count) {
-        assert!(hosts.elapsed() < ACQUAINTED, "not everybody knows everybody");
+        assert!(hosts.elapsed() < ACQUAINTED, "the fleet did not converge");
         hosts.pass(if count > AT_ONCE { Duration::from_secs(1) } else { Duration::from_millis(10) });
     }
     let known_seconds = hosts.elapsed().as_secs_f64();
@@ -213,7 +213,7 @@ fn noticed(hosts: &mut dyn Hosts, count: usize, watchers: usize, place: usize) -
     while noticed.contains(&None) {
         hosts.pass(GLANCE.max(TABLE * u32::try_from(count).unwrap()));
         let seconds = (hosts.elapsed() - begin).as_secs_f64();
-        assert!(seconds < UNNOTICED.as_secs_f64(), "nobody notices that host {place} has crashed");
+        assert!(seconds < UNNOTICED.as_secs_f64(), "the crash of host {place} was not detected");
         for (who, noticed) in noticed.iter_mut().enumerate().filter(|(_, noticed)| noticed.is_none()) {
             *noticed = (!hosts.offers(who, place)).then_some(seconds);
         }

@@ -1,4 +1,4 @@
-//! What a real wire carries besides our bytes: lookups of neighbours (ARP, RFC 826).
+//! Measures the ARP traffic (RFC 826) that a fleet causes.
 
 use std::fs;
 use std::process::ExitCode;
@@ -38,14 +38,14 @@ pub fn run(count: usize, interval: Duration) -> ExitCode {
     let simulated = (0..count).map(|host| fleet.lookups(host).broadcasts).sum::<u64>() as f64 / SPAN.as_secs_f64();
     let known = (0..count).map(|host| fleet.neighbours(host)).max().unwrap_or(0);
     println!(
-        "N={count}, T={} s, at one host, a second, {} s after the last start",
+        "N={count}, T={} s, frames per second at one host, {} s after the last start",
         interval.as_secs(),
         begin.as_secs()
     );
-    println!("  ARP broadcasts of others       {broadcasts:>7.1}   simulator {simulated:.1}");
+    println!("  ARP broadcasts from peers      {broadcasts:>7.1}   simulator {simulated:.1}");
     println!("  other ARP frames, in and out   {others:>7.1}");
     println!("  IP frames, in and out          {datagrams:>7.1}");
-    println!("  entries in a kernel's table    {entries:>7}   simulator {known}");
+    println!("  neighbour table entries        {entries:>7}   simulator {known}");
     ExitCode::SUCCESS
 }
 

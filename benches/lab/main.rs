@@ -1,24 +1,18 @@
-//! Real daemons in network namespaces, beside the same fleet in the simulator and the targets.
+//! Measures real daemons in network namespaces and compares them with the same fleet in the simulator. Needs root.
 //!
-//!     cargo bench --bench lab                everything, about eleven minutes; needs root
-//!     cargo bench --bench lab -- 32 5        32 hosts with T = 5 s (any number and interval); with a FILE.svg behind it a plot of both
-//!     cargo bench --bench lab -- churn 60    30 hosts with T = 1 s at 5 % loss for so many minutes, of which one is killed
-//!                                            and started again every 10 s: is anybody missing, does memory grow?
-//!     cargo bench --bench lab -- doctor 100  100 hosts with T = 5 s: how long `peermon doctor` takes, where all is well and where
-//!                                            a firewall and a silent seed make it wait
-//!     cargo bench --bench lab -- wires 100 5     ARP frames that one host hears, beside its own
-//!     cargo bench --bench lab -- start 200 20    all start in one moment: what that costs
-//!     cargo bench --bench lab -- overload 100 5  their machine has a load of ten per core for a minute
+//!     cargo bench --bench lab                      five fleets of 3 to 100 hosts, about eleven minutes
+//!     cargo bench --bench lab -- 32 5 [FILE.svg]   32 hosts at a 5 s interval, with an optional chart
+//!     cargo bench --bench lab -- churn 60          30 hosts at 5 % loss for 60 minutes, with a crash every 10 s
+//!     cargo bench --bench lab -- doctor 100        the run time of `peermon doctor`, with and without a firewall
+//!     cargo bench --bench lab -- wires 100 5       ARP traffic at one host
+//!     cargo bench --bench lab -- start 200 20      the CPU cost of a simultaneous start
+//!     cargo bench --bench lab -- overload 100 5    a load of ten per core for a minute
 //!
-//! Bytes are what the ports of the bridge count, Ethernet header and check sequence included, ARP too. CPU and bytes are
-//! taken while nobody asks the daemons anything; ages are taken afterwards, and then a dozen hosts are killed. Exits 1 above a MUST, or where
-//! the simulator is more than 15 % off the daemons.
-#![allow(
-    clippy::unwrap_used,
-    clippy::disallowed_methods,
-    clippy::disallowed_macros,
-    reason = "a bench stands outside: it starts daemons, prints, and takes its time"
-)]
+//! Bytes are counted at the bridge and include Ethernet framing. CPU and bytes are measured without queries; then ages are
+//! sampled and a dozen hosts are killed. The daemons read a minimal synthetic /proc; `benches/compare/run` uses the real one.
+//!
+//! `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded or the simulator differs by more than 15 %.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
 #[allow(dead_code, unused_imports, reason = "shared with the tests")]
 #[path = "../../tests/world/lab/world/mod.rs"]
@@ -40,7 +34,7 @@ use peermon::sim::plot;
 use fleets::Figures;
 use world::{Host, Namespace};
 
-/// So far the simulator may be off the daemons.
+/// The largest accepted relative difference between the daemons and the simulator.
 const OFF_MAX: f64 = 0.15;
 
 /// A line of the targets; what has none is infinite.
@@ -83,7 +77,7 @@ fn targets(hosts: usize, seconds: u64) -> [(&'static str, Target); 2] {
         mean_age: goal_mean,
         p99_age: goal_p99,
     };
-    [("MUST", must), ("GOAL", goal)]
+    [("limit", must), ("goal", goal)]
 }
 
 /// What is measured of so many hosts with such an interval, where its name is said.
@@ -92,7 +86,7 @@ const NAMED: [(&str, Measurement); 3] = [("wires", lookups::run), ("start", busy
 
 fn main() -> ExitCode {
     if let Err(why) = Namespace::new() {
-        eprintln!("cannot measure here: {why}");
+        eprintln!("error: cannot create a network namespace: {why}");
         return ExitCode::FAILURE;
     }
     if env::args().any(|argument| argument == "churn") {
@@ -106,7 +100,7 @@ fn main() -> ExitCode {
     let numbers: Vec<u64> = env::args().filter_map(|argument| argument.parse().ok()).collect();
     if let Some((_, run)) = NAMED.into_iter().find(|(name, _)| env::args().any(|argument| argument == *name)) {
         let [hosts, seconds] = numbers[..] else {
-            eprintln!("say how many hosts, and their interval: wires 100 5");
+            eprintln!("error: specify the number of hosts and the interval, as in: wires 100 5");
             return ExitCode::FAILURE;
         };
         return run(usize::try_from(hosts).unwrap(), Duration::from_secs(seconds));
@@ -118,7 +112,7 @@ fn main() -> ExitCode {
     let picture = env::args().find(|argument| argument.ends_with(".svg"));
     println!(
         "{:>4} {:>4}  {:<10} {:>9} {:>9} {:>9} {:>8} {:>8} {:>9} {:>9} {:>9}",
-        "N", "T s", "", "known s", "B/s", "most B/s", "CPU %", "RSS MiB", "mean T", "p99 T", "crash s"
+        "N", "T s", "", "startup s", "B/s", "max B/s", "CPU %", "RSS MiB", "mean T", "p99 T", "crash s"
     );
     let mut kept = true;
     for (hosts, seconds) in shapes {
@@ -131,7 +125,7 @@ fn main() -> ExitCode {
             let missed = missed(&real, target);
             if !missed.is_empty() {
                 println!("           {name} missed: {}", missed.join(", "));
-                kept &= name != "MUST";
+                kept &= name != "limit";
             }
         }
         kept &= is_near(&real, &simulated);
@@ -189,7 +183,7 @@ fn print_target(hosts: usize, seconds: u64, name: &str, target: Target) {
 fn missed(figures: &Figures, target: Target) -> Vec<&'static str> {
     let (cpu, memory) = figures.cpu_and_memory.unwrap_or_default();
     let pairs = [
-        ("known", figures.known_seconds, target.known_seconds),
+        ("startup", figures.known_seconds, target.known_seconds),
         ("bytes", figures.bytes, target.bytes),
         ("CPU", cpu, target.cpu),
         ("memory", memory, target.memory),

@@ -1,14 +1,9 @@
-//! Which figure places best? The same jobs, placed by each of them: `cargo bench --bench placing`.
+//! `cargo bench --bench placing` simulates the same jobs placed by different metrics, and prints their slowdown.
 //!
-//! Thirty unequal hosts share their processors among what runs on them. Jobs come one by one or in bursts, and some that nobody placed run
-//! besides. Hosts tell what their kernels would say (the 1-minute load as `calc_load` reckons it, the run queue's mean, PSI), each T and early
-//! where a job began or ended; whoever places sees that, through the product's own ranking, and what it has itself sent there. Printed is
-//! how many times as long a job took as on an idle host. The clock is invented, so one seed gives one result.
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_macros,
-    reason = "benches stand outside: they take arguments and print"
-)]
+//! Jobs arrive at thirty unequal hosts singly or in bursts, alongside jobs that peermon did not place. Hosts report the
+//! 1-minute load, the mean run queue and CPU pressure every interval, and early after a large change. Each client applies the
+//! real ranking code to those reports and its own pending jobs. Time is virtual, so the results are repeatable.
+#![allow(clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
 use std::collections::VecDeque;
 use std::env;
@@ -56,7 +51,7 @@ struct Way {
 }
 
 const WAYS: [Way; 11] = [
-    Way { name: "a scheduler that knows all", figure: Figure::Present, pending: None },
+    Way { name: "central scheduler", figure: Figure::Present, pending: None },
     Way { name: "run queue, 10 s, pending for 20 s", figure: Figure::Recent, pending: Some(20.0) },
     Way { name: "run queue, 10 s, pending for 10 s", figure: Figure::Recent, pending: Some(10.0) },
     Way { name: "run queue, 10 s, pending for 60 s", figure: Figure::Recent, pending: Some(60.0) },
@@ -65,8 +60,8 @@ const WAYS: [Way; 11] = [
     Way { name: "1-minute load", figure: Figure::Load1, pending: None },
     Way { name: "pressure, pending for 20 s", figure: Figure::Pressure, pending: Some(20.0) },
     Way { name: "pressure", figure: Figure::Pressure, pending: None },
-    Way { name: "in turn", figure: Figure::InTurn, pending: None },
-    Way { name: "at random", figure: Figure::Random, pending: None },
+    Way { name: "round robin", figure: Figure::InTurn, pending: None },
+    Way { name: "random", figure: Figure::Random, pending: None },
 ];
 
 struct Job {
@@ -235,7 +230,7 @@ fn run(way: &Way, interval: f64, load: Load, seed: u64) -> Vec<f64> {
 fn main() {
     // Cargo passes `--bench`.
     let seeds = if env::args().any(|argument| argument == "--quick") { 1 } else { 5 };
-    println!("how many times as long as on an idle host: mean, p95");
+    println!("slowdown relative to an idle host: mean, p95");
     let runs = [(5.0, 1), (5.0, 20), (20.0, 1), (20.0, 20)];
     print!("{:36}", "");
     runs.iter().for_each(|(interval, burst)| print!("  T {interval:2} s, {burst:2} at once"));

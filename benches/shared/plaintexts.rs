@@ -18,10 +18,10 @@ pub fn hostile() -> Vec<(&'static str, Vec<u8>)> {
     let mut ids = vec![0x82, 0x09, 0x98, 160];
     (0..160u8).for_each(|id| ids.extend([0x46, 0, 0, 0, 0, 0, id]));
     vec![
-        ("hostile: tails of small items", in_unknown_records(&[0x00])),
-        ("hostile: tails of nested arrays", in_unknown_records(&[0x81, 0x81, 0x81, 0x81, 0x00])),
+        ("hostile: trailing small items", in_unknown_records(&[0x00])),
+        ("hostile: trailing nested arrays", in_unknown_records(&[0x81, 0x81, 0x81, 0x81, 0x00])),
         ("hostile: a list of ids", ids),
-        ("hostile: a length that lies", vec![0x82, 0x01, 0x9b, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]),
+        ("hostile: a false length", vec![0x82, 0x01, 0x9b, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]),
         ("hostile: noise", (0..1_168u32).map(|byte| (byte.wrapping_mul(2_654_435_761) >> 24) as u8).collect()),
     ]
 }

@@ -1,12 +1,15 @@
-//! `cargo bench --bench ssh`: how well many users spread, and how long smarterSSH, autoMPIgen and `ssh lab` take.
+//! Measures how evenly users spread over hosts, and how long smarterSSH, autoMPIgen and `ssh lab` take.
 //!
-//!     cargo bench --bench ssh                    everything, a minute
-//!     cargo bench --bench ssh -- --rows rush     only parts whose name contains a word: rush, filter, real, speed, net
+//!     cargo bench --bench ssh                          every part
+//!     cargo bench --bench ssh -- --rows rush,speed     selected parts
 //!
-//! rush: fifty users, one after another, on pinned fleets of a hundred hosts with seeds 1 to 20, beside a scheduler that knows
-//! every placement, PeerMon 1.1's rule and any host at all; and the same while one more user lies about placements. real: fifty smarterSSH at once, beside sixteen real daemons.
-//! speed: whole processes beside `ssh -V`, the floor. net: `peermon net up` of twenty hosts with an sshd each (as root). Exits 1
-//! above a MUST.
+//! - `rush`: fifty simulated users choose among a hundred hosts, compared with a central scheduler and simpler rules.
+//! - `filter`: `--where` on the largest possible table.
+//! - `real`: fifty smarterSSH processes choose among sixteen real daemons.
+//! - `speed`: command times, including process start. Needs root.
+//! - `net`: `peermon net` on twenty hosts, each with its own sshd. Needs root.
+//!
+//! `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a bench measures")]
 
 #[allow(dead_code, reason = "shared with the tests")]
@@ -28,6 +31,8 @@ mod real;
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/support/rows.rs"]
 mod rows;
+#[path = "../shared/selection.rs"]
+mod selection;
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/support/skip.rs"]
 mod skip;
@@ -46,23 +51,20 @@ use peermon::placement::Filter;
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=20;
 
 const RULES: [(Rule, &str); 8] = [
-    (Rule::Greedy, "knows every placement"),
+    (Rule::Greedy, "central scheduler"),
     (Rule::OneDaemon, "one daemon"),
-    (Rule::BesideALiar, "beside a liar"),
+    (Rule::BesideALiar, "  with false jobs"),
     (Rule::ToldOfOthers, "fifty daemons"),
-    (Rule::ToldOfLies, "the same, and a liar"),
-    (Rule::OwnDaemons, "the same, silent"),
+    (Rule::ToldOfLies, "  with false jobs"),
+    (Rule::OwnDaemons, "  pending not gossiped"),
     (Rule::Classic, "PeerMon 1.1's rule"),
-    (Rule::Uniform, "any host"),
+    (Rule::Uniform, "random"),
 ];
 
-/// A part of the run: its name, and what measures it and says whether each MUST is kept.
+/// A name, and a measurement that returns whether its limits were met.
 type Part = (&'static str, fn() -> bool);
 
 fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let rows = arguments.iter().position(|argument| argument == "--rows").map(|place| &arguments[place + 1..]);
-    let wanted = |name: &str| rows.is_none_or(|rows| rows.iter().any(|row| name.contains(row.as_str())));
     let parts: [Part; 5] = [
         ("rush", rush),
         ("filter", filter),
@@ -70,6 +72,8 @@ fn main() -> ExitCode {
         ("speed", speed::processes),
         ("net", net::up_of_twenty),
     ];
+    let selected = selection::selected(parts.iter().map(|(name, _)| *name));
+    let wanted = |name: &str| selected.as_ref().is_none_or(|names| names.contains(&name));
     let mut kept = true;
     for (_, part) in parts.iter().filter(|(name, _)| wanted(name)) {
         kept &= part();
@@ -91,14 +95,14 @@ fn filter() -> bool {
         })
         .collect();
     times.sort_by(f64::total_cmp);
-    println!("an expression of four parts, {HOSTS} hosts: median {:.2} ms   goal 5\n", times[times.len() / 2]);
+    println!("filter with four conditions, {HOSTS} hosts: median {:.2} ms   goal 5\n", times[times.len() / 2]);
     true
 }
 
 /// Each rule beside the scheduler, over all seeds.
 fn rush() -> bool {
-    println!("fifty users on a hundred hosts, seeds 1 to 20: cost beside the scheduler's, most users on one host");
-    println!("{:<22} {:>10} {:>10} {:>10} {:>10}   MUST", "", "mean", "worst", "most", "of best");
+    println!("50 users, 100 hosts, 20 fleets: cost relative to a central scheduler, and users on the busiest host");
+    println!("{:<22} {:>10} {:>10} {:>10} {:>10}   limits", "", "mean cost", "worst cost", "max users", "relative");
     let greedy: Vec<Outcome> = SEEDS.map(|seed| choose(Rule::Greedy, seed)).collect();
     let mut kept = true;
     for (rule, name) in RULES {
@@ -113,13 +117,13 @@ fn rush() -> bool {
             Rule::OneDaemon => {
                 let is_kept = worst <= 1.15 && pile <= 2.0;
                 kept &= is_kept;
-                if is_kept { "1.15, 2: kept" } else { "1.15, 2: NOT kept" }
+                if is_kept { "1.15, 2: met" } else { "1.15, 2: MISSED" }
             }
             Rule::BesideALiar => "1.20, 2 in a test",
             Rule::ToldOfOthers => {
                 let is_kept = mean <= 1.20 && pile <= 1.3;
                 kept &= is_kept;
-                if is_kept { "1.20, 1.3: kept" } else { "1.20, 1.3: NOT kept" }
+                if is_kept { "1.20, 1.3: met" } else { "1.20, 1.3: MISSED" }
             }
             Rule::ToldOfLies | Rule::OwnDaemons | Rule::Greedy | Rule::Classic | Rule::Uniform => "",
         };

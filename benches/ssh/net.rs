@@ -11,11 +11,11 @@ const GOAL_SECONDS: f64 = 15.0;
 
 pub fn up_of_twenty() -> bool {
     println!("peermon net over {HOSTS} hosts with an sshd each, all on this machine: seconds");
-    println!("{:<52} {:>9} {:>9}", "", "separate", "shared");
+    println!("{:<52} {:>9} {:>9}", "home directories", "separate", "shared");
     let mut columns = Vec::new();
     for homes in [Homes::Separate, Homes::Shared] {
         let Some(village) = Village::new(HOSTS, homes) else {
-            println!("not here: it needs root, namespaces, ssh and sshd\n");
+            println!("skipped: requires root, namespaces, ssh and sshd\n");
             return true;
         };
         let timed = |line: &str| {
@@ -26,11 +26,11 @@ pub fn up_of_twenty() -> bool {
         let up = format!("peermon net up {}", village.names());
         columns.push([timed(&up), timed(&up), timed("peermon net status"), timed("peermon net down")]);
     }
-    let rows = ["up, with the copy, until all see each other", "up again: nothing to do", "status", "down"];
+    let rows = ["up, including the copy and convergence", "up again: nothing to do", "status", "down"];
     for (row, name) in rows.iter().enumerate() {
         let goal = match (row, columns[0][0].max(columns[1][0]) <= GOAL_SECONDS) {
-            (0, true) => "   goal 15: reached",
-            (0, false) => "   goal 15: NOT reached",
+            (0, true) => "   goal 15: met",
+            (0, false) => "   goal 15: MISSED",
             (_, _) => "",
         };
         println!("{name:<52} {:>9.2} {:>9.2}{goal}", columns[0][row], columns[1][row]);

@@ -24,12 +24,13 @@ struct Demo {
 }
 
 impl Demo {
-    /// Sixteen hosts and the one that is typed on, which offers nothing.
+    /// Starts a collector and sixteen hosts, of which the demo drains one.
     fn start() -> Self {
         let mut child =
             Command::new(binary()).args(["demo", &(HOSTS + 1).to_string()]).stdout(Stdio::piped()).spawn().unwrap();
         let mut socket = PathBuf::new();
-        for line in BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap) {
+        // The pipe stays open, because the demo exits when it cannot print.
+        for line in BufReader::new(child.stdout.as_mut().unwrap()).lines().map(Result::unwrap) {
             if let Some((_, path)) = line.split_once("export PEERMON_SOCKET=") {
                 socket = path.trim_matches('\'').into();
             }
@@ -55,7 +56,7 @@ impl Drop for Demo {
     }
 }
 
-/// Most on one host, where a scheduler that knows all sends them.
+/// The number of users on the busiest host with a central scheduler.
 fn best_possible(table: &HostTable) -> u32 {
     let mut hosts = table.hosts.clone();
     for _ in 0..USERS {
@@ -68,8 +69,8 @@ fn best_possible(table: &HostTable) -> u32 {
 pub fn fifty_at_once() -> bool {
     let demo = Demo::start();
     let begin = Instant::now();
-    while demo.table().hosts.iter().filter(|host| host.is_offered()).count() < HOSTS {
-        assert!(begin.elapsed() < Duration::from_secs(30), "the demo is not whole");
+    while demo.table().hosts.iter().filter(|host| !host.collector && host.cores.is_some()).count() < HOSTS {
+        assert!(begin.elapsed() < Duration::from_secs(30), "the demo did not converge");
         std::thread::sleep(Duration::from_millis(50));
     }
     let optimum = best_possible(&demo.table());
@@ -90,7 +91,7 @@ pub fn fifty_at_once() -> bool {
     }
     let (span, most) = (begin.elapsed().as_secs_f64(), taken.values().max().unwrap());
     let spread: Vec<String> = taken.iter().map(|(host, count)| format!("{host} {count}")).collect();
-    println!("fifty smarterSSH in {span:.1} s, sixteen real daemons with loads that move:");
-    println!("  most on one host: {most}; a scheduler that knows all: {optimum}\n  {}\n", spread.join(", "));
+    println!("fifty smarterSSH in {span:.1} s, sixteen real daemons with changing loads:");
+    println!("  users on the busiest host: {most}; with a central scheduler: {optimum}\n  {}\n", spread.join(", "));
     true
 }

@@ -1,17 +1,24 @@
-//! Whole processes, beside `ssh -V`.
+//! Command times, including process start, compared with `ssh -V`.
 
+use std::error::Error;
 use std::fs::{self, Permissions};
 use std::io::Write;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Instant;
 
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+
 use super::filled::{Daemon, Words, binary, fill};
 
 const RUNS: usize = 60;
+
+/// A command that waits for a timeout varies little, so fewer runs suffice.
+const STALLED_RUNS: usize = 10;
 
 /// Where a tmpfs is on every Linux machine.
 const TMPFS: &str = "/dev/shm";
@@ -37,8 +44,33 @@ struct Row<'a> {
     goal: Option<f64>,
 }
 
+/// Gives this thread a private network whose name server is 127.0.0.1, so that the machine's DNS does not affect the times.
+fn isolate() -> Result<(), Box<dyn Error>> {
+    const NONE: Option<&str> = None;
+    unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS)?;
+    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
+    for (path, text) in [("/etc/resolv.conf", "nameserver 127.0.0.1\n"), ("/etc/nsswitch.conf", "hosts: files dns\n")] {
+        let file = tempfile::NamedTempFile::new()?;
+        fs::write(&file, text)?;
+        mount(Some(file.path()), path, NONE, MsFlags::MS_BIND, NONE)?;
+    }
+    assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status()?.success());
+    Ok(())
+}
+
 pub fn processes() -> bool {
-    println!("{:<58} {:>9} {:>9} {:>9} {:>6}  goal", "whole processes, in turn", "least", "median", "p90", "ratio");
+    let isolated = thread::spawn(|| match isolate() {
+        Ok(()) => all_sizes(),
+        Err(error) => println!("skipped: command times require root, namespaces and iproute2: {error}\n"),
+    });
+    isolated.join().is_ok()
+}
+
+fn all_sizes() {
+    println!(
+        "{:<58} {:>9} {:>9} {:>9} {:>6}  goal",
+        "command, including process start", "minimum", "median", "p90", "ratio"
+    );
     let port = open_port();
     for (hosts, goal) in [(100, 10.0), (2_000, 20.0)] {
         let daemon = Daemon::start("");
@@ -48,7 +80,6 @@ pub fn processes() -> bool {
         with_a_table(&daemon, port, goal);
     }
     println!();
-    true
 }
 
 fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
@@ -73,14 +104,14 @@ fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
     let mpigen = vec!["mpigen", "-n", "100", "-q", file];
     let row = |what, program, arguments, goal| Row { what, program, arguments, goal };
     let rows = [
-        row("ssh -V (the floor)", ssh, vec!["-V"], None),
+        row("ssh -V (reference)", ssh, vec!["-V"], None),
         row("ssh -G node1", ssh, vec!["-F", "none", "-G", "node1"], None),
-        row("a shell in the place of ssh", &ends, vec!["x"], None),
-        row("smarterSSH -I, with that shell", &peermon, by_address, None),
-        row("smarterSSH, likewise, and this machine's name service", &peermon, to_exec, None),
+        row("stand-in for ssh (a shell script)", &ends, vec!["x"], None),
+        row("smarterSSH -I, with the stand-in", &peermon, by_address, None),
+        row("smarterSSH, with the stand-in and a failed name lookup", &peermon, to_exec, None),
         row("mpigen -n 100 onto a tmpfs", &peermon, mpigen, Some(10.0)),
-        row("ssh 127.7.0.1, which greets and hangs up", ssh, through("127.7.0.1"), None),
-        row("ssh lab, likewise", ssh, through("lab"), None),
+        row("ssh 127.7.0.1, until the server's banner", ssh, through("127.7.0.1"), None),
+        row("ssh lab, until the server's banner", ssh, through("lab"), None),
     ];
     let run = |row: &Row<'_>| {
         let mut command = Command::new(row.program);
@@ -89,10 +120,17 @@ fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
             .env("PEERMON_SOCKET", daemon.socket())
             .env("HOME", home.path())
             .env("PEERMON_SSH", &ends);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        command.stdin(Stdio::null()).stdout(Stdio::null());
         let start = Instant::now();
-        command.status().unwrap();
-        start.elapsed().as_secs_f64() * 1e3
+        let output = command.output().unwrap();
+        let elapsed = start.elapsed();
+        // The stand-in server disconnects after its banner. Any other failure would make the time meaningless.
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let disconnected =
+            ["Connection closed", "Connection reset", "Broken pipe"].iter().any(|text| stderr.contains(text))
+                && !stderr.contains("exchange");
+        assert!(output.status.success() || row.program == ssh && disconnected, "{}: {stderr}", row.what);
+        elapsed.as_secs_f64() * 1e3
     };
     // One of each in turn, so that all of them meet the same noise.
     let rounds: Vec<Vec<f64>> = (0..RUNS).map(|_| rows.iter().map(run).collect()).collect();
@@ -107,14 +145,19 @@ fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
     }
     // The shell was run twice: once to ask ssh.
     let exec = times(&|round| round[3] - 2.0 * round[2]);
-    print("smarterSSH -I, from start to exec: without the shell", &exec, floor, Some(goal));
+    print("smarterSSH -I, until it executes ssh", &exec, floor, Some(goal));
     let longer = times(&|round| round[7] - round[6]);
-    print("what ssh lab takes longer: the command that ssh runs", &longer, floor, Some(20.0));
+    print("overhead of ssh lab", &longer, floor, Some(20.0));
+
+    let _silent_name_server = UdpSocket::bind((Ipv4Addr::LOCALHOST, 53)).unwrap();
+    let mut stalled: Vec<f64> = (0..STALLED_RUNS).map(|_| run(&rows[5])).collect();
+    stalled.sort_by(f64::total_cmp);
+    print("mpigen -n 100 with unresponsive DNS", &stalled, floor, None);
 }
 
 fn print(what: &str, times: &[f64], floor: f64, goal: Option<f64>) {
-    let (least, median, p90) = (times[0], times[RUNS / 2], times[RUNS * 9 / 10]);
-    let goal = goal
-        .map_or(String::new(), |goal| format!("{goal} ms: {}", if median <= goal { "reached" } else { "NOT reached" }));
+    let (least, median, p90) = (times[0], times[times.len() / 2], times[times.len() * 9 / 10]);
+    let goal =
+        goal.map_or(String::new(), |goal| format!("{goal} ms: {}", if median <= goal { "met" } else { "MISSED" }));
     println!("{what:<58} {least:>6.2} ms {median:>6.2} ms {p90:>6.2} ms {:>6.1}  {goal}", median / floor);
 }
