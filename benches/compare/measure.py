@@ -1,5 +1,6 @@
 """The phases of a run: start, converge, warm up, measure the cost undisturbed, and only then query and crash hosts."""
 
+import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -18,7 +19,10 @@ CRASHES = 8
 AGE_SAMPLES = 15
 
 # Seconds to wait for convergence or crash detection. gmond needs 80 for the latter.
-TIMEOUT = 180
+TIMEOUT = 120
+
+# With less idle time than this, the daemons wait for a core and report each other's load.
+IDLE_MIN = 0.3
 
 
 @dataclass(frozen=True)
@@ -82,7 +86,8 @@ class Fleet:
             self.system.start(host, self.lan)
         while problem := self.problem():
             if time.monotonic() > began + TIMEOUT:
-                raise RuntimeError(f"{self.system.name} did not converge within {TIMEOUT} s: {problem}")
+                load = f"the machine's load is {os.getloadavg()[0]:.0f}"
+                raise RuntimeError(f"{self.system.name} did not converge within {TIMEOUT} s: {problem}; {load}")
             time.sleep(1)
 
     def problem(self) -> str | None:
@@ -179,18 +184,24 @@ def side_by_side(systems: list[System], size: int, plan: Plan) -> list[Result]:
     """Measures one fleet of each system during the same seconds."""
     print(f"starting {size} hosts each of {', '.join(system.name for system in systems)}", file=sys.stderr)
     fleets = [Fleet(system, size) for system in systems]
+    # A cold start is expensive, so the fleets start one at a time, beginning with the slowest to warm up.
+    warm = []
+    for fleet in sorted(fleets, key=lambda fleet: -fleet.system.warmup):
+        fleet.start()
+        warm.append(time.monotonic() + (plan.warmup or fleet.system.warmup))
+    sleep_until(max(warm))
+
+    before = [Snapshot(fleet.lan) for fleet in fleets]
+    idle = counters.idle_seconds()
+    time.sleep(plan.duration)
+    idle = (counters.idle_seconds() - idle) / plan.duration
+    after = [Snapshot(fleet.lan) for fleet in fleets]
+    results = list(map(Fleet.cost, fleets, before, after))
+    print(f"measured CPU with the machine {idle:.0%} idle", file=sys.stderr)
+    if idle < IDLE_MIN:
+        print("warning: the machine is too busy for reliable figures", file=sys.stderr)
+
     with ThreadPoolExecutor(len(fleets)) as threads:
-        list(threads.map(Fleet.start, fleets))
-        time.sleep(plan.warmup or max(system.warmup for system in systems))
-
-        before = [Snapshot(fleet.lan) for fleet in fleets]
-        idle = counters.idle_seconds()
-        time.sleep(plan.duration)
-        idle = (counters.idle_seconds() - idle) / plan.duration
-        after = [Snapshot(fleet.lan) for fleet in fleets]
-        results = list(map(Fleet.cost, fleets, before, after))
-        print(f"measured CPU with the machine {idle:.0%} idle", file=sys.stderr)
-
         list(threads.map(lambda fleet, result: fleet.probe(result, plan), fleets, results))
     for fleet in fleets:
         fleet.lan.close()
