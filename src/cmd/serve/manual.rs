@@ -10,7 +10,8 @@ pub const SERVE: Page = Page {
         "Logged-in users are shown on a loopback address or a Unix socket, and elsewhere only with --people. A reverse proxy counts as a \
          local client, so restrict access in the proxy and add --no-people to hide users. The dashboard works below any path that ends in a slash.",
         "A host with a label such as seat=B12-07 appears on the map of room B12. For an exact layout, pass a seat plan to --seats. In that file, \
-         '# NAME' starts a room, each further line is a row of host names, and '-' or an empty tab-separated cell is an empty place. \
+         '# NAME' starts a room, each further line is a row of host names or ranges such as node[1-6], and '-' is an empty place. \
+         A spreadsheet saved with tabs, commas or semicolons also works. \
          The file is read at startup.",
     ],
     sections: &[

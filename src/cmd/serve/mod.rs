@@ -35,6 +35,9 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
     let http = bind(&args.listen, "--listen", args)?;
     let agent =
         args.haproxy_agent.map(|address| bind(&ListenAddress::Tcp(address), "--haproxy-agent", args)).transpose()?;
+    if args.seats.is_some() && rooms.is_empty() {
+        console.warn("the seat plan names no hosts");
+    }
     check_daemon(&question, &rooms, args, console);
 
     let failed =
@@ -62,9 +65,10 @@ fn bind(address: &ListenAddress, option: &str, args: &ServeArgs) -> Result<Liste
 }
 
 fn read_seats(path: &Path) -> Result<Vec<Room>, Failure> {
-    let failed =
-        |error| Failure::new(Exit::Usage, format_args!("cannot read the seat plan {}: {error}", path.display()), "");
-    Ok(seats::parse(&text_file::read(path).map_err(failed)?))
+    let rooms = text_file::read(path).map_err(|error| error.to_string()).and_then(|text| seats::parse(&text));
+    rooms.map_err(|error| {
+        Failure::new(Exit::Usage, format_args!("cannot read the seat plan {}: {error}", path.display()), "")
+    })
 }
 
 /// Only warns, because the daemon and the hosts of the plan may start later.
