@@ -216,3 +216,22 @@ fn duplicate_names_get_distinct_series() {
     }
     assert!(metrics.contains("peermon_alive{instance=\"c\"} 1"));
 }
+
+#[test]
+fn allow_applies_to_http_and_the_agent() {
+    if crate::skip::without(&["/usr/bin/curl"]) {
+        return;
+    }
+    let Some(machine) = crate::machine::Machine::new("web") else { return };
+    let script = r#"
+        for n in 1 7 200; do ip address add 192.0.2.$n dev lo; done
+        /mnt/peermon daemon --user --name web --advertise 127.0.0.1 >/dev/null 2>&1 &
+        /mnt/peermon serve --listen 192.0.2.1:8000 --haproxy-agent 192.0.2.1:8001 --allow 192.0.2.0/25 >/dev/null 2>&1 &
+        agent() { echo web | curl -sm 20 --interface 192.0.2.$1 telnet://192.0.2.1:8001 | grep -c %; }
+        for _ in $(seq 300); do [ "$(agent 7)" = 0 ] || break; sleep 0.1; done
+        for n in 7 200; do
+            echo "$(curl -so /dev/null -w '%{http_code}' --interface 192.0.2.$n 192.0.2.1:8000) $(agent $n)"
+        done
+    "#;
+    assert_eq!(machine.said(script).trim(), "200 1\n403 0");
+}
