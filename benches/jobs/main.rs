@@ -1,8 +1,9 @@
 //! Measures how busy `peermon run` keeps GPUs: two-second jobs on eight stand-in GPUs of two hosts, submitted from two login
 //! hosts through real sshds, at the default gossip interval. Needs root.
 //!
-//!     cargo bench --bench jobs           500 jobs
-//!     cargo bench --bench jobs -- 40     fewer
+//!     cargo bench --bench jobs               500 jobs, each with its own ssh connection
+//!     cargo bench --bench jobs -- 40         fewer
+//!     cargo bench --bench jobs -- --shared   with ssh's connection sharing, as docs/jobs.md describes
 //!
 //! `PEERMON_BINARY` selects the executable. Exits 1 after a collision or below 70 % utilisation.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
@@ -29,6 +30,9 @@ const BUSY_PERCENT_MIN: f64 = 70.0;
 const SWEEP: &str = r#"
 start_lab 4 4
 available
+if $shared; then
+    printf '%s\n' 'ControlMaster auto' 'ControlPath ~/.ssh/%C' 'ControlPersist 60' >>~/.ssh/config
+fi
 start=$EPOCHREALTIME
 submit() { seq "$1" 2 "$jobs" | parallel -j8 peermon run -p "$1" --gpu 1 -- ./train "$seconds" --seed {}; }
 submit 1 &
@@ -40,7 +44,10 @@ echo "$start $EPOCHREALTIME $(wc -l <runs) $(wc -l <collisions)"
 fn main() -> ExitCode {
     let count = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
     let jobs: u32 = count.map_or(500, |count| count.parse().expect("the number of jobs"));
-    let Some(output) = lab::run(&format!("jobs={jobs} seconds={JOB_SECONDS}{SWEEP}")) else { return ExitCode::FAILURE };
+    let shared = std::env::args().any(|argument| argument == "--shared");
+    let Some(output) = lab::run(&format!("jobs={jobs} shared={shared} seconds={JOB_SECONDS}{SWEEP}")) else {
+        return ExitCode::FAILURE;
+    };
     let numbers: Vec<f64> = output.split_whitespace().map(|number| number.parse().unwrap()).collect();
     let [start, end, completed, collisions] = numbers[..] else { panic!("unexpected output: {output}") };
     let busy = 100.0 * completed * JOB_SECONDS / (GPUS * (end - start));
