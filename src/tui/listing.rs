@@ -1,6 +1,5 @@
 //! Filters, sorts and groups the rows, and tracks the selection.
 
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -67,6 +66,8 @@ pub(crate) struct Listing {
     /// The typed filter. It has no effect while it is invalid.
     pub search: String,
     pub search_error: Option<String>,
+    /// The indices of all hosts in name order.
+    by_name: Vec<usize>,
     /// The indices of the hosts that match the filters.
     pub matching: Vec<usize>,
     pub rows: Vec<Row>,
@@ -91,6 +92,7 @@ impl Listing {
             filters,
             search: String::new(),
             search_error: None,
+            by_name: Vec::new(),
             matching: Vec::new(),
             rows: Vec::new(),
             gpu_heading: String::new(),
@@ -98,6 +100,7 @@ impl Listing {
             anchor: None,
             tagged: BTreeSet::new(),
         };
+        listing.sort_names();
         listing.arrange();
         listing
     }
@@ -105,6 +108,7 @@ impl Listing {
     /// Replaces the data, keeping the selection and tags.
     pub fn update(&mut self, now: Timestamp, table: HostTable, trends: Trends) {
         (self.table, self.trends, self.fetched) = (table, trends, now);
+        self.sort_names();
         self.arrange();
     }
 
@@ -188,6 +192,18 @@ impl Listing {
         (0..self.rows.len()).filter(move |row| self.host(*row).is_some_and(|host| host.id == id))
     }
 
+    /// Starts from the previous order, which a refresh rarely changes, so this usually takes one pass.
+    fn sort_names(&mut self) {
+        let hosts = &self.table.hosts;
+        if self.by_name.len() != hosts.len() {
+            self.by_name = (0..hosts.len()).collect();
+        }
+        self.by_name.sort_by(|a, b| {
+            let (a, b) = (&hosts[*a], &hosts[*b]);
+            natural_order(a.name.as_str(), b.name.as_str()).then(a.id.cmp(&b.id))
+        });
+    }
+
     fn arrange(&mut self) {
         self.filter_and_sort();
         self.build_rows();
@@ -202,14 +218,16 @@ impl Listing {
             found.as_ref().map_or(true, |found| found[*index])
                 && self.filters.iter().all(|filter| filter.accepts(&hosts[*index]) == Some(true))
         };
-        self.matching = (0..hosts.len()).filter(is_match).collect();
+        self.matching = self.by_name.iter().copied().filter(is_match).collect();
         self.search_error = found.err();
-        self.matching.sort_by(|a, b| compare(self.sort, &hosts[*a], &hosts[*b]));
+        // The sorts are stable, so names break ties.
+        let keys: Vec<f64> = hosts.iter().map(|host| sort_value(self.sort, host)).collect();
+        self.matching.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
         if self.sort == SortKey::Best {
             let ranking = rank(hosts, &Criteria::all(Policy::Balanced { delta: 0.0 }), 0);
             let ranks: BTreeMap<NodeId, usize> =
                 ranking.eligible.iter().map(|ranked| ranked.host.id).zip(0..).collect();
-            self.matching.sort_by_key(|index| ranks.get(&hosts[*index].id).unwrap_or(&usize::MAX));
+            self.matching.sort_by_cached_key(|index| ranks.get(&hosts[*index].id).copied().unwrap_or(usize::MAX));
         }
         if self.is_reversed {
             self.matching.reverse();
@@ -254,9 +272,9 @@ impl Listing {
     }
 }
 
-/// Unknown values sort last, and names break ties.
-fn compare(sort: SortKey, a: &HostView, b: &HostView) -> Ordering {
-    let metric = |host: &HostView| match sort {
+/// Higher values sort first, and unknown ones last.
+fn sort_value(sort: SortKey, host: &HostView) -> f64 {
+    let value = match sort {
         SortKey::Best | SortKey::Name => None,
         SortKey::Load => host.load1_hundredths.map(|load| f64::from(load) / f64::from(host.cores.unwrap_or(1).max(1))),
         SortKey::Memory => host.memory_available_mib.map(|free| -f64::from(free)),
@@ -264,6 +282,5 @@ fn compare(sort: SortKey, a: &HostView, b: &HostView) -> Ordering {
         SortKey::Users => Presence::of(host).map(|there| f64::from(there.users)),
         SortKey::Age => Some(host.age_hundredths as f64),
     };
-    let known = metric(b).unwrap_or(f64::NEG_INFINITY).total_cmp(&metric(a).unwrap_or(f64::NEG_INFINITY));
-    known.then_with(|| natural_order(a.name.as_str(), b.name.as_str())).then(a.id.cmp(&b.id))
+    value.unwrap_or(f64::NEG_INFINITY)
 }
