@@ -340,14 +340,19 @@ impl Reserver {
                 format!("-n {}: only {capable} of the known hosts can satisfy this request", self.hosts),
                 "'peermon query --all' lists the hosts",
             ),
-            Some(request) => {
-                let known = Some(gpu_inventory(allowed())).filter(|list| !list.is_empty());
-                let known = known.as_deref().unwrap_or("none");
-                (
-                    format!("no host can satisfy --gpu {request} (known GPUs: {known})"),
-                    "'peermon gpus' lists them by host",
-                )
-            }
+            Some(request) => match gpu_inventory(allowed()) {
+                known if known.is_empty() => (
+                    format!("no host can satisfy --gpu {request}: no matching host reports a GPU"),
+                    "run 'peermon doctor' on a host that has one",
+                ),
+                known => {
+                    let together = if request.count > 1 { ": all GPUs must be on one host" } else { "" };
+                    (
+                        format!("no host can satisfy --gpu {request}{together} (known GPUs: {known})"),
+                        "'peermon gpus' lists them by host",
+                    )
+                }
+            },
             None => {
                 let largest =
                     |size: fn(&HostView) -> Option<u32>| table.hosts.iter().filter_map(size).max().unwrap_or(0);

@@ -9,6 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 
 use super::takeover::Ticket;
+use crate::config::paths::PROGRAM_LOCATIONS;
 use crate::ssh::devices::{Devices, escaped};
 use crate::ssh::handover::own_executable;
 
@@ -17,12 +18,6 @@ pub(crate) const PROTOCOL: &str = "peermon-hold-1.";
 
 /// The line printed in place of the supervisor's greeting if no suitable program was found.
 pub(super) const NOT_FOUND: &str = "peermon-not-found";
-
-/// PATH, the installers' locations, and that of `peermon net up`.
-const LOCATIONS: &str = concat!(
-    r#"peermon /usr/local/bin/peermon /usr/bin/peermon "$HOME/.local/bin/peermon" "$HOME/.cargo/bin/peermon" "#,
-    r#""${XDG_DATA_HOME:-$HOME/.local/share}/peermon/net/bin/peermon""#,
-);
 
 /// Runs `command` in the user's shell, or a login shell if it is empty, with the reservation held.
 pub(crate) fn session(ticket: &Ticket, devices: &Devices, command: &[OsString]) -> String {
@@ -52,7 +47,7 @@ fn script(wrapper: &str, action: &str, otherwise: &str, arguments: &[&[u8]]) -> 
     let words = [own.as_os_str().as_bytes()].into_iter().chain(arguments.iter().copied());
     let words: Vec<String> = words.map(|word| format!("'{}'", escaped(word))).collect();
     format!(
-        "exec /bin/sh -c 'attempt() {{ {attempt}; }}; for peermon in {LOCATIONS}; do attempt \"$@\"; done; \
+        "exec /bin/sh -c 'attempt() {{ {attempt}; }}; for peermon in {PROGRAM_LOCATIONS}; do attempt \"$@\"; done; \
          peermon=$(printf %b \"$0\"); [ \"$(stat -Lc %u \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {otherwise}' {}",
         words.join(" ")
     )

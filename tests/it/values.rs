@@ -201,3 +201,10 @@ fn huge_files_get_a_short_error() {
         assert!(outcome.code == Some(2) && outcome.stderr.contains(what), "{command}: {outcome:?}");
     }
 }
+
+#[test]
+fn mpigen_warns_about_a_numeric_file_name() {
+    assert!(peermon("mpigen -I 3").stderr.contains("did you mean -n 3"));
+    assert_eq!(peermon("mpigen -I ./3").stderr, "");
+    assert!(!peermon("mpigen -x hosts").stderr.contains("autoMPIgen"));
+}

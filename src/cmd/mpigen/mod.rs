@@ -97,6 +97,10 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         console.print(&text)?;
     } else {
         new_file::replace(path, &text).map_err(|error| not_written(path, &error))?;
+        if let (None, Ok(count)) = (args.num, path.to_string_lossy().parse::<u32>()) {
+            let name = path.display();
+            console.warn(format_args!("wrote one host to a file named '{name}'; did you mean -n {count} HOSTFILE?"));
+        }
     }
     match include {
         Some(include) if args.print_include => console.print(&format!("{include}\n"))?,
@@ -202,7 +206,7 @@ fn wanted(args: &MpigenArgs) -> Result<Wanted, Failure> {
         }
         (true, _) => {
             let what = "-x requires -n and either -q or -s cores";
-            Err(Failure::new(Exit::Usage, what, "for 16 CPUs in total, run autoMPIgen -n 16 -q -x hosts"))
+            Err(Failure::new(Exit::Usage, what, "for 16 CPUs in total, use -n 16 -q -x"))
         }
     }
 }

@@ -41,6 +41,7 @@ exits 255 'ssh to node3 failed' peermon run --gpu 1 -o PubkeyAuthentication=no -
 available
 exits 125 MI210 peermon run --gpu h100 -- true
 exits 125 MI210 peermon run --gpu 2 -- true
+exits 125 'on one host' peermon run --gpu 2 -- true
 exits 125 '4 cores' peermon run --cores 64 -- true
 exits 125 'timed out after 1s' peermon run --where 'load > 50' --wait 1 -- true
 exits 125 'UNSET is not set' peermon run --env UNSET -- true
