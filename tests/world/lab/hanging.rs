@@ -368,6 +368,7 @@ fn lines_of_the_log_begin_with_their_priority_where_stderr_is_the_journal_and_on
             let inode = if is_journal { file.ino() } else { file.ino() + 1 };
             lab.hosts_mut()[0].variables.push(("JOURNAL_STREAM".into(), format!("{}:{inode}", file.dev())));
             lab.settle();
+            lab.expect("the log is written", SECOND * 5, Instant::now(), |lab| lab[0].has_logged("network is open"));
             let said = lab[0].log();
             for line in [info, warning] {
                 let found =
