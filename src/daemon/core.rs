@@ -124,7 +124,8 @@ impl Core {
             // After a signal or a temporary lack of memory, any descriptor may be ready.
             let failed = poll(&mut polled, self.timeout(&periodic)).is_err();
             let has = |fd: &PollFd<'_>, event| failed || fd.revents().is_none_or(|events| events.contains(event));
-            if polled.last().is_some_and(|fd| has(fd, PollFlags::POLLIN)) {
+            let is_woken = polled.last().is_some_and(|fd| has(fd, PollFlags::POLLIN));
+            if is_woken {
                 waker.clear();
             }
             self.shared.note_move(self.is_cut_off());
@@ -134,7 +135,7 @@ impl Core {
             }
             // An error that is not in the error queue is cleared only by a read.
             self.transport.go_on(&mut buffer, |index| has_errors || has(&polled[index], PollFlags::POLLIN));
-            while let Ok(command) = self.commands.try_recv() {
+            while is_woken && let Ok(command) = self.commands.try_recv() {
                 match command {
                     CoreCommand::FilesRead(read) => self.end_reload(&mut periodic, read),
                     CoreCommand::Sensed(teller, facts) => self.record_sample(teller, &facts),
@@ -174,7 +175,7 @@ impl Core {
             self.run_periodic(&mut periodic);
             self.reservations.run(&mut self.transport);
             self.measure();
-            while let Ok(question) = self.questions.try_recv() {
+            while is_woken && let Ok(question) = self.questions.try_recv() {
                 self.show(question);
             }
         }

@@ -25,6 +25,9 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum time between two reports caused by reservations. Each report goes to all hosts.
 const REPORT_GAP: Duration = Duration::from_secs(1);
 
+/// Minimum time between runs of the timers while nothing is reserved or claimed.
+const IDLE_TICK: Duration = Duration::from_secs(1);
+
 /// Number of user names cached.
 const NAMES_MAX: usize = 256;
 
@@ -52,6 +55,7 @@ pub(super) fn link(core: WakingSender<CoreCommand>) -> io::Result<(ReservationSe
         events: WakingSender { sender, waker: Arc::clone(&waker) },
         names: BTreeMap::new(),
         reported: Default::default(),
+        next_idle_tick: clock::now(),
         next_report: clock::now(),
         is_report_due: false,
     };
@@ -96,6 +100,7 @@ pub(super) struct ReservationService {
     names: BTreeMap<u32, Arc<OnceLock<String>>>,
     /// The reserved GPUs in the last report, those of them that had a user name, and the number of waiters.
     reported: ((u32, u32), usize),
+    next_idle_tick: Timestamp,
     next_report: Timestamp,
     is_report_due: bool,
 }
@@ -131,10 +136,20 @@ impl ReservationService {
     /// Runs timers, sends messages and events, and reports changed reservations to other hosts.
     pub fn run(&mut self, transport: &mut Transport) {
         let now = clock::now();
-        transport.member.reserve(now, |endpoint| endpoint.tick(now, processes::is_alive));
+        let is_idle = self.deadline(transport).is_none() && self.reported == Default::default();
+        let is_due = !is_idle || self.next_idle_tick <= now;
+        if is_due {
+            self.next_idle_tick = now.after(IDLE_TICK);
+            transport.member.reserve(now, |endpoint| endpoint.tick(now, processes::is_alive));
+        }
         transport.carry_out();
-        for topic in transport.member.take_reservation_events() {
-            let _ = self.events.send(topic);
+        if transport.member.reservations().has_events() {
+            for topic in transport.member.take_reservation_events() {
+                let _ = self.events.send(topic);
+            }
+        }
+        if !is_due {
+            return;
         }
         let state =
             transport.member.reservations().ledger.reserved().fold((0, 0), |(all, named), (devices, _, user)| {

@@ -104,6 +104,12 @@ impl Endpoint {
         std::mem::take(&mut self.outbox)
     }
 
+    /// Whether [`Endpoint::take_events`] would return any.
+    #[must_use]
+    pub fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
     /// Returns the events to send to local subscribers.
     pub fn take_events(&mut self) -> BTreeSet<Topic> {
         std::mem::take(&mut self.events)

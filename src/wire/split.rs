@@ -4,6 +4,9 @@ use std::slice;
 
 use crate::codec::{Writer, head_len};
 
+/// Holds a typical report without reallocation.
+const UNIT_CAPACITY: usize = 128;
+
 /// A part of a list.
 #[derive(Debug)]
 pub(super) struct Part {
@@ -52,7 +55,7 @@ struct Parts {
 impl Parts {
     /// Takes all of `unit` into one part. False, and nothing is taken, where no part has room for it.
     fn take<T>(&mut self, unit: &[T], write: fn(&mut Writer, &T)) -> bool {
-        let mut bytes = Writer::default();
+        let mut bytes = Writer::with_room(UNIT_CAPACITY);
         let mut count = 0;
         for item in unit {
             let before = bytes.len();
@@ -73,7 +76,7 @@ impl Parts {
 
     /// Ends the part at hand.
     fn close(&mut self) {
-        let mut array = Writer::default();
+        let mut array = Writer::with_room(head_len(self.count) + self.written.len());
         array.array(self.count);
         array.raw(self.written.as_bytes());
         self.parts.push(Part { end: self.taken, array: array.into_bytes() });

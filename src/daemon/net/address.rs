@@ -66,6 +66,8 @@ pub(crate) struct AddressTracker {
     /// A candidate that awaits a second scan, because an interface gains its addresses one by one.
     seen: Option<Identity>,
     gate: ScanGate,
+    /// The last result of [`Self::room_on_card`], which every sample needs, and the identity that it is for.
+    room: Option<(Identity, usize)>,
 }
 
 /// The seed addresses resolved so far.
@@ -137,6 +139,7 @@ impl AddressTracker {
             is_lost: false,
             seen: None,
             gate: ScanGate::default(),
+            room: None,
         };
         match place.choose(&[]) {
             Ok(advertised) => {
@@ -226,13 +229,18 @@ impl AddressTracker {
     }
 
     /// Bytes of host metadata that remain for facts.
-    pub fn room_on_card(&self) -> usize {
+    pub fn room_on_card(&mut self) -> usize {
+        if let Some((_, room)) = self.room.as_ref().filter(|(identity, _)| *identity == self.identity) {
+            return *room;
+        }
         let mut identity = self.identity.clone();
         if identity.endpoint.address == NOWHERE {
             // Assume the longest kind of address.
             identity.endpoint.address = Ipv6Addr::LOCALHOST.into();
         }
-        check_card(&card_of(&identity, self.interval)).unwrap_or(0)
+        let room = check_card(&card_of(&identity, self.interval)).unwrap_or(0);
+        self.room = Some((self.identity.clone(), room));
+        room
     }
 
     /// Adopts `name` and returns the new identity, unless the name is unchanged or does not fit.

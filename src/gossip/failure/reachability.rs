@@ -80,6 +80,9 @@ impl Reachability {
     }
 
     pub fn due(&self) -> Option<Timestamp> {
+        if self.questions.is_empty() && self.missed.is_empty() {
+            return self.ping_due;
+        }
         let questions = self.questions.values().map(|(next, _)| *next);
         questions.chain(self.missed.values().copied()).chain(self.ping_due).min()
     }
@@ -174,6 +177,9 @@ impl Reachability {
     }
 
     pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
+        if self.due().is_none() {
+            return;
+        }
         self.ask_again(cx.now, out);
         let overdue: Vec<NodeId> = self.missed.iter().filter(|(_, due)| **due <= cx.now).map(|(id, _)| *id).collect();
         for id in overdue {

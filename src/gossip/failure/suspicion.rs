@@ -159,6 +159,10 @@ impl SuspicionChecks {
     }
 
     pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
+        if self.checks.is_empty() {
+            self.due = None;
+            return;
+        }
         let kept = (cx.live_set.median * RECENTLY_PERCENT / 100).max(CHECK_SPAN);
         let over: Vec<NodeId> =
             self.checks.iter().filter(|(_, check)| check.until <= cx.now).map(|(id, _)| *id).collect();

@@ -91,7 +91,7 @@ impl Components {
         self.own.ready().min(self.repair.ready()).min(self.join.ready())
     }
 
-    /// The earliest deadline of any component.
+    /// The earliest deadline of any component except the failure detector, whose deadline may be out of date.
     pub fn due(&self, cx: &Context) -> Timestamp {
         let always = [self.own.due(), self.repair.due(), self.sync.due(), self.join.due(cx)];
         let rare = [
@@ -105,7 +105,6 @@ impl Components {
             self.initial_sync.due(),
             self.outbox.due(),
             self.relay.due(),
-            self.detector.due(),
             self.indirect_probes.due(),
             self.corroboration.due(),
         ];

@@ -152,9 +152,12 @@ impl Node {
         if self.parts.ready() <= now {
             return now;
         }
-        self.run(now, |parts, cx, _| parts.detector.postpone(cx));
+        let others = self.parts.due(&self.context(now)).min(self.live_set.due());
+        if self.parts.detector.due().is_some_and(|due| due < others) {
+            self.run(now, |parts, cx, _| parts.detector.postpone(cx));
+        }
         // A deadline in the past would make the next step look like a stall.
-        self.parts.due(&self.context(now)).min(self.live_set.due()).max(now)
+        self.parts.detector.due().map_or(others, |due| due.min(others)).max(now)
     }
 
     /// When the next [`Input::Tick`] is due.
