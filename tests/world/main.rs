@@ -20,6 +20,7 @@ mod install;
 mod install_machine;
 mod jobs;
 mod lab;
+mod laptop;
 mod launchers;
 mod machine;
 mod net;

@@ -89,7 +89,8 @@ pub const SSH_CONFIG_KEYS: Page = Page {
     name: "peermon-ssh-config-keys",
     description: &[
         "Prints the contents of a laptop's ~/.ssh/known_hosts.NAME. Run it on the gateway, with the options given to print except \
-         --via. It covers each known host that the alias could choose, even if it is busy, drained or down. The alias accepts any listed key.",
+         --via. It covers each known host that the alias could choose, even if it is busy, drained or down; --gpu does not \
+         narrow the list. The alias accepts any listed key.",
         "Keys come only from the files in the gateway's UserKnownHostsFile and GlobalKnownHostsFile, which may be hashed. Matching \
          @cert-authority lines and all @revoked lines are included. A host certificate must list NAME as a principal. \
          KnownHostsCommand and RevokedHostKeys are not read.",
@@ -97,7 +98,7 @@ pub const SSH_CONFIG_KEYS: Page = Page {
     ],
     sections: &[Section {
         title: "EXAMPLES",
-        items: &[("peermon ssh-config keys --name gpu --gpu 1", "Print the keys for the alias gpu.")],
+        items: &[("peermon ssh-config keys --name big --cores 32", "Print the keys for the alias big.")],
     }],
     see_also: &["peermon-ssh-config-print(1)", "ssh-keygen(1)"],
 };
