@@ -233,7 +233,7 @@ fn ssh_scp_sftp_and_rsync_to_lab_reach_the_best_host_without_a_warning() {
 
     lab.said("peermon ssh-config install -r");
     let until_one_was_passed_over =
-        "for n in $(seq 60); do ssh lab 'echo $SERVER' 2>>/tmp/said; grep -q passed /tmp/said && break; done";
+        "for n in $(seq 60); do ssh lab 'echo $SERVER' 2>>/tmp/said; grep -q skipped /tmp/said && break; done";
     let outcome = lab.shell(until_one_was_passed_over);
     assert!(outcome.stdout.lines().all(|line| line == "node3") && !outcome.stdout.is_empty(), "{outcome:?}");
     let said = lab.said("cat /tmp/said");
