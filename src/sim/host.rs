@@ -66,6 +66,8 @@ pub(super) struct Newer {
     pub report: Option<(Version, Body)>,
     /// The record of the unknown kind, likewise.
     pub unknown: Option<(Version, Body)>,
+    /// How many records of the unknown kind came from that host itself.
+    pub direct: u32,
 }
 
 /// One machine.
@@ -378,6 +380,9 @@ impl SimHost {
         let Ok(Opened::Message { sender, message }) = session.open(now, from, bytes) else { return };
         for Aged { value, .. } in message.records() {
             if sender.member == Some(value.id()) {
+                if matches!(value, Record::Unknown(_)) {
+                    self.newer.entry(value.id()).or_default().direct += 1;
+                }
                 continue;
             }
             match value {

@@ -375,4 +375,10 @@ impl Fleet {
         let newer = self.hosts[who].newer.get(&about)?.clone();
         Some([newer.report?, newer.unknown?])
     }
+
+    /// How many records of the unknown kind `who` received directly from `about`.
+    #[must_use]
+    pub fn newer_direct(&self, who: usize, about: NodeId) -> u32 {
+        self.hosts[who].newer.get(&about).map_or(0, |newer| newer.direct)
+    }
 }

@@ -140,21 +140,28 @@ fn hosts_whose_load_or_cores_are_unknown_are_not_offered() {
 
 #[test]
 fn what_only_newer_hosts_understand_reaches_them_through_hosts_that_do_not() {
-    let mut fleet = Fleet::new(11).interval(seconds(5.0)).hosts(58).newer_hosts(2);
-    settle(&mut fleet);
-    fleet.run_rounds(6);
-    let (one, other) = (fleet.id(58), fleet.id(59));
-    let heard = |fleet: &Fleet, who, about| fleet.newer_things(who, about).expect("heard through others");
-    let before = (heard(&fleet, 58, other), heard(&fleet, 59, one));
-    fleet.run_rounds(3);
-    let after = (heard(&fleet, 58, other), heard(&fleet, 59, one));
-    for (before, after) in [(&before.0, &after.0), (&before.1, &after.1)] {
-        for place in 0..2 {
-            assert!(after[place].0 > before[place].0, "kept alive: {before:?} {after:?}");
-            assert_eq!(after[place].1, Fleet::newer_bytes(), "intact");
+    let mut relayed = 0;
+    for seed in 11..14 {
+        let mut fleet = Fleet::new(seed).interval(seconds(5.0)).hosts(58).newer_hosts(2);
+        settle(&mut fleet);
+        fleet.run_rounds(6);
+        for (who, about) in [(58, fleet.id(59)), (59, fleet.id(58))] {
+            let (before, direct) = (fleet.newer_things(who, about), fleet.newer_direct(who, about));
+            fleet.run_rounds(3);
+            // A host that the other chose as a first hop gets every record directly.
+            if fleet.newer_direct(who, about) >= direct + 2 {
+                continue;
+            }
+            let [before, after] = [before, fleet.newer_things(who, about)].map(|heard| heard.expect("relayed"));
+            for place in 0..2 {
+                assert!(after[place].0 > before[place].0, "seed {seed}, kept alive: {before:?} {after:?}");
+                assert_eq!(after[place].1, Fleet::newer_bytes(), "intact");
+            }
+            relayed += 1;
         }
+        fleet.assert_everyone_knows_everyone();
     }
-    fleet.assert_everyone_knows_everyone();
+    assert!(relayed >= 3, "only {relayed} of 6 paths used a relay");
 }
 
 #[test]
