@@ -213,7 +213,7 @@ fn check_not_run(line: &str, options_of_install: &str) {
             assert!(path.is_dir() || path.with_extension("rs").is_file(), "{line}: no bench {bench}");
         }
         // Other programs.
-        Some("apt" | "dnf" | "pip" | "cargo" | "parallel" | "source" | "ssh") => {}
+        Some("apt" | "dnf" | "pip" | "cargo" | "parallel" | "scp" | "source" | "ssh") => {}
         Some(path) if path.contains('/') => {
             assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join(path).is_file(), "{line}: no {path}");
         }
