@@ -6,11 +6,12 @@ use std::hint::black_box;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use peermon::authentic::SessionKeys;
 use peermon::facts::Load;
 use peermon::model::{
     Age, Aged, Destination, Member, Message, NetworkList, NodeId, Record, Report, SessionId, Timestamp, Version,
 };
-use peermon::session::{DATAGRAM_DEFAULT, Keyring, Reject, Session};
+use peermon::session::{DATAGRAM_DEFAULT, Keyring, Opened, Reject, Session};
 use peermon::wire::datagram;
 use peermon::wire::limits::{HOSTS_MAX, SEAL_OVERHEAD};
 
@@ -29,6 +30,10 @@ fn main() {
     let mut now = Timestamp::ZERO;
     a.admit(now, to.clone());
     b.admit(now, from.clone());
+    // Until a peer has answered a hello, it has a stranger's rate limit.
+    let hello = b.hello(now, from.address).datagrams.remove(0);
+    let Ok(Opened::Hello { reply }) = a.open(now, to.address, &hello) else { panic!("the hello was rejected") };
+    b.open(now, from.address, &reply).unwrap();
     let full = full_bundle();
     let to_b = Destination::Member(to.id);
     let datagram = seal(&mut a, now, &to_b, &full);
@@ -47,7 +52,7 @@ fn main() {
         let fresh = || (0..BATCH).map(|_| seal(a, Timestamp::ZERO, &to_b, &full)).collect::<Vec<_>>();
         median_of(fresh, |datagram| {
             *now = now.after(STEP);
-            assert!(b.open(*now, from.address, &datagram).is_ok());
+            b.open(*now, from.address, &datagram).unwrap();
         })
     };
     line("decode a full bundle", plaintext.len(), decode);
@@ -93,9 +98,10 @@ fn resident_kib() -> usize {
     statm.split(' ').nth(1).unwrap().parse::<usize>().unwrap() * 4
 }
 
-fn host(number: u32) -> Session {
-    let id = SessionId::from_entropy(1 << 40 | u64::from(number));
-    Session::new(Timestamp::ZERO, "lab", Keyring::open("lab"), NetworkList::default(), DATAGRAM_DEFAULT, id)
+/// A session with pairwise keys, as daemons use by default.
+fn host(number: u8) -> Session {
+    let keys = SessionKeys::draw([number; 32], true);
+    Session::new(Timestamp::ZERO, "lab", Keyring::open("lab"), NetworkList::default(), DATAGRAM_DEFAULT, keys)
 }
 
 fn address(number: u32) -> SocketAddr {
@@ -105,7 +111,7 @@ fn address(number: u32) -> SocketAddr {
 fn card(number: u32, session: &Session) -> Member {
     let address = address(number);
     let id = NodeId::derive(address.ip(), address.port(), 0);
-    Member { id, address, session: session.id(), key_ids: Keyring::open("lab").key_ids(), key: None }
+    Member { id, address, session: session.id(), key_ids: Keyring::open("lab").key_ids(), key: session.public_key() }
 }
 
 fn seal(session: &mut Session, now: Timestamp, to: &Destination, message: &Message) -> Vec<u8> {
