@@ -72,6 +72,8 @@ pub(crate) struct Reserver {
     hosts: usize,
     started: Timestamp,
     has_waited: bool,
+    /// Whether a round has brought some hosts, but too few.
+    is_contended: bool,
     is_feasibility_known: bool,
     /// Why this round's connection is unusable. After a timeout its next reply could belong to an earlier claim.
     broken: Option<ClientError>,
@@ -96,6 +98,7 @@ impl Reserver {
             hosts: 1,
             started,
             has_waited: false,
+            is_contended: false,
             is_feasibility_known: false,
             broken: None,
             subscription: None,
@@ -270,6 +273,9 @@ impl Reserver {
     }
 
     /// Takes enough hosts or none, so that two competing requests cannot deadlock.
+    ///
+    /// They could still take a part each in every round. Under contention they therefore ask in the same order, and stop
+    /// as soon as the remaining hosts are too few.
     pub fn take_all(
         &mut self,
         client: &mut Client,
@@ -277,17 +283,34 @@ impl Reserver {
         is_enough: impl Fn(&[Ranked<'_>]) -> bool,
         console: &Console,
     ) -> Option<Vec<(NodeId, Grant)>> {
-        let (mut taken, mut grants) = (Vec::new(), Vec::new());
-        for host in self.order(ranking.best(usize::MAX)) {
-            let Some(grant) = self.ask(client, host, console) else { continue };
-            grants.push((host.id, grant));
-            taken.extend(ranking.eligible.iter().find(|ranked| ranked.host.id == host.id).copied());
+        let (mut taken, mut grants) = (Vec::<Ranked<'_>>::new(), Vec::new());
+        let ranked = |host: &HostView| ranking.eligible.iter().find(|ranked| ranked.host.id == host.id).copied();
+        let mut hosts: Vec<_> = self.order(ranking.best(usize::MAX)).into_iter().filter_map(ranked).collect();
+        if self.is_contended {
+            hosts.sort_by_key(|ranked| ranked.host.id);
+        }
+        let mut unasked = &hosts[..];
+        while let [next, rest @ ..] = unasked {
+            unasked = rest;
+            let Some(grant) = self.ask(client, next.host, console) else {
+                if self.is_contended && !is_enough(&[&taken[..], unasked].concat()) {
+                    break;
+                }
+                continue;
+            };
+            grants.push((next.host.id, grant));
+            taken.push(*next);
             if is_enough(&taken) {
                 self.cancel(client, |host| grants.iter().all(|(id, _)| *id != host));
                 return Some(grants);
             }
         }
-        for (host, claim) in self.waiter.cancel(true, |host| grants.iter().any(|(id, _)| *id == host)) {
+        if !taken.is_empty() {
+            self.is_contended = true;
+            self.waiter.wait_for_slow_hosts();
+        }
+        let is_unused = |host| taken.iter().chain(unasked).any(|ranked| ranked.host.id == host);
+        for (host, claim) in self.waiter.cancel(true, is_unused) {
             self.send(client, host, claim);
         }
         None

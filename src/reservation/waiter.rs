@@ -15,6 +15,9 @@ pub const QUEUES_MAX: usize = 16;
 /// A host that is silent for this long is skipped until the next round.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 
+/// The same for a request that needs several answers in one round, where one late answer wastes all the others.
+const JOINT_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Time between rounds, and the shorter time used while a host is settling.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 const SETTLING_PAUSE: Duration = Duration::from_millis(100);
@@ -74,6 +77,7 @@ pub struct Waiter {
     obstacles: Vec<(Obstacle, NodeId)>,
     /// The end of the last round in which no host was settling.
     settled: Timestamp,
+    answer_timeout: Duration,
 }
 
 impl Waiter {
@@ -81,7 +85,23 @@ impl Waiter {
     #[must_use]
     pub fn new(now: Timestamp, id: RequestId, count: u8, patience: Patience) -> Self {
         let (attempts, open) = (BTreeMap::new(), BTreeMap::new());
-        Self { id, count, patience, started: now, asked: now, settled: now, attempts, open, obstacles: Vec::new() }
+        Self {
+            id,
+            count,
+            patience,
+            started: now,
+            asked: now,
+            settled: now,
+            attempts,
+            open,
+            obstacles: Vec::new(),
+            answer_timeout: ANSWER_TIMEOUT,
+        }
+    }
+
+    /// Gives slow hosts more time to answer from now on.
+    pub fn wait_for_slow_hosts(&mut self) {
+        self.answer_timeout = JOINT_ANSWER_TIMEOUT;
     }
 
     /// Chooses the busy hosts to queue at. Hosts that already have the claim come first, so that positions survive
@@ -111,7 +131,7 @@ impl Waiter {
             Some(ClaimAnswer::Open) => return Some(Verdict::Unreserved),
             Some(ClaimAnswer::NotNow(flags)) if flags & SETTLING != 0 => Obstacle::Settling,
             Some(ClaimAnswer::NotNow(flags)) => Obstacle::Queued(flags & AHEAD),
-            Some(ClaimAnswer::Given(_)) | None if now.since(self.asked) < ANSWER_TIMEOUT => return None,
+            Some(ClaimAnswer::Given(_)) | None if now.since(self.asked) < self.answer_timeout => return None,
             Some(ClaimAnswer::Given(_)) | None => Obstacle::Silent,
         };
         self.obstacles.push((obstacle, host));

@@ -46,11 +46,15 @@ mkdir -p local/data
 on 4 mount -t tmpfs tmpfs local
 echo '[ $HOST_NUMBER != 4 ] || sleep 2' >~/.bashrc
 exits 125 'data on node4' peermon run -n 3 --gpu 1 --chdir local/data -- touch "$PWD/started"
+# The best host has no peermon, so another takes its place, and no copy runs twice.
+echo '[ $HOST_NUMBER != 4 ] || { echo peermon-not-found; exit; }' >~/.bashrc
+set_load 3 9
+eventually has_hosts 2 --where 'load < 1'
+exits 0 'no current peermon on node4' peermon run -n 2 -- hostname >output
+same "$(sort output)" $'node3: node3\nnode5: node5'
 rm ~/.bashrc
 kill "$(</tmp/lab/5/sshd)"
 exits 125 'node5 does not accept ssh' peermon run -n 3 --gpu 1 --wait 30 -- touch started
-set_load 3 9
-eventually has_hosts 2 --where 'load < 1'
 same "$(peermon run -n 2 --gpu 1 --wait 30 -- hostname | sort)" $'node3: node3\nnode4: node4'
 # A request that waits for its second host does not block the first.
 peermon run --gpu 1 --exclude node5 -- sh -c 'echo $$ >blocker; exec sleep 300' &
@@ -97,13 +101,20 @@ all_ended pids.3
 fn competing_requests_all_finish() {
     run(r#"
 start_network 1 1 1
+available
+# Slow daemons make the requests' rounds overlap.
+for host in 3 4 5; do
+    daemon=$(</tmp/lab/$host/pid)
+    until [ -e runs ]; do kill -STOP $daemon; sleep 0.$((RANDOM % 5 + 2)); kill -CONT $daemon; sleep 0.03; done &
+done
 requests=()
-for seed in 1 2 3 4 5 6; do
-    on $((seed % 2 + 1)) peermon run -n $((seed > 2 ? 3 : 2)) --gpu 1 -r --seed $seed --wait 3m -- ./train 0.3 &
+for seed in 6 5 4 3 2 1; do
+    [ $seed != 1 ] || eventually test -e runs
+    on $((seed % 2 + 1)) peermon run -n $((seed > 1 ? 3 : 2)) --gpu 1 -r --seed $seed --wait 3m -- ./train 0.3 &
     requests+=($!)
 done
 for request in "${requests[@]}"; do wait "$request"; done
 same "$(<collisions)" ''
-same "$(wc -l <runs)" 16
+same "$(wc -l <runs)" 17
 "#);
 }

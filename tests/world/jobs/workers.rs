@@ -74,6 +74,8 @@ start -n 2 --retire 'kill -0 $PEERMON_WORKER_PID && echo $PEERMON_REASON >>steps
 running 3 4
 count joined 2
 stand_up 5
+# The user is noticed even without a daemon, and so without gossip.
+kill -9 "$(</tmp/lab/3/pid)"
 sit_down 3
 eventually event left 3 console
 same "$(<steps.3)" $'console\nTERM'
@@ -177,6 +179,21 @@ eventually no_helpers
 }
 
 #[test]
+fn slow_login_delays_nothing() {
+    run(r#"
+start_network 1 1
+echo '[ $HOST_NUMBER != 3 ] || { touch /tmp/lab/stuck; cat >/dev/null; }' >~/.bashrc
+start -n 2 --gpu 1 -- worker
+running 4
+eventually test -e /tmp/lab/stuck
+stop
+count joined 1
+eventually free_gpus 2
+test ! -e pids.3
+"#);
+}
+
+#[test]
 fn gives_up_only_if_nothing_works() {
     run(r#"
 start_network 0 0
@@ -198,6 +215,8 @@ stop
 fn handles_mistakes_and_blocked_output() {
     run(r#"
 start_network 0 0
+exits 125 --num peermon workers -- worker
+exits 125 '0 to 19' peermon workers -n 1 --nice -5 -- worker
 exits 125 'at least 1' peermon workers -n 0 -- worker
 exits 125 "'load'" peermon workers -n 1 --where 'laod < 1' -- worker
 exits 125 '-o Port=22' peermon workers -n 1 -p 22 -- worker
