@@ -3,7 +3,7 @@
 # _autoMPIgen_command COMMAND: what may follow it, and which of its options want a value.
 _autoMPIgen_command() {
     case $1 in
-    'autoMPIgen') commands='' options='-n --num --n -i --info -v --verbose -I --ip --IP -s --slots -q --quantify -x --cpus --exact --format --no-pending --wait -c --cpu -m --mem -r --random --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --exclude-self --max-age --min --strict --seed --explain -p --port --socket --version -h --help' valued='-n --num --n -s --slots --format --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --max-age --min --seed -p --port --socket' ;;
+    'autoMPIgen') commands='' options='-n --num --n -i --info -v --verbose -I --ip --IP -s --slots -q --quantify -x --cpus --exact --format --print-include --no-pending --wait -c --cpu -m --mem -r --random --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --exclude-self --max-age --min --strict --seed --explain -p --port --socket --version -h --help' valued='-n --num --n -s --slots --format --policy --cpu-delta --mem-delta --exclude --where --pool --gpu --mem-free --cores --max-age --min --seed -p --port --socket' ;;
     esac
 }
 

@@ -64,7 +64,9 @@ complete -c peermon -n "__fish_peermon_needs_command" -f -a "show" -d 'Show the 
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "gpus" -d 'List GPUs and their state'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "ssh" -d 'Log in to the best host'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "run" -d 'Run a command on the best host or the next free GPU'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "workers" -d 'Keep a command running on N idle hosts'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "ssh-config" -d 'Make \'ssh lab\', scp, rsync and git use the best host'
+complete -c peermon -n "__fish_peermon_needs_command" -f -a "connect" -d 'Relay a laptop\'s ssh connection to the best host'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "mpigen" -d 'Write an MPI host file of the best hosts'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "dns-update" -d 'Point a DNS name to the best hosts'
 complete -c peermon -n "__fish_peermon_needs_command" -f -a "drain" -d 'Stop sending new work to hosts'
@@ -308,10 +310,11 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 4 -d 'Use IPv4 o
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s 6 -d 'Use IPv6 only'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand run" -s n -l num -d 'Start one copy on each of N hosts, all or none, with the variables that torchrun needs' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l wait -d 'Wait at most TIME for a host, such as 10m [default: no limit]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand run" -l lost-after -d 'End the job after TIME without contact' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l chdir -d 'Run in DIR [default: the current directory]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l env -d 'Pass or set an environment variable; may be repeated' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand run" -l lost-after -d 'End the job after TIME without contact' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l grace -d 'Kill the job if it is still running TIME after a signal' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s l -d 'Log in as USER' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s o -d 'Pass an ssh_config(5) option to ssh, such as Port=2222' -r -f
@@ -346,10 +349,54 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -l strict -d 'Fail 
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -l version -d 'Print the version'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -f -a "install" -d 'Add an alias to ~/.ssh/config'
-complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove" -f -a "remove" -d 'Remove aliases'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -s n -l num -d 'Keep one worker on each of N hosts' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l retire -d 'Run this shell command on a worker\'s host before withdrawing the worker' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l nice -d 'Lower the workers\' priority by N, from 0 to 19' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l lost-after -d 'End a worker after TIME without contact' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l chdir -d 'Run in DIR [default: the current directory]' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l env -d 'Pass or set an environment variable; may be repeated' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l grace -d 'Kill the job if it is still running TIME after a signal' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -s l -d 'Log in as USER' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -s o -d 'Pass an ssh_config(5) option to ssh, such as Port=2222' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -s F -d 'Use FILE as the ssh configuration' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
+cpu\t''
+mem\t''
+random\t''
+classic\t''"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l json -d 'Print events as JSON lines, and send the workers\' output to stderr'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l control -d 'Read \'scale N\' lines from stdin, and stop when it closes'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -s v -l verbose -d 'Show the candidate hosts and the one chosen'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l gpu-uuid -d 'Identify NVIDIA GPUs by UUID instead of index'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l no-probe -d 'Skip the check that the host\'s sshd answers'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l explain -d 'Show each host\'s cost, or why it is excluded'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -f -a "install" -d 'Add an alias to ~/.ssh/config'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -f -a "remove" -d 'Remove aliases'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -f -a "print" -d 'Print an alias for a laptop that connects through this host'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -f -a "keys" -d 'Print the known-hosts lines for a laptop\'s alias'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and not __fish_seen_subcommand_from install remove print keys forget" -f -a "forget" -d 'Make a sticky alias choose its host again'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l name -d 'Name the alias, as in `ssh lab`' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s n -l num -l n -d 'Try at most N hosts [default: all tied for best, plus 5]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
@@ -370,6 +417,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_s
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l sticky -d 'Keep one host while any connection is open, and for 8 hours afterwards'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l no-probe -d 'Skip the check that the host\'s sshd answers'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -l no-pending -d 'Do not count this login as pending load'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from install" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
@@ -383,6 +431,117 @@ complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_s
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -l name -d 'Remove only this alias [default: all]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from remove" -s h -l help -d 'Print help'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l via -d 'Reach this host from the laptop as GATEWAY, such as gate or ada@gate:2222' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l name -d 'Name the alias, as in `ssh lab`' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l ssh-port -d 'Reach the hosts\' sshd on PORT [default: from the gateway\'s ssh configuration]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
+cpu\t''
+mem\t''
+random\t''
+classic\t''"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l explain -d 'Show each host\'s cost, or why it is excluded'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from print" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l name -d 'Name the alias, as in `ssh lab`' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l ssh-port -d 'Reach the hosts\' sshd on PORT [default: from the gateway\'s ssh configuration]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
+cpu\t''
+mem\t''
+random\t''
+classic\t''"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l explain -d 'Show each host\'s cost, or why it is excluded'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from keys" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
+cpu\t''
+mem\t''
+random\t''
+classic\t''"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l explain -d 'Show each host\'s cost, or why it is excluded'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand ssh-config; and __fish_seen_subcommand_from forget" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l ssh-port -d 'Reach the hosts\' sshd on PORT [default: from the gateway\'s ssh configuration]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l policy -d 'Select the ranking policy [default: balanced]' -r -f -a "balanced\t''
+cpu\t''
+mem\t''
+random\t''
+classic\t''"
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l cpu-delta -d 'Treat costs that differ by at most COST as tied [default: 0.1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l mem-delta -d 'Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l exclude -d 'Exclude hosts, such as login,node[1-3]' -r -f -a "(__peermon_list __peermon_hosts)"
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l where -d 'Require EXPR, such as \'load < 2 && !console\'' -r -f -a "(timeout 1 peermon query --words where 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l pool -d 'Use only hosts in this pool from peermon.toml' -r -f -a "(timeout 1 peermon query --words pool 2>/dev/null)"
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l gpu -d 'Require free GPUs: 2, 24G, 2x24G or a100:2' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l mem-free -d 'Require SIZE of available memory, such as 32G' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l cores -d 'Require at least N cores' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l max-age -d 'Exclude hosts whose metrics are older than DURATION, such as 30s or 2m' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l min -d 'Fail if fewer than N hosts are eligible (exit 4)' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l seed -d 'Seed the random tie-breaking to make the order reproducible' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l new -d 'Choose the best host again, and keep that one'
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -s m -l mem -d 'Rank by available memory'
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -s r -l random -d 'Rank in random order'
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l exclude-self -d 'Exclude this host'
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l strict -d 'Fail if fewer hosts are found than -n requests (exit 5)'
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l explain -d 'Show each host\'s cost, or why it is excluded'
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -l version -d 'Print the version'
+complete -c peermon -n "__fish_peermon_using_subcommand connect" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s n -l num -l n -d 'Choose N hosts, or with -x enough hosts for N slots [default: 1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s s -l slots -d 'Give each host N slots, one per physical core, or one per free GPU' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l format -d 'Write the format of this launcher [default: openmpi]' -r -f -a "openmpi\t''
@@ -421,6 +580,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s I -l ip -l IP
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s q -l quantify -d 'Give each host one slot per CPU, counting hardware threads'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s x -l cpus -d 'Make -n count slots instead of hosts (needs -q or -s cores)'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l exact -d 'Reduce the last host\'s slots so that the total is exactly N (needs -x)'
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l print-include -d 'Print the value for deepspeed --include that selects the free GPUs'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l no-pending -d 'Do not count the job as pending load on the chosen hosts'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s m -l mem -d 'Rank by available memory'
