@@ -59,6 +59,17 @@ def isolate() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
+def show_idle_load() -> None:
+    """Makes /proc/loadavg describe an idle host. Call it after isolate().
+
+    Otherwise each host counts the other hosts' daemons as its own jobs. The NIS domain name is private to the namespace
+    and holds any text, so the replacement is still a kernel file and costs the same system calls to read.
+    """
+    text = Path("/proc/sys/kernel/domainname")
+    text.write_text("0.05 0.05 0.05 1/200 1000")
+    output("mount", "--bind", text, "/proc/loadavg")
+
+
 def open_namespaces() -> list[int]:
     return [os.open(f"/proc/thread-self/ns/{kind}", os.O_RDONLY) for kind in ("net", "uts")]
 
