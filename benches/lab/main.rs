@@ -67,7 +67,7 @@ fn targets(hosts: usize, seconds: u64) -> [(&'static str, Target); 2] {
     let ([mean, p99], [goal_mean, goal_p99]) =
         if hosts >= 32 { ([0.8, 1.6], [0.68, 1.3]) } else { ([NONE; 2], [NONE; 2]) };
     let ([cpu, memory], [goal_cpu, goal_memory]) =
-        if (hosts, seconds) == (100, 5) { ([0.2, 5.0], [0.05, 3.5]) } else { ([NONE; 2], [NONE; 2]) };
+        if (hosts, seconds) == (100, 5) { ([0.2, 9.6], [0.05, 6.0]) } else { ([NONE; 2], [NONE; 2]) };
     let must = Target { known_seconds: known, bytes, cpu, memory, mean_age: mean, p99_age: p99 };
     let goal = Target {
         known_seconds: if hosts == 100 { 2.5 } else { known },

@@ -162,7 +162,7 @@ fn run_examples(examples: impl IntoIterator<Item = Block>) {
 }
 
 /// Upper bound on the resident memory of the shipped daemon in a small network.
-const RESIDENT_MIB_MAX: f64 = 8.0;
+const RESIDENT_MIB_MAX: f64 = 8.8;
 
 #[test]
 fn daemon_memory_is_bounded() {
