@@ -1,4 +1,4 @@
-//! The requests of a reservation's holder.
+//! The requests that a reservation's holder sends.
 
 use super::{Client, ClientError};
 use crate::reservation::protocol::{Hold, HoldAnswer};
@@ -23,7 +23,7 @@ impl Client {
 }
 
 impl ClientError {
-    /// Whether a released daemon refused a request because it predates that kind of request.
+    /// Whether an older daemon refused a request because it does not know that request type.
     pub(crate) fn is_from_older_daemon(&self) -> bool {
         matches!(self, Self::Refused(why) if why.starts_with("a kind of frame ("))
     }

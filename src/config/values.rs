@@ -34,7 +34,7 @@ impl Port {
     /// The DNS port.
     pub const DNS: Self = Self(53);
 
-    /// The number.
+    /// Returns the port number.
     #[must_use]
     pub const fn get(self) -> u16 {
         self.0

@@ -19,7 +19,7 @@ pub fn can_be_told(address: IpAddr) -> bool {
         IpAddr::V6(v6) => {
             !v6.is_unicast_link_local()
                 && !v6.is_multicast()
-                // ::/96 is nobody, oneself, and IPv4 as it was written once (RFC 4291, 2.5.5.1).
+                // ::/96 holds the unspecified, loopback and deprecated IPv4-compatible addresses (RFC 4291, 2.5.5.1).
                 && v6.segments()[..6] != [0; 6]
         }
     }

@@ -15,7 +15,7 @@ pub const NETWORK_ADDRESSES_MAX: usize = 8;
 /// The maximum number of labels in a [`Card`], which leaves room for other metadata.
 pub const LABELS_MAX: usize = 8;
 
-/// Longest key and longest value of a label, in bytes.
+/// The maximum length of a label's key and of its value, in bytes.
 const LABEL_PART_MAX: usize = 32;
 
 /// A `KEY=VALUE` label, as set with `--label`. Each part has at most 32 characters, from a set that is safe in tables

@@ -43,7 +43,7 @@ pub struct Checkup {
 
 /// Which host properties are configured rather than detected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the names are those of the settings")]
+#[allow(missing_docs, reason = "the names match the settings")]
 pub struct Given {
     pub name: bool,
     pub cores: bool,

@@ -11,7 +11,7 @@ pub(crate) struct Dice(Pcg64Mcg);
 
 impl Dice {
     pub fn new(seed: u64) -> Self {
-        // The generator wants an odd state with many bits set; SplitMix64's constant spreads small seeds.
+        // The generator needs an odd state with many bits set; SplitMix64's constant spreads small seeds.
         let spread =
             |seed: u64| u128::from(seed.wrapping_add(0x9e37_79b9_7f4a_7c15).wrapping_mul(0xbf58_476d_1ce4_e5b9));
         let mut dice = Self(Pcg64Mcg::new(spread(seed) << 64 | spread(!seed)));
@@ -25,7 +25,7 @@ impl Dice {
         self.0.next_u64()
     }
 
-    /// A number below `bound` (0 where `bound` is 0). The bias of multiply-and-shift is below 2^-48 here.
+    /// Returns a number below `bound`, or 0 if `bound` is 0. The bias of multiply-and-shift is below 2^-48 here.
     pub fn below(&mut self, bound: usize) -> usize {
         let product = u128::from(self.number()) * bound as u128;
         usize::try_from(product >> 64).unwrap_or(0)
@@ -43,7 +43,7 @@ impl Dice {
         }
     }
 
-    /// `span`, up to `percent` shorter or longer.
+    /// Returns `span` with a random jitter of up to `percent` in either direction.
     pub fn jitter(&mut self, span: Duration, percent: u32) -> Duration {
         let micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX / 200);
         let reach = micros / 100 * u64::from(percent);

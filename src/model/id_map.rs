@@ -46,7 +46,7 @@ impl<V> IdMap<V> {
         self.slots[slot as usize].take()
     }
 
-    /// In the order of ids.
+    /// Iterates in id order.
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, &V)> {
         self.iter_from(NodeId::from_bytes([0; 6]))
     }
@@ -57,12 +57,12 @@ impl<V> IdMap<V> {
         self.index[place..].iter().filter_map(|(id, slot)| Some((*id, self.slots[*slot as usize].as_ref()?)))
     }
 
-    /// In no particular order.
+    /// Iterates in unspecified order.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.slots.iter_mut().flatten()
     }
 
-    /// The slot of `id`; a new one is for the caller to fill.
+    /// Returns the slot of `id`. If the slot is new, the caller must fill it.
     fn slot(&mut self, id: NodeId) -> &mut Option<V> {
         let place = self.search(id).unwrap_or_else(|place| {
             let slot = self.vacant.pop().unwrap_or_else(|| self.add_slot());
@@ -78,15 +78,15 @@ impl<V> IdMap<V> {
             self.slots.reserve_exact(1 + slot / GROWTH_DIVISOR);
         }
         self.slots.push(None);
-        u32::try_from(slot).expect("each table of hosts has a bound, far below that")
+        u32::try_from(slot).expect("host tables are limited to far fewer entries")
     }
 
-    /// As `binary_search`, in a window that widens around where `id` should be.
+    /// Like `binary_search`, but searches a growing window around the interpolated position of `id`.
     fn search(&self, id: NodeId) -> Result<usize, usize> {
         let len = self.index.len();
         let share = |id: NodeId| (((id.as_u64() >> 16) * len as u64) >> 32) as usize;
         let Some((found, _)) = self.index.get(share(id)) else { return Err(0) };
-        // Ids nearby are off their share by about as much as that one is.
+        // Nearby ids deviate from their interpolated positions by about the same amount.
         let guess = (2 * share(id)).saturating_sub(share(*found)).min(len - 1);
         let (mut low, mut high, mut step) = (guess, guess + 1, 2);
         while low > 0 && self.index[low].0 > id {
@@ -114,7 +114,7 @@ mod tests {
 
     use super::*;
 
-    /// Spread over the ring, or crowded at its ends and in its middle, as a forger would have them.
+    /// Ids that are uniform, or clustered at the ends and the middle of the ring as an attacker might choose them.
     fn id() -> impl Strategy<Value = NodeId> {
         let spread = any::<u8>().prop_map(|first| [first, 0, 0, 0, 0, 0]);
         let crowded =

@@ -64,7 +64,7 @@ pub enum Message {
         /// The relayed records.
         records: Vec<Aged<Record>>,
     },
-    /// The answer to [`Message::Look`], [`Message::AskCards`] and [`Message::WantCards`]: kept, never
+    /// The reply to [`Message::Look`], [`Message::AskCards`] and [`Message::WantCards`]. Its records are stored but not
     /// forwarded.
     Found {
         /// The requested records.
@@ -116,28 +116,28 @@ pub enum Message {
     },
     /// The reply to a direct probe.
     Pong {
-        /// From the ping.
+        /// The token of the ping.
         token: u32,
     },
     /// A request for an indirect probe.
     Inquire(Inquiry),
     /// The reply to [`Message::Inquire`].
     Answer {
-        /// From the inquiry.
+        /// The token of the inquiry.
         token: u32,
         /// The result of the probe.
         verdict: Verdict,
     },
     /// Informs the receiver that the sender holds a newer version of the receiver's record than the one it sent.
     YourVersion {
-        /// The version held here of the receiver's reports (or its departure).
+        /// The version of the receiver's report or departure that the sender holds.
         version: Version,
     },
     /// A request to reserve resources on the receiver.
     Claim(Claim),
     /// The reply to [`Message::Claim`].
     Claimed {
-        /// From the claim.
+        /// The request id of the claim.
         request: u64,
         /// The outcome of the request.
         answer: ClaimAnswer,

@@ -20,7 +20,7 @@ pub const INTERFACES: &str = "interfaces";
 const LINK_LOCAL: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0);
 const LINK_LOCAL_BITS: u8 = 10;
 
-/// Characters of an invalid line that an error repeats.
+/// The maximum number of characters that an error quotes from an invalid line.
 const QUOTED_MAX: usize = 80;
 
 /// An invalid line in `valid_ips.txt`.

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 pub struct NodeId([u8; 6]);
 
 impl NodeId {
-    /// The id of the host that advertises `address` and `port`, with this `salt` (0 unless ids collided).
+    /// Derives the id of the host that advertises `address` and `port`. `salt` is 0 unless ids have collided.
     #[must_use]
     pub fn derive(address: IpAddr, port: u16, salt: u32) -> Self {
         let mut hash = Sha256::new();
@@ -52,7 +52,7 @@ impl NodeId {
         &self.0
     }
 
-    /// The id as a number of 48 bits, in ring order.
+    /// Returns the id as a 48-bit number, which is its position on the ring.
     #[must_use]
     pub fn as_u64(self) -> u64 {
         let [a, b, c, d, e, f] = self.0;
@@ -105,7 +105,7 @@ impl SessionId {
         }
     }
 
-    /// The first bit of a session that has a key.
+    /// The top bit, which is set if the session has a key.
     const HAS_KEY: u64 = 1 << 63;
 
     /// Creates the id of a session without a key from random bits. Zero is mapped to one.
@@ -122,7 +122,7 @@ impl SessionId {
     pub fn of_key(key: &PublicKey) -> Self {
         let digest = Sha256::new().chain_update(b"peermon session 1").chain_update(key).finalize();
         let number = digest[..8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
-        // It has at least that bit.
+        // The top bit is set, so the id is not zero.
         Self(NonZeroU64::new(number | Self::HAS_KEY).unwrap_or(NonZeroU64::MAX))
     }
 
@@ -178,8 +178,10 @@ impl Version {
 /// The maximum length of a host name in DNS (RFC 1035, 2.3.4).
 pub const HOST_NAME_MAX: usize = 253;
 
-/// A host's name, safe to hand to `ssh`, to a host file and to a terminal: letters, digits, `-`, `_` and
-/// `.`, beginning with a letter, a digit or `_`, at most [`HOST_NAME_MAX`] long.
+/// A host name that is safe to pass to `ssh` and to write to a host file or a terminal.
+///
+/// It consists of letters, digits, `-`, `_` and `.`, does not start with `-` or `.`, and is at most [`HOST_NAME_MAX`]
+/// bytes long.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostName(Box<str>);
 
@@ -189,16 +191,16 @@ pub enum HostNameError {
     /// The name is empty.
     #[error("a host name cannot be empty")]
     Empty,
-    /// More than [`HOST_NAME_MAX`] bytes.
+    /// The name is longer than [`HOST_NAME_MAX`] bytes.
     #[error("a host name is limited to {HOST_NAME_MAX} characters")]
     TooLong,
-    /// Something other than letters, digits, `-`, `_` and `.`.
+    /// The name contains a character other than letters, digits, `-`, `_` and `.`.
     #[error("a host name may contain only letters, digits, '-', '_' and '.'")]
     Character,
     /// The name ends in more than one dot.
     #[error("a host name cannot end in two dots")]
     Dots,
-    /// Begins with `-` or `.`.
+    /// The name starts with `-` or `.`.
     #[error("a host name cannot start with '-' or '.'")]
     Start,
 }
@@ -213,7 +215,7 @@ impl HostName {
         }
     }
 
-    /// The name as text.
+    /// Returns the name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

@@ -120,10 +120,10 @@ pub struct Suspicion {
     pub tail: Body,
 }
 
-/// A record of a kind that this version does not know. Relayed, kept and aged like a report.
+/// A record of a type that this version does not know. It is relayed, stored and expired like a report.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UnknownRecord {
-    /// The kind's number on the wire.
+    /// The wire code of the record type.
     pub kind: u32,
     /// The originating host.
     pub id: NodeId,
@@ -148,7 +148,7 @@ pub enum Record {
     Unknown(UnknownRecord),
 }
 
-/// The numbers of the kinds of record on the wire.
+/// The wire codes of the record types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u32)]
 pub enum RecordKind {
@@ -163,7 +163,7 @@ pub enum RecordKind {
 }
 
 impl Record {
-    /// The host that the record is about.
+    /// Returns the id of the host that the record describes.
     #[must_use]
     pub fn id(&self) -> NodeId {
         match self {
@@ -204,7 +204,7 @@ impl Record {
         }
     }
 
-    /// The kind's number on the wire.
+    /// Returns the wire code of the record type.
     #[must_use]
     pub fn kind(&self) -> u32 {
         match self {

@@ -79,7 +79,7 @@ fn parsed<'de, T: FromStr<Err: Display>, D: Deserializer<'de>>(deserializer: D) 
     String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
 }
 
-/// Reads text that is safe on a terminal, and one line: whatever else is in it becomes a question mark.
+/// Deserialises one line of text, replacing each character that is unsafe on a terminal with a question mark.
 pub(super) fn plain<'de, T: From<String>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
     Ok(plainly(&String::deserialize(deserializer)?).into())
 }

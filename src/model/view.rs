@@ -100,7 +100,7 @@ impl HostView {
 
 /// The number of hosts in each state, including the local host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the names are those of HostState")]
+#[allow(missing_docs, reason = "the names match HostState")]
 pub struct StateCounts {
     pub fresh: u32,
     pub late: u32,
@@ -141,7 +141,7 @@ pub struct DaemonStatus {
     /// This host's name.
     #[serde(with = "told::text")]
     pub name: HostName,
-    /// Version of peermon.
+    /// The daemon's peermon version.
     #[serde(rename = "version", deserialize_with = "told::plain")]
     pub software: Box<str>,
     /// The daemon's process id.
@@ -186,7 +186,7 @@ pub struct DaemonStatus {
     pub kernel_drops: u64,
     /// Datagrams that could not be sent.
     pub send_errors: u64,
-    /// Refused datagrams by reason, most frequent first.
+    /// Rejected datagrams by reason, most frequent first.
     pub rejects: Vec<RejectCount>,
     /// Time since the gossip loop last ran, in hundredths of a second. It normally runs at least once a second.
     #[serde(rename = "core_moved_seconds", with = "told::seconds")]
