@@ -25,8 +25,8 @@ def use(nodes: List[Node]) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description="List the best hosts.")
     parser.add_argument("-n", type=int, default=1, metavar="N", help="how many hosts (default 1)")
-    parser.add_argument("-v", action="store_true", help="all figures of each")
-    parser.add_argument("-i", action="store_true", help="only list them")
+    parser.add_argument("-v", action="store_true", help="show the metrics of each host")
+    parser.add_argument("-i", action="store_true", help="only list the hosts")
     parser.add_argument("-p", type=int, default=None, metavar="PORT", help="the daemon's client port")
     options = parser.parse_args()
     try:

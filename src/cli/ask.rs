@@ -179,7 +179,7 @@ impl Question {
 
     /// Adds a built-in condition. Panics if `expression` is invalid.
     pub fn want(&mut self, expression: &str) {
-        self.criteria.filters.push(expression.parse().expect("an expression of ours"));
+        self.criteria.filters.push(expression.parse().expect("built-in expressions are valid"));
     }
 
     /// Removes and returns the filters, for a caller that applies them itself.

@@ -66,7 +66,9 @@ pub(crate) fn criteria(
 
 /// The filters of `--where`, `--gpu`, `--mem-free` and `--cores`.
 fn filters(flags: &ChooseArgs) -> Vec<Filter> {
-    let least = |field: &str, least: String| format!("{field} >= {least}").parse().expect("a field and a number");
+    let least = |field: &str, least: String| {
+        format!("{field} >= {least}").parse().expect("a comparison of a field with a number is valid")
+    };
     let memory = flags.mem_free.map(|MemorySize(bytes)| least("mem", size::exact(bytes)));
     let cores = flags.cores.map(|Count(cores)| least("cores", cores.to_string()));
     let gpus = flags.gpu.clone().map(Filter::of_gpus);

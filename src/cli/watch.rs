@@ -153,7 +153,7 @@ fn frame(text: &str, notes: &[String], height: usize) -> String {
     let shown = if lines.len() > room { room - 1 } else { lines.len() };
     let hidden = lines.len() - shown;
     let mut frame = "\x1b[H\x1b[?7l".to_owned();
-    let mut line = |line: &str| write!(frame, "{line}\x1b[K\r\n").expect("a String takes all");
+    let mut line = |line: &str| write!(frame, "{line}\x1b[K\r\n").expect("writing to a String cannot fail");
     lines[..shown].iter().for_each(|text| line(text));
     if hidden > 0 {
         line(&format!("({hidden} more)"));

@@ -66,7 +66,7 @@ impl Program {
             Self::SmarterSsh => "ssh",
             Self::AutoMpigen => "mpigen",
         };
-        let found = all.find_subcommand(subcommand).expect("args::Command has it");
+        let found = all.find_subcommand(subcommand).expect("the subcommand is defined in args::Command");
         found.clone().name(self.name()).bin_name(self.name()).display_name(self.name())
     }
 }

@@ -37,7 +37,7 @@ pub fn examples(name: &str) -> String {
     let mut text = "Examples:".to_owned();
     for (command, about) in sections.iter().filter(|section| section.title == "EXAMPLES").flat_map(|found| found.items)
     {
-        write!(text, "\n  {command}\n          {about}").expect("a String takes all");
+        write!(text, "\n  {command}\n          {about}").expect("writing to a String cannot fail");
     }
     text
 }

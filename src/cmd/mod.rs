@@ -5,7 +5,7 @@
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_macros,
-    reason = "the shell: arguments and environment enter here, and only here is anything printed"
+    reason = "I/O layer: reads arguments and the environment, and prints"
 )]
 
 pub mod args;

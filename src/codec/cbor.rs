@@ -94,11 +94,12 @@ impl Writer {
 
     /// What serde makes of it: a map of its members.
     pub fn object(&mut self, value: &impl Serialize) {
-        ciborium::into_writer(value, &mut self.bytes).expect("a Vec takes every byte, and a map's keys are texts");
+        ciborium::into_writer(value, &mut self.bytes)
+            .expect("writing to a Vec cannot fail, and all map keys are strings");
     }
 
     fn push(&mut self, header: Header) {
-        Encoder::from(&mut self.bytes).push(header).expect("a Vec takes every byte");
+        Encoder::from(&mut self.bytes).push(header).expect("writing to a Vec cannot fail");
     }
 }
 

@@ -102,7 +102,7 @@ pub fn set(path: &Path, text: &str, name: SettingName, values: &[String]) -> Res
             Err(finding) => refused = refused.or(Some(finding)),
         }
     }
-    Err(refused.expect("a value can be written in some way"))
+    Err(refused.expect("there is at least one candidate value"))
 }
 
 fn parse(path: &Path, text: &str) -> Result<DocumentMut, FileWarning> {
@@ -133,7 +133,7 @@ fn with(mut document: DocumentMut, name: SettingName, mut value: Value) -> Strin
                 // Something that is no table has its name: a daemon refuses that, with the line.
                 return document.to_string();
             }
-            item.as_table_like_mut().expect("it was looked at")
+            item.as_table_like_mut().expect("checked above")
         }
     };
     match table.get_mut(name.key) {

@@ -21,7 +21,7 @@ pub enum ValidIpsError {
         error: io::Error,
     },
     /// It has lines and none of them is a prefix: taken as empty, it would accept everybody.
-    #[error("no line of {} is an address prefix", .path.display())]
+    #[error("{} contains no valid address prefix", .path.display())]
     NoneValid {
         /// The file.
         path: PathBuf,

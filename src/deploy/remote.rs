@@ -100,7 +100,7 @@ pub(crate) struct RemoteReply {
 impl RemoteRequest {
     /// A request that times out after `timeout`.
     pub fn new(ask: &AgentRequest, timeout: Duration) -> Self {
-        let question = serde_json::to_string(ask).expect("texts, numbers and lists of them are JSON");
+        let question = serde_json::to_string(ask).expect("strings, numbers and lists serialise");
         Self { question, looks: false, program: Arc::default(), timeout }
     }
 

@@ -152,7 +152,7 @@ pub(super) fn update(id: u16, change: &Change, key: Option<&TsigKey>, now: u64) 
 
 fn builder(id: u16, opcode: Opcode) -> MessageBuilder<MessageBuffer> {
     let mut builder =
-        MessageBuilder::from_target(StaticCompressor::new(Vec::new())).expect("an empty Vec takes a header");
+        MessageBuilder::from_target(StaticCompressor::new(Vec::new())).expect("writing a header to a Vec cannot fail");
     builder.set_push_limit(MESSAGE_MAX);
     builder.header_mut().set_id(id);
     builder.header_mut().set_opcode(opcode);

@@ -152,7 +152,7 @@ fn shown(text: &str) -> String {
 }
 
 fn to_wire(name: &str) -> Name<Vec<u8>> {
-    Name::vec_from_str(name).expect("names are checked when they are made")
+    Name::vec_from_str(name).expect("names are validated on construction")
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use super::message::Change;
 pub fn nsupdate(change: &Change, server: SocketAddr) -> String {
     let Change { owner, before, after, ttl } = change;
     let mut lines = format!("server {} {}\nzone {}.\n", server.ip(), server.port(), owner.zone());
-    let mut line = |text: String| writeln!(lines, "{text}").expect("a String takes all");
+    let mut line = |text: String| writeln!(lines, "{text}").expect("writing to a String cannot fail");
     line(format!("prereq nxrrset {owner}. CNAME"));
     for (rtype, is_of_it) in SETS {
         if !before.iter().any(is_of_it) {

@@ -82,7 +82,7 @@ pub enum AdvertiseError {
     #[error("no route to any seed host, such as {0}")]
     NoWay(SocketAddr),
     /// Which of several networks is theirs is not known yet.
-    #[error("no name in the machines file resolves yet")]
+    #[error("none of the seed host names resolves yet")]
     Unresolved,
 }
 

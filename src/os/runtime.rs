@@ -38,7 +38,7 @@ pub enum Access {
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
     /// A daemon lives there.
-    #[error("another daemon serves {}", .0.display())]
+    #[error("another daemon is already listening on {}", .0.display())]
     Taken(PathBuf),
     /// Whoever owns the folder could take the socket away and put another there.
     #[error("{} {why}", .folder.display())]
@@ -87,7 +87,7 @@ pub fn make_folder(folder: &Path, access: Access, owner: Option<Account>) -> Res
         return wrong("belongs to another user");
     }
     if metadata.mode() & 0o777 & !mode != 0 {
-        return wrong("is open to others");
+        return wrong("is accessible to other users");
     }
     Ok(())
 }
@@ -106,7 +106,7 @@ pub fn in_first<T>(folders: &[PathBuf], take: impl Fn(&Path) -> Result<T, ClaimE
             taken @ (Ok(_) | Err(ClaimError::Taken(_))) => return taken,
         }
     }
-    Err(refused.expect("there is one folder at least"))
+    Err(refused.expect("there is at least one directory"))
 }
 
 /// A socket at which clients find this daemon, as long as the value lives.

@@ -56,7 +56,7 @@ pub enum SecretError {
         is_key: bool,
     },
     /// Others can read or change it.
-    #[error("{} is open to others (mode {mode:04o})", .path.display())]
+    #[error("{} is accessible to other users (mode {mode:04o})", .path.display())]
     Open {
         /// The file.
         path: PathBuf,
@@ -73,7 +73,7 @@ pub enum SecretError {
     #[error("{} is larger than {SECRET_FILE_MAX} bytes", .0.display())]
     TooLarge(PathBuf),
     /// Keys are text.
-    #[error("{} is not text", .0.display())]
+    #[error("{} is not a text file", .0.display())]
     NotText(PathBuf),
 }
 

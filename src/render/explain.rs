@@ -64,8 +64,8 @@ pub(super) fn terms(ranked: &Ranked<'_>, policy: &Policy) -> String {
         Cost::Random => "all hosts are equal".to_owned(),
         Cost::Classic { cpu, memory: steps, .. } => {
             let Policy::Classic { key, .. } = policy else { return String::new() };
-            let cpu = format!("cpu {cpu} of load {load} on {cores} cores");
-            let memory = format!("mem {steps} of {} KiB", u64::from(memory.unwrap_or(0)) * 1024);
+            let cpu = format!("cpu {cpu} from load {load} on {cores} cores");
+            let memory = format!("mem {steps} from {} KiB", u64::from(memory.unwrap_or(0)) * 1024);
             match key {
                 ClassicKey::Cpu => cpu,
                 ClassicKey::Memory => memory,

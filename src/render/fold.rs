@@ -55,7 +55,7 @@ fn fold_group(before: &str, names: &[Numbered<'_>]) -> Vec<String> {
     for name in names {
         // 10 goes with 01 to 09. Width 0 is "not filled".
         let width = if widths.contains(&name.digits.len()) { name.digits.len() } else { 0 };
-        let number = name.digits.parse().expect("so many digits fit 64 bits");
+        let number = name.digits.parse().expect("the digits fit in 64 bits");
         by_width.entry(width).or_default().insert(number);
     }
     let folded = by_width.into_iter().map(|(width, numbers)| {

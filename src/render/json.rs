@@ -143,5 +143,5 @@ fn seconds(hundredths: u64) -> f64 {
 }
 
 fn line(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("numbers and texts, and every key is a text") + "\n"
+    serde_json::to_string(value).expect("numbers and strings serialise, and every key is a string") + "\n"
 }

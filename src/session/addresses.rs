@@ -109,7 +109,7 @@ impl Addresses {
             };
             self.0.insert(address, new);
         }
-        self.0.touch(address).expect("inserted where it was missing")
+        self.0.touch(address).expect("inserted above")
     }
 
     #[cfg(test)]

@@ -55,7 +55,7 @@ impl Key {
         let purpose = [&b"peermon pair 1"[..], &first.get().to_be_bytes(), &second.get().to_be_bytes()];
         Hkdf::<Sha256>::new(Some(&*self.pairs), secret.as_bytes())
             .expand_multi_info(&purpose, &mut *key)
-            .expect("one block is never too much");
+            .expect("HKDF can always produce one block");
         Cipher { key_id: self.id, cipher: Aes256GcmSiv::new((&*key).into()) }
     }
 

@@ -22,7 +22,7 @@ const HEADER: usize = 16;
 
 const TAG: usize = 16;
 
-const _: () = assert!(HEADER + TAG == SEAL_OVERHEAD, "what wire leaves room for");
+const _: () = assert!(HEADER + TAG == SEAL_OVERHEAD, "wire reserves room for this");
 
 /// Stands for the receiver's session where the sender doesn't know it: only hellos are sealed for it.
 pub(super) const NOBODY: u64 = 0;

@@ -24,7 +24,7 @@ const FIND_UUIDS: &str = concat!(
     r#"[ -z "$last" ] || take "$last" "$card"; echo "${ids#,}"; [ "$count" = 0 ]; }"#,
 );
 
-const UUIDS_NOT_FOUND: &str = "cannot find the granted GPUs in the output of nvidia-smi -L";
+const UUIDS_NOT_FOUND: &str = "cannot find the reserved GPUs in the output of nvidia-smi -L";
 
 /// Some GPUs of one host, all of one vendor.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use clap::{ArgAction, Args};
 /// Options passed to ssh(1) unchanged.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Options passed to ssh")]
-#[allow(missing_docs, reason = "they are ssh's")]
+#[allow(missing_docs, reason = "these are ssh's own flags")]
 pub struct SshOptions {
     /// Log in as this user
     #[arg(short = 'l', value_name = "USER", hide_short_help = true)]

@@ -88,7 +88,12 @@ fn a_key_file_is_checked_before_it_goes_to_other_hosts() {
     check_failure(&place.run("keygen --check old new"), 1, "new has no key in common with old", "key rotation");
     check_failure(&place.run("keygen --check none"), 1, "there is no key file none", "peermon keygen none");
     fs::set_permissions(at("both"), fs::Permissions::from_mode(0o644)).unwrap();
-    check_failure(&place.run("keygen --check both"), 1, "both is open to others (mode 0644)", "chmod 600 both");
+    check_failure(
+        &place.run("keygen --check both"),
+        1,
+        "both is accessible to other users (mode 0644)",
+        "chmod 600 both",
+    );
     check_failure(&place.run("keygen --check /etc/passwd"), 1, "/etc/passwd is not a key file", "64 hex digits");
     assert_eq!(fs::read_dir(place.home.path()).unwrap().count(), 3, "none is made");
 }

@@ -301,7 +301,7 @@ balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is b
         ("mem --exclude c", "  1  d        -128 GiB  131072 MiB available\n"),
         (
             "classic --exclude c",
-            "  1  d        -67000000  cpu 1 of load 5.00 on 32 cores; mem -134000000 of 134217728 KiB\n",
+            "  1  d        -67000000  cpu 1 from load 5.00 on 32 cores; mem -134000000 from 134217728 KiB\n",
         ),
         ("random --exclude b,c,d", "  1  a           0  all hosts are equal\n"),
     ] {
@@ -479,9 +479,9 @@ fn health_is_ill_only_where_nobody_answers_or_the_gossip_stands_still() {
     };
     check_health(Answer::Status(Box::new(status())), true, "");
     check_health(still(5900, 2000), true, "");
-    check_health(still(6100, 2000), false, "its gossip has not moved for 61");
+    check_health(still(6100, 2000), false, "its gossip has been stalled for 61");
     check_health(still(400, 20), true, "");
-    check_health(still(600, 20), false, "its gossip has not moved for 6.0");
+    check_health(still(600, 20), false, "its gossip has been stalled for 6.0");
     // It is of another version, or has no time for this client: it serves.
     check_health(Answer::Always(Reply::Placed), true, "");
     check_health(Answer::Always(Reply::Refused("too many clients".to_owned())), true, "");

@@ -183,7 +183,7 @@ fn a_key_that_was_copied_brings_a_machine_into_its_network() {
     second.said("chmod 640 /mnt/k");
     let arguments = "--join 10.9.0.1:1288 --key-file /mnt/k --interval 1";
     let refused = install(&second, arguments);
-    check_contains(&refused.stderr, &["/mnt/k is open to others (mode 0640)", "\nhint: chmod 600 /mnt/k"]);
+    check_contains(&refused.stderr, &["/mnt/k is accessible to other users (mode 0640)", "\nhint: chmod 600 /mnt/k"]);
     second.said("chmod 600 /mnt/k");
     let joined = install(&second, arguments);
     assert_eq!((joined.code, joined.stderr.as_str()), (Some(0), ""), "{joined:?}");

@@ -198,7 +198,7 @@ fn a_key_file_that_others_can_read_is_refused_with_the_chmod_that_fixes_it() {
     check("", "there is no key file /mnt/k", "peermon keygen /mnt/k");
     machine.said("/mnt/peermon keygen /mnt/k");
     for mode in ["644", "604", "640", "620", "660"] {
-        let what = format!("/mnt/k is open to others (mode 0{mode})");
+        let what = format!("/mnt/k is accessible to other users (mode 0{mode})");
         check(&format!("chmod {mode} /mnt/k"), &what, "chmod 600 /mnt/k");
     }
     // What is none is not to be closed to others.
@@ -211,10 +211,16 @@ fn a_key_file_that_others_can_read_is_refused_with_the_chmod_that_fixes_it() {
     machine.said("chmod 644 /etc/peermon/gossip.key");
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "");
     assert_eq!(outcome.code, Some(1));
-    check_contains(&outcome.stderr, &["/etc/peermon/gossip.key is open to others (mode 0644)\nhint: chmod 640 "]);
+    check_contains(
+        &outcome.stderr,
+        &["/etc/peermon/gossip.key is accessible to other users (mode 0644)\nhint: chmod 640 "],
+    );
     machine.said("chgrp nogroup /etc/peermon/gossip.key && chmod 640 /etc/peermon/gossip.key");
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "");
-    check_contains(&outcome.stderr, &["/etc/peermon/gossip.key is open to others (mode 0640)\nhint: chmod 600 "]);
+    check_contains(
+        &outcome.stderr,
+        &["/etc/peermon/gossip.key is accessible to other users (mode 0640)\nhint: chmod 600 "],
+    );
     // What that says is what helps.
     machine.said("chmod 600 /etc/peermon/gossip.key");
     machine.install("");

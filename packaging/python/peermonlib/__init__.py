@@ -144,7 +144,7 @@ class Node(Mapping[str, Any]):
         row = self.__dict__.get("_row", {})
         if name in row:
             return row[name]
-        raise AttributeError("a host has no {!r}; it has {}".format(name, ", ".join(row)))
+        raise AttributeError("unknown host attribute {!r}; available: {}".format(name, ", ".join(row)))
 
     def __getitem__(self, name: str) -> Any:
         return self._row[name]
@@ -315,7 +315,7 @@ class PeermonLib:
         except OSError as error:
             raise PeermonNotFound(
                 "cannot run {}: {}".format(self._command, error.strerror or error),
-                "install peermon, or set PEERMON to where it is",
+                "install peermon, or set PEERMON to the path of the executable",
                 127,
             ) from None
 
@@ -326,7 +326,8 @@ class PeermonLib:
             except subprocess.TimeoutExpired:
                 process.kill()
                 raise PeermonError(
-                    "{} did not answer within {} s".format(self._command, self._timeout), "peermon query --status"
+                    "{} did not answer within {} s".format(self._command, self._timeout),
+                    "check the daemon with peermon query --status",
                 ) from None
         if process.returncode != 0:
             raise _error(process.returncode, said)
@@ -346,4 +347,4 @@ def _error(exit_code: int, said: str) -> PeermonError:
         elif not line.startswith("warning"):
             message = message or line
     kind = _ERRORS.get(exit_code, PeermonError)
-    return kind(message or "peermon ended with exit code {}".format(exit_code), hint, exit_code)
+    return kind(message or "peermon exited with status {}".format(exit_code), hint, exit_code)

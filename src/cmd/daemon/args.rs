@@ -16,7 +16,7 @@ pub struct DaemonArgs {
     /// Listen for gossip on this UDP port; PORT+1 is used too [default: 1288]
     #[arg(short, long, value_name = "PORT", allow_hyphen_values = true)]
     pub port: Option<Port>,
-    /// Collect data only; never offer this host for work
+    /// Collect metrics only; never send work to this host
     #[arg(short = 'c', long)]
     pub collector: bool,
     /// Read seed hosts from FILE [default: /etc/peermon/machines.txt]

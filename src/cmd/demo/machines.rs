@@ -103,7 +103,8 @@ impl DemoMachine {
     pub fn lasting_files(&self) -> Vec<(String, String)> {
         let mut processors = String::new();
         for core in 0..self.model.cores {
-            write!(processors, "processor\t: {core}\nmodel name\t: invented\n\n").expect("a String takes all");
+            write!(processors, "processor\t: {core}\nmodel name\t: invented\n\n")
+                .expect("writing to a String cannot fail");
         }
         let mut files =
             vec![("cpuinfo".to_owned(), processors), ("run/systemd/sessions/none".to_owned(), String::new())];

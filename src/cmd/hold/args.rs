@@ -19,7 +19,7 @@ pub enum HoldStep {
     Protocol,
     /// Take over a reservation and execute the user's shell
     Shell {
-        /// The grant, as JSON
+        /// The reservation, as JSON
         ticket: String,
         /// The shell command; empty for a login
         command: OsString,

@@ -41,7 +41,7 @@ pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
         return Err(Failure::new(Exit::Failed, "this host has no address to advertise yet", hint));
     };
     let ticket = JoinTicket { network: status.network.clone(), keys: keys(&status, &checkup)?, machines };
-    let ticket = serde_json::to_vec(&ticket).expect("texts and addresses are JSON");
+    let ticket = serde_json::to_vec(&ticket).expect("strings and addresses serialise");
     let gossip = Port::try_from(status.port).unwrap_or(Port::GOSSIP);
     let (listener, port) = listen(own.ip(), args.listen, gossip)?;
     let invitation = Invitation {

@@ -182,11 +182,11 @@ impl JoinTarget {
         let mut file = SettingsFile::open(&WhichFileArgs { user: self.realm == Realm::User, file: None })?;
         let changes_name = network != self.settings.network;
         if changes_name {
-            file.set("gossip.network".parse().expect("there is such a setting"), &[network.as_str().to_owned()])?;
+            file.set("gossip.network".parse().expect("the setting exists"), &[network.as_str().to_owned()])?;
         }
         let key = self.key();
         new_file::replace_secret(key, &keys, keygen::group(key)).map_err(|error| cannot_write(key, &error))?;
-        file.set("gossip.require_key".parse().expect("there is such a setting"), &["true".to_owned()])?;
+        file.set("gossip.require_key".parse().expect("the setting exists"), &["true".to_owned()])?;
         Ok(changes_name)
     }
 

@@ -21,7 +21,7 @@ pub(crate) fn run(args: &ClientArgs) -> Result<Exit, Failure> {
     match Client::connect(&daemon, &environment).and_then(|mut client| client.status()) {
         Ok(status) if status.core_has_stopped() => {
             let age = units::age(status.core_moved_hundredths);
-            let what = format!("the daemon answers, but its gossip has not moved for {age}");
+            let what = format!("the daemon answers, but its gossip has been stalled for {age}");
             Err(Failure::new(Exit::NoDaemon, what, "restart the daemon; its peers consider this host down"))
         }
         // A daemon of another version, or a busy one, is still working.

@@ -124,7 +124,7 @@ fn choose_ports(console: &Console) -> Result<Exit, Failure> {
     let FileSettings { gossip, client, .. } = file.check()?;
     let (taken, own) = (PortsInUse::now(), Ports::first(privileges::own_uid()));
     let mut write = |name: &str, port: Port| {
-        file.set(name.parse().expect("there is such a setting"), &[port.to_string()]).map(|()| port)
+        file.set(name.parse().expect("the setting exists"), &[port.to_string()]).map(|()| port)
     };
     let port = match gossip.port {
         Some(port) => port,

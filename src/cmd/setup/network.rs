@@ -125,7 +125,7 @@ impl<'a> NetworkFiles<'a> {
             return Ok(());
         }
         self.changing()?;
-        self.settings.set("gossip.require_key".parse().expect("there is such a setting"), &[is_required.to_string()])
+        self.settings.set("gossip.require_key".parse().expect("the setting exists"), &[is_required.to_string()])
     }
 
     /// Saves the choice to run without a key, and restricts an empty allowlist to the local networks.

@@ -148,7 +148,7 @@ pub(crate) fn resolve(
         }
         let missing = lines.iter().any(|line| line.addresses.is_empty());
         if missing && !was_missing {
-            info!("some names in the machines file do not resolve yet; retrying");
+            info!("some seed host names do not resolve yet; retrying");
         }
         was_missing = missing;
         let names = finds_itself || machines.iter().any(|machine| matches!(machine, Machine::Name(..)));

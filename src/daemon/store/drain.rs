@@ -65,7 +65,7 @@ fn load(path: &Path) -> io::Result<Option<Drained>> {
 
 /// Saves the drain atomically, or removes the file if there is none.
 pub(crate) fn write(path: &Path, drained: Option<&Drained>) -> io::Result<()> {
-    let text = drained.map(|drained| serde_json::to_string(drained).expect("texts and numbers"));
+    let text = drained.map(|drained| serde_json::to_string(drained).expect("strings and numbers serialise"));
     let (target, (sender, written)) = (path.to_owned(), mpsc::channel());
     thread::Builder::new().name("drain".to_owned()).spawn(move || drop(sender.send(replace(&target, text))))?;
     let result = written.recv_timeout(WRITING_MAX).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));

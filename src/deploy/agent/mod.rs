@@ -38,7 +38,7 @@ pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
     let answer = Site::of_user().and_then(|site| answer(&site, asked)).unwrap_or_else(|AgentError(kind, words)| {
         AgentAnswer::Failed { kind: kind.to_owned(), words: words.lines().map(str::to_owned).collect() }
     });
-    let answer = serde_json::to_string(&answer).expect("texts, numbers and lists of them are JSON");
+    let answer = serde_json::to_string(&answer).expect("strings, numbers and lists serialise");
     // A shell startup file may have printed an unterminated line.
     console.print(&format!("\n{MARK}answer {answer}\n"))?;
     Ok(Exit::Done)

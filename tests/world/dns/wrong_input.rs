@@ -107,7 +107,7 @@ fn key_files_that_are_missing_no_files_open_to_others_or_somebody_elses_are_refu
     let path = updater.key("k", "hmac-sha256", SECRET);
     for mode in [0o644, 0o640, 0o604] {
         fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-        with("k.key", "is open to others", "chmod 600 k.key");
+        with("k.key", "is accessible to other users", "chmod 600 k.key");
     }
     symlink(&path, home.join("link")).unwrap();
     with("link", "is a symbolic link", "the link's target");

@@ -191,7 +191,7 @@ fn a_host_whose_names_lead_nowhere_yet_is_told_nowhere_until_they_do_or_somebody
         for name in ["host-2", "host-3"] {
             assert_eq!(seen(&lab, name, SECOND), Vec::<IpAddr>::new());
         }
-        assert_eq!(told(&lab[1]).unwrap_err(), "no name in the machines file resolves yet");
+        assert_eq!(told(&lab[1]).unwrap_err(), "none of the seed host names resolves yet");
         // The name leads somewhere now; and somebody else says hello to the other one.
         let first = lab[0].address;
         fs::write(lab[1].folder.join("etc/hosts"), format!("{first} late.lab.test\n")).unwrap();
@@ -417,7 +417,7 @@ fn doctor_says_where_a_daemon_would_be_told_and_what_a_running_one_waits_for() {
             ("[host]\ninterface = \"eth7\"\n", "", "FAIL  address      interface 'eth7' does not exist"),
             ("", "10.78.0.9\n", "ok    address      10.78.0.1 on eth1"),
             ("", "10.99.0.9\n", "FAIL  address      no route to any seed host, such as 10.99.0.9:1288"),
-            ("", "localhost.lab.test\n", "FAIL  address      no name in the machines file resolves yet"),
+            ("", "localhost.lab.test\n", "FAIL  address      none of the seed host names resolves yet"),
         ] {
             lab[0].write_config("peermon.toml", settings);
             lab[0].write_config("machines.txt", machines);

@@ -248,11 +248,11 @@ fn each_file_that_a_daemon_would_not_take_is_named_with_what_fixes_it() {
         mode("machines.txt", 0o644);
 
         host.write_config("valid_ips.txt", "lab\n");
-        only("FAIL", "valid_ips.txt is an address prefix", "CIDR");
+        only("FAIL", "valid_ips.txt contains no valid address prefix", "CIDR");
         fs::remove_file(host.config("valid_ips.txt")).unwrap();
 
         mode("gossip.key", 0o644);
-        only("FAIL", "gossip.key is open to others (mode 0644)", "chmod 600 ");
+        only("FAIL", "gossip.key is accessible to other users (mode 0644)", "chmod 600 ");
         mode("gossip.key", 0o600);
         host.write_config("gossip.key", "0123\n");
         only("FAIL", "expected 64 hex digits", "peermon keygen");

@@ -32,7 +32,7 @@ fn a_daemon_that_is_started_twice_names_the_port_and_the_first_goes_on() {
             (&["-p", "1287"], "cannot listen on UDP port 1288: Address already in use (os error 98)"),
             (&["-p", "1289"], "cannot listen on UDP port 1289: Address already in use (os error 98)"),
             (&["-p", "1300"], "cannot listen on TCP port 1981 of 127.0.0.1: Address already in use (os error 98)"),
-            (&["-p", "1300", "--no-tcp"], &format!("another daemon serves {}", socket.display())),
+            (&["-p", "1300", "--no-tcp"], &format!("another daemon is already listening on {}", socket.display())),
         ];
         for (more, what) in cases {
             lab[0].arguments.clone_from(&usual);
@@ -169,8 +169,8 @@ fn bad_files_on_hup_leave_all_as_it_was_and_say_so_in_one_line() {
                 "peermon.toml:2: unknown key 'prot' in [gossip] (did you mean 'port'?)",
             ),
             ("peermon.toml", "[gossip\n", 0o644, "peermon.toml:1: "),
-            ("valid_ips.txt", "256.256.256\n", 0o644, "valid_ips.txt is an address prefix"),
-            ("gossip.key", &key(2), 0o644, "gossip.key is open to others (mode 0644)"),
+            ("valid_ips.txt", "256.256.256\n", 0o644, "valid_ips.txt contains no valid address prefix"),
+            ("gossip.key", &key(2), 0o644, "gossip.key is accessible to other users (mode 0644)"),
             ("gossip.key", "short\n", 0o600, "gossip.key: line 1: expected 64 hex digits"),
         ];
         for (round, (file, text, mode, why)) in (1..).zip(cases) {

@@ -32,9 +32,9 @@ fn a_key_file_of_another_user_is_refused_with_what_fixes_it() {
         let cases = [
             (OTHER, ONE, 0o640, format!("belongs to user {OTHER}, not to root or user {ONE}"), "chown"),
             (OTHER, OTHER, 0o600, "Permission denied".to_owned(), "chown"),
-            (ONE, ONE, 0o644, "is open to others (mode 0644)".to_owned(), "chmod 600"),
-            (ONE, ONE, 0o620, "is open to others (mode 0620)".to_owned(), "chmod 600"),
-            (0, ONE, 0o660, "is open to others (mode 0660)".to_owned(), "chmod 600"),
+            (ONE, ONE, 0o644, "is accessible to other users (mode 0644)".to_owned(), "chmod 600"),
+            (ONE, ONE, 0o620, "is accessible to other users (mode 0620)".to_owned(), "chmod 600"),
+            (0, ONE, 0o660, "is accessible to other users (mode 0660)".to_owned(), "chmod 600"),
         ];
         for (owner, group, mode, why, hint) in cases {
             fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();

@@ -118,7 +118,7 @@ fn valid_ips_without_one_valid_line_are_refused() {
         refused(
             |host| host.write_config("valid_ips.txt", "# the lab\n256.256.256\n"),
             "WARN FOLDER/valid_ips.txt:2: '256.256.256' is neither an address, a prefix like 130.58.68, nor CIDR like 10.0.0.0/8; line ignored\n\
-             peermon daemon: no line of FOLDER/valid_ips.txt is an address prefix\n\
+             peermon daemon: FOLDER/valid_ips.txt contains no valid address prefix\n\
              hint: write one prefix (130.58.68) or CIDR block (10.0.0.0/8) per line\n",
         );
     });
@@ -144,7 +144,7 @@ fn a_key_file_that_cannot_be_used_is_refused_with_what_fixes_it() {
         );
         refused(
             |host| write(host, &key(1), 0o644),
-            "peermon daemon: FOLDER/gossip.key is open to others (mode 0644)\nhint: chmod 600 FOLDER/gossip.key\n",
+            "peermon daemon: FOLDER/gossip.key is accessible to other users (mode 0644)\nhint: chmod 600 FOLDER/gossip.key\n",
         );
         refused(
             |host| write(host, "0123456789abcdef\n", 0o600),
