@@ -325,7 +325,7 @@ pub(crate) fn place<'a>(client: &mut Client, jobs: impl IntoIterator<Item = (&'a
 pub(crate) struct HostCounts {
     /// Hosts that may be chosen.
     pub eligible: usize,
-    /// Hosts that are shown or taken.
+    /// Hosts that are listed or chosen.
     pub rows: usize,
     /// The default for `--min`.
     pub least: usize,

@@ -112,7 +112,7 @@ mod tests {
         ChooseArgs { cpu, mem, random, ..ChooseArgs::default() }
     }
 
-    /// Letters, `--policy`, `PEERMON_POLICY` and the file; empty is not said.
+    /// The short flags, `--policy`, `PEERMON_POLICY` and the file. An empty string means unset.
     #[track_caller]
     fn settle(given: [&str; 4]) -> Result<Policy, ChooseError> {
         let [typed, flag, environment, file] = given;

@@ -11,7 +11,7 @@ pub enum Exit {
     Done = 0,
     /// Any failure that has no code of its own.
     Failed = 1,
-    /// Usage or configuration.
+    /// Invalid usage or configuration.
     Usage = 2,
     /// No daemon answers.
     NoDaemon = 3,
@@ -21,13 +21,13 @@ pub enum Exit {
     NotAll = 5,
     /// Refused, or not authorised.
     Refused = 6,
-    /// The network failed, or time ran out.
+    /// A network failure or a timeout.
     Network = 7,
     /// peermon failed before it could start the remote command. ssh reports its own failures as 255.
     InPlaceOfSsh = 125,
     /// `ssh` only: ssh cannot be run.
     SshNotRun = 126,
-    /// `ssh` only: there is no ssh.
+    /// `ssh` only: ssh was not found.
     SshNotFound = 127,
 }
 
@@ -40,7 +40,7 @@ impl From<Exit> for ExitCode {
 /// A command's error: what failed, and what to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The code that the process ends with.
+    /// The exit code of the process.
     pub exit: Exit,
     /// What failed (what was tried), without the program's name.
     pub what: String,

@@ -32,7 +32,7 @@ impl LoadedSettings {
         Ok(Self { environment, files })
     }
 
-    /// Which daemon to ask.
+    /// Selects the daemon to query.
     pub fn daemon(&self, args: &ClientArgs) -> Result<Daemon, Failure> {
         let flags = ClientLayer { port: args.port, socket: args.socket.clone() };
         Daemon::settle(flags, &self.environment, &self.files.client).map_err(|error| {

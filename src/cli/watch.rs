@@ -24,7 +24,7 @@ pub struct Picture {
     pub shortfall: Option<Failure>,
 }
 
-/// Lines of a terminal whose size is not known.
+/// The assumed height of a terminal whose size is unknown.
 const HEIGHT_DEFAULT: usize = 24;
 
 /// Prints one result.

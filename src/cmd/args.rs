@@ -41,12 +41,12 @@ pub struct Cli {
     /// Print the version
     #[arg(short = 'v', short_alias = 'V', long, action = ArgAction::Version)]
     pub version: Option<bool>,
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// The commands of the one binary.
+/// The subcommands of `peermon`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Monitor this host and exchange metrics with its peers

@@ -104,7 +104,7 @@ pub struct Invocation {
 }
 
 impl Invocation {
-    /// From all of `argv`.
+    /// Builds the command line from the complete `argv`.
     #[must_use]
     pub fn of(argv: impl IntoIterator<Item = OsString>) -> Self {
         let mut argv = argv.into_iter();
@@ -117,7 +117,7 @@ impl Invocation {
         if program == Some(Program::Peermon) && is_option && !is_lone {
             arguments.insert(0, "daemon".into());
         }
-        // Ansible runs a script that it is given, and adds options.
+        // Ansible runs the inventory script with options but no subcommand.
         if name == INVENTORY {
             arguments.insert(0, "inventory".into());
             return Self { program: Program::Peermon, arguments, unknown_name: None };
@@ -148,7 +148,7 @@ impl Invocation {
         self.arguments.push("--help".into());
     }
 
-    /// Whether it is `ssh` or `mpigen`, by whichever name.
+    /// Whether the command is `ssh` or `mpigen`, under any program name.
     fn places_work(&self) -> bool {
         let typed = self.arguments.first().and_then(|first| first.to_str());
         self.program != Program::Peermon || matches!(typed, Some("ssh" | "mpigen"))
@@ -169,7 +169,7 @@ impl Invocation {
         is_ssh && !own.into_iter().any(|argument| OTHERS.iter().any(|other| argument == other))
     }
 
-    /// `-ips`, as PeerMon 1.1's DNS recipe had it, means `-i -I`.
+    /// `-ips`, from PeerMon 1.1's DNS recipe, means `-i -I`.
     fn spell_out_ips(&mut self) {
         let end = self.arguments.iter().position(|argument| argument == "--").unwrap_or(self.arguments.len());
         if let Some(place) = self.arguments[..end].iter().position(|argument| argument == "-ips" || argument == "--ips")

@@ -5,11 +5,11 @@ use std::fmt::Write;
 /// The parts of a man page that do not come from the argument definitions.
 #[derive(Clone, Copy, Debug)]
 pub struct Page {
-    /// As in `man peermon-query`.
+    /// The page name, as in `man peermon-query`.
     pub name: &'static str,
-    /// Paragraphs after the one line that `--help` has.
+    /// The paragraphs that follow the one-line summary.
     pub description: &'static [&'static str],
-    /// What follows the options.
+    /// The sections after the options.
     pub sections: &'static [Section],
     /// Other pages: name and section.
     pub see_also: &'static [&'static str],
@@ -18,13 +18,13 @@ pub struct Page {
 /// A titled list of terms.
 #[derive(Clone, Copy, Debug)]
 pub struct Section {
-    /// In capitals.
+    /// The title, in capitals.
     pub title: &'static str,
     /// Terms and their descriptions.
     pub items: &'static [(&'static str, &'static str)],
 }
 
-/// The page of that name.
+/// Looks up a page by name.
 #[must_use]
 pub fn page(name: &str) -> Option<&'static Page> {
     PAGES.iter().find(|page| page.name == name)

@@ -55,7 +55,7 @@ use crate::cmd::invocation::Invocation;
 use args::Command;
 use query::monitoring;
 
-/// The whole program.
+/// The program's entry point.
 #[must_use]
 pub fn main() -> ExitCode {
     explain_panics();

@@ -436,7 +436,7 @@ impl Core {
         let slow = self.place.identity().slow.clone();
         self.transport.member.reload(clock::now(), keyring, valid, slow);
         self.transport.carry_out();
-        // The resolver is gone only when this process ends.
+        // The send fails only if the process is exiting.
         let _ = self.resolver.send(ResolverRequest::Machines(machines));
         self.files = Arc::new(Files::of(&self.source, &settings));
         let lacking = self.transport.member.node().summary(clock::now()).lacking_first_key;

@@ -54,7 +54,7 @@ use threads::Threads;
 /// How a daemon is started.
 #[derive(Debug)]
 pub struct Start {
-    /// Where its settings come from, to read them again on HUP.
+    /// The sources of the settings, for reloading on SIGHUP.
     pub source: DaemonSource,
     /// The initial settings.
     pub settings: DaemonSettings,

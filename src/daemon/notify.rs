@@ -14,12 +14,12 @@ const SOCKET: &str = "NOTIFY_SOCKET";
 /// Write timeout, so that a hung systemd cannot block gossip.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// Clients are served and the gossip runs.
+/// The daemon is serving clients and gossiping.
 pub(super) fn ready() {
     tell("READY=1\n");
 }
 
-/// The files are being read again; [`ready`] ends that.
+/// A reload has begun; [`ready`] marks its end.
 pub(super) fn reloading() {
     tell("RELOADING=1\n");
 }

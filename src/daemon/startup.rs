@@ -34,7 +34,7 @@ pub enum StartError {
     /// Started by root without `-u`, but user `peermon` does not exist.
     #[error("the system daemon runs as user {}, which does not exist", privileges::USER)]
     NoUser,
-    /// Neither root nor `peermon`, without `-u`.
+    /// Started without `-u` by a user other than root or `peermon`.
     #[error("only root or user {} may start the system daemon", privileges::USER)]
     NotRoot,
     /// Root's privileges could not be given up.

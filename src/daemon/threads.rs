@@ -61,7 +61,7 @@ pub(super) struct Threads {
     goodbye: Receiver<()>,
     /// Disconnects when the client thread has cleaned up.
     tidied: Receiver<()>,
-    /// Ends the clients' thread at its next wake-up.
+    /// Stops the client thread at its next wake-up.
     stop: Arc<AtomicBool>,
     clients_waker: Arc<Waker>,
 }

@@ -43,17 +43,17 @@ pub(crate) struct WantedDaemon {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum AgentAnswer {
-    /// To `Look`.
+    /// The reply to `Look`.
     Daemon(Option<NetDaemon>),
-    /// To `Start`.
+    /// The reply to `Start`.
     Up(StatusSummary),
-    /// To `Meet`: the missing members and the formatted host table.
+    /// The reply to `Meet`: the missing members and the formatted host table.
     Met { missing: Vec<NamedHost>, table: String },
-    /// To `Logs`.
+    /// The reply to `Logs`.
     Log(String),
-    /// To `Down`: whether there was a daemon.
+    /// The reply to `Down`: whether a daemon was running.
     Ended(bool),
-    /// To `Purge`.
+    /// The reply to `Purge`.
     Purged,
     /// The error kind and the lines of the message.
     Failed { kind: String, words: Vec<String> },

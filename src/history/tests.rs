@@ -71,7 +71,7 @@ fn what_was_not_heard_is_a_gap_and_a_sleep_of_days_leaves_nothing_else() {
     let now = look(&mut history, 161..=170, std::slice::from_ref(&dead));
     let past = of(&history, now, "a");
     assert_eq!((past.state.as_str(), past.recent.figures[0].mean.last()), ("dead", Some(&None)));
-    // A day and an hour later it is forgotten, whoever has slept.
+    // The host expires after a day and an hour, even if the daemon was suspended.
     let now = look(&mut history, 18_100..=18_100, &[host("b", 0.5)]);
     assert!(history.tell(now, &PastQuestion::Host("a".parse().unwrap())).hosts.is_empty());
     assert_eq!(of(&history, now, "b").recent.figures[0].mean, [Some(49)]);
@@ -93,7 +93,7 @@ fn who_came_and_went_stands_in_the_diary_with_the_reason() {
         .map(|event| format!("{} {} {} {}", event.ago_seconds, event.name, event.what, event.reason))
         .collect();
     assert_eq!(events, ["145 a drained new disk", "95 a undrained ", "95 b joined ", "45 b left "]);
-    // As it was a moment ago, and before.
+    // The state a moment ago, and earlier.
     let then = |ago| {
         let hosts = history.tell(now, &PastQuestion::Then(ago)).hosts;
         hosts.iter().map(|host| format!("{} {}", host.name, host.state)).collect::<Vec<_>>()
@@ -110,7 +110,7 @@ fn who_is_started_again_has_the_past_and_a_gap() {
     look(&mut history, 0..=130, &[host("a", 0.5), host("b", 1.0)]);
     let now = look(&mut history, 131..=140, &[host("a", 0.5), HostView { state: HostState::Dead, ..host("b", 1.0) }]);
     let before = (of(&history, now, "a"), history.tell(now, &PastQuestion::Events).events);
-    // Another boot, with another clock.
+    // After a reboot, the boot clock differs.
     let start = Timestamp::from_micros(3_000_000);
     let new = || History::new(start, 24, false);
     let again = new().restored(start, &history.save(), Duration::ZERO).unwrap();
@@ -233,7 +233,7 @@ fn a_new_machine_is_told_the_last_day_by_one_neighbour_and_says_so() {
     let dead = HostView { state: HostState::Dead, ..host("ddd", 1.0) };
     look(&mut teller, 0..=1_799, &[there(0.5), vec![host("ddd", 1.0)]].concat());
     look(&mut teller, 1_800..=3_599, &[there(2.0), vec![dead]].concat());
-    // Two minutes into a cell of the other one.
+    // Start two minutes into one of the peer's cells.
     let start = BEGIN.after(STEP * 3_624);
     let mut asker = History::new(start, 24, false);
     let (pieces, now) = meet(&mut asker, &mut teller, start, 60, &there(2.0));
@@ -243,7 +243,7 @@ fn a_new_machine_is_told_the_last_day_by_one_neighbour_and_says_so() {
     assert_eq!((lab.heard_from.len(), lab.heard_from[0].name.as_str(), lab.since_seconds), (1, "a", 18_000 + 295));
     let told = &of(&teller, now, "a").day.figures[0];
     let heard = &lab.hosts[0].day.figures[0];
-    // All but the cell in which it began and the one at hand.
+    // All cells except the first partial one and the current one.
     assert_eq!(heard.mean[..60], told.mean[..60]);
     assert_eq!(heard.max[..60], told.max[..60]);
     let gone = of(&asker, now, "ddd");
@@ -296,7 +296,7 @@ fn who_asks_another_newcomer_asks_the_next_one_too_and_who_is_alone_waits() {
         both.iter_mut().for_each(|one| one.note(now, there.iter().cloned()));
         teller.note(now, there.iter().cloned());
         let [asker, new] = &mut both;
-        // Nobody is there for a minute and more.
+        // No peer is available for over a minute.
         let living = || if step < 30 { Vec::new() } else { vec![newcomer, old] };
         let Some((to, question)) = asker.ask(now, host("b", 0.0).id, living) else { continue };
         let told = if to == old { &mut teller } else { &mut *new };
@@ -378,7 +378,7 @@ fn invented_hosts_take_no_room_from_those_who_were_there() {
     let now = BEGIN.after(STEP * 131);
     assert_eq!(history.tell(now, &PastQuestion::Events).without, 16_384 - HOSTS_MAX as u32 + 1);
     assert_eq!(of(&history, now, "a").recent.figures[0].mean.len(), 120);
-    // Ten minutes later there is room for who comes then.
+    // Ten minutes later there is room for new hosts.
     let now = look(&mut history, 132..=260, &[host("a", 0.5), host("b", 0.5)]);
     assert_eq!((history.hosts.len(), history.tell(now, &PastQuestion::Events).without), (2, 0));
 }
@@ -460,7 +460,7 @@ proptest! {
 #[test]
 fn after_a_day_and_more_each_cell_of_each_host_is_within_a_step_of_the_truth() {
     const DAY: u32 = 17_280;
-    // With 500 it holds too, and takes ten times as long.
+    // The test also passes with 500 hosts, but takes ten times as long.
     let hosts = 50;
     let views: Vec<HostView> = (0..hosts)
         .map(|number| HostView {
@@ -469,7 +469,7 @@ fn after_a_day_and_more_each_cell_of_each_host_is_within_a_step_of_the_truth() {
             ..host("h", 0.0)
         })
         .collect();
-    // Jobs that come and go, each host at its own pace.
+    // Jobs start and end at a different rate on each host.
     let load = |name: usize, step: u32| f64::from((step / (37 + 11 * name as u32)) % 7) * 0.4;
     let mut history = History::new(BEGIN, 24, false);
     let last = DAY + 5 * CELL as u32 - 1;

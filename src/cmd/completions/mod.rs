@@ -1,4 +1,4 @@
-//! `peermon completions`: the files of `completions`, for a program that came without them.
+//! `peermon completions`: prints the embedded completion scripts, for installations that lack the files.
 
 pub mod args;
 pub mod manual;
@@ -7,7 +7,7 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use args::{CompletionsArgs, Shell};
 
-/// Those of all three names.
+/// Prints the completions for all three program names.
 pub fn run(args: CompletionsArgs, console: &Console) -> Result<Exit, Failure> {
     let files = match args.shell {
         Shell::Bash => [

@@ -28,7 +28,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Poll interval during startup.
 const ASK_PAUSE: Duration = Duration::from_millis(20);
 
-/// Whether this process is the one in the background. If so, it leaves the terminal.
+/// Whether this is the background process. If so, it detaches from the terminal.
 pub(crate) fn is_detached() -> bool {
     if env::var_os(DETACHED).is_none() {
         return false;

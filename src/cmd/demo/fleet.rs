@@ -56,7 +56,7 @@ pub enum FleetError {
     /// The kernel refused to start a process.
     #[error("cannot start a daemon: {0}")]
     Start(io::Error),
-    /// A daemon ended by itself.
+    /// A daemon exited unexpectedly.
     #[error("the daemon of {name} failed to start: {message}")]
     Ended {
         /// The host name.
@@ -90,7 +90,7 @@ pub struct DemoDaemon {
 }
 
 impl DemoFleet {
-    /// Starts `count` daemons. They will know each other within a second or two.
+    /// Starts `count` daemons. They discover each other within a second or two.
     pub fn start(Daemons(count): Daemons) -> Result<Self, FleetError> {
         let folder = DemoFolder::make()?;
         let port = free_port(count)?;
@@ -126,7 +126,7 @@ impl DemoFleet {
         write_files(&proc_root, machine.lasting_files()).map_err(failed)?;
         write_files(&proc_root, machine.moving_files()).map_err(failed)?;
         let log = self.folder.path.join("log").join(&name);
-        // The client port is a name only: daemons of a demo serve no TCP.
+        // The client port only names the socket, because demo daemons do not listen on TCP.
         let client_port: Port = (number + 1).to_string().parse().expect("a demo is small");
         let daemon = Command::new(env::current_exe().map_err(FleetError::Start)?)
             .args(["daemon", "--user", "--no-tcp", "--interval", INTERVAL_SECONDS])
@@ -145,7 +145,7 @@ impl DemoFleet {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(File::create(&log).map_err(failed)?)
-            // Ctrl-C is for the demo, which then ends its daemons.
+            // Only the demo receives Ctrl-C. It then stops its daemons.
             .process_group(0)
             .spawn()
             .map_err(FleetError::Start)?;
@@ -298,12 +298,12 @@ fn address(number: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 0, last)
 }
 
-/// A port that is free, with the one above, at the addresses of `count` daemons.
+/// Finds two consecutive ports that are free at the addresses of `count` daemons.
 fn free_port(count: usize) -> Result<Port, FleetError> {
     let is_free = |port: u16| (0..count).all(|number| UdpSocket::bind((address(number), port)).is_ok());
     let candidate = || UdpSocket::bind((address(0), 0)).and_then(|socket| socket.local_addr());
     for _ in 0..PORT_TRIES {
-        // Whatever the kernel gives out, so that two demos hardly ever try the same.
+        // Let the kernel choose, so that concurrent demos rarely collide.
         let Ok(found) = candidate() else { continue };
         let Ok(port) = found.port().to_string().parse::<Port>() else { continue };
         if is_free(port.get()) && is_free(port.above()) {

@@ -49,7 +49,7 @@ const PAST_STEPS: u32 = 8;
 pub struct DemoMachine {
     model: Model,
     is_drained: bool,
-    /// Processes that want a core each.
+    /// The number of runnable processes.
     running: u32,
     /// The time until the jobs change.
     left: Duration,
@@ -87,7 +87,7 @@ impl DemoMachine {
         self.load = self.load * kept + f64::from(self.running) * (1.0 - kept);
     }
 
-    /// Two in five are idle, two are up to half busy, one has more to do than it can.
+    /// Of five hosts, two are idle, two are up to half busy and one is overloaded.
     fn start_jobs(&mut self, dice: &mut Dice) {
         let cores = self.model.cores as usize;
         let running = match dice.below(5) {
@@ -99,7 +99,7 @@ impl DemoMachine {
         self.left = JOBS_MIN + dice.within(JOBS_MAX - JOBS_MIN);
     }
 
-    /// The files that never change, by their names below its `/proc`.
+    /// The static files, by path relative to the machine's `/proc`.
     pub fn lasting_files(&self) -> Vec<(String, String)> {
         let mut processors = String::new();
         for core in 0..self.model.cores {
@@ -127,11 +127,11 @@ impl DemoMachine {
         files
     }
 
-    /// The files that change, likewise.
+    /// The changing files, by path relative to the machine's `/proc`.
     pub fn moving_files(&self) -> Vec<(String, String)> {
         let Self { model: Model { cores, memory_gib, gpus, is_desk, .. }, running, load, up, .. } = *self;
         let total_kib = f64::from(memory_gib) * f64::from(1 << 20);
-        // The system takes a tenth; jobs that fill all cores take seven more.
+        // The system uses 10% of the memory, and jobs use another 70% at full load.
         let used = 0.1 + 0.7 * (load / f64::from(cores)).min(1.2);
         let available_kib = total_kib * (1.0 - used);
         let mut files = vec![
@@ -139,7 +139,7 @@ impl DemoMachine {
             ("meminfo".to_owned(), format!("MemTotal: {total_kib:.0} kB\nMemAvailable: {available_kib:.0} kB\n")),
             ("uptime".to_owned(), format!("{:.2} 0.00\n", up.as_secs_f64())),
         ];
-        // The same share of GPUs is busy as of cores.
+        // The fraction of busy GPUs equals the fraction of busy cores.
         let busy = (gpus * running).div_ceil(cores);
         for gpu in 0..gpus {
             let (percent, bytes) = if gpu < busy { (93, GPU_BYTES / 10 * 7) } else { (0, GPU_BYTES / 100) };

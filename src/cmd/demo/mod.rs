@@ -46,7 +46,7 @@ const WRITING_MAX: Duration = Duration::from_millis(700);
 /// How many of the best hosts are named.
 const BEST: usize = 3;
 
-/// Runs until Ctrl-C, TERM, or the end of its terminal.
+/// Runs until SIGINT, SIGTERM or a terminal hangup.
 pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
     let end = End::wait_for().map_err(|error| {
         Failure::new(Exit::Failed, format_args!("cannot wait for signals ({error})"), "check 'ulimit -a'")

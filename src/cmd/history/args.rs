@@ -38,7 +38,7 @@ pub struct HistoryArgs {
     /// Print CSV with one line per sample
     #[arg(long)]
     pub csv: bool,
-    /// Which daemon.
+    /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
 }
@@ -53,7 +53,7 @@ pub struct EventsArgs {
     /// Print JSON
     #[arg(long)]
     pub json: bool,
-    /// Which daemon.
+    /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
 }

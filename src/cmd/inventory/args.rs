@@ -15,7 +15,7 @@ pub struct InventoryArgs {
     /// Print the variables of one host
     #[arg(long, value_name = "NAME", conflicts_with = "list")]
     pub host: Option<String>,
-    /// Which daemon.
+    /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
 }

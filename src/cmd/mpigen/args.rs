@@ -79,10 +79,10 @@ pub struct MpigenArgs {
     /// Wait until enough hosts are available, for at most TIME (such as 10m)
     #[arg(long, value_name = "TIME", num_args = 0..=1, conflicts_with = "info")]
     pub wait: Option<Option<WaitTime>>,
-    /// Which hosts.
+    /// Host selection.
     #[command(flatten)]
     pub choose: ChooseArgs,
-    /// Which daemon.
+    /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
 }

@@ -132,10 +132,10 @@ pub struct QueryArgs {
     #[arg(long, value_name = "EXPR", conflicts_with_all = ["check", "wait"])]
     #[arg(conflicts_with_all = ["all", "num", "fields", "ip", "fold", "count", "only_self", "output", "json", "watch", "status"], hide_short_help = true)]
     pub check_limit: Option<Filter>,
-    /// Which hosts.
+    /// Host selection.
     #[command(flatten)]
     pub choose: ChooseArgs,
-    /// Which daemon.
+    /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
 }

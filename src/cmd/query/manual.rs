@@ -3,7 +3,7 @@
 use crate::cmd::manual::{CLIENT_ENVIRONMENT, CLIENT_FILES, EXIT_STATUS, Page, Section};
 use crate::facts::FIELDS;
 
-/// Names and what they mean, as `--fields help` has them.
+/// The field names and descriptions, as in `--fields help`.
 const FIELDS_LISTED: [(&str, &str); FIELDS.len()] = {
     let mut items = [("", ""); FIELDS.len()];
     let mut place = 0;
@@ -83,7 +83,7 @@ pub const QUERY: Page = Page {
     see_also: &["peermon(1)", "peermon-daemon(1)", "smarterSSH(1)", "autoMPIgen(1)"],
 };
 
-/// The language of `--where`, for all pages of commands that choose.
+/// The `--where` syntax, shared by the pages of all commands that choose hosts.
 pub const EXPRESSIONS: Section = Section {
     title: "EXPRESSIONS",
     items: &[

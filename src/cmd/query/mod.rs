@@ -44,7 +44,7 @@ enum Format {
     Count,
 }
 
-/// Which hosts, and how they are printed.
+/// The host selection and output options.
 struct Query {
     format: Format,
     /// Whether hosts are shown by name or address.
@@ -57,7 +57,7 @@ struct Query {
     only_self: bool,
 }
 
-/// Prints what was asked for.
+/// Runs the query and prints the result.
 pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
     if args.fields.iter().any(|field| matches!(field, FieldArg::Help)) {
         console.print(&facts::help())?;

@@ -17,7 +17,7 @@ pub(crate) fn run(format: MonitoringFormat, args: &QueryArgs, console: &Console)
         (MonitoringState::Unknown, line(format, MonitoringState::Unknown, &failure.what, None))
     });
     console.print(&text)?;
-    // The codes of plugins are their own; a local check has its state in the line.
+    // Nagios plugins have their own exit codes. A Checkmk local check reports its state in the output line.
     Ok(match (format, state) {
         (MonitoringFormat::Checkmk, _) | (_, MonitoringState::Ok) => Exit::Done,
         (MonitoringFormat::Nagios, MonitoringState::Warning) => Exit::Failed,
@@ -53,7 +53,7 @@ fn look(format: MonitoringFormat, args: &QueryArgs, console: &Console) -> Result
         .filter(|host| matches!(host.state, HostState::Suspect | HostState::Dead))
         .map(|host| host.name.to_string())
         .collect();
-    // The table forgets the dead after an hour or less; an alarm must not end by that.
+    // Dead hosts expire from the table within an hour, which must not clear an alert.
     let remembered = question.past(&PastQuestion::Then(0)).map(|lab| lab.hosts).unwrap_or_default();
     let is_gone = |host: &&HostPast| {
         host.state == "dead" && !table.hosts.iter().any(|row| row.name == host.name && row.state.is_offered())

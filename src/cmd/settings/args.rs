@@ -11,12 +11,12 @@ use crate::config::edit::SettingName;
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = manual::examples("peermon-settings"))]
 pub struct SettingsArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub action: SettingsAction,
 }
 
-/// What `peermon settings` does.
+/// The subcommands of `peermon settings`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum SettingsAction {
     /// Print a setting's value, or nothing if the file does not set it

@@ -12,7 +12,7 @@ pub struct UpgradeCheckArgs {
     /// Print the versions and their hosts as JSON
     #[arg(long)]
     pub json: bool,
-    /// Which daemon.
+    /// Daemon selection.
     #[command(flatten)]
     pub client: ClientArgs,
 }

@@ -1,4 +1,4 @@
-//! `peermon upgrade-check`: which hosts run which version, and what it means where they differ.
+//! `peermon upgrade-check`: lists the version of each host and explains any differences.
 
 pub mod args;
 pub mod manual;

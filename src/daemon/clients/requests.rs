@@ -77,7 +77,7 @@ pub(crate) struct RequestHandler {
     /// Cached tables by user. With no pending jobs, all users share the entry for `None`.
     tables: BTreeMap<Option<User>, (Timestamp, SharedReply)>,
     legacy: Option<(Timestamp, SharedReply)>,
-    /// Claims of each user in the second that began then.
+    /// The start of the one-second window in which `claims` counts each user's requests.
     claims_since: Timestamp,
     claims: BTreeMap<(User, bool), u32>,
     /// `None` if history is disabled.
@@ -114,7 +114,7 @@ impl RequestHandler {
     /// Records a history sample if the core has sent one.
     pub fn remember(&mut self, now: Timestamp) {
         if let Some(said) = self.past.as_mut().map(|past| past.record(now)).filter(|said| !said.is_empty()) {
-            // The core is gone only when this process ends.
+            // The send fails only if the process is exiting.
             let _ = self.core.send(CoreCommand::Past(said));
         }
     }
@@ -231,7 +231,7 @@ impl RequestHandler {
         self.tables.clear();
         match self.pending.place(now, client, placed) {
             Ok(told) => {
-                // The core is gone only when this process ends.
+                // The send fails only if the process is exiting.
                 let _ = self.core.send(CoreCommand::Placed(told));
                 Reply::Placed
             }
@@ -266,7 +266,7 @@ impl RequestHandler {
         }
         // An empty message does not identify its helper.
         if facts.iter().len() > 0 {
-            // The core is gone only when this process ends.
+            // The send fails only if the process is exiting.
             let _ = self.core.send(CoreCommand::Sensed(teller, facts));
         }
         Reply::Told

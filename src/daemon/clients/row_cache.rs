@@ -115,7 +115,7 @@ mod tests {
         })
     }
 
-    /// Three hosts, of which the second is another one or has changed.
+    /// Three hosts. The second has been replaced or has changed.
     fn rows(second: u8) -> Vec<Arc<Row>> {
         let mut rows: Vec<_> = [1, second, 3].map(row).into();
         rows.sort_by_key(|row| row.card.id);

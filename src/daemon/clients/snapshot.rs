@@ -198,9 +198,9 @@ mod tests {
             assert_eq!(window.look().kernel_drops, 0);
             assert_eq!(window.examine().err(), Some(TooBusy));
         }
-        // The first one has waited for it.
+        // The first request has already waited for the core.
         assert!(clock::now().since(began) < PATIENCE * 3);
-        // It goes on, and answers what was asked long ago, then what is asked now.
+        // The core resumes and answers the stale request, then the current one.
         shown.send(snapshot(1, questions.recv().unwrap())).unwrap();
         let core = thread::spawn(move || {
             questions.iter().zip(2..).for_each(|(question, number)| drop(shown.send(snapshot(number, question))));

@@ -37,7 +37,7 @@ const TELL_PAUSE: Duration = Duration::from_millis(250);
 /// A request to the resolver thread.
 #[derive(Clone, Debug)]
 pub(crate) enum ResolverRequest {
-    /// Use these machines from now on.
+    /// Use these seed hosts from now on.
     Machines(Vec<Machine>),
     /// Resolve again now, because this host lost its peers or changed its address.
     Again,

@@ -46,12 +46,12 @@ fn all_groups_have(living: &[NodeId], bits: u8, least: usize) -> bool {
     full && groups == 1u64 << bits
 }
 
-/// The number of the group that `id` is in.
+/// The number of the group that contains `id`.
 fn group(id: NodeId, bits: u8) -> u64 {
     id.as_u64().checked_shr(u32::from(DIRECT - bits.min(DIRECT))).unwrap_or(0)
 }
 
-/// The first and the last id that the group of `id` can have.
+/// The lowest and highest possible ids in the group of `id`.
 pub(crate) fn bounds(id: NodeId, bits: u8) -> (NodeId, NodeId) {
     let rest = (1 << (DIRECT - bits.min(DIRECT))) - 1;
     (NodeId::from_u64(id.as_u64() & !rest), NodeId::from_u64(id.as_u64() | rest))
