@@ -3,20 +3,20 @@
 use super::keys::{SessionKeys, hash};
 use crate::model::{HashLink, Report, SessionId, Signed};
 
-/// Links of a chain behind the one that the card names. When they are used up there is a new card with a new chain: one in so many
-/// reports, and to follow a chain from its card costs a newcomer half as many hashes.
+/// The number of links after the anchor in the card. When they run out, the host publishes a new card with a new chain.
+/// A longer chain means fewer cards, but a new peer needs half this many hashes on average to verify it.
 pub const CHAIN_LINKS: u32 = 1_024;
 
 /// A host's own chain.
 #[derive(Clone, Debug)]
 pub struct HashChain {
-    /// The report of this sequence would show the first link.
+    /// The report sequence number of the first link.
     base: u32,
     links: Vec<HashLink>,
 }
 
 impl HashChain {
-    /// For the reports above `base` in the life of that incarnation: no link serves two lives.
+    /// Creates the chain for reports above `base` in this incarnation. No link is shared between incarnations.
     #[must_use]
     pub fn new(keys: &SessionKeys, incarnation: u64, base: u32) -> Self {
         let of = [&incarnation.to_be_bytes()[..], &base.to_be_bytes()].concat();
@@ -30,17 +30,17 @@ impl HashChain {
         Self { base, links }
     }
 
-    /// The sequence whose link the card names, and that link.
+    /// The anchor published in the card: its sequence number and link.
     #[must_use]
     pub fn anchor(&self) -> (u32, HashLink) {
         (self.base, self.links[0])
     }
 
-    /// What the report of that sequence shows, and the link after it; `None`: it needs another chain.
+    /// The link that report `sequence` discloses, and the next link. `None` if the chain is exhausted.
     #[must_use]
     pub fn at(&self, sequence: u32) -> Option<(HashLink, HashLink)> {
         let place = sequence.checked_sub(self.base).filter(|place| *place > 0)? as usize;
-        // The last one is for the end alone.
+        // The last link is reserved for the departure.
         let next = self.links.get(place + 1).filter(|_| place + 2 < self.links.len())?;
         Some((self.links[place], *next))
     }
@@ -52,30 +52,31 @@ impl HashChain {
     }
 }
 
-/// The newest link that a host has shown.
+/// The latest link that a host has disclosed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShownLink {
-    /// Of the report that showed it.
+    /// The sequence number of the report that disclosed it.
     pub sequence: u32,
     /// The link.
     pub link: HashLink,
 }
 
 impl ShownLink {
-    /// The one that a card names.
+    /// The anchor in a card.
     #[must_use]
     pub fn of(signed: &Signed) -> Self {
         Self { sequence: signed.base, link: signed.anchor }
     }
 
-    /// How many hashes it costs to follow the chain from here to that sequence; `None`: it does not lead there.
+    /// The number of hashes needed to verify `sequence` from here, or `None` if it is out of range.
     #[must_use]
     pub fn distance(&self, sequence: u64) -> Option<u32> {
         let distance = sequence.checked_sub(self.sequence.into())?;
         u32::try_from(distance).ok().filter(|distance| *distance <= CHAIN_LINKS)
     }
 
-    /// Whether `link` is that of `sequence` in the chain of `session`: then the link that follows this one.
+    /// Verifies that `link` belongs to `sequence` in the chain of `session`. If so, returns the link that follows this
+    /// one.
     #[must_use]
     pub fn follow(&self, session: SessionId, sequence: u64, link: &HashLink) -> Option<HashLink> {
         self.distance(sequence)?;
@@ -88,7 +89,7 @@ impl ShownLink {
     }
 }
 
-/// The code of a report under the link that comes after its own, which nobody but its owner knows yet.
+/// A report's MAC, keyed with the next link, which only the owner knows so far.
 #[must_use]
 pub fn report_code(next: &HashLink, report: &Report) -> [u8; 2] {
     let head = [report.card.to_be_bytes(), report.version.sequence.to_be_bytes()].concat();
@@ -97,7 +98,7 @@ pub fn report_code(next: &HashLink, report: &Report) -> [u8; 2] {
     [code[0], code[1]]
 }
 
-/// The link before that of `sequence`. Session and sequence are in it, so that nobody can look for many at once.
+/// The link before that of `sequence`. Hashing in the session and sequence prevents multi-target attacks.
 fn before(session: SessionId, sequence: u64, link: &HashLink) -> HashLink {
     short(&hash(&[b"peermon link 1", &session.get().to_be_bytes(), &sequence.to_be_bytes(), link]))
 }

@@ -11,7 +11,7 @@ use crate::model::{PublicKey, SessionId, Signature};
 
 use super::once;
 
-/// What a host draws for one session. Nothing of it is stored, and nobody else ever has it.
+/// The secrets of one session. They are never stored or shared.
 #[derive(Clone)]
 pub struct SessionKeys {
     session: SessionId,
@@ -20,17 +20,17 @@ pub struct SessionKeys {
 
 struct Secret {
     bytes: Zeroizing<[u8; 32]>,
-    /// None where this host proves nothing.
+    /// None if this host does not sign its records.
     signing: Option<SigningKey>,
 }
 
-/// What two hosts know together, and nobody else.
+/// A secret that only two hosts share.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct SharedSecret([u8; 32]);
 
 impl SessionKeys {
-    /// From the system's entropy, never from a generator that a copy of this process could repeat. `is_authentic`: whether this
-    /// host proves what it says.
+    /// Generates the keys from system entropy, never from a generator that a clone of this process could repeat.
+    /// `is_authentic` enables record signing.
     #[must_use]
     pub fn draw(entropy: [u8; 32], is_authentic: bool) -> Self {
         let signing = is_authentic.then(|| SigningKey::from_bytes(&entropy));
@@ -41,35 +41,36 @@ impl SessionKeys {
         Self { session, secret: Arc::new(Secret { bytes: Zeroizing::new(entropy), signing }) }
     }
 
-    /// The session.
+    /// The session id.
     #[must_use]
     pub fn session(&self) -> SessionId {
         self.session
     }
 
-    /// Its public key, where this host proves what it says.
+    /// The public key, if this host signs its records.
     #[must_use]
     pub fn public(&self) -> Option<PublicKey> {
         self.secret.signing.as_ref().map(|signing| signing.verifying_key().to_bytes())
     }
 
-    /// Something that only this host can know, for `purpose`; the same each time.
+    /// Derives a secret for `purpose` that only this host knows. The result is deterministic.
     #[must_use]
     pub fn derive(&self, purpose: &[u8], of: &[u8]) -> [u8; 32] {
         hash(&[purpose, &*self.secret.bytes, of])
     }
 
-    /// What this host shares with who has that key (X25519, RFC 7748). The key of Ed25519 serves for both, as in its
-    /// birational form; that the two do no harm to each other was shown by Thormarker (IACR ePrint 2021/509).
+    /// The secret shared with the owner of a public key (X25519, RFC 7748). The Ed25519 key serves for both signing and
+    /// key agreement, through the birational map; Thormarker showed that this is safe (IACR ePrint 2021/509).
     #[must_use]
     pub fn agree(&self, key: &PublicKey) -> Option<SharedSecret> {
         let own = self.secret.signing.as_ref()?;
         let shared = once::secret(own.verifying_key().as_bytes(), key, || match VerifyingKey::from_bytes(key) {
-            // The same point as by Montgomery's ladder, also in constant time, and with vector instructions where there are any.
+            // This gives the same point as the Montgomery ladder, is also constant-time, and uses vector instructions
+            // if available.
             Ok(theirs) => theirs.to_edwards().mul_clamped(own.to_scalar_bytes()).to_montgomery().to_bytes(),
             Err(_) => [0; 32],
         });
-        // No key, or one of small order: everybody would know the secret.
+        // An invalid or small-order key would make the secret public.
         (shared != [0; 32]).then_some(SharedSecret(shared))
     }
 
@@ -79,14 +80,14 @@ impl SessionKeys {
 }
 
 impl SharedSecret {
-    /// Its bytes, from which keys are made.
+    /// The secret's bytes, for key derivation.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
 }
 
-/// Without a key, and with secrets that anybody can guess: for tests.
+/// Creates a session with no key and predictable secrets, for tests.
 impl From<SessionId> for SessionKeys {
     fn from(session: SessionId) -> Self {
         let bytes = Zeroizing::new(hash(&[b"guessed", &session.get().to_be_bytes()]));
@@ -112,7 +113,7 @@ impl fmt::Debug for SharedSecret {
     }
 }
 
-/// Whether who has `key` signed `words`.
+/// Whether the owner of `key` signed `words`.
 pub(super) fn has_signed(key: &PublicKey, words: &[u8], signature: &Signature) -> bool {
     once::signature(key, words, signature, || {
         let signature = ed25519_dalek::Signature::from_bytes(signature);
@@ -120,7 +121,7 @@ pub(super) fn has_signed(key: &PublicKey, words: &[u8], signature: &Signature) -
     })
 }
 
-/// The parts have fixed lengths, or come last.
+/// Every part but the last has a fixed length, so the concatenation is unambiguous.
 pub(super) fn hash(parts: &[&[u8]]) -> [u8; 32] {
     parts.iter().fold(Sha256::new(), |hash, part| hash.chain_update(part)).finalize().into()
 }

@@ -10,13 +10,14 @@ use crate::model::{PublicKey, Signature};
 
 use super::keys::hash;
 
-/// Results that are remembered, at most, of each kind: those of 2,000 hosts, 300 MB. Beyond it all are computed anew.
+/// Maximum cached results of each kind: enough for 2,000 hosts, about 300 MB. When it is full, results are computed
+/// again.
 const RESULTS_MAX: usize = 1 << 21;
 
 #[derive(Default)]
 struct Results {
     signatures: BTreeMap<[u8; 32], bool>,
-    /// Of two keys, the smaller first.
+    /// Keyed by both public keys, the smaller first.
     secrets: BTreeMap<[PublicKey; 2], [u8; 32]>,
 }
 
@@ -24,12 +25,12 @@ thread_local! {
     static RESULTS: RefCell<Option<Results>> = const { RefCell::new(None) };
 }
 
-/// From now on, this thread computes for all hosts of a fleet.
+/// Enables the cache on this thread, which simulates all hosts of a fleet.
 pub fn compute_once() {
     RESULTS.with_borrow_mut(|results| *results = Some(Results::default()));
 }
 
-/// Whether the signature is good: as `check` says, or has said.
+/// Whether the signature is valid. Calls `check` unless the result is cached.
 pub(super) fn signature(key: &PublicKey, words: &[u8], signature: &Signature, check: impl FnOnce() -> bool) -> bool {
     RESULTS.with_borrow_mut(|results| {
         let Some(Results { signatures, .. }) = results else { return check() };
@@ -40,7 +41,7 @@ pub(super) fn signature(key: &PublicKey, words: &[u8], signature: &Signature, ch
     })
 }
 
-/// The secret of two keys: as `agree` says, or has said to the other.
+/// The shared secret of two keys. Calls `agree` unless either side has already computed it.
 pub(super) fn secret(own: &PublicKey, theirs: &PublicKey, agree: impl FnOnce() -> [u8; 32]) -> [u8; 32] {
     RESULTS.with_borrow_mut(|results| {
         let Some(Results { secrets, .. }) = results else { return agree() };

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::keys::{SessionKeys, has_signed};
 use crate::model::{Card, PublicKey, Signed, Suspicion};
 
-/// Signs `card`, which has the key of these keys.
+/// Signs `card`, which must carry this session's public key.
 pub fn sign_card(keys: &SessionKeys, card: &mut Card) {
     let words = card.signed.as_ref().map(|signed| of_card(card, signed));
     let signature = words.and_then(|words| keys.sign(&words));
@@ -14,7 +14,7 @@ pub fn sign_card(keys: &SessionKeys, card: &mut Card) {
     }
 }
 
-/// Whether `signed`, which is on `card`, shows that the card is its owner's.
+/// Whether `signed`, the proof on `card`, shows that the card comes from its owner.
 #[must_use]
 pub fn is_its_owners(card: &Card, signed: &Signed) -> bool {
     has_signed(&signed.key, &of_card(card, signed), &signed.signature)
@@ -25,7 +25,7 @@ pub fn sign_suspicion(keys: &SessionKeys, suspicion: &mut Suspicion) {
     suspicion.signature = keys.sign(&of_suspicion(suspicion)).map(Box::new);
 }
 
-/// Whether who has `key` raised it.
+/// Whether the owner of `key` raised the suspicion.
 #[must_use]
 pub fn is_its_accusers(suspicion: &Suspicion, key: &PublicKey) -> bool {
     suspicion.signature.as_ref().is_some_and(|signature| has_signed(key, &of_suspicion(suspicion), signature))

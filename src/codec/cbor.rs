@@ -10,7 +10,7 @@ use super::limits::NESTING_MAX;
 /// The only canonical encoding of null (RFC 8949, section 3.3).
 const NULL_BYTE: u8 = 0xf6;
 
-/// Why bytes are not what they should be.
+/// A decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// Not canonical CBOR of the expected shape.
@@ -19,14 +19,14 @@ pub(crate) enum Fault {
     OutOfRange,
 }
 
-/// Writes item after item.
+/// Writes a sequence of items.
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
     bytes: Vec<u8>,
 }
 
 impl Writer {
-    /// With room for so many bytes: what grows by megabytes is copied again and again.
+    /// Preallocates this many bytes, which avoids repeated copying of large outputs.
     pub fn with_room(room: usize) -> Self {
         Self { bytes: Vec::with_capacity(room) }
     }
@@ -47,7 +47,7 @@ impl Writer {
         self.bytes.clear();
     }
 
-    /// Bytes that are CBOR already.
+    /// Appends bytes that are already CBOR.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
@@ -60,7 +60,7 @@ impl Writer {
         self.push(Header::Simple(if truth { simple::TRUE } else { simple::FALSE }));
     }
 
-    /// A number, or null where it is unknown.
+    /// Writes a number, or null if it is unknown.
     pub fn optional(&mut self, number: Option<impl Into<u64>>) {
         match number {
             Some(number) => self.uint(number),
@@ -86,13 +86,13 @@ impl Writer {
         self.text_of(&[text]);
     }
 
-    /// One text, made of several.
+    /// Writes several strings as one.
     pub fn text_of(&mut self, parts: &[&str]) {
         self.push(Header::Text(Some(parts.iter().map(|part| part.len()).sum())));
         parts.iter().for_each(|part| self.raw(part.as_bytes()));
     }
 
-    /// What serde makes of it: a map of its members.
+    /// Writes a value through serde, as a map of its fields.
     pub fn object(&mut self, value: &impl Serialize) {
         ciborium::into_writer(value, &mut self.bytes)
             .expect("writing to a Vec cannot fail, and all map keys are strings");
@@ -103,7 +103,7 @@ impl Writer {
     }
 }
 
-/// Reads item after item.
+/// Reads a sequence of items.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
         self.rest.len()
     }
 
-    /// Fails where something is left over.
+    /// Fails if any bytes remain.
     pub fn finish(self) -> Result<(), Fault> {
         if self.rest.is_empty() { Ok(()) } else { Err(Fault::Malformed) }
     }
@@ -143,12 +143,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A number, or null where it is unknown.
+    /// Reads a number, or null if it is unknown.
     pub fn optional<T: TryFrom<u64>>(&mut self) -> Result<Option<T>, Fault> {
         if self.null() { Ok(None) } else { self.uint().map(Some) }
     }
 
-    /// Steps over a null, where the next item is one.
+    /// Skips the next item if it is null.
     pub fn null(&mut self) -> bool {
         let is_null = self.rest.first() == Some(&NULL_BYTE);
         if is_null {
@@ -165,18 +165,18 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The same where `expected` elements must follow.
+    /// Reads the head of an array that must have `expected` elements.
     pub fn array_of(&mut self, expected: usize) -> Result<(), Fault> {
         if self.array()? == expected { Ok(()) } else { Err(Fault::Malformed) }
     }
 
-    /// An array whose `known` first elements `read` reads. What newer versions added behind is stepped over.
+    /// Reads the first `known` elements of an array with `read`, and skips any that newer versions have appended.
     pub fn row<T>(&mut self, known: usize, read: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
         let count = self.array()?;
         self.fields(count, known, read)
     }
 
-    /// The same for `count` elements whose head was read.
+    /// Does the same for an array of `count` elements whose head has been read.
     pub fn fields<T>(
         &mut self,
         count: usize,
@@ -189,7 +189,7 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    /// What serde reads, whatever its form.
+    /// Reads a value through serde, in any encoding.
     pub fn object<T: DeserializeOwned>(&mut self) -> Result<T, Fault> {
         ciborium::from_reader(&mut self.rest).map_err(|error| match error {
             ciborium::de::Error::Semantic(..) => Fault::OutOfRange,
@@ -221,7 +221,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Everything that is left: items whose meaning only newer versions know.
+    /// Returns the remaining items, which only newer versions understand.
     pub fn remainder(&mut self) -> Result<&'a [u8], Fault> {
         let all = self.rest;
         while !self.is_empty() {
@@ -230,7 +230,7 @@ impl<'a> Reader<'a> {
         Ok(all)
     }
 
-    /// Steps over one item of any canonical shape.
+    /// Skips one item of any canonical shape.
     pub fn skip(&mut self) -> Result<(), Fault> {
         self.skip_nested(NESTING_MAX)
     }
@@ -253,7 +253,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next head, where it is the shortest of its value.
+    /// Reads the next head, which must use the shortest encoding.
     fn pull(&mut self) -> Result<Header, Fault> {
         let mut decoder = Decoder::from(self.rest);
         let header = decoder.pull().map_err(|_| Fault::Malformed)?;
@@ -272,7 +272,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Bytes of the shortest head that says the same; `None` for what is never canonical here.
+/// The length of the shortest equivalent head, or `None` for types that are never canonical here.
 fn shortest(header: Header) -> Option<usize> {
     match header {
         Header::Positive(number) | Header::Negative(number) => Some(number_len(number)),
@@ -289,12 +289,12 @@ fn shortest(header: Header) -> Option<usize> {
     }
 }
 
-/// Bytes before a string or an array of that length.
+/// The length of the head of a string or array of this length.
 pub(crate) fn head_len(len: usize) -> usize {
     number_len(len as u64)
 }
 
-/// Bytes of a number in its shortest form.
+/// The length of a number's shortest encoding.
 fn number_len(number: u64) -> usize {
     match number {
         0..24 => 1,

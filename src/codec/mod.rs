@@ -9,7 +9,7 @@ mod pieces;
 pub(crate) use cbor::{Fault, Reader, Writer, head_len};
 pub(crate) use pieces::check_unique;
 
-/// Bytes from hexadecimal digits; white space between them does not count.
+/// Decodes hexadecimal digits, ignoring white space.
 #[cfg(test)]
 pub(crate) fn hex(text: &str) -> Vec<u8> {
     let digits: Vec<u32> =

@@ -20,7 +20,7 @@ impl Writer {
         self.uint(version.sequence);
     }
 
-    /// 4 or 16 bytes; an IPv4-mapped IPv6 address is the IPv4 address in it.
+    /// 4 or 16 bytes. An IPv4-mapped IPv6 address is converted to IPv4.
     pub fn address(&mut self, address: IpAddr) {
         match address.to_canonical() {
             IpAddr::V4(v4) => self.bytes(&v4.octets()),
@@ -28,12 +28,12 @@ impl Writer {
         }
     }
 
-    /// A number of processors; unknown where it is unknown or more than any machine has.
+    /// A CPU count. An implausibly large one is treated as unknown.
     pub fn cores(&mut self, cores: Option<u32>) {
         self.optional(cores.filter(|cores| *cores <= CORES_MAX));
     }
 
-    /// An array of texts, `KEY=VALUE` each.
+    /// An array of `KEY=VALUE` strings.
     pub fn labels(&mut self, labels: &[Label]) {
         self.array(labels.len());
         for label in labels {
@@ -41,7 +41,7 @@ impl Writer {
         }
     }
 
-    /// Text that is safe on a terminal: what else is in it becomes a question mark, what is too long is cut.
+    /// Text that is safe on a terminal. Other characters become question marks, and overlong text is truncated.
     pub fn plain_text(&mut self, text: &str, max: usize) {
         let is_plain = |char: char| char == ' ' || char.is_ascii_graphic();
         let plain: String = text.chars().take(max).map(|char| if is_plain(char) { char } else { '?' }).collect();
@@ -58,7 +58,7 @@ impl Reader<'_> {
         Ok(Version { incarnation: self.uint()?, sequence: self.uint()? })
     }
 
-    /// An address that one host can have: not "any", no broadcast, no multicast.
+    /// A unicast address: not unspecified, broadcast or multicast.
     pub fn address(&mut self) -> Result<IpAddr, Fault> {
         let address = self.any_address()?;
         let is_broadcast = matches!(address, IpAddr::V4(v4) if v4.is_broadcast());
@@ -68,7 +68,7 @@ impl Reader<'_> {
         Ok(address)
     }
 
-    /// Any address: a sender's is what it wrote into its datagram.
+    /// Any address, since a sender can put any source address in its datagram.
     pub fn any_address(&mut self) -> Result<IpAddr, Fault> {
         let bytes = self.bytes()?;
         let address = match (<[u8; 4]>::try_from(bytes), <[u8; 16]>::try_from(bytes)) {
@@ -79,7 +79,7 @@ impl Reader<'_> {
         if address == address.to_canonical() { Ok(address) } else { Err(Fault::OutOfRange) }
     }
 
-    /// A port with one above it.
+    /// A port that is not the highest, because the next one is used too.
     pub fn port(&mut self) -> Result<u16, Fault> {
         let port = self.uint()?;
         if (1..=PORT_MAX).contains(&port) { Ok(port) } else { Err(Fault::OutOfRange) }
@@ -119,7 +119,7 @@ impl Reader<'_> {
         if count > max {
             return Err(Fault::OutOfRange);
         }
-        // Not with_capacity: memory follows what is really there.
+        // Avoid with_capacity: the declared length is untrusted.
         let mut values = Vec::new();
         for _ in 0..count {
             values.push(read(self)?);
@@ -127,7 +127,7 @@ impl Reader<'_> {
         Ok(values)
     }
 
-    /// The same where each value is above the one before: a set that has one form only.
+    /// Like an array, but strictly ascending, so that a set has only one encoding.
     pub fn set<T: Ord>(
         &mut self,
         max: usize,
@@ -138,7 +138,7 @@ impl Reader<'_> {
     }
 }
 
-/// Fails where two of `values` are the same.
+/// Fails if `values` contains duplicates.
 pub(crate) fn check_unique<T: Ord>(values: impl ExactSizeIterator<Item = T>) -> Result<(), Fault> {
     let count = values.len();
     if count < 2 || values.collect::<BTreeSet<_>>().len() == count { Ok(()) } else { Err(Fault::OutOfRange) }

@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use crate::model::{Message, NodeId, Timestamp};
 
-/// The next hello to who has not answered: an answer takes a round trip.
+/// The time before a hello is repeated, which allows for a round trip.
 const HELLO_PAUSE: Duration = Duration::from_millis(150);
 
-/// What has waited for longer would be old news.
+/// Messages that have waited longer are stale and are dropped.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Memory of all that waits, in bytes: what a relay of the largest network tells its group. What comes when it is full is
-/// dropped, and asked for later.
+/// Memory limit of the queue in bytes, enough for a relay's bundles in the largest network. Overflow is dropped and
+/// recovered by repair.
 const WAITING_MAX: usize = 1 << 20;
 
-/// What waits, and for whom.
+/// The queued messages by recipient.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnsentMessages {
     hosts: BTreeMap<NodeId, HostQueue>,
     size: usize,
-    /// No hello is due before.
+    /// The earliest time at which a hello is due.
     due: Option<Timestamp>,
 }
 
@@ -31,7 +31,7 @@ struct HostQueue {
     hello_due: Timestamp,
 }
 
-/// A message, and the address of ours that was asked where it is an answer.
+/// A message and, for a reply, the local address that received the request.
 #[derive(Clone, Debug)]
 struct QueuedMessage {
     since: Timestamp,
@@ -40,7 +40,7 @@ struct QueuedMessage {
 }
 
 impl UnsentMessages {
-    /// Returns whether `id` is to be greeted now.
+    /// Queues a message. Returns whether to send `id` a hello now.
     pub fn push(&mut self, now: Timestamp, id: NodeId, asked: Option<IpAddr>, message: Message) -> bool {
         let size = message.memory();
         if self.size + size > WAITING_MAX {
@@ -59,7 +59,7 @@ impl UnsentMessages {
         self.due
     }
 
-    /// Who is to be greeted again. What has waited for too long is dropped.
+    /// Returns the members that need another hello, and drops expired messages.
     pub fn take_due(&mut self, now: Timestamp) -> Vec<NodeId> {
         let mut due = Vec::new();
         if self.due.is_none_or(|due| due > now) {
@@ -80,7 +80,7 @@ impl UnsentMessages {
         due
     }
 
-    /// `id` has answered: what waits for it, as old as it has grown.
+    /// Returns the messages for `id`, which has now responded, with their ages updated.
     pub fn take(&mut self, now: Timestamp, id: NodeId) -> Vec<(Option<IpAddr>, Message)> {
         let waiting = self.hosts.remove(&id).map(|host| host.messages).unwrap_or_default();
         self.size -= waiting.iter().map(|waiting| waiting.message.memory()).sum::<usize>();

@@ -17,12 +17,12 @@ fn v6(host: usize) -> IpAddr {
     IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, host as u16 + 1])
 }
 
-/// Two hosts with an address in each family, of which the second one looks for the first.
+/// Two dual-stack hosts. The second has the first as its seed.
 struct Pair {
     now: Timestamp,
     hosts: [Membership; 2],
     drawn: u8,
-    /// What the hosts have sent since this was last emptied: who, and what.
+    /// The datagrams sent since this was last cleared, with their senders.
     sent: Vec<(usize, Transmit)>,
     /// When the first host took samples, and when it ran its timers.
     samples: Vec<Timestamp>,
@@ -58,7 +58,7 @@ impl Pair {
         pair
     }
 
-    /// Two that know each other.
+    /// Two hosts that know each other.
     fn settled() -> Self {
         let mut pair = Self::new();
         pair.run(Duration::from_secs(3));
@@ -66,7 +66,7 @@ impl Pair {
         pair
     }
 
-    /// Lets `span` pass; what is sent arrives a millisecond later.
+    /// Advances time by `span`. Datagrams take a millisecond.
     fn run(&mut self, span: Duration) {
         let end = self.now.after(span);
         while self.now < end {
@@ -109,7 +109,7 @@ impl Pair {
         }
     }
 
-    /// A ping of the first host to the second one, as it is on the wire.
+    /// An encrypted ping from the first host to the second.
     fn ping(&mut self) -> Vec<u8> {
         let to = Destination::Member(self.hosts[1].node().id());
         let sealed = self.hosts[0].session.seal(self.now, &to, &Message::Ping { token: 7 });
@@ -127,7 +127,7 @@ fn an_answer_leaves_from_the_address_that_was_asked_and_all_else_from_the_port_a
     };
     for (host, Transmit { source, content, .. }) in pair.sent.drain(..) {
         match source {
-            // What answers later, or was asked for by a timer, does not know where.
+            // Delayed replies and timer-driven messages have no known source address.
             Source::Asked(address) => assert!(is_answer(&content) && address.is_none_or(|asked| asked == v4(host))),
             Source::Above => assert!(!is_answer(&content), "{content:?}"),
         }

@@ -34,88 +34,89 @@ use crate::reservation::endpoint::Endpoint;
 use crate::reservation::protocol::Topic;
 use held::UnsentMessages;
 
-/// A datagram that lay in the socket for longer is dropped: this process was stopped, and what is in it is asked for again.
+/// A datagram that was queued for longer is dropped: this process was stopped, and repair will fetch the contents
+/// again.
 const LAG_MAX: Duration = Duration::from_secs(1);
 
-/// What the shell draws and reads for each start.
+/// The values that the I/O layer supplies at each start.
 #[derive(Clone, Debug)]
 pub struct Life {
-    /// From the system's entropy.
+    /// The session keys, from system entropy.
     pub keys: SessionKeys,
-    /// Seconds since 1970: a hint for the incarnation.
+    /// The Unix time, as a hint for the incarnation.
     pub wall_seconds: u64,
-    /// From the system's entropy.
+    /// The random seed, from system entropy.
     pub seed: u64,
 }
 
-/// What became of a datagram.
+/// The result of receiving a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
-    /// It was sealed for this host alone, and opened.
+    /// It was encrypted for this host and was decrypted.
     Ours,
-    /// A hello, which whoever listens here may answer.
+    /// A hello, which any listener at this address may answer.
     Hello,
-    /// It is counted in [`Session::rejects`].
+    /// It was rejected and counted in [`Session::rejects`].
     Refused(Reject),
 }
 
-/// What the shell is to do.
+/// An action for the I/O layer.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// Send datagrams.
     Transmit(Transmit),
-    /// Read this host's load and answer with [`Membership::publish`].
+    /// Sample this host's metrics and respond with [`Membership::publish`].
     Measure,
-    /// Draw a session from the system's entropy, and answer with [`Membership::begin`].
+    /// Generate a session from system entropy and respond with [`Membership::begin`].
     DrawSession,
-    /// Tell the operator.
+    /// Log an event.
     Event(Event),
-    /// A member speaks of the last day. What is remembered is no part of the membership: [`Membership::speak`] answers it.
+    /// A history backfill message arrived. History is kept outside the membership; reply with [`Membership::speak`].
     Past(NodeId, PastTalk),
 }
 
-/// Datagrams, sealed.
+/// Encrypted datagrams to send.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Transmit {
-    /// From which port and address they leave.
+    /// The source port and address.
     pub source: Source,
-    /// Where they go.
+    /// The destination.
     pub to: SocketAddr,
     /// Each is one UDP payload.
     pub datagrams: Vec<Vec<u8>>,
-    /// What was sealed.
+    /// What they contain.
     pub content: Content,
 }
 
-/// From where datagrams leave.
+/// The source of outgoing datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// An answer: from the port that was asked, and from the address that was, where it is known.
+    /// A reply, sent from the port and, if known, the address that received the request.
     Asked(Option<IpAddr>),
-    /// What nobody asked for: from the port above.
+    /// An unsolicited message, sent from the next port up.
     Above,
 }
 
-/// What is in datagrams that leave.
+/// The content of outgoing datagrams.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Content {
-    /// What the state machine says.
+    /// A gossip message.
     Message(Message),
-    /// "Who listens there?"
+    /// A hello, which starts a handshake.
     Hello,
-    /// The answer to that.
+    /// The response to a hello.
     Welcome,
-    /// "A counter of yours came here before": [`Session::notices`].
+    /// A notice that a counter was reused; see [`Session::notices`].
     Notice,
 }
 
-/// What is to be done, in this order.
+/// An entry in the action queue.
 #[derive(Clone, Debug)]
 enum Todo {
     Transmit(Transmit),
-    /// The state machine wants it; beside it the address of ours that was asked.
+    /// An output of the state machine, with the local address that received the request.
     Output(Option<IpAddr>, Output),
-    /// The session was found to be spent.
+    /// The session is exhausted.
     LeaveSession,
     Past(NodeId, PastTalk),
 }
@@ -127,10 +128,10 @@ pub struct Membership {
     session: Session,
     todo: VecDeque<Todo>,
     held: UnsentMessages,
-    /// Of the step at hand.
+    /// The outputs of the current step.
     outputs: Vec<Output>,
     is_mute: bool,
-    /// It says goodbye: nothing can wait for an answer any more.
+    /// Whether the host is leaving, so that no message can wait for a handshake.
     is_leaving: bool,
     silent: Option<Family>,
     reservations: Endpoint,
@@ -138,7 +139,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// A host that knows nobody, in the network of that name.
+    /// Creates a host without peers in the named network.
     #[must_use]
     pub fn new(
         now: Timestamp,
@@ -165,30 +166,30 @@ impl Membership {
         }
     }
 
-    /// What it knows.
+    /// The gossip state.
     #[must_use]
     pub fn node(&self) -> &Node {
         &self.node
     }
 
-    /// How it seals.
+    /// The encryption state.
     #[must_use]
     pub fn session(&self) -> &Session {
         &self.session
     }
 
-    /// When [`Membership::tick`] is wanted at the latest.
+    /// The latest time for the next [`Membership::tick`].
     #[must_use]
     pub fn deadline(&self) -> Timestamp {
         self.held.due().into_iter().fold(self.node.next_deadline(), Timestamp::min)
     }
 
-    /// The deadline has come. What has arrived by now is to be received before: what lies in a socket is no silence.
+    /// Handles the deadline. Receive all queued datagrams first, so that they are not mistaken for silence.
     pub fn tick(&mut self, now: Timestamp) {
         self.step(now, Input::Tick);
     }
 
-    /// A datagram came from `from` to that address of ours, and lay in the socket for `lag`.
+    /// Handles a datagram from `from` to a local address, which was queued in the socket for `lag`.
     pub fn receive(
         &mut self,
         now: Timestamp,
@@ -243,12 +244,12 @@ impl Membership {
         receipt
     }
 
-    /// Anything else happened.
+    /// Handles any other input.
     pub fn step(&mut self, now: Timestamp, input: Input) {
         self.step_asked(now, None, input);
     }
 
-    /// The answer to [`Action::Measure`]: this host's figures. Labels and software are those of its identity.
+    /// The response to [`Action::Measure`]: this host's metrics. Labels and version come from its identity.
     pub fn publish(&mut self, now: Timestamp, read: &HostFacts) {
         let (HostFacts { labels, software, .. }, _) = HostFacts::heard(None, self.node.as_set());
         let mut facts = HostFacts { labels, software, ..read.clone() };
@@ -257,7 +258,7 @@ impl Membership {
             ledger.reserved().map(|(gpus, since, user)| GpuReservation { gpus, since, user: user.map(str::to_owned) });
         self.gpus.publish(now, &mut facts, &reserved.collect::<Vec<_>>(), ledger.waiting());
         let told = self.node.said().map(|said| {
-            // What changes little by little is compared with what others have, not with the last reading.
+            // Compare with the published values, not the last sample, so that gradual changes are noticed.
             let (told, _) = HostFacts::heard(Some(&said.quick), self.node.on_card().unwrap_or(&said.slow));
             HostFacts { not_offered: said.not_offered, ..told }
         });
@@ -295,7 +296,7 @@ impl Membership {
         self.reservations.take_events()
     }
 
-    /// What is no gossip: a host is asked for something by another one.
+    /// Handles the requests that are not part of gossip.
     fn take_question(&mut self, now: Timestamp, asked: Option<IpAddr>, sender: Option<NodeId>, message: &Message) {
         match (sender, message) {
             (Some(by), Message::Claim(claim)) => {
@@ -311,20 +312,20 @@ impl Membership {
         }
     }
 
-    /// All hosts, this one included, in order of ids, as a client is shown them.
+    /// The client view of all hosts, including this one, sorted by id.
     #[must_use]
     pub fn hosts(&self, now: Timestamp) -> Vec<HostView> {
         self.node.rows(now, &[]).iter().map(|row| facts::view(row, now)).collect()
     }
 
-    /// The answer to [`Action::DrawSession`].
+    /// The response to [`Action::DrawSession`].
     pub fn begin(&mut self, now: Timestamp, keys: SessionKeys) {
         self.session.begin(now, keys.clone());
         self.node.members().into_iter().for_each(|member| self.admit(now, member));
         self.step(now, Input::SessionDrawn(keys));
     }
 
-    /// Files were read again.
+    /// Applies a reloaded configuration.
     pub fn reload(&mut self, now: Timestamp, keyring: Keyring, valid: NetworkList, slow: Body) {
         let key_ids = keyring.key_ids();
         self.session.set_valid(valid.clone());
@@ -332,7 +333,7 @@ impl Membership {
         self.step(now, Input::Reload { valid, slow, key_ids });
     }
 
-    /// Whether it has no address that others could be told: until it has, it says nothing and takes nothing in.
+    /// Whether the host has no address to advertise. Until it has one, it neither sends nor accepts messages.
     #[must_use]
     pub fn is_mute(&self) -> bool {
         self.is_mute
@@ -343,8 +344,8 @@ impl Membership {
         self.is_mute = is_mute;
     }
 
-    /// From now on members are spoken to in the other family, as long as they have an address there: in this one nobody
-    /// answers this host. Others may reach each other there all the same.
+    /// Switches to members' addresses in the other family, where they have one, because this host gets no replies in
+    /// the current one. Other hosts may still reach each other in it.
     pub fn avoid(&mut self, now: Timestamp, silent: Option<Family>) {
         if self.silent != silent {
             self.silent = silent;
@@ -352,22 +353,23 @@ impl Membership {
         }
     }
 
-    /// Goes on with `counter`, where that is higher than the next: what a long life does. For tests of the end of a session.
+    /// Advances the counter to `counter` if that is higher, for tests of session exhaustion.
     pub fn skip_to_counter(&mut self, counter: u32) {
         self.session.skip_to_counter(counter);
     }
 
-    /// Says `message` besides what its rules say.
+    /// Sends `message` outside the gossip protocol's own rules.
     pub fn speak(&mut self, to: Destination, message: Message) {
         self.todo.push_back(Todo::Output(None, Output::Send { to, message }));
     }
 
-    /// What is to be done next; nothing, until something happens.
+    /// Returns the next action, if any.
     pub fn poll(&mut self, now: Timestamp) -> Option<Action> {
         self.poll_saying(now, |_, message| message)
     }
 
-    /// As [`Membership::poll`], for a host of another version: `say` has the last word on what this one (the id) says.
+    /// Like [`Membership::poll`], but `say` can rewrite each outgoing message, given this host's id. This simulates
+    /// another version.
     pub fn poll_saying(&mut self, now: Timestamp, say: impl Fn(NodeId, Message) -> Message) -> Option<Action> {
         loop {
             match self.todo.pop_front()? {
@@ -417,7 +419,7 @@ impl Membership {
         Some(Transmit { source, to: sealed.to, datagrams: sealed.datagrams, content: Content::Message(message) })
     }
 
-    /// Tells the sealing of a member, and of where it is reached.
+    /// Passes a member and its address to the session layer.
     fn admit(&mut self, now: Timestamp, mut member: Member) {
         if self.silent == Some(Family::of(member.address.ip()))
             && let Some(row) = self.node.row(now, member.id)

@@ -8,34 +8,34 @@ use super::recent::Recent;
 use crate::model::Timestamp;
 use crate::wire::limits::DATAGRAM_MAX;
 
-/// Addresses that are remembered: as many as may join a large network at once. Who is forgotten has its
-/// budgets again, and must ask again before anything is sent there.
+/// Maximum addresses tracked, enough for a mass join of a large network. An evicted address gets fresh budgets, but
+/// must send again before anything is sent to it.
 pub(super) const ADDRESSES_MAX: usize = 4_096;
 
-/// Hellos of one address: eight hosts there, one a second with each of four keys; twice that at once.
+/// The hello rate per address: eight hosts, each sending one a second with each of four keys. The burst is twice that.
 const HELLOS: Rate = Rate { burst: 64, pause: Duration::from_micros(31_250) };
 
-/// Datagrams of strangers at one address, and of members that have answered no hello: a host is so for the few datagrams until its
-/// card is here and its address has answered.
+/// The rate per address for non-members and for members that have not completed a handshake. A host is in that state
+/// only for the few datagrams until its card arrives and its address responds.
 const QUESTIONS: Rate = Rate { burst: 128, pause: Duration::from_micros(15_625) };
 
-/// Most that an address can save up.
+/// The maximum credit of an address.
 const CREDIT_MAX: Credit = Credit { datagrams: 128, bytes: 64 << 10 };
 
-/// What may go to an address that answered a hello of ours: our card, our hash, one question. The welcome
-/// shows that who is there receives what is sent there, and asked for it.
+/// The credit of an address that answered our hello: enough for our card, our digest and one request. The welcome
+/// proves that the peer receives traffic there and wants it.
 const WELCOME_CREDIT: Credit = Credit { datagrams: 4, bytes: 2 * DATAGRAM_MAX };
 
-/// All addresses from which something opened that came from no member.
+/// The addresses from which a non-member's datagram was decrypted.
 #[derive(Clone, Debug)]
 pub(super) struct Addresses(Recent<IpAddr, AddressState>);
 
-/// What came and was not answered. Both are counted, so that no answer outweighs its question, whatever headers
-/// a network adds to each datagram.
+/// Traffic received and not yet answered. Both datagrams and bytes are counted, so that no reply exceeds its request
+/// whatever headers the network adds.
 #[derive(Clone, Copy, Debug, Default)]
 struct Credit {
     datagrams: usize,
-    /// Of payload.
+    /// Payload bytes.
     bytes: usize,
 }
 
@@ -44,7 +44,7 @@ struct AddressState {
     hellos: TokenBucket,
     questions: TokenBucket,
     credit: Credit,
-    /// Id of the key that opened the last of them: who is there holds it.
+    /// The id of the key that decrypted the last datagram, which the peer therefore holds.
     key_id: u8,
 }
 
@@ -53,17 +53,17 @@ impl Addresses {
         Self(Recent::new(ADDRESSES_MAX))
     }
 
-    /// Whether a hello from there may be answered.
+    /// Whether a hello from this address may be answered.
     pub fn take_hello(&mut self, now: Timestamp, address: IpAddr) -> bool {
         self.place(now, address).hellos.take(now, HELLOS)
     }
 
-    /// Whether a stranger there may say something.
+    /// Whether a datagram from a non-member at this address may be accepted.
     pub fn take_question(&mut self, now: Timestamp, address: IpAddr) -> bool {
         self.place(now, address).questions.take(now, QUESTIONS)
     }
 
-    /// So many bytes of a stranger came from there, in one datagram.
+    /// Credits the address with one datagram of this size from a non-member.
     pub fn receive(&mut self, now: Timestamp, address: IpAddr, bytes: usize, key_id: u8) {
         let place = self.place(now, address);
         let Credit { datagrams, bytes: saved } = place.credit;
@@ -74,7 +74,7 @@ impl Addresses {
         place.key_id = key_id;
     }
 
-    /// A hello of ours was answered from there.
+    /// Records that the address answered our hello.
     pub fn welcome(&mut self, now: Timestamp, address: IpAddr, key_id: u8) {
         let place = self.place(now, address);
         place.credit = Credit {
@@ -84,7 +84,7 @@ impl Addresses {
         place.key_id = key_id;
     }
 
-    /// Whether a datagram of so many bytes may go there; then it counts as gone.
+    /// Whether a datagram of this size may be sent to the address. If so, it is charged.
     pub fn spend(&mut self, address: IpAddr, bytes: usize) -> bool {
         let Some(place) = self.0.touch(address.to_canonical()) else { return false };
         let Credit { datagrams, bytes: saved } = place.credit;
@@ -93,7 +93,7 @@ impl Addresses {
         true
     }
 
-    /// The key that who is there holds.
+    /// The key that the peer at this address holds.
     pub fn key_id(&self, address: IpAddr) -> Option<u8> {
         self.0.get(address.to_canonical()).map(|place| place.key_id)
     }

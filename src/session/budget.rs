@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use crate::model::Timestamp;
 
-/// What a [`TokenBucket`] grants.
+/// The parameters of a [`TokenBucket`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rate {
-    /// So many at once,
+    /// The burst size.
     pub burst: u32,
-    /// and one more each.
+    /// The time to gain one token.
     pub pause: Duration,
 }
 
-/// What one sender has left of a [`Rate`].
+/// One sender's remaining allowance under a [`Rate`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TokenBucket {
     left: u32,
@@ -21,12 +21,12 @@ pub(super) struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// Untouched.
+    /// A full bucket.
     pub fn full(now: Timestamp, rate: Rate) -> Self {
         Self { left: rate.burst, counted: now }
     }
 
-    /// Takes one where one is left.
+    /// Takes a token if one is available.
     pub fn take(&mut self, now: Timestamp, rate: Rate) -> bool {
         let earned = now.since(self.counted).as_micros() / rate.pause.as_micros().max(1);
         let earned = u32::try_from(earned).unwrap_or(u32::MAX);

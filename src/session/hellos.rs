@@ -6,28 +6,29 @@ use std::time::Duration;
 
 use crate::model::Timestamp;
 
-/// What only whoever receives a hello can answer.
+/// A challenge that only the receiver of a hello can answer.
 pub(super) type Challenge = [u8; 12];
 
-/// Tells one hello from all others.
+/// A value that uniquely identifies a hello.
 pub(super) type Tag = [u8; 8];
 
-/// A welcome counts this long after its hello: a slow network and a busy host, and not somebody who kept it.
+/// A welcome is accepted for this long after its hello, which allows for a slow network and a busy host but not for a
+/// delayed replay.
 const WELCOME_WAIT: Duration = Duration::from_secs(5);
 
-/// Hellos that wait for their welcome: one with each of four keys to a thousand seeds.
+/// Maximum outstanding hellos: one with each of four keys to a thousand seeds.
 pub(super) const ASKED_MAX: usize = 4_096;
 
-/// Hellos of others that are remembered, so that copies are refused. Who copies more than that gets answers
-/// no longer than the copies, for a session that opens them no more.
+/// Maximum received hellos remembered for replay detection. An older replay gets only a reply that is no larger than
+/// itself, for a session that can no longer decrypt it.
 pub(super) const ANSWERED_MAX: usize = 4_096;
 
-/// Both lists.
+/// The sent and the received hellos.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Hellos {
-    /// By our counter, which rises with the time.
+    /// Keyed by our counter, which increases over time.
     asked: BTreeMap<u32, SentHello>,
-    /// By the last bytes of their tags: whoever holds the network's key could say a hello with another's counter before it does.
+    /// Keyed by the last bytes of the tag, because any key holder could send a hello with another host's counter first.
     answered: BTreeSet<Tag>,
     order: VecDeque<Tag>,
 }
@@ -40,7 +41,7 @@ struct SentHello {
 }
 
 impl Hellos {
-    /// A hello with `counter` leaves.
+    /// Records a sent hello with `counter`.
     pub fn ask(&mut self, now: Timestamp, counter: u32, to: SocketAddr, challenge: Challenge) {
         while let Some(oldest) = self.asked.first_entry()
             && (now.since(oldest.get().at) > WELCOME_WAIT || self.asked.len() >= ASKED_MAX)
@@ -50,7 +51,7 @@ impl Hellos {
         self.asked.insert(counter, SentHello { to, challenge, at: now });
     }
 
-    /// A welcome to the hello with `counter` came from `from`: what was asked there, if it waits.
+    /// The outstanding challenge for a welcome from `from` to the hello with `counter`, if any.
     pub fn challenge(&self, now: Timestamp, counter: u32, from: SocketAddr) -> Option<Challenge> {
         let asked = self.asked.get(&counter)?;
         let place = |address: SocketAddr| (address.ip().to_canonical(), address.port());
@@ -58,22 +59,22 @@ impl Hellos {
         is_asked.then_some(asked.challenge)
     }
 
-    /// It is the right answer: where that hello went.
+    /// Completes the handshake after a correct answer, and returns the hello's destination.
     pub fn take(&mut self, counter: u32) -> Option<SocketAddr> {
         self.asked.remove(&counter).map(|asked| asked.to)
     }
 
-    /// This host has a new session: welcomes to the old one open no more.
+    /// Discards the outstanding hellos after a session change, since their welcomes can no longer be decrypted.
     pub fn forget_asked(&mut self) {
         self.asked.clear();
     }
 
-    /// Whether this hello came before.
+    /// Whether this hello is a replay.
     pub fn has_answered(&self, tag: Tag) -> bool {
         self.answered.contains(&tag)
     }
 
-    /// A hello opened.
+    /// Records a decrypted hello.
     pub fn remember(&mut self, tag: Tag) {
         if self.order.len() >= ANSWERED_MAX
             && let Some(oldest) = self.order.pop_front()

@@ -11,29 +11,29 @@ use zeroize::{ZeroizeOnDrop, Zeroizing};
 use crate::authentic::SharedSecret;
 use crate::model::SessionId;
 
-/// Most keys in a ring. Each costs a hello wherever one is said.
+/// Maximum keys in a keyring. A handshake sends one hello per key.
 pub use crate::wire::limits::KEY_IDS_MAX as KEYS_MAX;
 
-/// Bytes of a key: what AES-256 takes.
+/// The key length for AES-256.
 const KEY_BYTES: usize = 32;
 
-/// A key as it stands in a key file.
+/// The length of a key in a key file.
 const KEY_DIGITS: usize = 2 * KEY_BYTES;
 
-/// What a cipher keeps of its key is wiped with it: without that feature of the crate this does not compile.
+/// Fails to compile unless the cipher crate's feature for wiping key material on drop is enabled.
 const _: () = {
     const fn is_wiped<T: ZeroizeOnDrop>() {}
     is_wiped::<Aes256>();
 };
 
-/// One key. Its bytes are not kept; nothing prints what is made of them, and it is wiped when it is dropped.
+/// One key. The raw bytes are not kept, and the derived material is never printed and is wiped on drop.
 #[derive(Clone)]
 pub(super) struct Key {
     id: u8,
-    /// Tells it from all others.
+    /// A value that uniquely identifies the key.
     hash: [u8; 32],
     cipher: Aes256GcmSiv,
-    /// From which keys for one pair of hosts are made.
+    /// The material from which pairwise keys are derived.
     pairs: Zeroizing<[u8; 32]>,
 }
 
@@ -47,8 +47,8 @@ impl Key {
         Self { id: hash[0], hash, cipher: Aes256GcmSiv::new(bytes.into()), pairs: Zeroizing::new(pairs) }
     }
 
-    /// What seals between two sessions whose hosts share `secret`: only who holds the network's key and has one of the two keys
-    /// can make it (HKDF, RFC 5869).
+    /// The cipher for two sessions whose hosts share `secret`. Deriving it needs both the cluster key and one of the
+    /// two session keys (HKDF, RFC 5869).
     pub fn for_pair(&self, secret: &SharedSecret, sessions: [SessionId; 2]) -> Cipher {
         let [first, second] = if sessions[0] < sessions[1] { sessions } else { [sessions[1], sessions[0]] };
         let mut key = Zeroizing::new([0; KEY_BYTES]);
@@ -59,78 +59,78 @@ impl Key {
         Cipher { key_id: self.id, cipher: Aes256GcmSiv::new((&*key).into()) }
     }
 
-    /// What seals for whoever holds the network's key.
+    /// The cipher that all holders of the cluster key share.
     pub fn for_all(&self) -> Cipher {
         Cipher { key_id: self.id, cipher: self.cipher.clone() }
     }
 
-    /// First byte of the key's hash: picks the key at once.
+    /// The first byte of the key's hash, which selects the key without trial decryption.
     pub fn id(&self) -> u8 {
         self.id
     }
 }
 
-/// What a datagram is sealed with.
+/// The cipher for one datagram.
 #[derive(Clone)]
 pub(super) struct Cipher {
-    /// Of the network's key.
+    /// The id of the cluster key.
     pub key_id: u8,
     pub cipher: Aes256GcmSiv,
 }
 
-/// Up to four keys of 32 bytes; all open, the first that a member's card lists seals.
+/// Up to four 32-byte keys. All of them decrypt; the first one that a member's card lists encrypts.
 #[derive(Clone)]
 pub struct Keyring {
     keys: Vec<Key>,
     is_keyed: bool,
 }
 
-/// Why a text is no key file. Never says what a key is.
+/// Why a key file is invalid. The error never reveals a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// Nothing but comments and empty lines.
     #[error("no key found; expected a line of {KEY_DIGITS} hex digits")]
     Empty,
-    /// Not the length of a key.
+    /// A line has the wrong length.
     #[error("line {line}: expected {KEY_DIGITS} hex digits, found {found} characters")]
     Length {
-        /// Which line, from 1.
+        /// The line number, from 1.
         line: usize,
-        /// How many characters stand there.
+        /// The number of characters found.
         found: usize,
     },
-    /// As long as a key, but not written in hex.
+    /// A line has the right length but is not hexadecimal.
     #[error("line {line}: expected {KEY_DIGITS} hex digits, found a non-hex character")]
     Digit {
-        /// Which line, from 1.
+        /// The line number, from 1.
         line: usize,
     },
-    /// All its bytes are the same: a place holder, which anybody would guess.
+    /// All bytes of a key are equal, so it is a guessable placeholder.
     #[error("line {line}: the key is not random")]
     Guessable {
-        /// Which line, from 1.
+        /// The line number, from 1.
         line: usize,
     },
-    /// The same key again.
+    /// A key is repeated.
     #[error("line {line}: duplicate of the key on line {first}")]
     Twice {
-        /// Which line, from 1.
+        /// The line number, from 1.
         line: usize,
-        /// Where it stood first.
+        /// The line of its first occurrence.
         first: usize,
     },
-    /// Two keys with one id: a host that has only one of them could not tell which was meant.
+    /// Two keys have the same id, so a host with only one of them could not tell which is meant.
     #[error("line {line}: this key has the same id as the key on line {first}")]
     SameId {
-        /// Which line, from 1.
+        /// The line number, from 1.
         line: usize,
-        /// Where the other one stands.
+        /// The line of the other key.
         first: usize,
     },
     /// More than [`KEYS_MAX`].
     #[error("line {line}: more than {KEYS_MAX} keys")]
     TooMany {
-        /// Which line, from 1.
+        /// The line number, from 1.
         line: usize,
     },
 }
@@ -150,10 +150,9 @@ impl KeyError {
 }
 
 impl Keyring {
-    /// The ring of a key file: up to [`KEYS_MAX`] keys, one a line, each 64 hex digits; what follows a `#`
-    /// is a comment.
+    /// Parses a key file: up to [`KEYS_MAX`] keys of 64 hex digits, one per line. `#` starts a comment.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
-        // With room for all: what grows leaves a copy behind.
+        // Allocate enough at once, because reallocation would leave a copy of the keys behind.
         let mut keys: Vec<Key> = Vec::with_capacity(KEYS_MAX);
         let mut read: Vec<(usize, Zeroizing<[u8; KEY_BYTES]>)> = Vec::with_capacity(KEYS_MAX);
         for (line, content) in (1..).zip(text.lines()) {
@@ -178,8 +177,8 @@ impl Keyring {
         if keys.is_empty() { Err(KeyError::Empty) } else { Ok(Self { keys, is_keyed: true }) }
     }
 
-    /// The ring of an open network: one key that is derived from the network's name. Protects against
-    /// nobody; keeps networks apart and detects damage.
+    /// The keyring of an open network: one key derived from the network name. It gives no security, but separates
+    /// networks and detects corruption.
     #[must_use]
     pub fn open(network: &str) -> Self {
         let mut hash = Sha256::new();
@@ -200,7 +199,7 @@ impl Keyring {
         self.keys.iter().map(Key::id).collect()
     }
 
-    /// Whether one key is in both: then their owners understand each other.
+    /// Whether the keyrings share a key, so that their owners can communicate.
     #[must_use]
     pub fn has_key_of(&self, other: &Self) -> bool {
         self.keys.iter().any(|key| other.keys.iter().any(|other| other.hash == key.hash))
@@ -211,12 +210,12 @@ impl Keyring {
         &self.keys
     }
 
-    /// The first of ours that a host with these keys holds; our first where it seems to hold none.
+    /// Our first key that a host with these key ids holds, or else our first key.
     pub(super) fn for_holder_of(&self, ids: &[u8]) -> &Key {
         self.keys.iter().find(|key| ids.contains(&key.id)).unwrap_or(&self.keys[0])
     }
 
-    /// All that a datagram with this key id may be sealed with.
+    /// All keys with this id.
     pub(super) fn with_id(&self, id: u8) -> impl Iterator<Item = &Key> {
         self.keys.iter().filter(move |key| key.id == id)
     }
@@ -228,7 +227,7 @@ impl fmt::Debug for Keyring {
     }
 }
 
-/// The text of a new key file with one key of these bytes, which come from the system's entropy.
+/// The text of a new key file with one key. The bytes must come from system entropy.
 #[must_use]
 pub fn new_key_file(entropy: &[u8; KEY_BYTES]) -> String {
     let digits: String = entropy.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -14,12 +14,12 @@ use super::*;
 use crate::model::{Age, Aged, Body, Dice, Known, Record, Suspicion, Version};
 use crate::wire::limits::HOSTS_MAX;
 
-/// Cases per law, in CI too.
+/// Cases per property, including in CI.
 const CASES: u32 = 1_000;
 
 const NOW: Timestamp = Timestamp::ZERO;
 
-/// Host number `number`, who knows nobody.
+/// Host number `number`, with no peers.
 fn session(number: u64) -> Session {
     let keyring = Keyring::open("lab");
     Session::new(NOW, "lab", keyring, NetworkList::default(), DATAGRAM_DEFAULT, SessionId::from_entropy(number))
@@ -29,13 +29,13 @@ fn address(number: u32) -> SocketAddr {
     (Ipv4Addr::from(0x0a00_0000 + number), 1288).into()
 }
 
-/// What host `number`'s card says.
+/// The member described by the card of host `number`.
 fn member(number: u32, session: SessionId) -> Member {
     let key_ids = Keyring::open("lab").key_ids();
     Member { id: NodeId::derive(address(number).ip(), 1288, 0), address: address(number), session, key_ids, key: None }
 }
 
-/// One datagram that says nothing but that its sender lives, for a member.
+/// A heartbeat datagram for a member.
 fn heartbeat(sender: &mut Session, receiver: &Member) -> Vec<u8> {
     message_to(sender, receiver, &Message::Heartbeat)
 }
@@ -47,7 +47,7 @@ fn message_to(sender: &mut Session, receiver: &Member, message: &Message) -> Vec
 }
 
 impl Session {
-    /// How much of each table is used, and what is left of no budget counts.
+    /// The usage of each table, excluding the remaining budgets.
     fn sizes(&self) -> [usize; 7] {
         let [members, claims, claimed, strangers, aside] = self.senders.sizes();
         [members, claims, claimed, strangers, aside, self.hellos.len(), self.addresses.len()]
@@ -106,7 +106,7 @@ fn members_and_their_sessions_come_and_go_and_leave_bounded_traces() {
     let mut guest = session(2);
     for number in 0..60_000u32 {
         guest.begin(NOW, SessionId::from_entropy(1_000 + u64::from(number)));
-        // More hosts than there may be come, then a few start again and again, and every third goes.
+        // More hosts join than the limit allows, then a few restart repeatedly, and every third one leaves.
         let who = if number < 30_000 { number } else { number % 500 };
         host.admit(NOW, member(who, guest.id()));
         let datagram = heartbeat(&mut guest, &here);
@@ -223,7 +223,7 @@ fn forty_invented_members_at_one_address_are_heard_as_often_as_one_stranger() {
     assert!((128 + 639..=128 + 641).contains(&heard), "{heard}");
 }
 
-/// Questions and answers of many lengths.
+/// Requests and replies of many lengths.
 fn any_message(dice: &mut Dice) -> Message {
     let known = |dice: &mut Dice| Known { id: node_id(dice), version: Version::default() };
     match dice.below(7) {
@@ -330,7 +330,7 @@ proptest! {
     }
 }
 
-/// A host that proves what it says.
+/// A host that signs its records.
 fn authentic(seed: u8) -> Session {
     let keys = SessionKeys::draw([seed; 32], true);
     Session::new(NOW, "lab", Keyring::open("lab"), NetworkList::default(), DATAGRAM_DEFAULT, keys)
@@ -350,7 +350,7 @@ fn a_welcome_is_as_long_as_its_hello_and_only_who_has_the_key_of_its_session_can
         let opened = asker.open(NOW, address(2), &reply);
         assert!(matches!(opened, Ok(Opened::Welcome { session, .. }) if session == asked.id()), "{opened:?}");
     }
-    // Somebody who received the hello speaks in the session of another host, whose public key everybody knows.
+    // An attacker who received the hello answers in another host's session, whose public key is known to all.
     let (mut asker, mut thief, victim) = (authentic(1), authentic(3), authentic(2));
     let hello = asker.hello(NOW, address(2)).datagrams.remove(0);
     let header = Header::read(&hello).unwrap();
@@ -361,7 +361,7 @@ fn a_welcome_is_as_long_as_its_hello_and_only_who_has_the_key_of_its_session_can
     thief.sealer.begin(victim.id());
     let forged = thief.sealer.seal(&with, DatagramKind::Welcome, header.session.get(), &welcome).unwrap();
     assert_eq!(asker.open(NOW, address(2), &forged), Err(Reject::Unasked));
-    // The right one still counts.
+    // The real host's welcome is still accepted.
     let mut victim = victim;
     let Ok(Opened::Hello { reply }) = victim.open(NOW, address(1), &hello) else { panic!("a hello") };
     assert!(matches!(asker.open(NOW, address(2), &reply), Ok(Opened::Welcome { .. })));
@@ -377,7 +377,7 @@ fn nobody_who_holds_the_networks_key_speaks_in_anothers_session_or_reads_what_is
     let forged = heartbeat(&mut thief, &here);
     assert_eq!(host.open(NOW, address(2), &forged), Err(Reject::DoesNotOpen));
     assert!(host.open(NOW, address(2), &said).is_ok());
-    // Nor does it spend the counters of that session.
+    // The forgery does not use up that session's counters either.
     assert!(host.open(NOW, address(2), &heartbeat(&mut friend, &here)).is_ok() && !host.is_spent());
     thief.admit(NOW, whole_member(2, &friend));
     let header = Header::read(&said).unwrap();

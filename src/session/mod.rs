@@ -53,53 +53,53 @@ pub use crate::wire::limits::{DATAGRAM_DEFAULT, DATAGRAM_MAX, DATAGRAM_MIN};
 pub use keyring::{KEYS_MAX, KeyError, Keyring, new_key_file};
 pub use rejects::Reject;
 
-/// A session is spent above this counter: a million are left until the next one has begun.
+/// A session is exhausted above this counter, which leaves a million for the change to the next one.
 const LAST_COUNTER: u32 = u32::MAX - (1 << 20);
 
-/// Plaintext of a hello and of a welcome, which is no longer than its question: a challenge, or the counter of the hello and the
-/// answer to it; and the public key of the sender's session. All zero is none.
+/// The plaintext length of a hello and of a welcome, which is no larger. A hello holds a challenge, and a welcome the
+/// hello's counter and the answer. Both end with the public key of the sender's session, or zeros if it has none.
 const HELLO: usize = size_of::<Challenge>() + size_of::<PublicKey>();
 
-/// What was in a datagram that opened.
+/// The content of a decrypted datagram.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Opened {
-    /// For the state machine.
+    /// A message for the state machine.
     Message {
-        /// Who sent it.
+        /// The sender.
         sender: Sender,
-        /// What it says.
+        /// The message.
         message: Message,
     },
-    /// Somebody asks for this host's session: send `reply` (never longer than the question) to where it
-    /// came from, from the port and address that were asked.
+    /// A hello. Send `reply`, which is never larger than the request, to its source, from the port and address that
+    /// received it.
     Hello {
-        /// The sealed welcome.
+        /// The encrypted welcome.
         reply: Vec<u8>,
     },
     /// A hello of ours was answered: [`crate::gossip::Input::Welcomed`].
     Welcome {
-        /// Who answered: the address that was asked.
+        /// The address to which the hello was sent.
         address: SocketAddr,
-        /// The session to seal for.
+        /// The session to encrypt for.
         session: SessionId,
-        /// Members whose cards say that they are there, in that session.
+        /// The members whose cards have this address and session.
         proven: Vec<NodeId>,
     },
 }
 
-/// Sealed datagrams and where they go.
+/// Encrypted datagrams and their destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sealed {
-    /// Where they go.
+    /// The destination.
     pub to: SocketAddr,
     /// Each is one UDP payload.
     pub datagrams: Vec<Vec<u8>>,
 }
 
-/// Notices that wait to be sent: as many as one datagram can bring about, and some.
+/// Maximum queued notices, a few more than one datagram can cause.
 const NOTICES_MAX: usize = 16;
 
-/// Everything about one host's sealing.
+/// One host's encryption state.
 #[derive(Clone, Debug)]
 pub struct Session {
     keys: SessionKeys,
@@ -110,16 +110,16 @@ pub struct Session {
     senders: Senders,
     hellos: Hellos,
     addresses: Addresses,
-    /// In which session addresses answered, whose card is not here yet.
+    /// The sessions in which addresses without a known card have responded.
     answered: Recent<SocketAddr, SessionId>,
-    /// The keys of those whose card is not here yet.
+    /// The public keys of peers without a known card.
     met: Recent<SessionId, PairKey>,
-    /// With members, and with others: who comes with ever new keys keeps no members apart.
+    /// Separate limits for members and others, so that a flood of new keys cannot block key agreement with members.
     agreements: [TokenBucket; 2],
     strays: Strays,
     rejects: Rejects,
     notices: Vec<(SocketAddr, Vec<u8>)>,
-    /// Somebody else speaks in this host's session, and further than this host.
+    /// Another host is using this host's session, with a higher counter.
     is_overtaken: bool,
 }
 
@@ -154,7 +154,7 @@ impl Session {
         }
     }
 
-    /// Checks and opens one datagram, in the order of docs/security.md. A refusal is counted.
+    /// Checks and decrypts one datagram, in the order given in docs/security.md. Rejections are counted.
     pub fn open(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> Result<Opened, Reject> {
         let opened = self.check(now, from, bytes);
         if let Err(reason) = opened {
@@ -163,31 +163,31 @@ impl Session {
         opened
     }
 
-    /// A datagram from `from` came too late to be looked at.
+    /// Counts a datagram from `from` that was queued too long to be processed.
     pub fn refuse_late(&mut self, from: SocketAddr) -> Reject {
         self.rejects.count(Reject::Late, from.ip());
         Reject::Late
     }
 
-    /// Whether `bytes`, which did not open, were sealed for another session, and a hello to `from` would not be more
-    /// than came from there: [`crate::gossip::Input::Strayed`] is due.
+    /// Whether the undecryptable `bytes` were encrypted for another session, and a hello to `from` would not amplify
+    /// traffic. If so, the caller delivers [`crate::gossip::Input::Strayed`].
     pub fn take_stray(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> bool {
         let is_data = Header::read(bytes).is_ok_and(|header| header.kind == DatagramKind::Data);
         let hellos = (SEAL_OVERHEAD + HELLO) * self.keyring.keys().len();
         is_data && self.strays.take(now, from.ip(), bytes.len(), hellos)
     }
 
-    /// What this host's sealing has to say to that of others since the last call, and where it goes: "a counter of yours
-    /// came here before". To be sent as it is; whoever reads it compares with its own counter, so a copy of an old
-    /// datagram is no harm, and a session that somebody else has spent is found out in a moment.
+    /// The notices queued since the last call, ready to send, with their destinations. Each tells a peer that one of
+    /// its counters was seen before. The peer compares it with its own counter, so a replay is harmless and a session
+    /// that another host has used up is detected quickly.
     #[must_use]
     pub fn notices(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
         std::mem::take(&mut self.notices)
     }
 
-    /// Seals `message`, as many datagrams as it takes. `None`: that member is not (or no longer) known, or
-    /// nothing of an answer may go where its question came from, or this session has come to its end. An
-    /// answer to a stranger loses those datagrams that are more than came from there.
+    /// Encrypts `message` into as many datagrams as it needs. Returns `None` if the member is unknown, the
+    /// amplification limit allows no reply, or this session is exhausted. A reply to a non-member is cut to the amount
+    /// received from it.
     pub fn seal(&mut self, now: Timestamp, to: &Destination, message: &Message) -> Option<Sealed> {
         let mut plaintexts = datagram::encode(message, self.max_datagram - SEAL_OVERHEAD);
         let (to, session, key_ids) = match to {
@@ -207,21 +207,21 @@ impl Session {
         (!datagrams.is_empty()).then_some(Sealed { to, datagrams })
     }
 
-    /// Hellos to whoever listens at `to`: one for each key of ours.
+    /// Hellos for any listener at `to`, one for each of our keys.
     pub fn hello(&mut self, now: Timestamp, to: SocketAddr) -> Sealed {
         let with: Vec<Cipher> = self.keyring.keys().iter().map(Key::for_all).collect();
         Sealed { to, datagrams: with.iter().filter_map(|with| self.seal_hello(with, now, to)).collect() }
     }
 
-    /// Whether what is sealed for the member `id` may go to where its card says that it is: a hello of ours was answered
-    /// there in its session, or no more goes there than came from there. Whoever holds the key could else point the whole
-    /// network at anybody.
+    /// Whether data for member `id` may be sent to its advertised address: either that address answered our hello in
+    /// the member's session, or the data does not exceed what came from there. Otherwise a key holder could direct the
+    /// whole network's traffic at any address.
     pub fn may_send(&mut self, id: NodeId, sealed: &Sealed) -> bool {
         let is_proven = self.senders.member(id).is_some_and(|peer| peer.is_proven);
         is_proven || sealed.datagrams.iter().all(|datagram| self.addresses.spend(sealed.to.ip(), datagram.len()))
     }
 
-    /// A hello to the member `id`, where it may be greeted now, with a key that it holds.
+    /// A hello for member `id` with a key that it holds, if the rate limit allows one.
     pub fn greet(&mut self, now: Timestamp, id: NodeId) -> Option<Sealed> {
         if !self.senders.may_greet(now, id) {
             return None;
@@ -231,57 +231,57 @@ impl Session {
         Some(Sealed { to, datagrams: vec![self.seal_hello(&with, now, to)?] })
     }
 
-    /// From now on `member` is one, or its address, session or keys changed.
+    /// Adds `member`, or updates its address, session or keys.
     pub fn admit(&mut self, now: Timestamp, member: Member) {
         let is_proven = self.answered.get(member.address) == Some(&member.session);
-        // What it says in the session before is under way, or it is the right one after all.
+        // Datagrams of its previous session may be in flight, or that session may turn out to be the real one.
         if let Some((session, pair)) = self.senders.pairing_before(&member) {
             self.met.insert(session, pair);
         }
         self.senders.admit(now, &member, is_proven);
     }
 
-    /// From now on it is not.
+    /// Removes a member.
     pub fn dismiss(&mut self, id: NodeId) {
         self.senders.dismiss(id);
     }
 
-    /// This host begins a new session, drawn from the system's entropy; the old one no longer opens.
+    /// Starts a new session, generated from system entropy. Datagrams for the old one are no longer accepted.
     ///
-    /// There is no time of grace. A machine restored from a snapshot has lost the windows of the old session
-    /// since, so what was captured would open again. What is lost until the others know the new session is
-    /// asked for again: whatever this host says next makes them ask for its card.
+    /// There is no grace period: a machine restored from a snapshot has outdated replay windows, so captured datagrams
+    /// would be accepted again. Repair recovers what is lost until peers learn the new session, and this host's next
+    /// message makes them request its card.
     pub fn begin(&mut self, _now: Timestamp, keys: impl Into<SessionKeys>) {
         self.keys = keys.into();
         self.sealer.begin(self.keys.session());
         self.is_overtaken = false;
         self.answered.clear();
         self.met.clear();
-        // Nobody there knows the new key: what was saved up for them would open nowhere.
+        // Those peers do not know the new key, so their credit is useless.
         self.addresses = Addresses::new();
         self.senders.forget_heard();
         self.hellos.forget_asked();
     }
 
-    /// The public key of the session in which this host seals, where it proves what it says.
+    /// The public key of the current session, if this host signs its records.
     #[must_use]
     pub fn public_key(&self) -> Option<PublicKey> {
         self.keys.public()
     }
 
-    /// Somebody at `from` said in another's name what that one did not say.
+    /// Counts a forged record from `from`.
     pub fn note_forged(&mut self, from: IpAddr) {
         self.rejects.count(Reject::Forged, from);
     }
 
-    /// The session in which this host seals now.
+    /// The current session.
     #[must_use]
     pub fn id(&self) -> SessionId {
         self.sealer.session()
     }
 
-    /// The counter or a table is used up, or somebody else has used up the counter at other hosts:
-    /// [`crate::gossip::Input::SessionSpent`] is due.
+    /// Whether the counter or a table is exhausted, or another host has used up the counter at peers. If so, the caller
+    /// delivers [`crate::gossip::Input::SessionSpent`].
     #[must_use]
     pub fn is_spent(&self) -> bool {
         self.sealer.counter().is_none_or(|counter| counter > LAST_COUNTER)
@@ -289,30 +289,29 @@ impl Session {
             || self.senders.is_full()
     }
 
-    /// The key file was read again.
+    /// Applies a reloaded key file.
     pub fn set_keyring(&mut self, keyring: Keyring) {
         self.keyring = keyring;
     }
 
-    /// Whether a key file closes the network.
+    /// Whether the network uses a key file.
     #[must_use]
     pub fn is_keyed(&self) -> bool {
         self.keyring.is_keyed()
     }
 
-    /// valid_ips was read again.
+    /// Applies a reloaded valid_ips.
     pub fn set_valid(&mut self, valid: NetworkList) {
         self.valid = valid;
     }
 
-    /// Refused datagrams by reason, most frequent first.
+    /// Rejected datagrams by reason, most frequent first.
     #[must_use]
     pub fn rejects(&self) -> Vec<RejectCount> {
         self.rejects.list()
     }
 
-    /// Goes on with `counter`, where that is higher than the next: what a long life does. For tests of the
-    /// end of a session.
+    /// Advances the counter to `counter` if that is higher, for tests of session exhaustion.
     pub fn skip_to_counter(&mut self, counter: u32) {
         self.sealer.skip_to(counter);
     }
@@ -370,7 +369,7 @@ impl Session {
         let [c0, c1, c2, c3, given @ ..] = self.meet(header.session, &plaintext)?;
         let counter = u32::from_be_bytes([c0, c1, c2, c3]);
         let challenge = self.hellos.challenge(now, counter, from).ok_or(Reject::Unasked)?;
-        // Who only says that it has that session's key answers something else.
+        // A peer that does not really hold that session's key gives a wrong answer.
         if given != answer(self.secret_with(now, header.session)?, challenge) {
             return Err(Reject::Unasked);
         }
@@ -394,8 +393,8 @@ impl Session {
         let member = self.senders.owner(now, session, from.ip());
         let is_proven = |id| self.senders.member(id).is_some_and(|peer| peer.session == session && peer.is_proven);
         let is_proven = member.is_some_and(is_proven);
-        // Whoever has answered no hello shares the budget of its address with the strangers there: members are easily invented. A
-        // stranger over its budget leaves no mark, so that it can't push others out of the table.
+        // An unverified member shares its address's budget with non-members, because members are easy to invent. A
+        // non-member over its budget leaves no state, so it cannot evict others from the table.
         if !is_proven && !self.addresses.take_question(now, from.ip()) {
             return Err(Reject::StrangerBudget);
         }
@@ -405,7 +404,7 @@ impl Session {
         match member {
             Some(id) if !self.senders.take_budget(now, id) => return Err(Reject::MemberBudget),
             Some(_) if is_proven => {}
-            // A member in another session than its card's is answered as a stranger is.
+            // A member whose session differs from its card's is answered like a non-member.
             Some(_) | None => self.addresses.receive(now, from.ip(), bytes.len(), header.key_id),
         }
         let message = datagram::decode(&plaintext).map_err(|error| match error {
@@ -417,12 +416,12 @@ impl Session {
 }
 
 impl Session {
-    /// A counter that came before is a copy, or its owner's own word after somebody else spoke in that session.
+    /// A repeated counter is either a replay, or the real owner after another host has used its session.
     fn refuse_counter(&mut self, now: Timestamp, from: SocketAddr, header: &Header, bytes: &[u8]) -> Reject {
         let opened = self.secret_with(now, header.session);
         let opened = opened.and_then(|secret| self.unseal(header, secret, self.id().get(), bytes));
         let Ok((with, plaintext)) = opened else { return Reject::Replay };
-        // Where two hosts' sessions are spent at each other, nothing else would come through.
+        // If two hosts have each other's sessions marked as used up, nothing else would get through.
         if let Some(counter) = notice::decode(&plaintext) {
             return self.take_notice(counter);
         }
@@ -430,7 +429,7 @@ impl Session {
         let owner = self.senders.owner(now, header.session, from.ip()).and_then(|id| self.senders.member(id));
         let to = owner.filter(|peer| peer.session == header.session).map(|peer| peer.address);
         let told = self.sealer.seal(&with, DatagramKind::Data, header.session.get(), &notice::encode(highest));
-        // No stranger gets more than came.
+        // A non-member never gets more than it sent.
         let told = told.filter(|told| to.is_some() || told.len() <= bytes.len());
         if self.notices.len() < NOTICES_MAX {
             self.notices.extend(told.map(|told| (to.unwrap_or(from), told)));
@@ -438,7 +437,8 @@ impl Session {
         Reject::Replay
     }
 
-    /// Somebody holds `counter` as the highest of this host's session. This host has used only those below its own.
+    /// Handles a notice that a peer has seen `counter` as the highest in this host's session. This host has used only
+    /// those below its own counter.
     fn take_notice(&mut self, counter: u32) -> Reject {
         if self.sealer.counter().is_some_and(|own| counter < own) {
             return Reject::Replay;

@@ -14,41 +14,41 @@ use sha2::Sha256;
 use spake2::rand_core::CryptoRng;
 use spake2::{Ed25519Group, Identity, Password, Spake2};
 
-/// What both sides begin with. It names the version: another one has other words here.
+/// The protocol identifier that both sides send first. It includes the version.
 const GREETING: &[u8; 15] = b"peermon join 1\n";
 
-/// An element of the group, and a byte that says whose.
+/// The length of a SPAKE2 message: a group element and a byte for the side.
 const ELEMENT_LEN: usize = 33;
 
-/// Bytes with which both sides begin.
+/// The length of each side's opening message.
 pub const OPENING_LEN: usize = GREETING.len() + ELEMENT_LEN;
 
-/// Bytes that show who knows the code.
+/// The length of the key confirmation.
 pub const PROOF_LEN: usize = 32;
 
-/// Digits of a code: as many as are read over the phone without a slip. The last one checks the others.
+/// The digits of a code, few enough to read over the phone. The last is a check digit.
 const CODE_DIGITS: usize = 9;
 
-/// Codes that can be drawn. Three guesses hit one of them in 33 million invitations.
+/// The number of possible codes. Three guesses succeed once in 33 million invitations.
 const CODES: u64 = 100_000_000;
 
-/// A code that one person reads to another. Nothing prints it but [`fmt::Display`], on purpose.
+/// An invitation code. By design, only [`fmt::Display`] prints it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinCode(String);
 
-/// Why a text is no code. Never says the text: it may be a code with a slip.
+/// Why a code is invalid. The error never quotes the input, which may be a mistyped code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinCodeError {
-    /// Something else than nine digits.
+    /// It is not nine digits.
     #[error("a code has {CODE_DIGITS} digits, like 123-456-788")]
     Digits,
-    /// The last digit does not fit the others.
+    /// The check digit is wrong.
     #[error("the code is mistyped: a digit is wrong or two are swapped")]
     Slip,
 }
 
 impl JoinCode {
-    /// From the system's entropy.
+    /// Generates a code from system entropy.
     #[must_use]
     pub fn draw(entropy: u64) -> Self {
         let drawn = format!("{:08}", entropy % CODES);
@@ -57,7 +57,7 @@ impl JoinCode {
     }
 }
 
-/// ISO 7064, MOD 11,10: finds each wrong digit, and nearly each pair that changed places.
+/// ISO 7064, MOD 11,10, which detects every single wrong digit and nearly every transposition.
 fn check_digit(digits: &str) -> u32 {
     let sum = digits.chars().filter_map(|digit| digit.to_digit(10)).fold(10, |product, digit| {
         let sum = (product + digit) % 10;
@@ -69,7 +69,7 @@ fn check_digit(digits: &str) -> u32 {
 impl FromStr for JoinCode {
     type Err = JoinCodeError;
 
-    /// However the digits are set off.
+    /// Separators between the digits are ignored.
     fn from_str(text: &str) -> Result<Self, JoinCodeError> {
         let digits: String = text.chars().filter(|letter| !matches!(letter, ' ' | '-' | '\t')).collect();
         if digits.len() != CODE_DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -95,12 +95,12 @@ impl fmt::Debug for JoinCode {
     }
 }
 
-/// Which side of it somebody is on. What one side says is never taken for the other's.
+/// A side of the protocol. One side's messages are never valid for the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PairingRole {
-    /// Has the key, and made the code.
+    /// Has the key and generated the code.
     Invites,
-    /// Was told the code.
+    /// Was given the code.
     Joins,
 }
 
@@ -120,18 +120,18 @@ impl PairingRole {
     }
 }
 
-/// Why what the other side began with is of no use.
+/// Why the peer's opening message is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PairingError {
     /// It is another program, or another version.
     #[error("the peer does not use this version of the join protocol")]
     Greeting,
-    /// No element of the group, or one that this side would have said.
+    /// It is not a group element, or it is a message for this side's own role.
     #[error("the message was altered in transit")]
     Element,
 }
 
-/// One side that has begun. It is of use once.
+/// One side after its opening message. It can be used only once.
 #[derive(Debug)]
 pub struct Pairing {
     role: PairingRole,
@@ -139,7 +139,7 @@ pub struct Pairing {
 }
 
 impl Pairing {
-    /// Begins, and says what goes to the other side.
+    /// Starts the protocol and returns the message for the peer.
     pub fn begin(role: PairingRole, code: &JoinCode, entropy: impl CryptoRng) -> (Self, [u8; OPENING_LEN]) {
         let password = Password::new(code.0.as_bytes());
         let [joins, invites] = [PairingRole::Joins, PairingRole::Invites].map(|role| Identity::new(role.name()));
@@ -153,7 +153,7 @@ impl Pairing {
         (Self { role, exchange }, opening)
     }
 
-    /// Goes on with what the other side began with. Whether it knows the code is not known yet.
+    /// Processes the peer's opening message. This does not yet show whether the peer knows the code.
     pub fn meet(self, opening: &[u8; OPENING_LEN]) -> Result<Paired, PairingError> {
         let element = opening.strip_prefix(GREETING).ok_or(PairingError::Greeting)?;
         let secret = self.exchange.finish(element).map_err(|_| PairingError::Element)?;
@@ -161,7 +161,7 @@ impl Pairing {
     }
 }
 
-/// A secret that both sides have if both know the code, and else neither has of the other.
+/// A secret that is equal on both sides if they used the same code, and unrelated otherwise.
 pub struct Paired {
     role: PairingRole,
     secret: Hkdf<Sha256>,
@@ -174,26 +174,26 @@ impl fmt::Debug for Paired {
 }
 
 impl Paired {
-    /// Shows the other side that this one knows the code. Who invites says it only after it was shown the same.
+    /// The proof that this side knows the code. The inviter sends it only after verifying the joiner's proof.
     #[must_use]
     pub fn proof(&self) -> [u8; PROOF_LEN] {
         self.derive(self.role, b"knows the code")
     }
 
-    /// Whether the other side knows the code. How long the answer takes tells nothing: it is given once for each secret.
+    /// Whether the peer knows the code. The timing reveals nothing, because each secret is checked only once.
     #[must_use]
     pub fn is_proof(&self, proof: &[u8; PROOF_LEN]) -> bool {
         *proof == self.derive(self.role.other(), b"knows the code")
     }
 
-    /// `text` for the other side alone. One each way: each has a key of its own, which is used once.
+    /// Encrypts `text` for the peer. Each direction has its own single-use key, so send only one message.
     #[must_use]
     pub fn seal(&self, text: &[u8]) -> Vec<u8> {
         let sealed = self.cipher(self.role).encrypt(&Nonce::default(), text);
         sealed.expect("it is shorter than the 64 GiB of RFC 8452")
     }
 
-    /// What the other side sealed; `None`: it was changed on its way.
+    /// Decrypts the peer's message, or returns `None` if it was altered.
     #[must_use]
     pub fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
         self.cipher(self.role.other()).decrypt(&Nonce::default(), sealed).ok()
@@ -220,7 +220,7 @@ mod tests {
 
     use super::*;
 
-    /// A generator that a test can repeat.
+    /// A deterministic generator for tests.
     struct Repeatable(Pcg64);
 
     impl TryRng for Repeatable {
@@ -246,7 +246,7 @@ mod tests {
         Pairing::begin(role, &JoinCode::draw(code), Repeatable(Pcg64::seed_from_u64(seed)))
     }
 
-    /// Both sides, of which each was told its own code.
+    /// Runs both sides, each with its own code.
     fn pair(codes: [u64; 2]) -> [Paired; 2] {
         let (invites, to_joiner) = begin(PairingRole::Invites, codes[0], 1);
         let (joins, to_inviter) = begin(PairingRole::Joins, codes[1], 2);
@@ -259,7 +259,7 @@ mod tests {
         assert!(invites.is_proof(&joins.proof()) && joins.is_proof(&invites.proof()));
         assert_eq!(joins.open(&invites.seal(b"the key")).as_deref(), Some(&b"the key"[..]));
         assert_eq!(invites.open(&joins.seal(b"node2")).as_deref(), Some(&b"node2"[..]));
-        // Nobody's own words count as the other side's.
+        // A side's own messages are not accepted as the peer's.
         assert!(!joins.is_proof(&joins.proof()) && joins.open(&joins.seal(b"node2")).is_none());
     }
 

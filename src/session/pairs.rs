@@ -12,21 +12,21 @@ use super::seal::Header;
 use super::{Session, SharedSecret};
 use crate::model::{PublicKey, SessionId, Timestamp};
 
-/// Hosts with which this one agrees on a secret: so many at once, and then 500 a second, which are a fortieth of a processor. In a
-/// network of two thousand that starts, each meets all others in the first seconds; that is a tenth of a second's work.
+/// The rate limit for key agreements: a burst, then 500 a second, which is a fortieth of a CPU. In a cold start of two
+/// thousand hosts, each meets all others in the first seconds, which takes a tenth of a CPU second.
 pub(super) const AGREEMENTS: Rate = Rate { burst: 2_048, pause: Duration::from_millis(2) };
 
-/// How what is said between this host and one that has a key is sealed.
+/// The state of the pairwise secret with a host that has a public key.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PairKey {
-    /// With what this host will share with the one that has this key.
+    /// The secret has not been computed yet; this is the peer's key.
     Met(PublicKey),
-    /// With this.
+    /// The computed secret.
     Agreed(SharedSecret),
 }
 
 impl Session {
-    /// Remembers the key that a hello or a welcome shows, which must be that of its session. Returns what else it says.
+    /// Stores the public key in a hello or welcome, which must match its session. Returns the rest of the plaintext.
     pub(super) fn meet(&mut self, session: SessionId, plaintext: &[u8]) -> Result<Challenge, Reject> {
         let (challenge, key) = plaintext.split_first_chunk().ok_or(Reject::Malformed)?;
         let key: PublicKey = key.try_into().map_err(|_| Reject::Malformed)?;
@@ -40,8 +40,8 @@ impl Session {
         Ok(*challenge)
     }
 
-    /// What this host shares with whoever speaks in `session`; nothing, where one of the two has no key. Fails where the key is
-    /// not known (yet), or too many are to be agreed with.
+    /// The secret shared with the owner of `session`, or none if either side has no key. Fails if the key is not known
+    /// yet or the rate limit is reached.
     pub(super) fn secret_with(&mut self, now: Timestamp, session: SessionId) -> Result<Option<SharedSecret>, Reject> {
         if !self.id().has_key() || !session.has_key() {
             return Ok(None);
@@ -66,7 +66,7 @@ impl Session {
         secret.map_or_else(|| key.for_all(), |secret| key.for_pair(&secret, [self.id(), session]))
     }
 
-    /// The plaintext, and what opened it: one of our keys, and the secret that is shared with the sender.
+    /// Decrypts a datagram. Returns the plaintext, the cluster key that was used and the secret shared with the sender.
     pub(super) fn unseal(
         &self,
         header: &Header,
@@ -85,8 +85,8 @@ impl Session {
     }
 }
 
-/// What a welcome says to a challenge: only who has the key of its session can say it to who has that of the hello's. Without
-/// keys it shows that the hello was received.
+/// The answer to a challenge. Only the holder of the welcome's session key can compute it for the hello's session key.
+/// Without keys it proves only that the hello was received.
 pub(super) fn answer(secret: Option<SharedSecret>, challenge: Challenge) -> [u8; 8] {
     let mut answer = [0; 8];
     match secret {

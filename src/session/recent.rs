@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// At most `max` values; the least recently used one makes room for the next.
+/// Holds at most `max` values and evicts the least recently used.
 #[derive(Clone, Debug)]
 pub(super) struct Recent<K, V> {
     max: usize,
@@ -13,7 +13,7 @@ pub(super) struct Recent<K, V> {
 }
 
 impl<K: Ord + Copy, V> Recent<K, V> {
-    /// Empty, for at most `max` values.
+    /// Creates an empty map for at most `max` values.
     pub fn new(max: usize) -> Self {
         Self { max, uses: 0, values: BTreeMap::new(), order: BTreeMap::new() }
     }
@@ -36,7 +36,7 @@ impl<K: Ord + Copy, V> Recent<K, V> {
         Some(value)
     }
 
-    /// Puts `value` at `key`, where nothing was; returns what made room for it.
+    /// Inserts `value` at the new `key` and returns the evicted entry, if any.
     pub fn insert(&mut self, key: K, value: V) -> Option<(K, V)> {
         self.remove(key);
         let oldest = if self.values.len() >= self.max { self.order.pop_first() } else { None };

@@ -4,10 +4,10 @@ use std::net::IpAddr;
 
 use crate::model::RejectCount;
 
-/// Why a datagram was refused, in the order in which it is checked.
+/// Why a datagram was rejected, in the order of the checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reject {
-    /// It lay in the socket for too long, and was not looked at.
+    /// It was queued in the socket too long and was not processed.
     Late,
     /// The sender's address is not in valid_ips.
     Address,
@@ -17,31 +17,31 @@ pub enum Reject {
     NewerVersion,
     /// A wire version below ours.
     OlderVersion,
-    /// Sealed with a key that is not in our ring.
+    /// It is encrypted with a key that is not in our keyring.
     UnknownKey,
-    /// Sealed by this host's own session: a hello to itself, a datagram that somebody sent back, a clone.
+    /// It comes from this host's own session: a hello to itself, a reflected datagram or a clone.
     OwnSession,
-    /// This counter of that session came already, or it is too old to tell.
+    /// Its counter was already seen in that session, or is too old to check.
     Replay,
-    /// The seal does not fit.
+    /// Authentication failed.
     DoesNotOpen,
-    /// A welcome that we did not ask for, or no longer.
+    /// An unsolicited or late welcome.
     Unasked,
-    /// A member says more than it may.
+    /// A member exceeded its rate limit.
     MemberBudget,
-    /// Somebody who is no member says more than may come from one address.
+    /// Non-members at one address exceeded their rate limit.
     StrangerBudget,
-    /// More hellos than may come from one address.
+    /// One address sent too many hellos.
     HelloBudget,
-    /// An unknown session while no more can be remembered: a new session of this host is on its way.
+    /// The session is unknown and the session table is full. This host is about to start a new session.
     Crowded,
-    /// Says that a counter of this host's session came elsewhere which this host has not reached.
+    /// A peer reports a counter in this host's session that this host has not reached.
     Overtaken,
-    /// Opened, and says in another's name what that one did not say. What else is in it counts.
+    /// It was decrypted but contains a forged record. Its other records are accepted.
     Forged,
-    /// Opened, and is no message.
+    /// It was decrypted but is not a valid message.
     Malformed,
-    /// Opened, and is a message of a kind that this version does not know.
+    /// It was decrypted but has a message type that this version does not know.
     NewerMessage,
 }
 
@@ -68,7 +68,7 @@ impl Reject {
         Self::NewerMessage,
     ];
 
-    /// The name in `--status` and its JSON; it stays as it is for ever.
+    /// The stable name in `--status` and its JSON.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -93,13 +93,13 @@ impl Reject {
         }
     }
 
-    /// The reason of that name.
+    /// Looks up a reason by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|reason| reason.as_str() == name)
     }
 
-    /// What an administrator makes of it, for `--status`.
+    /// The explanation shown by `--status`.
     #[must_use]
     pub const fn explain(self) -> &'static str {
         match self {
@@ -127,7 +127,7 @@ impl Reject {
     }
 }
 
-/// How often each reason was met.
+/// The count for each reason.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rejects {
     counts: [RejectTally; Reject::ALL.len()],
@@ -146,7 +146,7 @@ impl Rejects {
         count.last_sender = Some(sender);
     }
 
-    /// Those that were met, the most frequent first.
+    /// The reasons that occurred, most frequent first.
     pub fn list(&self) -> Vec<RejectCount> {
         let met = Reject::ALL.into_iter().zip(&self.counts).filter(|(_, count)| count.times > 0);
         let mut list: Vec<RejectCount> = met

@@ -8,13 +8,13 @@ use super::rejects::Reject;
 use crate::model::SessionId;
 use crate::wire::limits::{DATAGRAM_MAX, SEAL_OVERHEAD};
 
-/// First byte of every datagram. Not the beginning of any text, so that no other protocol's words pass.
+/// The first byte of every datagram. It cannot start any text, so text protocols are rejected.
 const MAGIC: u8 = 0xb5;
 
-/// Wire version: raised when an older host could not read the rest.
+/// The wire version, incremented when older hosts could not read the rest.
 const VERSION: u8 = 2;
 
-/// Versions that are believed to be ours and newer; what is higher is noise.
+/// The highest version that is attributed to a newer peermon. Higher values are noise.
 const VERSIONS_TO_COME: u8 = 16;
 
 /// Magic, version, kind, key id, session, counter.
@@ -24,34 +24,34 @@ const TAG: usize = 16;
 
 const _: () = assert!(HEADER + TAG == SEAL_OVERHEAD, "wire reserves room for this");
 
-/// Stands for the receiver's session where the sender doesn't know it: only hellos are sealed for it.
+/// The placeholder for an unknown receiver session. Only hellos use it.
 pub(super) const NOBODY: u64 = 0;
 
-/// What a datagram is for.
+/// The type of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DatagramKind {
-    /// "What is your session?"
+    /// A request for the receiver's session.
     Hello = 1,
-    /// "This one."
+    /// The response to a hello.
     Welcome = 2,
     /// A message.
     Data = 3,
 }
 
-/// What stands in clear before the ciphertext. All of it is authenticated.
+/// The cleartext header before the ciphertext. All of it is authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub kind: DatagramKind,
-    /// [`Key::id`] of the key that seals.
+    /// The [`Key::id`] of the encryption key.
     pub key_id: u8,
-    /// Of the sender.
+    /// The sender's session.
     pub session: SessionId,
-    /// With the session, the nonce.
+    /// The counter, which forms the nonce together with the session.
     pub counter: u32,
 }
 
 impl Header {
-    /// The header of `datagram`, where that has the form of one.
+    /// Parses the header of `datagram` if it is well-formed.
     pub fn read(datagram: &[u8]) -> Result<Self, Reject> {
         let (Some((header, _)), true) = (datagram.split_first_chunk::<HEADER>(), datagram.len() <= DATAGRAM_MAX) else {
             return Err(Reject::NotOurs);
@@ -94,13 +94,13 @@ impl Header {
     }
 }
 
-/// Seals in this host's session, each datagram with a counter of its own; opens what others sealed.
+/// Encrypts in this host's session, with a unique counter per datagram, and decrypts peers' datagrams.
 #[derive(Clone, Debug)]
 pub(super) struct Sealer {
     session: SessionId,
-    /// Of the next datagram; above the range of a counter: the session has come to its end.
+    /// The next counter. A value beyond the counter's range means that the session is exhausted.
     counter: u64,
-    /// The network's name, its length before it: bound into every datagram.
+    /// The length-prefixed network name, which is authenticated with every datagram.
     network: Box<[u8]>,
 }
 
@@ -120,17 +120,17 @@ impl Sealer {
         self.session
     }
 
-    /// The counter of the next datagram, where there is one.
+    /// The counter of the next datagram, unless the session is exhausted.
     pub fn counter(&self) -> Option<u32> {
         u32::try_from(self.counter).ok()
     }
 
-    /// Leaves out all counters below `counter`.
+    /// Skips all counters below `counter`.
     pub fn skip_to(&mut self, counter: u32) {
         self.counter = self.counter.max(u64::from(counter));
     }
 
-    /// `plaintext` as a datagram that opens only in the session `receiver`. `None`: the session is at its end.
+    /// Encrypts `plaintext` for the session `receiver`. Returns `None` if this session is exhausted.
     pub fn seal(&mut self, with: &Cipher, kind: DatagramKind, receiver: u64, plaintext: &[u8]) -> Option<Vec<u8>> {
         let header = Header { kind, key_id: with.key_id, session: self.session, counter: self.counter()? };
         self.counter += 1;
@@ -149,7 +149,7 @@ impl Sealer {
         Some(datagram)
     }
 
-    /// The plaintext of `datagram`, whose header is `header`, where it was sealed with that for `receiver`.
+    /// Decrypts `datagram`, whose header is `header`, if it was encrypted with this cipher for `receiver`.
     pub fn open(&self, with: &Cipher, header: &Header, receiver: u64, datagram: &[u8]) -> Option<Vec<u8>> {
         let (ciphertext, tag) = datagram.get(HEADER..)?.split_last_chunk::<TAG>()?;
         let mut text = ciphertext.to_vec();
@@ -164,7 +164,7 @@ impl Sealer {
         Some(text)
     }
 
-    /// Header, network's name, receiver's session.
+    /// The associated data: header, network name and receiver's session.
     fn associated_data(&self, header: &Header, receiver: u64) -> Vec<u8> {
         [&header.write()[..], &self.network, &receiver.to_be_bytes()].concat()
     }

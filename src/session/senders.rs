@@ -16,38 +16,37 @@ use super::window::{ReplayWindow, WINDOW};
 use crate::model::{IdMap, Member, NodeId, SessionId, Timestamp};
 use crate::wire::limits::HOSTS_MAX;
 
-/// Sessions of no member whose windows are kept, the most recently heard: as many as join at once.
+/// Maximum non-member sessions with a replay window, enough for a mass join. The most recently heard are kept.
 pub(super) const STRANGERS_MAX: usize = 1_024;
 
-/// Sessions of which only the highest counter is kept: an hour of a large lab's restarts, in 2 MiB. When
-/// there are more, this host begins a new session, for which none of what was heard opens.
+/// Maximum sessions for which only the highest counter is kept: an hour of a large lab's restarts, in 2 MiB. Beyond
+/// this the host starts a new session, which invalidates all earlier datagrams.
 pub(super) const ASIDE_MAX: usize = 65_536;
 
-/// A member's session before its last change is still its own for so long: 2 T at the usual interval. What
-/// is under way needs milliseconds; it is the owner of a forged card that needs time to speak up.
+/// How long a member's previous session stays valid: 2 T at the default interval. Datagrams in flight need only
+/// milliseconds, but the victim of a forged card needs time to respond.
 const FORMER_SPAN: Duration = Duration::from_secs(40);
 
-/// Members that may claim one session before the rest is not asked: a cloned machine makes two.
+/// Maximum members considered for one session. A cloned machine makes two.
 const CLAIMS_ASKED: usize = 8;
 
-/// Datagrams of one member. A relay of the largest network, or a newcomer's whole table from one host, is
-/// a tenth of it.
+/// The datagram rate limit per member. A relay in the largest network, or a full table transfer, needs a tenth of it.
 const MEMBER: Rate = Rate { burst: 512, pause: Duration::from_micros(3_906) };
 
-/// Hellos to a member whose address has not answered in its present session: answers get lost, but a card may say that a host
-/// lives where somebody else does.
+/// The rate limit for hellos to a member whose address has not responded in its current session. Responses can be lost,
+/// but a card may also name a victim's address.
 const GREETINGS: Rate = Rate { burst: 4, pause: Duration::from_secs(5) };
 
-/// Sessions of which refused counters are remembered: more are attacked at once by nobody who could be answered.
+/// Maximum sessions whose rejected counters are tracked. An attack on more at once cannot be countered anyway.
 const REFUSED_MAX: usize = 1_024;
 
-/// So many counters in a row that came before are no copies that the network made: each of those has its original.
+/// This many consecutive repeated counters cannot be network duplicates, each of which follows an accepted original.
 const COPIES_MAX: u32 = 2;
 
-/// An owner is told this often at most.
+/// Minimum time between notices to a session's owner.
 const TOLD_PAUSE: Duration = Duration::from_secs(1);
 
-/// Counters of one session that were refused since one was taken.
+/// The counters of one session that were rejected since the last accepted one.
 #[derive(Clone, Copy, Debug, Default)]
 struct Refused {
     in_a_row: u32,
@@ -58,15 +57,15 @@ struct Refused {
 #[derive(Clone, Debug)]
 pub(super) struct Senders {
     members: IdMap<Peer>,
-    /// Which members say that a session is theirs.
+    /// The members that claim each session.
     claims: BTreeSet<(SessionId, NodeId)>,
-    /// Of sessions that are claimed.
+    /// The windows of claimed sessions.
     claimed: BTreeMap<SessionId, ReplayWindow>,
-    /// Of other sessions.
+    /// The windows of other sessions.
     strangers: Recent<SessionId, ReplayWindow>,
-    /// The highest counter of sessions that had to leave `strangers`.
+    /// The highest counter of each session evicted from `strangers`.
     aside: BTreeMap<SessionId, u32>,
-    /// `aside` was full: unknown sessions may have been heard before.
+    /// Whether `aside` has overflowed, so that an unknown session may have been heard before.
     is_full: bool,
     refused: Recent<SessionId, Refused>,
 }
@@ -79,15 +78,15 @@ pub(super) struct Peer {
     former: Option<Former>,
     key_ids: [u8; KEYS_MAX],
     keys: u8,
-    /// Of its present session.
+    /// The pairwise secret of its current session.
     pub pairing: Option<PairKey>,
     budget: TokenBucket,
-    /// A hello of ours was answered at its address, in its session.
+    /// Whether its address answered our hello in its session.
     pub is_proven: bool,
     greetings: TokenBucket,
 }
 
-/// A member's session before the last change of it.
+/// A member's previous session.
 #[derive(Clone, Copy, Debug)]
 struct Former {
     session: SessionId,
@@ -95,7 +94,7 @@ struct Former {
 }
 
 impl Peer {
-    /// The keys that it holds, in its order.
+    /// The keys that it holds, in its order of preference.
     pub fn key_ids(&self) -> &[u8] {
         &self.key_ids[..usize::from(self.keys)]
     }
@@ -130,7 +129,7 @@ impl Senders {
         self.members.get(id)
     }
 
-    /// The member that speaks in `session`. Where several claim it, the one at that address does.
+    /// The member that owns `session`. If several claim it, the one at this address.
     pub fn owner(&self, now: Timestamp, session: SessionId, address: IpAddr) -> Option<NodeId> {
         let claims = self.claims_on(session).take(CLAIMS_ASKED);
         let mut owners = claims.filter(|id| self.members.get(*id).is_some_and(|peer| peer.speaks_in(now, session)));
@@ -142,12 +141,12 @@ impl Senders {
         if lives_there(&first) { Some(first) } else { owners.find(lives_there).or(Some(first)) }
     }
 
-    /// Whether a member may say one more thing.
+    /// Whether a member's rate limit allows another datagram.
     pub fn take_budget(&mut self, now: Timestamp, id: NodeId) -> bool {
         self.members.get_mut(id).is_some_and(|peer| peer.budget.take(now, MEMBER))
     }
 
-    /// Whether `counter` came in `session` before, or may have.
+    /// Whether `counter` was, or may have been, seen before in `session`.
     pub fn has_seen(&self, session: SessionId, counter: u32) -> bool {
         match self.claimed.get(&session).or_else(|| self.strangers.get(session)) {
             Some(window) => window.has_seen(counter),
@@ -155,8 +154,8 @@ impl Senders {
         }
     }
 
-    /// `counter` came in `session`, and opened. False where an unknown session can't be told from one that
-    /// was forgotten: then it must be refused.
+    /// Records an authenticated `counter` in `session`. Returns false if an unknown session cannot be distinguished
+    /// from a forgotten one, in which case the datagram must be rejected.
     pub fn mark(&mut self, session: SessionId, counter: u32) -> bool {
         self.refused.get_mut(session).into_iter().for_each(|refused| refused.in_a_row = 0);
         if let Some(window) = self.claimed.get_mut(&session) {
@@ -171,8 +170,9 @@ impl Senders {
         true
     }
 
-    /// `counter` of `session` opened and came before, or too late to tell. Where that can be no copy, and its owner was
-    /// not told a moment ago: the highest counter that came, for the owner to compare with its own.
+    /// Records an authenticated `counter` of `session` that is repeated or too old. If that cannot be a network
+    /// duplicate and the owner was not just notified, returns the highest counter seen, for the owner to compare with
+    /// its own.
     pub fn refuse(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
         let window = self.claimed.get(&session).or_else(|| self.strangers.get(session));
         let highest = window.map_or_else(|| self.aside.get(&session).copied(), ReplayWindow::highest)?;
@@ -189,12 +189,12 @@ impl Senders {
         Some(highest)
     }
 
-    /// Whether a hello may go to a member that is not proven.
+    /// Whether a hello may be sent to an unverified member.
     pub fn may_greet(&mut self, now: Timestamp, id: NodeId) -> bool {
         self.members.get_mut(id).is_some_and(|peer| peer.greetings.take(now, GREETINGS))
     }
 
-    /// A hello of ours was answered at `address`, in `session`: the members that it proves.
+    /// Records that `address` answered our hello in `session`. Returns the members that this verifies.
     pub fn prove(&mut self, address: SocketAddr, session: SessionId) -> Vec<NodeId> {
         let there: Vec<NodeId> = self.claims_on(session).take(CLAIMS_ASKED).collect();
         let mut is_there = |id: &NodeId| {
@@ -204,7 +204,7 @@ impl Senders {
         there.into_iter().filter(|id| is_there(id)).collect()
     }
 
-    /// `member` is one, or what its card says has changed. `is_proven`: a hello of ours was answered there.
+    /// Adds or updates `member`. `is_proven` means that its address has answered our hello.
     pub fn admit(&mut self, now: Timestamp, member: &Member, is_proven: bool) {
         let before = self.members.get(member.id).copied();
         if before.is_none() && self.members.len() >= HOSTS_MAX {
@@ -242,7 +242,7 @@ impl Senders {
         }
     }
 
-    /// It is a member no longer.
+    /// Removes a member.
     pub fn dismiss(&mut self, id: NodeId) {
         if let Some(peer) = self.members.remove(id) {
             for session in peer.former.map(|former| former.session).into_iter().chain([peer.session]) {
@@ -251,10 +251,10 @@ impl Senders {
         }
     }
 
-    /// This host has a new session: nothing that came before opens again, so nothing need be remembered.
+    /// Clears the windows after this host starts a new session, in which no earlier datagram can be decrypted.
     pub fn forget_heard(&mut self) {
         for peer in self.members.values_mut() {
-            // Nobody there knows the new session's key yet: it is greeted first.
+            // Members do not know the new session's key yet, so a handshake comes first.
             (peer.pairing, peer.is_proven) = (None, false);
         }
         self.claimed = self.claims.iter().map(|(session, _)| (*session, ReplayWindow::EMPTY)).collect();
@@ -264,18 +264,18 @@ impl Senders {
         self.is_full = false;
     }
 
-    /// No unknown session can be taken in any more.
+    /// Whether no further unknown session can be accepted.
     pub fn is_full(&self) -> bool {
         self.is_full
     }
 
-    /// The session and the key that `member` had until now, where it has others.
+    /// The previous session and key of `member`, if they have changed.
     pub fn pairing_before(&self, member: &Member) -> Option<(SessionId, PairKey)> {
         let peer = self.members.get(member.id).filter(|peer| peer.session != member.session)?;
         Some((peer.session, peer.pairing?))
     }
 
-    /// How what is said in `session` is sealed, where a member has it.
+    /// The pairwise secret of `session`, if it belongs to a member.
     pub fn pairing(&mut self, session: SessionId) -> Option<&mut PairKey> {
         let id =
             self.claims_on(session).find(|id| self.members.get(*id).is_some_and(|peer| peer.session == session))?;
@@ -296,8 +296,7 @@ impl Senders {
         }
     }
 
-    /// What is remembered of a session that nobody claimed, taken out of its table. `None`: whatever there
-    /// was may be forgotten.
+    /// Removes and returns the window of an unclaimed session. `None` means that its state may have been forgotten.
     fn unclaimed_window(&mut self, session: SessionId) -> Option<ReplayWindow> {
         let known = self.strangers.remove(session).or_else(|| self.aside.remove(&session).map(ReplayWindow::above));
         known.or_else(|| (!self.is_full).then_some(ReplayWindow::EMPTY))
@@ -323,11 +322,11 @@ impl Senders {
         if self.aside.len() < ASIDE_MAX {
             self.aside.insert(session, highest);
         }
-        // Once it was full, something may have been left out.
+        // After an overflow, an entry may be missing.
         self.is_full |= self.aside.len() >= ASIDE_MAX;
     }
 
-    /// How much of each table is used. Just what members say of their sessions is claimed.
+    /// The usage of each table. Exactly the members' sessions must be claimed.
     #[cfg(test)]
     pub fn sizes(&self) -> [usize; 5] {
         let sessions = |peer: &Peer| peer.former.map(|former| former.session).into_iter().chain([peer.session]);

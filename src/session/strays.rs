@@ -7,13 +7,13 @@ use std::time::Duration;
 use super::recent::Recent;
 use crate::model::Timestamp;
 
-/// Addresses that strays are counted for. Nobody needs more than one that answers.
+/// Maximum addresses tracked. One responding peer is enough to rejoin.
 const ADDRESSES_MAX: usize = 64;
 
-/// An address is told of at most this often: a hello of ours is on its way there.
+/// Minimum time between two reports of an address, since our hello is already on its way.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What came and was not answered.
+/// Traffic received and not yet answered.
 #[derive(Clone, Debug)]
 pub(super) struct Strays(Recent<IpAddr, StrayAddress>);
 
@@ -28,8 +28,8 @@ impl Strays {
         Self(Recent::new(ADDRESSES_MAX))
     }
 
-    /// So many bytes came from there, whoever sent them: whether an answer of `answer` bytes may go there now. Then it
-    /// counts as gone, so that no more goes there than came.
+    /// Credits an unauthenticated datagram to its source address, and returns whether a reply of `answer` bytes may be
+    /// sent there. If so, it is charged, so that replies never exceed what was received.
     pub fn take(&mut self, now: Timestamp, from: IpAddr, bytes: usize, answer: usize) -> bool {
         let from = from.to_canonical();
         if self.0.get(from).is_none() {

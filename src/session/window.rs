@@ -1,37 +1,37 @@
 //! A sliding anti-replay window for one sender, based on RFC 6479.
 
-/// How many counters back a datagram may come late. A sender counts over all its receivers, so this is what
-/// it says to everybody in some seconds, even in a large network. 128 bytes for each sender.
+/// How far a datagram's counter may lag. A sender has one counter for all receivers, so this covers several seconds of
+/// its traffic even in a large network. It takes 128 bytes per sender.
 pub(super) const WINDOW: u64 = 1_024;
 
 const WORD: u64 = u64::BITS as u64;
 const WORDS: usize = (WINDOW / WORD) as usize;
 
-/// The counters that have come from one session.
+/// The counters seen in one session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ReplayWindow {
-    /// One more than the highest counter that came; 0: none did.
+    /// The highest counter seen plus one, or 0 if there was none.
     next: u64,
-    /// Counter c of the last [`WINDOW`] stands at bit c modulo [`WINDOW`]. None until one came: most members of a large
-    /// network never speak here.
+    /// Counter c of the last [`WINDOW`] is stored at bit c modulo [`WINDOW`]. It is allocated on first use, because
+    /// most members of a large network never send to this host.
     seen: Option<Box<[u64; WORDS]>>,
 }
 
 impl ReplayWindow {
-    /// Of a sender that has not been heard.
+    /// The window of a sender that has not been heard.
     pub const EMPTY: Self = Self { next: 0, seen: None };
 
-    /// Of a sender of which only the highest counter is remembered.
+    /// The window of a sender for which only the highest counter is known.
     pub fn above(highest: u32) -> Self {
         Self { next: u64::from(highest) + 1, seen: Some(Box::new([u64::MAX; WORDS])) }
     }
 
-    /// The highest counter that came.
+    /// The highest counter seen.
     pub fn highest(&self) -> Option<u32> {
         self.next.checked_sub(1).and_then(|highest| u32::try_from(highest).ok())
     }
 
-    /// Whether `counter` came already, or is so old that nobody can tell.
+    /// Whether `counter` was already seen or is too old to check.
     pub fn has_seen(&self, counter: u32) -> bool {
         let counter = u64::from(counter);
         if counter >= self.next {
@@ -40,13 +40,13 @@ impl ReplayWindow {
         self.next - counter > WINDOW || self.word(counter) & bit(counter) != 0
     }
 
-    /// `counter` has come. What lies too far back for the window changes nothing.
+    /// Records `counter`. One that is older than the window has no effect.
     pub fn mark(&mut self, counter: u32) {
         let counter = u64::from(counter);
         if counter >= self.next + WINDOW {
             self.seen = None;
         } else {
-            // What lies between has not come; its bits stand for counters that leave the window.
+            // The skipped counters were not seen. Clear their bits, which belonged to counters that leave the window.
             let mut skipped = self.next;
             while skipped < counter {
                 let whole_word = skipped.is_multiple_of(WORD) && counter - skipped >= WORD;
@@ -85,7 +85,7 @@ mod tests {
 
     use super::*;
 
-    /// Jumps of all sizes, and the end of the counters.
+    /// Jumps of all sizes, and the end of the counter range.
     fn counters() -> impl Strategy<Value = Vec<u32>> {
         let near = 0u32..3_000;
         let anywhere = any::<u32>();

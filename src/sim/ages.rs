@@ -12,7 +12,7 @@ use super::fleet::Fleet;
 use super::host::SimHost;
 use super::world::World;
 
-/// One reading.
+/// One sample.
 #[derive(Clone, Debug)]
 pub(super) struct Measured {
     at: Timestamp,
@@ -20,7 +20,7 @@ pub(super) struct Measured {
 }
 
 impl World {
-    /// The host called `by` reads this now.
+    /// Records a sample that host `by` takes now.
     pub fn number(&mut self, read: HostFacts, by: &SimHost) -> HostFacts {
         let Some(measured) = &mut self.measured else { return read };
         let number = u32::try_from(measured.len()).unwrap_or(u32::MAX);
@@ -30,15 +30,15 @@ impl World {
 }
 
 impl Fleet {
-    /// From now on what hosts measure is numbered.
+    /// Starts numbering the samples of all hosts.
     #[must_use]
     pub fn numbered(mut self) -> Self {
         self.world.measured.get_or_insert_default();
         self
     }
 
-    /// Rows that claim to be younger than they are by more than `wire`, or show one host's figures beside another
-    /// one's name; how much that is in each.
+    /// Finds rows that understate their age by more than `wire` or show another host's metrics, with the size of each
+    /// error.
     #[must_use]
     pub fn untrue_rows(&self, wire: Duration) -> Vec<String> {
         let Some(measured) = &self.world.measured else { return Vec::new() };
@@ -52,7 +52,7 @@ impl Fleet {
                     untrue.push(format!("{who} shows {} at {age:?}, which is {truth:?} old", row.name));
                 }
                 if row.name != reading.by {
-                    untrue.push(format!("{who} shows figures of {} as those of {}", reading.by, row.name));
+                    untrue.push(format!("{who} shows the metrics of {} as those of {}", reading.by, row.name));
                 }
             }
         }

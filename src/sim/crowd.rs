@@ -28,15 +28,15 @@ use super::neighbours::Neighbours;
 use super::network::{HostTraffic, Network};
 use super::world::{Happening, World};
 
-/// A relay's hold, and what a heartbeat's pause is at T >= 2.4 s: as in `gossip`.
+/// The relay's batching delay, and the heartbeat period at T >= 2.4 s, as in `gossip`.
 const HOLD_DIVISOR: u32 = 4;
 const HEARTBEAT: Duration = Duration::from_millis(2_400);
 const WATCHERS: usize = 3;
 
-/// Cards in one message of those that whole hosts are given at the start.
+/// Cards per message when the complete hosts are initialised.
 const GIVEN_AT_ONCE: usize = 100;
 
-/// Whole hosts and stand-ins. Whole hosts have the low numbers.
+/// Complete hosts and traffic generators. Complete hosts have the low numbers.
 #[derive(Debug)]
 pub struct Crowd {
     fleet: Fleet,
@@ -44,19 +44,19 @@ pub struct Crowd {
     place: RingIndex,
 }
 
-/// Who is where on the ring.
+/// The hosts in ring order.
 #[derive(Debug)]
 struct RingIndex {
     interval: Duration,
     bits: u8,
-    /// The members of each group that has a whole member: their numbers.
+    /// The host numbers of each group that has a complete host.
     groups: Vec<Group>,
     group_of: BTreeMap<usize, usize>,
     ids: Vec<NodeId>,
     number_of: BTreeMap<NodeId, usize>,
-    /// Of whole hosts, as their relays heard them.
+    /// The reports of complete hosts, as their relays received them.
     heard: BTreeMap<NodeId, (Report, Timestamp)>,
-    /// Of stand-ins, in order of numbers.
+    /// The generators, in order of host number.
     said: Vec<(Report, Timestamp)>,
     whole: usize,
 }
@@ -72,19 +72,19 @@ struct StandIn {
     number: usize,
     address: SocketAddr,
     session: Session,
-    /// Its relay in each group that has a whole member.
+    /// Its relay in each group that has a complete host.
     relays: Vec<usize>,
     report_due: Timestamp,
     bundle_due: Option<Timestamp>,
     queue: Vec<NodeId>,
     whole_watchers: Vec<NodeId>,
     heartbeat_due: Timestamp,
-    /// The earliest deadline event that is on its way.
+    /// The earliest scheduled deadline event.
     scheduled: Option<Timestamp>,
 }
 
 impl Crowd {
-    /// `whole` whole hosts that know each other and `standins` stand-ins. `bits` name a group.
+    /// Creates `whole` converged complete hosts and `standins` generators. `bits` is the group prefix length.
     #[must_use]
     pub fn new(seed: u64, whole: usize, standins: usize, interval: Duration, bits: u8) -> Self {
         let mut fleet = Fleet::new(seed).interval(interval).hosts(whole);
@@ -166,7 +166,7 @@ impl Crowd {
         }
     }
 
-    /// Gives all cards and first reports to the whole hosts.
+    /// Gives all cards and first reports to the complete hosts.
     fn introduce(&mut self, cards: &[Card]) {
         let Some(first) = cards.first() else { return };
         let sender = Sender { address: first.endpoint.socket(), session: first.session, member: None };
@@ -189,7 +189,7 @@ impl Crowd {
         }
     }
 
-    /// Lets `span` pass.
+    /// Advances time by `span`.
     pub fn run(&mut self, span: Duration) {
         let end = self.fleet.world.now.after(span);
         while let Some((host, what)) = self.fleet.world.next_until(end) {
@@ -201,13 +201,13 @@ impl Crowd {
         self.fleet.world.now = end;
     }
 
-    /// Looks into the tables of the whole hosts: all of their entries, in T.
+    /// Samples the ages, in T, of all entries in the tables of the complete hosts.
     pub fn look(&self, survey: &mut Survey) {
         let living = self.place.ids.iter().copied().map(|id| (id, false)).collect();
         survey.look_for(&self.fleet, self.place.interval, &living, self.fleet.living());
     }
 
-    /// Datagrams and bytes of the whole hosts together.
+    /// The total traffic of the complete hosts.
     #[must_use]
     pub fn traffic(&self) -> HostTraffic {
         (0..self.place.whole)
@@ -224,7 +224,7 @@ impl Crowd {
         self.fleet.count_anew();
     }
 
-    /// The whole hosts.
+    /// The complete hosts.
     #[must_use]
     pub fn fleet(&self) -> &Fleet {
         &self.fleet
@@ -255,7 +255,7 @@ impl Crowd {
     }
 }
 
-/// A stand-in's report: to whole relays as it is, to the queues of others.
+/// Sends a generator's report directly to complete relays, and queues it at the others.
 fn tell(standins: &mut [StandIn], nth: usize, world: &mut World, place: &mut RingIndex) {
     let number = standins[nth].number;
     let (said, made) = &mut place.said[nth];
@@ -345,7 +345,7 @@ impl StandIn {
             Message::Look { known } => {
                 let newer = known.iter().filter_map(|known| {
                     let newest = place.newest(world.now, known.id)?;
-                    // What was said a moment ago is not known everywhere yet.
+                    // A very recent report has not reached every host yet.
                     let spread = newest.age.as_duration() > place.interval / 2;
                     (newest.value.version() > known.version && spread).then_some(newest)
                 });
@@ -397,7 +397,7 @@ impl RingIndex {
         }
     }
 
-    /// The whole ones among the next three on the ring.
+    /// The complete hosts among the next three on the ring.
     fn whole_watchers(&self, number: usize) -> Vec<NodeId> {
         let distance = |id: NodeId| id.as_u64().wrapping_sub(self.ids[number].as_u64()) & ((1 << 48) - 1);
         let mut nearest: Vec<(u64, usize)> = self

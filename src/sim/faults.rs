@@ -12,10 +12,10 @@ use super::fleet::{Fleet, address_of};
 use super::host::{Power, SimHost};
 use super::world::Happening;
 
-/// A shell notices within this that its wall clock jumped against its boot clock.
+/// The time within which a daemon notices a jump of its wall clock.
 const JUMP_NOTICED: Duration = Duration::from_secs(1);
 
-/// A jump of the wall clock against the boot clock is one above this, in seconds.
+/// The smallest wall clock change that counts as a jump, in seconds.
 const JUMP_MIN: i64 = 10;
 
 /// The memory of a virtual machine at one moment.
@@ -26,26 +26,26 @@ pub struct VmSnapshot {
 }
 
 impl Fleet {
-    /// Starts the daemon of a machine now; where one ran, it is killed before.
+    /// Starts a machine's daemon now, killing any that is running.
     pub fn start(&mut self, host: usize) -> &mut Self {
         self.hosts[host].end();
         self.hosts[host].start(&mut self.world);
         self
     }
 
-    /// Starts the daemon of a machine after `span`, where none runs then.
+    /// Starts a machine's daemon after `span`, unless one is running then.
     pub fn start_after(&mut self, host: usize, span: Duration) -> &mut Self {
         self.world.schedule(self.world.now.after(span), host, Happening::Start);
         self
     }
 
-    /// `kill -9`: the process is gone, the machine answers that nobody listens there.
+    /// `kill -9`: the process is gone, and the machine reports the port as closed.
     pub fn kill(&mut self, host: usize) -> &mut Self {
         self.hosts[host].end();
         self
     }
 
-    /// The machine is gone: power, cable. Where another one has its address too, all goes there from now on.
+    /// The machine loses power or its cable. If another machine has the same address, it gets all traffic from now on.
     pub fn crash(&mut self, host: usize) -> &mut Self {
         self.hosts[host].end();
         self.hosts[host].power = Power::Off;
@@ -57,7 +57,7 @@ impl Fleet {
         self
     }
 
-    /// TERM: the daemon says goodbye and ends.
+    /// SIGTERM: the daemon announces its departure and exits.
     pub fn leave(&mut self, host: usize) -> &mut Self {
         self.hosts[host].step(&mut self.world, Input::Leave);
         self.hosts[host].end();
@@ -83,15 +83,15 @@ impl Fleet {
         self
     }
 
-    /// Keeps the memory of a machine.
+    /// Takes a snapshot of a machine.
     #[must_use]
     pub fn snapshot(&self, host: usize) -> VmSnapshot {
         let machine = &self.hosts[host];
         VmSnapshot { daemon: machine.daemon.clone(), clock: machine.clock(self.world.now) }
     }
 
-    /// Puts a machine back to what it was: its boot clock too; its wall clock is right again at once, and the
-    /// daemon notices the jump soon.
+    /// Restores a snapshot, including the boot clock. The wall clock is corrected immediately, and the daemon soon
+    /// notices the jump.
     pub fn restore(&mut self, host: usize, snapshot: &VmSnapshot) -> &mut Self {
         let before = self.hosts[host].clock(self.world.now);
         let machine = &mut self.hosts[host];
@@ -104,8 +104,8 @@ impl Fleet {
         self.notice_jump(host, behind)
     }
 
-    /// A copy of a running machine, memory and all, with an address of its own: its daemon notices the new
-    /// address and, where one jumped, the clock. Returns its number.
+    /// Clones a running machine, including its memory, at a new address. Its daemon notices the address and any clock
+    /// jump. Returns the clone's number.
     pub fn clone_machine(&mut self, host: usize) -> usize {
         let copy = self.add_host();
         let machine = self.copy_into(host, copy);
@@ -115,8 +115,8 @@ impl Fleet {
         copy
     }
 
-    /// A copy of a running machine that keeps the address too: the network brings what is sent there to one
-    /// or the other. Returns its number.
+    /// Clones a running machine at the same address. Each datagram for that address reaches one of the two. Returns the
+    /// clone's number.
     pub fn clone_machine_with_address(&mut self, host: usize) -> usize {
         let copy = self.add_host();
         let address = self.hosts[host].address;
@@ -126,7 +126,7 @@ impl Fleet {
         copy
     }
 
-    /// A second machine that was given the address of `host` by mistake, and starts. Returns its number.
+    /// Starts a second machine that was given the address of `host` by mistake. Returns its number.
     pub fn start_with_address_of(&mut self, host: usize) -> usize {
         let other = self.add_host();
         self.set_address(other, self.hosts[host].address);
@@ -173,13 +173,13 @@ impl Fleet {
         self
     }
 
-    /// The load of a machine from now on, in hundredths.
+    /// Sets a machine's load, in hundredths.
     pub fn set_load(&mut self, host: usize, hundredths: u32) -> &mut Self {
         self.hosts[host].figures.load.load1_hundredths = Some(hundredths);
         self
     }
 
-    /// A job starts on every host at some time within `span`: the load becomes this, in hundredths.
+    /// Starts a job on every host at a random time within `span`, which sets the load to this value in hundredths.
     pub fn start_job_everywhere(&mut self, span: Duration, hundredths: u32) -> &mut Self {
         for host in 0..self.hosts.len() {
             let at = self.world.now.after(self.world.dice.within(span));
@@ -188,25 +188,25 @@ impl Fleet {
         self
     }
 
-    /// Cores of a machine from now on.
+    /// Sets a machine's core count.
     pub fn set_cores(&mut self, host: usize, cores: Option<u32>) -> &mut Self {
         self.hosts[host].figures.cores = cores;
         self
     }
 
-    /// What a machine says of itself from now on.
+    /// Sets the facts that a machine reports.
     pub fn set_facts(&mut self, host: usize, facts: HostFacts) -> &mut Self {
         self.hosts[host].figures = facts;
         self
     }
 
-    /// Whether a machine takes work from now on.
+    /// Sets whether a machine accepts work.
     pub fn set_offered(&mut self, host: usize, is_offered: bool) -> &mut Self {
         self.hosts[host].figures.not_offered = !is_offered;
         self
     }
 
-    /// The first `count` hosts and the others no longer hear each other.
+    /// Partitions the first `count` hosts from the others.
     pub fn split(&mut self, count: usize) -> &mut Self {
         for (host, island) in self.world.network.islands.iter_mut().enumerate() {
             *island = u32::from(host >= count);
@@ -214,13 +214,13 @@ impl Fleet {
         self
     }
 
-    /// Puts a host on an island: it hears only those on the same one. All begin on island 0.
+    /// Moves a host to a partition, where it hears only that partition's hosts. All hosts start in partition 0.
     pub fn put_on_island(&mut self, host: usize, island: u32) -> &mut Self {
         self.world.network.islands[host] = island;
         self
     }
 
-    /// Nothing parts the hosts any more.
+    /// Removes all partitions.
     pub fn heal(&mut self) -> &mut Self {
         self.world.network.islands.iter_mut().for_each(|island| *island = 0);
         self.world.network.blocked.clear();
@@ -230,49 +230,49 @@ impl Fleet {
         self
     }
 
-    /// From now on nothing gets from one host to the other; the other way is open.
+    /// Blocks traffic from one host to the other, in that direction only.
     pub fn block(&mut self, from: usize, to: usize) -> &mut Self {
         self.world.network.blocked.insert((from, to));
         self
     }
 
-    /// From now on nothing gets from one of these hosts to the other, either way.
+    /// Blocks traffic between these hosts in both directions.
     pub fn cut(&mut self, one: usize, other: usize) -> &mut Self {
         self.block(one, other).block(other, one)
     }
 
-    /// From now on a firewall before this host lets in only what answers a datagram of its own.
+    /// Puts this host behind a stateful firewall, which admits only replies.
     pub fn close_to_questions(&mut self, host: usize) -> &mut Self {
         self.world.network.answers_only.insert(host);
         self
     }
 
-    /// From now on this host hears nothing.
+    /// Drops all traffic to this host.
     pub fn deafen(&mut self, host: usize) -> &mut Self {
         self.world.network.deaf.insert(host);
         self
     }
 
-    /// From now on so many of a hundred datagrams are lost.
+    /// Sets the packet loss in percent.
     pub fn lose(&mut self, percent: u32) -> &mut Self {
         self.world.network.loss = percent;
         self
     }
 
-    /// From now on so many of a hundred datagrams to and from this host are lost besides.
+    /// Sets an additional packet loss, in percent, for traffic to and from this host.
     pub fn lose_at(&mut self, host: usize, percent: u32) -> &mut Self {
         self.world.network.bad_links.insert(host, percent);
         self
     }
 
-    /// valid_ips.txt of a machine is read again.
+    /// Reloads a machine's valid_ips.txt.
     pub fn reload_valid(&mut self, host: usize, valid: NetworkList) -> &mut Self {
         self.hosts[host].plan.valid = valid;
         self.hosts[host].reload(&mut self.world);
         self
     }
 
-    /// Somebody drains a machine, or lets it take work again.
+    /// Drains or undrains a machine.
     pub fn drain(&mut self, host: usize, reason: Option<&str>) -> &mut Self {
         let figures = &mut self.hosts[host].figures;
         *figures = HostFacts { not_offered: false, more_slow: Further::default(), ..figures.clone() };
@@ -281,20 +281,20 @@ impl Fleet {
         self.restate(host, figures)
     }
 
-    /// What a machine says of itself is this from now on, and others are to hear it at once.
+    /// Sets the facts that a machine reports and broadcasts them immediately.
     pub fn restate(&mut self, host: usize, facts: HostFacts) -> &mut Self {
         self.hosts[host].figures = facts;
         self.hosts[host].step(&mut self.world, Input::Restate);
         self
     }
 
-    /// Somebody on machine `host` asks `target` for what `claim` says; what it has answered so far.
+    /// Sends `claim` from a client on `host` to `target`. Returns the answer if one has arrived.
     pub fn claim(&mut self, host: usize, target: usize, claim: Claim) -> Option<ClaimAnswer> {
         let to = self.id(target);
         self.hosts[host].claim(&mut self.world, to, claim)
     }
 
-    /// HUP: this is said of the machine from now on.
+    /// Reloads the machine's labels, as on SIGHUP.
     pub fn relabel(&mut self, host: usize, labels: Vec<Label>) -> &mut Self {
         self.hosts[host].labels = labels;
         self.hosts[host].reload(&mut self.world);
@@ -311,7 +311,7 @@ impl Fleet {
         self
     }
 
-    /// machines.txt of a machine that is started later: these hosts.
+    /// Sets the seed hosts of a machine for its next start.
     pub fn set_seeds(&mut self, host: usize, seeds: &[usize]) -> &mut Self {
         self.hosts[host].plan.seeds = seeds.iter().map(|seed| self.hosts[*seed].address).collect();
         self

@@ -12,13 +12,13 @@ use super::world::{Happening, World};
 /// The port of all hosts.
 pub(super) const PORT: u16 = 1288;
 
-/// Boot clocks of two machines differ by up to this: nothing may compare them.
+/// The maximum offset between two machines' boot clocks, which exposes any code that compares them.
 const BOOT_SPREAD: Duration = Duration::from_secs(30 * 86_400);
 
 /// Hosts in virtual time, and the network between them.
 ///
-/// Hosts are numbered from 0 in the order in which they were added. Whatever is said of hosts to come
-/// ([`Fleet::interval`], [`Fleet::seeds`], …) is said before [`Fleet::hosts`].
+/// Hosts are numbered from 0 in the order in which they were added. Settings for new hosts ([`Fleet::interval`],
+/// [`Fleet::seeds`], …) must precede [`Fleet::hosts`].
 #[derive(Clone, Debug)]
 pub struct Fleet {
     pub(super) world: World,
@@ -43,56 +43,57 @@ impl Fleet {
         }
     }
 
-    /// T of the hosts to come; 20 s unless said.
+    /// Sets T for new hosts. The default is 20 s.
     #[must_use]
     pub fn interval(mut self, interval: Duration) -> Self {
         self.plan.interval = interval;
         self
     }
 
-    /// So many hosts, the first ones, are in everybody's machines.txt; 3 unless said.
+    /// Makes this many of the first hosts the seeds. The default is 3.
     #[must_use]
     pub fn seeds(mut self, count: usize) -> Self {
         self.seeds = count;
         self
     }
 
-    /// The hosts to come are started at any time within `span`; a second unless said.
+    /// Starts new hosts at random times within `span`. The default is one second.
     #[must_use]
     pub fn start_within(mut self, span: Duration) -> Self {
         self.start_within = span;
         self
     }
 
-    /// So many hosts in a row share a network segment, and routers join the segments; all share one unless said.
+    /// Puts this many consecutive hosts on each network segment, with routers between segments. By default all share
+    /// one.
     #[must_use]
     pub fn segments_of(mut self, hosts: usize) -> Self {
         self.world.segment = hosts;
         self
     }
 
-    /// The hosts to come belong to this network.
+    /// Sets the network name of new hosts.
     #[must_use]
     pub fn network(mut self, name: &str) -> Self {
         name.clone_into(&mut self.plan.network);
         self
     }
 
-    /// The hosts to come prove nothing of what they say.
+    /// Disables record signing on new hosts.
     #[must_use]
     pub fn plain(mut self) -> Self {
         self.plan.authentic = false;
         self
     }
 
-    /// The hosts to come do without that.
+    /// Disables this mechanism on new hosts.
     #[must_use]
     pub fn without(mut self, omission: Omission) -> Self {
         self.plan.without = Some(omission);
         self
     }
 
-    /// The hosts to come send datagrams of at most so many bytes.
+    /// Sets the maximum datagram size of new hosts.
     #[must_use]
     pub fn max_datagram(mut self, bytes: usize) -> Self {
         self.plan.max_datagram = bytes;
@@ -119,7 +120,7 @@ impl Fleet {
         self
     }
 
-    /// Adds hosts of a newer version, which say things that the others do not understand.
+    /// Adds hosts of a newer version, which send data that the others do not understand.
     #[must_use]
     pub fn newer_hosts(mut self, count: usize) -> Self {
         self.plan.newer = true;
@@ -128,28 +129,28 @@ impl Fleet {
         self
     }
 
-    /// Of a hundred datagrams so many are lost.
+    /// Sets the packet loss in percent.
     #[must_use]
     pub fn loss(mut self, percent: u32) -> Self {
         self.world.network.loss = percent;
         self
     }
 
-    /// Every datagram takes a time between these two; 0.1 to 0.5 ms unless said.
+    /// Sets the range of network delays. The default is 0.1 to 0.5 ms.
     #[must_use]
     pub fn delay(mut self, least: Duration, most: Duration) -> Self {
         self.world.network.delay = (least, most);
         self
     }
 
-    /// Of a hundred datagrams so many come twice.
+    /// Sets the percentage of duplicated datagrams.
     #[must_use]
     pub fn duplicates(mut self, percent: u32) -> Self {
         self.world.network.duplicates = percent;
         self
     }
 
-    /// Of a hundred datagrams so many are overtaken by others.
+    /// Sets the percentage of reordered datagrams.
     #[must_use]
     pub fn reordering(mut self, percent: u32) -> Self {
         self.world.network.reordered = percent;
@@ -171,7 +172,7 @@ impl Fleet {
         index
     }
 
-    /// Lets `span` pass.
+    /// Advances time by `span`.
     pub fn run(&mut self, span: Duration) -> &mut Self {
         let end = self.world.now.after(span);
         while let Some((host, what)) = self.world.next_until(end) {
@@ -181,12 +182,12 @@ impl Fleet {
         self
     }
 
-    /// Lets so many T pass (the T that was last said).
+    /// Advances time by this many intervals, using the T that was set last.
     pub fn run_rounds(&mut self, rounds: u32) -> &mut Self {
         self.run(self.plan.interval * rounds)
     }
 
-    /// Lets time pass until `reached` holds, asking every `step`; how long it took. `None`: not within `limit`.
+    /// Advances time until `reached` holds, checking every `step`. Returns the time taken, or `None` after `limit`.
     pub fn run_until(
         &mut self,
         limit: Duration,
@@ -223,14 +224,14 @@ impl Fleet {
         self.seed
     }
 
-    /// One number for all that has happened: every datagram with its bytes and its time. Equal for equal runs.
+    /// A hash of every datagram's bytes and time. Identical runs have the same value.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         self.world.fingerprint()
     }
 }
 
-/// The address of a machine: 10.0.0.1 and on.
+/// The address of a machine, counting from 10.0.0.1.
 pub(super) fn address_of(index: usize) -> IpAddr {
     let number = u32::try_from(index + 1).unwrap_or(u32::MAX);
     IpAddr::V4(Ipv4Addr::from(0x0a00_0000 | number))

@@ -16,27 +16,27 @@ use crate::session::{DATAGRAM_DEFAULT, Keyring, Opened};
 use super::manner::Manner;
 use super::world::{Happening, World};
 
-/// Datagrams that a socket holds while its process is stopped: Linux's default buffer of 208 KiB, at what a
-/// small datagram is charged there.
+/// The datagrams that a socket holds while its process is stopped: Linux's default buffer of 208 KiB, divided by the
+/// charge for a small datagram.
 const SOCKET_MAX: usize = 256;
 
-/// Wall clocks begin here, in seconds since 1970.
+/// The initial Unix time of the wall clocks.
 const WALL_START: i64 = 1_800_000_000;
 
-/// What a newer version of peermon says besides: a quick fact of this number, a slow one of the next, and a record
-/// of this kind.
+/// The extra data of a newer version: a quick fact with this number, a slow fact with the next, and a record of this
+/// kind.
 pub(super) const NEWER: u32 = 77;
 /// Canonical CBOR: an array of one text.
 pub(super) const NEWER_BYTES: &[u8] = &[0x81, 0x63, b'n', b'e', b'w'];
 
-/// What a machine does.
+/// A machine's power state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Power {
     /// It runs.
     On,
     /// It is suspended: its clock goes on, datagrams are lost.
     Asleep,
-    /// It is gone: what is sent there is lost, and no ICMP comes back.
+    /// It is off: datagrams sent to it are lost, without an ICMP error.
     Off,
 }
 
@@ -45,26 +45,26 @@ pub(super) enum Power {
 pub(super) struct HostPlan {
     pub interval: Duration,
     pub collector: bool,
-    /// Says things that this version does not understand.
+    /// Whether it sends data that this version does not understand.
     pub newer: bool,
     pub seeds: Vec<SocketAddr>,
     pub valid: NetworkList,
     pub network: String,
-    /// `None`: those of an open network.
+    /// The cluster keys, or `None` for an open network.
     pub keys: Option<Keyring>,
     pub max_datagram: usize,
     pub without: Option<Omission>,
-    /// It proves that what it says is its own.
+    /// Whether it signs its records.
     pub authentic: bool,
     pub manner: Manner,
 }
 
-/// What a newer host read of the newer things of another one.
+/// The extra data that one newer host has received from another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Newer {
-    /// Of its report, as it came through somebody else: version and unknown fact.
+    /// The version and the unknown fact of its relayed report.
     pub report: Option<(Version, Body)>,
-    /// The record of the unknown kind, likewise.
+    /// The same for its relayed record of the unknown kind.
     pub unknown: Option<(Version, Body)>,
     /// How many records of the unknown kind came from that host itself.
     pub direct: u32,
@@ -80,19 +80,19 @@ pub(super) struct SimHost {
     pub power: Power,
     /// Its process is stopped (SIGSTOP): datagrams wait in the socket.
     pub stopped: bool,
-    /// A HUP came while it was stopped or asleep.
+    /// A SIGHUP arrived while it was stopped or suspended.
     is_hup_pending: bool,
     pub figures: HostFacts,
-    /// What people call it, where that is not its number, and what is said of it.
+    /// Its name, if that is not derived from its number, and its labels.
     pub called: Option<HostName>,
     pub labels: Vec<Label>,
-    /// This machine's clocks against the virtual time.
+    /// The offsets of this machine's clocks from virtual time.
     pub boot_offset: i64,
     pub wall_offset: i64,
-    /// What it read of newer hosts, where it is one.
+    /// The extra data received from newer hosts, if this is one.
     pub newer: BTreeMap<NodeId, Newer>,
     socket: VecDeque<(Timestamp, SocketAddr, SocketAddr, Vec<u8>)>,
-    /// The earliest deadline event that is on its way.
+    /// The earliest scheduled deadline event.
     scheduled: Option<Timestamp>,
 }
 
@@ -128,12 +128,12 @@ impl SimHost {
         }
     }
 
-    /// Memory, settings and clocks of another machine; number and address stay.
+    /// Copies the memory, settings and clocks of another machine, keeping the number and address.
     pub fn become_copy_of(&mut self, machine: Self) {
         *self = Self { index: self.index, address: self.address, socket: VecDeque::new(), scheduled: None, ..machine };
     }
 
-    /// Whether its daemon runs and could speak.
+    /// Whether its daemon is running and able to send.
     pub fn is_up(&self) -> bool {
         self.daemon.is_some() && self.power == Power::On && !self.stopped
     }
@@ -143,12 +143,12 @@ impl SimHost {
         Timestamp::from_micros(now.as_micros() + self.boot_offset)
     }
 
-    /// This machine's wall clock, in seconds since 1970.
+    /// This machine's wall clock as Unix time.
     pub fn wall_seconds(&self, now: Timestamp) -> u64 {
         u64::try_from(WALL_START + now.as_micros() / 1_000_000 + self.wall_offset).unwrap_or(0)
     }
 
-    /// What people call it.
+    /// The host name.
     pub fn name(&self) -> HostName {
         let number = || format!("host-{}", self.index).parse().expect("letters, a hyphen and digits");
         self.called.clone().unwrap_or_else(number)
@@ -164,7 +164,7 @@ impl SimHost {
         }
     }
 
-    /// Starts a daemon: a new life, a new session.
+    /// Starts a daemon with a new incarnation and session.
     pub fn start(&mut self, world: &mut World) {
         let now = self.clock(world.now);
         let session = world.draw_keys(self.plan.authentic);
@@ -194,7 +194,7 @@ impl SimHost {
         self.stopped = false;
     }
 
-    /// Something happens to it.
+    /// Handles an event.
     pub fn happen(&mut self, world: &mut World, what: Happening) {
         match what {
             Happening::Arrival { from, to, bytes } => self.arrive(world, from, to, bytes),
@@ -219,7 +219,7 @@ impl SimHost {
         }
     }
 
-    /// Asks another host for somebody here.
+    /// Sends a local client's claim to another host.
     pub fn claim(&mut self, world: &mut World, to: NodeId, claim: Claim) -> Option<ClaimAnswer> {
         let now = self.clock(world.now);
         let answer = self.daemon.as_mut()?.claim(now, to, claim);
@@ -259,7 +259,7 @@ impl SimHost {
         }
     }
 
-    /// The process goes on: it reads its socket empty before it looks at its timers.
+    /// Resumes the process, which drains its socket before it checks its timers.
     pub fn go_on(&mut self, world: &mut World) {
         self.stopped = false;
         if self.is_hup_pending {
@@ -285,7 +285,7 @@ impl SimHost {
         self.carry_out(world);
     }
 
-    /// Something happens to its daemon.
+    /// Delivers an input to its daemon.
     pub fn step(&mut self, world: &mut World, input: Input) {
         let now = self.clock(world.now);
         if let Some(daemon) = &mut self.daemon {
@@ -294,13 +294,13 @@ impl SimHost {
         self.carry_out(world);
     }
 
-    /// Its daemon says something of which its rules know nothing.
+    /// Makes its daemon send a message outside the protocol's rules.
     pub fn speak(&mut self, world: &mut World, to: Destination, message: Message) {
         self.daemon.iter_mut().for_each(|daemon| daemon.speak(to, message.clone()));
         self.carry_out(world);
     }
 
-    /// HUP: keys, accepted addresses and labels are read again, as soon as the process runs.
+    /// SIGHUP: reloads keys, allowed addresses and labels as soon as the process runs.
     pub fn reload(&mut self, world: &mut World) {
         self.is_hup_pending = !self.is_up();
         if self.is_hup_pending {
@@ -315,7 +315,7 @@ impl SimHost {
         self.carry_out(world);
     }
 
-    /// Does all that its daemon wants done.
+    /// Performs all pending actions of its daemon.
     fn carry_out(&mut self, world: &mut World) {
         let now = self.clock(world.now);
         let say = match &self.plan {
@@ -373,9 +373,9 @@ impl SimHost {
         }
     }
 
-    /// What a newer version would make of what only it understands; only what came through others counts.
+    /// Decodes the extra data as a newer version would. Only relayed records count.
     fn read_newer(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) {
-        // With a copy of the sealing: what opened once opens no more.
+        // Use a copy of the session state, because a datagram can be decrypted only once.
         let Some(mut session) = self.daemon.as_ref().map(|daemon| daemon.session().clone()) else { return };
         let Ok(Opened::Message { sender, message }) = session.open(now, from, bytes) else { return };
         for Aged { value, .. } in message.records() {
@@ -401,7 +401,7 @@ impl SimHost {
     }
 }
 
-/// The port that a datagram leaves from: an answer's is the one that was asked, all others' the one above.
+/// The source port of a datagram: the gossip port for replies, and the next port for everything else.
 pub(super) fn source(address: SocketAddr, answer: bool) -> SocketAddr {
     SocketAddr::new(address.ip(), if answer { address.port() } else { address.port() + 1 })
 }
@@ -432,7 +432,7 @@ fn kind_of(message: &Message) -> &'static str {
     }
 }
 
-/// Keeps account of the suspicions that `host` raises itself.
+/// Records the suspicions that `host` raises.
 fn note_suspicions(world: &mut World, host: usize, own: Option<NodeId>, message: &Message) {
     for Aged { age, value } in message.records() {
         if let Record::Suspicion(suspicion) = value
@@ -444,7 +444,7 @@ fn note_suspicions(world: &mut World, host: usize, own: Option<NodeId>, message:
     }
 }
 
-/// What a newer version says beside its reports.
+/// Adds a newer version's extra data to its reports.
 fn say_more(own: NodeId, mut message: Message) -> Message {
     let Some(records) = message.records_mut() else { return message };
     let reports = records.iter().filter(|record| record.value.id() == own && matches!(record.value, Record::Report(_)));

@@ -3,19 +3,19 @@
 use crate::facts::Load;
 use crate::model::{Message, NodeId, Record, Verdict};
 
-/// What a member does with what others say.
+/// How a member treats other hosts' records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Manner {
-    /// It tells that.
+    /// It relays them faithfully.
     Honest,
-    /// It changes that.
+    /// It alters them.
     SaysThatAllAreIdle,
-    /// It keeps that to itself.
+    /// It withholds them.
     TellsNothing,
 }
 
 impl Manner {
-    /// What becomes of a message of the host with that id.
+    /// Applies the behaviour to a message from the host with this id.
     pub fn says(self) -> fn(NodeId, Message) -> Message {
         match self {
             Self::Honest => |_, message| message,
@@ -25,7 +25,7 @@ impl Manner {
     }
 }
 
-/// What a member says that leads all others astray: everybody lives, and has nothing to do.
+/// Rewrites a message to claim that every host is alive and idle.
 fn say_that_all_are_idle(own: NodeId, mut message: Message) -> Message {
     if let Message::Answer { verdict, .. } = &mut message {
         *verdict = Verdict::Alive;
@@ -40,7 +40,7 @@ fn say_that_all_are_idle(own: NodeId, mut message: Message) -> Message {
     message
 }
 
-/// What a member says that is asked to tell its group what others hand to it, and does not.
+/// Rewrites a message as a relay that does not forward handovers.
 fn say_nothing_of_others(own: NodeId, mut message: Message) -> Message {
     if let Message::Bundle { records } = &mut message {
         records.retain(|record| record.value.id() == own);

@@ -13,15 +13,15 @@ use super::fleet::Fleet;
 use super::neighbours::Lookups;
 use super::network::HostTraffic;
 
-/// Ages are counted in hundredths of T up to this many; older ones count as this old.
+/// Ages are counted in hundredths of T up to this limit. Older ones are clamped.
 const AGES_MAX: usize = 2_000;
 
-/// What looking into tables has found: every look is at one pair, (who believes, about whom), both living.
+/// The results of sampling host tables. Each sample is a pair of live hosts: an observer and its subject.
 #[derive(Clone, Debug)]
 pub struct Survey {
-    /// How many pairs were looked at.
+    /// The number of pairs sampled.
     pub looks: u64,
-    /// Pairs in which a living host, no collector, was not offered.
+    /// Pairs in which a live host other than a collector was not available.
     pub missing: u64,
     /// Pairs in which the entry was there and was dead or left.
     pub dead: u64,
@@ -29,7 +29,8 @@ pub struct Survey {
     ages: Vec<u64>,
 }
 
-/// Whether rows are offered, as [`HostView::is_offered`] has it. What hosts say of themselves is read once, not again in each table.
+/// Decides whether rows are available, as [`HostView::is_offered`] does. Each host's facts are decoded once, not once
+/// per table.
 #[derive(Debug, Default)]
 struct OfferedRows(BTreeMap<NodeId, (Option<Body>, Body, bool)>);
 
@@ -56,12 +57,12 @@ impl Default for Survey {
 }
 
 impl Survey {
-    /// Looks at every pair of the fleet's living hosts. `interval`: what ages are counted in.
+    /// Samples every pair of the fleet's live hosts. Ages are counted in units of `interval`.
     pub fn look(&mut self, fleet: &Fleet, interval: Duration) {
         self.look_from(fleet, interval, usize::MAX);
     }
 
-    /// The same into the tables of no more than about `watchers` hosts.
+    /// Samples the tables of at most about `watchers` hosts.
     pub(super) fn look_from(&mut self, fleet: &Fleet, interval: Duration, watchers: usize) {
         let living: BTreeMap<NodeId, bool> =
             fleet.living().map(|host| (fleet.id(host), fleet.is_collector(host))).collect();
@@ -69,7 +70,7 @@ impl Survey {
         self.look_for(fleet, interval, &living, fleet.living().step_by(step));
     }
 
-    /// As [`Survey::look`], for these hosts; true: it is a collector.
+    /// Like [`Survey::look`], for these hosts. The flag marks a collector.
     pub(super) fn look_for(
         &mut self,
         fleet: &Fleet,
@@ -98,7 +99,7 @@ impl Survey {
         }
     }
 
-    /// One pair of a model: the age of what is shown, in T.
+    /// Records one pair of a model, with the age of its data in T.
     pub(super) fn note(&mut self, age: Option<f64>) {
         self.looks += 1;
         match age {
@@ -107,7 +108,7 @@ impl Survey {
         }
     }
 
-    /// The share of the pairs by age, so many hundredths of T together, up to the oldest.
+    /// The distribution of ages up to the oldest, in buckets of this many hundredths of T.
     #[must_use]
     pub fn shares(&self, together: usize) -> Vec<f64> {
         let seen = self.seen().max(1) as f64;
@@ -143,7 +144,7 @@ impl Survey {
 }
 
 impl Fleet {
-    /// How many machines there are, whatever runs on them.
+    /// The number of machines, whether or not they run a daemon.
     #[must_use]
     pub fn len(&self) -> usize {
         self.hosts.len()
@@ -155,13 +156,13 @@ impl Fleet {
         self.hosts.is_empty()
     }
 
-    /// What newer hosts say that the others do not understand.
+    /// The extra data that newer hosts send.
     #[must_use]
     pub fn newer_bytes() -> Body {
         Body(super::host::NEWER_BYTES.into())
     }
 
-    /// Under which numbers they say it, in their reports and on their cards.
+    /// The fact numbers of that data, in reports and in cards.
     #[must_use]
     pub fn newer_facts() -> [u32; 2] {
         [super::host::NEWER, super::host::NEWER + 1]
@@ -181,7 +182,7 @@ impl Fleet {
         self.hosts[host].daemon.as_ref().expect("asked of a host whose daemon runs").node().id()
     }
 
-    /// The id of the host that has an address and port, as long as no salt was drawn.
+    /// The id of the host with this address and port, assuming salt 0.
     #[must_use]
     pub fn id_at_start(&self, host: usize) -> NodeId {
         let address = self.hosts[host].address;
@@ -192,7 +193,7 @@ impl Fleet {
         self.hosts[host].plan.collector
     }
 
-    /// What a client of this host is shown.
+    /// The table that a client of this host sees.
     #[must_use]
     pub fn table(&self, host: usize) -> Vec<HostView> {
         let machine = &self.hosts[host];
@@ -200,14 +201,14 @@ impl Fleet {
         machine.daemon.as_ref().map(|daemon| daemon.hosts(now)).unwrap_or_default()
     }
 
-    /// The rows behind that, and the time there.
+    /// The underlying rows, and the host's current time.
     fn rows(&self, host: usize) -> (Timestamp, Vec<Arc<Row>>) {
         let machine = &self.hosts[host];
         let now = machine.clock(self.world.now);
         (now, machine.daemon.as_ref().map(|daemon| daemon.node().rows(now, &[])).unwrap_or_default())
     }
 
-    /// What `who` shows of the host with this id.
+    /// The row that `who` has for the host with this id.
     #[must_use]
     pub fn view(&self, who: usize, about: NodeId) -> Option<HostView> {
         let machine = &self.hosts[who];
@@ -222,13 +223,13 @@ impl Fleet {
         Some(machine.daemon.as_ref()?.node().summary(machine.clock(self.world.now)))
     }
 
-    /// Whether `who` offers the host with this id.
+    /// Whether `who` lists the host with this id as available.
     #[must_use]
     pub fn offers(&self, who: usize, about: NodeId) -> bool {
         self.view(who, about).is_some_and(|view| view.is_offered())
     }
 
-    /// How many living hosts offer the host with this id.
+    /// The number of live hosts that list the host with this id as available.
     #[must_use]
     pub fn offered_by(&self, about: NodeId) -> usize {
         let mut offered = OfferedRows::default();
@@ -240,8 +241,8 @@ impl Fleet {
         self.living().filter(|who| offers(who) == Some(true)).count()
     }
 
-    /// How many pairs of living hosts lack each other: no entry, or one that no client would be offered
-    /// (a collector's entry: one that is dead or left).
+    /// The number of pairs of live hosts in which one lacks the other: the entry is missing or unavailable or, for a
+    /// collector, dead or left.
     #[must_use]
     pub fn missing_pairs(&self) -> u64 {
         let mut survey = Survey::default();
@@ -249,13 +250,13 @@ impl Fleet {
         survey.missing
     }
 
-    /// Whether every living host offers every living host.
+    /// Whether every live host lists every live host as available.
     #[must_use]
     pub fn everyone_knows_everyone(&self) -> bool {
         let living: BTreeMap<NodeId, bool> =
             self.living().map(|host| (self.id(host), self.is_collector(host))).collect();
         let mut offered = OfferedRows::default();
-        // The tables of those that were started last are the last to be whole.
+        // The hosts that started last are the last to converge.
         self.living().collect::<Vec<_>>().into_iter().rev().all(|who| {
             let known = self.rows(who).1.into_iter().filter(|row| match living.get(&row.card.id) {
                 Some(true) => row.state.is_offered(),
@@ -283,7 +284,7 @@ impl Fleet {
         assert!(missing.is_empty(), "seed {}, at {:?}: {missing:?}", self.seed(), self.elapsed());
     }
 
-    /// Runs for `span` and looks at all pairs every `pause`. Ages are counted in [`Fleet::round`].
+    /// Runs for `span` and samples all pairs every `pause`. Ages are counted in [`Fleet::round`].
     pub fn survey(&mut self, span: Duration, pause: Duration) -> Survey {
         let mut survey = Survey::default();
         let end = self.elapsed() + span;
@@ -300,25 +301,25 @@ impl Fleet {
         self.world.traffic[host]
     }
 
-    /// Of all hosts together.
+    /// The total traffic of all hosts.
     #[must_use]
     pub fn total_traffic(&self) -> HostTraffic {
         self.world.traffic.iter().fold(HostTraffic::default(), |sum, one| sum.plus(one))
     }
 
-    /// What a host's kernel did to find its neighbours since it was added.
+    /// A host's neighbour lookups since it was added.
     #[must_use]
     pub fn lookups(&self, host: usize) -> Lookups {
         self.world.neighbours[host].lookups
     }
 
-    /// To how many others it has sent something since [`Fleet::count_anew`].
+    /// The number of hosts that it has sent to since [`Fleet::count_anew`].
     #[must_use]
     pub fn destinations(&self, host: usize) -> usize {
         self.world.neighbours[host].told.len()
     }
 
-    /// Lookups and destinations of all hosts are counted from now on.
+    /// Resets the lookup and destination counts of all hosts.
     pub fn count_anew(&mut self) {
         for table in &mut self.world.neighbours {
             table.lookups = Lookups::default();
@@ -326,7 +327,7 @@ impl Fleet {
         }
     }
 
-    /// How many neighbours its kernel knows now.
+    /// The current size of its neighbour table.
     #[must_use]
     pub fn neighbours(&self, host: usize) -> usize {
         self.world.neighbours[host].len()
@@ -338,38 +339,38 @@ impl Fleet {
         &self.world.by_kind
     }
 
-    /// How many hosts still compare their cards as newcomers do.
+    /// The number of hosts that are still in their initial sync.
     #[must_use]
     pub fn newcomers(&self) -> usize {
         self.hosts.iter().filter_map(|host| host.daemon.as_ref()).filter(|daemon| daemon.node().is_newcomer()).count()
     }
 
-    /// Datagrams that did not open, of all hosts.
+    /// The rejected datagrams of all hosts, by reason.
     #[must_use]
     pub fn rejects(&self) -> &BTreeMap<Reject, u64> {
         &self.world.rejects
     }
 
-    /// What operators read: when, on which host, what.
+    /// The logged events, each with its time and host.
     #[must_use]
     pub fn events(&self) -> &[(Timestamp, usize, Event)] {
         &self.world.events
     }
 
-    /// Forgets what was told so far, for runs that last days.
+    /// Clears the event log, for runs that last days.
     pub fn forget_events(&mut self) {
         self.world.events.clear();
         self.world.suspicions.clear();
     }
 
-    /// Suspicions that were raised since `after`: by whom, about whom.
+    /// The suspicions raised since `after`, as accuser and suspect.
     pub fn suspicions_since(&self, after: Duration) -> impl Iterator<Item = (usize, NodeId)> + '_ {
         let after = Timestamp::ZERO.after(after);
         self.world.suspicions.iter().filter(move |(at, ..)| *at >= after).map(|(_, who, about)| (*who, *about))
     }
 
-    /// What a host of a newer version read, through others, of what only it understands of another one's
-    /// words: the version of the report with an unknown fact, and of the record of an unknown kind.
+    /// The extra data that a newer host has received from another through relays: the versions of the report with an
+    /// unknown fact and of the record of an unknown kind.
     #[must_use]
     pub fn newer_things(&self, who: usize, about: NodeId) -> Option<[(Version, Body); 2]> {
         let newer = self.hosts[who].newer.get(&about)?.clone();

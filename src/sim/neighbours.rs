@@ -12,30 +12,30 @@ use crate::model::Timestamp;
 /// `gc_thresh1`: with fewer entries none is ever dropped.
 const KEPT: usize = 128;
 
-/// `gc_thresh2`: above it a new entry makes room for itself, once in [`YOUNG`].
+/// `gc_thresh2`: above it, a new entry triggers garbage collection, at most once per [`YOUNG`].
 const CROWDED: usize = 512;
 
-/// `gc_thresh3`: there are never more.
+/// `gc_thresh3`: the hard limit.
 const ENTRIES_MAX: usize = 1_024;
 
-/// Entries that are younger are not thrown out for new ones.
+/// Younger entries are not evicted for new ones.
 const YOUNG: Duration = Duration::from_secs(5);
 
-/// Half of `base_reachable_time`: how often the kernel looks for old entries.
+/// Half of `base_reachable_time`: how often the kernel scans for stale entries.
 const SWEEP_PAUSE: Duration = Duration::from_secs(15);
 
-/// `gc_stale_time`: they are old when nothing was sent there for so long.
+/// `gc_stale_time`: an entry is stale after this long without use.
 const STALE: Duration = Duration::from_secs(60);
 
-/// `base_reachable_time`: after this an address is asked whether it is still right, without a broadcast.
+/// `base_reachable_time`: after this, an entry is revalidated by unicast.
 const REACHABLE: Duration = Duration::from_secs(30);
 
-/// What looking up neighbours has come to.
+/// Counts of neighbour lookups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Lookups {
-    /// Questions to everybody.
+    /// Broadcast requests.
     pub broadcasts: u64,
-    /// Questions to the neighbour itself.
+    /// Unicast requests.
     pub probes: u64,
     /// Datagrams that the kernel did not send since its table was full of young entries ("neighbour table overflow").
     pub overflows: u64,
@@ -55,7 +55,7 @@ pub(super) struct Neighbours {
     swept: Timestamp,
     flushed: Timestamp,
     pub lookups: Lookups,
-    /// To whom something was sent since that was last forgotten.
+    /// The destinations since the last reset.
     pub told: BTreeSet<usize>,
 }
 
@@ -64,8 +64,8 @@ impl Neighbours {
         self.entries.len()
     }
 
-    /// Something is sent to `to`; whether the kernel has a place for it. `there`: the table of that host, which learns of this one when it is
-    /// asked.
+    /// Records a send to `to` and returns whether the table has room for it. `there` is that host's table, which learns
+    /// of this host from a request.
     pub fn send(&mut self, now: Timestamp, own: usize, to: usize, there: &mut Self) -> bool {
         self.told.insert(to);
         self.sweep(now);
@@ -88,7 +88,7 @@ impl Neighbours {
         true
     }
 
-    /// Whether there is a place for it.
+    /// Whether there is room for a new entry.
     fn learn(&mut self, now: Timestamp, neighbour: usize) -> bool {
         if let Some(entry) = self.entries.get_mut(&neighbour) {
             entry.confirmed = now;
@@ -131,7 +131,7 @@ impl Neighbours {
 mod tests {
     use super::*;
 
-    /// Host 0 sends to so many others, from the second of `start` on, and looks them up.
+    /// Host 0 sends to this many hosts, starting at second `start`, and resolves them.
     fn broadcasts(own: &mut Neighbours, others: std::ops::Range<usize>, start: u64) -> u64 {
         let before = own.lookups.broadcasts;
         let now = Timestamp::ZERO.after(Duration::from_secs(start));

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use crate::model::Dice;
 
-/// Bytes that a UDP payload costs on an Ethernet besides itself: UDP 8, IPv4 20, Ethernet header 14 and check
-/// sequence 4. Preamble and gap (20 more) are not counted, as interface counters don't.
+/// The Ethernet overhead of a UDP payload: UDP 8, IPv4 20, Ethernet header 14 and check sequence 4. Like interface
+/// counters, it excludes the preamble and gap (20 more).
 pub const FRAMING: u64 = 46;
 
-/// A datagram that is overtaken by others comes up to this much later.
+/// The maximum extra delay of a reordered datagram.
 const REORDERED: Duration = Duration::from_millis(20);
 
-/// What became of one host's datagrams.
+/// One host's traffic counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct HostTraffic {
     /// Datagrams sent.
@@ -28,7 +28,7 @@ pub struct HostTraffic {
 }
 
 impl HostTraffic {
-    /// Both together.
+    /// The sum of two counters.
     #[must_use]
     pub fn plus(&self, other: &Self) -> Self {
         Self {
@@ -39,7 +39,7 @@ impl HostTraffic {
         }
     }
 
-    /// What came after `earlier`.
+    /// The traffic since `earlier`.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         Self {
@@ -54,28 +54,28 @@ impl HostTraffic {
 /// The state of the network.
 #[derive(Clone, Debug)]
 pub(super) struct Network {
-    /// Shortest and longest delay; any between them is as likely.
+    /// The range of the uniformly distributed delay.
     pub delay: (Duration, Duration),
-    /// Of a hundred datagrams so many are lost, come twice, come late.
+    /// The percentages of lost, duplicated and reordered datagrams.
     pub loss: u32,
     pub duplicates: u32,
     pub reordered: u32,
-    /// What goes to or comes from these is lost besides, in so many cases of a hundred.
+    /// Additional loss, in percent, for traffic to and from these hosts.
     pub bad_links: BTreeMap<usize, u32>,
-    /// A host talks only to hosts with its number.
+    /// Partition numbers. A host reaches only the hosts with the same number.
     pub islands: Vec<u32>,
-    /// From the first to the second host nothing comes through.
+    /// One-way blocks, from the first host to the second.
     pub blocked: BTreeSet<(usize, usize)>,
-    /// What is sent to these is lost.
+    /// Hosts that receive nothing.
     pub deaf: BTreeSet<usize>,
-    /// Before these stands a firewall: in comes only what answers.
+    /// Hosts behind a stateful firewall, which admits only replies.
     pub answers_only: BTreeSet<usize>,
-    /// What they asked: from this socket of theirs, at that one.
+    /// The firewalls' state: pairs of local and remote socket.
     asked: BTreeSet<(SocketAddr, SocketAddr)>,
 }
 
 impl Network {
-    /// A quiet switch.
+    /// A network without faults.
     pub fn new() -> Self {
         Self {
             delay: (Duration::from_micros(100), Duration::from_micros(500)),
@@ -91,7 +91,7 @@ impl Network {
         }
     }
 
-    /// What goes from `from` to `to` on its way from one host to the other: whether no firewall drops it.
+    /// Whether the firewalls pass a datagram from `from` to `to`.
     pub fn passes(&mut self, hosts: (usize, usize), from: SocketAddr, to: SocketAddr) -> bool {
         if self.answers_only.contains(&hosts.0) {
             self.asked.insert((from, to));
@@ -99,7 +99,7 @@ impl Network {
         !self.answers_only.contains(&hosts.1) || self.asked.contains(&(to, from))
     }
 
-    /// The delays after which copies of a datagram arrive; none where it is lost.
+    /// The delay of each copy of a datagram. Empty if it is lost.
     pub fn carry(&self, dice: &mut Dice, from: usize, to: usize) -> [Option<Duration>; 2] {
         let parted = self.islands.get(from) != self.islands.get(to);
         if parted || self.blocked.contains(&(from, to)) || self.deaf.contains(&to) {
@@ -121,7 +121,7 @@ impl Network {
     }
 }
 
-/// True in `share` of a hundred cases; a share of nothing draws nothing.
+/// True with a probability of `share` percent. Zero consumes no random number.
 fn percent(dice: &mut Dice, share: u32) -> bool {
     share > 0 && dice.below(100) < share as usize
 }

@@ -12,37 +12,36 @@ use crate::model::Dice;
 use super::network::FRAMING;
 use super::rivals::{DATAGRAM, REPORT, SEAL};
 
-/// Hosts that a table is sent to, and rounds that an entry lives.
+/// The number of peers that receive each table, and an entry's lifetime in rounds.
 const PEERS: usize = 3;
 const ROUNDS_MAX: u32 = 10;
 
-/// Ages are counted in hundredths of T up to those that are dropped.
+/// Ages are counted in hundredths of T, up to the expiry age.
 const AGES_MAX: usize = 100 * ROUNDS_MAX as usize;
 
 /// How the three hosts are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
-    /// Any three that are known.
+    /// Any three known hosts.
     Random,
-    /// One that was heard of last and never sent to (newcomers), the one heard of longest ago (the
-    /// forgotten), and any one (old friends).
+    /// The most recently discovered host that was never sent to, the host heard of longest ago, and a random one.
     ThreeWays,
 }
 
-/// What came of it.
+/// The results of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Outcome {
-    /// Bytes that a host sends a second, framing and sealing included.
+    /// Bytes sent per host and second, including framing and encryption.
     pub bytes_per_second: f64,
     /// Ages in T.
     pub mean_age: f64,
     #[allow(missing_docs, reason = "as above")]
     pub p99_age: f64,
-    /// Pairs without an entry, of a thousand.
+    /// Pairs without an entry, per thousand.
     pub missing_permille: f64,
     /// Tables that the one newcomer receives in its first T, as a multiple of the three of a settled host.
     pub herd: f64,
-    /// Rounds until all know the newcomer.
+    /// Rounds until all hosts know the newcomer.
     pub known_after: f64,
 }
 
@@ -63,7 +62,7 @@ pub fn run(seed: u64, hosts: usize, interval: Duration, rounds: u32, choice: Cho
     let newcomer = hosts;
     let mut tables: Vec<Table> = (0..count).map(|_| Table::new(count)).collect();
     for (host, table) in tables.iter_mut().enumerate().take(hosts) {
-        // Everybody begins with the same three seeds.
+        // All hosts start with the same three seeds.
         (0..PEERS.min(hosts)).chain([host]).for_each(|id| table.learn(id, 0.0));
     }
     let phases: Vec<f32> = (0..count).map(|_| dice.below(1_000) as f32 / 1_000.0).collect();
@@ -93,7 +92,7 @@ pub fn run(seed: u64, hosts: usize, interval: Duration, rounds: u32, choice: Cho
     });
     let seconds = f64::from(rounds - measured_from) * interval.as_secs_f64();
 
-    // One more comes, and tells one host.
+    // One more host joins and contacts one peer.
     let contact = dice.below(hosts);
     tables[newcomer].learn(contact, rounds as f32);
     order.push(newcomer);
@@ -122,7 +121,7 @@ pub fn run(seed: u64, hosts: usize, interval: Duration, rounds: u32, choice: Cho
     }
 }
 
-/// One host's turn: its own report, the drop of what is old, three tables. Returns the bytes sent.
+/// One host's round: it updates its own report, expires old entries and sends three tables. Returns the bytes sent.
 fn send_table(
     tables: &mut [Table],
     host: usize,
@@ -163,7 +162,7 @@ impl Table {
         self.made[id] = self.made[id].max(made);
     }
 
-    /// All of it: whose, and when it was made.
+    /// All entries, as host and creation time.
     pub fn entries(&self) -> impl Iterator<Item = (usize, f32)> + '_ {
         self.known.iter().map(|id| (*id as usize, self.made[*id as usize]))
     }
@@ -176,7 +175,7 @@ impl Table {
         self.sent_to[to] = true;
     }
 
-    /// Whether what was made then is dropped now.
+    /// Whether an entry created at that time has expired.
     pub fn is_old(made: f32, now: f32) -> bool {
         now - made > ROUNDS_MAX as f32
     }

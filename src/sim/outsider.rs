@@ -10,47 +10,47 @@ use super::fleet::Fleet;
 use super::manner::Manner;
 use super::world::Happening;
 
-/// What an outsider says arrives after this; nothing of it is lost.
+/// The delay of an attacker's datagrams, which are never lost.
 const DELAY: Duration = Duration::from_micros(200);
 
 /// One datagram and the addresses on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Datagram {
-    /// Where it says that it comes from.
+    /// The claimed source address.
     pub from: SocketAddr,
-    /// Where it goes.
+    /// The destination.
     pub to: SocketAddr,
-    /// What UDP carries.
+    /// The UDP payload.
     pub bytes: Vec<u8>,
 }
 
 impl Fleet {
-    /// The hosts to come hold these keys; those of the open network unless said.
+    /// Sets the keys of new hosts. The default is an open network.
     #[must_use]
     pub fn keys(mut self, keys: Keyring) -> Self {
         self.plan.keys = Some(keys);
         self
     }
 
-    /// The key file of a running host is read again.
+    /// Reloads the key file of a running host.
     pub fn reload_keys(&mut self, host: usize, keys: Keyring) -> &mut Self {
         self.hosts[host].plan.keys = Some(keys);
         self.hosts[host].reload(&mut self.world);
         self
     }
 
-    /// From now on all that is sent is kept, also what no machine would receive.
+    /// Starts capturing all datagrams, including those that no machine would receive.
     pub fn capture(&mut self) -> &mut Self {
         self.world.captured.get_or_insert_default();
         self
     }
 
-    /// What was captured since the last time that this was asked.
+    /// Returns the datagrams captured since the last call.
     pub fn take_captured(&mut self) -> Vec<Datagram> {
         self.world.captured.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Puts a datagram on the wire, as if it came from `datagram.from`. It is in nobody's account.
+    /// Injects a datagram that appears to come from `datagram.from`. It is not counted as any host's traffic.
     pub fn inject(&mut self, datagram: Datagram) -> &mut Self {
         let Datagram { from, to, bytes } = datagram;
         if let Some(host) = self.world.addresses.get(&to.ip()).and_then(|there| there.first()).copied() {
@@ -60,7 +60,7 @@ impl Fleet {
         self
     }
 
-    /// A member that went mad says `message` to all others, in its own session and from where it is.
+    /// Makes a malicious member send `message` to all others, from its own session and address.
     pub fn speak(&mut self, host: usize, message: &Message) -> &mut Self {
         let others = self.living().filter(|other| *other != host).filter_map(|other| self.member(other));
         let others: Vec<NodeId> = others.map(|member| member.id).collect();
@@ -70,7 +70,7 @@ impl Fleet {
         self
     }
 
-    /// What a host says of itself now: its card and its report.
+    /// A host's current card and report.
     #[must_use]
     pub fn introduction(&self, host: usize) -> Vec<Aged<Record>> {
         let machine = &self.hosts[host];
@@ -78,26 +78,26 @@ impl Fleet {
         machine.daemon.as_ref().map(|daemon| daemon.node().introduction(now)).unwrap_or_default()
     }
 
-    /// A suspicion of `about` that `liar` raises for no reason, signed as any of its own.
+    /// A false suspicion of `about`, correctly signed by `liar`.
     #[must_use]
     pub fn accusation(&self, liar: usize, about: usize) -> Option<Record> {
         Some(self.hosts[liar].daemon.as_ref()?.node().accusation(self.member(about)?.id))
     }
 
-    /// From now on this host says of all others that they live, and have nothing to do.
+    /// Makes this host claim that all others are alive and idle.
     pub fn lie_about_others(&mut self, liar: usize) -> &mut Self {
         self.hosts[liar].plan.manner = Manner::SaysThatAllAreIdle;
         self
     }
 
-    /// From now on this host takes what others hand to it for its group, and tells it to nobody.
+    /// Makes this host accept handovers without forwarding them.
     pub fn keep_news_to_itself(&mut self, mute: usize) -> &mut Self {
         self.hosts[mute].plan.manner = Manner::TellsNothing;
         self
     }
 
-    /// A session that seals for the network of these hosts with the keys of the hosts to come: what somebody has who
-    /// stole the key. It knows no host yet.
+    /// A session with this network's name and the keys for new hosts, as an attacker who stole the key would have. It
+    /// knows no host yet.
     #[must_use]
     pub fn forger(&mut self) -> Session {
         let id = SessionId::from_entropy(self.world.dice.number());
@@ -105,7 +105,8 @@ impl Fleet {
         Session::new(self.world.now, &plan.network, plan.keyring(), NetworkList::default(), plan.max_datagram, id)
     }
 
-    /// What sealing must know to reach a host; an outsider with the key learns it from cards. `None`: it does not run.
+    /// What the session layer needs to reach a host, which an attacker with the key learns from cards. `None` if the
+    /// host is not running.
     #[must_use]
     pub fn member(&self, host: usize) -> Option<Member> {
         let machine = &self.hosts[host];
@@ -115,7 +116,7 @@ impl Fleet {
         Some(Member { id: daemon.node().id(), address: machine.address, session, key_ids, key })
     }
 
-    /// Brings the counter of a host near to the end of its session, as a long life does.
+    /// Moves a host's counter close to the end of its session.
     pub fn skip_to_counter(&mut self, host: usize, counter: u32) -> &mut Self {
         if let Some(daemon) = &mut self.hosts[host].daemon {
             daemon.skip_to_counter(counter);
@@ -123,7 +124,7 @@ impl Fleet {
         self
     }
 
-    /// What a host has counted of members that say something in another's name: how often, and where the last one is.
+    /// The number of forged records that a host has counted, and the source of the last one.
     #[must_use]
     pub fn forgeries(&self, host: usize) -> Option<(u64, IpAddr)> {
         let rejects = self.hosts[host].daemon.as_ref()?.session().rejects();
@@ -137,7 +138,7 @@ impl Fleet {
         self.hosts[host].daemon.as_ref().map_or(0, |daemon| daemon.node().table_size())
     }
 
-    /// The id under which a host is known that listens at `address`.
+    /// The id of a host that listens at `address`.
     #[must_use]
     pub fn id_at(address: SocketAddr) -> NodeId {
         NodeId::derive(address.ip(), address.port(), 0)

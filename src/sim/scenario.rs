@@ -17,28 +17,28 @@ use super::rivals::paper::{PaperHost, PaperPeers};
 use super::rivals::scuttlebutt::ScuttlebuttHost;
 use super::rivals::swim::SwimHost;
 
-/// Up to here every host is a whole one; above, a hundred among stand-ins that send them what hosts send.
+/// Up to this size every host is simulated in full. Above it, a hundred are, and the rest are traffic generators.
 pub const WHOLE_MAX: usize = 1_000;
 const WHOLE_OF_MANY: usize = 100;
 
-/// What a datagram costs a daemon, in or out, the kernel's part too: 100 real daemons at T = 5 s used 0.18 % of a core each for 15.6 a second
-/// (`cargo bench --bench lab`).
+/// The CPU cost of sending or receiving a datagram, including the kernel: 100 real daemons at T = 5 s each used 0.18 %
+/// of a core for 15.6 a second (`cargo bench --bench lab`).
 const DATAGRAM_SECONDS: f64 = 0.0018 / 15.6;
 
-/// Pairs that are looked at each time, about.
+/// The approximate number of pairs in each sample.
 const PAIRS: usize = 50_000;
 
-/// Steps of a run, and the shortest and longest pause between two looks.
+/// The number of steps in a run, and the limits of the time between samples.
 const STEPS: u32 = 120;
 const STEP_MIN: Duration = Duration::from_secs(1);
 
-/// Who is started again after a crash is so after this.
+/// The delay before a crashed host is restarted.
 const AWAY: Duration = Duration::from_secs(60);
 
-/// A slow host stands still for a step of a second in so many cases.
+/// How often a slow host stalls for a one-second step.
 const STANDS_STILL: usize = 10;
 
-/// How often it is looked whether all know of a crash, and for how long, besides six T.
+/// The polling interval for crash detection, and its timeout in addition to 6 T.
 const GLANCE: Duration = Duration::from_millis(100);
 const GLANCES_MAX: Duration = Duration::from_secs(60);
 
@@ -48,24 +48,24 @@ const PROGRESS_STEP: Duration = Duration::from_millis(250);
 /// The usual time to detect a crash and a departure. Only used to estimate progress.
 const DETECTION_ESTIMATE: Duration = Duration::from_secs(6);
 
-/// Whose rules the hosts follow.
+/// The protocol that the hosts run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SystemModel {
-    /// The member, the codec and the sealing of this program.
+    /// This program's membership, encoding and encryption.
     Peermon,
     /// PeerMon 1.1 as it was measured.
     #[serde(rename = "peermon1.1")]
     Released,
-    /// PeerMon as its paper has it.
+    /// PeerMon as its paper describes it.
     Paper,
-    /// SWIM with what Lifeguard adds, as Serf and Consul have it.
+    /// SWIM with Lifeguard, as in Serf and Consul.
     Swim,
-    /// Anti-entropy, as Cassandra has it.
+    /// Anti-entropy, as in Cassandra.
     Scuttlebutt,
 }
 
-/// The first `count` hosts and all others do not hear each other from `from` until `to`.
+/// A partition between the first `count` hosts and the others, from `from` until `to`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[allow(missing_docs, reason = "said above")]
 pub struct SplitLab {
@@ -74,37 +74,37 @@ pub struct SplitLab {
     pub to: Duration,
 }
 
-/// A lab, and what befalls it. Shares are of one.
+/// A cluster and its faults. Shares are fractions of one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scenario {
-    /// Who is looked at.
+    /// The protocol.
     pub system: SystemModel,
-    /// How many.
+    /// The number of hosts.
     pub hosts: usize,
-    /// T: from one report of a host to the next.
+    /// The report interval T.
     pub interval: Duration,
-    /// How long it is looked at, once all know all.
+    /// The measurement period after convergence.
     pub span: Duration,
-    /// Of a hundred datagrams so many are lost.
+    /// The packet loss in percent.
     pub loss: u32,
-    /// Shortest and longest way of a datagram.
+    /// The minimum and maximum network delay.
     pub delay: (Duration, Duration),
-    /// Share of the hosts that crash at once, at the end; one at least.
+    /// The share of hosts that crash together at the end; at least one host does.
     pub kill: f64,
-    /// Two parts.
+    /// A temporary partition.
     pub split: Option<SplitLab>,
-    /// Share of the pairs of hosts between which nothing comes through.
+    /// The share of host pairs whose traffic is blocked.
     pub cut: f64,
-    /// Crashes in an hour; each is started again after a minute.
+    /// Crashes per hour. Each host restarts after a minute.
     pub churn: f64,
-    /// Share of the hosts that stand still for a second now and then.
+    /// The share of hosts that occasionally stall for a second.
     pub slow: f64,
-    /// All chance follows from it.
+    /// The random seed.
     pub seed: u64,
 }
 
 impl SystemModel {
-    /// As it is called.
+    /// The protocol's name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -117,82 +117,83 @@ impl SystemModel {
     }
 }
 
-/// What a run was like. Rates are those of one host, and a second's.
+/// The results of a run. Rates are per host and second.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Findings {
-    /// Who was looked at.
+    /// The protocol.
     pub system: SystemModel,
-    /// How many.
+    /// The number of hosts.
     pub hosts: usize,
-    /// Of them whole ones; the others only sent what hosts send.
+    /// The number simulated in full. The others only generated traffic.
     pub whole_hosts: usize,
-    /// T.
+    /// The report interval T.
     pub interval_seconds: f64,
-    /// How long.
+    /// The duration.
     pub seconds: f64,
-    /// Bytes that a host sends, Ethernet's included.
+    /// Bytes sent per host, including Ethernet framing.
     pub bytes_per_second: f64,
     /// Datagrams that a host sends.
     pub datagrams_per_second: f64,
-    /// Estimated from the datagrams: share of a core.
+    /// The share of a core, estimated from the datagrams.
     pub cpu_percent: f64,
-    /// Of the figures that a host shows of another one; null where none does.
+    /// The mean age of the metrics that hosts have of each other; null if they have none.
     pub age_mean_seconds: Option<f64>,
-    /// 99 of 100 are younger.
+    /// The 99th percentile of that age.
     pub age_p99_seconds: Option<f64>,
-    /// Pairs that were looked at, (who shows, whom), both alive.
+    /// The number of sampled pairs of live hosts, observer and subject.
     pub looks: u64,
-    /// Of those, where it was not shown, or not offered.
+    /// The pairs in which the subject was missing or unavailable.
     pub missing: u64,
     /// Hosts that crashed at once at the end.
     pub crashed: usize,
-    /// Until nobody offered any of them; null: not within a minute and six T, or nobody ever did.
+    /// The time until no host listed any of them as available; null if that took over a minute plus 6 T, or they never
+    /// were listed.
     pub crash_seconds: Option<f64>,
-    /// Until nobody offered a host that had said goodbye; null where there is no such word.
+    /// The time until no host listed a departed host as available; null if the protocol has no departure message.
     pub leave_seconds: Option<f64>,
-    /// Suspicions of a living host, by each host and day; null where crashes lie among them.
+    /// False suspicions per host and day; null if real crashes are mixed in.
     pub wrong_suspicions: Option<f64>,
-    /// Follows from every datagram and its time: equal for equal runs.
+    /// A hash of every datagram and its time. Identical runs have the same value.
     pub fingerprint: String,
-    /// Share of the figures by age, a tenth of T each.
+    /// The distribution of metric ages, in buckets of T / 10.
     pub ages: Vec<f64>,
-    /// Bytes that a host sent, step after step of the run.
+    /// Bytes sent per host in each step of the run.
     pub bytes: Vec<f64>,
-    /// After the crash: seconds, and the share of pairs that still offered one of the crashed.
+    /// Seconds after the crash, and the share of pairs that still listed a crashed host as available.
     pub offered: Vec<(f64, f64)>,
 }
 
-/// Hosts of any kind, as far as a scenario has to do with them.
+/// The operations that a scenario needs from hosts of any protocol.
 pub(super) trait Lab {
-    /// Lets `span` pass.
+    /// Advances time by `span`.
     fn run(&mut self, span: Duration);
-    /// Of all whole hosts together.
+    /// The total traffic of the fully simulated hosts.
     fn traffic(&self) -> HostTraffic;
-    /// Looks into the tables of so many hosts.
+    /// Samples the tables of this many hosts.
     fn look(&self, survey: &mut Survey, watchers: usize);
     fn crash(&mut self, host: usize);
-    /// Says goodbye and ends. False: they have no word for it.
+    /// Shuts a host down gracefully. Returns false if the protocol has no departure message.
     fn leave(&mut self, host: usize) -> bool;
     fn start(&mut self, host: usize);
-    /// Its process stands still until it goes on.
+    /// Stalls a host's process until it is resumed.
     fn stop(&mut self, host: usize);
     fn go_on(&mut self, host: usize);
-    /// Pairs in which a living host offers one of these.
+    /// The pairs in which a live host lists one of these as available.
     fn offered(&self, gone: &[usize]) -> u64;
     fn network(&mut self) -> &mut Network;
-    /// So far; `None`: it is not counted.
+    /// The count so far, or `None` if it is not tracked.
     fn wrong_suspicions(&self) -> Option<u64>;
     fn fingerprint(&self) -> u64;
 }
 
 impl Scenario {
-    /// Whether every host is a whole one.
+    /// Whether every host is simulated in full.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.hosts <= WHOLE_MAX
     }
 
-    /// Whether nothing befalls anybody.
+    /// Whether the scenario has no faults.
     #[must_use]
     pub fn is_quiet(&self) -> bool {
         self.loss == 0
@@ -229,7 +230,7 @@ impl Scenario {
         }
     }
 
-    /// Runs it. `progress` is told how much of it is done, from 0 to 1.
+    /// Runs the scenario, reporting progress from 0 to 1 to `progress`.
     #[must_use]
     pub fn run(&self, mut progress: impl FnMut(f64)) -> Findings {
         let whole = if self.is_whole() { self.hosts } else { WHOLE_OF_MANY };
@@ -309,12 +310,12 @@ impl Scenario {
     }
 }
 
-/// A run on its way.
+/// A run in progress.
 struct SimulatedRun<'a> {
     lab: Box<dyn Lab>,
     dice: Dice,
     scenario: &'a Scenario,
-    /// Who is started again, and when.
+    /// The pending restarts and their times.
     down: Vec<(Duration, usize)>,
     /// Called with each span of simulated time.
     on_advance: &'a mut dyn FnMut(Duration),
@@ -330,7 +331,7 @@ impl SimulatedRun<'_> {
         }
     }
 
-    /// That share of all hosts.
+    /// Picks that share of all hosts.
     fn some(&mut self, share: f64) -> Vec<usize> {
         let mut all: Vec<usize> = (0..self.scenario.hosts).collect();
         self.dice.shuffle(&mut all);
@@ -350,7 +351,7 @@ impl SimulatedRun<'_> {
         }
     }
 
-    /// What happens before the next step.
+    /// Applies the faults that are due before the next step.
     fn befall(&mut self, passed: Duration, step: Duration, slow: &[usize]) {
         let Scenario { hosts, split, churn, .. } = *self.scenario;
         if let Some(SplitLab { count, from, to }) = split {
@@ -379,12 +380,12 @@ impl SimulatedRun<'_> {
         }
     }
 
-    /// Until nobody offers `gone`; and how many still did on the way.
+    /// The time until no host lists `gone` as available, and the share that still did along the way.
     fn until_gone(&mut self, gone: &[usize]) -> (Option<f64>, Vec<(f64, f64)>) {
         let pairs = (gone.len() * (self.scenario.hosts - gone.len())).max(1) as f64;
         let (mut passed, mut offered) = (Duration::ZERO, Vec::new());
         if self.lab.offered(gone) == 0 {
-            // Nobody ever knew them.
+            // No host ever knew them.
             return (None, offered);
         }
         while passed < GLANCES_MAX + self.scenario.interval * 6 {
@@ -406,7 +407,7 @@ impl SimulatedRun<'_> {
         (0..self.scenario.hosts).for_each(|host| self.lab.go_on(host));
         self.advance(self.scenario.recovery());
         let mut gone = self.some(self.scenario.kill.max(1.0 / self.scenario.hosts as f64));
-        // Somebody is to notice it.
+        // At least one host must remain to notice it.
         gone.truncate(self.scenario.hosts - 1);
         gone.iter().for_each(|host| self.lab.crash(*host));
         let (seconds, offered) = self.until_gone(&gone);
@@ -474,7 +475,7 @@ impl Lab for Fleet {
     }
 }
 
-/// Nothing befalls them: stand-ins would not notice.
+/// No faults are injected, because traffic generators would not react.
 impl Lab for Crowd {
     fn run(&mut self, span: Duration) {
         Crowd::run(self, span);

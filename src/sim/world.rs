@@ -15,14 +15,14 @@ use super::neighbours::Neighbours;
 use super::network::{FRAMING, HostTraffic, Network};
 use super::outsider::Datagram;
 
-/// Something that will happen to a host.
+/// A scheduled event for a host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Happening {
     /// A datagram reaches its socket.
     Arrival { from: SocketAddr, to: SocketAddr, bytes: Vec<u8> },
-    /// Nobody listens at the address that it sent to.
+    /// An ICMP error: the port that it sent to is closed.
     Refusal { by: SocketAddr },
-    /// Its daemon wanted to be woken.
+    /// Its daemon's deadline expires.
     Deadline,
     /// Its daemon is started.
     Start,
@@ -35,7 +35,7 @@ pub(super) enum Happening {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Scheduled {
     at: Timestamp,
-    /// In order of scheduling, so that ties are not left to chance.
+    /// The scheduling order, which breaks ties deterministically.
     sequence: u64,
     host: usize,
     what: Happening,
@@ -47,24 +47,25 @@ pub(super) struct World {
     pub now: Timestamp,
     pub dice: Dice,
     pub network: Network,
-    /// Who is reached at an address: more than one where a machine was cloned with its address.
+    /// The hosts at each address. There are several if a machine was cloned with its address.
     pub addresses: BTreeMap<IpAddr, Vec<usize>>,
     pub traffic: Vec<HostTraffic>,
-    /// Each kernel's table.
+    /// Each host's neighbour table.
     pub neighbours: Vec<Neighbours>,
-    /// So many hosts in a row are neighbours; between them and others is a router, for whose address there is always a place.
+    /// The number of consecutive hosts per segment. Other hosts are behind a router, which always has a neighbour
+    /// entry.
     pub segment: usize,
     /// Datagrams and bytes by kind of message, of all hosts.
     pub by_kind: BTreeMap<&'static str, (u64, u64)>,
-    /// The operators' stories.
+    /// The logged events.
     pub events: Vec<(Timestamp, usize, Event)>,
-    /// Datagrams that did not open, of all hosts.
+    /// The rejected datagrams of all hosts, by reason.
     pub rejects: BTreeMap<Reject, u64>,
-    /// What was measured where samples are numbered: [`super::ages`].
+    /// The samples taken, if they are numbered; see [`super::ages`].
     pub measured: Option<Vec<Measured>>,
-    /// Suspicions that their accusers raised: when, who, about whom.
+    /// The suspicions raised: time, accuser and suspect.
     pub suspicions: BTreeSet<(Timestamp, usize, NodeId)>,
-    /// All that was sent, where somebody listens on the wire.
+    /// All datagrams sent, if capturing is enabled.
     pub captured: Option<Vec<Datagram>>,
     queue: BinaryHeap<Reverse<Scheduled>>,
     sequence: u64,
@@ -94,7 +95,7 @@ impl World {
         }
     }
 
-    /// What a host draws from its system's entropy for a session.
+    /// Simulates the system entropy for a new session.
     pub fn draw_keys(&mut self, is_authentic: bool) -> SessionKeys {
         let mut entropy = [0; 32];
         entropy.chunks_exact_mut(8).for_each(|part| part.copy_from_slice(&self.dice.number().to_be_bytes()));
@@ -106,7 +107,7 @@ impl World {
         self.queue.push(Reverse(Scheduled { at, sequence: self.sequence, host, what }));
     }
 
-    /// The next thing to happen until `end`.
+    /// The next event up to `end`.
     pub fn next_until(&mut self, end: Timestamp) -> Option<(usize, Happening)> {
         if self.queue.peek().is_none_or(|Reverse(next)| next.at > end) {
             return None;
@@ -145,7 +146,7 @@ impl World {
         }
     }
 
-    /// Whether its kernel has a place for the address of that neighbour.
+    /// Whether the sender's neighbour table has room for that address.
     fn knows_the_way(&mut self, host: usize, target: usize) -> bool {
         if host / self.segment != target / self.segment {
             self.neighbours[host].told.insert(target);
@@ -159,7 +160,7 @@ impl World {
         self.schedule(self.now.after(delay), host, Happening::Arrival { from, to, bytes });
     }
 
-    /// A machine says that nobody listens where `to` is: the sender hears of it, where it comes through.
+    /// Sends an ICMP port unreachable error for `to`, which the sender receives unless the network drops it.
     pub fn refuse(&mut self, host: usize, from: SocketAddr, by: SocketAddr) {
         let Some(there) = self.addresses.get(&from.ip()) else { return };
         let Some(target) = self.dice.pick(there).copied() else { return };
@@ -168,7 +169,7 @@ impl World {
         }
     }
 
-    /// One number for all that has happened.
+    /// A hash of everything that has happened.
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint
     }

@@ -18,7 +18,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Result<Claim, Fault> {
     if is_in_range { Ok(claim) } else { Err(Fault::OutOfRange) }
 }
 
-/// Two fields. `None`: nothing has come yet.
+/// Two fields. `None` means that no answer has arrived yet.
 pub(super) fn write_answer(out: &mut Writer, answer: Option<ClaimAnswer>) {
     let (state, value) = match answer {
         Some(ClaimAnswer::Given(given)) => (0_u8, given),

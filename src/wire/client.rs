@@ -17,32 +17,31 @@ use crate::codec::check_unique;
 use crate::codec::{Fault, Reader, Writer};
 use crate::reservation::protocol::{Hold, HoldAnswer, Topic};
 
-/// Bytes of a frame before its body.
+/// The length of a frame's header.
 pub const FRAME_HEADER_LEN: usize = 4;
 
-/// What stands before the rows of a table, and a little more.
+/// A slight overestimate of the bytes before a table's rows.
 const HEAD_ROOM: usize = 64;
 
-/// What a client asks.
+/// A client request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// The whole table.
     Hosts,
-    /// The daemon itself.
+    /// The daemon's status.
     Status,
-    /// "I go there": placements per host, which `pending` counts. At most [`PLACEMENTS_MAX`] of them, each
-    /// host once.
+    /// Reports placements per host, which count as `pending`. At most [`PLACEMENTS_MAX`], each host once.
     Place(Vec<Placement>),
-    /// What the daemon stands on, and who answers: for `peermon doctor`. It begins to look for others, once in two
-    /// seconds at most, and answers at once what is known so far.
+    /// The daemon's configuration and connectivity, for `peermon doctor`. Starts a test at most every two seconds and
+    /// returns the results so far.
     Checkup,
-    /// From who reads what the daemon cannot: facts of this host, as [`HostFacts`](crate::facts::HostFacts) has them, by number.
+    /// Submits facts about this host from a helper, by number, encoded as in [`HostFacts`](crate::facts::HostFacts).
     Tell(Further),
     /// Drains this host, or undrains it if `None`.
     Drain(Option<DrainOrder>),
-    /// Somebody wants to go to that host. Asked again until an answer of that host is there.
+    /// Requests a reservation on a host. The client repeats it until that host has answered.
     Claim(NodeId, Claim),
-    /// What the daemon remembers.
+    /// Queries the history.
     Past(PastQuestion),
     /// Takes over, renews or restores a reservation on this host.
     Hold(Hold),
@@ -89,7 +88,7 @@ pub struct HostTable<H = HostView> {
     pub hanging: Vec<Hanging>,
 }
 
-/// What the daemon answers.
+/// A reply from the daemon.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
     /// To [`Request::Hosts`].
@@ -145,7 +144,7 @@ impl From<Fault> for FrameError {
     }
 }
 
-/// The numbers of the kinds of request on the wire. Never given to anything else.
+/// The wire codes of the request types. They are never reused.
 mod request {
     pub const HOSTS: u64 = 0;
     pub const STATUS: u64 = 1;
@@ -164,7 +163,7 @@ mod request {
     pub const SUBSCRIBE_WAITER: u64 = 19;
 }
 
-/// The same of replies. A refusal has this number, and its text next, in every version.
+/// The wire codes of the reply types. In every version, a refusal has the same code, followed by its text.
 mod reply {
     pub const REFUSED: u64 = 0;
     pub const HOSTS: u64 = 1;
@@ -177,12 +176,12 @@ mod reply {
     pub const HELD: u64 = 16;
 }
 
-/// How many bytes of body follow this header of a request.
+/// The body length in a request's header.
 pub fn request_len(header: [u8; FRAME_HEADER_LEN]) -> Result<usize, FrameError> {
     frame_len(header, REQUEST_MAX)
 }
 
-/// How many bytes of body follow this header of a reply.
+/// The body length in a reply's header.
 pub fn reply_len(header: [u8; FRAME_HEADER_LEN]) -> Result<usize, FrameError> {
     frame_len(header, REPLY_MAX)
 }
@@ -192,7 +191,7 @@ fn frame_len(header: [u8; FRAME_HEADER_LEN], max: usize) -> Result<usize, FrameE
     if (1..=max).contains(&len) { Ok(len) } else { Err(FrameError::Length) }
 }
 
-/// The frame of `request`, ready to be written. Of placements the first [`PLACEMENTS_MAX`].
+/// Encodes `request` as a frame. Only the first [`PLACEMENTS_MAX`] placements are sent.
 #[must_use]
 pub fn encode_request(request: &Request) -> Vec<u8> {
     match request {
@@ -236,7 +235,7 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
     }
 }
 
-/// The request in the body of a frame.
+/// Decodes the body of a request frame.
 pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
     if body.len() > REQUEST_MAX {
         return Err(FrameError::Length);
@@ -262,7 +261,7 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
     }
 }
 
-/// The frame of `reply`, ready to be written.
+/// Encodes `reply` as a frame.
 #[must_use]
 pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     match reply {
@@ -278,7 +277,7 @@ pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     }
 }
 
-/// The frame of a [`Reply::Hosts`] whose rows were written before.
+/// Builds the frame of a [`Reply::Hosts`] from rows that are already encoded.
 #[must_use]
 pub fn encode_table(hosts: &HostTable<PresentRow<'_>>) -> Vec<u8> {
     let room = hosts.hosts.iter().map(PresentRow::len_max).sum::<usize>() + HEAD_ROOM;
@@ -287,7 +286,7 @@ pub fn encode_table(hosts: &HostTable<PresentRow<'_>>) -> Vec<u8> {
     })
 }
 
-/// The reply in the body of a frame.
+/// Decodes the body of a reply frame.
 pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
     if body.len() > REPLY_MAX {
         return Err(FrameError::Length);
@@ -321,7 +320,7 @@ fn frame(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     frame_of(Writer::default(), fields, kind, write)
 }
 
-/// The same, written into `out`.
+/// Writes the frame into `out`.
 fn frame_of(mut out: Writer, fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     out.raw(&[0; FRAME_HEADER_LEN]);
     out.array(2 + fields);
@@ -334,14 +333,14 @@ fn frame_of(mut out: Writer, fields: usize, kind: u64, write: impl FnOnce(&mut W
     frame
 }
 
-/// The fields of a body behind version and kind.
+/// The fields of a body after its version and type.
 struct Fields<'a> {
     reader: Reader<'a>,
     count: usize,
 }
 
 impl<'a> Fields<'a> {
-    /// Reads the `known` first ones, and steps over the others: all of the body is consumed.
+    /// Reads the first `known` fields and skips the others, consuming the whole body.
     fn read<T>(
         mut self,
         known: usize,
@@ -353,7 +352,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Kind and fields of a body of our version.
+/// The type and fields of a body, if it has our version.
 fn open_body(body: &[u8]) -> Result<(u64, Fields<'_>), FrameError> {
     let mut reader = Reader::new(body);
     let count = reader.array()?.checked_sub(2).ok_or(FrameError::Malformed)?;
@@ -447,7 +446,7 @@ mod tests {
         let frame = encode_request(&Request::Place(places(301)));
         assert!(frame.len() - FRAME_HEADER_LEN <= REQUEST_MAX, "{} bytes", frame.len());
         assert_eq!(decode_request(&frame[FRAME_HEADER_LEN..]), Ok(Request::Place(places(300))));
-        // 301 of them, written by somebody who does not keep the limit.
+        // 301 placements, from an encoder that ignores the limit.
         let mut list = hex("83 01 02 99 012d");
         (0..301u16).for_each(|host| list.extend([hex("82 46 00000000"), host.to_be_bytes().into(), vec![1]].concat()));
         assert_eq!(decode_request(&list), Err(FrameError::OutOfRange));
@@ -493,7 +492,7 @@ mod tests {
         let most = body(CORES_MAX);
         assert_eq!(cores(&most), Ok(Some(CORES_MAX)));
         assert_eq!(cores(&body(CORES_MAX + 1)), Ok(None));
-        // 65,536 is 1a 00010000; somebody else writes one more.
+        // 65,536 is 1a 00010000; a faulty encoder writes one more.
         let place = most.windows(5).position(|window| window == [0x1a, 0, 1, 0, 0]).unwrap();
         let mut forged = most;
         forged[place + 4] = 1;
@@ -534,7 +533,7 @@ mod tests {
         while fits(&host) && host.labels.len() < LABELS_MAX {
             host.labels.push(format!("{}={}", host.labels.len(), "v".repeat(32)).parse().unwrap());
         }
-        // And a report that is full of other facts.
+        // Add a report that is full of other facts.
         let mut further = Further::default();
         (0..REPORT_MAX / 3).for_each(|number| further.put(number as u32 + 24, &[]));
         let host = HostView { further, ..host };

@@ -10,10 +10,10 @@ use crate::codec::{Fault, Reader, Writer};
 
 pub use super::record::{CardError, check_card};
 
-/// Why bytes are no message.
+/// Why a message cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// Not canonical CBOR of the expected shape, or something is left over.
+    /// It is not canonical CBOR of the expected shape, or has trailing bytes.
     #[error("malformed message")]
     Malformed,
     /// A value is outside its range, or a list is longer than its limit.
@@ -33,7 +33,7 @@ impl From<Fault> for DecodeError {
     }
 }
 
-/// The numbers of the kinds of message on the wire. Never given to anything else.
+/// The wire codes of the message types. They are never reused.
 mod kind {
     pub const HANDOVER: u64 = 0;
     pub const BUNDLE: u64 = 1;
@@ -59,12 +59,12 @@ mod kind {
     pub const TELL_PAST: u64 = 20;
 }
 
-/// `message` as the plaintexts of as many datagrams as it takes, each at most `max` bytes. Long lists are
-/// split over several messages of the same kind, in order; a message without records becomes exactly one.
-/// Neighbouring records of one host stay in one message where they fit.
+/// Encodes `message` as one or more plaintexts of at most `max` bytes each. Long lists are split, in order, over
+/// several messages of the same type; a message without records becomes exactly one. Adjacent records of one host stay
+/// together if they fit.
 ///
-/// What every receiver would refuse is left out: a record above its limit, or with a body that is not
-/// canonical. So is what alone is longer than `max`, which cannot be from [`super::limits::PLAINTEXT_MIN`] up.
+/// Records that every receiver would reject are omitted: those above their size limit or with a non-canonical body. So
+/// is a single record longer than `max`, which cannot happen if `max` is at least [`super::limits::PLAINTEXT_MIN`].
 #[must_use]
 pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
     match message {
@@ -113,7 +113,7 @@ pub fn encode(message: &Message, max: usize) -> Vec<Vec<u8>> {
     }
 }
 
-/// The message in one plaintext. All of `bytes` is consumed, and encoding the result gives the same bytes.
+/// Decodes one plaintext. All of `bytes` is consumed, and encoding the result gives the same bytes.
 pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
     if bytes.len() > PLAINTEXT_MAX {
         return Err(DecodeError::OutOfRange);
@@ -159,14 +159,14 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
     if !reader.is_empty() {
         return Err(DecodeError::Malformed);
     }
-    // Whatever else has two forms ("offered", and written) is found here.
+    // This catches any other value that has two encodings, such as an explicit default for "offered".
     match encode(&message, PLAINTEXT_MAX).as_slice() {
         [again] if again == bytes => Ok(message),
         _ => Err(DecodeError::Malformed),
     }
 }
 
-/// The head of a message with `fields` fields, and those that `write` writes.
+/// Writes the head of a message with `fields` fields, followed by those that `write` writes.
 fn message_of(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Writer {
     let mut out = Writer::default();
     out.array(1 + fields);
@@ -179,14 +179,13 @@ fn single(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<Vec<
     vec![message_of(fields, kind, write).into_bytes()]
 }
 
-/// `head` and a list of `items`, as often as it takes.
+/// Writes `head` and a list of `items`, split over as many messages as necessary.
 fn listed<T>(head: Writer, max: usize, items: &[T], elements: Elements<T>) -> Vec<Vec<u8>> {
     let parts = split(items, max.saturating_sub(head.len()), elements);
     parts.into_iter().map(|part| [head.as_bytes(), &part.array].concat()).collect()
 }
 
-/// One question per stretch of the ring that fits: each is complete in itself, and the next begins at the id
-/// behind it.
+/// One request per ring range that fits. Each is self-contained, and the next starts at the following id.
 fn ask_cards(from: NodeId, to: NodeId, known: &[Known], max: usize) -> Vec<Vec<u8>> {
     let head = |from: NodeId, to: NodeId| {
         message_of(3, kind::ASK_CARDS, |out| {
@@ -205,8 +204,7 @@ fn ask_cards(from: NodeId, to: NodeId, known: &[Known], max: usize) -> Vec<Vec<u
     questions
 }
 
-/// What is said about one host stays together: a card may be old, and only the report that came with it
-/// shows that its host lives.
+/// Keep a host's records together: its card may be old, and only the accompanying report shows that the host is alive.
 const RECORDS: Elements<Aged<Record>> =
     Elements { write: record::write, belongs: |one, next| one.value.id() == next.value.id() };
 
@@ -214,7 +212,7 @@ const KNOWN: Elements<Known> = Elements { write: write_known, belongs: |_, _| fa
 
 const IDS: Elements<NodeId> = Elements { write: |out, id| out.id(*id), belongs: |_, _| false };
 
-/// The next id on the ring; the last one has none behind it.
+/// The next id on the ring, if this is not the last.
 fn id_behind(id: NodeId) -> NodeId {
     let next = (id.as_u64() + 1).min((1 << 48) - 1).to_be_bytes();
     let mut bytes = [0; 6];
@@ -319,7 +317,7 @@ mod tests {
             let plaintexts = encode(&message, PLAINTEXT_MIN);
             assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(message)));
         }
-        // Also where all that it had is left out.
+        // This holds even if all its records are omitted.
         let invalid = Report { quick: Body([0xff].into()), ..samples::report() };
         let plaintexts = encode(&bundle(vec![Record::Report(invalid)]), PLAINTEXT_MIN);
         assert_eq!((plaintexts.len(), decode(&plaintexts[0])), (1, Ok(bundle(Vec::new()))));
@@ -329,7 +327,7 @@ mod tests {
     fn a_list_is_split_no_more_than_it_must_be() {
         let ids: Vec<NodeId> = (0..400).map(id).collect();
         let plaintexts = encode(&Message::WantCards { ids }, PLAINTEXT_MIN);
-        // [9, list]: 2 bytes; the list's own head: 2; 7 an id.
+        // [9, list] takes 2 bytes, the list's own head 2, and each id 7.
         let most = (PLAINTEXT_MIN - 4) / 7;
         let counts: Vec<usize> = plaintexts.iter().map(|plaintext| (plaintext.len() - 4) / 7).collect();
         assert_eq!(counts, [most, most, 400 - 2 * most]);
@@ -382,7 +380,7 @@ mod tests {
         }
     }
 
-    /// Whatever later versions put there: a newcomer is known whole by one datagram of the smallest size.
+    /// Whatever later versions add, a new host's card and report fit one datagram of the smallest size.
     #[test]
     fn the_largest_card_and_the_largest_report_are_900_bytes_with_all_heads() {
         let full = |mut record: Record, len: usize| {
@@ -408,7 +406,7 @@ mod tests {
                 }
                 reader.bytes().unwrap().len() - 1
             };
-            // Its length has as many bytes as that of the whole.
+            // Its length field has as many bytes as that of the whole message.
             let some = len / 2 - 20;
             more(&mut record, &vec![0; some]);
             let bytes = vec![0; some + len - content(&record)];

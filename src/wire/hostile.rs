@@ -119,7 +119,7 @@ fn names_that_are_no_host_names_are_refused_where_they_arrive() {
     let place = plaintext.windows(name.len()).position(|window| window == name).unwrap();
     for hostile in ["-oProxyCommand=x", "a b", "a\n", "a\u{202e}b", "\u{1b}[31m", "a;b"] {
         let mut forged = plaintext.clone();
-        // Of the same length, so that nothing else is wrong.
+        // Keep the length, so that nothing else is wrong.
         let padded = format!("{hostile:a<width$}", width = name.len() + hostile.chars().count() - hostile.len());
         forged[place..place + name.len()].copy_from_slice(padded.as_bytes());
         assert_eq!(decode(&forged), Err(DecodeError::OutOfRange), "{hostile:?}");

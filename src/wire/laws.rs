@@ -15,10 +15,10 @@ use crate::model::{
     Version,
 };
 
-/// Cases per law, in CI too.
+/// Cases per property, including in CI.
 const CASES: u32 = 1_000;
 
-/// The message that pieces of one message say together.
+/// Reassembles a message from its pieces.
 fn joined(pieces: Vec<Message>) -> Message {
     let mut pieces = pieces.into_iter();
     let mut whole = pieces.next().unwrap();
@@ -45,7 +45,7 @@ fn joined(pieces: Vec<Message>) -> Message {
     whole
 }
 
-/// What happens to bytes on their way, or in the hands of somebody who means no good.
+/// Corruption in transit or by an attacker.
 #[derive(Clone, Debug)]
 enum Damage {
     Replace(Index, u8),
@@ -56,7 +56,7 @@ enum Damage {
 }
 
 fn damages() -> impl Strategy<Value = Vec<Damage>> {
-    // Small numbers are kinds, heads and lengths: they do more than noise.
+    // Small numbers are types, heads and lengths, so they exercise more code than random bytes.
     let byte = || prop_oneof![any::<u8>(), 0u8..32, 0x80u8..0xa0];
     let damage = prop_oneof![
         4 => (any::<Index>(), byte()).prop_map(|(place, byte)| Damage::Replace(place, byte)),
@@ -85,11 +85,10 @@ fn damaged(mut bytes: Vec<u8>, damages: Vec<Damage>) -> Vec<u8> {
     bytes
 }
 
-/// Bytes that a message holds in memory, its own size included: what is allocated, with 16 bytes for each
-/// time.
+/// The memory that a message uses, including its own size and 16 bytes per allocation.
 fn memory(message: &Message) -> usize {
     let heap = |capacity: usize| if capacity == 0 { 0 } else { capacity + 16 };
-    // Beside the bytes it has two counters.
+    // It stores two reference counts besides the bytes.
     let of_body = |body: &Body| heap(16 + body.0.len());
     let of_card = |card: &Card| {
         heap(size_of::<Card>())
@@ -152,7 +151,7 @@ fn what_a_datagram_says_takes_at_most_64_kib_of_memory_however_dense_it_is() {
     }
 }
 
-/// What another codec makes of bytes that hold one item.
+/// Decodes one item with an independent codec.
 fn value_of(bytes: &[u8]) -> Value {
     ciborium::from_reader(bytes).unwrap()
 }
@@ -161,7 +160,7 @@ fn array_of(value: &mut Value) -> &mut Vec<Value> {
     value.as_array_mut().unwrap()
 }
 
-/// The frame's body with `added` behind the fields of each array that has fields.
+/// The frame's body with `added` appended to each array of fields.
 fn widened(body: &[u8], added: &[Value]) -> Vec<u8> {
     let mut value = value_of(body);
     let fields = array_of(&mut value);
@@ -176,7 +175,7 @@ fn widened(body: &[u8], added: &[Value]) -> Vec<u8> {
     bytes_of(&[value])
 }
 
-/// One more member in each object.
+/// Add one member to each map.
 fn widen_objects(value: &mut Value, added: &[Value]) {
     match value {
         Value::Map(members) => {
@@ -234,7 +233,7 @@ proptest! {
     ) {
         let head = [Value::from(age.as_hundredths()), Value::Bytes(id.as_bytes().to_vec())];
         let version = [Value::from(version.incarnation), Value::from(version.sequence)];
-        // A report of a newer version: card, and then whatever it has.
+        // A report from a newer version: the card sequence, followed by arbitrary fields.
         let known = if reported { vec![Value::from(1)] } else { vec![] };
         let mut items = items;
         let content = loop {

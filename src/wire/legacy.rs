@@ -7,17 +7,17 @@ use std::net::IpAddr;
 
 use crate::model::{HostState, HostView};
 
-/// Words of a host.
+/// The number of words per host.
 const WORDS: usize = 7;
 
-/// What fresh data have; an interval of age takes one away.
+/// The TTL of fresh data. Each interval of age subtracts one.
 const TTL_MAX: u64 = 10;
 
-/// Cores and KiB of a collector: nothing that anybody would choose.
+/// The cores and KiB reported for a collector, chosen so that no client selects it.
 const COLLECTOR: (u32, u32) = (0, 1);
 
-/// The hosts that those clients may choose from, and collectors. A host is left out whose data are too old, whose load or
-/// cores nobody knows, or which has no IPv4 address.
+/// Encodes the eligible hosts and the collectors. A host is omitted if its data is too old, its load or core count is
+/// unknown, or it has no IPv4 address.
 #[must_use]
 pub fn encode(hosts: &[HostView], interval_hundredths: u32) -> Vec<u8> {
     let rows: Vec<[u8; WORDS * 4]> = hosts.iter().filter_map(|host| row(host, interval_hundredths)).collect();

@@ -3,10 +3,10 @@
 
 use crate::codec::{Fault, Reader, Writer};
 
-/// Behind the kinds of message.
+/// The type code, above those of gossip messages.
 const KIND: u64 = 16;
 
-/// "In the session for which this is sealed, this counter was the highest that opened here."
+/// Encodes a notice that `counter` is the highest that this host has accepted in the receiver's session.
 #[must_use]
 pub fn encode(counter: u32) -> Vec<u8> {
     let mut out = Writer::default();
@@ -16,7 +16,7 @@ pub fn encode(counter: u32) -> Vec<u8> {
     out.into_bytes()
 }
 
-/// The counter, where `bytes` are such a notice.
+/// The counter, if `bytes` is such a notice.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> Option<u32> {
     let read = |reader: &mut Reader<'_>| -> Result<u32, Fault> {
@@ -24,7 +24,7 @@ pub fn decode(bytes: &[u8]) -> Option<u32> {
         if reader.uint::<u64>()? == KIND { reader.uint() } else { Err(Fault::Malformed) }
     };
     let counter = read(&mut Reader::new(bytes)).ok()?;
-    // One form only.
+    // Only the canonical encoding is accepted.
     (encode(counter) == bytes).then_some(counter)
 }
 

@@ -19,7 +19,7 @@ const CARD: u32 = RecordKind::Card as u32;
 const DEPARTURE: u32 = RecordKind::Departure as u32;
 const SUSPICION: u32 = RecordKind::Suspicion as u32;
 
-/// Most bytes of such a record behind its age.
+/// The maximum size of such a record, excluding its age.
 fn len_max(kind: u32) -> usize {
     match kind {
         REPORT | DEPARTURE | SUSPICION => REPORT_MAX,
@@ -27,8 +27,8 @@ fn len_max(kind: u32) -> usize {
     }
 }
 
-/// Writes one element of a list of records. Nothing is written of a record that every receiver would refuse:
-/// too long, with a body that is not canonical, or "unknown" with the number of a known kind.
+/// Writes one element of a record list. Writes nothing for a record that every receiver would reject: one that is too
+/// long, has a non-canonical body, or is "unknown" with the code of a known kind.
 pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
     let record = &aged.value;
     let kind = record.kind();
@@ -68,13 +68,13 @@ pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
 }
 
 fn write_report<'a>(out: &mut Writer, report: &'a Report) -> &'a Body {
-    // Which of the two it is is known from the first byte: no number begins as bytes do.
+    // The first byte distinguishes the two forms, because a number and a byte string have different CBOR types.
     match &report.link {
         Some(ChainLink { link, mac }) => out.bytes(&[&link[..], mac].concat()),
         None => out.uint(report.version.incarnation),
     }
     out.uint(report.version.sequence);
-    // Likewise; what most reports do not say costs them nothing.
+    // This is also recognised by its type, so it costs nothing in the reports that omit it.
     if report.not_offered {
         out.bool(true);
     }
@@ -84,7 +84,7 @@ fn write_report<'a>(out: &mut Writer, report: &'a Report) -> &'a Body {
 
 fn write_card<'a>(out: &mut Writer, card: &'a Card) -> &'a Body {
     out.version(card.version);
-    // Likewise: a name is no byte string.
+    // This is also recognised by its type, since a name is not a byte string.
     if let Some(signed) = &card.signed {
         out.bytes(&[&signed.key[..], &signed.base.to_be_bytes(), &signed.anchor, &signed.signature].concat());
     }
@@ -101,10 +101,10 @@ fn write_card<'a>(out: &mut Writer, card: &'a Card) -> &'a Body {
     &card.slow
 }
 
-/// Why nobody would take a card.
+/// Why peers would reject a card.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CardError {
-    /// Name, labels and addresses are too much together.
+    /// The name, labels and addresses are too large together.
     #[error("the host's name, labels and addresses are too large ({0} bytes; maximum {CARD_MAX})")]
     TooLong(usize),
     /// A value is outside its range, or a list is not sorted.
@@ -112,8 +112,9 @@ pub enum CardError {
     OutOfRange,
 }
 
-/// Whether others will take `card`, however large its versions, session, salt and figures become, and with a signature; how many bytes
-/// more it may say. A host asks before it starts; later its card would just not be sent.
+/// Checks that peers will accept `card` with a signature and with the largest possible versions, session, salt and
+/// metrics. Returns the spare bytes. A host checks this at startup, because later an oversized card would silently not
+/// be sent.
 pub fn check_card(card: &Card) -> Result<usize, CardError> {
     let signed = Signed { key: [0; 32], base: u32::MAX, anchor: [0; 7], signature: [0; 64] };
     let session = SessionId::of_key(&signed.key);
@@ -173,7 +174,7 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, Fault> {
     Ok(Aged { age: Age::from_hundredths(age), value })
 }
 
-/// So many bytes, or none at all.
+/// Reads exactly this many bytes, or nothing.
 fn read_optional<const N: usize>(content: &mut Reader<'_>) -> Result<Option<[u8; N]>, Fault> {
     match content.bytes()? {
         [] => Ok(None),
@@ -203,7 +204,7 @@ fn read_card(id: NodeId, mut content: Reader<'_>) -> Result<Card, Fault> {
     let name = content.name()?;
     let endpoint = Endpoint { address: content.address()?, port: content.port()?, salt: content.uint()? };
     let session = SessionId::new(content.uint()?).ok_or(Fault::OutOfRange)?;
-    // Nobody names a session whose key it does not show.
+    // A session that is derived from a key must come with that key.
     let is_its_own = match &signed {
         Some(signed) => session == SessionId::of_key(&signed.key),
         None => !session.has_key(),
@@ -252,7 +253,7 @@ mod tests {
         let len = |record: Record| encoded(0, record).len();
         let plain = len(Record::Report(report.clone()));
         assert_eq!(len(Record::Report(Report { not_offered: true, ..report.clone() })), plain + 1);
-        // Instead of the incarnation; and one byte more for the length of the report, which is above 23 then.
+        // The proof replaces the incarnation, and the report's length needs one more byte once it exceeds 23.
         let link = Some(ChainLink { link: [7; 7], mac: [9; 2] });
         assert_eq!(len(Record::Report(Report { link, ..report })), plain + 10 - 5 + 1);
         let signed = Some(Box::new(Signed { key: [1; 32], base: 1, anchor: [2; 7], signature: [3; 64] }));
@@ -260,7 +261,7 @@ mod tests {
         assert_eq!(len(Record::Card(Box::new(Card { signed, ..card }))), plain + 109);
     }
 
-    /// A record of `kind` that is `len` bytes long behind its age.
+    /// A record of `kind` that is `len` bytes long, excluding its age.
     fn record_of(kind: u32, len: usize) -> Record {
         let (report, card) = (samples::report(), samples::card());
         let (id, version, by) = (report.id, report.version, card.id);
@@ -271,7 +272,7 @@ mod tests {
             SUSPICION => Record::Suspicion(Suspicion { id, version, by, signature: None, tail }),
             kind => Record::Unknown(UnknownRecord { kind, id, version, body: tail }),
         };
-        // With a tail of one byte; then so many more.
+        // Measure it with a one-byte tail, then pad the tail.
         let shortest = content_len(&with(Body([0].into())));
         with(Body(vec![0; 1 + len - shortest].into()))
     }
@@ -294,7 +295,7 @@ mod tests {
             read(&mut Reader::new(&bytes)).unwrap();
         }
         assert!(encoded(0, record_of(kind, max + 1)).is_empty(), "kind {kind}: more are not sent");
-        // The same, written by somebody who does not keep the limit.
+        // The same record from an encoder that ignores the limit.
         let bytes = encoded(0, record_of(kind, max));
         let mut list = Reader::new(&bytes);
         let mut longer = Writer::default();

@@ -18,16 +18,16 @@ use crate::model::{
     Version,
 };
 
-/// Bytes of a body that fits the longest report.
+/// The size of a body that fits the longest report.
 pub const BODY_MAX: usize = 20;
 
-/// A report as a host in a lab makes it after a day.
+/// A typical report after a day of uptime.
 pub fn report() -> Report {
     let load = Load { load1_hundredths: Some(5), memory_available_mib: Some(31_000) };
     Report { id: endpoint().id(), version: version(), card: 2, not_offered: false, link: None, quick: load.into() }
 }
 
-/// A card as most are.
+/// A typical card.
 pub fn card() -> Card {
     Card {
         id: endpoint().id(),
@@ -44,7 +44,7 @@ pub fn card() -> Card {
     }
 }
 
-/// What that card says of the host.
+/// The facts on that card.
 pub fn slow() -> HostFacts {
     HostFacts {
         cores: Some(16),
@@ -133,7 +133,7 @@ fn labels() -> impl Strategy<Value = Vec<Label>> {
     btree_set(label, 0..=LABELS_MAX).prop_map(|labels| labels.into_iter().collect())
 }
 
-/// One item that some later version may add, written by a codec that is not ours.
+/// An item that a later version might add, written by an independent codec.
 pub fn items() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         u64s().prop_map(Value::from),
@@ -143,7 +143,7 @@ pub fn items() -> impl Strategy<Value = Value> {
         any::<bool>().prop_map(Value::Bool),
         Just(Value::Null),
     ];
-    // Three levels here, and one less than may be in all.
+    // Three levels here, which is one below the limit in total.
     leaf.prop_recursive(3, 12, 4, |inner| vec(inner, 0..4).prop_map(Value::Array))
 }
 
@@ -163,7 +163,7 @@ pub fn bodies(max: usize) -> impl Strategy<Value = Body> {
     prop_oneof![Just(Body::default()), some]
 }
 
-/// What hosts may say on their cards.
+/// Arbitrary facts for a card.
 fn slow_facts() -> impl Strategy<Value = HostFacts> {
     (maybe(0..=CORES_MAX), maybe(u32s()), maybe(u32s().prop_map(u64::from)), labels(), "[!-~]{0,12}").prop_map(
         |(cores, memory_total_mib, uptime_seconds, labels, software)| HostFacts {
@@ -181,7 +181,7 @@ pub fn cards() -> impl Strategy<Value = Card> {
     let who = (names(), addresses(), 1..=PORT_MAX, u32s(), u64s(), vec(any::<u8>(), 0..=4));
     let signed = (any::<([u8; 32], u32, [u8; 7])>(), signatures())
         .prop_map(|((key, base, anchor), signature)| Box::new(Signed { key, base, anchor, signature }));
-    // What a host says, or what some later version may make of it.
+    // Arbitrary facts of this or a later version.
     let slow = prop_oneof![3 => slow_facts().prop_map(|facts| facts.slow()), 1 => bodies(BODY_MAX)];
     let interval = INTERVAL_MIN_HUNDREDTHS..=INTERVAL_MAX_HUNDREDTHS;
     let more = btree_set(addresses(), 0..=NETWORK_ADDRESSES_MAX);
@@ -394,7 +394,7 @@ fn statuses() -> impl Strategy<Value = DaemonStatus> {
     )
 }
 
-/// Hundredths of a second that come back from seconds: any that a daemon can live for.
+/// Hundredths of a second that survive conversion to seconds, covering any daemon's lifetime.
 fn spans() -> impl Strategy<Value = u64> {
     prop_oneof![0..100u64, 0..=1_u64 << 50]
 }
@@ -486,7 +486,7 @@ pub fn id(number: u64) -> NodeId {
     NodeId::from_bytes(bytes)
 }
 
-/// Hosts with these ids, as known as can be.
+/// Hosts with these ids and the highest versions.
 pub fn known_ids(ids: impl IntoIterator<Item = u64>) -> Vec<Known> {
     ids.into_iter().map(|number| Known { id: id(number), version: Version::MAX }).collect()
 }

@@ -16,17 +16,17 @@ pub(super) struct Part {
     pub array: Vec<u8>,
 }
 
-/// How the elements of a list are written, and which neighbours stay in one part where they can.
+/// How to write a list's elements, and which neighbours to keep in one part if possible.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Elements<T> {
-    /// Writes one. Where it writes nothing, the element is left out.
+    /// Writes one element. If it writes nothing, the element is omitted.
     pub write: fn(&mut Writer, &T),
-    /// Whether an element should not be parted from the one before it.
+    /// Whether an element should stay with the previous one.
     pub belongs: fn(&T, &T) -> bool,
 }
 
-/// `items` in parts of at most `room` bytes, in order; at least one part. An element that alone is longer
-/// than that is left out.
+/// Splits `items`, in order, into one or more parts of at most `room` bytes. A single element that is longer is
+/// omitted.
 pub(super) fn split<T>(items: &[T], room: usize, elements: Elements<T>) -> Vec<Part> {
     let mut parts = Parts { room, count: 0, written: Writer::default(), taken: 0, parts: Vec::new() };
     for unit in items.chunk_by(elements.belongs) {
@@ -44,16 +44,16 @@ pub(super) fn split<T>(items: &[T], room: usize, elements: Elements<T>) -> Vec<P
 
 struct Parts {
     room: usize,
-    /// Elements of the part at hand, and their bytes.
+    /// The elements of the current part, and their bytes.
     count: usize,
     written: Writer,
-    /// Items that were looked at.
+    /// The number of items processed.
     taken: usize,
     parts: Vec<Part>,
 }
 
 impl Parts {
-    /// Takes all of `unit` into one part. False, and nothing is taken, where no part has room for it.
+    /// Adds all of `unit` to one part. Returns false, adding nothing, if no part can hold it.
     fn take<T>(&mut self, unit: &[T], write: fn(&mut Writer, &T)) -> bool {
         let mut bytes = Writer::with_room(UNIT_CAPACITY);
         let mut count = 0;
@@ -74,7 +74,7 @@ impl Parts {
         true
     }
 
-    /// Ends the part at hand.
+    /// Ends the current part.
     fn close(&mut self) {
         let mut array = Writer::with_room(head_len(self.count) + self.written.len());
         array.array(self.count);

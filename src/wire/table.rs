@@ -11,7 +11,7 @@ use crate::codec::{Fault, Reader, Writer};
 /// Fields of the reply.
 pub(super) const FIELDS: usize = 6;
 
-/// Fields of a row, and of what hangs.
+/// The field counts of a row and of a blocked operation.
 const ROW_FIELDS: usize = 17;
 const HANGING_FIELDS: usize = 2;
 
@@ -70,18 +70,18 @@ fn read_hanging(reader: &mut Reader<'_>) -> Result<Vec<Hanging>, Fault> {
     reader.list(HANGING_MAX, |reader| reader.row(HANGING_FIELDS, read))
 }
 
-/// A host's row but for what changes while nothing new comes of it: written once, it is copied for each client.
+/// A host's encoded row without its time-dependent values. It is encoded once and copied for each client.
 #[derive(Clone, Debug)]
 pub struct WrittenRow {
     bytes: Box<[u8]>,
-    /// Where in them its age belongs, then what is pending there, then its uptime.
+    /// The offsets at which the age, the pending load and the uptime are inserted.
     gaps: [usize; 3],
 }
 
-/// A row as it is now.
+/// A row with its current values.
 #[derive(Clone, Copy, Debug)]
 pub struct PresentRow<'a> {
-    /// All that does not change by itself.
+    /// The values that do not depend on time.
     pub written: &'a WrittenRow,
     /// As in [`HostView::age_hundredths`].
     pub age_hundredths: u64,
@@ -92,7 +92,7 @@ pub struct PresentRow<'a> {
 }
 
 impl WrittenRow {
-    /// Of `host`, whatever its age and its uptime are.
+    /// Encodes `host`, ignoring its age and uptime.
     #[must_use]
     pub fn new(host: &HostView) -> Self {
         let mut out = Writer::default();
@@ -116,7 +116,7 @@ impl WrittenRow {
         out.labels(&host.labels);
         out.text(&host.software);
         out.bool(host.not_offered);
-        // Without an array for each: a row is no longer than card and report.
+        // Omit the array around each entry, so that a row is no longer than the card and report.
         write_further(&mut out, &host.further);
         Self { bytes: out.into_bytes().into(), gaps: [age, pending, uptime] }
     }
@@ -124,14 +124,14 @@ impl WrittenRow {
 
 #[cfg(test)]
 impl WrittenRow {
-    /// Where it lies: the same as before where it was not written again.
+    /// The buffer's address, which is unchanged unless the row was encoded again.
     pub fn as_ptr(&self) -> *const u8 {
         self.bytes.as_ptr()
     }
 }
 
 impl PresentRow<'_> {
-    /// No longer than that: three numbers stand in it besides.
+    /// An upper bound on the length, including the three inserted numbers.
     pub(super) fn len_max(&self) -> usize {
         self.written.bytes.len() + 3 * 9
     }

@@ -14,33 +14,33 @@ use super::measure::Survey;
 use super::network::{FRAMING, HostTraffic, Network};
 use super::scenario::{Lab, Scenario};
 
-/// A report in CBOR with its age, and what sealing adds to a datagram.
+/// The size of a CBOR report with its age, and the encryption overhead of a datagram.
 pub(super) const REPORT: u64 = 26;
 pub(super) const SEAL: u64 = 36;
 pub(super) const DATAGRAM: u64 = 1_200;
 
-/// How one host takes part in a protocol. Hosts are numbers, and all know of all at the start.
+/// One host's part in a protocol. Hosts are numbers, and all know each other at the start.
 pub(super) trait Protocol {
-    /// What they send each other.
+    /// The protocol's message type.
     type Message;
 
-    /// Its time has come: what it sends, and when it is to be woken next.
+    /// Handles a timer: sends messages and returns the time of the next wake-up.
     fn tick(&mut self, talk: &mut HostTurn<'_, Self::Message>) -> Timestamp;
 
     fn receive(&mut self, from: usize, message: Self::Message, talk: &mut HostTurn<'_, Self::Message>);
 
-    /// When the load that it shows of `about` was read. `None`: it shows none, or takes that host for gone.
+    /// When its load value for `about` was sampled. `None` if it has none or considers that host dead.
     fn shown(&self, now: Timestamp, about: usize) -> Option<Timestamp>;
 
-    /// Of the payload.
+    /// The payload size.
     fn bytes(message: &Self::Message) -> u64;
 }
 
-/// What a host may do when something happens.
+/// The actions available to a host during an event.
 pub(super) struct HostTurn<'a, M> {
     pub now: Timestamp,
     pub dice: &'a mut Dice,
-    /// To whom, and what.
+    /// The messages to send, with their recipients.
     pub sent: Vec<(usize, M)>,
 }
 
@@ -49,20 +49,20 @@ enum RivalEvent<M> {
     Arrival(usize, M),
 }
 
-/// To which host it happens.
+/// The host that the event is for.
 type HostEvent<M> = (usize, RivalEvent<M>);
 
-/// Hosts that speak one of these protocols, and the network between them.
+/// Hosts that run one of these protocols, and the network between them.
 pub(super) struct RivalLab<P: Protocol> {
     now: Timestamp,
     dice: Dice,
     network: Network,
     hosts: Vec<P>,
     is_up: Vec<bool>,
-    /// What waits for those whose process stands still.
+    /// The messages queued for stalled hosts.
     waiting: Vec<Option<Vec<RivalEvent<P::Message>>>>,
     traffic: HostTraffic,
-    /// In the order in which it happens; what happens at once, in that of its scheduling.
+    /// Events in time order. Simultaneous ones are in scheduling order.
     queue: BTreeMap<(Timestamp, u64), HostEvent<P::Message>>,
     sequence: u64,
     interval: Duration,
@@ -70,7 +70,7 @@ pub(super) struct RivalLab<P: Protocol> {
 }
 
 impl<P: Protocol> RivalLab<P> {
-    /// `host`: how one begins.
+    /// `host` creates the initial state of one host.
     pub fn new(scenario: &Scenario, host: impl Fn(usize) -> P) -> Self {
         let mut network = Network::new();
         network.islands = vec![0; scenario.hosts];
@@ -161,11 +161,11 @@ impl<P: Protocol> Lab for RivalLab<P> {
 
     fn crash(&mut self, host: usize) {
         self.is_up[host] = false;
-        // It begins anew, if it does.
+        // Cancel its timers; a restart schedules new ones.
         self.queue.retain(|_, (whose, event)| *whose != host || !matches!(event, RivalEvent::Tick));
     }
 
-    /// None of them has a word for goodbye in its paper.
+    /// None of the papers defines a departure message.
     fn leave(&mut self, _: usize) -> bool {
         false
     }

@@ -7,14 +7,14 @@ use super::{HostTurn, Protocol, REPORT};
 use crate::model::Timestamp;
 use crate::sim::original::{Choice, Table};
 
-/// Whom a host sends its table to.
+/// How a host chooses the recipients of its table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum PaperPeers {
-    /// As its paper says.
+    /// As the paper describes.
     Chosen(Choice),
-    /// As version 1.1 does where it runs on many hosts: all send theirs to the same three, which have waited longest. So a host is told of
-    /// all others every N / 3 rounds, and forgets them after ten: above thirty hosts some are always missing. The rule is fitted to what
-    /// was measured of 64 and of 100 hosts; the program's source was not read.
+    /// As version 1.1 behaves on many hosts: all send to the same three, which have waited longest. A host thus
+    /// receives a table every N / 3 rounds and forgets its entries after ten, so above thirty hosts some are always
+    /// missing. The rule is fitted to measurements with 64 and 100 hosts; the program's source was not read.
     TheSame,
 }
 
@@ -32,13 +32,13 @@ impl PaperHost {
         let mut table = Table::new(hosts);
         for id in 0..hosts {
             table.learn(id, 0.0);
-            // Old friends: nobody is new to anybody.
+            // All hosts know each other from the start.
             table.note_sent(id);
         }
         Self { me, interval, peers, hosts, table }
     }
 
-    /// In rounds, as the table has it.
+    /// The table counts time in rounds.
     fn round(&self, now: Timestamp) -> f32 {
         (now.since(Timestamp::ZERO).as_secs_f64() / self.interval.as_secs_f64()) as f32
     }

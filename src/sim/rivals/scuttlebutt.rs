@@ -8,16 +8,16 @@ use std::time::Duration;
 use super::{DATAGRAM, HostTurn, Protocol, REPORT, SEAL};
 use crate::model::Timestamp;
 
-/// A round, as Cassandra has it.
+/// The round length, as in Cassandra.
 const ROUND: Duration = Duration::from_secs(1);
 
 /// An id and a version.
 const DIGEST: u64 = 12;
 
-/// φ = 8 for exponential pauses: 8 ln 10 times the mean.
+/// φ = 8 with exponential intervals corresponds to 8 ln 10 times the mean.
 const SILENCE: f64 = 18.42;
 
-/// The part of a new pause in their mean.
+/// The weight of a new interval in the mean.
 const NEW_PART: f64 = 0.02;
 
 #[derive(Clone, Copy, Debug)]
@@ -25,15 +25,15 @@ struct ScuttlebuttEntry {
     /// Each round is a heartbeat, so versions grow by one a round.
     version: u64,
     made: Timestamp,
-    /// When a newer version came last, and how long that takes.
+    /// When a newer version last arrived, and the mean interval between arrivals.
     renewed: Timestamp,
     pause: f64,
 }
 
 pub(in crate::sim) enum ScuttlebuttMessage {
-    /// The versions held, by number of host; an answer is wanted.
+    /// A digest of the versions held, by host number. It requests a reply.
     Digest(Vec<u64>),
-    /// Newer ones, and, from whoever was asked, what it lacks itself.
+    /// Newer entries and, in a reply to a digest, what the responder lacks.
     Deltas(Vec<(usize, u64, Timestamp)>, Option<Vec<u64>>),
 }
 
@@ -56,7 +56,7 @@ impl ScuttlebuttHost {
         self.entries.iter().map(|entry| entry.version).collect()
     }
 
-    /// What is newer here than `theirs`: from whom most is missing first (scuttle-depth), as much as fits.
+    /// The entries that are newer than `theirs`, most outdated first (scuttle-depth), as many as fit.
     fn deltas(&self, theirs: &[u64]) -> Vec<(usize, u64, Timestamp)> {
         let newer = self.entries.iter().zip(theirs).enumerate().filter(|(_, (entry, theirs))| entry.version > **theirs);
         let mut missing: Vec<(u64, usize)> = newer.map(|(id, (entry, theirs))| (entry.version - theirs, id)).collect();

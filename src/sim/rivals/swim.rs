@@ -8,23 +8,23 @@ use std::time::Duration;
 use super::{DATAGRAM, HostTurn, Protocol, REPORT, SEAL};
 use crate::model::Timestamp;
 
-/// A protocol period, how long a direct ping has, and how many others are asked then.
+/// The protocol period, the timeout of a direct ping, and the number of indirect probes that follow it.
 const PERIOD: Duration = Duration::from_secs(1);
 const PING_MAX: Duration = Duration::from_millis(500);
 const ASKED: usize = 3;
 
-/// Each update is told so many times the logarithm of the number of hosts (to base 10, rounded up).
+/// Each update is retransmitted this many times the base-10 logarithm of the number of hosts, rounded up.
 const TELLS: u32 = 4;
 
-/// A suspicion lasts so many periods for each power of ten, and up to six times that until two others confirm it.
+/// A suspicion lasts this many periods per power of ten, and up to six times as long until two others confirm it.
 const SUSPICION: f64 = 4.0;
 const SUSPICION_MAX: f64 = 6.0;
 const CONFIRMATIONS: u32 = 2;
 
-/// As far as a host may doubt itself: all its patience is so many times as long.
+/// The maximum local health multiplier, which scales all of a host's timeouts.
 const HEALTH_MAX: u32 = 8;
 
-/// Updates in a datagram, the heads of ping and ack taken off.
+/// Updates per datagram, after the ping or ack header.
 const UPDATES_MAX: usize = ((DATAGRAM - SEAL - 20) / REPORT) as usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,13 +40,13 @@ struct SwimEntry {
     incarnation: u32,
     belief: Belief,
     made: Timestamp,
-    /// How often it is still to be told.
+    /// The remaining retransmissions.
     tells: u32,
-    /// Who suspects it, as far as that counts: one bit each, by the number of the host.
+    /// The hosts that suspect it, as a bit mask by host number.
     accusers: u64,
 }
 
-/// What is told of a host.
+/// An update about a host.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sim) struct SwimUpdate {
     about: usize,
@@ -59,7 +59,7 @@ pub(in crate::sim) struct SwimUpdate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum SwimKind {
     Ping(u64),
-    /// Ask this host for me.
+    /// A request for an indirect probe.
     PingFor(usize, u64),
     Ack(u64),
 }
@@ -71,15 +71,15 @@ pub(in crate::sim) struct SwimHost {
     entries: Vec<SwimEntry>,
     /// Those that are still to be pinged in this round, shuffled.
     round: Vec<usize>,
-    /// Who is being pinged, since when, whether others were asked.
+    /// The current probe: its target, its start, and whether helpers were asked.
     probe: Option<(usize, Timestamp, bool)>,
     number: u64,
     health: u32,
     period_due: Timestamp,
     load_due: Timestamp,
-    /// Who asked for a ping of somebody else, and with which number.
+    /// The indirect probes in progress, with their requesters and sequence numbers.
     asked_for: Vec<(u64, usize, u64)>,
-    /// A place in the entries, from which the next updates are taken.
+    /// The cursor from which the next updates are taken.
     next: usize,
 }
 
@@ -109,14 +109,14 @@ impl SwimHost {
         of * (self.health + 1)
     }
 
-    /// As long as a suspicion lasts that so many others confirm.
+    /// The timeout of a suspicion with this many confirmations.
     fn suspicion(&self, confirmations: u32) -> Duration {
         let least = SUSPICION * powers_of_ten(self.entries.len()).max(1.0);
         let share = [1.0, 0.369, 0.0][confirmations.min(CONFIRMATIONS) as usize];
         PERIOD.mul_f64(least + share * least * (SUSPICION_MAX - 1.0))
     }
 
-    /// What is to be told: who is gone or suspected before all loads, then a turn over all.
+    /// The updates to send: dead and suspect hosts first, then loads in rotation.
     fn updates(&mut self) -> Vec<SwimUpdate> {
         let (count, mut updates) = (self.entries.len(), Vec::new());
         for is_urgent in [true, false] {
@@ -198,7 +198,7 @@ impl SwimHost {
         }
     }
 
-    /// The next one of a shuffled round, as the paper's section 4.3 has it.
+    /// The next host in a shuffled round, as in section 4.3 of the paper.
     fn target(&mut self, talk: &mut HostTurn<'_, (SwimKind, Vec<SwimUpdate>)>) -> Option<usize> {
         if self.round.is_empty() {
             let entries = &self.entries;
@@ -211,7 +211,7 @@ impl SwimHost {
 }
 
 fn powers_of_ten(hosts: usize) -> f64 {
-    // Without a mathematical library: between two powers as a straight line is near enough for a number of periods.
+    // Linear interpolation between powers avoids libm and is accurate enough for a number of periods.
     let (mut power, mut rest) = (0.0, hosts as f64);
     while rest >= 10.0 {
         (power, rest) = (power + 1.0, rest / 10.0);
@@ -276,7 +276,7 @@ impl Protocol for SwimHost {
         match kind {
             SwimKind::Ping(number) => self.send(from, SwimKind::Ack(number), talk),
             SwimKind::PingFor(target, number) => {
-                // Numbers of pings for others are above all own ones.
+                // Sequence numbers of indirect pings are above those of direct ones.
                 let mine = (1 << 40) + self.asked_for.len() as u64 + self.number;
                 self.asked_for.push((mine, from, number));
                 self.send(target, SwimKind::Ping(mine), talk);

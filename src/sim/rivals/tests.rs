@@ -41,7 +41,7 @@ fn the_model_of_peermon_1_1_misses_as_many_hosts_as_the_program_did() {
 
 #[test]
 fn the_model_of_the_paper_costs_and_ages_as_it_did_round_by_round() {
-    // Expected: 1,708 B/s, and 1.75 T where all three are drawn. So are two of them once nobody is new to anybody.
+    // Expected: 1,708 B/s, and 1.75 T if all three peers are random. Two of them are, once all hosts know each other.
     let found = lab(SystemModel::Paper, 100, 10, 1);
     assert!((1_600.0..1_800.0).contains(&found.bytes_per_second), "{}", found.bytes_per_second);
     assert!((1.4..2.0).contains(&(found.age_mean_seconds.unwrap() / 5.0)), "{:?}", found.age_mean_seconds);
@@ -49,8 +49,8 @@ fn the_model_of_the_paper_costs_and_ages_as_it_did_round_by_round() {
 
 #[test]
 fn in_the_model_of_swim_all_know_of_a_crash_as_soon_as_with_serf() {
-    // Measured of Serf: 5.6 s among 10 hosts, 10.6 s among 100. It gossips five times a second besides, which the papers do not have: theirs take some seconds
-    // longer.
+    // Serf was measured at 5.6 s with 10 hosts and 10.6 s with 100. It also gossips five times a second, which the
+    // papers do not, so their protocol takes a few seconds longer.
     for (hosts, measured) in [(10, 5.6), (100, 10.6)] {
         let noticed = crash(SystemModel::Swim, hosts);
         assert!((measured..measured + 4.5).contains(&noticed), "{hosts}: {noticed}");
@@ -59,7 +59,8 @@ fn in_the_model_of_swim_all_know_of_a_crash_as_soon_as_with_serf() {
 
 #[test]
 fn in_the_model_of_scuttlebutt_the_silence_is_as_long_as_phi_has_it() {
-    // 8 ln 10 = 18.4 pauses of about a second, the same as Cassandra's documents give, after the last news has gone round.
+    // 8 ln 10 = 18.4 intervals of about a second after the last update has spread, which matches Cassandra's
+    // documentation.
     let found = lab(SystemModel::Scuttlebutt, 32, 10, 1);
     let half = found.offered.iter().find(|(_, share)| *share < 0.5).unwrap().0;
     assert!((18.4..32.0).contains(&half), "{half}");
