@@ -5,10 +5,10 @@ use std::str::FromStr;
 
 use super::values::ValueError;
 
-/// A policy by its name.
+/// The name of a ranking policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum PolicyName {
-    /// How crowded a host would be with one more job on it, and scarce memory.
+    /// The load per core after adding one job, plus a penalty for scarce memory.
     #[default]
     Balanced,
     /// Load per core.
@@ -17,15 +17,15 @@ pub enum PolicyName {
     Memory,
     /// All hosts are equal.
     Random,
-    /// PeerMon 1.1 to the digit.
+    /// The exact formula of PeerMon 1.1.
     Classic,
 }
 
 impl PolicyName {
-    /// All there are.
+    /// All policies.
     pub const ALL: [Self; 5] = [Self::Balanced, Self::Cpu, Self::Memory, Self::Random, Self::Classic];
 
-    /// As typed.
+    /// The name that users type.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

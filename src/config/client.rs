@@ -171,7 +171,7 @@ mod tests {
         let error =
             Daemon::settle(ClientLayer::default(), &environment, &file::Client::default()).expect_err("no port");
         assert_eq!(error.to_string(), "'70000' is not a port (1 to 65534) (PEERMON_CLIENT_PORT)");
-        // What counts less is not even looked at.
+        // Sources with lower precedence are not even parsed.
         let flags = ClientLayer { port: port("1990"), socket: None };
         assert!(Daemon::settle(flags, &environment, &file::Client::default()).is_ok());
     }

@@ -16,9 +16,9 @@ use crate::model::{HostName, Label};
 /// A file that a daemon reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FileSource {
-    /// Where such a file usually lies; it may be missing.
+    /// The default path. The file may be missing.
     Usual(PathBuf),
-    /// Where the administrator says that it lies; it must be there.
+    /// A configured path. The file must exist.
     Named(PathBuf),
 }
 
@@ -27,7 +27,7 @@ impl FileSource {
         named.map_or(Self::Usual(usual), Self::Named)
     }
 
-    /// Where it lies.
+    /// The path.
     #[must_use]
     pub fn path(&self) -> &Path {
         match self {
@@ -36,94 +36,94 @@ impl FileSource {
     }
 }
 
-/// Everything that a daemon is told at its start.
+/// The daemon's complete startup configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DaemonSettings {
-    /// Whose network it belongs to.
+    /// Whether it is the system daemon or a private one.
     pub realm: Realm,
-    /// Its gossip port; the one above is used too.
+    /// The gossip port. The next port is used too.
     pub port: Port,
-    /// Its client port: names the network on this host.
+    /// The client port, which identifies the network on this host.
     pub client_port: Port,
     /// Whether clients are served over loopback TCP too.
     pub tcp: bool,
-    /// Where clients of PeerMon 1.1 are served, over loopback TCP.
+    /// The loopback TCP port for PeerMon 1.1 clients.
     pub legacy_port: Option<Port>,
-    /// T.
+    /// The report interval T.
     pub interval: Interval,
-    /// Uses the data, offers no resources.
+    /// Whether the host only collects metrics and accepts no work.
     pub collector: bool,
-    /// A few peers to start from.
+    /// The list of seed hosts.
     pub machines: FileSource,
     /// Accepted address prefixes.
     pub valid_ips: FileSource,
-    /// The network's key.
+    /// The cluster key file.
     pub key: FileSource,
-    /// Without a key it does not start.
+    /// Whether to refuse to start without a key.
     pub require_key: bool,
-    /// Whether it proves that what it says is its own.
+    /// Whether to sign this host's records.
     pub authentic: bool,
-    /// Where no machines are listed, DNS is asked for some.
+    /// Whether to search DNS for peers if no seed hosts are listed.
     pub discovery: bool,
     /// The network's name.
     pub network: NetworkName,
     /// Largest UDP payload.
     pub max_datagram: MaxDatagram,
-    /// Instead of the host name.
+    /// The name to advertise instead of the host name.
     pub name: Option<HostName>,
-    /// The address at which others reach this host.
+    /// The address to advertise.
     pub advertise: Option<IpAddr>,
-    /// The interface whose address others are told.
+    /// The interface whose address is advertised.
     pub interface: Option<String>,
-    /// Whether one of the two was typed: somebody is there who sees at once that this host has no such thing. What stands in a
-    /// file may just come later than the daemon.
+    /// Whether the address or interface was given on the command line, where an error is seen immediately. One from a
+    /// file may simply come up after the daemon.
     pub address_is_typed: bool,
-    /// Processors, where no kernel tells how many a process here can use.
+    /// Overrides the detected number of CPUs.
     pub cores: Option<u32>,
-    /// All memory in MiB, likewise.
+    /// Overrides the detected total memory, in MiB.
     pub memory: Option<u32>,
-    /// What its administrator says of this host, sorted.
+    /// The host's labels, sorted.
     pub labels: Vec<Label>,
-    /// What others are told of who is there.
+    /// What is published about logged-in users.
     pub people: PeopleSettings,
-    /// Folders whose free space is told, by name.
+    /// The directories whose free space is published, by name.
     pub folders: Vec<(Arc<str>, PathBuf)>,
-    /// How many hours it remembers.
+    /// The history retention in hours.
     pub history_hours: u8,
-    /// And how many people were logged in.
+    /// Whether the history records user counts.
     pub history_has_people: bool,
-    /// Checks of this program are to be made.
+    /// Whether any built-in health check is enabled.
     pub has_checks: bool,
-    /// How much to log.
+    /// The log level.
     pub log: LogLevel,
     /// Doubtful values in the settings file, for the log.
     pub warnings: Vec<FileWarning>,
 }
 
-/// `[host]`: who is logged in.
+/// The `[host]` settings for logged-in users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeopleSettings {
-    /// Others are told how many there are.
+    /// Whether their number is published.
     pub are_shared: bool,
-    /// And who.
+    /// Whether their names are published.
     pub are_named: bool,
-    /// How the host wants to be treated while somebody sits there.
+    /// How the host is treated while its console is in use.
     pub console: ConsolePolicy,
 }
 
-/// Why there are no settings for a daemon.
+/// Why the daemon's settings cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonSettingsError {
-    /// `-u` by a user without a home.
+    /// `-u` was given, but the user has no home directory.
     #[error("cannot find the user configuration directory (neither XDG_CONFIG_HOME nor HOME is set)")]
     NoConfigFolder,
     /// The settings file cannot be used.
     #[error(transparent)]
     File(#[from] FileError),
-    /// It has keys that no setting has; a daemon does not guess.
+    /// The file has unknown keys, which a daemon rejects.
     #[error("{}", .0.first().map(ToString::to_string).unwrap_or_default())]
     UnknownKeys(Vec<FileWarning>),
-    /// A variable holds no such value.
+    /// An environment variable has an invalid value.
     #[error("{name}: {error}")]
     Variable {
         /// Its name.
@@ -131,36 +131,36 @@ pub enum DaemonSettingsError {
         /// What is wrong with its value.
         error: ValueError,
     },
-    /// More labels than a card holds.
+    /// There are more labels than fit in the host metadata.
     #[error("too many labels ({0}; maximum {max})", max = crate::model::LABELS_MAX)]
     TooManyLabels(usize),
 }
 
-/// Where the settings of a daemon come from, to read them again on HUP.
+/// The sources of a daemon's settings, kept for reloading on SIGHUP.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DaemonSource {
-    /// What was typed.
+    /// The command-line options.
     pub flags: FileSettings,
-    /// `-u` or not.
+    /// Whether `-u` was given.
     pub realm: Realm,
-    /// What the process was given.
+    /// The process environment.
     pub environment: Environment,
 }
 
 impl DaemonSource {
-    /// The settings as they are now: what was typed, then the environment, then the file, then the defaults.
+    /// Loads the current settings. The precedence is command line, environment, file, defaults.
     pub fn read(&self) -> Result<DaemonSettings, DaemonSettingsError> {
         let paths = self.paths()?;
         let (file, unknown) = FileSettings::read(&paths.settings)?;
         self.settle(paths, file, unknown)
     }
 
-    /// Where its files lie.
+    /// The default paths of the daemon's files.
     pub fn paths(&self) -> Result<DaemonPaths, DaemonSettingsError> {
         DaemonPaths::of(self.realm, &self.environment).ok_or(DaemonSettingsError::NoConfigFolder)
     }
 
-    /// The settings, where the file says this and has these keys that no setting has.
+    /// Merges the settings, given the file's contents and its unknown keys.
     pub fn settle(
         &self,
         paths: DaemonPaths,
@@ -179,7 +179,7 @@ impl DaemonSource {
         if labels.len() > crate::model::LABELS_MAX {
             return Err(DaemonSettingsError::TooManyLabels(labels.len()));
         }
-        // `--interface` replaces an address in the file, and the other way round.
+        // `--interface` overrides an address in the file, and vice versa.
         let flags = &self.flags.host;
         let (advertise, interface) = match (flags.advertise, &flags.interface) {
             (None, Some(interface)) => (None, Some(interface.clone())),

@@ -10,16 +10,16 @@ use super::file::FileSettings;
 use super::lines::{FileWarning, toml_error};
 use super::nearest;
 
-/// The name of a setting, as in `gossip.interval`. There is one of that name.
+/// The name of an existing setting, such as `gossip.interval`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SettingName {
-    /// Empty: outside of all tables.
+    /// Empty for a top-level key.
     table: &'static str,
     key: &'static str,
 }
 
 impl SettingName {
-    /// All there are.
+    /// All settings.
     pub fn all() -> impl Iterator<Item = Self> {
         FileSettings::keys().map(|(table, key)| Self { table, key })
     }
@@ -39,11 +39,11 @@ impl fmt::Display for SettingName {
 #[error("unknown setting '{typed}'{note}")]
 pub struct NoSuchSetting {
     typed: String,
-    /// What may have been meant, in brackets.
+    /// A suggestion, in parentheses.
     note: String,
 }
 
-/// Tables whose keys are names of the user's own.
+/// Tables whose keys the user chooses.
 const OWN_NAMES: [&str; 3] = ["pool", "sense.checks", "sense.paths"];
 
 impl FromStr for SettingName {
@@ -55,7 +55,7 @@ impl FromStr for SettingName {
         }
         let names: Vec<String> = Self::all().map(|name| name.to_string()).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        // Who leaves the table out means a key of that name.
+        // If the table is omitted, suggest a key of that name.
         let without_table = || Self::all().find(|name| name.key == typed).map(|name| name.to_string());
         let meant = nearest(typed, &names).map(str::to_owned).or_else(without_table);
         let is_own = |table: &&&str| typed.strip_prefix(**table).is_some_and(|rest| rest.starts_with('.'));
@@ -70,7 +70,8 @@ impl FromStr for SettingName {
     }
 }
 
-/// What `text`, which stands in the file at `path`, says of the setting `name`: each value of a list, else one, or nothing.
+/// The values of setting `name` in `text`, the contents of the file at `path`: the elements of a list, a single value,
+/// or nothing.
 pub fn get(path: &Path, text: &str, name: SettingName) -> Result<Vec<String>, FileWarning> {
     let document = parse(path, text)?;
     let table = match name.table {
@@ -85,8 +86,7 @@ pub fn get(path: &Path, text: &str, name: SettingName) -> Result<Vec<String>, Fi
     })
 }
 
-/// `text` with these values for the setting `name`: in the place of the old one, else in its table. Nothing comes of it that a
-/// daemon would refuse.
+/// Returns `text` with setting `name` replaced or added to its table. Fails if a daemon would reject the result.
 pub fn set(path: &Path, text: &str, name: SettingName, values: &[String]) -> Result<String, FileWarning> {
     let document = parse(path, text)?;
     let mut refused = None;
@@ -109,13 +109,13 @@ fn parse(path: &Path, text: &str) -> Result<DocumentMut, FileWarning> {
     text.parse().map_err(|error: toml_edit::TomlError| toml_error(path, text, error.span(), error.message()))
 }
 
-/// As somebody would type it: text without its quotes.
+/// Formats a value as a user would type it, without quotes.
 fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.clone().decorated("", "").to_string(), str::to_owned)
 }
 
-/// What was typed is a number, a truth value or a list as TOML has them; else text; else a list with nothing else in it. The first
-/// that the setting takes is meant.
+/// The possible readings of the input: a TOML number, boolean or list, then a string, then a one-element list. The
+/// first that the setting accepts is used.
 fn ways_to_write(values: &[String]) -> Vec<Value> {
     let list = Value::Array(values.iter().collect::<Array>());
     match values {
@@ -130,7 +130,7 @@ fn with(mut document: DocumentMut, name: SettingName, mut value: Value) -> Strin
         table => {
             let item = document.entry(table).or_insert_with(|| Item::Table(Table::new()));
             if !item.is_table_like() {
-                // Something that is no table has its name: a daemon refuses that, with the line.
+                // The name is taken by a value that is not a table. Validation reports that with its line.
                 return document.to_string();
             }
             item.as_table_like_mut().expect("checked above")
@@ -195,7 +195,7 @@ mod tests {
             &["1288"],
             "peermon.toml:1: invalid type: integer `1`, expected struct Gossip",
         );
-        // What is wrong can be put right.
+        // An invalid value can be corrected.
         check_set("[gossip]\nport = 'x'\n", "gossip.port", &["1288"], "[gossip]\nport = 1288\n");
     }
 

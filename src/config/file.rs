@@ -22,7 +22,7 @@ use crate::model::{HostName, Label};
 use crate::parse::{excerpt, size};
 use crate::placement::{Filter, HostPattern};
 
-/// One table of the file: every key may be missing, and each is named once, here.
+/// Defines one table of the file. Every key is optional and is named only once, here.
 macro_rules! table {
     ($(#[$about:meta])* $table:ident { $($(#[$about_key:meta])* $key:ident: $type:ty,)* }) => {
         $(#[$about])*
@@ -43,19 +43,19 @@ macro_rules! table {
 pub(super) use table;
 
 table! {
-    /// `[gossip]`: how daemons speak to each other.
+    /// `[gossip]`: communication between daemons.
     Gossip {
-        /// UDP port; the one above is used too.
+        /// The UDP port. The next port is used too.
         #[serde(deserialize_with = "parsed")]
         port: Port,
-        /// T.
+        /// The report interval T.
         #[serde(deserialize_with = "parsed")]
         interval: Interval,
-        /// A few peers to start from.
+        /// The list of seed hosts.
         machines: PathBuf,
         /// Accepted address prefixes.
         valid_ips: PathBuf,
-        /// The network's key.
+        /// The cluster key file.
         key_file: PathBuf,
         /// The network's name.
         #[serde(deserialize_with = "parsed")]
@@ -63,80 +63,80 @@ table! {
         /// Largest UDP payload.
         #[serde(deserialize_with = "parsed")]
         max_datagram: MaxDatagram,
-        /// Without a key the daemon does not start.
+        /// Whether to refuse to start without a key.
         require_key: bool,
-        /// What the daemon says is shown to be its own.
+        /// Whether to sign this host's records.
         authentic: bool,
-        /// Where no machines are listed, DNS is asked for some.
+        /// Whether to search DNS for peers if no seed hosts are listed.
         discovery: bool,
     }
 }
 
 table! {
-    /// `[host]`: what is said of this host.
+    /// `[host]`: what this host advertises.
     Host {
-        /// Uses the data, offers no resources.
+        /// Whether the host only collects metrics and accepts no work.
         collector: bool,
-        /// Instead of the host name.
+        /// The name to advertise instead of the host name.
         #[serde(deserialize_with = "parsed")]
         name: HostName,
-        /// The address at which others reach it.
+        /// The address to advertise.
         #[serde(deserialize_with = "parsed")]
         advertise: IpAddr,
-        /// The interface whose address others are told.
+        /// The interface whose address is advertised.
         interface: String,
-        /// Processors that a process here can use, where no kernel tells.
+        /// Overrides the detected number of CPUs.
         #[serde(deserialize_with = "parsed")]
         cores: Count,
-        /// All memory that a process here can use, likewise.
+        /// Overrides the detected total memory.
         #[serde(deserialize_with = "lenient_size")]
         memory: MemorySize,
-        /// `KEY=VALUE`, each.
+        /// Labels of the form `KEY=VALUE`.
         #[serde(deserialize_with = "parsed_list")]
         labels: Vec<Label>,
-        /// How it wants to be treated while somebody sits there.
+        /// How the host is treated while its console is in use.
         #[serde(deserialize_with = "parsed")]
         console: ConsoleWish,
-        /// Whether others are told that people are there.
+        /// Whether user presence is published.
         share_presence: bool,
-        /// Whether they are told who.
+        /// Whether user names are published.
         share_users: bool,
     }
 }
 
 table! {
-    /// `[client]`: how daemon and clients of one host meet.
+    /// `[client]`: how local clients reach the daemon.
     Client {
-        /// Names the network on this host.
+        /// The client port, which identifies the network on this host.
         #[serde(deserialize_with = "parsed")]
         port: Port,
         /// Whether the daemon listens on loopback TCP too.
         tcp: bool,
-        /// Where the daemon serves clients of PeerMon 1.1.
+        /// The port for PeerMon 1.1 clients.
         #[serde(deserialize_with = "parsed")]
         legacy_port: Port,
-        /// Exactly this daemon: a socket's path, or `HOST:PORT`.
+        /// An explicit daemon address: a socket path or `HOST:PORT`.
         #[serde(deserialize_with = "parsed")]
         socket: Place,
     }
 }
 
 table! {
-    /// `[choose]`: which hosts are good.
+    /// `[choose]`: how hosts are ranked.
     Choose {
         /// The policy's name.
         #[serde(deserialize_with = "parsed")]
         policy: PolicyName,
-        /// Differences of cost below this do not count.
+        /// Costs within this difference are tied.
         #[serde(deserialize_with = "parsed")]
         cpu_delta: Delta,
-        /// Differences of memory below this do not count.
+        /// Memory sizes within this difference are tied.
         #[serde(deserialize_with = "lenient_size")]
         mem_delta: MemorySize,
-        /// Older figures are left out.
+        /// Hosts with older metrics are excluded.
         #[serde(deserialize_with = "parsed")]
         max_age: Seconds,
-        /// Hosts to leave out.
+        /// Hosts to exclude.
         #[serde(deserialize_with = "host_lists")]
         exclude: Vec<HostPattern>,
     }
@@ -145,17 +145,17 @@ table! {
 table! {
     /// `[ssh]`: how `peermon ssh` connects.
     Ssh {
-        /// What is executed.
+        /// The ssh client to run.
         program: PathBuf,
-        /// Whether a candidate's ssh port is tried first.
+        /// Whether to probe a candidate's ssh port first.
         probe: bool,
-        /// How many hosts are tried in turn.
+        /// The number of hosts to try.
         #[serde(deserialize_with = "parsed")]
         tries: Count,
-        /// What the user's own hosts are called; others are passed over.
+        /// The trusted host names. Other hosts are skipped.
         #[serde(deserialize_with = "parsed_list")]
         names: Vec<NamePattern>,
-        /// The same host again for the same user.
+        /// Whether to prefer the user's usual host.
         sticky: bool,
         /// Releases the GPU reservation of a login or of background processes after the GPUs have been idle this long.
         #[serde(deserialize_with = "parsed")]
@@ -178,26 +178,26 @@ table! {
         zone: String,
         /// The name in it.
         name: String,
-        /// How many hosts.
+        /// The number of hosts.
         #[serde(deserialize_with = "parsed")]
         count: Count,
         /// Time to live, in seconds.
         #[serde(deserialize_with = "parsed")]
         ttl: Ttl,
-        /// Where updates are sent.
+        /// The server that receives updates.
         server: String,
-        /// The key that signs them.
+        /// The TSIG key file.
         key_file: PathBuf,
         /// How much better a host must be to replace a published one.
         #[serde(deserialize_with = "parsed")]
         hysteresis: Percent,
-        /// With fewer eligible hosts nothing is changed.
+        /// The minimum number of eligible hosts for an update.
         #[serde(deserialize_with = "parsed")]
         min: Count,
     }
 }
 
-/// All that a `peermon.toml` says.
+/// The contents of a `peermon.toml`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct FileSettings {
@@ -219,9 +219,9 @@ pub struct FileSettings {
     pub mpigen: Mpigen,
     /// `[dns]`
     pub dns: Dns,
-    /// `[pool.NAME]`, each.
+    /// The `[pool.NAME]` tables.
     pub pool: Pools,
-    /// How much a daemon logs.
+    /// The daemon's log level.
     #[serde(deserialize_with = "parsed")]
     pub log: Option<LogLevel>,
     /// Values that are almost certainly mistakes. They are not errors, because earlier releases accepted them.
@@ -242,31 +242,31 @@ const TABLES: &[(&str, &[&str])] = &[
     ("dns", Dns::KEYS),
 ];
 
-/// Tables in it have names that the user gives; their keys are looked at when they are read.
+/// Its sub-tables have user-defined names. Their keys are validated during parsing.
 const POOLS: &str = "pool";
 
-/// The keys outside of all tables.
+/// The top-level keys.
 const ROOT_KEYS: &[&str] = &["log"];
 
 /// Why a settings file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// It is there and cannot be read.
+    /// The file exists but cannot be read.
     #[error("cannot read {}: {error}", .path.display())]
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// What the kernel said.
+        /// The I/O error.
         error: io::Error,
     },
-    /// It is no TOML, or a value is out of range.
+    /// The file is not valid TOML, or a value is out of range.
     #[error("{0}")]
     Wrong(FileWarning),
 }
 
 impl FileSettings {
-    /// The settings in the file at `path` and its unknown keys, which a daemon refuses and a client warns of.
-    /// A missing file says nothing. Relative paths in it begin at the folder that it lies in.
+    /// Reads the settings at `path` and returns them with the unknown keys, which are errors for a daemon and warnings
+    /// for a client. A missing file counts as empty. Relative paths are resolved against the file's directory.
     pub fn read(path: &Path) -> Result<(Self, Vec<FileWarning>), FileError> {
         match read_text(path, TextSource::Anything) {
             Ok(text) => {
@@ -279,7 +279,7 @@ impl FileSettings {
         }
     }
 
-    /// The settings in `text`, which stands in the file at `path`, and its unknown keys.
+    /// Parses `text`, the contents of the file at `path`, and returns the settings and the unknown keys.
     pub fn parse(path: &Path, text: &str) -> Result<(Self, Vec<FileWarning>), FileWarning> {
         let finding = |offset, what: String| FileWarning { file: path.into(), line: line_of(text, offset), what };
         let wrong = |error: toml::de::Error| toml_error(path, text, error.span(), error.message());
@@ -291,7 +291,7 @@ impl FileSettings {
         Ok((settings, locate(unknown_keys(&root))))
     }
 
-    /// What is set here, and where nothing is, what is set in `other`.
+    /// Merges two files. Values set here override those in `other`.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         Self {
@@ -310,7 +310,7 @@ impl FileSettings {
         }
     }
 
-    /// All keys that a file may have: the table (empty: outside of all) and the key.
+    /// All valid keys, as pairs of table (empty for the top level) and key.
     pub fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
         let in_tables = TABLES.iter().flat_map(|(table, keys)| keys.iter().map(|key| (*table, *key)));
         in_tables.chain(ROOT_KEYS.iter().map(|key| ("", *key)))

@@ -54,7 +54,7 @@ impl Machine {
         if let Ok(address) = IpAddr::from_str(host) {
             return Ok(Self::Address((address, port.get()).into()));
         }
-        // What ends in a number is a mistyped address and never a name (RFC 3696, 2).
+        // Text that ends in a number is a mistyped address, not a name (RFC 3696, 2).
         let mistyped = host
             .strip_suffix('.')
             .unwrap_or(host)
@@ -82,7 +82,7 @@ pub fn read(path: &Path, source: TextSource, default: Port) -> io::Result<(Vec<M
     Ok(parse(path, &read_text(path, source)?, default))
 }
 
-/// The machines in `text`, which stands in the file at `path`, and its lines that name none.
+/// Parses `text`, the contents of the file at `path`. Returns the seed hosts and a warning for each invalid line.
 #[must_use]
 pub fn parse(path: &Path, text: &str, default: Port) -> (Vec<Machine>, Vec<FileWarning>) {
     let mut machines = Vec::new();

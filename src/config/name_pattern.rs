@@ -6,7 +6,7 @@ use crate::model::HostName;
 use crate::parse::ValueError;
 use crate::parse::pattern::Pattern;
 
-/// Longest pattern: as long as a name.
+/// The maximum pattern length, which is that of a host name.
 const LENGTH_MAX: usize = 253;
 
 /// A shell pattern that can match a host name.

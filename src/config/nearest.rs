@@ -1,10 +1,10 @@
 //! Suggests the closest match for a misspelt name.
 
-/// Farthest that a misspelling may be from the name that is suggested: beyond two slips it is another word.
+/// The maximum edit distance of a suggestion. Beyond two edits it is a different word.
 const SLIPS_MAX: usize = 2;
 
-/// The one of `names` that `typed` is most likely a misspelling of. Case and `-` for `_` do not count as
-/// slips; short words must keep more than half of their letters.
+/// The entry of `names` that `typed` most likely misspells. Letter case and `-` for `_` do not count as edits, and a
+/// short word must keep more than half of its letters.
 #[must_use]
 pub fn nearest<'a>(typed: &str, names: &[&'a str]) -> Option<&'a str> {
     let plain = |text: &str| text.to_lowercase().replace('-', "_");

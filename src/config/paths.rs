@@ -11,10 +11,10 @@ use nix::unistd::gethostname;
 use super::values::Port;
 use crate::model::HostName;
 
-/// Settings, machines, prefixes and key of the host's own network, unless `PEERMON_CONFIG_DIR` names another folder.
+/// The system configuration directory, unless `PEERMON_CONFIG_DIR` overrides it.
 pub const SYSTEM_CONFIG_FOLDER: &str = "/etc/peermon";
 
-/// Sockets of the host's own network.
+/// The directory of the system daemon's sockets.
 pub const SYSTEM_RUNTIME_FOLDER: &str = "/run/peermon";
 
 /// Shell words for the places where another host may have peermon: PATH, the installers' and that of `peermon net up`.
@@ -76,7 +76,7 @@ impl Environment {
         }
     }
 
-    /// The user's own `peermon` folder of settings.
+    /// The user's `peermon` configuration directory.
     fn user_config_folder(&self) -> Option<PathBuf> {
         self.config_folder.as_ref().map(|folder| folder.join("peermon"))
     }
@@ -94,35 +94,35 @@ impl Environment {
     }
 }
 
-/// What this host is called, where that tells it from others.
+/// This host's name, if it distinguishes the host from others.
 fn host_name() -> Option<HostName> {
     gethostname().ok()?.to_str()?.parse().ok().filter(|name: &HostName| name.short() != "localhost")
 }
 
-/// Whose network a daemon belongs to.
+/// Whether a daemon is system-wide or private.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Realm {
-    /// The host's: started by root or systemd, files in `/etc/peermon`.
+    /// The system daemon: started by root or systemd, and configured in `/etc/peermon`.
     System,
-    /// Somebody's own (`-u`): files in the config folder, never those in `/etc`.
+    /// A private daemon (`-u`): configured in the user's directory, never in `/etc`.
     User,
 }
 
-/// The files of a daemon, where no setting says otherwise.
+/// The default paths of a daemon's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DaemonPaths {
     /// `peermon.toml`
     pub settings: PathBuf,
-    /// A few peers to start from.
+    /// The list of seed hosts.
     pub machines: PathBuf,
     /// Accepted address prefixes.
     pub valid_ips: PathBuf,
-    /// The network's key.
+    /// The cluster key file.
     pub key: PathBuf,
 }
 
 impl DaemonPaths {
-    /// Those of a daemon of `realm`. `None`: a user without a home has no config folder.
+    /// The default paths for `realm`, or `None` for a user without a home directory.
     #[must_use]
     pub fn of(realm: Realm, environment: &Environment) -> Option<Self> {
         let folder = match realm {
@@ -138,26 +138,27 @@ impl DaemonPaths {
     }
 }
 
-/// The settings files that a client reads; what the first one says counts.
+/// The settings files that a client reads, in order of precedence.
 #[must_use]
 pub fn client_settings(environment: &Environment) -> Vec<PathBuf> {
     let user = environment.user_config_folder();
     user.into_iter().chain([environment.system_config_folder()]).map(|folder| folder.join("peermon.toml")).collect()
 }
 
-/// The folders in which sockets lie, one for each way to run a daemon.
+/// The socket directories, one for each way to run a daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuntimeFolders {
     /// A user's daemon that runs in the foreground or under `systemd --user`.
     pub session: Option<PathBuf>,
-    /// A user's detached daemon, which outlives the session: the first that it can have. Anybody can take the one in `/tmp`.
+    /// A user's detached daemon, which outlives the session and takes the first usable directory. Any user could create
+    /// the one in `/tmp`.
     pub detached: Vec<PathBuf>,
-    /// The host's daemon.
+    /// The system daemon.
     pub system: PathBuf,
 }
 
 impl RuntimeFolders {
-    /// Those that concern user `uid`.
+    /// The directories for user `uid`.
     #[must_use]
     pub fn of(environment: &Environment, uid: u32) -> Self {
         Self {
@@ -173,7 +174,7 @@ impl RuntimeFolders {
     }
 }
 
-/// The name of the socket in its folder.
+/// The socket's file name.
 #[must_use]
 pub fn socket_in(folder: &Path, client_port: Port) -> PathBuf {
     folder.join(format!("{client_port}.sock"))
@@ -197,7 +198,7 @@ impl fmt::Display for Candidate {
     }
 }
 
-/// Where clients of user `uid` look for the daemon of `client_port`, in this order.
+/// The addresses at which clients of user `uid` look for the daemon with `client_port`, in search order.
 #[must_use]
 pub fn candidates(environment: &Environment, uid: u32, client_port: Port) -> Vec<Candidate> {
     let RuntimeFolders { session, detached, system } = RuntimeFolders::of(environment, uid);
@@ -258,7 +259,7 @@ mod tests {
         let paths = DaemonPaths::of(Realm::System, &environment).unwrap();
         assert_eq!(paths.key, Path::new("/opt/etc/peermon/gossip.key"));
         assert_eq!(client_settings(&environment)[1], Path::new("/opt/etc/peermon/peermon.toml"));
-        // Never those of a private network.
+        // The system daemon never uses a private network's files.
         assert_eq!(
             DaemonPaths::of(Realm::User, &environment).unwrap().key,
             Path::new("/home/ada/.config/peermon/gossip.key")

@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, de};
 
 use crate::placement::Filter;
 
-/// All that the settings name.
+/// All pools defined in the settings.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Pools(pub BTreeMap<String, Filter>);
 
@@ -29,7 +29,7 @@ impl<'de> Deserialize<'de> for Pools {
 }
 
 impl Pools {
-    /// What is said here, and where nothing is, what is said in `other`.
+    /// Merges two sets of pools. Those defined here override those in `other`.
     #[must_use]
     pub fn or(mut self, other: Self) -> Self {
         for (name, filter) in other.0 {

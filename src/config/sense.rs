@@ -11,7 +11,7 @@ use super::values::{ValueError, parsed};
 use crate::facts::{ConsolePolicy, FOLDER_NAME_MAX, FOLDERS_MAX, is_folder_name};
 use crate::parse;
 
-/// How a host wants to be treated while somebody sits there: `avoid`, `exclude` or `ignore`.
+/// How a host is treated while its console is in use: `avoid`, `exclude` or `ignore`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsoleWish(pub ConsolePolicy);
 
@@ -28,13 +28,13 @@ impl FromStr for ConsoleWish {
     }
 }
 
-/// What follows from a check that finds something.
+/// The action taken when a check fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub enum CheckWish {
-    /// It is shown.
+    /// Show a warning.
     Warn,
-    /// The host takes no work either.
+    /// Also drain the host.
     Drain,
 }
 
@@ -50,35 +50,35 @@ impl TryFrom<String> for CheckWish {
     }
 }
 
-/// `[sense.checks]`: which of the checks that this program brings are made.
+/// `[sense.checks]`: the built-in checks that are enabled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct CheckWishes {
-    /// sshd takes a connection.
+    /// sshd accepts connections.
     pub sshd: Option<CheckWish>,
-    /// `/` and `/tmp` have room.
+    /// `/` and `/tmp` have free space.
     pub disk: Option<CheckWish>,
     /// `/` can be written.
     pub readonly: Option<CheckWish>,
-    /// The driver of its GPUs answers.
+    /// The GPU driver responds.
     pub gpu: Option<CheckWish>,
-    /// The machine does more than swap.
+    /// The host is not thrashing.
     pub swap: Option<CheckWish>,
-    /// Somebody sets the clock.
+    /// The clock is synchronised.
     pub clock: Option<CheckWish>,
-    /// It does not wait for a new start.
+    /// No reboot is pending.
     pub reboot: Option<CheckWish>,
 }
 
 impl CheckWishes {
-    /// Whether any is made.
+    /// Whether any check is enabled.
     #[must_use]
     pub fn are_some(&self) -> bool {
         *self != Self::default()
     }
 }
 
-/// Folders whose free space is told, by the names under which others know them.
+/// The directories whose free space is published, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Folders(pub BTreeMap<String, PathBuf>);
 
@@ -104,38 +104,38 @@ impl<'de> Deserialize<'de> for Folders {
 }
 
 table! {
-    /// `[sense]`: what this host finds out about itself.
+    /// `[sense]`: what this host measures.
     Sense {
-        /// `NAME = FOLDER`, each: its free space is told.
+        /// `NAME = DIRECTORY` entries whose free space is published.
         paths: Folders,
-        /// A GPU with less of its memory in use, in percent, is free.
+        /// The percentage of memory in use up to which a GPU is free.
         gpu_idle_memory: u8,
-        /// So may be one on which so many processes compute.
+        /// The number of compute processes up to which a GPU is free.
         gpu_idle_processes: u32,
         /// Whether integrated AMD graphics counts as a GPU.
         gpu_integrated: bool,
-        /// What is checked, and what follows from it.
+        /// The enabled checks and their actions.
         checks: CheckWishes,
     }
 }
 
 table! {
-    /// `[history]`: what a daemon remembers.
+    /// `[history]`: what the daemon records.
     HistorySettings {
-        /// For so long.
+        /// The retention period.
         #[serde(deserialize_with = "parsed")]
         hours: HistoryHours,
-        /// How many people were logged in too.
+        /// Whether user counts are recorded too.
         people: bool,
     }
 }
 
-/// How many hours a daemon remembers; 0: none.
+/// The history retention in hours; 0 disables history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryHours(pub u8);
 
 impl HistoryHours {
-    /// A day: what happened last night is there in the morning.
+    /// One day, so that the night's events are available in the morning.
     pub const MAX: u8 = 24;
 }
 

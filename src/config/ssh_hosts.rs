@@ -10,11 +10,11 @@ use super::lines::{TextSource, content_lines, read_text};
 use crate::model::HostName;
 use crate::parse::{ValueError, excerpt, hostlist};
 
-/// Most hosts of one list: as many as a machines file has.
+/// Maximum hosts in one list, the same as in the seed list.
 pub const SSH_HOSTS_MAX: usize = super::machines::MACHINES_MAX;
 
-/// Where ssh goes: a host, and as whom if that was said. Safe to hand to `ssh`, which sees neither an option nor anything that a
-/// shell would act on.
+/// An ssh destination: a host and an optional user. It is safe to pass to `ssh`, because it cannot look like an option
+/// or contain shell metacharacters.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SshHost {
     user: Option<String>,
@@ -27,13 +27,13 @@ enum HostPart {
     Address(IpAddr),
 }
 
-/// Why a text is no host for ssh.
+/// Why a text is not a valid ssh destination.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SshHostError {
-    /// What stands before the `@`.
+    /// The user name is invalid.
     #[error("'{0}' is not a valid user name")]
     User(String),
-    /// The rest.
+    /// The host is invalid.
     #[error("'{0}' is neither a host name nor an address")]
     Host(String),
     /// An invalid host list.
@@ -41,7 +41,7 @@ pub enum SshHostError {
     List(ValueError),
 }
 
-/// Why a file gives no list.
+/// Why a host list file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SshHostsError {
     /// It cannot be read.
@@ -49,7 +49,7 @@ pub enum SshHostsError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// What the kernel said.
+        /// The I/O error.
         error: io::Error,
     },
     /// The list is too long.
@@ -60,7 +60,7 @@ pub enum SshHostsError {
     Line {
         /// The file.
         path: PathBuf,
-        /// From 1.
+        /// The line number, from 1.
         line: usize,
         /// What is wrong with it.
         error: SshHostError,
@@ -68,13 +68,13 @@ pub enum SshHostsError {
 }
 
 impl SshHost {
-    /// The same, as `user` where nobody was named.
+    /// Sets the user to `user` unless one was given.
     #[must_use]
     pub fn or_as(self, user: Option<&str>) -> Self {
         Self { user: self.user.or_else(|| user.map(str::to_owned)), ..self }
     }
 
-    /// The host alone.
+    /// The host without the user.
     #[must_use]
     pub fn host(&self) -> String {
         match &self.host {
@@ -84,8 +84,8 @@ impl SshHost {
     }
 }
 
-/// A user's name, as ssh takes it before the last `@`: letters, digits and `. _ + -`, and no `-` first; behind an `@`, or before a `\`,
-/// the domain that the user is of. A `ProxyCommand` may hand it to a shell.
+/// Validates the user name before the last `@`: letters, digits and `. _ + -`, not starting with `-`, with an optional
+/// domain after an `@` or before a `\`. The check is strict because a `ProxyCommand` may pass the name to a shell.
 pub fn parse_user(text: &str) -> Result<String, SshHostError> {
     let plain = |letter: char| letter.is_alphanumeric() || "._+-".contains(letter);
     let is_plain = |part: &str| !part.is_empty() && !part.starts_with('-') && part.chars().all(plain);
@@ -99,7 +99,8 @@ pub fn parse_user(text: &str) -> Result<String, SshHostError> {
 impl FromStr for SshHost {
     type Err = SshHostError;
 
-    /// `HOST`, `USER@HOST` or `USER@DOMAIN@HOST`. A dot at its end says that a name is whole, which changes nothing here.
+    /// Parses `HOST`, `USER@HOST` or `USER@DOMAIN@HOST`. A trailing dot, which marks a fully qualified name, has no
+    /// effect here.
     fn from_str(text: &str) -> Result<Self, SshHostError> {
         let (user, host) = match text.rsplit_once('@') {
             Some((user, host)) => (Some(parse_user(user)?), host),
@@ -110,7 +111,7 @@ impl FromStr for SshHost {
             return Ok(Self { user, host: HostPart::Address(address) });
         }
         let wrong = || SshHostError::Host(excerpt(host));
-        // What ends in a number after a dot is a mistyped address (RFC 3696, 2).
+        // Text whose last label is a number is a mistyped address (RFC 3696, 2).
         let last = host.rsplit_once('.').map(|(_, last)| last);
         if last.is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit())) {
             return Err(wrong());

@@ -6,21 +6,21 @@ use std::path::{Path, PathBuf};
 use super::lines::{FileWarning, TextSource, WARNINGS_MAX, content_lines, read_text};
 use crate::model::{INTERFACES, NetworkList};
 
-/// Most prefixes that are used: every datagram is compared with each of them.
+/// Maximum number of prefixes, since every datagram is checked against each.
 pub const PREFIXES_MAX: usize = 1000;
 
-/// Why a file of prefixes cannot be used.
+/// Why the allowlist cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ValidIpsError {
-    /// It is there and cannot be read.
+    /// The file exists but cannot be read.
     #[error("cannot read {}: {error}", .path.display())]
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// What the kernel said.
+        /// The I/O error.
         error: io::Error,
     },
-    /// It has lines and none of them is a prefix: taken as empty, it would accept everybody.
+    /// No line is a valid prefix. Treating the file as empty would allow all addresses.
     #[error("{} contains no valid address prefix", .path.display())]
     NoneValid {
         /// The file.
@@ -28,12 +28,12 @@ pub enum ValidIpsError {
         /// What is wrong with its lines.
         findings: Vec<FileWarning>,
     },
-    /// More prefixes than are compared with every datagram; to use only some would shut others out.
+    /// There are too many prefixes. Using only some of them would lock out hosts.
     #[error("{} has more than {PREFIXES_MAX} prefixes", .0.display())]
     TooMany(PathBuf),
 }
 
-/// The prefixes in the file at `path`, and its lines that are none. A missing file accepts everybody.
+/// Reads the prefixes at `path`, with a warning for each invalid line. A missing file allows all addresses.
 pub fn read(path: &Path, source: TextSource) -> Result<(NetworkList, Vec<FileWarning>), ValidIpsError> {
     match read_text(path, source) {
         Ok(text) => parse(path, &text),
@@ -42,8 +42,8 @@ pub fn read(path: &Path, source: TextSource) -> Result<(NetworkList, Vec<FileWar
     }
 }
 
-/// The prefixes in `text`, which stands in the file at `path`, and its lines that are none. Which networks the word
-/// `interfaces` means is for the caller to add ([`NetworkList::follows_interfaces`]).
+/// Parses `text`, the contents of the file at `path`, with a warning for each invalid line. The caller expands the
+/// keyword `interfaces` ([`NetworkList::follows_interfaces`]).
 pub fn parse(path: &Path, text: &str) -> Result<(NetworkList, Vec<FileWarning>), ValidIpsError> {
     let mut prefixes = Vec::new();
     let mut findings = Vec::new();

@@ -86,7 +86,7 @@ impl Interval {
     /// As in PeerMon 1.1.
     pub const DEFAULT: Self = Self(Duration::from_secs(20));
 
-    /// The span.
+    /// The interval as a duration.
     #[must_use]
     pub const fn get(self) -> Duration {
         self.0
@@ -131,7 +131,7 @@ impl FromStr for MaxDatagram {
     }
 }
 
-/// Longest name of a network: it is typed by people, and bound into every datagram.
+/// Maximum length of a network name, which users type and which is authenticated with every datagram.
 const NETWORK_NAME_MAX: usize = 64;
 
 /// A network's name: printable, without spaces, at most 64 bytes.
@@ -164,17 +164,17 @@ impl FromStr for NetworkName {
     }
 }
 
-/// How much a daemon logs.
+/// The daemon's log level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum LogLevel {
-    /// What ends it or takes something away.
+    /// Errors that stop the daemon or disable a function.
     Error,
-    /// What an administrator should fix.
+    /// Problems that an administrator should fix.
     Warn,
-    /// What happens to this daemon and its network.
+    /// Events in this daemon and its network.
     #[default]
     Info,
-    /// What a developer asks for.
+    /// Details for developers.
     Debug,
 }
 
@@ -258,12 +258,12 @@ impl FromStr for Count {
     }
 }
 
-/// How many daemons a demo has: 1 to [`Daemons::MAX`].
+/// The number of daemons in a demo: 1 to [`Daemons::MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Daemons(pub usize);
 
 impl Daemons {
-    /// A laptop carries as many without a noise, and every newcomer's terminal is too small for more.
+    /// A laptop runs this many easily, and more would not fit in a terminal.
     pub const MAX: usize = 60;
 }
 
@@ -290,7 +290,7 @@ impl FromStr for Seed {
     }
 }
 
-/// Hundredths: `15` or `15%`.
+/// A percentage: `15` or `15%`.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct Percent(pub f64);
 
@@ -310,9 +310,9 @@ impl FromStr for Percent {
 pub struct Ttl(pub u32);
 
 impl Ttl {
-    /// As in the old manual: whoever asks again half a minute later gets today's hosts.
+    /// As in PeerMon 1.1's manual: a lookup half a minute later gets the current hosts.
     pub const DEFAULT: Self = Self(30);
-    /// A day. Who remembers an address for longer goes to a host that was good last week.
+    /// One day. A longer time would send users to hosts that were the best long ago.
     pub const MAX: u32 = 86_400;
 }
 
@@ -332,7 +332,7 @@ impl FromStr for Ttl {
 pub struct Timeout(pub Duration);
 
 impl Timeout {
-    /// A server on the same host answers within milliseconds; this is for one that has just been restarted.
+    /// A local server answers within milliseconds; this allows for one that has just restarted.
     pub const DEFAULT: Self = Self(Duration::from_secs(5));
 }
 
@@ -341,14 +341,14 @@ impl FromStr for Timeout {
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match seconds(text) {
-            // What runs every minute is over by then.
+            // A run must finish before the next one starts a minute later.
             Ok(seconds) if (0.1..=60.0).contains(&seconds) => Ok(Self(Duration::from_secs_f64(seconds))),
             Ok(_) | Err(_) => refuse(text, "a timeout between 0.1 and 60 seconds"),
         }
     }
 }
 
-/// For serde: a text or a number, parsed by `T`'s `FromStr`.
+/// For serde: a string or a number, parsed by `T`'s `FromStr`.
 pub(super) fn parsed<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     D: Deserializer<'de>,
@@ -357,7 +357,7 @@ where
     deserializer.deserialize_any(ParsedVisitor(PhantomData)).map(Some)
 }
 
-/// For serde: a list of texts, each parsed by `T`'s `FromStr`.
+/// For serde: a list of strings, each parsed by `T`'s `FromStr`.
 pub(super) fn parsed_list<'de, D, T>(deserializer: D) -> Result<Option<Vec<T>>, D::Error>
 where
     D: Deserializer<'de>,

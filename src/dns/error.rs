@@ -2,79 +2,79 @@
 
 use std::net::SocketAddr;
 
-/// Why a name was not read or changed. One variant for each thing that somebody would do something else about.
+/// Why a query or update failed. There is one variant for each distinct remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DnsError {
-    /// The server's name leads nowhere.
+    /// The server's name does not resolve.
     #[error("the server's name '{name}' does not resolve ({why})")]
     NoSuchServer {
-        /// As typed.
+        /// The name as given.
         name: String,
-        /// What the resolver said.
+        /// The resolver's error.
         why: String,
     },
-    /// Nothing came back.
+    /// No response arrived.
     #[error("no answer from {server} ({why})")]
     NoAnswer {
-        /// Who was asked last.
+        /// The last server tried.
         server: SocketAddr,
         /// How it failed.
         why: String,
     },
-    /// Something came back, and none of it can be believed.
+    /// Responses arrived, but none could be verified.
     #[error("cannot verify the reply from {server}: {why}")]
     Forged {
-        /// Whose address it bears.
+        /// Their source address.
         server: SocketAddr,
         /// What is wrong with it.
         why: String,
     },
-    /// It says an error, and does not sign it: it cannot, or somebody else said so.
+    /// The response is an unsigned error: either the server cannot sign it, or it is forged.
     #[error("{server} returned {code} without a signature; it may not have the key")]
     Unsigned {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
         /// The code's name.
         code: String,
     },
-    /// It was cut short, and the whole of it is not to be had.
+    /// The response was truncated, and the retry over TCP failed.
     #[error("{server} truncated its reply, and the retry over TCP failed ({why})")]
     Truncated {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
         /// How TCP failed.
         why: String,
     },
-    /// What is sent fits no datagram, and is not taken otherwise.
+    /// The request is too large for UDP, and TCP failed.
     #[error("cannot send a message of {bytes} bytes to {server} over TCP ({why})")]
     NoTcp {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
-        /// How long it is.
+        /// The size of the request.
         bytes: usize,
         /// How TCP failed.
         why: String,
     },
-    /// REFUSED, or NOTIMP: to us, or to everybody.
+    /// REFUSED or NOTIMP.
     #[error("{server} rejected the request ({code})")]
     Refused {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
-        /// Its word for it.
+        /// The response code.
         code: &'static str,
     },
-    /// NOTAUTH without a word on the key.
+    /// NOTAUTH without a TSIG error.
     #[error("{server} is not authoritative for the zone {zone} (NOTAUTH)")]
     NotAuthoritative {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
-        /// For what.
+        /// The zone.
         zone: String,
     },
     /// BADKEY
     #[error("{server} does not know the key '{key}' (BADKEY)")]
     BadKey {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
         /// The key's name.
         key: String,
@@ -82,7 +82,7 @@ pub enum DnsError {
     /// BADSIG
     #[error("{server} has a different secret for the key '{key}' (BADSIG)")]
     BadSignature {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
         /// The key's name.
         key: String,
@@ -90,35 +90,35 @@ pub enum DnsError {
     /// BADTIME
     #[error("the clock of {server} is {} s {} this one (BADTIME)", .ahead.unsigned_abs(), if *.ahead < 0 { "behind" } else { "ahead of" })]
     BadTime {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
-        /// By how many seconds its clock is ahead; negative: behind.
+        /// How many seconds the server's clock is ahead; negative if it is behind.
         ahead: i64,
     },
     /// NOTZONE
     #[error("{server} reports that the name is not in the zone {zone} (NOTZONE)")]
     NotZone {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
-        /// Which zone.
+        /// The zone.
         zone: String,
     },
     /// NXDOMAIN as the answer to an update.
     #[error("{server} reports that the name does not exist (NXDOMAIN)")]
     NoSuchName {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
     },
     /// SERVFAIL
     #[error("{server} reported a server failure (SERVFAIL)")]
     ServerFailed {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
     },
     /// Any other code.
     #[error("{server} returned {code}")]
     Other {
-        /// Who was asked.
+        /// The server.
         server: SocketAddr,
         /// The code's name.
         code: String,
@@ -128,20 +128,20 @@ pub enum DnsError {
     Alias {
         /// The name.
         name: String,
-        /// What it leads to.
+        /// The alias's target.
         target: String,
     },
-    /// A name above it is renamed, and all below with it.
+    /// An ancestor of the name has a DNAME record, which redirects its whole subtree.
     #[error("{name} is under {above}, which is an alias (DNAME) for {target}")]
     Renamed {
         /// The name.
         name: String,
-        /// Whose DNAME it is.
+        /// The owner of the DNAME record.
         above: String,
-        /// What that leads to.
+        /// Its target.
         target: String,
     },
-    /// More addresses than a message holds.
+    /// The addresses do not fit in one message.
     #[error("the addresses of {0} do not fit in one DNS message")]
     TooLarge(String),
 }

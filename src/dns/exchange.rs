@@ -14,30 +14,29 @@ use super::message::{self, AddressSets, Change, DATAGRAM_MAX, DnsReply, DnsReque
 use super::name::Owner;
 use crate::model::Dice;
 
-/// A datagram is sent again when no answer has come for this long, then for twice as long, and so on. A server writes an
-/// update to its disk before it answers.
+/// The first retransmission timeout, which then doubles. A server writes an update to disk before it responds.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
-/// After an error that is not signed, the answer that is may still come: nobody shall keep it away by being faster.
+/// How long to wait for a signed response after an unsigned error, so that a forger cannot win by answering first.
 const SIGNED_WAIT: Duration = Duration::from_millis(200);
 
-/// Longest answer that is read whole; a longer datagram than was asked for is cut here and not believed.
+/// The largest response that is read. A longer datagram is truncated here and rejected.
 const ANSWER_MAX: usize = 65_535;
 
-/// Where updates are sent.
+/// The server that receives updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Server {
-    /// There.
+    /// An address and port.
     Address(SocketAddr),
-    /// Wherever this name leads, at this port.
+    /// A name to resolve, and a port.
     Name(String, u16),
 }
 
-/// A conversation with one server.
+/// A session with one server.
 #[derive(Debug)]
 pub struct DnsClient {
     addresses: Vec<SocketAddr>,
-    /// Which of them is asked next: the one that answered last.
+    /// The address to try next: the one that responded last.
     next: usize,
     key: Option<TsigKey>,
     extension: Extension,
@@ -46,8 +45,8 @@ pub struct DnsClient {
 }
 
 impl DnsClient {
-    /// With `server`, signed with `key`. All of the conversation ends after `patience`. The numbers of messages come
-    /// from `entropy`.
+    /// Creates a client of `server` that signs with `key`. `patience` limits the whole exchange, and `entropy` supplies
+    /// the message ids.
     pub fn new(server: &Server, key: Option<TsigKey>, patience: Duration, entropy: u64) -> Result<Self, DnsError> {
         let deadline = Instant::now() + patience;
         let addresses = match server {
@@ -57,7 +56,7 @@ impl DnsClient {
         Ok(Self { addresses, next: 0, key, extension: Extension::Edns, dice: Dice::new(entropy), deadline })
     }
 
-    /// Who is asked.
+    /// The server address in use.
     #[must_use]
     pub fn server(&self) -> SocketAddr {
         self.addresses[self.next]
@@ -76,8 +75,8 @@ impl DnsClient {
         Ok(sets)
     }
 
-    /// Whether the alias that is said to be at `owner` is a wildcard's: then there is nothing at the name, and a name below it that
-    /// nobody has is said to be an alias too (RFC 4592, 3.3.1). Below a name that is there, there is nothing.
+    /// Whether the CNAME returned for `owner` comes from a wildcard. In that case a nonexistent name below it returns a
+    /// CNAME too (RFC 4592, 3.3.1), which it would not below an existing name.
     fn is_of_a_wildcard(&mut self, owner: &Owner) -> Result<bool, DnsError> {
         let Some(below) = owner.below() else { return Ok(false) };
         let answer = self.look_up(&below, Rtype::A)?;
@@ -99,7 +98,7 @@ impl DnsClient {
         answer
     }
 
-    /// Makes `change`. `false`: the addresses are no longer what they must be, and nothing was changed.
+    /// Applies `change`. Returns `false`, with nothing changed, if the records differ from the prerequisites.
     pub fn update(&mut self, change: &Change) -> Result<bool, DnsError> {
         let request = message::update(self.number(), change, self.key.as_ref(), wall_seconds())?;
         let answer = self.ask(&request)?;
@@ -121,7 +120,7 @@ impl DnsClient {
         let mut pause = FIRST_PAUSE;
         let mut refusals = 0;
         let mut forged = None;
-        // Kept, so that an answer counts that comes when the question has been repeated.
+        // Keep the sockets, so that a response still counts after the request has been retransmitted.
         let mut sockets: Vec<Option<UdpSocket>> = self.addresses.iter().map(|_| None).collect();
         loop {
             let until = self.deadline.min(Instant::now() + pause);
@@ -141,7 +140,7 @@ impl DnsClient {
                     "timed out".to_owned()
                 }
                 Err(error) if is_timeout(&error) => {
-                    // Somebody may be there: another address that refuses says nothing about this one.
+                    // A server may be listening here; a refusal from another address says nothing about this one.
                     refusals = 0;
                     "timed out".to_owned()
                 }
@@ -150,7 +149,7 @@ impl DnsClient {
                     error.to_string()
                 }
             };
-            // Where nobody listens, one more try is enough: a server that is being restarted is back by then.
+            // If the port is closed, one retry is enough for a server that is restarting.
             let is_over = Instant::now() >= self.deadline || refusals > self.addresses.len();
             match (is_over, forged.take()) {
                 (true, Some((server, why))) => return Err(DnsError::Forged { server, why }),
@@ -200,8 +199,8 @@ impl DnsClient {
     }
 }
 
-/// Asks `server`, and waits for an answer until `until`. What does not belong to the request is passed over, so that nobody
-/// can end the wait with a guess.
+/// Sends the request to `server` and waits until `until`. Unrelated responses are ignored, so that a forger cannot end
+/// the wait by guessing.
 fn ask_by_udp(
     socket: &mut Option<UdpSocket>,
     request: &DnsRequest,
@@ -220,7 +219,7 @@ fn ask_by_udp(
     };
     socket.send(&request.bytes)?;
     let mut buffer = vec![0; ANSWER_MAX];
-    // What is told where nothing better comes.
+    // The error to report if no better response arrives.
     let mut worse = None;
     loop {
         let left = until.saturating_duration_since(Instant::now());
@@ -247,11 +246,11 @@ fn ask_by_udp(
     }
 }
 
-/// Why nothing came by TCP.
+/// Why the TCP exchange failed.
 enum TcpFailure {
-    /// The server said so.
+    /// An error from the server.
     Error(DnsError),
-    /// The kernel did.
+    /// An I/O error.
     Why(String),
 }
 
@@ -265,15 +264,15 @@ fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }
 
-/// Where `name` leads. The resolver has no deadline of its own that could be set, so it is asked from a thread that is
-/// left behind when it takes too long.
+/// Resolves `name`. The resolver has no configurable timeout, so it runs on a thread that is abandoned if it takes too
+/// long.
 fn resolve(name: &str, port: u16, patience: Duration) -> Result<Vec<SocketAddr>, DnsError> {
     let failed = |why: String| DnsError::NoSuchServer { name: name.to_owned(), why };
     let (sender, found) = mpsc::channel();
     let host = name.to_owned();
     thread::spawn(move || {
         let addresses = (host.as_str(), port).to_socket_addrs().map(Vec::from_iter);
-        // Nobody may be waiting any more.
+        // The caller may have stopped waiting.
         let _ = sender.send(addresses);
     });
     let addresses = found.recv_timeout(patience).map_err(|_| failed("the resolver timed out".to_owned()))?;
@@ -284,7 +283,7 @@ fn resolve(name: &str, port: u16, patience: Duration) -> Result<Vec<SocketAddr>,
     }
 }
 
-/// Seconds since 1970, which signatures are made with.
+/// The Unix time, for signatures.
 fn wall_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }

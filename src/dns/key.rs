@@ -8,45 +8,45 @@ use domain::utils::base64;
 
 use super::key_file::{self, Written};
 
-/// Shortest secret in bytes: half a digest of hmac-sha256. RFC 2104, 3, advises a whole one; what tsig-keygen and keymgr
-/// make is that long.
+/// Minimum secret length in bytes: half an hmac-sha256 digest. RFC 2104, 3, recommends a full digest, which is what
+/// tsig-keygen and keymgr generate.
 const SECRET_MIN: usize = 16;
 
-/// Why a text holds no key that is used. Never shows any of the secret.
+/// Why a text contains no usable key. The error never reveals the secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TsigKeyError {
-    /// In no form that is known here.
+    /// The format is not recognised.
     #[error("contains neither a key block nor ALGORITHM:NAME:SECRET")]
     Form,
-    /// Which of them is meant? Their names.
+    /// There are several keys, with these names.
     #[error("contains more than one key ({0})")]
     Several(String),
-    /// One of a pair of files.
+    /// It is the `.private` file of a pair.
     #[error("is a .private file, which lacks the key's name")]
     Nameless,
-    /// A key of another kind.
+    /// It is not a TSIG key.
     #[error("contains a DNSSEC key, not a TSIG key")]
     Dnssec,
-    /// Too weak to be used.
+    /// The algorithm is too weak.
     #[error("uses {0}, which is too weak")]
     Weak(&'static str),
-    /// No such algorithm.
+    /// The algorithm is unknown.
     #[error("uses the unknown algorithm '{0}'")]
     Algorithm(String),
-    /// Not a name.
+    /// The key name is invalid.
     #[error("has a key name that is not a valid DNS name")]
     Name,
-    /// Not base64, or too short.
+    /// The secret is not base64, or is too short.
     #[error("has an invalid secret (expected at least {SECRET_MIN} bytes in base64)")]
     Secret,
 }
 
-/// A key and its name. Its text forms show the name and the algorithm only.
+/// A key and its name. Formatting shows only the name and the algorithm.
 #[derive(Clone)]
 pub struct TsigKey(Key);
 
 impl TsigKey {
-    /// The key in the text of a key file.
+    /// Parses the contents of a key file.
     pub fn parse(text: &str) -> Result<Self, TsigKeyError> {
         let found = key_file::keys(text)?;
         let [Written { algorithm, name, secret }] = found.as_slice() else {
@@ -94,7 +94,7 @@ fn strong(algorithm: &str) -> Result<Algorithm, TsigKeyError> {
     }
 }
 
-/// As much of a word as an error shows.
+/// Truncates a word for an error message.
 fn shown(word: &str) -> String {
     const SHOWN: usize = 40;
     word.escape_debug().take(SHOWN).collect()
@@ -140,10 +140,10 @@ mod tests {
             format!(
                 "# Start of rndc.conf\n{block}\noptions {{ default-key \"k\"; }};\n# key \"k\" {{ algorithm hmac-sha256; }};\n"
             ),
-            // A part of named.conf, and the same key twice.
+            // An excerpt of named.conf, with the same key twice.
             format!("{block}{block}zone x {{ type primary; allow-update {{ key k; }}; }};\n"),
             format!("\u{feff}{}", block.replace('\n', "\r\n")),
-            // keymgr, whole and without its first line; NSD and Unbound
+            // keymgr, with and without its first line; NSD and Unbound
             format!("# hmac-sha256:k:{SECRET}\n{yaml}"),
             format!("{yaml}acl:\n  - id: updates\n    key: k\n    action: update\n"),
             format!("key:\n    name: \"k\"\n    secret: \"{SECRET}\"\n    algorithm: hmac-sha256\n"),

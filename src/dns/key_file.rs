@@ -2,7 +2,7 @@
 
 use super::key::TsigKeyError;
 
-/// A key as a file has it, and not looked at any closer.
+/// A key as written in a file, not yet validated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Written {
     pub algorithm: String,
@@ -10,14 +10,14 @@ pub(super) struct Written {
     pub secret: String,
 }
 
-/// A form: the key that these words begin with, and how many of them it takes.
+/// A parser for one format: returns the key at the start of these words and the number of words consumed.
 type KeyParser = fn(&[&str]) -> Result<Option<(Written, usize)>, TsigKeyError>;
 
 const FORMS: [KeyParser; 5] = [block, settings, record, line, colons];
 
-/// The keys in `text`, each once.
+/// The distinct keys in `text`.
 pub(super) fn keys(text: &str) -> Result<Vec<Written>, TsigKeyError> {
-    // Some editors begin a file so.
+    // Some editors write a byte order mark.
     let words = words(text.trim_start_matches('\u{feff}'));
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let mut found = Vec::new();
@@ -42,7 +42,7 @@ fn written(algorithm: &str, name: &str, secret: &str) -> Written {
     Written { algorithm: algorithm.to_owned(), name: name.to_owned(), secret: secret.to_owned() }
 }
 
-/// BIND's, and so that of tsig-keygen, ddns-confgen and rndc-confgen: `key NAME { algorithm A; secret S; };`
+/// BIND's format, from tsig-keygen, ddns-confgen and rndc-confgen: `key NAME { algorithm A; secret S; };`
 fn block(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
     let ["key", name, "{", body @ ..] = words else { return Ok(None) };
     let end = body.iter().position(|word| *word == "}").ok_or(TsigKeyError::Form)?;
@@ -56,7 +56,7 @@ fn block(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
     }
 }
 
-/// Knot's, and so that of `keymgr -t`, and NSD's: `id: NAME`, `algorithm: A`, `secret: S`.
+/// The format of Knot (`keymgr -t`) and NSD: `id: NAME`, `algorithm: A`, `secret: S`.
 fn settings(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
     let [a, a_value, b, b_value, c, c_value, ..] = words else { return Ok(None) };
     let pairs = [(a, a_value), (b, b_value), (c, c_value)];
@@ -66,7 +66,7 @@ fn settings(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
     Ok(Some((written(algorithm, name, secret), 6)))
 }
 
-/// What dnssec-keygen of BIND up to 9.12 left in two files, of which `NAME.key` says all: `NAME IN KEY 512 3 163 S`.
+/// The `NAME.key` file from dnssec-keygen in BIND up to 9.12: `NAME IN KEY 512 3 163 S`.
 fn record(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
     let (name, number, secret) = match words {
         ["Private-key-format:", ..] => return Err(TsigKeyError::Nameless),
@@ -88,7 +88,7 @@ fn record(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
     Ok(Some((written(algorithm, name, &secret.concat()), words.len())))
 }
 
-/// PowerDNS's: `NAME A S`, from pdnsutil.
+/// PowerDNS's format, from pdnsutil: `NAME A S`.
 fn line(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
     match words {
         [name, algorithm, secret, ..] if is_algorithm(algorithm) && !name.ends_with(':') && *secret != ";" => {
@@ -98,7 +98,7 @@ fn line(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
     }
 }
 
-/// That of `dig -y` and `nsupdate -y`: `A:NAME:S`.
+/// The format of `dig -y` and `nsupdate -y`: `A:NAME:S`.
 fn colons(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
     let mut parts = words[0].splitn(3, ':');
     match (parts.next(), parts.next(), parts.next()) {
@@ -113,7 +113,7 @@ fn is_algorithm(word: &str) -> bool {
     word.get(..5).is_some_and(|front| front.eq_ignore_ascii_case("hmac-")) && !word.contains(':')
 }
 
-/// Words, `{`, `}` and `;` of named.conf's syntax; comments in its three styles are dropped, and quotes too.
+/// Splits named.conf syntax into words, `{`, `}` and `;`, dropping quotes and all three styles of comment.
 fn words(text: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = String::new();

@@ -15,21 +15,21 @@ use super::error::DnsError;
 use super::key::TsigKey;
 use super::name::{Owner, Zone};
 
-/// Largest message: its length is a number of 16 bits in TCP.
+/// The largest message, limited by the 16-bit length field in TCP.
 const MESSAGE_MAX: usize = 65_535;
 
-/// Largest datagram that is sent or asked for: what DNS Flag Day 2020 settled on, below all usual MTUs. Anything larger
-/// goes by TCP.
+/// The largest UDP message sent or requested: the size from DNS Flag Day 2020, which is below all common MTUs. Larger
+/// messages use TCP.
 pub(super) const DATAGRAM_MAX: usize = 1232;
 
 /// The addresses of a name.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct AddressSets {
-    /// Of its A and AAAA sets.
+    /// The addresses in its A and AAAA record sets.
     pub addresses: BTreeSet<IpAddr>,
-    /// The times to live that they have: one, as long as nobody else wrote one of the sets.
+    /// Their distinct TTLs. There is only one unless another updater wrote one of the sets.
     pub ttls: BTreeSet<u32>,
-    /// What a wildcard's alias leads to that answers for the name as long as there is nothing at it.
+    /// The target of a wildcard CNAME that answers for the name while the name has no records.
     pub alias: Option<String>,
 }
 
@@ -41,23 +41,23 @@ impl AddressSets {
     }
 }
 
-/// One update: the A and AAAA sets of one name are replaced, if they still are what they were.
+/// One update, which replaces a name's A and AAAA record sets if they have not changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// Whose.
+    /// The name.
     pub owner: Owner,
-    /// What they must be.
+    /// The expected current addresses.
     pub before: BTreeSet<IpAddr>,
-    /// What they become.
+    /// The new addresses.
     pub after: BTreeSet<IpAddr>,
-    /// For those that become.
+    /// The TTL of the new records.
     pub ttl: u32,
 }
 
-/// The types of the sets that are ours.
+/// The record types that peermon manages.
 pub(super) const TYPES: [Rtype; 2] = [Rtype::A, Rtype::AAAA];
 
-/// The type of the set that holds `address`.
+/// The record type for `address`.
 fn type_of(address: IpAddr) -> Rtype {
     match address {
         IpAddr::V4(_) => Rtype::A,
@@ -65,38 +65,39 @@ fn type_of(address: IpAddr) -> Rtype {
     }
 }
 
-/// Whether a query has the extension of RFC 6891, which not all servers understand.
+/// Whether a query uses EDNS (RFC 6891), which some servers do not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Extension {
     Edns,
     None,
 }
 
-/// A message to send, and what its answer is known by.
+/// A message to send, and the values that identify its response.
 #[derive(Debug)]
 pub(super) struct DnsRequest {
     pub bytes: Vec<u8>,
     transaction: Option<ClientTransaction<TsigKey>>,
 }
 
-/// What came back from the address that was asked.
+/// The classification of a received message.
 #[derive(Debug)]
 pub(super) enum DnsReply {
-    /// It answers the request, and whoever has the key made it.
+    /// An authentic response to the request.
     Answer(Message<Vec<u8>>),
-    /// It answers the request, and is not all of it.
+    /// A truncated response.
     Truncated,
-    /// The server says no before it looks at what is asked.
+    /// The server rejected the request before processing it.
     Error(DnsError),
-    /// An error that is not signed, though the request was. A server that has not the key says so, and so may anybody.
+    /// An unsigned error in response to a signed request. It may come from a server that lacks the key, or from a
+    /// forger.
     Unsigned(DnsError),
-    /// Somebody else's, or damaged: what is wrong with it.
+    /// An unrelated or damaged message, with the reason.
     Foreign(String),
 }
 
 type MessageBuffer = StaticCompressor<Vec<u8>>;
 
-/// Asks for the set of type `rtype` of `owner`, and says what is taken beyond 512 bytes where the server understands that.
+/// Builds a query for the `rtype` records of `owner`. With EDNS, it allows responses above 512 bytes.
 pub(super) fn query(
     id: u16,
     (owner, rtype): (&Owner, Rtype),
@@ -120,13 +121,13 @@ pub(super) fn query(
     build().map_err(|_| DnsError::TooLarge(owner.to_string()))
 }
 
-/// Asks for `change`.
+/// Builds the update request for `change`.
 pub(super) fn update(id: u16, change: &Change, key: Option<&TsigKey>, now: u64) -> Result<DnsRequest, DnsError> {
     let name = change.owner.to_wire();
     let build = || {
         let mut zone = builder(id, Opcode::UPDATE).question();
         zone.push((change.owner.zone().to_wire(), Rtype::SOA))?;
-        // What must hold (RFC 2136, 2.4): there is no alias, and each set is the one that was read.
+        // Prerequisites (RFC 2136, 2.4): there is no CNAME, and each record set is unchanged.
         let mut must = zone.answer();
         must.push(whole_set(&name, Class::NONE, Rtype::CNAME))?;
         for rtype in TYPES {
@@ -137,7 +138,7 @@ pub(super) fn update(id: u16, change: &Change, key: Option<&TsigKey>, now: u64) 
         for address in &change.before {
             must.push(record(&name, 0, *address))?;
         }
-        // What is done (RFC 2136, 2.5).
+        // Updates (RFC 2136, 2.5).
         let mut done = must.authority();
         for rtype in TYPES {
             done.push(whole_set(&name, Class::ANY, rtype))?;
@@ -188,7 +189,7 @@ impl DnsRequest {
         Ok(Self { bytes: message.finish().into_target(), transaction })
     }
 
-    /// What `bytes` are, which came from `server` at `now`, in seconds since 1970.
+    /// Classifies `bytes`, received from `server` at Unix time `now`.
     pub fn judge(&self, bytes: &[u8], server: SocketAddr, now: u64) -> DnsReply {
         let foreign = |what: &str| DnsReply::Foreign(what.to_owned());
         let (Ok(mut answer), Ok(asked)) =
@@ -203,7 +204,7 @@ impl DnsRequest {
         if header.id() != asked.header().id() {
             return foreign("the message ID does not match");
         }
-        // The zone of an update need not come back (RFC 2136, 3.8), nor what a server did not look at.
+        // A response may omit the zone of an update (RFC 2136, 3.8) and anything that the server did not process.
         let may_be_bare = header.opcode() == Opcode::UPDATE || is_error(code);
         let is_bare = answer.header_counts().qdcount() == 0;
         if answer.question() != asked.question() && !(is_bare && may_be_bare) {
@@ -232,12 +233,12 @@ impl DnsRequest {
     }
 }
 
-/// Whether an answer of this code says nothing of the name.
+/// Whether a response with this code carries no information about the name.
 fn is_error(code: Rcode) -> bool {
     !matches!(code, Rcode::NOERROR | Rcode::NXDOMAIN | Rcode::YXDOMAIN | Rcode::YXRRSET | Rcode::NXRRSET)
 }
 
-/// Whether a server does not understand what was asked (RFC 6891, 7).
+/// Whether the server did not understand the request (RFC 6891, 7).
 pub(super) fn is_not_understood(answer: &Result<Message<Vec<u8>>, DnsError>) -> bool {
     match answer {
         Ok(answer) => matches!(answer.header().rcode(), Rcode::FORMERR | Rcode::NOTIMP),
@@ -246,7 +247,7 @@ pub(super) fn is_not_understood(answer: &Result<Message<Vec<u8>>, DnsError>) -> 
     }
 }
 
-/// The set of type `rtype` in an answer, added to `sets`.
+/// Adds the `rtype` records of a response to `sets`.
 pub(super) fn read_set(
     answer: &Message<Vec<u8>>,
     owner: &Owner,
@@ -261,7 +262,7 @@ pub(super) fn read_set(
     let broken = || DnsError::Other { server, code: "malformed records".to_owned() };
     let found: Result<Vec<_>, _> = answer.answer().map_err(|_| broken())?.collect();
     let found = found.map_err(|_| broken())?;
-    // It comes with the CNAME that it amounts to, in any order (RFC 6672, 3.1).
+    // A DNAME comes with its synthesised CNAME, in any order (RFC 6672, 3.1).
     let renames = |rtype: Rtype, above: &ParsedName<&Vec<u8>>| {
         rtype == Rtype::DNAME && name.ends_with(above) && !above.name_eq(&name)
     };
@@ -286,11 +287,11 @@ pub(super) fn read_set(
             sets.ttls.insert(ttl);
         }
     }
-    // What a cache remembers is not what the zone has.
+    // A cached answer may differ from the zone.
     if answer.header().aa() { Ok(()) } else { Err(error_of(Rcode::NOTAUTH, owner.zone(), server)) }
 }
 
-/// Whether the update was made; `false`: the sets were no longer what they must be, and nothing was changed.
+/// Whether the update was applied. `false` means that a prerequisite failed and nothing was changed.
 pub(super) fn read_update(answer: &Message<Vec<u8>>, zone: &Zone, server: SocketAddr) -> Result<bool, DnsError> {
     match answer.header().rcode() {
         Rcode::NOERROR => Ok(true),
@@ -337,7 +338,7 @@ mod tests {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
-    /// A query for A, the signed answer of a server that has the key, and where in it the signature begins.
+    /// An A query, its signed response, and the offset of the signature in the response.
     fn query_and_answer() -> (DnsRequest, Vec<u8>, usize) {
         let request = query(7, (&owner(), Rtype::A), Extension::Edns, Some(&key()), NOW).unwrap();
         let mut asked = Message::from_octets(request.bytes.clone()).unwrap();
@@ -408,7 +409,7 @@ mod tests {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             if let DnsReply::Answer(answer) = request.judge(&flipped, server(), NOW) {
-                // Of the signature's record some bits mean nothing, such as the case of a letter in the key's name.
+                // Some bits of the TSIG record are insignificant, such as letter case in the key name.
                 assert!(bit / 8 >= unsigned, "bit {bit}");
                 assert_eq!(answer.as_slice()[..unsigned], genuine.as_slice()[..unsigned], "bit {bit}");
             }

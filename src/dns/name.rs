@@ -5,50 +5,50 @@ use std::str::FromStr;
 
 use domain::base::Name;
 
-/// Longest part of a name between two dots.
+/// The maximum length of a label.
 const LABEL_MAX: usize = 63;
 
-/// Longest name as text, without the dot at its end.
+/// The maximum length of a name, without the trailing dot.
 const NAME_MAX: usize = 253;
 
-/// Why a text is not the name that was wanted.
+/// Why a name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing at all, or nothing between two dots.
+    /// The name or one of its labels is empty.
     #[error("'{0}' is not a DNS name: empty label")]
     Empty(String),
-    /// A part is too long.
+    /// A label is too long.
     #[error("'{0}…' is not a DNS name: a label has at most {LABEL_MAX} characters")]
     LabelTooLong(String),
-    /// All of it is too long.
+    /// The name is too long.
     #[error("a DNS name has at most {NAME_MAX} characters, and '{0}…' has more")]
     TooLong(String),
-    /// Something else than letters, digits, `-` and `_`.
+    /// It contains a character other than letters, digits, `-` and `_`.
     #[error("'{0}' is not a DNS name: only letters, digits, '-' and '_' are allowed in a label")]
     Character(String),
-    /// The zone's own name.
+    /// It is the zone apex.
     #[error("'{name}' is the apex of the zone {zone}, which dns-update never changes")]
     Apex {
-        /// As typed.
+        /// The name as given.
         name: String,
         /// The zone.
         zone: Zone,
     },
-    /// A name of another zone.
+    /// It is outside the zone.
     #[error("'{name}' is not in the zone {zone}")]
     Outside {
-        /// As typed.
+        /// The name as given.
         name: String,
         /// The zone.
         zone: Zone,
     },
 }
 
-/// A zone's name, in small letters and without the dot at its end.
+/// A zone name, in lower case and without the trailing dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Zone(String);
 
-/// A name in a zone, and not the zone's own: in small letters and without the dot at its end.
+/// A name below a zone's apex, in lower case and without the trailing dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
     zone: Zone,
@@ -56,7 +56,7 @@ pub struct Owner {
 }
 
 impl Zone {
-    /// In the form of messages.
+    /// The wire form.
     pub(super) fn to_wire(&self) -> Name<Vec<u8>> {
         to_wire(&self.0)
     }
@@ -77,7 +77,7 @@ impl fmt::Display for Zone {
 }
 
 impl Owner {
-    /// The name that `text` means in `zone`: one label, or a full name that ends with the zone's.
+    /// Resolves `text` in `zone`. It is either one label or a full name that ends in the zone.
     pub fn parse(text: &str, zone: &Zone) -> Result<Self, NameError> {
         let apex = || NameError::Apex { name: shown(text), zone: zone.clone() };
         if text == "@" {
@@ -96,7 +96,7 @@ impl Owner {
         Ok(Self { zone: zone.clone(), name })
     }
 
-    /// The zone that it is in.
+    /// The zone that contains it.
     #[must_use]
     pub fn zone(&self) -> &Zone {
         &self.zone
@@ -108,12 +108,12 @@ impl Owner {
         &self.name
     }
 
-    /// A name below this one that nobody has; `None` where no name is longer.
+    /// A nonexistent name below this one, or `None` if that would be too long.
     pub(super) fn below(&self) -> Option<Self> {
         Self::parse(&format!("_peermon.{}", self.name), &self.zone).ok()
     }
 
-    /// In the form of messages.
+    /// The wire form.
     pub(super) fn to_wire(&self) -> Name<Vec<u8>> {
         to_wire(&self.name)
     }
@@ -125,7 +125,7 @@ impl fmt::Display for Owner {
     }
 }
 
-/// The name in small letters, without the dot at its end.
+/// Validates a name, converts it to lower case and removes the trailing dot.
 fn parse(text: &str) -> Result<String, NameError> {
     let name = text.strip_suffix('.').unwrap_or(text);
     for label in name.split('.') {
@@ -145,7 +145,7 @@ fn parse(text: &str) -> Result<String, NameError> {
     Ok(name.to_ascii_lowercase())
 }
 
-/// As much of what was typed as an error shows.
+/// Truncates the input for an error message.
 fn shown(text: &str) -> String {
     const SHOWN: usize = 40;
     text.chars().take(SHOWN).flat_map(char::escape_debug).collect()

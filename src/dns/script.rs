@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::message::Change;
 
-/// What real nsupdate makes the same change from, at `server`. The key is not in it: `nsupdate -k FILE` has it.
+/// The nsupdate script that makes the same change at `server`. It omits the key, which `nsupdate -k FILE` supplies.
 #[must_use]
 pub fn nsupdate(change: &Change, server: SocketAddr) -> String {
     let Change { owner, before, after, ttl } = change;

@@ -11,17 +11,17 @@ use super::message::DATAGRAM_MAX;
 /// The port of name servers.
 const PORT: u16 = 53;
 
-/// A server answers within this, or the next one is asked.
+/// The timeout before the next server is tried.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Domains and servers that are tried: as many as the system's resolver takes.
+/// Maximum domains and servers tried, as in the system resolver.
 const DOMAINS_MAX: usize = 6;
 const SERVERS_MAX: usize = 3;
 
-/// Records that are used.
+/// Maximum records used.
 const PLACES_MAX: usize = 64;
 
-/// Whom this machine asks for names, and in which domains it looks for short ones.
+/// This host's name servers and search domains.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Resolvers {
     servers: Vec<SocketAddr>,
@@ -29,7 +29,7 @@ pub struct Resolvers {
 }
 
 impl Resolvers {
-    /// What resolv.conf says. Of several `search` and `domain` lines the last one counts.
+    /// Parses resolv.conf. The last `search` or `domain` line wins.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let mut found = Self::default();
@@ -51,7 +51,8 @@ impl Resolvers {
         found
     }
 
-    /// Hosts and ports of `service`, as `_peermon._udp`, in the first domain that has it; the most wanted first.
+    /// The hosts and ports of `service`, such as `_peermon._udp`, in the first domain that has it, in order of
+    /// preference.
     #[must_use]
     pub fn places_of(&self, service: &str, number: u16) -> Vec<(String, u16)> {
         let asked = self.domains.iter().map(|domain| self.ask(&format!("{service}.{domain}"), number));
@@ -87,7 +88,7 @@ fn exchange(server: SocketAddr, question: &[u8]) -> Option<Vec<u8>> {
     Some(answer)
 }
 
-/// What an answer says, where it belongs to the question.
+/// Parses a response if it matches the query.
 fn read(question: &[u8], answer: Vec<u8>) -> Vec<(String, u16)> {
     let (Ok(question), Ok(answer)) = (Message::from_octets(question), Message::from_octets(answer)) else {
         return Vec::new();

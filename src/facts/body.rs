@@ -1,7 +1,7 @@
-//! What a host says of itself, and the bytes that are made of it. To all that only carry them they are a [`Body`].
+//! A host's facts and their encoding. Relays treat the encoding as an opaque [`Body`].
 //!
-//! A body begins with the facts that every host has, an item each, in the order of their numbers. For each further one follow its
-//! number and a byte string, ascending, and nothing for what is absent.
+//! A body starts with the mandatory facts, one item each, in order of fact number. Each optional fact follows as its
+//! number and a byte string, in ascending order. Absent facts take no space.
 
 use super::FACTS;
 use super::fact::{Bytes, Kind};
@@ -9,48 +9,48 @@ use crate::codec::limits::REPORT_MAX;
 use crate::codec::{Fault, Reader, Writer};
 use crate::model::{Body, Further, Label, Statement};
 
-/// A fact's number and the length of its bytes take no more.
+/// Upper bound on the encoded size of a fact's number and length.
 const FURTHER_HEAD_MAX: usize = 5;
 
 /// Upper bound on the size of a report without its body: host id, hash-chain link, sequence number and flags.
 const REPORT_HEAD_MAX: usize = 64;
 
-/// How busy a host said it was. `None` is "could not be read", never zero.
+/// A host's reported load. `None` means unreadable, which is distinct from zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Load {
     /// The kernel's 1-minute load average, in hundredths.
     pub load1_hundredths: Option<u32>,
-    /// What the kernel calls available memory, in MiB.
+    /// Available memory as the kernel reports it, in MiB.
     pub memory_available_mib: Option<u32>,
 }
 
-/// All that a host says of itself: what was read here and what the settings add, or what was heard. `None` is "not known",
-/// never zero.
+/// All facts about one host, either sampled locally and combined with the settings, or received from a peer. `None`
+/// means unknown, which is distinct from zero.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct HostFacts {
-    /// What changes from moment to moment.
+    /// The rapidly changing metrics.
     pub load: Load,
-    /// Processors that a process there can use.
+    /// The number of usable logical CPUs.
     pub cores: Option<u32>,
-    /// All memory that a process there can use, in MiB.
+    /// Total usable memory, in MiB.
     pub memory_total_mib: Option<u32>,
-    /// Seconds since that host started, when this was said.
+    /// The uptime in seconds when the facts were recorded.
     pub uptime_seconds: Option<u64>,
-    /// What its administrator said of it, sorted, at most [`LABELS_MAX`](crate::model::LABELS_MAX).
+    /// The administrator's labels, sorted, at most [`LABELS_MAX`](crate::model::LABELS_MAX).
     pub labels: Vec<Label>,
-    /// Version of peermon that runs there.
+    /// The host's peermon version.
     pub software: Box<str>,
-    /// Nobody may send work there, whatever the figures say. (The head of a report has it, not the body.)
+    /// Whether the host refuses new work regardless of its metrics. This is sent in the report's header, not its body.
     pub not_offered: bool,
-    /// What else it says in its reports, those facts too that this version does not know.
+    /// The optional facts in its reports, including those unknown to this version.
     pub more_quick: Further,
-    /// What else it says on its card, likewise.
+    /// The optional facts in its metadata, including those unknown to this version.
     pub more_slow: Further,
 }
 
 impl HostFacts {
-    /// What was heard of a host: the body of its card, and that of its report where there is one of the same life. Beside it
-    /// how many facts could not be read; they are unknown.
+    /// Decodes a host's metadata body and, if there is one from the same incarnation, its report body. Also returns the
+    /// number of undecodable facts, which are treated as unknown.
     #[must_use]
     pub fn heard(quick: Option<&Body>, slow: &Body) -> (Self, u32) {
         let mut facts = Self::default();
@@ -63,7 +63,7 @@ impl HostFacts {
         (facts, unreadable + more)
     }
 
-    /// For the report.
+    /// Encodes the report body.
     #[must_use]
     pub fn quick(&self) -> Body {
         let body = self.write(Kind::Quick, &self.more_quick);
@@ -76,13 +76,13 @@ impl HostFacts {
         self.write(Kind::Quick, &essential)
     }
 
-    /// For the card.
+    /// Encodes the metadata body.
     #[must_use]
     pub fn slow(&self) -> Body {
         self.write(Kind::Slow, &self.more_slow)
     }
 
-    /// What this host says now, which said `told` before.
+    /// Builds the sample to publish, marking what has changed since `told`.
     #[must_use]
     pub fn statement(&self, told: &Self) -> Statement {
         let has_news = |kind| FACTS.iter().any(|fact| fact.kind == kind && (fact.is_news)(told, self));
@@ -95,7 +95,7 @@ impl HostFacts {
         }
     }
 
-    /// Leaves out further facts of the card, the last ones first, where they take more than `room` bytes; how many.
+    /// Drops optional metadata facts, last first, until they fit in `room` bytes. Returns the number dropped.
     pub fn fit_card(&mut self, room: usize) -> usize {
         let mut left_out = 0;
         loop {
@@ -125,7 +125,7 @@ impl HostFacts {
         Body(out.into_bytes().into())
     }
 
-    /// Takes in what a body says. The further facts, and how many could not be read.
+    /// Decodes a body. Returns the optional facts and the number of undecodable ones.
     fn read(&mut self, kind: Kind, body: &Body) -> (Further, u32) {
         let mut rest = Reader::new(&body.0);
         let mut unreadable = 0;
@@ -152,7 +152,8 @@ impl HostFacts {
     }
 }
 
-/// Takes in the next one; whether this version, where it knows the fact, can read it. Fails where nothing behind it can be.
+/// Reads the next optional fact. Returns false if it is a known fact that cannot be decoded, and fails if the rest of
+/// the body is unreadable.
 fn read_further(kind: Kind, rest: &mut Reader<'_>, further: &mut Further) -> Result<bool, Fault> {
     let (number, bytes) = (rest.uint()?, rest.bytes()?);
     if further.iter().last().is_some_and(|(last, _)| last >= number) {
@@ -171,7 +172,7 @@ fn read_further(kind: Kind, rest: &mut Reader<'_>, further: &mut Further) -> Res
 }
 
 impl From<Load> for Body {
-    /// The body of a report that says no more than that.
+    /// A report body that contains only these metrics.
     fn from(load: Load) -> Self {
         HostFacts { load, ..HostFacts::default() }.quick()
     }

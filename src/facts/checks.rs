@@ -1,5 +1,5 @@
-//! What checks of a host have found, on its card. One that fails may take its host from the offer; never do so many that a mistake in a check, or
-//! one fault that all share, empties the lab.
+//! Health check results, sent in the host metadata. A failing check can drain its host, but the number of such drains
+//! is limited so that a faulty check or a common fault cannot drain the whole cluster.
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
@@ -8,10 +8,10 @@ use crate::model::{HostState, HostView, NodeId};
 
 const NUMBER: u32 = 28;
 
-/// Letters of what is wrong.
+/// Maximum length of the message.
 const REASON_MAX: usize = 64;
 
-/// Of so many hosts one may be taken from the offer by its checks, and one in any case.
+/// Checks may drain one in this many hosts, and always at least one.
 const HOSTS_PER_DRAIN: usize = 5;
 
 pub(super) const FACT: Fact = Fact::further(
@@ -35,28 +35,28 @@ pub(super) const FACT: Fact = Fact::further(
     |told, now| told.more_slow.get(NUMBER) != now.more_slow.get(NUMBER),
 );
 
-/// How bad it is.
+/// The severity of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckLevel {
-    /// Somebody should know.
+    /// A warning.
     Warning = 1,
-    /// The host should take no work.
+    /// A failure, which should drain the host.
     Failing = 2,
-    /// And it takes none.
+    /// A failure that has drained the host.
     Drained = 3,
 }
 
-/// The worst that was found.
+/// The most severe problem found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckResult {
-    /// How bad it is.
+    /// The severity.
     pub level: CheckLevel,
-    /// The check, and what it says.
+    /// The check's name and message.
     pub reason: String,
 }
 
 impl CheckResult {
-    /// As `check` says it.
+    /// Creates the result of `check`.
     #[must_use]
     pub fn new(level: CheckLevel, check: &str, said: &str) -> Self {
         let reason = format!("{check}: {said}");
@@ -64,18 +64,18 @@ impl CheckResult {
         Self { level, reason: plain.take(REASON_MAX).collect::<String>().trim().to_owned() }
     }
 
-    /// This host says so.
+    /// Adds the result to this host's facts.
     pub fn tell(&self, facts: &mut HostFacts) {
         facts.more_slow.put(NUMBER, &[&[self.level as u8], self.reason.as_bytes()].concat());
     }
 
-    /// What is said of this host.
+    /// The result in this host's facts.
     #[must_use]
     pub fn said(facts: &HostFacts) -> Option<Self> {
         facts.more_slow.get(NUMBER).and_then(read)
     }
 
-    /// What `host` says.
+    /// The result that `host` reports.
     #[must_use]
     pub fn of(host: &HostView) -> Option<Self> {
         host.further.get(NUMBER).and_then(read)
@@ -95,8 +95,9 @@ fn read(bytes: &[u8]) -> Option<CheckResult> {
     is_plain.then(|| CheckResult { level, reason: reason.to_owned() })
 }
 
-/// Whether the failing host `own` may take no work, where `hosts` are all that it knows: a fifth of the living may be out for their checks, and one
-/// in any case. Those that are already come first, then those with the lowest ids, which all see alike.
+/// Whether the failing host `own` may drain itself, given all known `hosts`. Checks may drain a fifth of the live
+/// hosts, and at least one. Hosts that are already drained come first, then those with the lowest ids, so all hosts
+/// agree.
 #[must_use]
 pub fn may_drain(own: NodeId, hosts: &[HostView]) -> bool {
     let living = hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));

@@ -1,9 +1,9 @@
-//! Who and where a host is, and how much its news are worth: the protocol itself carries that.
+//! A host's identity, addresses and liveness, which the gossip protocol carries itself.
 
 use super::fact::Fact;
 use super::fields::{Field, Section, Unit, Value, text};
 
-/// Before all other facts.
+/// The fields that precede all others.
 pub(super) const FACT: Fact = Fact::head(FIELDS);
 
 const FIELDS: &[Field] = &[
@@ -21,7 +21,7 @@ const FIELDS: &[Field] = &[
         .usual(),
 ];
 
-/// Between the figures and the labels.
+/// The fields between the metrics and the labels.
 pub(super) const COLLECTOR: Fact = Fact::head(COLLECTOR_FIELD);
 
 const COLLECTOR_FIELD: &[Field] = &[Field::new(

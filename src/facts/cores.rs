@@ -1,4 +1,4 @@
-//! Processors that a process on a host can use.
+//! The number of usable logical CPUs.
 
 use super::fact::{Bytes, Fact, Kind};
 use super::fields::{Field, Section, Unit, number};
@@ -23,7 +23,7 @@ pub(super) const FACT: Fact = Fact {
     is_news: |told, now| told.cores != now.cores,
 };
 
-/// In ten thousandths: the load has two digits behind the point, and 64 cores make nearly two more of them.
+/// In ten-thousandths: the load has two decimal places, and dividing by 64 cores needs nearly two more.
 fn per_core(load_hundredths: u32, cores: u32) -> Option<u64> {
     let (load, cores) = (u64::from(load_hundredths) * 100, u64::from(cores));
     (load + cores / 2).checked_div(cores)

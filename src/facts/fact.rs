@@ -1,52 +1,52 @@
-//! What a fact is made of.
+//! The definition of a fact.
 
 use super::body::HostFacts;
 use super::fields::Field;
 use crate::codec::{Fault, Reader, Writer};
 
-/// From this number on a fact stands behind those that every host has, with its number before it.
+/// The first number of an optional fact. Optional facts follow the mandatory ones, each prefixed by its number.
 pub const FURTHER: u32 = 16;
 
-/// How a fact travels.
+/// How a fact is transmitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The protocol itself carries it: who and where a host is, how old its news are.
+    /// By the protocol itself: the host's identity, address and report age.
     Head,
-    /// In each report.
+    /// In every report.
     Quick,
-    /// On the card, which is told when it changes.
+    /// In the host metadata, which is sent when it changes.
     Slow,
 }
 
 /// One fact about hosts.
 #[derive(Clone, Copy, Debug)]
 pub struct Fact {
-    /// Never given to another one. Below [`FURTHER`]: its place in the body.
+    /// A number that is never reused. Below [`FURTHER`], it is the fact's position in the body.
     pub number: u32,
-    /// How it travels.
+    /// How it is transmitted.
     pub kind: Kind,
-    /// What people and programs are shown of it.
+    /// The fields that it exposes to users and programs.
     pub fields: &'static [Field],
     pub(super) bytes: Bytes,
-    /// Whether others should hear at once that it was one thing, and now is another. A slow fact that is no news by itself goes
-    /// out with the next card.
+    /// Whether a change from one value to another must be broadcast immediately. Other changes of a slow fact are sent
+    /// with the next metadata update.
     pub(super) is_news: fn(told: &HostFacts, now: &HostFacts) -> bool,
 }
 
-/// How it is written.
+/// How a fact is encoded.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Bytes {
-    /// Not in a body.
+    /// It is not part of a body.
     None,
-    /// As one item in its place.
+    /// As one item at a fixed position.
     Item { write: fn(&mut Writer, &HostFacts), read: fn(&mut Reader<'_>, &mut HostFacts) -> Result<(), Fault> },
-    /// As a byte string behind its number, which is kept as it came: here is whether it can be read.
+    /// As its number and a byte string, which is stored unchanged. The function validates the bytes.
     Further { is_readable: fn(&[u8]) -> bool },
 }
 
 impl Fact {
-    /// One that not every host has: `number` is at least [`FURTHER`]. Its bytes are what [`HostFacts::more_quick`] and
-    /// [`HostFacts::more_slow`] have under it.
+    /// Defines an optional fact; `number` must be at least [`FURTHER`]. Its bytes are stored under that number in
+    /// [`HostFacts::more_quick`] or [`HostFacts::more_slow`].
     #[must_use]
     pub const fn further(
         number: u32,
@@ -58,7 +58,7 @@ impl Fact {
         Self { number, kind, fields, bytes: Bytes::Further { is_readable }, is_news }
     }
 
-    /// One that the protocol itself carries.
+    /// Defines a fact that the protocol itself carries.
     pub(super) const fn head(fields: &'static [Field]) -> Self {
         Self { number: 0, kind: Kind::Head, fields, bytes: Bytes::None, is_news: |_, _| false }
     }

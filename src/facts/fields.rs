@@ -1,4 +1,4 @@
-//! A field: a name for programs, a heading for people, and what a host says of it. The names are promises to users.
+//! Output fields: a machine-readable name, a column heading and an accessor. The names are a stable interface.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,55 +9,55 @@ use crate::model::{HostView, Label};
 /// One column, or one member of a JSON object.
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
-    /// As typed after `--fields`, and in JSON and CSV. It carries the unit.
+    /// The name in `--fields`, JSON and CSV. It includes the unit.
     pub name: &'static str,
-    /// Above the column.
+    /// The column heading.
     pub heading: &'static str,
-    /// For whoever asks what it means.
+    /// The description in `--fields help`.
     pub about: &'static str,
-    /// What the value is, and so how it is written.
+    /// The type of the value, which determines its format.
     pub unit: Unit,
-    /// Whether a host may not know it.
+    /// Whether the value can be unknown.
     pub may_be_unknown: bool,
-    /// Whether the table has it where nobody says which columns: those fit a terminal of 80.
+    /// Whether it is a default column. The default columns fit an 80-column terminal.
     pub is_usual: bool,
-    /// The same where some host has something there.
+    /// Whether it is a default column if any host has a value for it.
     pub is_occasional: bool,
-    /// What people call it who type it often.
+    /// A short alias.
     is_called: Option<&'static str>,
     /// The section and label of its row in `peermon show`, if it has one.
     pub detail: Option<(Section, &'static str)>,
     get: for<'a> fn(&'a HostView) -> Value<'a>,
 }
 
-/// What the values of a field are.
+/// The type of a field's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// A word.
+    /// A string.
     Text,
-    /// How much a host is to be believed.
+    /// A host's liveness state.
     State,
-    /// Several words.
+    /// A list of strings.
     Texts,
     /// Keys and values.
     Labels,
-    /// Yes or no.
+    /// A boolean.
     Flag,
-    /// A number of things.
+    /// A count.
     Count,
     /// Hundredths of a job.
     Jobs,
-    /// Ten thousandths of a job for each processor.
+    /// Ten-thousandths of a job per CPU.
     JobsPerCore,
-    /// Memory, or space on a disk.
+    /// An amount of memory or disk space.
     Bytes,
-    /// Names, and bytes for each.
+    /// A map from names to byte counts.
     Amounts,
-    /// GPUs.
+    /// A list of GPUs.
     Devices,
-    /// Names, and a number or a text for each.
+    /// A map from names to numbers or strings.
     Facts,
-    /// Hundredths of a second since something was measured.
+    /// An age in hundredths of a second.
     Age,
     /// Whole seconds.
     Span,
@@ -70,7 +70,7 @@ impl Unit {
         !matches!(self, Self::Text | Self::State | Self::Texts | Self::Labels | Self::Flag)
     }
 
-    /// How many of its numbers make one of what the field's name says: load is counted in hundredths.
+    /// The number of stored units per displayed unit. For example, load is stored in hundredths.
     #[must_use]
     pub fn steps(self) -> u32 {
         match self {
@@ -91,33 +91,33 @@ impl Unit {
     }
 }
 
-/// What a host says of a field.
+/// A host's value for a field.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value<'a> {
-    /// The host could not read it, or did not say.
+    /// The host could not read the value or does not report it.
     Unknown,
-    /// A word.
+    /// A string.
     Text(String),
-    /// Several words, without spaces.
+    /// A list of strings without spaces.
     Texts(Vec<String>),
     /// Keys and values, without spaces.
     Labels(&'a [Label]),
-    /// Names, and how much each has.
+    /// A map from names to amounts.
     Amounts(Vec<(String, Option<u64>)>),
-    /// GPUs.
+    /// A list of GPUs.
     Devices(Vec<Gpu>),
-    /// Names, and what each is.
+    /// A map from names to custom values.
     Facts(Vec<(String, Option<OwnValue>)>),
-    /// Yes or no.
+    /// A boolean.
     Flag(bool),
-    /// In the field's unit.
+    /// A number in the field's unit.
     Number(u64),
 }
 
-/// What a name may end with.
+/// The unit suffixes of field names.
 const UNITS: [&str; 3] = ["_bytes", "_percent", "_seconds"];
 
-/// How many there are.
+/// The total number of fields.
 const COUNT: usize = {
     let (mut count, mut fact) = (0, 0);
     while fact < FACTS.len() {
@@ -127,7 +127,7 @@ const COUNT: usize = {
     count
 };
 
-/// Those of all facts, in the order in which JSON and CSV have them.
+/// The fields of all facts, in JSON and CSV order.
 pub const FIELDS: [Field; COUNT] = {
     let mut fields = [Field::NAME; COUNT];
     let (mut place, mut fact) = (0, 0);
@@ -156,10 +156,10 @@ pub(super) fn bytes(mib: u32) -> u64 {
 }
 
 impl Field {
-    /// Comes first.
+    /// The first field.
     pub const NAME: Self = Self::new("name", "NAME", "host name", Unit::Text, |host| text(&host.name)).usual();
 
-    /// Stands for the name where addresses are wished.
+    /// The field that replaces the name if addresses are requested.
     pub const ADDRESS: Self = Self::new("address", "ADDRESS", "advertised IP address", Unit::Text, |host| {
         // A host that only the history knows has no address.
         if host.address.is_unspecified() { text("") } else { text(host.address) }
@@ -206,13 +206,13 @@ impl Field {
         Self { may_be_unknown: true, ..self }
     }
 
-    /// Its name without the unit, for whoever types.
+    /// The name without its unit suffix, which users may type instead.
     #[must_use]
     pub fn short_name(&self) -> &'static str {
         self.is_called.or_else(|| UNITS.iter().find_map(|unit| self.name.strip_suffix(unit))).unwrap_or(self.name)
     }
 
-    /// What `host` says of it.
+    /// The field's value on `host`.
     #[must_use]
     pub fn of<'a>(&self, host: &'a HostView) -> Value<'a> {
         (self.get)(host)

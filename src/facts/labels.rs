@@ -1,4 +1,4 @@
-//! What a host's administrator says of it: at most [`LABELS_MAX`] labels, sorted, each once.
+//! The labels that a host's administrator sets: at most [`LABELS_MAX`], sorted and without duplicates.
 
 use super::fact::{Bytes, Fact, Kind};
 use super::fields::{Field, Section, Unit, Value};

@@ -1,4 +1,4 @@
-//! What holds for every fact, and for bodies that other versions make.
+//! Properties that hold for every fact, and for bodies written by other versions.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ fn every_fact_has_a_number_of_its_own_and_each_kind_is_in_order() {
         let items = FACTS.iter().filter(|fact| fact.kind == kind && matches!(fact.bytes, Bytes::Item { .. }));
         assert!(items.map(|fact| fact.number).eq(0..numbers.iter().filter(|number| **number < FURTHER).count() as u32));
     }
-    // Clients are shown both kinds together.
+    // Clients see quick and slow facts together.
     let further: Vec<u32> = FACTS.iter().map(|fact| fact.number).filter(|number| *number >= FURTHER).collect();
     assert_eq!(further.iter().collect::<BTreeSet<_>>().len(), further.len());
     let names: BTreeSet<&str> = FIELDS.iter().map(|field| field.name).collect();

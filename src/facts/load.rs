@@ -1,11 +1,11 @@
-//! How busy a host is: the kernel's 1-minute load average, in hundredths.
+//! The kernel's 1-minute load average, in hundredths.
 
 use super::body::HostFacts;
 use super::fact::{Bytes, Fact, Kind};
 use super::fields::{Field, Section, Unit, Value, number};
 use super::recent_load;
 
-/// Urgent news: the load moved by at least 1.0 and a quarter of the cores.
+/// A change is urgent if the load moved by at least 1.0 and by a quarter of the cores.
 const URGENT_HUNDREDTHS: u32 = 100;
 const URGENT_CORES_PERCENT: u32 = 25;
 
@@ -31,7 +31,7 @@ pub(super) const FACT: Fact = Fact {
     is_news,
 };
 
-/// A job began or ended. Where the run queue is known it shows that first, and once is enough.
+/// A job started or ended. If the run queue is known, it shows this first, and one early report is enough.
 fn is_news(told: &HostFacts, now: &HostFacts) -> bool {
     if recent_load::said(told).is_some() && recent_load::said(now).is_some() {
         return false;
@@ -42,7 +42,7 @@ fn is_news(told: &HostFacts, now: &HostFacts) -> bool {
     is_another_job(before, read, now.cores)
 }
 
-/// Whether that is a difference on so many cores.
+/// Whether the change is significant for this number of cores.
 pub(super) fn is_another_job(before: u32, now: u32, cores: Option<u32>) -> bool {
     before.abs_diff(now) >= URGENT_HUNDREDTHS.max(cores.unwrap_or(1).saturating_mul(URGENT_CORES_PERCENT))
 }

@@ -1,4 +1,4 @@
-//! What the kernel of a host calls available memory, in MiB.
+//! Available memory as the kernel reports it, in MiB.
 
 use super::fact::{Bytes, Fact, Kind};
 use super::fields::{Field, Section, Unit, bytes, number};
@@ -24,6 +24,6 @@ pub(super) const FACT: Fact = Fact {
         write: |out, facts| out.optional(facts.load.memory_available_mib),
         read: |body, facts| body.optional().map(|mib| facts.load.memory_available_mib = mib),
     },
-    // It moves all the time.
+    // It changes constantly, so a change is never urgent.
     is_news: |_, _| false,
 };

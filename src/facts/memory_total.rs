@@ -1,4 +1,4 @@
-//! All memory that a process on a host can use, in MiB.
+//! Total usable memory, in MiB.
 
 use super::fact::{Bytes, Fact, Kind};
 use super::fields::{Field, Section, Unit, bytes, number};

@@ -1,10 +1,10 @@
-//! How much of a host's memory is in use, in percent. Only tests have it: it shows all that a new fact takes.
+//! The percentage of memory in use. This test-only fact shows everything that a new fact needs.
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Unit, number};
 
-/// Real facts begin at the other end.
+/// Real facts are numbered from the other end of the range.
 const NUMBER: u32 = u32::MAX;
 
 pub(super) const FACT: Fact = Fact::further(NUMBER, Kind::Quick, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
@@ -19,7 +19,7 @@ fn read(bytes: &[u8]) -> Option<u32> {
     (*percent <= 100).then_some((*percent).into())
 }
 
-/// With what follows from the figures that were read.
+/// Adds the fact, derived from the sampled metrics.
 #[must_use]
 pub fn measured(mut facts: HostFacts) -> HostFacts {
     if let (Some(total), Some(available)) = (facts.memory_total_mib, facts.load.memory_available_mib) {

@@ -1,8 +1,9 @@
-//! What can be said of a host. Pure.
+//! The facts (metrics and metadata) that a host can report. This module does no I/O.
 //!
-//! Each fact has a file, with its number, its bytes, its fields and their units, and what makes its change news; [`FACTS`] lists
-//! them. Quick facts travel in each report, slow ones on the card. Columns, `--fields`, CSV, JSON, completions, the man page's
-//! list and the names in `peermonlib` are made from [`FIELDS`], and that from the facts.
+//! Each fact has a file that defines its number, encoding, fields and units, and which changes are urgent; [`FACTS`]
+//! lists them. Quick facts are sent in every report, and slow ones in the host metadata. Columns, `--fields`, CSV,
+//! JSON, completions, the man page's list and the names in `peermonlib` are generated from [`FIELDS`], which is derived
+//! from the facts.
 
 mod body;
 mod checks;
@@ -53,7 +54,7 @@ pub use space::{FOLDER_NAME_MAX, FOLDERS_MAX, Space, TMP, free_in, is_folder_nam
 pub use traits::Traits;
 pub use view::{unreadable, view};
 
-/// All there are, in the order in which JSON and CSV have their fields. HostFacts of one kind stand in the order of their numbers.
+/// All facts, in the order of their fields in JSON and CSV. Facts of one kind are sorted by number.
 pub const FACTS: &[Fact] = &[
     contact::FACT,
     load::FACT,
@@ -91,16 +92,16 @@ pub const FACTS: &[Fact] = &[
     memory_used::FACT,
 ];
 
-/// Who may tell a daemon facts that it cannot read itself.
+/// A helper that may submit facts that the daemon cannot read itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Teller {
-    /// The sensor of this host.
+    /// This host's GPU sensor.
     Sensor,
-    /// What runs the programs in `facts.d`.
+    /// The process that runs the programs in `facts.d`.
     Programs,
 }
 
-/// How a fact travels that `teller` may know; `None`: no such fact.
+/// How the fact is transmitted, or `None` if `teller` may not submit such a fact.
 #[must_use]
 pub fn kind_of_told(teller: Teller, number: u32) -> Option<Kind> {
     let theirs: &[Fact] = match teller {

@@ -18,23 +18,23 @@ const ERROR_NUMBER: u32 = 43;
 /// Maximum length of a published error. The log has the full text.
 const ERROR_MAX: usize = 80;
 
-/// Facts of a host.
+/// Maximum number of custom facts per host.
 pub const OWN_FACTS_MAX: usize = 8;
 
-/// Letters of a name and of a text.
+/// Maximum lengths of a key and of a text value.
 const KEY_MAX: usize = 16;
 const TEXT_MAX: usize = 24;
 
-/// Bytes on a card and in a report: what does not fit is left out, the last ones first.
+/// Byte limits in the host metadata and in a report. Facts that do not fit are dropped, last first.
 const CARD_BYTES_MAX: usize = 128;
 
-/// A number has as many bytes as it needs of a double's, no more than these: seven digits.
+/// A number is a double truncated to at most this many bytes, which keeps seven digits.
 const NUMBER_BYTES_MAX: usize = 5;
 
-/// In the place of a text's length: a number, which is in the report.
+/// In place of a text length, marks a number, whose value is in the report.
 const IS_NUMBER: u8 = 0xff;
 
-/// In the place of a number's length: it is not known.
+/// In place of a number's length, marks an unknown value.
 const UNKNOWN: u8 = 0xff;
 
 pub(super) const FACT: Fact = Fact::further(
@@ -82,34 +82,34 @@ pub(super) const ERROR: Fact = Fact::further(
     |before, now| before.more_slow.get(ERROR_NUMBER) != now.more_slow.get(ERROR_NUMBER),
 );
 
-/// What one of them says.
+/// The value of a custom fact.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum OwnValue {
-    /// Compared as numbers are.
+    /// A number, which is compared numerically.
     Number(f64),
-    /// A text.
+    /// A string.
     Text(String),
 }
 
-/// `KEY=VALUE`, as such a program prints it.
+/// A `KEY=VALUE` line printed by a program.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OwnFact {
-    /// Small letters, digits and `_`.
+    /// Lowercase letters, digits and `_`.
     pub key: String,
-    /// `None`: it is not known any more.
+    /// `None` if the value is no longer known.
     pub value: Option<OwnValue>,
     /// The value as the program printed it.
     pub printed: String,
 }
 
-/// Why a line is no fact.
+/// Why a line is not a valid fact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OwnFactError {
-    /// There is no `=`, or the name is none.
+    /// The `=` is missing or the key is invalid.
     #[error("expected KEY=VALUE with a key of 1-{KEY_MAX} characters [a-z0-9_]")]
     Key,
-    /// It is too long, or a terminal would obey it.
+    /// The value is too long or is not printable ASCII.
     #[error("the value must be at most {TEXT_MAX} printable ASCII characters")]
     Value,
 }
@@ -147,7 +147,7 @@ fn is_printable(byte: u8) -> bool {
     byte == b' ' || byte.is_ascii_graphic()
 }
 
-/// A number with its unit: K M G T as of memory, % as it stands, s m h d as seconds.
+/// Parses a number with a unit: K, M, G and T are sizes, % is ignored, and s, m, h and d convert to seconds.
 #[must_use]
 pub fn quantity(text: &str) -> Option<f64> {
     let end = text.find(|char: char| !char.is_ascii_digit() && !['.', '-', '+'].contains(&char)).unwrap_or(text.len());
@@ -233,7 +233,7 @@ fn shortest_decimal(number: f64) -> f64 {
     rounded.find(|rounded| short(*rounded) == short(number)).unwrap_or(number)
 }
 
-/// Its length, and the first bytes of a double.
+/// Encodes a length followed by the leading bytes of a double.
 fn short(number: f64) -> Vec<u8> {
     let half = 1_u64 << (63 - 8 * NUMBER_BYTES_MAX);
     let bits = number.to_bits().saturating_add(half) & !(2 * half - 1);
@@ -268,7 +268,7 @@ fn values(host: &HostView, convert: fn(f64, Option<&str>) -> OwnValue) -> Vec<(S
     names.into_iter().map(|(key, text)| (key.to_owned(), value(text))).collect()
 }
 
-/// Each name, and its text where it is one.
+/// Each key, with its value if that is text.
 fn read_names(mut rest: &[u8]) -> Option<Vec<(&str, Option<&str>)>> {
     let mut names = Vec::new();
     while let Some((len, after)) = rest.split_first() {

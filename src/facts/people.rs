@@ -1,5 +1,5 @@
-//! How many people are logged in, and whether somebody sits there: one byte in a report, none where nobody is there. Their names are told only where
-//! the host's settings want it, and how long somebody was idle never.
+//! The number of logged-in users and whether the console is in use: one byte per report, omitted if there are no users.
+//! User names are published only if the settings allow it. Idle time is never published.
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
@@ -10,11 +10,11 @@ use crate::model::HostView;
 const NUMBER: u32 = 18;
 const NAMES: u32 = 24;
 
-/// Bits of the byte; below them the number of people.
+/// Flag bits of the byte. The lower bits hold the number of users.
 const CONSOLE: u8 = 0x80;
 const AVOIDED: u8 = 0x40;
 
-/// Names on a card, and their bytes with the blanks between them.
+/// Limits on the number of names in the host metadata and on their total length, including separators.
 const NAMES_MAX: usize = 8;
 const NAMES_BYTES_MAX: usize = 64;
 
@@ -35,7 +35,7 @@ pub(super) const FACT: Fact = Fact::further(
         .may_be_unknown(),
     ],
     |bytes| matches!(bytes, [byte] if *byte != 0),
-    // Whoever sits down wants the machine now.
+    // A user who logs in at the console needs the machine immediately.
     |told, now| told.more_quick.get(NUMBER).is_some_and(sits) != now.more_quick.get(NUMBER).is_some_and(sits),
 );
 
@@ -62,34 +62,34 @@ fn names(bytes: &[u8]) -> Option<Vec<String>> {
     (names.len() <= NAMES_MAX && names.iter().all(is_right)).then(|| names.into_iter().map(str::to_owned).collect())
 }
 
-/// Who is at one host.
+/// The users of one host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Presence {
-    /// How many people; more than 63 are told as 63.
+    /// The number of users, capped at 63.
     pub users: u32,
-    /// Somebody sits there.
+    /// Whether the console is in use.
     pub console: bool,
-    /// While somebody does, the host wants to be chosen after others.
+    /// Whether the host asks to rank lower while the console is in use.
     pub is_avoided: bool,
 }
 
-/// How a host wants to be treated while somebody sits there.
+/// How a host is treated while its console is in use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConsolePolicy {
-    /// As if each of its cores had one job more.
+    /// It ranks as if each core had one more job.
     #[default]
     Avoid,
-    /// It takes no work.
+    /// It accepts no work.
     Exclude,
-    /// As always.
+    /// Console use has no effect.
     Ignore,
 }
 
 impl Presence {
-    /// The names of all fields that tell of people.
+    /// The names of all fields that reveal user presence.
     pub const FIELDS: [&str; 3] = ["users", "user_names", "console"];
 
-    /// What `host` says; `None`: it does not know, or does not tell.
+    /// The value that `host` reports, or `None` if it is unknown or not shared.
     #[must_use]
     pub fn of(host: &HostView) -> Option<Self> {
         match host.further.get(NUMBER) {
@@ -102,13 +102,13 @@ impl Presence {
         }
     }
 
-    /// Whether one job more on each core is to be counted for whoever sits there.
+    /// Whether ranking adds one job per core for a console user.
     #[must_use]
     pub fn is_avoided_at(host: &HostView) -> bool {
         matches!(host.further.get(NUMBER), Some([byte]) if byte & CONSOLE != 0 && byte & AVOIDED != 0)
     }
 
-    /// This host says so, where somebody is there.
+    /// Adds the value to this host's facts if any user is present.
     pub fn tell(self, facts: &mut HostFacts, who: &[String]) {
         let users = u8::try_from(self.users).unwrap_or(u8::MAX).min(AVOIDED - 1);
         let sits = if self.console { CONSOLE | if self.is_avoided { AVOIDED } else { 0 } } else { 0 };
@@ -127,7 +127,7 @@ impl Presence {
         }
     }
 
-    /// As the host's settings want it: `shares` people at all, and `names` them.
+    /// Applies the privacy settings: `shares` publishes user presence, and `names` also publishes the names.
     pub fn as_wished(facts: &mut HostFacts, shares: bool, names: bool, policy: ConsolePolicy) {
         let byte = facts.more_quick.get(NUMBER).and_then(|bytes| bytes.first()).copied().unwrap_or(0);
         if policy == ConsolePolicy::Exclude && byte & CONSOLE != 0 {

@@ -1,6 +1,7 @@
-//! How much of the last 10 s somebody waited (PSI): for a processor, or all for memory or for a disk.
+//! Pressure stall information (PSI) over the last 10 s: `some` for CPU, and `full` for memory and I/O.
 //!
-//! Only where it hurts: below [`CALM_PERCENT`] of all three a report says nothing, and the card says that it would.
+//! If all three are below [`CALM_PERCENT`], the report omits them. A flag in the host metadata distinguishes this from
+//! a host without PSI.
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
@@ -10,7 +11,7 @@ use crate::model::HostView;
 
 const NUMBER: u32 = 17;
 
-/// Less is 0.
+/// Lower values are reported as 0.
 const CALM_PERCENT: u8 = 5;
 
 pub(super) const FACT: Fact = Fact::further(NUMBER, Kind::Quick, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
@@ -45,26 +46,26 @@ const FIELDS: &[Field] = &[
     .may_be_unknown(),
 ];
 
-/// In percent.
+/// Stall times in percent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pressure {
-    /// Some task waited for a processor.
+    /// Some task waited for a CPU.
     pub cpu: u8,
-    /// All waited for memory.
+    /// All tasks waited for memory.
     pub memory: u8,
-    /// All waited for a disk.
+    /// All tasks waited for I/O.
     pub io: u8,
 }
 
 impl Pressure {
-    /// What `host` says; `None`: its kernel keeps no account.
+    /// The values that `host` reports, or `None` if its kernel lacks PSI.
     #[must_use]
     pub fn of(host: &HostView) -> Option<Self> {
         let said = host.further.get(NUMBER).and_then(read);
         said.or_else(|| Traits::of(host).tells_pressure.then(Self::default))
     }
 
-    /// This host says so, where there is something to say.
+    /// Adds the values to this host's facts unless all are negligible.
     pub fn tell(self, facts: &mut HostFacts) {
         let counted = [self.cpu, self.memory, self.io].map(|percent| if percent < CALM_PERCENT { 0 } else { percent });
         let len = counted.iter().rposition(|percent| *percent > 0).map_or(0, |last| last + 1);
@@ -74,7 +75,7 @@ impl Pressure {
     }
 }
 
-/// Zeros at the end are left out.
+/// Trailing zeros are omitted.
 fn read(bytes: &[u8]) -> Option<Pressure> {
     let is_right = (1..=3).contains(&bytes.len()) && bytes.iter().all(|percent| *percent <= 100);
     let percent = |place: usize| bytes.get(place).copied().unwrap_or(0);

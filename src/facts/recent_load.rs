@@ -1,6 +1,7 @@
-//! Tasks that ran or waited for a processor, mean of the last 10 s, in hundredths.
+//! The mean number of running and runnable tasks over the last 10 s, in hundredths.
 //!
-//! Two bytes more in each report while a host is idle, four while it is busy. The 1-minute load says the same, a minute later.
+//! It adds two bytes to each report of an idle host and four to that of a busy one. The 1-minute load shows the same
+//! change about a minute later.
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
@@ -20,7 +21,7 @@ const FIELDS: &[Field] =
     .shown_in(Section::Cpu, "Load (10 s)")
     .may_be_unknown()];
 
-/// What `host` says.
+/// The value that `host` reports.
 #[must_use]
 pub fn of(host: &HostView) -> Option<u32> {
     host.further.get(NUMBER).and_then(short::read)
@@ -34,7 +35,7 @@ pub fn explanation(host: &HostView) -> Option<&'static str> {
         .then_some("few tasks are running: the load comes from blocked tasks (state D) or from jobs that just ended")
 }
 
-/// This host says so.
+/// Adds the value to this host's facts.
 pub fn tell(facts: &mut HostFacts, hundredths: u32) {
     short::write(hundredths, |bytes| facts.more_quick.put(NUMBER, bytes));
 }

@@ -1,5 +1,5 @@
-//! Who was sent where by clients of a host's daemon, in its reports: until the other host's own figures show it, all count it. So users of
-//! different daemons do not all take the same host.
+//! Recent placements by a host's clients, sent in its reports. All peers count them as pending load until the target's
+//! own metrics show the jobs, so that users of different daemons do not all choose the same host.
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
@@ -7,31 +7,32 @@ use crate::model::{Body, NodeId};
 
 const NUMBER: u32 = 27;
 
-/// Hosts that are told, the last ones.
+/// Maximum number of target hosts reported. The most recent are kept.
 pub const SENT_MAX: usize = 6;
 
-/// Jobs of one host, however many places they go to: who lies about more than sends a busy quarter of an hour's logins is not believed.
+/// Maximum jobs accepted from one host across all targets, about the logins of a busy quarter of an hour. This limits
+/// the effect of false reports.
 pub const SENT_JOBS_MAX: u32 = 16;
 
-/// An id, jobs, seconds.
+/// An entry holds an id, a job count and an age in seconds.
 const LEN: usize = 8;
 
 pub(super) const FACT: Fact =
     Fact::further(NUMBER, Kind::Quick, &[], |bytes| bytes.len().is_multiple_of(LEN), |_, _| false);
 
-/// Jobs on their way to a host.
+/// Jobs that were sent to one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SentJobs {
-    /// Where they go.
+    /// The target host.
     pub to: NodeId,
-    /// How many.
+    /// The number of jobs.
     pub jobs: u8,
-    /// Since when, when the report was made.
+    /// The age of the placement when the report was made.
     pub seconds: u8,
 }
 
 impl SentJobs {
-    /// This host says so.
+    /// Adds the placements to this host's facts.
     pub fn tell(sent: &[Self], facts: &mut HostFacts) {
         let bytes = |sent: &Self| [&sent.to.as_bytes()[..], &[sent.jobs, sent.seconds]].concat();
         let bytes: Vec<u8> = sent.iter().rev().take(SENT_MAX).flat_map(bytes).collect();
@@ -40,7 +41,7 @@ impl SentJobs {
         }
     }
 
-    /// What a report says of it, as far as it is believed.
+    /// The placements in a report, within the limits.
     #[must_use]
     pub fn heard(report: &Body) -> Vec<Self> {
         let (facts, _) = HostFacts::heard(Some(report), &Body::default());

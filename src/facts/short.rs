@@ -1,11 +1,11 @@
-//! Numbers in as few bytes as they need: none for zero.
+//! Variable-length integers. Zero takes no bytes.
 
-/// Hands them over, the most significant first.
+/// Writes the bytes, most significant first.
 pub(super) fn write<R>(number: u32, take: impl FnOnce(&[u8]) -> R) -> R {
     take(&number.to_be_bytes()[number.leading_zeros() as usize / 8..])
 }
 
-/// `None`: longer than it needs to be.
+/// Returns `None` if the encoding is longer than necessary.
 pub(super) fn read(bytes: &[u8]) -> Option<u32> {
     if bytes.len() > 4 || bytes.first() == Some(&0) {
         return None;
@@ -13,15 +13,16 @@ pub(super) fn read(bytes: &[u8]) -> Option<u32> {
     Some(bytes.iter().fold(0, |number, byte| number << 8 | u32::from(*byte)))
 }
 
-/// Amounts of data in one byte, in steps of a fourth of an octave: 1 MiB, 1.19, 1.41, 1.68, 2, … Rounded down, by up to a sixth.
+/// A one-byte logarithmic encoding of sizes, with four steps per doubling: 1 MiB, 1.19, 1.41, 1.68, 2, … Values are
+/// rounded down by up to a sixth.
 pub(super) mod amount {
-    /// What is known of an amount that is not.
+    /// The code of an unknown size.
     pub const UNKNOWN: u8 = u8::MAX;
 
-    /// Of the first octave.
+    /// The steps of the first doubling.
     const STEPS: [u64; 4] = [1 << 20, 1_246_974, 1_482_910, 1_763_488];
 
-    /// Beyond it there is no such disk: 4 EiB.
+    /// The code of the largest size, 4 EiB, which exceeds any disk.
     const MOST: u8 = 4 * 42;
 
     pub fn write(bytes: Option<u64>) -> u8 {
@@ -37,7 +38,7 @@ pub(super) mod amount {
         STEPS[usize::from(step % 4)] << (step / 4)
     }
 
-    /// Whether a host that said `told` has so much more or less now that others should know.
+    /// Whether the size differs enough from `told` to be published again.
     pub fn is_news(told: u8, now: u8) -> bool {
         (told == UNKNOWN) != (now == UNKNOWN) || told.abs_diff(now) >= 4
     }

@@ -1,5 +1,5 @@
-//! Room on a host's disks and what it has swapped out: a byte each, on the card. Other hosts hear of a change when there is twice as
-//! much or half as much, and that once a minute at most.
+//! Free disk space and swap use, one byte each in the host metadata. A change is broadcast when a value doubles or
+//! halves, at most once a minute.
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
@@ -9,12 +9,12 @@ use crate::model::HostView;
 
 const NUMBER: u32 = 22;
 
-/// Under this name the free space of `/tmp` is known.
+/// The name under which the free space of `/tmp` is reported.
 pub const TMP: &str = "tmp";
 
-/// Folders besides, and the letters of their names: they stand on the card with the labels.
+/// Maximum number of additional directories. Their names share the host metadata with the labels.
 pub const FOLDERS_MAX: usize = 4;
-/// Longest of these names.
+/// Maximum length of a directory's name.
 pub const FOLDER_NAME_MAX: usize = 12;
 
 pub(super) const FACT: Fact = Fact::further(NUMBER, Kind::Slow, FIELDS, |bytes| read(bytes).is_some(), is_news);
@@ -37,29 +37,29 @@ const FIELDS: &[Field] = &[
     .shown_in(Section::Disks, "Free space"),
 ];
 
-/// In bytes.
+/// Sizes in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Space<'a> {
-    /// `None`: not known.
+    /// `None` if unknown.
     pub swap_used: Option<u64>,
-    /// By name. A host shows [`TMP`] first, whether it is known or not.
+    /// Free space by name. [`TMP`] comes first, even if its value is unknown.
     pub free: Vec<(&'a str, Option<u64>)>,
 }
 
-/// What `host` says.
+/// The values that `host` reports.
 #[must_use]
 pub fn of(host: &HostView) -> Option<Space<'_>> {
     read(host.further.get(NUMBER)?)
 }
 
-/// Free bytes in the folder of that name, as far as `host` says it.
+/// The free bytes in the named directory, if `host` reports them.
 #[must_use]
 pub fn free_in(host: &HostView, name: &str) -> Option<u64> {
     of(host)?.free.into_iter().find(|(known, _)| *known == name).and_then(|(_, free)| free)
 }
 
 impl Space<'_> {
-    /// This host says so, where it knows something.
+    /// Adds the values to this host's facts if any is known.
     pub fn tell(&self, facts: &mut HostFacts) {
         let tmp = self.free.iter().find(|(name, _)| *name == TMP).and_then(|(_, free)| *free);
         let folders = self.free.iter().filter(|(name, _)| *name != TMP).take(FOLDERS_MAX);
@@ -86,14 +86,14 @@ fn read(bytes: &[u8]) -> Option<Space<'_>> {
     (rest.is_empty() && free.len() <= 1 + FOLDERS_MAX).then(|| Space { swap_used: amount::read(*swap_used), free })
 }
 
-/// What a folder may be called: as it is typed in an expression.
+/// Whether this is a valid directory name, which must be usable in an expression.
 #[must_use]
 pub fn is_folder_name(name: &str) -> bool {
     let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     (1..=FOLDER_NAME_MAX).contains(&name.len()) && name.bytes().all(is_letter) && name != TMP
 }
 
-/// The amounts among the bytes, each in its place.
+/// Compares the encoded sizes position by position.
 fn is_news(told: &HostFacts, now: &HostFacts) -> bool {
     let (told, now) = (told.more_slow.get(NUMBER), now.more_slow.get(NUMBER));
     let (Some(told), Some(now)) = (told.and_then(read), now.and_then(read)) else { return told != now };

@@ -1,5 +1,5 @@
-//! What a host could tell, and what its administrator should know of it: one byte on the card. So a report is silent where all is well,
-//! and silence is not taken for zero where nothing is known.
+//! Capability and condition flags, one byte in the host metadata. They let a report omit metrics that are zero without
+//! confusing them with unknown ones.
 
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
@@ -37,29 +37,29 @@ fn flag(flag: Option<bool>) -> Value<'static> {
     flag.map_or(Value::Unknown, Value::Flag)
 }
 
-/// Of one host.
+/// The flags of one host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traits {
-    /// Its kernel keeps account of pressure.
+    /// The kernel reports pressure stall information.
     pub tells_pressure: bool,
-    /// It keeps account of who is logged in, and tells it.
+    /// The host records logins and shares user presence.
     pub tells_people: bool,
-    /// It has no GPUs, for all that is known.
+    /// No GPU has been detected.
     pub has_no_gpus: bool,
-    /// It waits to be started again.
+    /// A reboot is pending.
     pub needs_reboot: Option<bool>,
-    /// It is too hot.
+    /// The CPU is thermally throttled.
     pub is_throttled: Option<bool>,
 }
 
 impl Traits {
-    /// Whether `host` tells anything of this: every host does whose version knows how.
+    /// Whether `host` reports these flags. Only older versions do not.
     #[must_use]
     pub fn are_told_by(host: &HostView) -> bool {
         host.further.get(NUMBER).is_some()
     }
 
-    /// What `host` says.
+    /// The flags that `host` reports.
     #[must_use]
     pub fn of(host: &HostView) -> Self {
         let Some([bits]) = host.further.get(NUMBER) else { return Self::default() };
@@ -74,7 +74,7 @@ impl Traits {
         }
     }
 
-    /// A host that tells nothing about people.
+    /// Removes the flag for user presence.
     pub(super) fn hide_people(facts: &mut HostFacts) {
         if let Some([bits]) = facts.more_slow.get(NUMBER) {
             match bits & !2 {
@@ -84,7 +84,7 @@ impl Traits {
         }
     }
 
-    /// This host says so, where there is something to say.
+    /// Adds the flags to this host's facts if there are any to report.
     pub fn tell(self, facts: &mut HostFacts) {
         let known = |flag: Option<bool>| flag.map_or(0, |flag| 1 | u8::from(flag) << 1);
         let bits = u8::from(self.tells_pressure)

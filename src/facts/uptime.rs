@@ -1,4 +1,4 @@
-//! Seconds since a host started, when its card was made: who shows it adds the card's age.
+//! A host's uptime in seconds when its metadata was created. Readers add the metadata's age.
 
 use super::fact::{Bytes, Fact, Kind};
 use super::fields::{Field, Section, Unit, number};
@@ -11,10 +11,10 @@ pub(super) const FACT: Fact = Fact {
         .may_be_unknown()
         .usual()],
     bytes: Bytes::Item {
-        // 136 years: more is odd, and would be the end of counting for who adds the time since then.
+        // The limit is 136 years. A higher value is implausible and could overflow when the age is added.
         write: |out, facts| out.optional(facts.uptime_seconds.and_then(|seconds| u32::try_from(seconds).ok())),
         read: |body, facts| body.optional::<u32>().map(|seconds| facts.uptime_seconds = seconds.map(u64::from)),
     },
-    // It goes on by itself.
+    // Readers extrapolate the value, so a change is never urgent.
     is_news: |_, _| false,
 };

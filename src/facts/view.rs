@@ -1,9 +1,9 @@
-//! What clients are shown of a host.
+//! Converts a table row to the view that clients receive.
 
 use super::body::HostFacts;
 use crate::model::{Age, HostView, Row, Timestamp};
 
-/// The row as a client is shown it at `now`. `pending_hundredths` is zero: the daemon fills it in.
+/// The client's view of the row at `now`. `pending_hundredths` is zero; the daemon fills it in.
 #[must_use]
 pub fn view(row: &Row, now: Timestamp) -> HostView {
     let card = &row.card;
@@ -34,7 +34,7 @@ pub fn view(row: &Row, now: Timestamp) -> HostView {
     }
 }
 
-/// How many facts about that host cannot be read, and so are unknown.
+/// The number of the host's facts that cannot be decoded and are therefore unknown.
 #[must_use]
 pub fn unreadable(row: &Row) -> u32 {
     HostFacts::heard(row.quick.as_ref(), &row.card.slow).1

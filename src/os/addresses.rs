@@ -1,4 +1,4 @@
-//! Which addresses this host has, and which one it should tell others.
+//! Lists this host's addresses and chooses the one to advertise.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -17,7 +17,7 @@ pub struct LocalAddress {
     pub interface: String,
     /// One of its addresses.
     pub address: IpAddr,
-    /// Whether others are reached through the interface.
+    /// Whether the interface leads to other hosts.
     pub standing: LinkState,
 }
 
@@ -28,42 +28,42 @@ impl LocalAddress {
     }
 }
 
-/// What the administrator wishes to be told to others.
+/// The configured choice of address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wish {
     /// `--advertise`
     Address(IpAddr),
     /// `--interface`
     Interface(String),
-    /// Whatever is best.
+    /// Choose automatically.
     Any,
 }
 
-/// What an address must be good for.
+/// The requirements for the advertised address.
 #[derive(Clone, Debug, Default)]
 pub struct AddressNeeds<'a> {
-    /// Machines that this host is to meet.
+    /// The peers that this host must reach.
     pub peers: &'a [SocketAddr],
-    /// Some machines of the file are names that lead nowhere yet.
+    /// Whether some seed names do not resolve yet.
     pub is_unresolved: bool,
-    /// Whose addresses the others accept, if their file is this host's.
+    /// The addresses that peers accept, assuming that they have the same allowlist.
     pub valid: NetworkList,
-    /// What others are told now, so that nothing changes without need.
+    /// The currently advertised address, which is kept if possible.
     pub told: Option<IpAddr>,
-    /// A family in which nobody answers, while somebody does in the other one.
+    /// An address family that gets no replies while the other one does.
     pub silent: Option<Family>,
 }
 
-/// What others are told.
+/// The addresses to advertise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertised {
-    /// Where they reach this host.
+    /// The primary address.
     pub address: IpAddr,
-    /// Its other addresses, sorted, as many as a card holds.
+    /// The secondary addresses, sorted, as many as fit in a card.
     pub more: Vec<IpAddr>,
 }
 
-/// Why there is no address that others could be told.
+/// Why there is no address to advertise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdvertiseError {
     /// `--advertise`
@@ -75,19 +75,19 @@ pub enum AdvertiseError {
     /// `--interface`
     #[error("interface '{0}' has no address that peers can reach")]
     NoAddress(String),
-    /// Only loopback, link-local addresses and those of bridges within this host.
+    /// There are only loopback, link-local and host-internal bridge addresses.
     #[error("no interface has an address that peers can reach")]
     NoNetwork,
-    /// There is a network, but not theirs.
+    /// There is a network, but no route to the peers.
     #[error("no route to any seed host, such as {0}")]
     NoWay(SocketAddr),
-    /// Which of several networks is theirs is not known yet.
+    /// There are several networks, and it is not yet known which one the peers are on.
     #[error("none of the seed host names resolves yet")]
     Unresolved,
 }
 
 impl AdvertiseError {
-    /// Whether an address may come by itself: the network of this host is not up yet, or not all of it.
+    /// Whether an address may still appear because the network is not fully up yet.
     #[must_use]
     pub fn may_pass(&self) -> bool {
         match self {
@@ -110,8 +110,8 @@ pub fn local() -> Vec<LocalAddress> {
     found.into_iter().map(standing).collect()
 }
 
-/// Whether this host can be reached at `address`. Asks the kernel, since all of 127.0.0.0/8 is here and only one
-/// address of it is listed.
+/// Whether `address` is local. This asks the kernel, because all of 127.0.0.0/8 is local but only one address of it is
+/// listed.
 #[must_use]
 pub fn is_here(address: IpAddr) -> bool {
     match UdpSocket::bind((address, 0)) {
@@ -120,7 +120,7 @@ pub fn is_here(address: IpAddr) -> bool {
     }
 }
 
-/// The address from which datagrams to `peer` would leave.
+/// The source address of datagrams to `peer`.
 #[must_use]
 pub fn source_towards(peer: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr = if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
@@ -129,7 +129,7 @@ pub fn source_towards(peer: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip()).filter(|address| !address.is_unspecified())
 }
 
-/// What to tell others, where this host listens on `port`.
+/// Chooses the addresses to advertise for a daemon on `port`.
 pub fn choose(wish: &Wish, purpose: &AddressNeeds<'_>, port: u16) -> Result<Advertised, AdvertiseError> {
     let locals = local();
     let address = match wish {
@@ -144,7 +144,7 @@ pub fn choose(wish: &Wish, purpose: &AddressNeeds<'_>, port: u16) -> Result<Adve
     Ok(Advertised { address, more: others(&locals, address) })
 }
 
-/// The address that this host has, where it has one that others could use and no second one.
+/// This host's usable address, if it has exactly one.
 #[must_use]
 pub fn only_one() -> Option<IpAddr> {
     let usable = local().into_iter().filter(|local| local.is_usable() && local.standing == LinkState::Outward);
@@ -172,11 +172,11 @@ fn of_interface(locals: &[LocalAddress], name: &str, silent: Option<Family>) -> 
     first.map(|local| local.address).ok_or_else(|| AdvertiseError::NoAddress(name.to_owned()))
 }
 
-/// An address of the documentation (RFC 5737, RFC 3849): nobody's neighbour, so it shows the default route.
+/// A documentation address (RFC 5737, RFC 3849), which is on no local network and so reveals the default route.
 const FAR_AWAY: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
 
-/// The address that leads to the first peer; the one that is told now, where it leads to any. Without peers the one of the
-/// default route. What can't be meant is never one of them, and better none than that.
+/// The source address for the first peer, or the current address if it routes to any peer. Without peers, the address
+/// of the default route. Unsuitable addresses are never chosen, even if no other exists.
 fn any(
     locals: &[LocalAddress],
     purpose: &AddressNeeds<'_>,
@@ -200,7 +200,7 @@ fn any(
             leading.push(address);
         }
     }
-    // Of equals the first stays the first.
+    // Among equals, the first wins.
     leading.sort_by_key(|address| (!speaks(address), !valid.accepts(*address)));
     if let Some(address) = leading.first() {
         return Ok(*address);
@@ -216,7 +216,7 @@ fn any(
     let routed = far_away.filter(|address| standing(*address) == Some(LinkState::Outward));
     let outward = usable().filter(|local| local.standing == LinkState::Outward).map(|local| local.address);
     let mut candidates: Vec<IpAddr> = routed.chain(outward).collect();
-    // Whoever had a better one waits for it: a lease that is lost comes back.
+    // A host that had a better address waits for it, since a lost lease usually returns.
     if told.is_none() {
         candidates.extend(usable().map(|local| local.address));
     }
@@ -310,15 +310,15 @@ mod tests {
         check_any(&[("", "172.17.0.1")], &[peer], &[LO, DOCKER], Err(NoNetwork));
         check_any(&[], &[peer], &[LO, VIRTUAL], no_way());
         check_any(&[], &[peer], &[LO, ("eth0", "169.254.3.4"), ("eth0", "fe80::1")], Err(NoNetwork));
-        // Another network is there, theirs is not.
+        // Another network is up, but not the peers'.
         check_any(&[], &[peer], &[LO, ("eth1", "192.168.50.3")], no_way());
-        // What leads to a machine of the file is right, whatever it is called.
+        // An interface that routes to a seed host is right, whatever its name.
         check_any(&[("192.168.122.", "192.168.122.1")], &["192.168.122.7:1288"], &[LO, VIRTUAL], Ok("192.168.122.1"));
-        // Bridges come last, and those with nothing behind them never.
+        // Bridges come last, and empty ones are never chosen.
         check_any(&[], &[], &[LO, DOCKER, VIRTUAL, ("eth0", "10.0.0.5")], Ok("10.0.0.5"));
         check_any(&[("192.0.2.", "192.168.122.1")], &[], &[LO, VIRTUAL, ("eth0", "10.0.0.5")], Ok("10.0.0.5"));
         check_any(&[], &[], &[LO, DOCKER, VIRTUAL], Ok("192.168.122.1"));
-        // Names count as soon as they lead somewhere, and are waited for.
+        // Names count once they resolve, and are waited for until then.
         let named = |peers, is_unresolved| AddressNeeds { peers, is_unresolved, ..AddressNeeds::default() };
         let routes = [("10.77.", "10.77.0.3"), ("192.0.2.", "192.168.50.3")];
         let two: &[(&str, &str)] = &[LO, ("eth1", "192.168.50.3"), ("eth0", "10.77.0.3")];
@@ -327,7 +327,7 @@ mod tests {
         check(&routes, &named(&meant, true), two, Ok("10.77.0.3"));
         check(&routes, &named(&loopback, true), two, Err(Unresolved));
         check(&[], &named(&[], true), &[LO], Err(NoNetwork));
-        // A network of one machine alone.
+        // A single-machine network.
         check_any(&[("127.", "127.0.0.1")], &["127.0.0.2:1288"], &[LO, ("eth0", "10.0.0.5")], Ok("127.0.0.1"));
         check_any(&[("127.", "127.0.0.1"), ("10.77.", "10.77.0.3")], &["127.0.0.2:1288", peer], two, Ok("10.77.0.3"));
         let valid = NetworkList::new(vec![NetworkList::parse_line("127").unwrap()]);
@@ -344,10 +344,10 @@ mod tests {
             check(&routes, &told(address), LAB, Ok(address));
         }
         check(&routes, &told("10.2.0.5"), LAB, Ok("10.0.0.5"));
-        // A lost lease is no reason to move into a bridge of this host.
+        // A lost lease is no reason to switch to a host-internal bridge.
         let lonely = AddressNeeds { told: "10.0.0.5".parse().ok(), ..AddressNeeds::default() };
         check(&[], &lonely, &[("lo", "127.0.0.1"), ("virbr0", "192.168.122.1")], Err(AdvertiseError::NoNetwork));
-        // Nor is it where the prefixes of the lab are known.
+        // The same holds if the lab's prefixes are known.
         let valid = NetworkList::new(vec![NetworkList::parse_line("10.1").unwrap()]);
         check(
             &routes,

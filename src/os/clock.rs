@@ -1,4 +1,4 @@
-//! The one clock of the process, and the wall clock as a hint.
+//! The process's boot clock, and the wall clock as a hint.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use nix::time::{ClockId, clock_gettime};
 
 use crate::model::Timestamp;
 
-/// How far the wall clock may move against the boot clock before the machine counts as resumed or restored from
-/// a snapshot: no time daemon slews or steps a healthy clock that far.
+/// A larger jump of the wall clock relative to the boot clock means a resume or a snapshot restore. No time daemon
+/// slews or steps a healthy clock that far.
 const JUMP_MIN: Duration = Duration::from_secs(10);
 
 fn micros(clock: ClockId) -> i64 {
@@ -15,37 +15,37 @@ fn micros(clock: ClockId) -> i64 {
     time.tv_sec() * 1_000_000 + time.tv_nsec() / 1000
 }
 
-/// Now, on the clock that counts suspend.
+/// The current time on the boot clock, which includes suspend.
 #[must_use]
 pub fn now() -> Timestamp {
     Timestamp::from_micros(micros(ClockId::CLOCK_BOOTTIME))
 }
 
-/// Seconds since 1970, as far as this machine knows.
+/// The Unix time according to this machine.
 #[must_use]
 pub fn wall_seconds() -> u64 {
     u64::try_from(wall_micros() / 1_000_000).unwrap_or(0)
 }
 
-/// The wall clock, with which the kernel stamps what it receives.
+/// The wall clock, which the kernel uses for receive timestamps.
 pub(super) fn wall_micros() -> i64 {
     micros(ClockId::CLOCK_REALTIME)
 }
 
-/// Notices that the wall clock jumped against the boot clock.
+/// Detects jumps of the wall clock relative to the boot clock.
 #[derive(Debug)]
 pub struct JumpWatch {
     offset_micros: i64,
 }
 
 impl JumpWatch {
-    /// From the clocks as they stand.
+    /// Starts from the current clock values.
     #[must_use]
     pub fn start() -> Self {
         Self { offset_micros: wall_micros() - now().as_micros() }
     }
 
-    /// Whether the wall clock jumped since this was last asked.
+    /// Whether the wall clock has jumped since the last call.
     pub fn has_jumped(&mut self) -> bool {
         self.moved_to(wall_micros() - now().as_micros())
     }

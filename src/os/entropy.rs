@@ -4,16 +4,16 @@ use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 use rand::{CryptoRng, TryRng};
 
-/// Every Linux since 3.17 has it.
+/// getrandom(2) exists since Linux 3.17.
 const KERNEL: &str = "peermon requires getrandom(2)";
 
-/// 64 bits of the system's entropy. Waits only in the first moments after boot.
+/// 64 bits of system entropy. Blocks only just after boot.
 #[must_use]
 pub fn draw() -> u64 {
     SysRng.try_next_u64().expect(KERNEL)
 }
 
-/// So many bytes of it, for a key.
+/// Random bytes for a key.
 #[must_use]
 pub fn draw_bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
@@ -21,7 +21,7 @@ pub fn draw_bytes<const N: usize>() -> [u8; N] {
     bytes
 }
 
-/// All of it, for whoever draws as much as it needs.
+/// The system's random number generator.
 #[must_use]
 pub fn source() -> impl CryptoRng {
     UnwrapErr(SysRng)

@@ -1,6 +1,6 @@
-//! Files that a program serves (FUSE: lxcfs, sshfs). Whoever waits for an answer that such a program owes is kept by the kernel
-//! whatever signal comes (fs/fuse/dev.c, `request_wait_answer`), and with one thread its whole process and the ports that it has. So
-//! another process goes first.
+//! Guards reads from FUSE file systems such as lxcfs and sshfs. A thread that waits for a FUSE server cannot be killed
+//! (fs/fuse/dev.c, `request_wait_answer`), which keeps its whole process and that process's ports alive. Another
+//! process therefore tries the read first.
 
 use std::ffi::OsString;
 use std::fs;
@@ -8,8 +8,8 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Returns when the file at `path` has answered another process, at once where no program serves it; whether one does. Who waits
-/// here can be ended.
+/// If `path` is on FUSE, waits until another process has read it. Returns whether it is on FUSE. This wait can be
+/// interrupted.
 pub fn wait_for(path: &Path) -> bool {
     let is_served = fs::read("/proc/self/mountinfo").is_ok_and(|mounts| is_served(&mounts, path));
     if is_served {
@@ -18,9 +18,9 @@ pub fn wait_for(path: &Path) -> bool {
     is_served
 }
 
-/// The same wherever the file may lie, also behind a link.
+/// Waits for a trial read regardless of the file system, which also covers symbolic links.
 pub fn go_first(path: &Path) {
-    // What it cannot read is read all the same, by who says why.
+    // If the trial fails, the caller still reads the file and reports the error.
     let _ = Command::new("cat")
         .arg("--")
         .arg(path)
@@ -30,7 +30,7 @@ pub fn go_first(path: &Path) {
         .status();
 }
 
-/// Whether the last file system that was mounted nearest to `path` is a FUSE, as `mounts` has it (proc(5), mountinfo).
+/// Whether the latest, innermost mount that contains `path` is FUSE, according to `mounts` (mountinfo in proc(5)).
 #[must_use]
 pub fn is_served(mounts: &[u8], path: &Path) -> bool {
     let near = mounts.split(|byte| *byte == b'\n').filter_map(|line| {
@@ -42,7 +42,7 @@ pub fn is_served(mounts: &[u8], path: &Path) -> bool {
     near.max_by_key(|(depth, _)| *depth).is_some_and(|(_, is_fuse)| is_fuse)
 }
 
-/// Blanks, tabs, line ends and backslashes are written as `\` and three octal digits.
+/// Spaces, tabs, newlines and backslashes are escaped as `\` and three octal digits.
 #[must_use]
 pub fn unescaped(mut text: &[u8]) -> PathBuf {
     let mut bytes = Vec::with_capacity(text.len());

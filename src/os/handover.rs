@@ -1,6 +1,6 @@
-//! A TCP connection goes from the process that made it to the one that uses it, though the first becomes ssh, which
-//! closes all that it does not know. A *keeper* has it meanwhile: it listens on a Unix socket without a file, whose name
-//! is drawn, and serves only the user whom it belongs to. Descriptors travel as unix(7) says (SCM_RIGHTS).
+//! Passes a TCP connection from the process that opened it to ssh. That process executes ssh, which closes all unknown
+//! descriptors, so a *keeper* process holds the connection meanwhile. The keeper listens on an abstract Unix socket
+//! with a random name and serves only its own user. Descriptors are passed with SCM_RIGHTS (unix(7)).
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -15,39 +15,38 @@ use nix::sys::socket::{
 
 use super::{entropy, privileges};
 
-/// ssh asks for its connection a moment after it has started, on a machine that is busy many moments. After this long it has
-/// found another way or none; who comes too late makes a connection of its own. An sshd waits for twice as long
-/// (LoginGraceTime).
+/// How long the keeper waits. ssh asks for the connection soon after it starts, later on a busy machine. A late caller
+/// opens its own connection. sshd waits twice as long (LoginGraceTime).
 const KEPT_MAX: Duration = Duration::from_secs(60);
 
-/// Begins the name of each keeper's socket.
+/// The prefix of each keeper's socket name.
 const PREFIX: &str = "peermon-connection-";
 
-/// The way to a keeper that is about to start.
+/// The connection to a keeper that is about to start.
 #[derive(Debug)]
 pub struct Giver {
-    /// What the one who takes the connection is told.
+    /// The socket name to give to the receiver.
     pub name: String,
     stream: UnixStream,
 }
 
 impl Giver {
-    /// Also what the keeper is to have as its standard output, for [`keep`].
+    /// Also returns the listener, which becomes the keeper's standard output for [`keep`].
     pub fn new() -> io::Result<(Self, OwnedFd)> {
         let name = format!("{:016x}{:016x}", entropy::draw(), entropy::draw());
         let listener = UnixListener::bind_addr(&address(&name)?)?;
-        // The first in its queue, before anybody knows the name.
+        // Connect first, before any other process knows the name.
         let stream = UnixStream::connect_addr(&address(&name)?)?;
         Ok((Self { name, stream }, listener.into()))
     }
 
-    /// Gives it `connection`. Without it the keeper ends when this value does.
+    /// Passes `connection` to the keeper. Otherwise the keeper exits when this value is dropped.
     pub fn give(&self, connection: BorrowedFd<'_>) -> io::Result<()> {
         send(self.stream.as_fd(), connection.as_raw_fd())
     }
 }
 
-/// Keeps what is given at `listener` until it is taken.
+/// Receives a connection on `listener` and holds it until it is taken.
 pub fn keep(listener: OwnedFd) -> io::Result<()> {
     let listener = UnixListener::from(listener);
     listener.set_nonblocking(true)?;
@@ -55,7 +54,7 @@ pub fn keep(listener: OwnedFd) -> io::Result<()> {
     send(accept(&listener)?.as_fd(), given)
 }
 
-/// Takes what the keeper of this name has and passes it on through the socket `into`.
+/// Fetches the connection from the named keeper and passes it on through the socket `into`.
 pub fn take(name: &str, into: BorrowedFd<'_>) -> io::Result<()> {
     let keeper = UnixStream::connect_addr(&address(name)?)?;
     if !is_ours(&keeper)? {
@@ -78,7 +77,7 @@ fn is_ours(stream: &UnixStream) -> io::Result<bool> {
     Ok(getsockopt(stream, sockopt::PeerCredentials)?.uid() == privileges::own_uid())
 }
 
-/// The next of the user's own.
+/// Accepts the next connection from this user.
 fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
     let ends = Instant::now() + KEPT_MAX;
     loop {
@@ -91,7 +90,7 @@ fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
                 let millis = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
-                // Interrupted: looked at again.
+                // Retry after an interruption.
                 let _ = poll(&mut [PollFd::new(listener.as_fd(), PollFlags::POLLIN)], millis);
             }
             Err(error) => return Err(error),
@@ -99,7 +98,7 @@ fn accept(listener: &UnixListener) -> io::Result<UnixStream> {
     }
 }
 
-/// One byte, and `given` with it, as ssh expects it of a ProxyCommand.
+/// Sends one byte with the descriptor `given`, as ssh expects from a ProxyCommand.
 fn send(through: BorrowedFd<'_>, given: RawFd) -> io::Result<()> {
     let descriptors = [given];
     let with = [ControlMessage::ScmRights(&descriptors)];
@@ -107,7 +106,7 @@ fn send(through: BorrowedFd<'_>, given: RawFd) -> io::Result<()> {
     Ok(())
 }
 
-/// What came with one byte. It stays open as long as this process lives, which does nothing else.
+/// Receives one byte and its descriptor, which stays open until this short-lived process exits.
 fn receive(through: BorrowedFd<'_>) -> io::Result<RawFd> {
     let mut byte = [0];
     let mut byte = [IoSliceMut::new(&mut byte)];

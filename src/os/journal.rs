@@ -6,8 +6,8 @@ use std::os::fd::AsFd;
 
 use nix::sys::stat::fstat;
 
-/// Whether stderr is the stream that `JOURNAL_STREAM` names, which systemd set for it: a shell that sends stderr elsewhere
-/// passes the variable on all the same.
+/// Whether stderr is the stream named by `JOURNAL_STREAM`. The variable alone is not enough, because a shell that
+/// redirects stderr still passes it on.
 #[must_use]
 pub fn is_stderr(journal_stream: Option<&OsStr>) -> bool {
     journal_stream.is_some_and(|stream| names(stream, io::stderr()))

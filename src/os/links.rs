@@ -1,39 +1,39 @@
-//! The links of this host as /sys tells them: which of them lead out of it.
+//! Reads the network interfaces from /sys and determines which of them lead to other hosts.
 
 use std::fs;
 use std::path::Path;
 
 use nix::net::if_::if_nametoindex;
 
-/// Whether others are reached through a link.
+/// Whether an interface leads to other hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkState {
-    /// As far as the kernel knows.
+    /// It does, as far as the kernel knows.
     Outward,
-    /// A bridge of this host behind which only containers or virtual machines are: on each host it has the same address.
+    /// A bridge with only containers or virtual machines attached. It has the same address on every host.
     Inward,
-    /// It has no carrier, or is a bridge with nothing behind it.
+    /// It has no carrier, or is a bridge with nothing attached.
     Idle,
 }
 
 /// A link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Link {
-    /// As the kernel counts them.
+    /// The kernel's interface index.
     index: u32,
     name: String,
     has_carrier: bool,
     is_bridge: bool,
-    /// Whether it can be the end of a container or a virtual machine: a device without hardware or another one below it.
+    /// Whether it could be the endpoint of a container or virtual machine: it has neither hardware nor a lower device.
     is_end: bool,
     /// The bridge that it is a port of.
     master: Option<String>,
 }
 
-/// The name of the link that leads nowhere.
+/// The name of the loopback interface.
 pub(super) const LOOPBACK: &str = "lo";
 
-/// What programs that run containers and virtual machines call their bridges.
+/// The bridge names that container and virtual machine managers use.
 const BRIDGES: [&str; 12] = [
     "docker",
     "virbr",
@@ -49,19 +49,19 @@ const BRIDGES: [&str; 12] = [
     "mpqemubr",
 ];
 
-/// All links of this network. None where the kernel does not tell.
+/// All interfaces in this network namespace, or none if the kernel does not list them.
 #[must_use]
 pub fn links() -> Vec<Link> {
     let Ok(folder) = fs::read_dir("/sys/class/net") else { return Vec::new() };
     folder.filter_map(|entry| link_at(&entry.ok()?.path())).filter(is_of_this_network).collect()
 }
 
-/// A process may be in another network than the one that its /sys shows.
+/// /sys may show a different network namespace from the process's own.
 fn is_of_this_network(link: &Link) -> bool {
     if_nametoindex(&*link.name) == Ok(link.index)
 }
 
-/// How the link called `name` stands, among `links`.
+/// Classifies the interface `name` among `links`.
 #[must_use]
 pub fn standing(name: &str, links: &[Link]) -> LinkState {
     let by_name = if is_called_as_a_bridge(name) { LinkState::Inward } else { LinkState::Outward };
@@ -89,14 +89,14 @@ fn is_called_as_a_bridge(name: &str) -> bool {
         || BRIDGES.iter().any(|bridge| name.strip_prefix(bridge).is_some_and(follows))
 }
 
-/// What `/sys/class/net` has of a link.
+/// Reads an interface from `/sys/class/net`.
 fn link_at(folder: &Path) -> Option<Link> {
     let read = |file: &str| fs::read_to_string(folder.join(file)).unwrap_or_default().trim().to_owned();
     let master = fs::read_link(folder.join("master")).ok();
     Some(Link {
         index: read("ifindex").parse().ok()?,
         name: folder.file_name()?.to_str()?.to_owned(),
-        // Many that have no cable do not know.
+        // Many interfaces without a cable report an unknown state.
         has_carrier: matches!(&*read("operstate"), "up" | "unknown"),
         is_bridge: folder.join("bridge").is_dir(),
         is_end: is_end(folder, &read("uevent"), &read("iflink")),
@@ -104,8 +104,8 @@ fn link_at(folder: &Path) -> Option<Link> {
     })
 }
 
-/// One end of a `veth`, or a `tun`, `tap` or `dummy`: those have no type, while a bond, a VLAN or a VXLAN says what it is. A
-/// `team` has links below it, and a tunnel's other end is in no network of this host.
+/// A `veth` end, `tun`, `tap` or `dummy` has no device type, whereas a bond, VLAN or VXLAN has one. A `team` has lower
+/// devices, and a tunnel's other end is not on this host.
 fn is_end(folder: &Path, uevent: &str, iflink: &str) -> bool {
     let is_virtual = fs::canonicalize(folder).is_ok_and(|path| path.starts_with("/sys/devices/virtual"));
     let has_lower = || {
@@ -158,7 +158,7 @@ mod tests {
             ("docker1", LinkState::Inward),
             ("wg0", LinkState::Outward),
             ("eth2", LinkState::Outward),
-            // The kernel did not tell of these.
+            // The kernel does not list these.
             ("virbr0", LinkState::Inward),
             ("br-0123456789ab", LinkState::Inward),
             ("podman3", LinkState::Inward),

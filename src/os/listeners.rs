@@ -1,4 +1,4 @@
-//! As whom somebody listens on a TCP port of this host: `/proc/net/tcp` and `/proc/net/tcp6`.
+//! Finds the owners of local TCP listeners in `/proc/net/tcp` and `/proc/net/tcp6`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,21 +11,21 @@ const LISTENING: &str = "0A";
 /// One listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listener {
-    /// As whom.
+    /// The owner's user id.
     pub uid: u32,
-    /// How many connections nobody there has accepted yet.
+    /// The number of connections waiting to be accepted.
     pub waiting: u32,
-    /// Of its socket.
+    /// The socket's inode.
     pub inode: u64,
 }
 
-/// The users whose sockets would accept a connection to `address`. Usually one; none where the kernel shows none to
-/// us.
+/// The users whose sockets would accept a connection to `address`. There is usually one, or none if the kernel hides
+/// the socket.
 pub fn uids(address: SocketAddr) -> io::Result<Vec<u32>> {
     Ok(at(address)?.iter().map(|listener| listener.uid).collect())
 }
 
-/// Those that would accept a connection to `address`. Looking does not connect: nobody there hears of it.
+/// The listeners that would accept a connection to `address`. This does not connect, so they notice nothing.
 pub fn at(address: SocketAddr) -> io::Result<Vec<Listener>> {
     let tcp = fs::read_to_string("/proc/net/tcp")?;
     let tcp6 = match fs::read_to_string("/proc/net/tcp6") {
@@ -36,14 +36,14 @@ pub fn at(address: SocketAddr) -> io::Result<Vec<Listener>> {
     Ok(at_in(&[&tcp, &tcp6], address))
 }
 
-/// TCP ports at which somebody listens, at whatever address. None where the kernel shows none to us.
+/// The TCP ports that have a visible listener on any address.
 #[must_use]
 pub fn ports() -> BTreeSet<u16> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|file| fs::read_to_string(file).unwrap_or_default());
     tables.iter().flat_map(|table| table.lines()).filter_map(port_in).collect()
 }
 
-/// The port of one line of such a table, where somebody listens there.
+/// The port in one line of the table, if the line is a listener.
 #[must_use]
 pub fn port_in(line: &str) -> Option<u16> {
     let columns: Vec<&str> = line.split_ascii_whitespace().take(4).collect();
@@ -51,8 +51,8 @@ pub fn port_in(line: &str) -> Option<u16> {
     u16::from_str_radix(local.split_once(':')?.1, 16).ok()
 }
 
-/// The same, from the text of the tables. Only the listener's own line tells its user: a connection that it has
-/// not accepted yet is root's there.
+/// Finds the listeners in the text of the tables. Only the listener's own line shows its user: a connection that has
+/// not been accepted yet is listed as root's.
 fn at_in(tables: &[&str], address: SocketAddr) -> Vec<Listener> {
     let listeners: Vec<(BindScope, Listener)> =
         tables.iter().flat_map(|table| table.lines().skip(1)).filter_map(|line| listener_in(line, address)).collect();
@@ -60,25 +60,25 @@ fn at_in(tables: &[&str], address: SocketAddr) -> Vec<Listener> {
     listeners.iter().filter(|(reach, _)| Some(*reach) == nearest).map(|(_, listener)| *listener).collect()
 }
 
-/// The users alone.
+/// Returns only the users.
 #[must_use]
 pub fn uids_in(tables: &[&str], address: SocketAddr) -> Vec<u32> {
     at_in(tables, address).iter().map(|listener| listener.uid).collect()
 }
 
-/// Which addresses a listener takes. Of several the kernel gives a connection to the first in this order.
+/// The addresses that a listener accepts, in the kernel's order of preference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum BindScope {
-    /// The one that was asked for.
+    /// Exactly the requested address.
     Exactly,
-    /// All of IPv4.
+    /// All IPv4 addresses.
     AllOfV4,
-    /// All there are; or all of IPv6, which the table does not tell apart.
+    /// All addresses, or all IPv6 addresses; the table does not distinguish them.
     All,
 }
 
 impl BindScope {
-    /// That of a listener at `local`, where it takes connections to `wanted`.
+    /// The scope of a listener at `local`, if it accepts connections to `wanted`.
     fn of(local: IpAddr, wanted: IpAddr) -> Option<Self> {
         let wanted = wanted.to_canonical();
         match local {
@@ -90,8 +90,8 @@ impl BindScope {
     }
 }
 
-/// `sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode …`. Of a listener rx are the connections that
-/// wait to be accepted.
+/// `sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode …`. For a listener, rx is the length of
+/// the accept queue.
 fn listener_in(line: &str, address: SocketAddr) -> Option<(BindScope, Listener)> {
     let columns: Vec<&str> = line.split_ascii_whitespace().take(10).collect();
     let [_, local, _, LISTENING, queues, _, _, uid, _, inode] = columns[..] else { return None };
@@ -104,7 +104,7 @@ fn listener_in(line: &str, address: SocketAddr) -> Option<(BindScope, Listener)>
     Some((BindScope::of(ip_of(ip)?, address.ip())?, listener))
 }
 
-/// Eight digits, or four times eight: each the number that a word of the address is in this machine's order.
+/// Parses 8 or 32 hex digits. Each group of eight is one word of the address in native byte order.
 pub(super) fn ip_of(hex: &str) -> Option<IpAddr> {
     let word = |at: usize| Some(u32::from_str_radix(hex.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
     match hex.len() {
@@ -129,9 +129,9 @@ mod tests {
     use super::*;
     use crate::os::privileges::own_uid;
 
-    /// As a kernel printed them: user 1000 listens at 127.0.0.1:1981, root at *:1982 and at [::1]:1983, user 1001 at
-    /// [::]:1984 and [::]:1981, user 1002 at [::ffff:127.0.0.1]:1986. The line in state 01 is a connection to 127.0.0.1:1985 that
-    /// nobody accepted yet.
+    /// Real kernel output: user 1000 listens at 127.0.0.1:1981, root at *:1982 and at [::1]:1983, user 1001 at
+    /// [::]:1984 and [::]:1981, user 1002 at [::ffff:127.0.0.1]:1986. The line in state 01 is a connection to
+    /// 127.0.0.1:1985 that has not been accepted yet.
     const TCP: &str = "\
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode                                                     
    0: 0100007F:07BD 00000000:0000 0A 00000000:00000000 00:00000000 00000000  1000        0 528 1 00000000bac99f86 100 0 0 10 0                       

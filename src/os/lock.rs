@@ -1,4 +1,4 @@
-//! One run at a time: a lock that the kernel lets go of however the process ends.
+//! An exclusive file lock, which the kernel releases however the process ends.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -8,13 +8,14 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg, OFlag};
 
-/// Held as long as the value lives.
+/// The lock is held until this value is dropped.
 #[derive(Debug)]
 pub struct Lock {
     _held: Flock<File>,
 }
 
-/// Takes the lock at `path`; `None`: another process has it. The file stays: whoever opened it may be waiting for it.
+/// Takes the lock at `path`, or returns `None` if another process holds it. The file is never removed, because another
+/// process may be waiting on it.
 pub fn take(path: &Path) -> io::Result<Option<Lock>> {
     let flags = OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let file = OpenOptions::new()

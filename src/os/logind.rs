@@ -1,4 +1,4 @@
-//! logind, which may end what a login leaves behind.
+//! Detects whether logind will kill processes at logout.
 
 use std::fs;
 use std::path::Path;
@@ -6,25 +6,25 @@ use std::time::Duration;
 
 use super::{privileges, processes, tool};
 
-/// Who goes on when logged out has a file of that name here, as loginctl makes it.
+/// The directory in which loginctl creates a file for each lingering user.
 pub const LINGERING: &str = "/var/lib/systemd/linger";
 
-/// It answers at once, or there is none.
+/// logind responds immediately if it is running.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// What becomes of a process of this login that should outlive it.
+/// Whether a process of this login can outlive it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outliving {
-    /// It does.
+    /// It survives.
     ByItself,
-    /// It does where the user's own service manager runs it, which goes on by linger.
+    /// It survives if it runs under the user's service manager, which lingers.
     UnderManager,
-    /// It ends with the login (`KillUserProcesses`).
+    /// It is killed at logout (`KillUserProcesses`).
     Never,
 }
 
 impl Outliving {
-    /// For this process's login.
+    /// Checks the login of this process.
     #[must_use]
     pub fn of_login() -> Self {
         let user = processes::user_name(privileges::own_uid());
@@ -43,7 +43,7 @@ fn is_in_session(cgroup: &str) -> bool {
     cgroup.split(['/', '\n']).any(|part| part.starts_with("session-") && part.ends_with(".scope"))
 }
 
-/// What logind is told by its administrator, as busctl prints it.
+/// logind's configuration, as busctl prints it.
 fn property(name: &str) -> String {
     let object = ["org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager"];
     let words = [&["get-property"], &object[..], &[name]].concat();

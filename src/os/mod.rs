@@ -1,4 +1,4 @@
-//! The only code that asks the kernel: /proc, clock, entropy, privileges, addresses, sockets.
+//! The interface to the kernel: /proc, clocks, entropy, privileges, addresses and sockets.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: clocks, entropy and system calls")]
 
 pub mod addresses;

@@ -1,4 +1,4 @@
-//! Files that are there as a whole or not at all: new ones, and such as take the place of another.
+//! Creates and replaces files atomically.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
@@ -9,11 +9,10 @@ use std::path::{Path, PathBuf};
 use super::entropy;
 use super::privileges::own_uid;
 
-/// Makes the file at `path` with `text` in it, for its owner alone (mode 0600). What is there already stays
-/// ([`io::ErrorKind::AlreadyExists`]), whatever it is. On any failure, a full disk too, nothing new is left. A `group` that it is
-/// lent to may read it too (mode 0640).
+/// Creates the file at `path` with `text` and mode 0600, or 0640 if `group` is given. Fails with
+/// [`io::ErrorKind::AlreadyExists`] if anything exists there. No failure, even a full disk, leaves a new file behind.
 pub fn create(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
-    // First as a temporary file beside it, which then gets its name: a link is refused where something has that name.
+    // Write a temporary file and hard-link it, which fails if the name exists.
     let temporary = Temporary::with_secret(path, text, group)?;
     fs::hard_link(&temporary.path, path)?;
     drop(temporary);
@@ -21,12 +20,13 @@ pub fn create(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the folder in which `path` lies, and what is missing above it, for its owner alone, as the XDG Base Directory Specification has it.
+/// Creates the missing parent directories of `path`, accessible only to the owner as the XDG Base Directory
+/// Specification requires.
 pub fn make_folder_of(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |folder| DirBuilder::new().recursive(true).mode(0o700).create(folder))
 }
 
-/// As [`create`], in the place of whatever is there: who could read that need not be who may read this.
+/// Like [`create`], but replaces any existing file without keeping its permissions, which may be too wide.
 pub fn replace_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
     let temporary = Temporary::with_secret(path, text, group)?;
     fs::rename(&temporary.path, path)?;
@@ -37,10 +37,9 @@ pub fn replace_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result
 /// Longest chain of symbolic links that is followed, as in the kernel.
 const LINKS_MAX: usize = 40;
 
-/// Puts `text` where `path` is: the old content or the new is there, never a part of one, whenever this process or
-/// the machine ends, and on any failure the old one. A file keeps its permissions; a symbolic link stays one, and what
-/// it leads to is replaced; a pipe, a device or what this process has open (`/dev/fd/63`) is written straight. A folder
-/// is refused.
+/// Replaces the contents of `path` atomically: a crash leaves either the old or the new contents, and any failure the
+/// old. A file keeps its permissions. A symbolic link is kept and its target is replaced. A pipe, a device or an open
+/// descriptor (`/dev/fd/63`) is written directly. A directory is an error.
 pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
     let text = text.as_ref();
     let target = match behind_links(path)? {
@@ -56,7 +55,7 @@ pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
     };
     let temporary = Temporary::beside(&target)?;
     if let Some(old) = &old {
-        // Whose it is can be kept only by root; for everybody else it is theirs already, or becomes so.
+        // Only root can preserve the owner. For other users the file is theirs already or becomes theirs.
         let _ = fchown(&temporary.file, Some(old.uid()), Some(old.gid()));
         temporary.file.set_permissions(Permissions::from_mode(old.mode() & 0o7777))?;
     } else {
@@ -68,8 +67,7 @@ pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
     Ok(())
 }
 
-/// Puts `text` into the file at `path`, for its owner alone (mode 0600). Whoever reads it meanwhile sees all of it or
-/// nothing. Nothing waits for the disk: for a file that is worth nothing a moment later.
+/// Writes `text` to `path` with mode 0600, atomically for readers but without syncing. For short-lived files.
 pub fn pass(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
     let temporary = Temporary::beside(path)?;
     (&temporary.file).write_all(text.as_ref())?;
@@ -82,15 +80,15 @@ pub fn is_stdout(path: &Path) -> bool {
     matches!(behind_links(path), Ok(LinkTarget::Open { descriptor: 1, .. }))
 }
 
-/// Where a path leads.
+/// What a path resolves to.
 enum LinkTarget {
-    /// To a file, which may not be there yet.
+    /// A file, which may not exist yet.
     File(PathBuf),
-    /// To what this process has open under a number. The links in that folder are none: what they show is no path.
+    /// An open descriptor of this process. Such links are magic: their targets are not real paths.
     Open { path: PathBuf, descriptor: u32 },
 }
 
-/// Where `path` leads.
+/// Resolves `path`.
 fn behind_links(path: &Path) -> io::Result<LinkTarget> {
     let mut target = path.to_owned();
     for _ in 0..LINKS_MAX {
@@ -108,7 +106,7 @@ fn behind_links(path: &Path) -> io::Result<LinkTarget> {
     Err(io::Error::from_raw_os_error(nix::libc::ELOOP))
 }
 
-/// The number that stands in `/proc/PID/fd` of this process, by whichever of its names (`/dev/fd`, `/proc/self/fd`).
+/// The descriptor number, if the path is in this process's `/proc/PID/fd` under any name (`/dev/fd`, `/proc/self/fd`).
 fn own_descriptor(path: &Path) -> Option<u32> {
     let descriptor = path.file_name()?.to_str()?.parse().ok()?;
     let folder = fs::canonicalize(folder_of(path)).ok()?;
@@ -116,8 +114,8 @@ fn own_descriptor(path: &Path) -> Option<u32> {
     (folder.starts_with(own) && folder.ends_with("fd")).then_some(descriptor)
 }
 
-/// Refuses what the kernel refuses whoever opens a file (protected_symlinks in proc(5)): a link in a folder where all may
-/// write, such as `/tmp`, that neither this user nor the folder's owner made.
+/// Applies the kernel's protected_symlinks rule (proc(5)): refuses a link in a world-writable directory such as `/tmp`
+/// unless this user or the directory's owner owns it.
 fn check_link(link: &Path) -> io::Result<()> {
     const STICKY_AND_OPEN_TO_ALL: u32 = 0o1002;
     let (made, folder) = (fs::symlink_metadata(link)?, fs::metadata(folder_of(link))?);
@@ -128,14 +126,14 @@ fn check_link(link: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// What others may not do with new files of this process. Reading it means setting it; a command has one thread.
+/// The process's umask. Reading it requires setting it, which is safe because a command is single-threaded.
 fn umask() -> u32 {
     let mask = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     nix::sys::stat::umask(mask);
     mask.bits()
 }
 
-/// So that a name survives a crash; some file systems cannot.
+/// Syncs the directory so that the name survives a crash. Some file systems do not support this.
 fn sync_folder_of(path: &Path) {
     if let Ok(folder) = File::open(folder_of(path)) {
         let _ = folder.sync_all();
@@ -146,7 +144,7 @@ fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Goes with the value.
+/// A temporary file that is removed on drop.
 struct Temporary {
     path: PathBuf,
     file: File,
@@ -157,14 +155,14 @@ impl Temporary {
         let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
         let mut hidden = OsString::from(".");
         hidden.push(name);
-        // Hosts that share a home have processes of the same number.
+        // Process ids are not unique among hosts that share a home directory.
         hidden.push(format!(".new.{:016x}", entropy::draw()));
         let path = folder_of(path).join(hidden);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
         Ok(Self { path, file })
     }
 
-    /// With `text`, for its owner and that group alone.
+    /// Creates it with `text`, accessible only to its owner and the given group.
     fn with_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<Self> {
         let temporary = Self::beside(path)?;
         if let Some(group) = group {

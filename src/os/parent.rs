@@ -1,4 +1,4 @@
-//! Who started this process, and whether others still live.
+//! Identifies the parent process and checks whether other processes are still running.
 
 use std::ffi::OsString;
 use std::fs;
@@ -6,32 +6,31 @@ use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
-/// Where the start time stands in `/proc/PID/stat`, counted behind the name, which is the second field and may hold
-/// spaces (proc_pid_stat(5): field 22).
+/// The position of the start time in `/proc/PID/stat`, counted after the name, which is the second field and may
+/// contain spaces (proc_pid_stat(5): field 22).
 const START_TIME: usize = 19;
 
 /// The process that started this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parent {
-    /// `PID.START`, as long as both are in `/proc`: no other process has it, before, after or on another machine that
-    /// shares a home with this one.
+    /// `PID.START`, if `/proc` has both. It is unique over time and among machines that share a home directory.
     pub mark: String,
-    /// Its executable, where that may be seen.
+    /// Its executable, if that is visible.
     pub program: Option<PathBuf>,
-    /// What the kernel calls it: the name of what was executed, cut to 15 bytes.
+    /// Its command name, truncated to 15 bytes by the kernel.
     pub name: String,
-    /// What it was called with, without its name.
+    /// Its arguments, without the program name.
     pub arguments: Vec<OsString>,
 }
 
 impl Parent {
-    /// This process's own.
+    /// The parent of this process.
     pub fn of_process() -> io::Result<Self> {
         let folder = PathBuf::from(format!("/proc/{}", nix::unistd::getppid()));
         let words = fs::read(folder.join("cmdline"))?;
         let words = words.split(|byte| *byte == 0).map(|word| OsString::from_vec(word.to_vec()));
         let mut arguments: Vec<OsString> = words.skip(1).collect();
-        // Each word is ended by a zero.
+        // Each argument is NUL-terminated.
         arguments.pop();
         Ok(Self {
             mark: mark(&fs::read_to_string(folder.join("stat"))?).ok_or(io::ErrorKind::InvalidData)?,
@@ -42,7 +41,8 @@ impl Parent {
     }
 }
 
-/// Where this process counts processes: another machine, and another container, has another name. Homes may be shared.
+/// Identifies this process's PID namespace. It differs between machines and containers, which may share a home
+/// directory.
 pub fn realm() -> io::Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let numbers = fs::read_link("/proc/self/ns/pid")?;
@@ -50,19 +50,19 @@ pub fn realm() -> io::Result<String> {
     Ok(format!("{}-{digits}", boot.split('-').next().unwrap_or_default()))
 }
 
-/// Whether the process of this [`Parent::mark`], in this [`realm`], is still there.
+/// Whether the process with this [`Parent::mark`], in this [`realm`], is still running.
 pub fn lives(wanted: &str) -> bool {
     let pid = wanted.split('.').next().and_then(|pid| pid.parse().ok());
     pid.and_then(mark_of).as_deref() == Some(wanted)
 }
 
-/// Which process `pid` is, on which machine: `PID START REALM`. No other one is ever called so.
+/// A globally unique identifier of process `pid`: `PID START REALM`.
 #[must_use]
 pub fn identity(pid: u32) -> Option<String> {
     Some(format!("{} {}", mark_of(pid)?.replace('.', " "), realm().ok()?))
 }
 
-/// The [`Parent::mark`] of process `pid`. `None`: there is none, or only its exit code is left.
+/// The [`Parent::mark`] of process `pid`, or `None` if it does not exist or is a zombie.
 fn mark_of(pid: u32) -> Option<String> {
     mark(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }

@@ -1,5 +1,4 @@
-//! A connection to another program on this host, and as whom that program runs. Nothing here waits longer than it
-//! is told.
+//! A connection to another local program, and the user that it runs as. Every operation has a timeout.
 
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
@@ -19,7 +18,7 @@ impl PeerConnection {
     /// Connects to the Unix socket at `path`.
     pub fn at_path(path: &Path, patience: Duration) -> io::Result<Self> {
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-        // Where a thousand others wait to be let in, connecting waits too, and this bounds it.
+        // Connecting blocks if the listen queue is full, so it needs the timeout too.
         socket.set_write_timeout(Some(patience))?;
         socket.connect(&SockAddr::unix(path)?)?;
         Ok(Self(socket))
@@ -32,8 +31,8 @@ impl PeerConnection {
         Ok(Self(socket))
     }
 
-    /// As whom those run who may answer: for a Unix socket whoever began to listen, for TCP whoever listens now. Empty
-    /// where the kernel does not say, as over TCP to another host.
+    /// The users that may be answering: the listener's creator for a Unix socket, or the current listeners for TCP.
+    /// Empty if the kernel does not know, as for a remote host.
     pub fn uids(&self) -> io::Result<Vec<u32>> {
         match self.0.peer_addr()?.as_socket() {
             Some(address) => listeners::uids(address),
@@ -41,7 +40,7 @@ impl PeerConnection {
         }
     }
 
-    /// The process that began to listen on the Unix socket, where it is seen from here.
+    /// The process that created the Unix listener, if it is visible from here.
     #[must_use]
     pub fn process(&self) -> Option<i32> {
         let process = getsockopt(&self.0, sockopt::PeerCredentials).ok()?.pid();
@@ -54,7 +53,7 @@ impl PeerConnection {
         self.0.write_all(bytes)
     }
 
-    /// Reads what is there, or waits for the first of it. Zero: the other side closed.
+    /// Reads the available bytes, waiting for the first. Zero means that the peer closed the connection.
     pub fn read(&mut self, into: &mut [u8], patience: Duration) -> io::Result<usize> {
         self.0.set_read_timeout(Some(at_least_a_moment(patience)))?;
         loop {
@@ -66,7 +65,7 @@ impl PeerConnection {
     }
 }
 
-/// Zero would mean to the kernel: wait for ever.
+/// The kernel treats zero as no timeout.
 fn at_least_a_moment(patience: Duration) -> Duration {
     patience.max(Duration::from_millis(1))
 }

@@ -1,4 +1,4 @@
-//! Becoming user `peermon`, wholly and for good.
+//! Drops root privileges permanently by switching to user `peermon`.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -11,15 +11,15 @@ use nix::unistd::{
     Gid, Group, Uid, User, getgroups, getresgid, getresuid, getuid, setgroups, setresgid, setresuid, setuid,
 };
 
-/// As whom the host's own daemon runs.
+/// The user that the system daemon runs as.
 pub const USER: &str = "peermon";
 
 /// A user that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Account {
-    /// Its number.
+    /// Its user id.
     pub uid: u32,
-    /// Its group.
+    /// Its group id.
     pub gid: u32,
 }
 
@@ -31,10 +31,10 @@ pub enum DropError {
     Refused {
         /// Which step.
         step: &'static str,
-        /// Why.
+        /// The error.
         errno: Errno,
     },
-    /// All steps were taken, and something is left.
+    /// All steps succeeded, but some privilege remains.
     #[error("became user {USER}, but {0}")]
     NotWhole(&'static str),
 }
@@ -45,23 +45,23 @@ pub fn own_uid() -> u32 {
     getuid().as_raw()
 }
 
-/// Whether `path` belongs to this user: itself, not what a link there leads to.
+/// Whether this user owns `path` itself, without following a symbolic link.
 #[must_use]
 pub fn owns(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|file| file.uid() == own_uid())
 }
 
-/// User `peermon`; `None` where there is none.
+/// User `peermon`, or `None` if it does not exist.
 #[must_use]
 pub fn account() -> Option<Account> {
     let user = User::from_name(USER).ok().flatten()?;
     Some(Account { uid: user.uid.as_raw(), gid: user.gid.as_raw() })
 }
 
-/// As whom the machine runs programs in facts.d.
+/// The user that runs the system's programs in facts.d.
 const PROGRAMS_USER: &str = "peermon-facts";
 
-/// That user's id, where there is one.
+/// That user's id, if it exists.
 #[must_use]
 pub fn runner_of_programs() -> Option<u32> {
     User::from_name(PROGRAMS_USER).ok().flatten().map(|user| user.uid.as_raw())
@@ -73,21 +73,21 @@ pub fn group() -> Option<u32> {
     Group::from_name(USER).ok().flatten().map(|group| group.gid.as_raw())
 }
 
-/// Whose members may say that this host takes no work. Nobody is in it unless an administrator makes it.
+/// The group whose members may drain this host. It exists only if an administrator creates it.
 const ADMINS: &str = "peermon-admin";
 
-/// That group's id, where there is one.
+/// That group's id, if it exists.
 #[must_use]
 pub fn admins() -> Option<u32> {
     Group::from_name(ADMINS).ok().flatten().map(|group| group.gid.as_raw())
 }
 
-/// Gives up root for `account`: groups, group, user, and the way back; then looks whether that is so. Before any
-/// thread is started.
+/// Switches to `account` permanently (supplementary groups, group and user), then verifies the result. Call this before
+/// starting any thread.
 pub fn drop_to(account: Account) -> Result<(), DropError> {
     let (uid, gid) = (Uid::from_raw(account.uid), Gid::from_raw(account.gid));
     let refused = |step| move |errno| DropError::Refused { step, errno };
-    // Whose socket it will make.
+    // Keep the administrators' group, for which the daemon creates a socket.
     let admins = admins().map(Gid::from_raw);
     let groups: Vec<Gid> = std::iter::once(gid).chain(admins).collect();
     setgroups(&groups).map_err(refused("setgroups"))?;
@@ -97,18 +97,18 @@ pub fn drop_to(account: Account) -> Result<(), DropError> {
     check(uid, gid, &groups)
 }
 
-/// Whose eyes this process's memory, in which the network's key will be, is kept from.
+/// How far to protect the process memory, which will hold the cluster key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeptFrom {
-    /// From all but root: also from other processes of the same user.
+    /// From all users but root, including other processes of the same user.
     Everybody,
-    /// From the disk alone: other processes of the same user can read the key's file, and may look.
+    /// Only from core dumps. Other processes of the same user can read the key file anyway.
     Dumps,
 }
 
-/// Keeps it from them. A kernel that refuses ends no daemon.
+/// Applies the protection. A failure does not stop the daemon.
 pub fn close_memory(from: KeptFrom) {
-    // One byte is as good as nothing, and tells programs that take dumps through a pipe too (core(5)).
+    // A limit of one byte disables dumps, including those piped to a program (core(5)).
     let least = |(_, hard): (u64, u64)| hard.min(1);
     if let Ok(limits) = getrlimit(Resource::RLIMIT_CORE)
         && limits != (least(limits), least(limits))

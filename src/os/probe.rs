@@ -1,6 +1,6 @@
-//! Which of several servers takes a connection first and greets as sshd does (in the manner of RFC 8305, "Happy
-//! Eyeballs"). The connection is kept for whoever logs in: an sshd counts one that ends without a login against the
-//! address that it came from (PerSourcePenalties, since OpenSSH 9.8).
+//! Finds the first of several servers that accepts a connection and sends an ssh banner, in the manner of RFC 8305
+//! (Happy Eyeballs). The connection is kept for the login, because sshd penalises the source of a connection that ends
+//! without one (PerSourcePenalties, since OpenSSH 9.8).
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -15,85 +15,86 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::entropy;
 
-/// The next host is tried when the one before has not answered for this long. A connection that is not made yet can be
-/// given up without anybody there seeing it.
+/// The next host is tried if the previous one has not responded for this long. A connection that is not yet established
+/// can be abandoned without sshd noticing.
 const HEAD_START: Duration = Duration::from_millis(100);
 
-/// A host that has not answered by then is silent: a second try of the kernel would come after a second. Nor is one
-/// waited for any longer alone that takes the connection and does not greet.
+/// A host that has not responded by then is silent; the kernel would retransmit only after a second. This is also the
+/// longest exclusive wait for a banner.
 const PATIENCE: Duration = Duration::from_millis(750);
 
-/// Where two hosts take connections and do not greet, no third is tried: then all are slow, and each that is left again has had a
-/// connection without a login.
+/// If two hosts accept connections but send no banner, no third is tried: all are probably slow, and each abandoned
+/// connection incurs a penalty.
 const HELD_MAX: usize = 2;
 
-/// Where a server greets in small pieces, it is looked this often whether the next one is there.
+/// The polling interval while a banner arrives in pieces.
 const PIECES_PAUSE: Duration = Duration::from_millis(5);
 
-/// Where all that take connections hang up, they are tried again for this long: a full sshd (MaxStartups) has room again
-/// when those who are about to log in have, and one that keeps an address out (PerSourcePenalties) takes it again after
-/// 15 s at least.
+/// If all hosts that accept connections close them, they are retried for this long. An overloaded sshd (MaxStartups)
+/// recovers once pending logins finish, and a penalty (PerSourcePenalties) lasts at least 15 s.
 const RETRIES_SPAN: Duration = Duration::from_secs(20);
 
-/// After this long that is worth a word.
+/// The user is told about the retries after this long.
 const RETRIES_UNTOLD: Duration = Duration::from_secs(2);
 
-/// The first pause before they are tried again, and the longest, to which it doubles. Each is drawn from half of it to
-/// one and a half, so that many who were turned away don't come back together.
+/// The first and the longest pause between retries, which doubles. Each is jittered by ±50% so that rejected clients do
+/// not return together.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(800);
 
-/// Who says more than so many bytes before it greets is no sshd (OpenSSH's ssh bears 1,024 lines; no sshd says one).
+/// A server that sends more bytes before its banner is not sshd. OpenSSH's client tolerates 1,024 lines, but no sshd
+/// sends any.
 const WORDS_MAX: usize = 8 << 10;
 
-/// Most that is told of what it said.
+/// The longest quotation of a server's message.
 const TOLD_MAX: usize = 80;
 
-/// How a server begins the line in which it greets (RFC 4253, 4.2).
+/// The prefix of an ssh banner (RFC 4253, 4.2).
 const GREETING: &[u8] = b"SSH-";
 
-/// Where a host is to be tried.
+/// How to probe a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeTarget {
-    /// At these, in this order.
+    /// At these addresses, in order.
     At(Vec<SocketAddr>),
-    /// Nowhere: it is taken unseen when its turn comes.
+    /// Not at all: it is chosen without a probe when its turn comes.
     Unseen,
-    /// Nowhere, and it can't be taken.
+    /// Not at all, and it cannot be chosen.
     Nowhere,
 }
 
-/// What came of one host.
+/// The result for one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
-    /// It was taken: it greets, or nobody greets and it at least holds the connection, or it was to be taken unseen.
+    /// It was chosen: it sent a banner, or held the connection while no host sent one, or needed no probe.
     Taken,
-    /// It takes connections and does not greet.
+    /// It accepts connections but sends no banner.
     HoldsBack,
-    /// It, or somebody on the way, takes connections and ends them, with these words.
+    /// It or a middlebox accepted the connection and closed it, with this message.
     HungUp(String),
-    /// It, or somebody on the way, says no.
+    /// It or a middlebox refused the connection.
     Refused,
-    /// It said nothing in time.
+    /// It did not respond in time.
     Silent,
-    /// There is no way to it.
+    /// It is unreachable.
     Nowhere,
-    /// Another one was taken before this one was tried.
+    /// Another host was chosen before this one was tried.
     NotTried,
 }
 
-/// What came of all.
+/// The results for all hosts.
 #[derive(Debug)]
 pub struct ProbeOutcome {
-    /// Of each host, in order; at most one is [`ProbeResult::Taken`].
+    /// One result per host, in order; at most one is [`ProbeResult::Taken`].
     pub answers: Vec<ProbeResult>,
-    /// To the one that was taken, unless it was taken unseen.
+    /// The connection to the chosen host, unless it was chosen without a probe.
     pub connection: Option<TcpStream>,
 }
 
-/// Tries `count` hosts, best first, where `target` says, which is asked once of each when its turn comes. Each is tried
-/// when the one before has refused, hung up, not answered for 100 ms, or not greeted for 750 ms. Where some only hang up
-/// and nobody else can be taken they are tried again for twenty seconds; `waits` hears of it once.
+/// Probes `count` hosts, best first, calling `target` once for each when its turn comes. A host is tried once the
+/// previous one has refused, closed the connection, not responded for 100 ms or sent no banner for 750 ms. If some
+/// hosts only close the connection and no other can be chosen, they are retried for twenty seconds, and `waits` is
+/// called once.
 pub fn first_to_greet(
     count: usize,
     mut target: impl FnMut(usize) -> ProbeTarget,
@@ -123,25 +124,25 @@ pub fn first_to_greet(
     ProbeOutcome { answers: race.answers, connection }
 }
 
-/// From half of `pause` to one and a half.
+/// A random duration between 0.5 and 1.5 times `pause`.
 fn drawn(pause: Duration) -> Duration {
     pause / 2 + pause * (entropy::draw() % 1_000) as u32 / 1_000
 }
 
-/// All that are tried.
+/// The state of all attempts.
 struct Race {
     answers: Vec<ProbeResult>,
-    /// What was said of each that had its turn.
+    /// The target of each host that has had its turn.
     targets: Vec<Option<ProbeTarget>>,
     trying: Vec<ProbeConnection>,
 }
 
-/// Who has not had its turn.
+/// The hosts that have not had their turn.
 struct Ahead<'a> {
     places: VecDeque<usize>,
-    /// Of the one whose turn it is.
+    /// The remaining addresses of the current host.
     addresses: VecDeque<(usize, SocketAddr)>,
-    /// Who is taken where no better one can be.
+    /// The host to choose if no better one responds.
     unseen: Option<usize>,
     target: &'a mut dyn FnMut(usize) -> ProbeTarget,
 }
@@ -157,7 +158,7 @@ impl Race {
         Self { answers: vec![ProbeResult::NotTried; count], targets: vec![None; count], trying: Vec::new() }
     }
 
-    /// Whether nobody was taken yet.
+    /// Whether no host has been chosen yet.
     fn is_open(&self) -> bool {
         !self.answers.contains(&ProbeResult::Taken)
     }
@@ -189,13 +190,13 @@ impl Race {
         }
     }
 
-    /// When the next one is due; `None`: now, as nobody is waited for.
+    /// When the next attempt is due, or `None` for now because none is pending.
     fn next_at(&self) -> Option<Instant> {
         let due = |attempt: &ProbeConnection| attempt.began + if attempt.is_made { PATIENCE } else { HEAD_START };
         self.trying.iter().map(due).max()
     }
 
-    /// Goes on to the next address, or to the next place.
+    /// Moves on to the next address or the next host.
     fn begin_next(&mut self, ahead: &mut Ahead<'_>) {
         if let Some((place, address)) = ahead.addresses.pop_front() {
             match ProbeConnection::begin(place, address) {
@@ -211,14 +212,14 @@ impl Race {
                 ProbeTarget::Nowhere => self.answers[place] = ProbeResult::Nowhere,
                 ProbeTarget::Unseen => {
                     ahead.unseen = Some(place);
-                    // Worse ones are not asked.
+                    // Do not try worse hosts.
                     ahead.places.clear();
                 }
             }
         }
     }
 
-    /// Whoever greets; where `is_last`, also who has held out to the end.
+    /// Chooses a host that sent a banner or, if `is_last`, one that still holds its connection.
     fn look(&mut self, is_last: bool) -> Option<ProbeConnection> {
         let mut place = 0;
         while place < self.trying.len() {
@@ -229,7 +230,7 @@ impl Race {
                 Progress::Made => {
                     attempt.is_made = true;
                     self.answers[attempt.place] = ProbeResult::HoldsBack;
-                    // Two connections would be one too many. What is not made yet nobody has seen.
+                    // Keep only one connection. Those not yet established have not been seen by sshd.
                     self.trying.retain(|attempt| attempt.is_made);
                     place = 0;
                 }
@@ -242,24 +243,24 @@ impl Race {
         let now = Instant::now();
         let has_waited = |attempt: &ProbeConnection| attempt.began + PATIENCE <= now;
         self.trying.retain(|attempt| attempt.is_made || !has_waited(attempt));
-        // Slow, and better than nobody: ssh waits on.
+        // A slow host is better than none, and ssh will keep waiting.
         (is_last && !self.trying.is_empty() && self.trying.iter().all(has_waited)).then(|| self.trying.remove(0))
     }
 
-    /// Until something happens to a connection, or one has had its time, or the next one is due.
+    /// Waits for an event on a connection, a timeout or the next attempt.
     fn wait(&self, is_last: bool) {
         let now = Instant::now();
         let patience = self.trying.iter().map(|attempt| attempt.began + PATIENCE).filter(|ends| *ends > now);
         let until = patience.chain(self.next_at().filter(|_| !is_last)).min();
         let mut span = until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now));
         if self.trying.iter().any(|attempt| attempt.is_in_pieces) {
-            // What is there already would end the wait at once.
+            // Data that is already buffered would end the wait immediately.
             thread::sleep(span.min(PIECES_PAUSE));
             span = Duration::ZERO;
         }
         let millis = u16::try_from(span.as_micros().div_ceil(1000)).unwrap_or(u16::MAX);
         let mut polled: Vec<PollFd<'_>> = self.trying.iter().map(ProbeConnection::to_poll).collect();
-        // Interrupted: the caller looks at the clock and waits on.
+        // After an interruption, the caller checks the clock and waits again.
         let _ = poll(&mut polled, PollTimeout::from(millis));
     }
 }
@@ -270,13 +271,13 @@ struct ProbeConnection {
     stream: TcpStream,
     began: Instant,
     is_made: bool,
-    /// The beginning of a greeting is there, and not all of it.
+    /// Whether part of a banner has arrived.
     is_in_pieces: bool,
-    /// What was said instead of a greeting.
+    /// The text received instead of a banner.
     words: Vec<u8>,
 }
 
-/// How far a connection is.
+/// The progress of a connection.
 enum Progress {
     Waits,
     Made,
@@ -310,7 +311,8 @@ impl ProbeConnection {
         }
     }
 
-    /// Looks at what is there. A greeting is left for ssh to read; lines before it, which ssh would pass over, are not.
+    /// Peeks at the received data. The banner is left for ssh to read; earlier lines, which ssh would skip, are
+    /// consumed.
     fn hear(&mut self) -> io::Result<Progress> {
         self.is_in_pieces = false;
         loop {
@@ -353,7 +355,7 @@ mod tests {
 
     use super::*;
 
-    /// A server that takes one connection after the other and does this with each.
+    /// A server that handles each connection in turn with the given function.
     fn server(host: u8, serve: impl Fn(TcpStream) + Send + 'static) -> SocketAddr {
         let listener = TcpListener::bind((Ipv4Addr::new(127, 0, 0, host), 0)).unwrap();
         let address = listener.local_addr().unwrap();
@@ -361,7 +363,7 @@ mod tests {
         address
     }
 
-    /// Says this and holds the connection.
+    /// Sends the text and holds the connection.
     fn says(host: u8, text: &'static [&'static str]) -> SocketAddr {
         server(host, move |mut stream| {
             for piece in text {
@@ -372,14 +374,14 @@ mod tests {
         })
     }
 
-    /// Says this and hangs up.
+    /// Sends the text and closes the connection.
     fn hangs_up(host: u8, text: &'static str) -> SocketAddr {
         server(host, move |mut stream| {
             let _ = stream.write_all(text.as_bytes());
         })
     }
 
-    /// A port of the loopback network where nobody listens.
+    /// A closed loopback port.
     fn closed() -> SocketAddr {
         TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
     }
@@ -447,7 +449,7 @@ mod tests {
     fn who_takes_a_connection_and_says_nothing_is_passed_over_and_is_better_than_nobody() {
         let outcome = race(&at(&[says(1, &[]), says(2, &["SSH-2.0-x\r\n"])]));
         assert_eq!(outcome.answers, [ProbeResult::HoldsBack, ProbeResult::Taken]);
-        // Where that is so of two, others would do no better.
+        // If two hosts behave like this, others would do no better.
         let outcome = race(&at(&[says(1, &[]), says(2, &[]), says(3, &["SSH-2.0-x\r\n"])]));
         assert_eq!(outcome.answers, [ProbeResult::Taken, ProbeResult::HoldsBack, ProbeResult::NotTried]);
         let outcome = race(&at(&[closed(), says(1, &["one moment\r\n"])]));

@@ -1,4 +1,4 @@
-//! Other processes of this host, as far as this one may see them: whose they are, what they are called, what they hold.
+//! Inspects the visible processes on this host: their owners, names and sockets.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use nix::errno::Errno;
 use nix::sys::signal::kill;
 use nix::unistd::{Pid, Uid, User};
 
-/// Processes that are looked at in search of one: a busy login host has fewer.
+/// Maximum processes scanned in a search, more than a busy login host has.
 const PROCESSES_MAX: usize = 20_000;
 
 /// A process.
@@ -15,12 +15,12 @@ const PROCESSES_MAX: usize = 20_000;
 pub struct Process {
     /// Its id.
     pub pid: u32,
-    /// What the kernel calls it: the name of its program, cut to 15 bytes.
+    /// Its command name, truncated to 15 bytes by the kernel.
     pub name: String,
 }
 
-/// The process that holds the socket with this inode. `None`: nobody, or somebody else's process, which only root sees
-/// into.
+/// The process that holds the socket with this inode. `None` if there is none, or if it belongs to another user and
+/// this is not root.
 #[must_use]
 pub fn holder_of_socket(inode: u64) -> Option<Process> {
     let wanted = format!("socket:[{inode}]");
@@ -36,7 +36,7 @@ pub fn holder_of_socket(inode: u64) -> Option<Process> {
     Some(Process { pid, name: name.trim_end().to_owned() })
 }
 
-/// Whether a process runs that the kernel calls so.
+/// Whether a process with this command name is running.
 #[must_use]
 pub fn is_running(name: &str) -> bool {
     let all = fs::read_dir("/proc").into_iter().flatten().flatten().take(PROCESSES_MAX);
@@ -44,11 +44,11 @@ pub fn is_running(name: &str) -> bool {
     names.any(|found| found.trim_end() == name)
 }
 
-/// As whom a process runs. Its files in `/proc` are root's where nobody may see into it, and say nothing of that.
+/// The user that a process runs as. The owner of its `/proc` files is no guide: it is root for a non-dumpable process.
 #[must_use]
 pub fn uid_of(pid: u32) -> Option<u32> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    // Real, effective, saved, and for files (proc_pid_status(5)).
+    // The real, effective, saved and file system ids (proc_pid_status(5)).
     status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().nth(1)?.parse().ok()
 }
 
@@ -56,7 +56,7 @@ pub fn uid_of(pid: u32) -> Option<u32> {
 #[must_use]
 pub fn is_stopped(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The state follows the name, which may have any letters in it (proc_pid_stat(5)).
+    // The state follows the name, which may contain any character (proc_pid_stat(5)).
     stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('T'))
 }
 

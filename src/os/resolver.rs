@@ -1,4 +1,4 @@
-//! Where names lead, as this machine's name service has it: many at once, and for a moment only.
+//! Resolves many names concurrently through the system's name service, with a timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs};
@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Threads that ask side by side: a thousand names of a name service that takes 5 ms are answered in 0.2 s.
+/// The number of lookup threads. At 5 ms per lookup, a thousand names take 0.2 s.
 const WORKERS_MAX: usize = 32;
 
-/// Where `names` lead: nowhere is an empty list. Those that are missing were not answered within `patience`; a thread
-/// that hangs in the resolver is left behind, and ends with the process at the latest.
+/// Resolves `names`. An empty list means that a name does not resolve, and a missing entry that no answer came within
+/// `patience`. A thread that hangs in the resolver is abandoned.
 #[must_use]
 pub fn look_up(names: BTreeSet<String>, patience: Duration) -> BTreeMap<String, Vec<IpAddr>> {
     let end = Instant::now() + patience;

@@ -1,24 +1,24 @@
-//! Starts that failed, where a service manager starts this daemon again at once, as systemd does: the same mistake again and
-//! again would fill the log and use the machine, and who gives up after some of them never comes back. So the process of a start
-//! that failed as the one before it did pauses before it ends, for ever longer.
+//! Backs off after failed starts. A service manager such as systemd restarts the daemon immediately, so a persistent
+//! error would flood the log and waste CPU, while a start limit would stop the daemon for good. A start that fails in
+//! the same way as the previous one therefore pauses before exiting, for longer each time.
 
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The pause of the second start that fails for the same reason; it doubles with each more.
+/// The pause after the second failure with the same cause. It doubles with each further one.
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
 
-/// The longest pause: so long after it is fixed a daemon is back, and systemd's usual patience with a start is 90 s.
+/// The longest pause, which bounds the recovery time after a fix. systemd's default start timeout is 90 s.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// What is known of starts that failed, in a file that goes with the service.
+/// The record of failed starts, stored in the service's runtime directory.
 #[derive(Clone, Debug)]
 pub struct FailedStarts(PathBuf);
 
 impl FailedStarts {
-    /// Those of this service; `None` where no service manager made a folder for it.
+    /// The record of this service, or `None` if no service manager provided a directory.
     #[must_use]
     pub fn of_this_service() -> Option<Self> {
         let folders = env::var("RUNTIME_DIRECTORY").ok()?;
@@ -29,13 +29,13 @@ impl FailedStarts {
         Self(folder.join("failed-starts"))
     }
 
-    /// Counts one more, which failed because of `why`. How long its process pauses before it ends.
+    /// Records a failure caused by `why`. Returns how long to pause before exiting.
     #[must_use]
     pub fn pause_after(&self, why: &str) -> Duration {
         let before = fs::read_to_string(&self.0).unwrap_or_default();
         let (count, reason) = before.split_once('\n').unwrap_or_default();
         let count = if reason == why { count.parse().unwrap_or(0) } else { 0_u32 };
-        // Without room for the file each start is the first.
+        // If the file cannot be written, every failure counts as the first.
         let _ = fs::write(&self.0, format!("{}\n{why}", count.saturating_add(1)));
         match count.checked_sub(1) {
             None => Duration::ZERO,
@@ -43,7 +43,7 @@ impl FailedStarts {
         }
     }
 
-    /// One did not fail.
+    /// Records a successful start.
     pub fn forget(&self) {
         let _ = fs::remove_file(&self.0);
     }
@@ -60,7 +60,7 @@ mod tests {
         let pauses =
             |why: &str, count: usize| -> Vec<u64> { (0..count).map(|_| starts.pause_after(why).as_secs()).collect() };
         assert_eq!(pauses("no port", 9), [0, 1, 2, 4, 8, 16, 30, 30, 30]);
-        // Somebody fixed something.
+        // The cause has changed.
         assert_eq!(pauses("no key\n1\nno port", 3), [0, 1, 2]);
         starts.forget();
         assert_eq!(pauses("no port", 2), [0, 1]);

@@ -1,5 +1,5 @@
-//! Which addresses this host's interfaces have and which networks they are in, as /proc tells them: netlink, with which
-//! getifaddrs(3) asks, need not be allowed to a service for that.
+//! Reads the interfaces' addresses and subnets from /proc. Unlike getifaddrs(3), this works in a service that may not
+//! use netlink.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -8,7 +8,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::links::LOOPBACK;
 
-/// No interface's network is larger; a VPN's route for half of the internet looks alike.
+/// No interface's subnet is larger. A VPN's route for half of the internet would otherwise look like one.
 const BITS_MIN: u32 = 8;
 
 /// A line of `/proc/net/route`.
@@ -21,7 +21,7 @@ struct Route {
 }
 
 impl Route {
-    /// Numbers are as this processor has them in memory.
+    /// The numbers are in native byte order.
     fn parse(line: &str) -> Option<Self> {
         let columns: Vec<&str> = line.split_ascii_whitespace().take(8).collect();
         let [interface, network, gateway, _, _, _, _, mask] = columns[..] else { return None };
@@ -38,7 +38,7 @@ impl Route {
         self.mask.to_bits().count_ones()
     }
 
-    /// Whether it leads to a network that its interface is in: what goes by a gateway does not.
+    /// Whether the route is for a directly attached subnet, without a gateway.
     fn is_direct(&self) -> bool {
         self.gateway.is_unspecified() && self.bits() >= BITS_MIN
     }
@@ -47,20 +47,20 @@ impl Route {
         self.is_direct() && address & self.mask == self.network
     }
 
-    /// The address with which this host speaks on its way.
+    /// The source address that this host uses on the route.
     fn source(&self) -> Option<Ipv4Addr> {
         let first = if self.mask.is_broadcast() { self.network.to_bits() } else { self.network.to_bits() + 1 };
         let neighbour = if self.gateway.is_unspecified() { first.into() } else { self.gateway };
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).ok()?;
-        // Before Linux 5.7 only root may; without it two interfaces in one network are taken for one.
+        // Before Linux 5.7 only root may do this. Without it, two interfaces in one subnet are treated as one.
         let _ = socket.bind_device(Some(self.interface.as_bytes()));
         socket.connect(&SocketAddr::from((neighbour, 9)).into()).ok()?;
         Some(*socket.local_addr().ok()?.as_socket_ipv4()?.ip())
     }
 }
 
-/// All addresses of interfaces that are up, with the name of each one's interface; the one with which an interface speaks is
-/// before its others.
+/// The addresses of all interfaces that are up, with their interface names. Each interface's source address comes
+/// first.
 pub(super) fn addresses() -> Vec<(String, IpAddr)> {
     let routes: Vec<Route> = table("route").lines().filter_map(Route::parse).collect();
     let sources: Vec<Option<Ipv4Addr>> = routes.iter().map(Route::source).collect();
@@ -70,13 +70,13 @@ pub(super) fn addresses() -> Vec<(String, IpAddr)> {
     v4.map(|(interface, address)| (interface, address.into())).chain(v6).collect()
 }
 
-/// The networks that this host's interfaces are in, as far as these are up: an address, and how many bits of it are the network's.
+/// The subnets of the interfaces that are up, each as an address and a prefix length.
 #[must_use]
 pub fn networks() -> Vec<(IpAddr, u8)> {
     networks_in(&own_v4(&table("fib_trie")), &table("route"), &table("if_inet6"))
 }
 
-/// Whether this host has no interface but loopback, not one that is down either: no network will come.
+/// Whether loopback is the only interface, counting those that are down, so that no network will appear.
 #[must_use]
 pub fn is_without_network() -> bool {
     let table = table("dev");
@@ -88,7 +88,8 @@ fn table(name: &str) -> String {
     fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default()
 }
 
-/// A route alone says nothing: what is thrown away, or goes into a tunnel, has one too. This host has an address there.
+/// A route alone is not enough, since blackholes and tunnels have routes too. This host must have an address in the
+/// subnet.
 fn networks_in(own: &[Ipv4Addr], v4: &str, v6: &str) -> Vec<(IpAddr, u8)> {
     let loopback = own.iter().filter(|address| address.is_loopback()).map(|address| ((*address).into(), 8));
     let is_in = |route: &Route| own.iter().any(|address| route.is_direct_to(*address));
@@ -97,7 +98,7 @@ fn networks_in(own: &[Ipv4Addr], v4: &str, v6: &str) -> Vec<(IpAddr, u8)> {
     v4.chain(v6.lines().filter_map(v6_in).map(|(_, address, bits)| (address.into(), bits))).collect()
 }
 
-/// A line of `/proc/net/if_inet6`: interface, address, and how many bits of it are the network's.
+/// Parses a line of `/proc/net/if_inet6` into interface, address and prefix length.
 fn v6_in(line: &str) -> Option<(String, Ipv6Addr, u8)> {
     let columns: Vec<&str> = line.split_ascii_whitespace().collect();
     let [address, _, bits, _, _, interface] = columns[..] else { return None };
@@ -105,7 +106,7 @@ fn v6_in(line: &str) -> Option<(String, Ipv6Addr, u8)> {
     Some((interface.to_owned(), address, u8::from_str_radix(bits, 16).ok()?))
 }
 
-/// This host's own addresses in `/proc/net/fib_trie`, which has a line for each address and below it what it is.
+/// The local addresses in `/proc/net/fib_trie`, where each address is followed by a line with its type.
 fn own_v4(trie: &str) -> Vec<Ipv4Addr> {
     let mut own = Vec::new();
     let mut last = None;
@@ -119,19 +120,19 @@ fn own_v4(trie: &str) -> Vec<Ipv4Addr> {
     own
 }
 
-/// Each address with its interface: the one that speaks with it, else the first one in whose network it is. (A second address is taken for another
-/// interface's where both are in one network.)
+/// Maps each address to the interface that uses it as its source, or else to the first whose subnet contains it. If two
+/// interfaces share a subnet, a secondary address may be attributed to the wrong one.
 fn placed(own: Vec<Ipv4Addr>, routes: &[Route], sources: &[Option<Ipv4Addr>]) -> Vec<(String, Ipv4Addr)> {
     let mut placed: Vec<(bool, String, Ipv4Addr)> = Vec::new();
     for address in own {
         let fit = |route: &Route, source| (source == Some(address), route.is_direct_to(address), route.bits());
         let fits = routes.iter().zip(sources).map(|(route, source)| (fit(route, *source), route));
-        // Of equals the first.
+        // Among equals, the first wins.
         let best = fits.rev().filter(|((speaks, is_near, _), _)| *speaks || *is_near).max_by_key(|(fit, _)| *fit);
         let (speaks, interface) = match best {
             Some(((speaks, ..), route)) => (speaks, &*route.interface),
             None if address.is_loopback() => (false, LOOPBACK),
-            // Its interface is down; or it is on loopback, and nobody speaks with it.
+            // Its interface is down, or it is on loopback and is not a source address.
             None => continue,
         };
         placed.push((!speaks, interface.to_owned(), address));
@@ -178,7 +179,7 @@ mod tests {
         let routes = [
             route("eth0", none, [10, 0, 0, 1], none),
             route("eth0", [10, 0, 0, 0], none, small),
-            // A second interface in the same network, one with an address alone, and one within another's network.
+            // A second interface in the same subnet, one with a single address, and one inside another's subnet.
             route("eth1", [10, 0, 0, 0], none, small),
             route("ens4", [10, 1, 0, 1], none, one),
             route("wide", [10, 0, 0, 0], none, [255, 0, 0, 0]),

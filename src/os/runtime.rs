@@ -1,7 +1,7 @@
-//! The socket at which clients find a daemon, and the folder that it lies in.
+//! The daemon's client socket and its directory.
 //!
-//! A lock beside the socket tells a living daemon from one that was killed: the kernel lets go of it however a
-//! process ends, so a socket that was left over is no obstacle, and a living daemon is never disturbed.
+//! A lock file next to the socket distinguishes a running daemon from a killed one, because the kernel releases the
+//! lock however a process ends. A stale socket is therefore replaced, and a running daemon is never disturbed.
 
 use std::fs::{self, DirBuilder, OpenOptions, Permissions};
 use std::io::{self, Write};
@@ -20,7 +20,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use super::lock::{self, Lock};
 use super::privileges::{Account, own_uid};
 
-/// How many clients may wait to be let in: a thousand at once, and the kernel's usual limit is above it.
+/// The listen backlog: enough for a thousand simultaneous clients, and below the kernel's usual limit.
 const BACKLOG: i32 = 1024;
 
 /// Who may connect.
@@ -30,20 +30,20 @@ pub enum Access {
     Private,
     /// All users of the host.
     Everybody,
-    /// This group, which its owner is in.
+    /// This group, to which the owner belongs.
     Group(u32),
 }
 
-/// Why there is no socket.
+/// Why the socket cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
-    /// A daemon lives there.
+    /// Another daemon holds the socket.
     #[error("another daemon is already listening on {}", .0.display())]
     Taken(PathBuf),
-    /// Whoever owns the folder could take the socket away and put another there.
+    /// The directory is insecure: its owner could replace the socket.
     #[error("{} {why}", .folder.display())]
     Folder {
-        /// The folder.
+        /// The directory.
         folder: PathBuf,
         /// What is wrong with it.
         why: &'static str,
@@ -51,15 +51,14 @@ pub enum ClaimError {
     /// The kernel refused.
     #[error("cannot create {}: {error}", .path.display())]
     Io {
-        /// What was to be made.
+        /// The path that could not be created.
         path: PathBuf,
-        /// What the kernel said.
+        /// The I/O error.
         error: io::Error,
     },
 }
 
-/// A folder for sockets that only this process's user can change. Made where it is missing, for `owner` where
-/// root makes it for somebody else.
+/// Ensures a socket directory that only this process's user can modify. Root creates a missing one for `owner`.
 pub fn make_folder(folder: &Path, access: Access, owner: Option<Account>) -> Result<(), ClaimError> {
     let failed = |error| ClaimError::Io { path: folder.into(), error };
     let mode = match access {
@@ -68,7 +67,7 @@ pub fn make_folder(folder: &Path, access: Access, owner: Option<Account>) -> Res
     };
     match DirBuilder::new().mode(mode).create(folder) {
         Ok(()) => {
-            // Whatever the umask took away.
+            // Restore the bits that the umask removed.
             fs::set_permissions(folder, Permissions::from_mode(mode)).map_err(failed)?;
             if let Some(owner) = owner {
                 chown(folder, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
@@ -92,13 +91,13 @@ pub fn make_folder(folder: &Path, access: Access, owner: Option<Account>) -> Res
     Ok(())
 }
 
-/// What `take` gets in the first of `folders` where it gets something. Each is this user's alone, and made with all that is missing
-/// above it. Where a daemon lives the search is over.
+/// Returns the first successful result of `take` among `folders`. Each is private to this user and is created with its
+/// missing parents. The search stops at a directory with a running daemon.
 pub fn in_first<T>(folders: &[PathBuf], take: impl Fn(&Path) -> Result<T, ClaimError>) -> Result<T, ClaimError> {
     let mut refused = None;
     for folder in folders {
         if let Some(above) = folder.parent() {
-            // What comes of it the next line tells.
+            // The next step reports any error.
             let _ = DirBuilder::new().recursive(true).mode(0o700).create(above);
         }
         match make_folder(folder, Access::Private, None).and_then(|()| take(folder)) {
@@ -109,7 +108,7 @@ pub fn in_first<T>(folders: &[PathBuf], take: impl Fn(&Path) -> Result<T, ClaimE
     Err(refused.expect("there is at least one directory"))
 }
 
-/// A socket at which clients find this daemon, as long as the value lives.
+/// The daemon's client socket, which is removed on drop.
 #[derive(Debug)]
 pub struct ClientSocket {
     listener: UnixListener,
@@ -118,7 +117,7 @@ pub struct ClientSocket {
 }
 
 impl ClientSocket {
-    /// Takes the name `NAME.sock` in `folder`, unless a living daemon has it.
+    /// Binds `NAME.sock` in `folder` unless a running daemon holds it.
     pub fn claim(folder: &Path, name: &str, access: Access) -> Result<Self, ClaimError> {
         let path = folder.join(format!("{name}.sock"));
         let beside = folder.join(format!("{name}.lock"));
@@ -142,13 +141,13 @@ impl ClientSocket {
         Ok(Self { listener, path, _lock: lock })
     }
 
-    /// Where clients find it.
+    /// The socket's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Accepts clients; never waits.
+    /// The nonblocking listener.
     #[must_use]
     pub fn listener(&self) -> &UnixListener {
         &self.listener
@@ -163,7 +162,8 @@ impl AsFd for ClientSocket {
 
 impl Drop for ClientSocket {
     fn drop(&mut self) {
-        // The lock is still held, so this is ours. The lock's file stays: whoever opened it may be waiting for it.
+        // The lock is still held, so the socket is ours. The lock file stays, because another process may be waiting on
+        // it.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -175,21 +175,21 @@ fn listen(path: &Path) -> io::Result<UnixListener> {
     Ok(socket.into())
 }
 
-/// Accepts clients on loopback TCP; never waits. Works at once after a restart.
+/// Creates a nonblocking loopback TCP listener. The port can be bound again immediately after a restart.
 pub fn listen_tcp(address: std::net::SocketAddr) -> io::Result<std::net::TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
-    // Connections of a former daemon may still be winding down (TIME_WAIT); a living one is still refused.
+    // Allow a previous daemon's connections in TIME_WAIT. A running daemon still causes an error.
     let _ = socket.set_reuse_address(true);
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
 }
 
-/// What tidies /tmp (systemd-tmpfiles, tmpreaper, tmpwatch) takes files that nobody has touched for a day at the least; without the
-/// pid file no script finds the daemon, and without the lock a second one takes its socket.
+/// Cleaners of /tmp (systemd-tmpfiles, tmpreaper, tmpwatch) remove files that are untouched for a day or more. Without
+/// the pid file scripts cannot find the daemon, and without the lock a second daemon would take its socket.
 const TOUCH_PAUSE: Duration = Duration::from_secs(3600);
 
-/// Touches the files beside `socket` as long as this process lives. In a thread of its own, since a file system may hang.
+/// Periodically touches the files next to `socket`, on a separate thread because the file system may hang.
 pub fn keep_fresh(socket: &Path) {
     let socket = socket.to_owned();
     thread::spawn(move || {
@@ -200,24 +200,24 @@ pub fn keep_fresh(socket: &Path) {
     });
 }
 
-/// The daemon's own files, what `peermon net` keeps of it, and their folder.
+/// The daemon's files, the record of `peermon net`, and their directory.
 fn touch_beside(socket: &Path) {
     let beside = ["sock", "lock", "pid", "log", "log.old"].map(|kind| socket.with_extension(kind));
     let folder = socket.parent().map(Path::to_owned);
     let record = folder.as_ref().map(|folder| folder.join("net"));
     for path in beside.into_iter().chain(record).chain(folder) {
         let now = TimeSpec::UTIME_NOW;
-        // What is not there needs no care.
+        // Missing files are ignored.
         let _ = utimensat(AT_FDCWD, &path, &now, &now, UtimensatFlags::NoFollowSymlink);
     }
 }
 
-/// `PORT.pid` of a detached daemon, as long as the value lives.
+/// A detached daemon's `PORT.pid`, which is removed on drop.
 #[derive(Debug)]
 pub struct PidFile(PathBuf);
 
 impl PidFile {
-    /// Written beside the socket, which shows that the folder is ours.
+    /// Writes the file next to the socket, whose directory is known to be ours.
     pub fn beside(socket: &ClientSocket) -> io::Result<Self> {
         let path = socket.path.with_extension("pid");
         let _ = fs::remove_file(&path);
@@ -284,7 +284,7 @@ mod tests {
         let long = base.path().join("long".repeat(30));
         let other = base.path().join("other");
         assert_eq!(in_first(&[long, other.clone()], claim).unwrap().path(), other.join("1981.sock"));
-        // Whoever lives there is not passed over.
+        // A directory with a running daemon is not skipped.
         assert!(matches!(in_first(&[home, other], claim), Err(ClaimError::Taken(_))));
     }
 

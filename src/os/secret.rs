@@ -1,4 +1,4 @@
-//! Reading a key file: only one that nobody else can read or replace.
+//! Reads a key file, provided that no other user can read or replace it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
@@ -13,34 +13,34 @@ use super::shell;
 /// Largest key file: four keys and their comments.
 const SECRET_FILE_MAX: u64 = 64 << 10;
 
-/// Whose key files are trusted, beside those of root.
+/// The trusted owners of key files, besides root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trusted {
-    /// Whoever uses the key.
+    /// The user of the key.
     pub uid: u32,
-    /// The group that may read (group `peermon`), where there is one.
+    /// The group that may read the key (group `peermon`), if it exists.
     pub gid: Option<u32>,
 }
 
-/// Why a key file is not used.
+/// Why a key file is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    /// Not there, or not for us.
+    /// The file is missing or unreadable.
     #[error("cannot read {}: {error}", .path.display())]
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// What the kernel said.
+        /// The I/O error.
         error: io::Error,
-        /// Who wants to read it.
+        /// The user who needs to read it.
         user: u32,
-        /// Whose it is, where that is why, and can be seen.
+        /// The file's owner, if that is the cause and is visible.
         owner: Option<u32>,
     },
-    /// A folder, device or pipe.
+    /// It is a directory, device or pipe.
     #[error("{} is not a regular file", .0.display())]
     NotAFile(PathBuf),
-    /// Whoever may change the link chooses the key.
+    /// It is a symbolic link, so anyone who can change the link chooses the key.
     #[error("{} is a symbolic link", .0.display())]
     Link(PathBuf),
     /// Its owner can replace the key.
@@ -50,9 +50,9 @@ pub enum SecretError {
         path: PathBuf,
         /// Its owner.
         owner: u32,
-        /// Who it might belong to.
+        /// The expected owner.
         user: u32,
-        /// Whether there is a key in it.
+        /// Whether it contains a key.
         is_key: bool,
     },
     /// Others can read or change it.
@@ -62,23 +62,23 @@ pub enum SecretError {
         path: PathBuf,
         /// Its permissions.
         mode: u32,
-        /// Those that it should have: a group that is trusted goes on reading it.
+        /// The correct permissions, which keep read access for a trusted group.
         wanted: u32,
-        /// Who must own it then to read it.
+        /// The user who must then own it in order to read it.
         give_to: Option<u32>,
-        /// Whether there is a key in it.
+        /// Whether it contains a key.
         is_key: bool,
     },
-    /// No key file is that large.
+    /// It is too large to be a key file.
     #[error("{} is larger than {SECRET_FILE_MAX} bytes", .0.display())]
     TooLarge(PathBuf),
-    /// Keys are text.
+    /// It is not text.
     #[error("{} is not a text file", .0.display())]
     NotText(PathBuf),
 }
 
 impl SecretError {
-    /// How to fix it, as far as that can be said: a file that holds no key, as /etc/passwd, is none to be closed to others.
+    /// The fix, if there is one. Never suggests restricting a file that holds no key, such as /etc/passwd.
     #[must_use]
     pub fn hint(&self) -> Option<String> {
         match self {
@@ -103,8 +103,8 @@ impl SecretError {
     }
 }
 
-/// The text in the key file at `path`, which is wiped when it is dropped; `None` where there is no such file. `is_key`: whether a text
-/// is what it should be.
+/// Reads the key file at `path`, or returns `None` if it does not exist. The text is wiped on drop. `is_key` checks
+/// whether a text is a valid key.
 pub fn read(path: &Path, trusted: Trusted, is_key: fn(&str) -> bool) -> Result<Option<Zeroizing<String>>, SecretError> {
     let unreadable = |error: io::Error| {
         let denied = error.kind() == io::ErrorKind::PermissionDenied;
@@ -112,11 +112,11 @@ pub fn read(path: &Path, trusted: Trusted, is_key: fn(&str) -> bool) -> Result<O
         let owner = file.map(|metadata| metadata.uid());
         SecretError::Unreadable { path: path.into(), error, user: trusted.uid, owner }
     };
-    // Some devices act when they are opened, and only root could put one there a moment later.
+    // Opening a device can have side effects. Only root could put one there after this check.
     if fs::symlink_metadata(path).is_ok_and(|there| !there.is_file() && !there.is_symlink()) {
         return Err(SecretError::NotAFile(path.into()));
     }
-    // Nonblocking, so that a pipe in its place holds nothing up.
+    // Open without blocking, in case the path is a pipe.
     let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let file = match OpenOptions::new().read(true).custom_flags(flags.bits()).open(path) {
         Ok(file) => file,
@@ -137,7 +137,7 @@ pub fn read(path: &Path, trusted: Trusted, is_key: fn(&str) -> bool) -> Result<O
     let group_may_read = if trusted.gid == Some(metadata.gid()) { 0o040 } else { 0 };
     if mode & 0o077 & !group_may_read != 0 {
         let wanted = 0o600 | mode & group_may_read;
-        // Closed to others, a file of root is closed to a daemon that is not.
+        // Once restricted, a file owned by root is unreadable for an unprivileged daemon.
         let give_to = (metadata.uid() != trusted.uid && wanted & 0o040 == 0).then_some(trusted.uid);
         return Err(SecretError::Open { path: path.into(), mode, wanted, give_to, is_key: holds_key() });
     }
@@ -148,15 +148,15 @@ pub fn read(path: &Path, trusted: Trusted, is_key: fn(&str) -> bool) -> Result<O
     }
 }
 
-/// Why there is no text in a file.
+/// Why a file's text cannot be read.
 enum ContentError {
     Read(io::Error),
     Secret(SecretError),
 }
 
-/// What stands in the file, which lies at `path`.
+/// Reads the open file at `path`.
 fn content(path: &Path, file: &File) -> Result<Zeroizing<String>, ContentError> {
-    // With room for more than all: what grows leaves a copy behind.
+    // Allocate enough at once, because reallocation would leave a copy of the key behind.
     let room = file.metadata().map_or(0, |metadata| metadata.len().min(SECRET_FILE_MAX)) + 64;
     let mut bytes = Zeroizing::new(Vec::with_capacity(room as usize));
     file.take(SECRET_FILE_MAX + 1).read_to_end(&mut bytes).map_err(ContentError::Read)?;

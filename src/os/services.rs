@@ -1,4 +1,4 @@
-//! Who starts and stops services on this machine, and what a person types for it.
+//! Detects the service manager and builds its commands for hints.
 
 use std::path::Path;
 
@@ -11,13 +11,13 @@ pub enum ServiceManager {
     OpenRc,
     /// runit
     Runit,
-    /// Init scripts, by hand or by whatever init there is.
+    /// Init scripts, run manually or by any init system.
     Scripts,
 }
 
 impl ServiceManager {
-    /// The one of this machine, where it has the service `name`: an init that knows no such service is of no help. What
-    /// systemd knows is not looked for, since units lie in many places.
+    /// This machine's service manager, if it has the service `name`. systemd is assumed to have it, because units can
+    /// be in many places.
     #[must_use]
     pub fn of(name: &str) -> Option<Self> {
         Self::under(Path::new("/"), name)
@@ -35,7 +35,7 @@ impl ServiceManager {
         }
     }
 
-    /// The one that runs what lies below `root`, whatever services it has.
+    /// The service manager of the system at `root`, whatever services it has.
     fn running(root: &Path) -> Self {
         match () {
             () if root.join("run/systemd/system").exists() => Self::Systemd,
@@ -45,7 +45,7 @@ impl ServiceManager {
         }
     }
 
-    /// What is typed for `action` (start, restart, reload, status) with the service `name`.
+    /// The command for `action` (start, restart, reload or status) on the service `name`.
     #[must_use]
     pub fn command(self, action: &str, name: &str) -> String {
         match self {
@@ -57,13 +57,13 @@ impl ServiceManager {
     }
 }
 
-/// Packages of other services leave folders for runit, whether it is there or not.
+/// Other packages create runit directories even if runit is not installed.
 fn has_sv(root: &Path) -> bool {
     ["bin/sv", "sbin/sv", "usr/bin/sv", "usr/sbin/sv"].iter().any(|path| root.join(path).exists())
 }
 
-/// What a person types for `action` with the service `name` where it is one of those that every machine has, and on other machines
-/// of the lab, which are taken to be like this one.
+/// The command for `action` on a standard service `name`. It is also used for other hosts, which are assumed to
+/// resemble this one.
 #[must_use]
 pub fn typed(action: &str, name: &str) -> String {
     typed_under(Path::new("/"), action, name)

@@ -1,8 +1,8 @@
-//! Words for a POSIX shell: what people are told to type does what it says, whatever is in a path.
+//! POSIX shell quoting, so that suggested commands are safe whatever a path contains.
 
 use std::path::Path;
 
-/// `text` as a shell takes it for one word.
+/// Quotes `text` as one shell word.
 #[must_use]
 pub fn word(text: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+:@%,=".contains(letter);
@@ -13,7 +13,7 @@ pub fn word(text: &str) -> String {
     }
 }
 
-/// `path` as a shell takes it for one word.
+/// Quotes `path` as one shell word.
 #[must_use]
 pub fn path(path: &Path) -> String {
     word(&path.to_string_lossy())

@@ -1,4 +1,4 @@
-//! As whom the other end of a TCP connection on this host runs.
+//! Finds the user at the other end of a local TCP connection.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -7,19 +7,19 @@ use procfs::net::{TcpNetEntry, tcp, tcp6};
 
 use super::clock;
 
-/// A list of so many connections takes 10 ms, and is read for a tenth of the time at most: whoever holds ten thousand of them must not keep the daemon
-/// from its other clients.
+/// Reading a table of this many connections takes 10 ms. Reads may use at most a tenth of the time, so that a user with
+/// ten thousand connections cannot starve other clients.
 const LONG: usize = 5_000;
 const REST: u32 = 10;
 
-/// Until then nothing is read, on the process's clock.
+/// No table is read before this time on the process's clock.
 static RESTS_UNTIL: AtomicI64 = AtomicI64::new(i64::MIN);
 
-/// The user whose socket at `theirs` is connected to `ours`. `None` where it is on another host, or belongs to no process any
-/// more: then it would be shown as root's; or where the list is too long to be read again already.
+/// The owner of the socket at `theirs` that is connected to `ours`. `None` if it is remote, if it is orphaned (it would
+/// appear as root's), or if the rate limit forbids reading the table.
 #[must_use]
 pub fn uid(theirs: SocketAddr, ours: SocketAddr) -> Option<u32> {
-    // The kernel's list of all connections is long on some hosts, and who is elsewhere is not in it.
+    // The kernel's connection table can be long, and remote sockets are not in it.
     if theirs.ip() != ours.ip() && !theirs.ip().to_canonical().is_loopback() {
         return None;
     }

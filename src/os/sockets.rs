@@ -1,8 +1,8 @@
-//! The gossip's UDP sockets: PORT and the one above, for each family of addresses.
+//! The gossip UDP sockets: PORT and PORT+1 for each address family.
 //!
-//! Each family has sockets of its own, so that no IPv4 address ever comes as an IPv6 one. The kernel
-//! stamps each datagram with the time it came, the address that it was sent to, and how many were dropped
-//! before it; a refused port comes back through the socket's error queue.
+//! Each family has its own sockets, so IPv4 addresses never appear as IPv4-mapped. The kernel tags each datagram with
+//! its arrival time, its destination address and the number of earlier drops. ICMP port unreachable errors arrive
+//! through the socket's error queue.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
@@ -20,18 +20,18 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::clock::wall_micros;
 
-/// Room for what comes in while this process does not run for a moment: half a second of 2,000 datagrams.
+/// The receive buffer, which covers a brief stall of this process: half a second at 2,000 datagrams.
 const RECEIVE_BUFFER: usize = 1 << 20;
 
-/// Room for what waits to leave: hellos to machines that are off lie there for seconds, and news must fit beside them. The
-/// kernel grants less where `net.core.wmem_max` says so, usually 416 KiB.
+/// The send buffer. Hellos to powered-off hosts stay in it for seconds, and other traffic must still fit.
+/// `net.core.wmem_max` may limit it, usually to 416 KiB.
 const SEND_BUFFER: usize = 1 << 20;
 
-/// How often and how long a port is tried: a daemon that was killed a moment ago may still hold it.
+/// Attempts to bind a port, and the pause between them. A daemon that was just killed may still hold it.
 const BIND_PAUSE: Duration = Duration::from_millis(20);
 const BIND_TRIES: u32 = 25;
 
-/// Longest datagram that is taken whole; what is cut here is longer than any of ours and does not open.
+/// The receive size. A longer datagram is not peermon's; it is truncated and fails to decrypt.
 const DATAGRAM_BUFFER: usize = 2048;
 
 /// A datagram that was queued for less than this shows that there is no backlog, so another read would probably find
@@ -47,13 +47,13 @@ pub enum Listen {
     At(IpAddr),
 }
 
-/// Why a port cannot be had.
+/// Why a port cannot be bound.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on UDP port {port}: {error}")]
 pub struct BindError {
     /// Which of the two ports.
     pub port: u16,
-    /// What the kernel said.
+    /// The I/O error.
     pub error: io::Error,
 }
 
@@ -65,25 +65,25 @@ impl BindError {
     }
 }
 
-/// What a socket has for us.
+/// An event read from a socket.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Arrival<'a> {
     /// A datagram.
     Datagram {
-        /// Who sent it.
+        /// The source address.
         from: SocketAddr,
-        /// Which of our addresses it was sent to.
+        /// The local destination address.
         to: Option<IpAddr>,
-        /// How long it lay in the socket.
+        /// How long it was queued in the socket.
         lag: Duration,
         /// Its bytes.
         bytes: &'a [u8],
     },
-    /// Nobody listens where a datagram of ours went, as whoever sent this says.
+    /// An ICMP port unreachable error for one of our datagrams. It may be spoofed.
     Refused {
-        /// Where that is.
+        /// The datagram's destination.
         address: SocketAddr,
-        /// What is quoted of the datagram: its beginning, or nothing.
+        /// The quoted start of the datagram, which may be empty.
         quoted: &'a [u8],
     },
 }
@@ -91,9 +91,9 @@ pub enum Arrival<'a> {
 /// Both ports.
 #[derive(Debug)]
 pub struct GossipSockets {
-    /// PORT: what others send to; answers leave from here.
+    /// PORT, which receives requests and sends replies.
     asked: Vec<GossipSocket>,
-    /// PORT+1: everything else leaves from here.
+    /// PORT+1, which sends everything else.
     above: Vec<GossipSocket>,
 }
 
@@ -101,13 +101,13 @@ pub struct GossipSockets {
 struct GossipSocket {
     socket: Socket,
     is_v6: bool,
-    /// Options that the kernel does not have.
+    /// The socket options that the kernel does not support.
     refused: Vec<&'static str>,
     /// The kernel's count of datagrams that found the socket full.
     drops: AtomicU32,
 }
 
-/// Space to receive in, one for each thread that does.
+/// A receive buffer. Each receiving thread has its own.
 #[derive(Debug)]
 pub struct ReceiveBuffer {
     bytes: Box<[u8; DATAGRAM_BUFFER]>,
@@ -130,7 +130,7 @@ impl Default for ReceiveBuffer {
 }
 
 impl GossipSockets {
-    /// Takes `port` and the one above. A host without IPv6 goes on with IPv4, and the other way round.
+    /// Binds `port` and `port + 1`. If one address family is unavailable, the other is used alone.
     pub fn bind(listen: Listen, port: u16) -> Result<Self, BindError> {
         let bind = |port| Self::bind_port(listen, port).map_err(|error| BindError { port, error });
         Ok(Self { asked: bind(port)?, above: bind(port + 1)? })
@@ -161,7 +161,7 @@ impl GossipSockets {
         self.asked.iter().chain(&self.above)
     }
 
-    /// To wait for arrivals.
+    /// The descriptors to poll.
     pub fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         self.all().map(|socket| socket.socket.as_fd())
     }
@@ -180,26 +180,26 @@ impl GossipSockets {
         }
     }
 
-    /// Hands what went wrong with datagrams of ours to `each`, at most `most` of each socket: to be called when `poll` says
-    /// `POLLERR`, which it does until they are read. A failing `recvmsg` says so too, unless a `sendmsg` of another thread
-    /// was told first.
+    /// Passes up to `most` errors from each socket's error queue to `each`. Call this when `poll` reports `POLLERR`,
+    /// which it does until they are read. A failing `recvmsg` also signals them, unless another thread's `sendmsg` got
+    /// the error first.
     pub fn receive_errors(&self, buffer: &mut ReceiveBuffer, most: usize, mut each: impl FnMut(Arrival<'_>)) {
         self.all().for_each(|socket| socket.read_error_queue(buffer, most, &mut each));
     }
 
-    /// Sends an answer: from the port that was asked, and from `source` where that is known.
+    /// Sends a reply from the gossip port, and from `source` if that is known.
     pub fn answer(&self, source: Option<IpAddr>, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         GossipSocket::for_family(&self.asked, to)?.send(source, to, bytes)
     }
 
-    /// Sends what nobody asked for: from the port above.
+    /// Sends an unsolicited datagram from the next port up.
     pub fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         GossipSocket::for_family(&self.above, to)?.send(None, to, bytes)
     }
 
-    /// Options of the sockets that this kernel refuses, as old ones do and those that emulate one (gVisor, qemu-user). Without
-    /// them a datagram counts as read when it comes, nobody knows how many were dropped, an answer leaves from the address that
-    /// the routes say, and a refused port is found out by waiting.
+    /// The socket options that this kernel rejects, as old kernels and emulators (gVisor, qemu-user) do. Without them,
+    /// queueing delay and drops are unknown, routing chooses a reply's source address, and a closed port is detected
+    /// only by timeout.
     #[must_use]
     pub fn refused_options(&self) -> Vec<&'static str> {
         let mut names: Vec<_> = self.all().flat_map(|socket| socket.refused.iter().copied()).collect();
@@ -208,7 +208,7 @@ impl GossipSockets {
         names
     }
 
-    /// How many datagrams found a socket full, since the start.
+    /// The number of datagrams dropped since startup because a socket was full.
     #[must_use]
     pub fn kernel_drops(&self) -> u64 {
         self.all().map(|socket| u64::from(socket.drops.load(Ordering::Relaxed))).sum()
@@ -230,7 +230,7 @@ impl GossipSocket {
             ("SO_RXQ_OVFL", setsockopt(&socket, sockopt::RxqOvfl, &1)),
         ];
         if address.is_ipv6() {
-            // What cannot be kept from IPv4 is no socket for IPv6 alone.
+            // A socket that cannot exclude IPv4 is unusable as the IPv6 socket.
             socket.set_only_v6(true).map_err(|_| io::Error::from_raw_os_error(libc::EAFNOSUPPORT))?;
             options.push(("IPV6_RECVPKTINFO", setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)));
             options.push(("IPV6_RECVERR", setsockopt(&socket, sockopt::Ipv6RecvErr, &true)));
@@ -329,7 +329,7 @@ impl GossipSocket {
 
     fn send(&self, source: Option<IpAddr>, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         match self.send_once(source, to, bytes) {
-            // The kernel tells what went wrong with an earlier datagram, and this one has not left yet.
+            // The error concerns an earlier datagram, and this one has not been sent yet.
             Err(Errno::ECONNREFUSED | Errno::EHOSTUNREACH | Errno::ENETUNREACH | Errno::EINTR) => {
                 Ok(self.send_once(source, to, bytes)?)
             }
@@ -375,7 +375,7 @@ mod tests {
 
     use super::*;
 
-    /// Two ports that nobody has, one above the other.
+    /// Two consecutive free ports.
     fn bind_somewhere(listen: Listen) -> (GossipSockets, u16) {
         for _ in 0..50 {
             let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
@@ -422,7 +422,7 @@ mod tests {
         assert_eq!(peer.recv_from(&mut buffer).unwrap(), (4, localhost(port + 1)));
     }
 
-    /// The addresses where nobody listened, as `sockets` were told, and what was quoted.
+    /// The unreachable addresses reported to `sockets`, with the quoted bytes.
     fn refused(sockets: &GossipSockets) -> Vec<(SocketAddr, Vec<u8>)> {
         let (mut buffer, mut refused) = (ReceiveBuffer::default(), Vec::new());
         sockets.receive(&mut buffer, 10, |_| true, |arrival| panic!("{arrival:?}"));
@@ -471,7 +471,7 @@ mod tests {
     fn datagrams_over_ipv6_arrive_as_such() {
         let (sockets, port) = bind_somewhere(Listen::Everywhere);
         let Ok(peer) = UdpSocket::bind("[::1]:0") else {
-            // A host without IPv6 listens all the same.
+            // A host without IPv6 still listens.
             assert!(!sockets.asked.is_empty());
             return;
         };

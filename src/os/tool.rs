@@ -1,4 +1,4 @@
-//! What another program of this host says, waited for no longer than told.
+//! Runs a local program with a timeout and captures its output.
 
 use std::io::Read;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -6,14 +6,13 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Most that is read of what it says.
+/// The limit on captured output.
 const SAID_MAX: u64 = 1 << 20;
 
-/// How often it is looked whether a program has ended that says no more: it usually has by then.
+/// The polling interval for a program's exit after it closes stdout. It has usually exited by then.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// What `program` with these words writes to stdout, if it ends well within `patience`. `None`: it is not there, does
-/// not end, or fails.
+/// The stdout of `program` with these arguments. `None` if it is missing, fails, or does not exit within `patience`.
 #[must_use]
 pub fn ask(program: &str, words: &[&str], patience: Duration) -> Option<String> {
     let mut command = Command::new(program);
@@ -28,18 +27,18 @@ pub fn ask(program: &str, words: &[&str], patience: Duration) -> Option<String> 
         let _ = said.send(bytes);
     });
     let heard = hear.recv_timeout(patience).ok();
-    // It may say no more, and still not end.
+    // It may close stdout without exiting.
     let ended = heard.is_some().then(|| wait(&mut child, ends)).flatten();
     if ended.is_none() {
         let _ = child.kill();
-        // Not waited for: what hangs in the kernel ends later, or never.
+        // Do not wait for it: a process that is blocked in the kernel may never exit.
         let _ = child.try_wait();
     }
     let bytes = heard.filter(|_| ended.is_some_and(|status| status.success()))?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// How it ended, if it does so in time.
+/// The exit status, if it exits in time.
 fn wait(child: &mut Child, ends: Instant) -> Option<ExitStatus> {
     loop {
         if let Some(status) = child.try_wait().ok()? {

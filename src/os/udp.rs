@@ -1,34 +1,34 @@
-//! UDP as the kernel counts it: who has a port, what it dropped (`/proc/net/udp`, `/proc/net/udp6`), and what went
-//! wrong on the whole host (`/proc/net/snmp`).
+//! The kernel's UDP statistics: port owners and drops (`/proc/net/udp`, `/proc/net/udp6`), and host-wide errors
+//! (`/proc/net/snmp`).
 
 use std::fs;
 use std::net::IpAddr;
 
 use super::listeners::ip_of;
 
-/// A socket at a port.
+/// A bound socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UdpSocket {
     /// Where it is bound.
     pub address: IpAddr,
     /// Its port.
     pub port: u16,
-    /// Whose it is.
+    /// The owner's user id.
     pub uid: u32,
-    /// By which its process is found.
+    /// The inode, which identifies its process.
     pub inode: u64,
     /// Datagrams that it lost because it was full.
     pub drops: u64,
 }
 
-/// All sockets of this network namespace. None where the kernel shows none to us.
+/// All visible sockets in this network namespace.
 #[must_use]
 pub fn sockets() -> Vec<UdpSocket> {
     let tables = ["/proc/net/udp", "/proc/net/udp6"].map(|file| fs::read_to_string(file).unwrap_or_default());
     tables.iter().flat_map(|table| sockets_in(table)).collect()
 }
 
-/// The same, from the text of a table.
+/// Parses the text of one table.
 pub fn sockets_in(table: &str) -> impl Iterator<Item = UdpSocket> {
     table.lines().skip(1).filter_map(socket_in)
 }
@@ -48,14 +48,14 @@ pub fn socket_in(line: &str) -> Option<UdpSocket> {
     })
 }
 
-/// What went wrong with UDP over IPv4 on this host since it started.
+/// The host's IPv4 UDP counters since boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UdpCounters {
-    /// Datagrams that arrived and were taken.
+    /// Datagrams delivered.
     pub received: u64,
-    /// That found a socket full, whosever it was.
+    /// Datagrams dropped because any socket was full.
     pub overflowed: u64,
-    /// That were damaged.
+    /// Damaged datagrams.
     pub damaged: u64,
 }
 
@@ -65,8 +65,7 @@ pub fn counters() -> UdpCounters {
     counters_in(&fs::read_to_string("/proc/net/snmp").unwrap_or_default())
 }
 
-/// The same, from the text of the file: a line of names and a line of numbers for each protocol. What is missing is
-/// zero.
+/// Parses the file, which has a line of names and a line of numbers for each protocol. Missing counters are zero.
 #[must_use]
 pub fn counters_in(text: &str) -> UdpCounters {
     let mut lines = text.lines().filter_map(|line| line.strip_prefix("Udp:"));
@@ -94,7 +93,7 @@ mod tests {
     #[test]
     fn the_kernel_tells_whose_a_port_is_and_what_it_dropped() {
         let socket = Socket::bind("127.0.0.1:0").unwrap();
-        // However much this machine gives a socket.
+        // Overflow the socket, whatever its buffer size.
         socket2::SockRef::from(&socket).set_recv_buffer_size(4_096).unwrap();
         let address = socket.local_addr().unwrap();
         let flood = Socket::bind("127.0.0.1:0").unwrap();

@@ -10,20 +10,21 @@ use super::policy::Policy;
 use crate::facts::{Presence, Pressure, drain_of};
 use crate::model::{HostName, HostNameError, HostState, HostView, NodeId};
 
-/// A host where all tasks waited for memory for such a part of the last 10 s, in percent, does little but swap: one more makes it worse for all.
+/// The memory stall percentage (PSI `full` over 10 s) at which a host is thrashing, so that another job would slow all
+/// of them.
 const MEMORY_PRESSURE_MAX: u8 = 20;
 
-/// A host as somebody typed it: an address, a full name, or a name without its domain.
+/// A host as a user specifies it: an address, a full name, or a name without its domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HostPattern {
     /// One of the host's addresses.
     Address(IpAddr),
-    /// Its name. Where either has no domain, what stands before the first dot counts.
+    /// The host's name. If either name lacks a domain, only the first labels are compared.
     Name(HostName),
 }
 
 impl HostPattern {
-    /// Whether `host` is meant.
+    /// Whether this matches `host`.
     #[must_use]
     pub fn matches(&self, host: &HostView) -> bool {
         match self {
@@ -43,7 +44,7 @@ impl HostPattern {
     }
 }
 
-/// A name may be typed, or told, with a dot at its end.
+/// Either name may have a trailing dot.
 fn without_dot(name: &str) -> &str {
     name.strip_suffix('.').unwrap_or(name)
 }
@@ -69,29 +70,29 @@ impl fmt::Display for HostPattern {
     }
 }
 
-/// Which hosts, and which of them are the best.
+/// The filters and the ranking policy of a request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Criteria {
-    /// What makes a host good.
+    /// The ranking policy.
     pub policy: Policy,
-    /// Hosts to leave out.
+    /// Hosts to exclude.
     pub exclude: Vec<HostPattern>,
-    /// This host, where it is to be left out.
+    /// This host, if it is excluded.
     pub exclude_self: Option<NodeId>,
-    /// Hosts whose figures are older are left out.
+    /// Hosts with older metrics are excluded.
     pub max_age: Option<Duration>,
-    /// All of these must hold.
+    /// Filters that must all match.
     pub filters: Vec<Filter>,
 }
 
 impl Criteria {
-    /// All hosts that are offered, by `policy`.
+    /// Ranks all available hosts by `policy`.
     #[must_use]
     pub fn all(policy: Policy) -> Self {
         Self { policy, exclude: Vec::new(), exclude_self: None, max_age: None, filters: Vec::new() }
     }
 
-    /// Why `host` is not eligible; `None`: it is.
+    /// Why `host` is not eligible, or `None` if it is.
     #[must_use]
     pub fn leaves_out(&self, host: &HostView) -> Option<LeftOut> {
         match host.state {
@@ -117,7 +118,7 @@ impl Criteria {
         if host.cores.is_none() {
             return Some(LeftOut::CoresUnknown);
         }
-        // PeerMon 1.1 knew nothing of that.
+        // PeerMon 1.1 had no such check.
         let waits = Pressure::of(host).map_or(0, |pressure| pressure.memory);
         if waits >= MEMORY_PRESSURE_MAX && !self.policy.is_classic() {
             return Some(LeftOut::Swaps(waits));
@@ -125,7 +126,7 @@ impl Criteria {
         self.passes_over(host)
     }
 
-    /// Why what was asked for does not mean `host`, whatever state it is in; `None`: it does.
+    /// Why the request's filters exclude `host`, regardless of its state, or `None` if they do not.
     #[must_use]
     pub fn passes_over(&self, host: &HostView) -> Option<LeftOut> {
         if self.exclude_self == Some(host.id) {
@@ -145,15 +146,15 @@ impl Criteria {
 /// Why a host is not eligible. A reason may carry a text, which must be safe for a terminal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LeftOut {
-    /// It uses the data and offers no resources.
+    /// The host is a collector.
     Collector,
-    /// It says that nobody may send work there.
+    /// The host reports that it is unavailable.
     NotOffered,
-    /// Somebody said that it takes no work, and why.
+    /// The host is drained, for this reason.
     Drained(String),
-    /// Somebody sits there, and it takes no work then.
+    /// The console is in use, and the host accepts no work in that case.
     Console,
-    /// All its tasks wait for memory, for such a part of the time in percent.
+    /// All its tasks are stalled on memory for this percentage of the time.
     Swaps(u8),
     /// Its load could not be read.
     LoadUnknown,
@@ -161,32 +162,32 @@ pub enum LeftOut {
     CoresUnknown,
     /// `--exclude-self`
     Own,
-    /// `--exclude`, and the name or address there that means it.
+    /// `--exclude`, with the entry that matches.
     Excluded(String),
     /// `--max-age`
     TooOld,
-    /// `--where`, and the part of it that is not so there.
+    /// `--where`, with the condition that fails.
     Unfit(String),
-    /// A watcher believes that it has crashed.
+    /// A watcher suspects that it has crashed.
     Suspect,
-    /// It said that it leaves.
+    /// It announced its departure.
     Left,
-    /// Nothing was heard of it for long.
+    /// Its last report has expired.
     Dead,
-    /// Nobody but itself can mean it by its address.
+    /// Other hosts cannot reach it at its address.
     Nowhere,
     /// `dns-update` only: none of its addresses can be published.
     NoAddress,
-    /// `dns-update` only: it is neither in a network that is accepted nor in one of this host.
+    /// `dns-update` only: it is neither in an allowed network nor in one of this host's.
     OtherNetwork,
-    /// `ssh` only: it is called otherwise than the user's own hosts.
+    /// `ssh` only: its name does not match `[ssh] names`.
     OtherName,
-    /// `--wait`: others are before.
+    /// `--wait`: other requests are ahead in the queue.
     OthersTurn,
 }
 
 impl LeftOut {
-    /// For people who count them.
+    /// The short form, for counts of excluded hosts.
     #[must_use]
     pub fn short(&self) -> &'static str {
         match self {
@@ -213,7 +214,7 @@ impl LeftOut {
     }
 }
 
-/// For people who ask why.
+/// The long form, for `--explain`.
 impl fmt::Display for LeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let why = match self {

@@ -7,43 +7,44 @@ use super::policy::Cost;
 use super::rank::Ranked;
 use crate::model::Dice;
 
-/// Cores beyond so many times the usual number count for nothing.
+/// Core counts are capped at this multiple of the median.
 const TIMES_USUAL_MAX: u32 = 8;
 
-/// 4 GiB, as 1 / GiB: most jobs fit into them, so that more is no reason to go to one host alone.
+/// 4 GiB, expressed as 1 / GiB. Most jobs fit in it, so more memory is no reason to always prefer one host.
 const AMPLE_MEMORY: f64 = 0.25;
 
-/// Any order is good enough while it gives nobody more than so many fourths of its share: the best of a few hosts that differ much
-/// stays the first.
+/// An order is acceptable if it gives no host more than this many quarters of its share. The best of a few very
+/// different hosts therefore stays first.
 const SHARE_FOURTHS: u64 = 5;
 
-/// How many cores are usual: the median of those that have some. Of two numbers it is the lower one, which one liar can't lift.
+/// The median core count of the hosts that have any. With an even number of hosts it is the lower value, which a single
+/// misreporting host cannot raise.
 pub(super) fn usual_cores(cores: impl Iterator<Item = u32>) -> u32 {
     let mut cores: Vec<u32> = cores.filter(|cores| *cores > 0).collect();
     cores.sort_unstable();
     cores.get(cores.len().saturating_sub(1) / 2).copied().unwrap_or(0)
 }
 
-/// How many of a host's `cores` count.
+/// Applies the cap to a host's `cores`.
 pub(super) fn counted_cores(cores: u32, usual: u32) -> u32 {
     cores.min(usual.saturating_mul(TIMES_USUAL_MAX))
 }
 
-/// What makes a host as good as the best.
+/// The thresholds within which a host is tied with the best.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Equals {
-    /// It costs no more than this.
+    /// The maximum cost.
     cost: f64,
-    /// Or it costs more for its size alone: it has the usual number of cores,
+    /// A host that costs more only because it is smaller needs at least this many cores.
     usual: u32,
-    /// no more load on each than this,
+    /// The maximum load per core of such a host.
     load: f64,
-    /// and its memory is no scarcer.
+    /// The maximum memory scarcity of such a host.
     scarcity: f64,
 }
 
 impl Equals {
-    /// Those of `best`. Where no difference is too small to count, the exact order is wanted.
+    /// The thresholds for `best`. A delta of zero requests the exact order.
     pub fn of(best: &Ranked<'_>, delta: f64, usual: u32) -> Self {
         let (load, scarcity) = match best.cost {
             Cost::Balanced { scarcity, .. } if delta > 0.0 => (load(best) + delta, scarcity.max(AMPLE_MEMORY)),
@@ -54,24 +55,24 @@ impl Equals {
         Self { cost: best.cost.total() + delta, usual, load, scarcity }
     }
 
-    /// Whether the cost alone says so.
+    /// Whether the host is tied by cost alone.
     pub fn by_cost(&self, host: &Ranked<'_>) -> bool {
         host.cost.total() <= self.cost
     }
 
-    /// Whether it is as idle.
+    /// Whether the host is equally idle.
     pub fn by_load(&self, host: &Ranked<'_>) -> bool {
         load(host) <= self.load
     }
 
-    /// Whether nothing but its size is against it.
+    /// Whether the host ranks lower only because of its size.
     pub fn but_for_size(&self, host: &Ranked<'_>) -> bool {
         let Cost::Balanced { scarcity, .. } = host.cost else { return false };
         host.cores >= self.usual && self.by_load(host) && scarcity <= self.scarcity
     }
 }
 
-/// The load on each core before the job comes; endless under policies by which size makes no host better.
+/// The load per core before the job starts. It is infinite under policies that ignore host size.
 pub(super) fn load(host: &Ranked<'_>) -> f64 {
     match host.cost {
         Cost::Balanced { crowding, .. } => crowding - 1.0 / f64::from(host.cores),
@@ -79,8 +80,8 @@ pub(super) fn load(host: &Ranked<'_>) -> f64 {
     }
 }
 
-/// Takes one of `tie`, each with the same chance; or, where that would give them too much, one of these and the `smaller`, each as
-/// often as it has cores. All are places in `sorted`.
+/// Picks one of `tie` uniformly at random. If that would give those hosts too large a share, picks from them and
+/// `smaller`, weighted by cores. All values are indices into `sorted`.
 pub(super) fn take(sorted: &[Ranked<'_>], tie: &mut Vec<usize>, smaller: &[usize], dice: &mut Dice) -> usize {
     let cores = |place: &usize| u64::from(sorted[*place].cores);
     let (mut largest, mut all) = (0, 0);

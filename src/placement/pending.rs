@@ -11,92 +11,91 @@ use std::time::Duration;
 
 use crate::model::{NodeId, Timestamp};
 
-/// What is left of a job after a hundredth of a second: e^(-0.01 s / 60 s), with the time constant of the kernel's
-/// 1-minute load average. Whole powers of it need no mathematical library, which would be a sixteenth of a
-/// daemon's resident memory.
+/// The decay of a job per hundredth of a second: e^(-0.01 s / 60 s), using the time constant of the kernel's 1-minute
+/// load average. Integer powers avoid linking libm, which would add a sixteenth to the daemon's resident memory.
 const LEFT_AFTER_A_HUNDREDTH: f64 = 0.999_833_347_221_450_7;
 
-/// For the user who placed them a host's pending jobs never exceed this many per core: what one says by mistake must
-/// not keep oneself away from a host for long.
+/// Cap on pending jobs per core as seen by the user who placed them, so that a mistake does not keep that user off a
+/// host for long.
 const OWN_JOBS_PER_CORE_MAX: f64 = 4.0;
 
-/// For all others, one user's never exceed this many per core, nor do those of all users together: a host with
-/// as many jobs as cores is as unattractive as one that is busy, and no more.
+/// Cap on pending jobs per core as seen by other users, both per user and in total. At the cap, a host ranks like a
+/// fully loaded one and no worse.
 const OTHERS_JOBS_PER_CORE_MAX: f64 = 1.0;
 
-/// Jobs of one user that count for others, at most, in this time: the logins of a busy quarter of an hour at once. An
-/// MPI job that is larger shows in the load.
+/// Token bucket for the jobs of one user that count for others. The burst covers the logins of a busy quarter of an
+/// hour. A larger MPI job shows in the load instead.
 const TOLD_JOBS_MAX: f64 = 16.0;
 const TOLD_TIME: Duration = Duration::from_secs(60);
 
-/// One placement request in this time per client.
+/// Minimum time between two placement requests of one client.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Clients of one user whose last request is remembered, at most; more than a user has processes that place within a
-/// second. Beyond it newcomers of that user are refused until the second is over.
+/// Maximum clients per user whose last request is remembered, which is more than normally place jobs within a second.
+/// Further clients of that user are refused until the second is over.
 const CLIENTS_PER_USER_MAX: usize = 1_024;
 
-/// Users that are remembered, at most: who may act as many users (sub-uids of containers) makes room among those that
-/// placed least recently.
+/// Maximum users remembered. The least recently active is evicted, since one person can act as many users through
+/// container sub-uids.
 const USERS_MAX: usize = 256;
 
-/// Pairs of user and host that are remembered, at most: two users who fill the largest table. Beyond it, who has most is
-/// forgotten.
+/// Maximum (user, host) pairs remembered, enough for two users to cover the largest table. Beyond this, the user with
+/// the most entries is evicted.
 const ENTRIES_MAX: usize = 32_768;
 
-/// Below half a hundredth nothing is shown, and nothing kept.
+/// Values below half a hundredth are neither shown nor kept.
 const FORGOTTEN_BELOW: f64 = 0.005;
 
-/// As whom a client runs.
+/// The user that a client runs as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct User(pub u32);
 
 impl User {
-    /// One whom the kernel does not tell: as `nobody` is told to those who may not know a user.
+    /// The placeholder for a user that the kernel does not identify.
     pub const UNKNOWN: Self = Self(u32::MAX);
 }
 
-/// Who asks: its user, and one number per process of it, such as its process id.
+/// A client, identified by its user and a per-process number such as its process id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientProcess {
-    /// As whom it runs.
+    /// The user that it runs as.
     pub user: User,
-    /// Which of that user's processes it is.
+    /// Distinguishes that user's processes.
     pub process: u64,
 }
 
 impl ClientProcess {
-    /// Whether the kernel says which process it is: over the socket it does, over TCP not.
+    /// Whether the kernel identifies the process, which it does on a Unix socket but not over TCP.
     #[must_use]
     pub fn is_seen(&self) -> bool {
         (1..1 << 32).contains(&self.process)
     }
 }
 
-/// The same client placed less than a second ago, or too many of the same user do.
+/// The client placed jobs less than a second ago, or too many clients of its user did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many placement requests (the limit is one per second per client)")]
 pub struct TooOften;
 
-/// So many jobs for one host.
+/// Jobs placed on one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed {
-    /// Where they go.
+    /// The target host.
     pub id: NodeId,
-    /// How many.
+    /// The number of jobs.
     pub count: u32,
-    /// Of that host. Unknown counts as one.
+    /// The host's core count. An unknown count is treated as one.
     pub cores: Option<u32>,
 }
 
-/// Jobs that become fewer as they show in the load.
+/// A job count that decays as the jobs show in the load.
 #[derive(Clone, Copy, Debug, Default)]
 struct Fading {
     amount: f64,
     at: Timestamp,
 }
 
-/// What is left of so many jobs after that time.
+/// Applies the decay for the elapsed time.
 #[must_use]
 pub fn fading(jobs: f64, span: Duration) -> f64 {
     let hundredths = i32::try_from(span.as_millis() / 10).unwrap_or(i32::MAX);
@@ -116,9 +115,9 @@ impl Fading {
 /// One user's jobs on one host.
 #[derive(Clone, Copy, Debug, Default)]
 struct Jobs {
-    /// As the user itself sees them.
+    /// As seen by that user.
     own: Fading,
-    /// As others do.
+    /// As seen by other users.
     told: Fading,
 }
 
@@ -127,7 +126,7 @@ struct Jobs {
 struct Placer {
     clients: BTreeMap<u64, Timestamp>,
     last: Timestamp,
-    /// Jobs that count for others still, and since when that is so: a token bucket.
+    /// A token bucket: how many more jobs may count for other users, and when it was last updated.
     budget: f64,
     filled: Timestamp,
 }
@@ -137,7 +136,7 @@ impl Placer {
         Self { budget: TOLD_JOBS_MAX, filled: now, ..Self::default() }
     }
 
-    /// Of `jobs`, the share that counts for others.
+    /// The part of `jobs` that counts for other users.
     fn spend(&mut self, now: Timestamp, jobs: f64) -> f64 {
         let refilled = now.since(self.filled).as_secs_f64() / TOLD_TIME.as_secs_f64() * TOLD_JOBS_MAX;
         self.budget = (self.budget + refilled).min(TOLD_JOBS_MAX);
@@ -148,7 +147,7 @@ impl Placer {
     }
 }
 
-/// What is pending on each host. Give it only hosts of the table, and it stays as small as that.
+/// The pending jobs of each host. Callers pass only hosts from the table, which bounds its size.
 #[derive(Clone, Debug, Default)]
 pub struct Pending {
     jobs: BTreeMap<NodeId, BTreeMap<User, Jobs>>,
@@ -156,7 +155,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// `client` sends jobs to hosts. What others may be told of it.
+    /// Records the placements of `client`. Returns the part that may be advertised to peers.
     pub fn place(
         &mut self,
         now: Timestamp,
@@ -172,7 +171,7 @@ impl Pending {
         }
         placer.clients.insert(process, now);
         placer.last = now;
-        // More than one per core would not count for others in any case.
+        // Other users never see more than one job per core.
         let placements: Vec<Placed> = placements.into_iter().collect();
         let counting = |placed: &Placed| f64::from(placed.count).min(others_max(placed.cores));
         let share = placer.spend(now, placements.iter().map(counting).sum());
@@ -188,8 +187,8 @@ impl Pending {
         Ok(placements.iter().map(told).filter(|(_, jobs)| *jobs > 0).collect())
     }
 
-    /// What is pending on `id`, a host with so many cores, for a choice of `user`, in hundredths of a job. `elsewhere`: what clients of other
-    /// daemons are said to have sent there.
+    /// The pending load that `user` sees on host `id`, in hundredths of a job. `elsewhere` is the load that other
+    /// daemons report having placed there.
     #[must_use]
     pub fn hundredths(&self, now: Timestamp, user: User, id: NodeId, cores: Option<u32>, elsewhere: f64) -> u32 {
         let jobs = self.jobs.get(&id);
@@ -200,7 +199,7 @@ impl Pending {
         ((own + others.min(others_max(cores))) * 100.0).round() as u32
     }
 
-    /// Whether nobody is on the way anywhere: then it is the same for all users.
+    /// Whether no job is pending, in which case all users see the same table.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.jobs.is_empty()
@@ -213,7 +212,7 @@ impl Pending {
         });
     }
 
-    /// Keeps the number of users within its bound.
+    /// Enforces the limit on users.
     fn make_room_for(&mut self, user: User) {
         if self.users.len() < USERS_MAX || self.users.contains_key(&user) {
             return;
@@ -223,7 +222,7 @@ impl Pending {
         }
     }
 
-    /// Keeps the number of entries within its bound, at the cost of who has most of them.
+    /// Enforces the limit on entries by evicting the user that has the most.
     fn forget_the_most(&mut self) {
         while self.jobs.values().map(BTreeMap::len).sum::<usize>() > ENTRIES_MAX {
             let mut entries: BTreeMap<User, usize> = BTreeMap::new();
@@ -266,7 +265,7 @@ mod tests {
         START.after(Duration::from_secs(number))
     }
 
-    /// What `user` sees on the first host, which has so many cores.
+    /// The pending load that `user` sees on the first host, given its core count.
     #[track_caller]
     fn check_seen(pending: &Pending, now: Timestamp, user: User, cores: u32, hundredths: u32) {
         assert_eq!(pending.hundredths(now, user, host(1), Some(cores), 0.0), hundredths, "by {user:?} at {now:?}");
@@ -325,7 +324,7 @@ mod tests {
         let everywhere = || (0..40).map(|number| Placed { id: host(number), count: u32::MAX, cores: Some(64) });
         pending.place(START, CLIENT, everywhere()).unwrap();
         assert_eq!(seen(&pending, START), 1_600);
-        // Again and again: the bucket gives sixteen a minute, and what was given fades meanwhile.
+        // With repeated placements, the bucket allows sixteen jobs a minute while the earlier ones decay.
         for second in 1..600 {
             pending.place(seconds(second), CLIENT, everywhere()).unwrap();
             assert!(seen(&pending, seconds(second)) <= 1_650, "after {second} s: {}", seen(&pending, seconds(second)));

@@ -3,48 +3,48 @@
 use crate::facts::Presence;
 use crate::model::HostView;
 
-/// How many of a host's KiB make a MiB, in which hosts tell their memory.
+/// KiB per MiB, the unit in which hosts report memory.
 const KIB_PER_MIB: u64 = 1024;
 
-/// As many MiB make the GiB of the `balanced` cost.
+/// MiB per GiB, the unit of the `balanced` cost.
 const MIB_PER_GIB: f64 = 1024.0;
 
 /// PeerMon 1.1's `CPU_DELTA`.
 const CLASSIC_CPU_DELTA: f64 = 100.0;
 
-/// The steps of load that PeerMon 1.1 makes of one `CPU_DELTA`.
+/// The divisor that PeerMon 1.1 derives from `CPU_DELTA` to quantise the load.
 const CLASSIC_CPU_DIVISOR: f64 = 11.0;
 
-/// What makes a host good.
+/// A ranking policy.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Policy {
-    /// How crowded it would be with one more job on it; memory matters only where it is scarce.
+    /// The load per core after adding one job, plus a penalty that matters only if memory is scarce.
     Balanced {
-        /// Smaller differences of cost do not count.
+        /// Costs within this difference are tied.
         delta: f64,
     },
     /// Load per core.
     Cpu {
-        /// Smaller differences of cost do not count.
+        /// Costs within this difference are tied.
         delta: f64,
     },
     /// Available memory.
     Memory {
-        /// Smaller differences do not count, in bytes.
+        /// Amounts within this many bytes are tied.
         delta_bytes: u64,
     },
     /// All hosts are equal.
     Random,
-    /// PeerMon 1.1 to the digit. It knows no pending jobs, and its ties are its own steps.
+    /// The exact formula of PeerMon 1.1. It ignores pending jobs, and ties come from its own quantisation.
     Classic {
-        /// What it sorts by.
+        /// The sort key.
         key: ClassicKey,
         /// Its `MEM_DELTA`, in KiB: [`Policy::CLASSIC_MEMORY_STEP_KIB`], or [`Policy::CLASSIC_MPIGEN_STEP_KIB`].
         memory_step_kib: u64,
     },
 }
 
-/// What PeerMon 1.1 sorts by.
+/// The sort key of PeerMon 1.1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClassicKey {
     /// `-c`
@@ -58,32 +58,32 @@ pub enum ClassicKey {
 /// What one host costs, in the terms of the policy.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Cost {
-    /// The sum of both.
+    /// The sum of both terms.
     Balanced {
-        /// (load + pending + 1) / cores, and 1 more where somebody sits there
+        /// (load + pending + 1) / cores, plus 1 if the console is in use
         crowding: f64,
         /// 1 GiB / available memory
         scarcity: f64,
     },
     /// The only term.
     Cpu {
-        /// (load + pending) / cores, and 1 more where somebody sits there
+        /// (load + pending) / cores, plus 1 if the console is in use
         load_per_core: f64,
     },
-    /// The less the better: minus the available memory.
+    /// The negated available memory, so that lower is better.
     Memory {
-        /// Available memory in MiB; 0 where it is unknown, so that such a host comes last.
+        /// Available memory in MiB, or 0 if unknown, so that such a host ranks last.
         available_mib: u32,
     },
-    /// Nothing.
+    /// No cost.
     Random,
-    /// `total` is `cpu`, `memory` or what PeerMon 1.1 makes of both.
+    /// `total` is `cpu`, `memory` or PeerMon 1.1's combination of both.
     Classic {
-        /// Steps of load, or the load itself on a host with no cores.
+        /// The quantised load, or the raw load on a host with no cores.
         cpu: f64,
-        /// Minus the available memory in whole steps, in KiB.
+        /// The negated available memory in KiB, quantised.
         memory: f64,
-        /// What is sorted by.
+        /// The sort key.
         total: f64,
     },
 }
@@ -103,32 +103,32 @@ impl Cost {
 }
 
 impl Policy {
-    /// `--cpu-delta` where nothing is said.
+    /// The default of `--cpu-delta`.
     pub const CPU_DELTA: f64 = 0.1;
-    /// `--mem-delta` where nothing is said: 1 GiB.
+    /// The default of `--mem-delta`: 1 GiB.
     pub const MEM_DELTA_BYTES: u64 = 1 << 30;
     /// PeerMon 1.1's `MEM_DELTA` in smarterSSH.
     pub const CLASSIC_MEMORY_STEP_KIB: u64 = 1_000_000;
     /// PeerMon 1.1's `MEM_DELTA` in autoMPIgen.
     pub const CLASSIC_MPIGEN_STEP_KIB: u64 = 100_000;
 
-    /// What `host` costs. Meaningful for hosts that say their load and cores ([`HostView::is_offered`]).
+    /// The cost of `host`. It is meaningful only if the host reports its load and cores ([`HostView::is_offered`]).
     #[must_use]
     pub fn cost(&self, host: &HostView) -> Cost {
         self.cost_with(host, host.cores.unwrap_or(0))
     }
 
-    /// The same where so many of its cores count, with as much of its load as lies on them.
+    /// The cost with a capped core count, and with the load scaled in proportion.
     pub(super) fn cost_with(&self, host: &HostView, cores: u32) -> Cost {
         let part = f64::from(cores) / f64::from(host.cores.unwrap_or(0).max(1));
         let load = hundredths(host.load1_hundredths.unwrap_or(0)) * if cores > 0 { part } else { 1.0 };
-        // Whoever sits there is as much in the way as one job more on each core.
+        // A console user counts as one more job on each core.
         let presence = if Presence::is_avoided_at(host) { f64::from(cores) } else { 0.0 };
         let expected = load + hundredths(host.pending_hundredths) + presence;
         match *self {
             Self::Balanced { .. } => Cost::Balanced {
                 crowding: per_core(expected + 1.0, cores),
-                // Unknown counts as 1 GiB: better only than a host that says that it has less.
+                // Unknown memory counts as 1 GiB, so the host beats only those that report less.
                 scarcity: host.memory_available_mib.map_or(1.0, |mib| MIB_PER_GIB / f64::from(mib)),
             },
             Self::Cpu { .. } => Cost::Cpu { load_per_core: per_core(expected, cores) },
@@ -141,12 +141,12 @@ impl Policy {
         }
     }
 
-    /// Whether it is to do what PeerMon 1.1 did, whatever hosts say.
+    /// Whether this policy reproduces PeerMon 1.1, which trusts whatever hosts report.
     pub(super) fn is_classic(&self) -> bool {
         matches!(self, Self::Classic { .. })
     }
 
-    /// Hosts whose total costs differ by no more than this are equal.
+    /// Hosts whose total costs differ by at most this much are tied.
     #[must_use]
     pub fn delta(&self) -> f64 {
         match *self {
@@ -161,7 +161,7 @@ fn hundredths(number: u32) -> f64 {
     f64::from(number) / 100.0
 }
 
-/// A host without a processor to use is behind all others, even when it is idle.
+/// A host without a usable CPU ranks last, even if it is idle.
 fn per_core(load: f64, cores: u32) -> f64 {
     if cores == 0 { f64::INFINITY } else { load / f64::from(cores) }
 }

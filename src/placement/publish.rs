@@ -9,38 +9,37 @@ use super::policy::Policy;
 use super::rank::{Ranked, Ranking};
 use crate::model::{HostState, HostView, NetworkList, NodeId, can_be_told};
 
-/// Which families of addresses are published.
+/// The address families to publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Families {
     /// A only.
     V4,
     /// AAAA only.
     V6,
-    /// What each host has.
+    /// Both, as far as each host has them.
     #[default]
     Both,
 }
 
-/// What is to be published.
+/// The parameters of the selection.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Publishing {
-    /// How many hosts.
+    /// The number of hosts.
     pub count: usize,
-    /// A published host stays while its cost is above that of a host equal to the worst newcomer by no more than this
-    /// part of it.
+    /// A published host is kept while its cost exceeds the tie limit of the worst replacement by at most this fraction.
     pub hysteresis: f64,
-    /// Which addresses.
+    /// The address families.
     pub families: Families,
-    /// Only addresses in these networks; empty: all.
+    /// Publish only addresses in these networks. An empty list allows all.
     pub networks: NetworkList,
 }
 
 impl Publishing {
-    /// `--hysteresis` where nothing is said: 15 %.
+    /// The default of `--hysteresis`: 15%.
     pub const HYSTERESIS: f64 = 0.15;
 
-    /// The addresses of `host` that are published: at most one of each family, the first that is good for it. The
-    /// advertised one is the first; a host's others may be those of bridges within it.
+    /// The addresses to publish for `host`: the first suitable one of each family. The advertised address comes first,
+    /// because the others may belong to host-internal bridges.
     #[must_use]
     pub fn addresses(&self, host: &HostView) -> Vec<IpAddr> {
         let good: Vec<IpAddr> = std::iter::once(host.address)
@@ -57,17 +56,17 @@ impl Publishing {
         v4.into_iter().chain(v6).collect()
     }
 
-    /// Moves hosts without an address to publish to those that are left out.
+    /// Excludes the hosts that have no address to publish.
     pub fn sift(&self, ranking: &mut Ranking<'_>) {
-        // What leads nowhere cannot be published either: one word for both.
+        // An unusable address cannot be published either, so both cases get the same reason.
         for (_, why) in ranking.left_out.iter_mut().filter(|(_, why)| *why == LeftOut::Nowhere) {
             *why = LeftOut::NoAddress;
         }
         ranking.leave_out(&LeftOut::NoAddress, |host| self.addresses(host).is_empty());
     }
 
-    /// The hosts whose addresses the name should have, where it has `published` now. Of hosts that share their addresses
-    /// one is taken.
+    /// The hosts that the name should point to, given the currently `published` addresses. Of hosts that share their
+    /// addresses, only one is chosen.
     #[must_use]
     pub fn choose<'a>(
         &self,
@@ -107,14 +106,14 @@ impl Publishing {
         chosen
     }
 
-    /// Whether a published host of `cost` is still good enough beside a newcomer's.
+    /// Whether a published host with `cost` is still good enough compared with its replacement.
     fn stays(&self, policy: &Policy, cost: f64, newcomer: f64) -> bool {
         let equal = newcomer + policy.delta();
         match policy {
-            // The best of many hosts cost little, and 15 % of little is less than a load moves in a minute: without the
-            // delta the name would change with most runs (docs/performance.md).
+            // The best of many hosts have low costs, and 15% of those is less than the load varies in a minute. Without
+            // the delta, most runs would change the name (docs/performance.md).
             Policy::Balanced { .. } => cost <= equal * (1.0 + self.hysteresis),
-            // Its costs are negative where memory counts.
+            // Costs that include memory are negative.
             Policy::Classic { .. } => cost <= equal + equal.abs() * self.hysteresis,
             Policy::Cpu { .. } | Policy::Memory { .. } => cost <= equal,
             Policy::Random => true,
@@ -122,40 +121,40 @@ impl Publishing {
     }
 }
 
-/// What a daemon says of itself, as far as it bears on whether its table is to be believed.
+/// The daemon state that determines whether its table is reliable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Witness {
-    /// Its own host.
+    /// The daemon's own host.
     pub own: NodeId,
-    /// Hears nobody.
+    /// Whether it has lost contact with all peers.
     pub isolated: bool,
-    /// Since it started.
+    /// The daemon's uptime.
     pub up: Duration,
-    /// T.
+    /// The report interval T.
     pub interval: Duration,
 }
 
-/// Why a table is not good enough to publish from: what it lacks may be alive.
+/// Why a table is too unreliable to publish from: hosts that it lacks may be alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TableDoubt {
-    /// The figures grow old.
+    /// The daemon is isolated, so its metrics are becoming stale.
     #[error("the daemon has no contact with any peer")]
     Isolated,
-    /// It may not have heard of all yet.
+    /// The daemon may not have discovered all hosts yet.
     #[error("the daemon started {} s ago and needs {} s to discover all hosts", .up.as_secs(), .wanted.as_secs_f64())]
     Young {
-        /// Since it started.
+        /// The daemon's uptime.
         up: Duration,
-        /// 2 T.
+        /// The uptime needed, 2 T.
         wanted: Duration,
     },
-    /// No host has been heard of for 2 T.
+    /// No host has reported for 2 T.
     #[error("the metrics of all hosts are stale")]
     OnlyLate,
 }
 
 impl Witness {
-    /// Why its table, of which `eligible` would be published, is not good enough; `None`: it is.
+    /// Why the table is too unreliable to publish `eligible`, or `None` if it is reliable.
     #[must_use]
     pub fn doubt(&self, eligible: &[Ranked<'_>]) -> Option<TableDoubt> {
         let wanted = self.interval * 2;
@@ -165,7 +164,7 @@ impl Witness {
         if self.up < wanted {
             return Some(TableDoubt::Young { up: self.up, wanted });
         }
-        // A daemon's own figures are always fresh, and say nothing of what it hears.
+        // The daemon's own metrics are always fresh, so they do not show that it hears its peers.
         let mut others = eligible.iter().filter(|ranked| ranked.host.id != self.own).peekable();
         let only_late = others.peek().is_some() && others.all(|ranked| ranked.host.state == HostState::Late);
         only_late.then_some(TableDoubt::OnlyLate)
@@ -223,7 +222,8 @@ mod tests {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
-    /// Of `loads` (host 1, host 2 and so on) and `published` (their numbers) `count` are chosen: `expected`.
+    /// Checks that choosing `count` hosts gives `expected`. Hosts are numbered from 1 in the order of `loads`, and
+    /// `published` lists the current ones.
     #[track_caller]
     fn check(policy: Policy, loads: &[f64], published: &[u8], count: usize, expected: &[u8]) {
         let hosts: Vec<HostView> = (1..).zip(loads).map(|(number, load)| host(number, *load)).collect();
@@ -237,17 +237,18 @@ mod tests {
     #[test]
     fn a_published_host_stays_while_its_cost_is_within_15_percent_of_the_worst_newcomers() {
         let balanced = Policy::Balanced { delta: 0.0 };
-        // Costs 2, 2.2, 2.3, 3: what is published may cost up to 2.3 beside host 1, and up to 2.53 beside host 2.
+        // The costs are 2, 2.2, 2.3 and 3. A published host may cost up to 2.3 against host 1, and up to 2.53 against
+        // host 2.
         check(balanced, &[1.0, 1.2, 1.3, 2.0], &[], 1, &[1]);
         check(balanced, &[1.0, 1.2, 1.3, 2.0], &[2], 1, &[2]);
         check(balanced, &[1.0, 1.2, 1.3, 2.0], &[3], 1, &[3]);
         check(balanced, &[1.0, 1.2, 1.31, 2.0], &[3], 1, &[1]);
         check(balanced, &[1.0, 1.2, 1.3, 2.0], &[4], 1, &[1]);
-        // The worst newcomer goes first, and the best of the published stays first.
+        // The worst new host is dropped first, and the best published host is kept first.
         check(balanced, &[1.0, 1.2, 1.3, 1.5], &[3, 4], 2, &[1, 3]);
         check(balanced, &[1.0, 1.2, 1.3, 1.5], &[1, 4], 2, &[1, 4]);
         check(balanced, &[1.0, 1.2, 1.3, 2.0], &[1, 4], 2, &[1, 2]);
-        // What is published beyond the number asked for goes.
+        // Published hosts beyond the requested number are removed.
         check(balanced, &[1.0, 1.2, 1.3, 1.5], &[1, 2, 3, 4], 2, &[1, 2]);
     }
 
@@ -316,7 +317,7 @@ mod tests {
         let (up, wanted) = (Duration::from_secs(39), Duration::from_secs(40));
         assert_eq!(doubt(Witness { up, ..witness }, &[host(1, 0.0)]), Some(TableDoubt::Young { up, wanted }));
         assert_eq!(doubt(witness, &[late(1), late(2)]), Some(TableDoubt::OnlyLate));
-        // Its own figures are always fresh.
+        // The daemon's own metrics are always fresh.
         assert_eq!(doubt(witness, &[late(1), host(9, 0.0)]), Some(TableDoubt::OnlyLate));
         assert_eq!(doubt(witness, &[host(9, 0.0)]), None);
         assert_eq!(doubt(witness, &[]), None);
@@ -341,7 +342,7 @@ mod tests {
             prop_assert_eq!(chosen.len(), count.min(hosts.len()));
             prop_assert_eq!(names(&chosen).len(), chosen.len());
 
-            // Each host that came is better by more than the hysteresis than each that went.
+            // Each added host beats each removed host by more than the hysteresis.
             let (stayed, came): (Vec<&Ranked<'_>>, Vec<&Ranked<'_>>) =
                 chosen.iter().partition(|ranked| published.contains(&ranked.host.address));
             let went = ranking.eligible.iter().filter(|ranked| {
@@ -352,7 +353,7 @@ mod tests {
                 prop_assert!(came.is_empty() || gone.cost.total() > (worst + delta) * (1.0 + hysteresis) - 1e-9);
             }
 
-            // The next run with the same figures and draw changes nothing.
+            // Another run with the same metrics and seed changes nothing.
             let now = chosen.iter().map(|ranked| ranked.host.address).collect();
             prop_assert_eq!(names(&rules.choose(&policy, &ranking.eligible, &now)), names(&chosen));
         }

@@ -7,11 +7,11 @@ use super::equals::{Equals, counted_cores, load, take, usual_cores};
 use super::policy::{Cost, Policy};
 use crate::model::{Dice, HostState, HostView, can_be_told};
 
-/// So many places are shared between who is ahead for its size alone and the others: more than anybody takes of a large network. To look
-/// for the others costs time with each place.
+/// The number of top ranks in which hosts that lead only by size share with smaller ones. This exceeds typical requests
+/// in a large network, and each further rank costs a search.
 const SHARED_PLACES: usize = 100;
 
-/// Whoever wants the same host again puts up with so much: half a job more per core.
+/// The extra cost that a sticky choice tolerates: half a job per core.
 const STICKY_COST: f64 = 0.5;
 
 /// An eligible host and what it costs.
@@ -19,18 +19,19 @@ const STICKY_COST: f64 = 0.5;
 pub struct Ranked<'a> {
     /// The host.
     pub host: &'a HostView,
-    /// By the policy asked for.
+    /// The cost under the requested policy.
     pub cost: Cost,
-    /// How many of its cores count. It may lie, so that is 8 times the median of all eligible hosts at most; `classic` knows no bound.
+    /// The core count, capped at 8 times the median of the eligible hosts in case it is false. `classic` applies no
+    /// cap.
     pub cores: u32,
 }
 
-/// All hosts, judged.
+/// The result of ranking all hosts.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ranking<'a> {
-    /// Those that are eligible, best first.
+    /// The eligible hosts, best first.
     pub eligible: Vec<Ranked<'a>>,
-    /// All others, with the reason; the living first, then by name.
+    /// The excluded hosts with their reasons: live hosts first, then by name.
     pub left_out: Vec<(&'a HostView, LeftOut)>,
 }
 
@@ -41,7 +42,7 @@ impl<'a> Ranking<'a> {
         self.eligible.iter().take(count).map(|ranked| ranked.host).collect()
     }
 
-    /// How many hosts are as good as the best by `policy`, that one among them.
+    /// The number of hosts tied for best under `policy`, including the best one.
     #[must_use]
     pub fn equals(&self, policy: &Policy) -> usize {
         let usual = usual_cores(self.eligible.iter().map(|ranked| ranked.cores));
@@ -52,8 +53,9 @@ impl<'a> Ranking<'a> {
         })
     }
 
-    /// Puts first whom `who` always gets, of all hosts that cost little more than the best: rendezvous hashing (Thaler and Ravishankar, 1998), so that
-    /// a host which comes or goes changes that for few, and nothing need be remembered.
+    /// Moves the usual host of `who` to the front, choosing among the hosts that cost little more than the best.
+    /// Rendezvous hashing (Thaler and Ravishankar, 1998) needs no state, and a host that joins or leaves moves few
+    /// users.
     pub fn stick(&mut self, who: &str) {
         let costs = self.eligible.iter().map(|ranked| ranked.cost.total());
         let most = costs.fold(f64::INFINITY, f64::min) + STICKY_COST;
@@ -63,12 +65,12 @@ impl<'a> Ranking<'a> {
         }
     }
 
-    /// Hosts that are out only for what was asked of them with `--where` and the like: they may become good.
+    /// Hosts that are excluded only by filters such as `--where`, and so may become eligible.
     pub fn not_as_wanted(&self) -> impl Iterator<Item = &'a HostView> {
         self.left_out.iter().filter(|(_, why)| matches!(why, LeftOut::Unfit(_))).map(|(host, _)| *host)
     }
 
-    /// Leaves out the hosts of which `is_out` says so.
+    /// Excludes the hosts that match `is_out`.
     pub fn leave_out(&mut self, why: &LeftOut, is_out: impl Fn(&HostView) -> bool) {
         let out = self.eligible.iter().filter(|ranked| is_out(ranked.host));
         self.left_out.extend(out.map(|ranked| (ranked.host, why.clone())));
@@ -76,9 +78,9 @@ impl<'a> Ranking<'a> {
     }
 }
 
-/// Puts `hosts` in order. The best remaining cost is taken, all hosts within the policy's delta of it are equal,
-/// one of them is drawn, and so on; hosts that are late come after the others of the same tie. Who is ahead for its size alone
-/// shares with the others. One seed gives one order.
+/// Ranks `hosts`. Each step picks at random among the hosts within the policy's delta of the lowest remaining cost.
+/// Late hosts follow the others of the same tie. A host that leads only by size shares its rank with smaller ones. The
+/// same seed gives the same order.
 #[must_use]
 pub fn rank<'a>(hosts: &'a [HostView], criteria: &Criteria, seed: u64) -> Ranking<'a> {
     let mut eligible = Vec::with_capacity(hosts.len());
@@ -97,14 +99,14 @@ pub fn rank<'a>(hosts: &'a [HostView], criteria: &Criteria, seed: u64) -> Rankin
         Ranked { host, cost: criteria.policy.cost_with(host, cores), cores }
     };
     let mut sorted: Vec<Ranked<'a>> = eligible.into_iter().map(ranked).collect();
-    // The id decides where costs are the same, so that the order of the rows that came in leaves no trace.
+    // The id breaks ties, so that the result does not depend on the input order.
     sorted.sort_by(|a, b| a.cost.total().total_cmp(&b.cost.total()).then(a.host.id.cmp(&b.host.id)));
     left_out
         .sort_by(|(a, _), (b, _)| (a.state, &a.name, a.address, a.port).cmp(&(b.state, &b.name, b.address, b.port)));
     Ranking { eligible: draw(&sorted, criteria.policy.delta(), usual, &mut Dice::new(seed)), left_out }
 }
 
-/// FNV-1a over both, and its bits mixed as SplitMix64 does.
+/// FNV-1a over both values, followed by the SplitMix64 finaliser.
 fn weight(who: &str, host: &HostView) -> u64 {
     let bytes = who.bytes().chain([0]).chain(*host.id.as_bytes());
     let sum = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
@@ -112,8 +114,8 @@ fn weight(who: &str, host: &HostView) -> u64 {
     (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb)
 }
 
-/// Which addresses lead to a host. Loopback does in a network of one machine alone; beside any other address it is a host
-/// that told its own before it had one, and whoever went there would stay at home.
+/// Decides which addresses are usable. Loopback is usable only in a single-machine network. Otherwise it means that a
+/// host advertised loopback before it had an address, and connecting to it would reach the local host.
 fn ways(hosts: &[HostView]) -> impl Fn(IpAddr) -> bool {
     // Down hosts from the history have no address, so they say nothing about the network.
     let is_expired = |host: &HostView| host.address.is_unspecified() && !host.state.is_offered();
@@ -127,22 +129,22 @@ pub fn pick<'a>(hosts: &'a [HostView], criteria: &Criteria, count: usize, seed: 
     rank(hosts, criteria, seed).best(count)
 }
 
-/// Who is as good as a tie but for its size.
+/// The hosts that would be tied except for their size.
 #[derive(Debug, Default)]
 struct Smaller {
-    /// The best of the tie, where it ends in order of cost, and whether all in it are late.
+    /// The best host of the tie, the tie's end in cost order, and whether all its hosts are late.
     of: Option<(usize, usize, bool)>,
     places: Vec<usize>,
 }
 
-/// Draws from ties. `sorted` is in order of cost. The tie is a window of it: both its ends only move forward.
+/// Picks from ties at random. `sorted` is in cost order, and the tie is a sliding window whose ends only move forward.
 fn draw<'a>(sorted: &[Ranked<'a>], delta: f64, usual: u32, dice: &mut Dice) -> Vec<Ranked<'a>> {
     let is_late = |place: usize| sorted[place].host.state == HostState::Late;
     let mut drawn = vec![false; sorted.len()];
     let (mut best, mut end) = (0, 0);
     let (mut prompt, mut late) = (Vec::new(), Vec::new());
     let mut order = Vec::with_capacity(sorted.len());
-    // Whoever may be as good as a tie that is ahead for its size alone.
+    // The hosts that may be as good as a tie that leads only by size.
     let mut idlest: Vec<usize> = (0..sorted.len()).filter(|place| load(&sorted[*place]).is_finite()).collect();
     idlest.sort_by(|a, b| load(&sorted[*a]).total_cmp(&load(&sorted[*b])));
     let mut idlest = &idlest[..];
@@ -163,7 +165,7 @@ fn draw<'a>(sorted: &[Ranked<'a>], delta: f64, usual: u32, dice: &mut Dice) -> V
         }
         let (tie, tie_is_late) = if prompt.is_empty() { (&mut late, true) } else { (&mut prompt, false) };
         idlest = &idlest[idlest.iter().take_while(|place| **place < end).count()..];
-        // They are the same, less those that were drawn, as long as the best is.
+        // While the best host is unchanged, the set only loses the hosts that were picked.
         if smaller.of != Some((best, end, tie_is_late)) {
             let as_idle = idlest.iter().copied().take_while(|place| equals.by_load(&sorted[*place]));
             let is_free = |place: usize| place >= end && !drawn[place] && is_late(place) == tie_is_late;

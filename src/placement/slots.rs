@@ -1,32 +1,32 @@
-//! How many processes go to each of the chosen hosts: `mpigen`'s `-n`, `-s`, `-q`, `-x`.
+//! Assigns process slots to the chosen hosts, for the `-n`, `-s`, `-q` and `-x` options of `mpigen`.
 
 use super::rank::Ranked;
 use crate::facts::{Gpus, physical_cores};
 use crate::model::HostView;
 
-/// What is asked for.
+/// The size of the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// So many hosts.
+    /// This many hosts.
     Hosts(usize),
-    /// Hosts that have so many processors together; the last one may have more than are missing.
+    /// Enough hosts for this many CPUs. The last host may exceed the total.
     Cpus(u32),
-    /// The same, and the last host gets only what is missing.
+    /// Exactly this many CPUs. The last host gets only the remainder.
     CpusExactly(u32),
 }
 
-/// What is said of each host.
+/// The slot count to write for each host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slots {
-    /// Nothing.
+    /// None.
     Unsaid,
-    /// So many (`-s`).
+    /// A fixed number (`-s`).
     Each(u32),
-    /// As many as it has processors that count (`-q`).
+    /// One per logical CPU, after the cap (`-q`).
     PerCpu,
     /// One per physical core (`-s cores`), or per CPU if the host does not report its topology.
     PerCore,
-    /// As many as it has free GPUs (`-s gpus`).
+    /// One per free GPU (`-s gpus`).
     PerFreeGpu,
 }
 
@@ -35,14 +35,14 @@ pub enum Slots {
 pub struct Share<'a> {
     /// The host.
     pub host: &'a HostView,
-    /// How many processes go there; `None`: nothing is said of it.
+    /// The number of slots, or `None` if no count is written.
     pub slots: Option<u32>,
-    /// How many of its cores count.
+    /// The host's capped core count.
     pub cores: u32,
 }
 
 impl Share<'_> {
-    /// How many jobs that means for the host: the slots, or its cores where nothing is said.
+    /// The number of jobs to count as pending: the slots, or the cores if no slot count is written.
     #[must_use]
     pub fn jobs(&self) -> u32 {
         self.slots.unwrap_or(self.cores)
@@ -54,11 +54,11 @@ impl Share<'_> {
 pub struct Shares<'a> {
     /// Best first.
     pub shares: Vec<Share<'a>>,
-    /// Hosts or processors that were asked for and are not there.
+    /// The shortfall in hosts or CPUs.
     pub missing: u32,
 }
 
-/// Takes the best of `ranked` until there is what is `wanted`.
+/// Takes the best hosts of `ranked` until `wanted` is met.
 #[must_use]
 pub fn share<'a>(ranked: &[Ranked<'a>], wanted: Wanted, slots: Slots) -> Shares<'a> {
     let physical = |ranked: &Ranked<'a>| physical_cores::of(ranked.host).unwrap_or(ranked.cores).min(ranked.cores);
@@ -85,7 +85,7 @@ pub fn share<'a>(ranked: &[Ranked<'a>], wanted: Wanted, slots: Slots) -> Shares<
     let mut missing = cpus;
     let mut shares = Vec::new();
     for ranked in ranked {
-        // Zero processors help nobody.
+        // A host with no CPUs is of no use.
         let cores = if slots == Slots::PerCore { physical(ranked) } else { ranked.cores };
         if missing == 0 {
             break;

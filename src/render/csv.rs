@@ -1,10 +1,10 @@
-//! CSV: a header, then a line for each host. Quoted as RFC 4180 has it; lines end as everywhere on Unix.
+//! CSV output: a header and one line per host, quoted as in RFC 4180 but with Unix line endings.
 
 use super::{one_line, safe};
 use crate::facts::{DRAIN_REASON, Field, Gpu, OwnValue, Value};
 use crate::model::HostView;
 
-/// `hosts` with these columns. What is unknown is empty, lists have spaces between.
+/// Formats these columns of `hosts`. Unknown values are empty, and lists are space-separated.
 #[must_use]
 pub fn hosts(hosts: &[&HostView], fields: &[Field]) -> String {
     let mut text = line(fields.iter().map(|field| field.name.to_owned()));
@@ -14,7 +14,7 @@ pub fn hosts(hosts: &[&HostView], fields: &[Field]) -> String {
     text
 }
 
-/// What `host` says of `field`, for programs.
+/// The machine-readable value of `field` on `host`.
 pub(super) fn cell(field: &Field, host: &HostView) -> String {
     match field.of(host) {
         Value::Unknown => String::new(),
@@ -49,7 +49,7 @@ pub(super) fn fact((key, value): &(String, Option<OwnValue>)) -> String {
     }
 }
 
-/// `scratch=NUMBER` for each; what is unknown has no number.
+/// `scratch=NUMBER` for each entry. An unknown value has no number.
 pub(super) fn amounts_of(amounts: Vec<(String, Option<u64>)>, number: impl Fn(u64) -> String) -> String {
     let amounts =
         amounts.into_iter().map(|(name, amount)| format!("{name}={}", amount.map(&number).unwrap_or_default()));

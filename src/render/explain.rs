@@ -1,4 +1,4 @@
-//! Why the ranking is as it is: each host's cost with its terms, or why it is left out.
+//! The output of `--explain`: each host's cost and its terms, or why the host is excluded.
 
 use super::names::Naming;
 use super::table::{Cell, Side, Tone, lines};
@@ -7,7 +7,8 @@ use crate::facts::{Presence, recent_load};
 use crate::parse::hostlist::natural_order;
 use crate::placement::{ClassicKey, Cost, Policy, Ranked, Ranking};
 
-/// All hosts, best first, then those that are left out, then the rule and the seed that gives this order again.
+/// Lists the eligible hosts best first, then the excluded ones, then the formula and the seed that reproduces the
+/// order.
 #[must_use]
 pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming, style: Style) -> String {
     let heading = |text: &str| Cell { text: text.to_owned(), tone: Tone::Heading };
@@ -35,7 +36,7 @@ pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming
     format!("{table}\n{}\n--seed {seed} reproduces this order.\n", rule(policy))
 }
 
-/// The cost as it is compared, in the unit in which people think.
+/// The total cost in a readable unit.
 fn number(cost: &Cost) -> String {
     match cost {
         Cost::Balanced { .. } | Cost::Cpu { .. } => format!("{:.3}", cost.total()),
@@ -45,7 +46,7 @@ fn number(cost: &Cost) -> String {
     }
 }
 
-/// The arithmetic, with the host's own figures.
+/// The formula with the host's values filled in.
 pub(super) fn terms(ranked: &Ranked<'_>, policy: &Policy) -> String {
     let Ranked { host, cost, cores } = ranked;
     let load = host.load1_hundredths.map_or("?".to_owned(), |load| units::hundredths(load.into()));
@@ -75,12 +76,12 @@ pub(super) fn terms(ranked: &Ranked<'_>, policy: &Policy) -> String {
     }
 }
 
-/// How many cores a host says that it has, where fewer count.
+/// The core count that a host reports, if it was capped.
 fn uncounted(ranked: &Ranked<'_>) -> Option<u32> {
     ranked.host.cores.filter(|told| *told > ranked.cores)
 }
 
-/// What is compared, in one line; in a second one how size is kept from deciding alone.
+/// One line with the formula and, if it applies, a second about the limit on large hosts.
 fn rule(policy: &Policy) -> String {
     let equal = "are tied and ordered at random";
     match *policy {

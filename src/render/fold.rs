@@ -1,12 +1,12 @@
-//! Names folded as both ClusterShell and Slurm read them: `login,gpu[01-12],node[1-3,7]`.
+//! Folds names into the host list syntax that ClusterShell and Slurm share: `login,gpu[01-12],node[1-3,7]`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Longest number that is counted: it fits 64 bits, in which Slurm counts too. Of a longer one Slurm makes 2^64 - 1, unless
-/// its last digits stand in a bracket.
+/// The most digits that are folded, which fit Slurm's 64-bit counter. Slurm turns a longer number into 2^64 - 1 unless
+/// its last digits are in brackets.
 const DIGITS_MAX: usize = 18;
 
-/// A name, apart at the number that it ends in. Slurm takes nothing after a bracket, so no other number is folded.
+/// A name split before its trailing number. Slurm accepts nothing after a bracket, so no other number is folded.
 #[derive(Clone, Copy)]
 struct Numbered<'a> {
     before: &'a str,
@@ -14,14 +14,14 @@ struct Numbered<'a> {
 }
 
 impl<'a> Numbered<'a> {
-    /// `None` where `name` ends in no number.
+    /// Returns `None` if `name` does not end in a number.
     fn of(name: &'a str) -> Option<Self> {
         let number = name.len() - name.trim_end_matches(is_digit).len();
         let (before, digits) = name.split_at(name.len() - number.min(DIGITS_MAX));
         (!digits.is_empty()).then_some(Self { before, digits })
     }
 
-    /// The width to which the number is filled with zeros, where it shows one.
+    /// The width of the number, if it is zero-padded.
     fn padding(&self) -> Option<usize> {
         (self.digits.len() > 1 && self.digits.starts_with('0')).then_some(self.digits.len())
     }
@@ -31,8 +31,8 @@ fn is_digit(letter: char) -> bool {
     letter.is_ascii_digit()
 }
 
-/// `names` on one line with commas between, each once. Those that differ in the number at their end are folded.
-/// Numbers of different widths stay apart, so that unfolding gives exactly these names again.
+/// Folds `names` into one comma-separated line without duplicates. Numbers of different widths are kept apart, so that
+/// expanding the result gives exactly these names.
 #[must_use]
 pub fn fold<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: BTreeSet<&str> = names.into_iter().collect();
@@ -53,7 +53,7 @@ fn fold_group(before: &str, names: &[Numbered<'_>]) -> Vec<String> {
     let widths: BTreeSet<usize> = names.iter().filter_map(Numbered::padding).collect();
     let mut by_width: BTreeMap<usize, BTreeSet<u64>> = BTreeMap::new();
     for name in names {
-        // 10 goes with 01 to 09. Width 0 is "not filled".
+        // 10 belongs with 01 to 09. Width 0 means unpadded.
         let width = if widths.contains(&name.digits.len()) { name.digits.len() } else { 0 };
         let number = name.digits.parse().expect("the digits fit in 64 bits");
         by_width.entry(width).or_default().insert(number);
@@ -130,7 +130,7 @@ mod tests {
         check_fold(&["n7200000000000000000001"], "n7200[000000000000000001]");
     }
 
-    /// What ClusterShell and Slurm make of a folded text.
+    /// Expands a folded list as ClusterShell and Slurm do.
     fn unfold(folded: &str) -> BTreeSet<String> {
         let mut names = BTreeSet::new();
         let mut rest = folded;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use crate::placement::Share;
 
-/// Whose host file.
+/// A launcher's host file format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum HostfileFormat {
     /// `name slots=N`, or the name alone, as PeerMon 1.1 wrote it.
@@ -19,27 +19,27 @@ pub enum HostfileFormat {
     Slurm,
     /// A line for each process, as `PBS_NODEFILE`.
     Pbs,
-    /// Names alone.
+    /// Only names.
     Hosts,
     /// `name slots=N`, always with a number.
     DeepSpeed,
-    /// The options of torchrun that all hosts have in common, on one line.
+    /// The torchrun options that all hosts share, on one line.
     Torchrun,
-    /// The part of a cluster's settings that names its machines (`provider: type: local`).
+    /// The part of a Ray cluster configuration that lists its machines (`provider: type: local`).
     Ray,
-    /// Names alone, for `dask ssh --hostfile`.
+    /// Only names, for `dask ssh --hostfile`.
     Dask,
     /// `N/name`, for `parallel --sshloginfile`.
     Parallel,
 }
 
-/// A name that no format has.
+/// An unknown format name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a host file format (openmpi, mpich, intel, slurm, pbs, hosts, deepspeed, torchrun, ray, dask, parallel)")]
 pub struct NoSuchFormat;
 
 impl HostfileFormat {
-    /// All there are.
+    /// All formats.
     pub const ALL: [Self; 11] = [
         Self::OpenMpi,
         Self::Mpich,
@@ -54,7 +54,7 @@ impl HostfileFormat {
         Self::Parallel,
     ];
 
-    /// As it is typed.
+    /// The name that users type.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -87,10 +87,10 @@ impl fmt::Display for HostfileFormat {
     }
 }
 
-/// Where the processes of torchrun meet: its own default.
+/// torchrun's default rendezvous port.
 const TORCHRUN_PORT: u16 = 29_400;
 
-/// `shares` as `format` has them, each host by its text.
+/// Formats `shares` in `format`, using the given text for each host.
 #[must_use]
 pub fn lines(shares: &[Share<'_>], texts: &[String], format: HostfileFormat) -> String {
     match format {
@@ -109,11 +109,11 @@ pub fn lines(shares: &[Share<'_>], texts: &[String], format: HostfileFormat) -> 
     shares.iter().zip(texts).map(line).collect()
 }
 
-/// Each host runs the same command; the first one is where they meet.
+/// Every host runs the same command, and the first one hosts the rendezvous.
 fn torchrun(shares: &[Share<'_>], texts: &[String]) -> String {
     let Some(first) = texts.first() else { return String::new() };
     let first = if first.contains(':') { format!("[{first}]") } else { first.clone() };
-    // It wants as many on each.
+    // torchrun needs the same number of processes on each host.
     let processes = shares.iter().map(|share| share.slots.unwrap_or(1)).min().unwrap_or(1);
     let count = texts.len();
     format!(

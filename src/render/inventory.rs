@@ -1,5 +1,5 @@
-//! A dynamic inventory of Ansible: what `--list` and `--host` of an inventory script print (docs.ansible.com, "Developing dynamic
-//! inventory").
+//! An Ansible dynamic inventory: the output of an inventory script for `--list` and `--host` (docs.ansible.com,
+//! "Developing dynamic inventory").
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::json::node;
 use crate::facts::{Gpus, drain_of};
 use crate::model::HostView;
 
-/// What the names of variables begin with, so that they are nobody else's.
+/// The prefix of variable names, which avoids collisions.
 const PREFIX: &str = "peermon_";
 
 /// Groups that are listed even when empty, so that a playbook can always refer to them.
@@ -43,7 +43,7 @@ pub fn list(hosts: &[HostView]) -> String {
     Value::from(all).to_string() + "\n"
 }
 
-/// The variables of one host; none where it is not known.
+/// The variables of one host, or none if the host is unknown.
 #[must_use]
 pub fn host(host: Option<&HostView>) -> String {
     Value::from(host.map(variables).unwrap_or_default()).to_string() + "\n"
@@ -53,8 +53,8 @@ fn variables(host: &HostView) -> Map<String, Value> {
     node(host).into_iter().map(|(name, value)| (PREFIX.to_owned() + &name, as_written(value))).collect()
 }
 
-/// Ansible takes variables for templates, which can run commands, and texts are anybody's: a reason to drain, a label, a fact. What is marked so
-/// stays what it is (ansible.parsing.ajson).
+/// Marks text as unsafe (ansible.parsing.ajson). Ansible evaluates variables as templates, which can run commands, and
+/// drain reasons, labels and facts are untrusted.
 fn as_written(value: Value) -> Value {
     match value {
         Value::String(text) => json!({ "__ansible_unsafe": text }),
@@ -82,7 +82,7 @@ fn groups_of(host: &HostView) -> Vec<String> {
     groups
 }
 
-/// Ansible takes letters, digits and `_`.
+/// Ansible allows only letters, digits and `_`.
 fn group_name(text: &str) -> String {
     text.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' }).collect()
 }

@@ -1,4 +1,4 @@
-//! JSON: one object, one line. Its shape is a promise to users and carries a number, `schema`.
+//! JSON output: one object on one line. Its shape is a stable interface, versioned by `schema`.
 
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Map, json};
@@ -8,10 +8,10 @@ use super::safe;
 use crate::facts::{DRAIN_REASON, FIELDS, Field, Value};
 use crate::model::{DaemonStatus, HostName, HostView, LabPast};
 
-/// Raised when a name or a meaning changes; new names may come without.
+/// Incremented when a name or a meaning changes, but not when a name is added.
 const SCHEMA: u32 = 1;
 
-/// `{"schema":1,"self":NAME,"interval_seconds":T,"nodes":[…]}`, nodes in the order of `hosts`. `own` is `null` where
+/// `{"schema":1,"self":NAME,"interval_seconds":T,"nodes":[…]}`, with nodes in the order of `hosts`. `own` is `null` if
 /// the daemon's own host is not in its table.
 #[must_use]
 pub fn hosts(own: Option<&HostName>, interval_hundredths: u32, hosts: &[&HostView], fields: &[Field]) -> String {
@@ -32,7 +32,7 @@ pub fn hosts(own: Option<&HostName>, interval_hundredths: u32, hosts: &[&HostVie
     String::from_utf8(out).expect("JSON is UTF-8")
 }
 
-/// The daemon itself, as `--status --json` has it.
+/// The output of `--status --json`.
 #[must_use]
 pub fn status(status: &DaemonStatus) -> String {
     #[derive(serde::Serialize)]
@@ -44,7 +44,7 @@ pub fn status(status: &DaemonStatus) -> String {
     line(&StatusObject { schema: SCHEMA, status })
 }
 
-/// What a daemon remembers.
+/// The result of a history query.
 #[must_use]
 pub fn past(past: &LabPast) -> String {
     #[derive(serde::Serialize)]
@@ -56,8 +56,8 @@ pub fn past(past: &LabPast) -> String {
     line(&PastObject { schema: SCHEMA, past })
 }
 
-/// `{"schema":1,"self":NAME,"ok":…,"checks":[…]}`, as `peermon doctor --json` has it: `ok` is false where a check
-/// failed. `own` is `null` where no daemon answers.
+/// The output of `peermon doctor --json`: `{"schema":1,"self":NAME,"ok":…,"checks":[…]}`. `ok` is false if a check
+/// failed. `own` is `null` if no daemon answers.
 #[must_use]
 pub fn findings(own: Option<&HostName>, findings: &[Finding]) -> String {
     #[derive(serde::Serialize)]
@@ -111,7 +111,7 @@ pub fn node(host: &HostView) -> Map<String, serde_json::Value> {
     }
 }
 
-/// What a host says of a field.
+/// A host's value for a field.
 struct FieldObject<'a> {
     field: &'a Field,
     host: &'a HostView,

@@ -1,8 +1,7 @@
-//! Rows to text: table, JSON, CSV, names, folded names; why the ranking is as it is; how the daemon is. Pure.
+//! Formats output: tables, JSON, CSV, host lists, ranking explanations and daemon status. This module does no I/O.
 //!
-//! Every function takes values and returns the whole text with its last line end; whoever calls it knows whether a
-//! terminal reads it. What came from other hosts is safe by its type (`HostName`, `Label`) or goes through
-//! [`safe`].
+//! Every function returns the complete text, including the final newline; the caller knows whether it goes to a
+//! terminal. Text from other hosts is either safe by its type (`HostName`, `Label`) or passes through [`safe`].
 
 pub mod csv;
 pub mod deepspeed;
@@ -25,17 +24,17 @@ pub mod table;
 pub mod units;
 pub mod versions;
 
-/// Whether words are set off by colour.
+/// Whether output uses colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
-    /// For files and pipes, and where `NO_COLOR` is set.
+    /// For files and pipes, and if `NO_COLOR` is set.
     Plain,
     /// For terminals.
     Colour,
 }
 
-/// `text` with everything escaped that a terminal would act on or that could be mistaken: control characters, and
-/// all that is not ASCII.
+/// Escapes control characters and all non-ASCII characters in `text`, which could control a terminal or mislead the
+/// reader.
 #[must_use]
 pub fn safe(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
@@ -48,8 +47,8 @@ pub fn safe(text: &str) -> String {
     safe
 }
 
-/// `text` as one line without anything that a terminal would act on, or that turns the order of letters: part of it may be what
-/// somebody typed, a file's name, or another host's words. Letters of all languages stay.
+/// Makes untrusted `text` one line, without characters that control a terminal or reorder text. Letters of all scripts
+/// are kept.
 #[must_use]
 pub fn one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
@@ -59,15 +58,16 @@ pub fn one_line(text: &str) -> String {
     line
 }
 
-/// Marks that have no shape: those for the direction of writing (Unicode, annex 9), and others that nobody sees.
+/// Invisible characters, including the bidirectional controls (Unicode, annex 9).
 fn is_format(letter: char) -> bool {
     matches!(letter, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
-/// Longest line of which others have written a part: four of a terminal's, so that nobody's words push away those of the program.
+/// The longest line that includes untrusted text: four terminal lines, so that it cannot push the program's own output
+/// off the screen.
 pub const OTHERS_LINE_MAX: usize = 300;
 
-/// The beginning of what others said, as one line of `room` letters at most.
+/// Truncates untrusted text to one line of at most `room` characters.
 #[must_use]
 pub fn excerpt(text: &str, room: usize) -> String {
     const CUT: &str = "...";
@@ -87,7 +87,7 @@ mod tests {
         assert_eq!(one_line("Größe\n\u{202e}gnp.x\u{2069}\u{1b}[2J"), "Größe\\n\\u{202e}gnp.x\\u{2069}\\u{1b}[2J");
         assert_eq!(excerpt("größer", 6), "größer");
         assert_eq!(excerpt("größere", 6), "grö...");
-        // What is escaped takes the room that it takes.
+        // Escapes count at their full length.
         assert_eq!(excerpt(&"\u{202e}".repeat(100), OTHERS_LINE_MAX).len(), OTHERS_LINE_MAX);
     }
 

@@ -1,60 +1,61 @@
-//! One line for what watches machines: Nagios and all that take its plugins (Monitoring Plugins Development Guidelines), and
-//! local checks of Checkmk.
+//! One-line output for monitoring systems: Nagios-compatible plugins (Monitoring Plugins Development Guidelines) and
+//! Checkmk local checks.
 
 use super::one_line;
 
-/// So many hosts are named: the line goes to telephones.
+/// Maximum hosts named, since the line may be sent as a phone alert.
 const NAMED_MAX: usize = 5;
 
-/// As plugins end; the number is their exit code.
+/// A plugin state. Its number is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum MonitoringState {
-    /// All is well.
+    /// OK.
     Ok = 0,
-    /// Somebody should look some time.
+    /// WARNING.
     Warning = 1,
-    /// Now.
+    /// CRITICAL.
     Critical = 2,
-    /// Nobody can say.
+    /// UNKNOWN.
     Unknown = 3,
 }
 
-/// Who takes the line.
+/// The monitoring system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MonitoringFormat {
     /// A plugin of Nagios, Icinga, Naemon …
     Nagios,
-    /// A local check.
+    /// A Checkmk local check.
     Checkmk,
 }
 
-/// Hosts that were counted, and how many there should be.
+/// A host count and its thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CountedHosts {
     what: &'static str,
     found: usize,
     all: usize,
-    /// Fewer are worth a warning.
+    /// A lower count is a warning.
     warning: usize,
-    /// Fewer are worth a call.
+    /// A lower count is critical.
     critical: usize,
 }
 
 impl CountedHosts {
-    /// Those that live, of those that are known: a twentieth may be away, and one of a few is worth a warning only.
+    /// Counts live hosts among the known ones. A twentieth may be down, and in a small network one down host is only a
+    /// warning.
     #[must_use]
     pub fn living(found: usize, all: usize) -> Self {
         Self { what: "fresh", found, all, warning: (all * 95).div_ceil(100), critical: all * 90 / 100 }
     }
 
-    /// Those to which work can be sent, where so many are wanted.
+    /// Counts eligible hosts against a required number.
     #[must_use]
     pub fn offered(found: usize, all: usize, wanted: usize) -> Self {
         Self { what: "offered", found, all, warning: wanted, critical: wanted }
     }
 
-    /// How that is.
+    /// The resulting state.
     #[must_use]
     pub fn state(&self) -> MonitoringState {
         if self.found < self.critical {
@@ -66,7 +67,7 @@ impl CountedHosts {
         }
     }
 
-    /// The line.
+    /// Formats the result line.
     #[must_use]
     pub fn line(&self, format: MonitoringFormat, missing: &[&str]) -> String {
         let Self { what, found, all, warning, critical } = self;
@@ -82,10 +83,10 @@ impl CountedHosts {
     }
 }
 
-/// `figures` are performance data; `text` is anybody's.
+/// `figures` is the performance data. `text` is untrusted.
 #[must_use]
 pub fn line(format: MonitoringFormat, state: MonitoringState, text: &str, figures: Option<&str>) -> String {
-    // What follows this sign is for machines.
+    // This character starts the performance data.
     let text = one_line(text).replace('|', "/");
     match format {
         MonitoringFormat::Nagios => {

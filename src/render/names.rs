@@ -1,18 +1,18 @@
-//! One name or address a line, for scripts.
+//! One name or address per line, for scripts.
 
 use crate::model::HostView;
 
-/// What stands for a host.
+/// How a host is identified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Naming {
     /// Its name.
     Names,
-    /// The address that it tells others (`-I`).
+    /// Its advertised address (`-I`).
     Addresses,
 }
 
 impl Naming {
-    /// What stands for `host`.
+    /// The name or address of `host`.
     #[must_use]
     pub fn of(self, host: &HostView) -> String {
         match self {
@@ -22,7 +22,7 @@ impl Naming {
     }
 }
 
-/// `hosts`, a line each.
+/// Formats `hosts`, one per line.
 #[must_use]
 pub fn hosts(hosts: &[&HostView], naming: Naming) -> String {
     hosts.iter().map(|host| naming.of(host) + "\n").collect()

@@ -1,5 +1,4 @@
-//! What was: figures of the last hours as lines, tables, JSON and CSV, and the diary of the lab. Times are local ones, which whoever calls
-//! knows.
+//! Formats history as sparklines, tables, JSON and CSV, and formats the event log. The caller supplies local times.
 
 use super::Style;
 use super::table::plain;
@@ -7,21 +6,21 @@ use super::units;
 use crate::model::{HostPast, LabEvent, LabPast, PastSeries, PastSpan};
 use crate::parse::hostlist::natural_order;
 
-/// Signs of a line: the least is still seen.
+/// The sparkline characters. The lowest is still visible.
 const SIGNS: [&str; 8] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
 const SIGNS_ASCII: [&str; 8] = ["_", ".", ".", "-", "-", "=", "=", "#"];
 
-/// Longest line, and most rows of a table.
+/// The maximum sparkline length and number of table rows.
 const LINE_MAX: usize = 60;
 const ROWS_MAX: usize = 24;
 
-/// A full line is so much of each figure; more load than cores stands above.
+/// The full-scale value of each metric. A load above the core count exceeds it.
 const FULL_PERCENT: u16 = 100;
 
-/// How long ago something was, as a time of the day.
+/// Converts an age to a time of day.
 pub type Clock<'a> = &'a dyn Fn(u64) -> String;
 
-/// Headings, and what stands behind the numbers.
+/// The headings and unit suffixes.
 fn label(figure: &str) -> (&'static str, &'static str) {
     match figure {
         "load_percent" => ("LOAD", " %"),
@@ -32,7 +31,7 @@ fn label(figure: &str) -> (&'static str, &'static str) {
     }
 }
 
-/// The part of a span that is no older than so many seconds.
+/// The part of a span within the given number of seconds.
 #[must_use]
 pub fn since(span: &PastSpan, seconds: u64) -> PastSpan {
     let steps = seconds.saturating_sub(span.ended_seconds).div_ceil(u64::from(span.step_seconds.max(1))).max(1);
@@ -42,12 +41,12 @@ pub fn since(span: &PastSpan, seconds: u64) -> PastSpan {
     PastSpan { figures: span.figures.iter().map(series).collect(), ..*span }
 }
 
-/// The greatest of each part of a series, in no more than `parts`.
+/// Downsamples a series to at most `parts` maxima.
 fn folded(values: &[Option<u16>], parts: usize) -> Vec<Option<u16>> {
     values.chunks(values.len().div_ceil(parts).max(1)).map(|part| part.iter().flatten().max().copied()).collect()
 }
 
-/// A line for each figure.
+/// One sparkline per metric.
 #[must_use]
 pub fn sparklines(span: &PastSpan, is_ascii: bool) -> String {
     let line = |series: &PastSeries| {
@@ -67,14 +66,14 @@ pub fn sparklines(span: &PastSpan, is_ascii: bool) -> String {
     span.figures.iter().filter_map(line).collect()
 }
 
-/// How long ago the last figure came.
+/// The age of the last sample.
 fn heard(span: &PastSpan) -> Option<u64> {
     let last = |series: &PastSeries| Some(series.mean.len() - 1 - series.mean.iter().rposition(Option::is_some)?);
     let back = span.figures.iter().filter_map(last).min()?;
     Some(span.ended_seconds + back as u64 * u64::from(span.step_seconds))
 }
 
-/// One host: lines, a table of no more than a screen, and what happened to it.
+/// The history of one host: sparklines, a table of at most one screen, and its events.
 #[must_use]
 pub fn host(past: &HostPast, span: &PastSpan, events: &[LabEvent], clock: Clock<'_>, is_ascii: bool) -> String {
     let length = span.figures.iter().map(|series| series.mean.len()).max().unwrap_or(0);
@@ -118,7 +117,7 @@ pub fn host(past: &HostPast, span: &PastSpan, events: &[LabEvent], clock: Clock<
     text
 }
 
-/// Who came and went.
+/// The event log.
 #[must_use]
 pub fn diary(events: &[LabEvent], clock: Clock<'_>) -> String {
     let row = |event: &LabEvent| {
@@ -127,7 +126,7 @@ pub fn diary(events: &[LabEvent], clock: Clock<'_>) -> String {
     plain(&events.iter().map(row).collect::<Vec<_>>())
 }
 
-/// All hosts as they were.
+/// All hosts at a past time.
 #[must_use]
 pub fn then(hosts: &[HostPast]) -> String {
     let figures = ["load_percent", "memory_used_percent", "gpus_busy_percent", "users"];
@@ -153,7 +152,7 @@ fn value(host: &HostPast, figure: &str) -> Option<u16> {
     host.recent.figures.iter().find(|series| series.figure == figure)?.mean.first().copied()?
 }
 
-/// A line for each step: how many seconds ago, then means and greatest values.
+/// One line per step: its age in seconds, then the means and maxima.
 #[must_use]
 pub fn csv(span: &PastSpan) -> String {
     let length = span.figures.iter().map(|series| series.mean.len()).max().unwrap_or(0);
@@ -175,19 +174,19 @@ pub fn csv(span: &PastSpan) -> String {
     text
 }
 
-/// What a daemon cannot say, since it does not remember it: nothing where it can.
+/// Describes what the daemon's history does not cover, if anything.
 #[must_use]
 pub fn missing(past: &LabPast, seconds: u64) -> Option<String> {
     if past.without > 0 {
         return Some(format!("the history is full; {} hosts are not recorded", past.without));
     }
     let remembers = units::span(past.since_seconds);
-    // A look more or less.
+    // Allow for one sample of slack.
     (past.since_seconds.saturating_add(10) < seconds)
         .then(|| format!("this daemon's history covers only the last {remembers}"))
 }
 
-/// Whether signs beyond ASCII are drawn.
+/// Whether output must be limited to ASCII.
 #[must_use]
 pub fn is_ascii(style: Style, locale: &str) -> bool {
     let is_utf8 = locale.to_ascii_lowercase().replace('-', "").contains("utf8");

@@ -1,5 +1,5 @@
-//! How a chosen host stands in a host file, so that the launcher that reads it goes there: by its name where that leads
-//! there and to nobody else, else by an address. `docs/reference.md` has the table of names and launchers.
+//! Decides how to write a host in a host file so that the launcher reaches it: by name if the name resolves to that
+//! host alone, otherwise by address. `docs/reference.md` has the table of names and launchers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,29 +9,29 @@ use super::hostfile::HostfileFormat;
 use super::names::Naming;
 use crate::model::{HostView, NodeId};
 
-/// What this machine knows of names.
+/// This machine's view of host names.
 #[derive(Clone, Debug, Default)]
 pub struct Surroundings {
-    /// Its own name. What is called so is started here by every launcher, whatever the name service says.
+    /// Its own name. Every launcher treats that name as local, whatever the name service returns.
     pub own_name: String,
     /// The hosts that are this machine.
     pub here: BTreeSet<NodeId>,
-    /// Where each name leads; those that were not answered in time are missing.
+    /// The addresses of each name. Lookups that timed out are missing.
     pub leads: BTreeMap<String, Vec<IpAddr>>,
 }
 
-/// Why a launcher that reads a host's name might go elsewhere.
+/// Why a launcher might not reach a host by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NameDoubt {
-    /// The launcher has another use for such a name, or refuses it.
+    /// The launcher rejects the name or gives it another meaning.
     Unreadable,
-    /// To the launcher another chosen host has the same name.
+    /// The launcher cannot distinguish the name from that of another chosen host.
     Shared,
-    /// Every machine means itself by it, or the launcher's machine has it too.
+    /// The name means the local host everywhere, or is the name of the launcher's machine.
     Caller,
-    /// The name service has another address for it.
+    /// The name resolves to a different address.
     LeadsElsewhere,
-    /// The name service has none.
+    /// The name does not resolve.
     LeadsNowhere,
     /// The name service did not answer in time.
     NoAnswer,
@@ -53,16 +53,17 @@ impl fmt::Display for NameDoubt {
 /// A host as it is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spelling {
-    /// What the file has; `None`: the format can hold nothing that leads there.
+    /// The text for the file, or `None` if the format cannot express any address of the host.
     pub text: Option<String>,
-    /// Why it is not simply the name.
+    /// Why the plain name is not used.
     pub doubt: Option<NameDoubt>,
 }
 
-/// What launchers take for the machine that they run on, wherever that is.
+/// Names that launchers always treat as the local host.
 const LOCAL_NAMES: [&str; 5] = ["localhost", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"];
 
-/// Words of Open MPI's host files, at which it stops or which it reads as a number (orte/util/hostfile; 4.1.4 tried).
+/// Keywords of Open MPI's host files, which it rejects as names or reads as numbers (orte/util/hostfile; tested with
+/// 4.1.4).
 const OPEN_MPI_WORDS: [&str; 16] = [
     "boards",
     "core",
@@ -82,10 +83,10 @@ const OPEN_MPI_WORDS: [&str; 16] = [
     "username",
 ];
 
-/// The name that a launcher makes of `name`.
+/// The form to which a launcher normalises `name`.
 fn as_read(name: &str, format: HostfileFormat) -> &str {
     match format {
-        // What follows the first dot is dropped, unless it is an address (orte_keep_fqdn_hostnames).
+        // The domain is dropped unless the name is an address (orte_keep_fqdn_hostnames).
         HostfileFormat::OpenMpi if name.parse::<IpAddr>().is_err() => before_dot(name),
         _ => name,
     }
@@ -95,20 +96,20 @@ fn before_dot(name: &str) -> &str {
     name.split('.').next().unwrap_or(name)
 }
 
-/// The name without the dot at its end, which is none of it.
+/// The name without a trailing dot.
 fn name_of(host: &HostView) -> &str {
     let name = host.name.as_str();
     name.strip_suffix('.').unwrap_or(name)
 }
 
-/// The names that must lead to their host for a launcher to find it.
+/// The names that must resolve to their host for a launcher to find it.
 #[must_use]
 pub fn names_to_look_up(chosen: &[&HostView], format: HostfileFormat) -> BTreeSet<String> {
     let names = chosen.iter().map(|host| name_of(host));
     names.flat_map(|name| [name, as_read(name, format)]).map(str::to_owned).collect()
 }
 
-/// How each of `chosen` is written, where `known` are all hosts there are.
+/// How to write each of `chosen`, given all `known` hosts.
 #[must_use]
 pub fn spell(
     chosen: &[&HostView],
@@ -141,7 +142,7 @@ pub fn spell(
 
 fn doubt_of_word(host: &HostView, format: HostfileFormat) -> Option<NameDoubt> {
     let read = as_read(name_of(host), format);
-    // Open MPI's own table of nodes (regx) has no underscore.
+    // Open MPI's node list encoding (regx) does not support underscores.
     let is_unreadable =
         format == HostfileFormat::OpenMpi && (OPEN_MPI_WORDS.contains(&name_of(host)) || read.contains('_'));
     is_unreadable.then_some(NameDoubt::Unreadable)
@@ -183,13 +184,13 @@ fn doubt_of_way(
     leads(name).or_else(|| leads(as_read(name, format)))
 }
 
-/// The address that `host` tells others, where `format` can hold it.
+/// The advertised address of `host`, if `format` can express it.
 fn told_in(host: &HostView, format: HostfileFormat) -> Option<String> {
     let has_colons = matches!(format, HostfileFormat::Mpich | HostfileFormat::Intel);
     (host.address.is_ipv4() || !has_colons).then(|| host.address.to_string())
 }
 
-/// The best address of `host` that `format` can hold: the one that it tells others, or else one of the other family.
+/// The best address of `host` that `format` can express: the advertised one, or else one of the other family.
 fn address_in(host: &HostView, format: HostfileFormat) -> Option<String> {
     let mut all = std::iter::once(&host.address).chain(&host.addresses);
     let v4 = || std::iter::once(&host.address).chain(&host.addresses).find(|address| address.is_ipv4());

@@ -1,4 +1,4 @@
-//! The table for people: human units, aligned columns.
+//! The human-readable table, with aligned columns and readable units.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use super::{Style, csv, units};
 use crate::facts::{FIELDS, Field, Gpus, Unit, Value, drain_of, own_text_of};
 use crate::model::{HostState, HostView};
 
-/// The columns that were chosen, or those that are usual in a network of `hosts`. Addresses stand for names where that is wished (`-I`).
+/// The chosen columns, or the defaults for these `hosts`. With `-I`, addresses replace names.
 #[must_use]
 pub fn columns(chosen: &[Field], naming: Naming, hosts: &[HostView]) -> Vec<Field> {
     let mut columns = if chosen.is_empty() { usual(hosts) } else { chosen.to_vec() };
@@ -19,7 +19,7 @@ pub fn columns(chosen: &[Field], naming: Naming, hosts: &[HostView]) -> Vec<Fiel
     columns
 }
 
-/// Who has GPUs or people shows them, in the place of the last columns: the table stays within 80.
+/// GPU and user columns replace the last default ones, so that the table stays within 80 columns.
 fn usual(hosts: &[HostView]) -> Vec<Field> {
     let is_something = |value: Value<'_>| match value {
         Value::Number(number) => number > 0,
@@ -37,7 +37,7 @@ fn usual(hosts: &[HostView]) -> Vec<Field> {
 /// Space between columns.
 const GAP: &str = "  ";
 
-/// `hosts` with these columns, best first as they come.
+/// Formats these columns of `hosts`, in the given order.
 #[must_use]
 pub fn hosts(hosts: &[&HostView], fields: &[Field], style: Style) -> String {
     let rows = hosts.iter().map(|host| fields.iter().map(|field| cell(field, host)).collect());
@@ -63,31 +63,31 @@ pub fn by_state(hosts: &[HostView], style: Style) -> String {
     lines(&rows, &[Side::Left, Side::Right, Side::Left], style)
 }
 
-/// On which side a column is flush.
+/// A column's alignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
-    /// Texts.
+    /// For text.
     Left,
-    /// Numbers.
+    /// For numbers.
     Right,
 }
 
-/// What a cell is to the eye.
+/// The visual style of a cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tone {
-    /// A column's name.
+    /// A column heading.
     Heading,
-    /// As it is.
+    /// Normal text.
     Plain,
-    /// Worth a look.
+    /// A warning.
     Caution,
-    /// Bad news.
+    /// An error.
     Alarm,
-    /// Of the past.
+    /// Outdated information.
     Faint,
 }
 
-/// A text and how it looks.
+/// A text and its style.
 #[derive(Clone, Debug)]
 pub(super) struct Cell {
     pub text: String,
@@ -107,7 +107,7 @@ impl From<String> for Cell {
     }
 }
 
-/// Texts as lines of aligned columns, the first row the heading.
+/// Aligns text in columns. The first row is the heading.
 #[must_use]
 pub fn plain(rows: &[Vec<String>]) -> String {
     let rows: Vec<Vec<Cell>> = rows.iter().map(|row| row.iter().cloned().map(Cell::from).collect()).collect();
@@ -115,13 +115,13 @@ pub fn plain(rows: &[Vec<String>]) -> String {
     lines(&rows, &sides, Style::Plain)
 }
 
-/// Rows of cells as lines of aligned columns, without space at their ends.
+/// Aligns rows of cells in columns, without trailing spaces.
 pub(super) fn lines(rows: &[Vec<Cell>], sides: &[Side], style: Style) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..sides.len()).map(width).collect();
     let mut text = String::new();
     for row in rows {
-        // Space is owed until something follows it.
+        // Defer the padding until something follows it.
         let mut owed = 0;
         for ((cell, side), width) in row.iter().zip(sides).zip(&widths) {
             let fill = width - cell.width();
@@ -186,7 +186,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
             | Unit::Devices
             | Unit::Facts => number.to_string(),
         },
-        // Without a blank, which stands between two of them.
+        // No space, because spaces separate the entries.
         Value::Amounts(amounts) => csv::amounts_of(amounts, |bytes| units::data(bytes).replace(' ', "")),
         Value::Devices(_) => gpus(host),
         Value::Text(_) | Value::Texts(_) | Value::Labels(_) => csv::cell(field, host),
@@ -195,7 +195,7 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
     text.into()
 }
 
-/// `3/8`: so many of so many are free.
+/// Free and total, as in `3/8`.
 fn gpus(host: &HostView) -> String {
     match Gpus::of(host) {
         None => "?".to_owned(),
@@ -208,7 +208,7 @@ fn gpus(host: &HostView) -> String {
     }
 }
 
-/// The state; a living collector is that before all else, since nobody offers it.
+/// The state. A live collector is shown as a collector, since it is never eligible.
 fn state(host: &HostView) -> Cell {
     let tone = match host.state {
         HostState::Fresh => Tone::Plain,

@@ -1,6 +1,6 @@
-//! Numbers as people read them.
+//! Human-readable numbers.
 
-/// A 1-minute load and the like, from hundredths: two digits.
+/// Formats hundredths, such as a load, with two decimal places.
 pub fn hundredths(number: u64) -> String {
     format!("{}.{:02}", number / 100, number % 100)
 }
@@ -10,8 +10,7 @@ pub fn memory(mib: u32) -> String {
     data(u64::from(mib) << 20)
 }
 
-/// An amount of data, from bytes, in the unit in which it is at least one, if there is such: `17 B`, `1.5 KiB`,
-/// `128 MiB`.
+/// Formats bytes in the largest unit that gives at least 1: `17 B`, `1.5 KiB`, `128 MiB`.
 pub fn data(bytes: u64) -> String {
     if bytes < 1024 {
         return format!("{bytes} B");
@@ -24,7 +23,7 @@ pub fn data(bytes: u64) -> String {
         }
         (shift, unit) = (shift + 10, larger);
     }
-    // Three digits are enough where there are as many before the point.
+    // Values with three integer digits need no decimals.
     match tenths(shift) {
         tenths @ 0..1000 => format!("{}.{} {unit}", tenths / 10, tenths % 10),
         tenths => format!("{} {unit}", (tenths + 5) / 10),
@@ -33,7 +32,7 @@ pub fn data(bytes: u64) -> String {
 
 /// An age, from hundredths of a second: `1.5 s`, then as [`span`].
 pub fn age(hundredths: u64) -> String {
-    // Rounded up as ages are: nothing looks younger than it is.
+    // Round up, so that data never looks fresher than it is.
     let tenths = hundredths.div_ceil(10);
     if tenths < 1000 { format!("{}.{} s", tenths / 10, tenths % 10) } else { span(hundredths / 100) }
 }

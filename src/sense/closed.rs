@@ -1,4 +1,4 @@
-//! Files that say that a machine takes nobody: its administrator's own, and those that keep all but root from logging in.
+//! Reads the files that drain a host: the administrator's drain file and the nologin files.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -7,7 +7,7 @@ use super::machine::ThisMachine;
 use crate::facts::Drain;
 use crate::os::{clock, text_file};
 
-/// What a file says, and for how many seconds it has.
+/// A file's message and its age in seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Closed {
     file: &'static str,
@@ -16,7 +16,7 @@ pub struct Closed {
 }
 
 impl Closed {
-    /// What the first of them says. systemd makes the last one while a machine starts and while it goes down (nologin(5)).
+    /// Reads the first file that exists. systemd creates the last one during boot and shutdown (nologin(5)).
     pub(super) fn look(machine: &ThisMachine) -> Option<Self> {
         let files = [
             ("peermon/drain", machine.etc.join("peermon/drain")),

@@ -1,4 +1,4 @@
-//! What an administrator should know of a machine: that it waits to be started again, or that it is too hot.
+//! Detects conditions that need an administrator: a pending reboot and thermal throttling.
 
 use std::fs;
 use std::time::Duration;
@@ -7,23 +7,23 @@ use super::gpu;
 use super::machine::{ThisMachine, read};
 use crate::model::Timestamp;
 
-/// So long after it was last slowed down a machine counts as throttled: heat comes and goes within a job.
+/// A machine counts as throttled for this long after the last event, because temperature fluctuates during a job.
 const THROTTLED_FOR: Duration = Duration::from_secs(300);
 
-/// Files that say that a machine is to be started again: Debian and Ubuntu, openSUSE.
+/// The files that signal a pending reboot on Debian and Ubuntu, and on openSUSE.
 const REBOOT_FILES: [&str; 2] = ["reboot-required", "reboot-needed"];
 
-/// Who makes the first of them. Without these its absence says nothing.
+/// The programs that create the first of those files. Without them, its absence means nothing.
 const REBOOT_TELLERS: [&str; 2] = ["update-notifier", "unattended-upgrades"];
 
-/// What is found at one look.
+/// The result of one sample.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Condition {
-    /// It waits for a new start.
+    /// Whether a reboot is pending.
     pub(super) needs_reboot: Option<bool>,
-    /// How often its first package was slowed down since it started.
+    /// The throttle count of the first CPU package since boot.
     pub(super) throttles: Option<u64>,
-    /// Somebody may compute on one.
+    /// Whether the machine has a GPU for compute jobs.
     pub(super) has_gpus: bool,
 }
 
@@ -32,14 +32,14 @@ impl Condition {
         let is_said = REBOOT_FILES.iter().any(|file| machine.run.join(file).exists());
         let is_told = || REBOOT_TELLERS.iter().any(|teller| machine.share.join(teller).exists());
         let needs_reboot = if is_said { Some(true) } else { is_told().then_some(false) };
-        // The kernel has one for each processor of a package: they count the same (Intel; others have none).
+        // All CPUs of a package have the same counter. Only Intel CPUs have one.
         let count = machine.sys.join("devices/system/cpu/cpu0/thermal_throttle/package_throttle_count");
         let throttles = fs::exists(&count).unwrap_or(false).then(|| read(&count)?.trim().parse().ok()).flatten();
         Self { needs_reboot, throttles, has_gpus: gpu::is_there(machine) }
     }
 }
 
-/// Whether the machine was slowed down of late.
+/// Whether the machine was throttled recently.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Heat {
     count: Option<u64>,

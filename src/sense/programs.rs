@@ -1,7 +1,8 @@
-//! Programs in `facts.d`: what a machine's administrator knows of it and nobody else can.
+//! Runs the programs in `facts.d`, which publish an administrator's custom metrics.
 //!
-//! A file runs only where nobody but root and its user could have written it, nor moved another one there: that is looked up of the opened file, and
-//! the opened file is what runs. It gets no environment, 5 s and 4 KiB.
+//! A file runs only if no user but root and the expected owner could have written or replaced it. The check is made on
+//! the open file, and that same open file is executed. It gets no environment, and is limited to 5 s and 4 KiB of
+//! output.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
@@ -21,27 +22,27 @@ use nix::unistd::Pid;
 use crate::facts::{OwnFact, OwnFactError};
 use crate::parse::duration;
 
-/// A program that takes longer is ended, and all that it started.
+/// A program that takes longer is killed with all its children.
 const TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Most that one prints.
+/// The limit on a program's output.
 const OUTPUT_MAX: u64 = 4_096;
 
-/// How often one runs, unless a line like `# every: 10s` says it, and how often at most.
+/// The default interval, which a line such as `# every: 10s` overrides, and the shortest interval.
 const PAUSE: Duration = Duration::from_secs(60);
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 
-/// Where that line is looked for.
+/// How much of the file is searched for that line.
 const HEAD_MAX: u64 = 512;
 
-/// Files that are looked at.
+/// Maximum number of files considered.
 const PROGRAMS_MAX: usize = 64;
 
 /// Endings of the copies that editors and package managers leave behind.
 const BACKUP_SUFFIXES: [&str; 10] =
     ["~", ".bak", ".orig", ".swp", ".rpmnew", ".rpmsave", ".rpmorig", ".pacnew", ".pacsave", ".apk-new"];
 
-/// Bits of a file's mode: others may write it; somebody may run it.
+/// The mode bits for writable by others and for executable.
 const WRITABLE: u32 = 0o022;
 const RUNNABLE: u32 = 0o111;
 
@@ -103,7 +104,7 @@ pub fn list(folder: &Path) -> Vec<PathBuf> {
 }
 
 impl FactProgram {
-    /// Opens the one at `path`, where only root and user `owner` could have written it.
+    /// Opens the program at `path` if only root and user `owner` could have written it.
     pub fn open(path: &Path, owner: u32) -> Result<Self, ProgramError> {
         let path = fs::canonicalize(path)?;
         let is_ours = |file: &Metadata| [0, owner].contains(&file.uid()) && file.mode() & WRITABLE == 0;
@@ -138,9 +139,9 @@ impl FactProgram {
         Ok(output)
     }
 
-    /// Runs it: how it ended, and what it printed.
+    /// Runs the program and returns its exit status and output.
     pub fn run_whole(&self) -> Result<(ExitStatus, String), ProgramError> {
-        // An interpreter opens it once more, by this number.
+        // An interpreter reopens the script through this descriptor.
         fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::empty())).map_err(io::Error::from)?;
         let child = Command::new(format!("/proc/self/fd/{}", self.file.as_raw_fd()))
             .env_clear()
@@ -155,14 +156,14 @@ impl FactProgram {
         fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).map_err(io::Error::from)?;
         let mut child = child?;
         let text = read_within(&mut child, TIME_MAX);
-        // Whatever it left behind goes with it.
+        // Kill any processes that it left behind.
         let _ = i32::try_from(child.id()).map(|group| killpg(Pid::from_raw(group), Signal::SIGKILL));
         let status = child.wait()?;
         Ok((status, text.ok_or(ProgramError::TooSlow)?))
     }
 }
 
-/// All that it prints until it ends; `None`: it does not.
+/// Collects the output until the program exits. `None` if it times out.
 fn read_within(child: &mut Child, span: Duration) -> Option<String> {
     let output = child.stdout.take()?;
     let (sender, read) = mpsc::channel();
@@ -172,7 +173,7 @@ fn read_within(child: &mut Child, span: Duration) -> Option<String> {
         let _ = sender.send(bytes);
     });
     let text = String::from_utf8_lossy(&read.recv_timeout(span).ok()?).into_owned();
-    // It may go on after it has closed its output.
+    // It may keep running after it closes its output.
     let mut left = span;
     while child.try_wait().is_ok_and(|status| status.is_none()) {
         left = left.checked_sub(WAIT_PAUSE)?;
@@ -181,13 +182,13 @@ fn read_within(child: &mut Child, span: Duration) -> Option<String> {
     Some(text)
 }
 
-/// How often it is looked whether a program has ended.
+/// The polling interval for a program's exit.
 const WAIT_PAUSE: Duration = Duration::from_millis(20);
 
 /// The interval that the program asks for, or the default. `None` if its `# every:` line is invalid.
 fn pause_of(file: &File) -> Option<Duration> {
     let mut head = Vec::new();
-    // By its own place in the file: whoever runs it begins at the start.
+    // The clone shares the file offset, so rewind it: the program must be read from its start.
     let _ = file.try_clone().and_then(|mut file| {
         Read::by_ref(&mut file).take(HEAD_MAX).read_to_end(&mut head)?;
         io::Seek::rewind(&mut file)

@@ -1,15 +1,15 @@
-//! How many tasks run or wait for a processor: the mean of the last seconds. Of six figures this one told best where a job would run
-//! soon, and the 1-minute load worst (Kunz, IEEE TSE 17, 1991).
+//! The mean run queue length over the last seconds. Among six load indices, it best predicted where a job would finish
+//! soon, and the 1-minute load was the worst (Kunz, IEEE TSE 17, 1991).
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::model::Timestamp;
 
-/// A task that runs now is no load; one that has run for so long is.
+/// The averaging window, so that a task that runs only briefly does not count as load.
 const SPAN: Duration = Duration::from_secs(10);
 
-/// What was counted in the last seconds.
+/// The recent samples.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RunQueue(VecDeque<(Timestamp, u32)>);
 
@@ -21,7 +21,7 @@ impl RunQueue {
         self.0.push_back((now, tasks));
     }
 
-    /// In hundredths. `None`: nothing was counted lately.
+    /// The mean in hundredths, or `None` without recent samples.
     pub fn mean(&self, now: Timestamp) -> Option<u32> {
         let lately =
             self.0.iter().filter(|(counted, _)| now.since(*counted) <= SPAN).map(|(_, tasks)| u64::from(*tasks));
@@ -30,7 +30,7 @@ impl RunQueue {
     }
 }
 
-/// The tasks of this moment but for whoever asks: what stands before the slash in `loadavg` (proc(5)).
+/// The number of runnable tasks, excluding the reader: the value before the slash in `loadavg` (proc(5)).
 pub(super) fn running(loadavg: &str) -> Option<u32> {
     let (running, _) = loadavg.split_whitespace().nth(3)?.split_once('/')?;
     running.parse::<u32>().ok().map(|running| running.saturating_sub(1))
@@ -48,7 +48,7 @@ mod tests {
             queue.push(start.after(Duration::from_secs(second)), if second < 15 { 0 } else { 4 });
         }
         let now = start.after(Duration::from_secs(19));
-        // Eleven were counted in ten seconds, both ends among them.
+        // Ten seconds hold eleven samples, counting both ends.
         assert_eq!(queue.mean(now), Some(182));
         assert_eq!(queue.mean(now.after(Duration::from_secs(11))), None);
     }
@@ -58,7 +58,7 @@ mod tests {
         for (text, tasks) in [
             ("0.00 0.01 0.05 1/123 4567\n", Some(0)),
             ("9.00 0.01 0.05 12/123 4567\n", Some(11)),
-            // lxcfs may see nobody run.
+            // lxcfs may report no running task.
             ("0.00 0.00 0.00 0/1 9\n", Some(0)),
             ("0.00 0.01 0.05\n", None),
             ("0.00 0.01 0.05 x/1 1\n", None),

@@ -1,4 +1,4 @@
-//! Who is logged in where there is no systemd-logind: utmp(5).
+//! Reads the logged-in users from utmp(5) on hosts without systemd-logind.
 
 use std::fs::File;
 use std::io::Read;
@@ -9,13 +9,13 @@ use super::people::Login;
 /// Size of `struct utmp`. It is larger on the architectures where glibc gives it 64-bit times.
 const ENTRY: usize = if cfg!(any(target_arch = "aarch64", target_arch = "s390x")) { 400 } else { 384 };
 
-/// Most that is read: ten thousand entries.
+/// The read limit: ten thousand entries.
 const BYTES_MAX: u64 = 4_000_000;
 
 /// `ut_type` of a login.
 const USER_PROCESS: u16 = 7;
 
-/// `None`: there is no such file.
+/// Returns `None` if the file does not exist.
 pub(super) fn logins(path: &Path) -> Option<Vec<Login>> {
     let mut bytes = Vec::new();
     File::open(path).ok()?.take(BYTES_MAX).read_to_end(&mut bytes).ok()?;

@@ -31,21 +31,21 @@ const FIXED_FIELDS: [&str; 7] = ["name", "address", "addresses", "port", "cores"
 #[derive(Clone, Debug, PartialEq)]
 pub struct Filter {
     expression: Expression,
-    /// As it was typed.
+    /// The source text.
     text: String,
 }
 
 /// A node of the syntax tree.
 #[derive(Clone, Debug, PartialEq)]
 enum Expression {
-    /// All of them.
+    /// A conjunction.
     All(Vec<Expression>),
-    /// One of them.
+    /// A disjunction.
     Any(Vec<Expression>),
     Not(Box<Expression>),
     /// A name on its own; see [`Found::holds`].
     Is(Name),
-    /// It is known.
+    /// The value is known.
     Has(Name),
     Compare(Name, Comparison, Literal),
     In(Name, Vec<Literal>),
@@ -53,7 +53,7 @@ enum Expression {
     Gpus(GpuWish),
 }
 
-/// What is compared.
+/// The left side of a comparison.
 #[derive(Clone, Debug)]
 enum Name {
     Field(Field),
@@ -94,7 +94,7 @@ impl Filter {
         Self { text: format!("gpu({wish})"), expression: Expression::Gpus(wish) }
     }
 
-    /// As it was typed.
+    /// Returns the source text.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
@@ -332,7 +332,7 @@ impl fmt::Display for Name {
 }
 
 impl Comparison {
-    /// As C has them; `=~` with globs.
+    /// The operators of C, plus `=~` for glob matching.
     const SIGNS: [(Self, &str); 8] = [
         (Self::Equal, "=="),
         (Self::Unequal, "!="),
@@ -356,7 +356,7 @@ impl fmt::Display for Comparison {
     }
 }
 
-/// As it was read: with all its parentheses.
+/// The fully parenthesised form.
 impl fmt::Display for Filter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.expression.fmt(f)

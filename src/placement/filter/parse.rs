@@ -20,12 +20,12 @@ const KEYWORDS: [&str; 4] = ["and", "or", "not", "in"];
 pub struct FilterError {
     what: String,
     text: String,
-    /// In characters.
+    /// The position, in characters.
     place: usize,
 }
 
 impl FilterError {
-    /// What is wrong at `place` of `text`.
+    /// Creates an error at `place` in `text`.
     #[must_use]
     pub fn at(text: &str, place: usize, what: impl Into<String>) -> Self {
         // Escapes are longer than what they replace, so the marker has to move with them.
@@ -45,16 +45,16 @@ impl FilterError {
 #[derive(Clone, Debug, PartialEq)]
 enum Token {
     Word(String),
-    /// In quotes: always a value.
+    /// Quoted text, which is always a value.
     Quoted(String),
     Sign(&'static str),
 }
 
-/// Longer ones first.
+/// Longer operators come first.
 const SIGNS: [&str; 16] = ["&&", "||", "==", "!=", "<=", ">=", "=~", "!~", "<", ">", "=", "!", "&", "|", "(", ")"];
 const COMMA: &str = ",";
 
-/// Whether a word may have it without quotes.
+/// Whether an unquoted word may contain this character.
 pub(super) fn is_in_word(char: char) -> bool {
     char.is_alphanumeric() || "_.-+*?%:/@".contains(char)
 }

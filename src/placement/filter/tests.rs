@@ -6,7 +6,7 @@ use super::*;
 use crate::facts::{HostFacts, Presence, Space, TMP, Traits, tell_own};
 use crate::model::{HostState, NodeId};
 
-/// A host with 4 GPUs less, a label, a person who sits there, and facts of its own.
+/// A host without GPUs that has a label, a console user and custom facts.
 fn host() -> HostView {
     let mut facts = HostFacts::default();
     Presence { users: 2, console: true, is_avoided: true }.tell(&mut facts, &["ada".to_owned(), "bob".to_owned()]);
@@ -99,7 +99,7 @@ fn what_is_unknown_is_neither_so_nor_not_so() {
     ] {
         assert_eq!(judged(text), None, "{text}");
     }
-    // Where the rest decides, it does.
+    // An unknown operand does not matter if the others decide the result.
     assert_eq!(judged("memory_total > 1G || cores == 8"), Some(true));
     assert_eq!(judged("memory_total > 1G && cores == 9"), Some(false));
     assert_eq!(judged("label.gpu"), Some(false), "a label is there or not");
@@ -247,7 +247,7 @@ fn expressions() -> impl Strategy<Value = Expression> {
     })
 }
 
-/// What the whole is where each part is this: by the tables of three-valued logic, and nothing else.
+/// A reference evaluation from the truth tables of three-valued logic, given the value of each condition.
 fn naive(expression: &Expression, host: &HostView) -> Option<bool> {
     match expression {
         Expression::All(parts) | Expression::Any(parts) => {
