@@ -31,7 +31,7 @@ const SWEEP: &str = r#"
 start_lab 4 4
 available
 if $shared; then
-    printf '%s\n' 'ControlMaster auto' 'ControlPath ~/.ssh/%C' 'ControlPersist 60' >>~/.ssh/config
+    share_connections 60
 fi
 start=$EPOCHREALTIME
 submit() { seq "$1" 2 "$jobs" | parallel -j8 peermon run -p "$1" --gpu 1 -- ./train "$seconds" --seed {}; }

@@ -26,6 +26,10 @@ const REPORT_GAP: Duration = Duration::from_secs(10);
 /// A daemon that has run for fewer seconds may not know all hosts yet.
 const JOINING_SECONDS: u64 = 5;
 
+/// How long a job waits for a daemon that does not answer at first. Without it, a restart would fail most of a sweep.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
+const RESTART_POLL: Duration = Duration::from_millis(100);
+
 /// A host whose GPUs are unknown is assumed to match for this long, in case its sensor is starting.
 const SENSOR_STARTUP: Duration = Duration::from_secs(15);
 
@@ -142,8 +146,29 @@ impl Reserver {
                 Ok(answer) => return self.check_feasible(question, &answer.table, console).map(|()| answer),
                 // This includes an unknown label in `--where`: a restarted daemon knows no labels at first.
                 Err(why) if self.has_waited => self.pause(question, why, console)?,
+                Err(why) if why.exit == Exit::NoDaemon && clock::now().since(self.started) < self.restart_timeout() => {
+                    self.report(why.what, console);
+                    thread::sleep(RESTART_POLL);
+                }
                 Err(why) => return Err(why),
             }
+        }
+    }
+
+    fn restart_timeout(&self) -> Duration {
+        match (self.purpose, self.patience) {
+            (Purpose::Job, Patience::Forever) => RESTART_TIMEOUT,
+            (Purpose::Job, Patience::For(limit)) => limit.min(RESTART_TIMEOUT),
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Prints why the request is waiting, if the reason has changed.
+    fn report(&mut self, why: String, console: &Console) {
+        let now = clock::now();
+        if self.reported.as_ref().is_none_or(|(at, what)| *what != why && now.since(*at) >= REPORT_GAP) {
+            console.say(format_args!("waiting: {why}"));
+            self.reported = Some((now, why));
         }
     }
 
@@ -402,10 +427,8 @@ impl Reserver {
             return Err(Failure { what: format!("timed out after {limit:?}: {}", why.what), ..why });
         };
         self.has_waited = true;
-        let is_news = self.reported.as_ref().is_none_or(|(at, what)| *what != why.what && now.since(*at) >= REPORT_GAP);
-        if is_news && !is_brief && self.patience != Patience::None {
-            console.say(format_args!("waiting: {}", why.what));
-            self.reported = Some((now, why.what));
+        if !is_brief && self.patience != Patience::None {
+            self.report(why.what, console);
         }
         let open = || Subscription::open(&question.daemon, &question.settings.environment, self.topic).ok();
         let subscription = self.subscription.take().or_else(open);

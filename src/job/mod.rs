@@ -20,4 +20,5 @@ pub mod signals;
 pub mod status;
 pub mod supervisor;
 pub mod takeover;
+mod transport;
 pub mod workers;

@@ -3,7 +3,7 @@
 //! A [`RemoteJob`] installs no signal handlers and uses only the streams given to it, so one process can control several.
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -12,8 +12,9 @@ use std::time::Duration;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::Pid;
 
-use super::bootstrap::{self, NOT_FOUND};
-use super::frames::{self, GREETING, HEARTBEAT, JobEnd, JobSpec, Order, Report, Withdrawal};
+use super::bootstrap::NOT_FOUND;
+use super::frames::{self, GREETING, HEARTBEAT, JobEnd, JobSpec, Order, Report, Role, Withdrawal};
+use super::transport;
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::reservation::ledger::ARRIVAL_TIMEOUT;
@@ -24,6 +25,9 @@ pub(crate) const WARN_AFTER: Duration = Duration::from_secs(15);
 
 /// After this long without contact, gossip that the host is down is believed.
 const OVERDUE_AFTER: Duration = Duration::from_secs(3);
+
+/// Time beyond `lost_after` for a worker's login. Other jobs may prompt for a password, and get much longer.
+const WORKER_LOGIN: Duration = Duration::from_secs(10);
 
 /// How often a silent connection is checked.
 pub(super) const SILENCE_POLL: Duration = Duration::from_millis(200);
@@ -65,6 +69,8 @@ impl Streams {
 #[derive(Debug)]
 pub(crate) enum Notice {
     Warning(String),
+    /// The login has taken [`WARN_AFTER`].
+    SlowLogin,
     Silent,
     Recovered,
     /// Repeated while heartbeats are missing. See [`JobHandle::host_is_down`].
@@ -83,6 +89,8 @@ pub(crate) enum Outcome {
     NoSupervisor,
     /// ssh ended, with this exit code, before anything was started.
     NotConnected(Option<i32>),
+    /// The login hung. Nothing was started.
+    LoginTimedOut,
     /// The job was stopped before it started.
     Cancelled(Signal),
     /// The job was stopped because one of its local streams failed.
@@ -148,16 +156,7 @@ pub(crate) struct RemoteJob {
 
 impl RemoteJob {
     pub fn start(ssh: SshCommand, spec: JobSpec, streams: Streams) -> io::Result<Self> {
-        // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
-        let ssh = ssh.with(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
-        // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
-        let mut command = Command::new("/bin/sh");
-        command
-            .args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"])
-            .args(ssh.words())
-            .arg(bootstrap::supervisor(spec.nice));
-        // ssh would make a shared stderr non-blocking.
-        let mut ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        let mut ssh = transport::open(ssh, spec.nice)?;
         let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
         let ((stdin, stdout), mut stderr) = pipes.expect("all three are piped");
         let ((sender, events), (orders, queued)) = (mpsc::channel(), mpsc::channel());
@@ -188,7 +187,7 @@ impl RemoteJob {
     /// Waits for the end of the job, then closes the connection.
     pub fn wait(mut self, notify: impl FnMut(Notice)) -> Outcome {
         let outcome = self.follow(notify);
-        if !matches!(outcome, Outcome::Cancelled(_) | Outcome::TimedOut | Outcome::HostDown) {
+        if !matches!(outcome, Outcome::Cancelled(_) | Outcome::LoginTimedOut | Outcome::TimedOut | Outcome::HostDown) {
             let _ = self.ssh_done.recv_timeout(EXIT_TIMEOUT);
         }
         // HUP lets ssh restore the terminal if it is prompting. Under nohup only KILL works.
@@ -209,7 +208,7 @@ impl RemoteJob {
             let is_overdue = contact.is_some_and(|contact| now.since(contact) >= OVERDUE_AFTER);
             match event {
                 Ok(Event::Greeted) => {
-                    contact = Some(now);
+                    (contact, is_silent) = (Some(now), false);
                     self.open_uplink();
                 }
                 Ok(Event::Contact) => contact = Some(now),
@@ -231,16 +230,31 @@ impl RemoteJob {
                 Ok(Event::StreamFailed(_) | Event::HostDown) | Err(_) => {}
             }
             let silence = contact.map_or(Duration::ZERO, |contact| now.since(contact));
-            let login_time = if self.uplink.is_some() { ARRIVAL_TIMEOUT } else { Duration::ZERO };
+            let is_logging_in = self.uplink.is_some();
             let is_unconfirmed = stopped.is_some_and(|at| now.since(at) >= self.spec.grace + CONFIRM_TIMEOUT);
-            if silence >= self.spec.lost_after + login_time || is_unconfirmed {
+            if is_logging_in && silence >= self.login_timeout() {
+                return Outcome::LoginTimedOut;
+            }
+            if !is_logging_in && silence >= self.spec.lost_after || is_unconfirmed {
                 return Outcome::TimedOut;
             }
-            if self.uplink.is_none() && is_silent != (silence >= WARN_AFTER) {
+            if is_silent != (silence >= WARN_AFTER) {
                 is_silent = !is_silent;
-                notify(if is_silent { Notice::Silent } else { Notice::Recovered });
+                notify(match (is_logging_in, is_silent) {
+                    (true, _) => Notice::SlowLogin,
+                    (false, true) => Notice::Silent,
+                    (false, false) => Notice::Recovered,
+                });
             }
         }
+    }
+
+    fn login_timeout(&self) -> Duration {
+        let extra = match self.spec.role {
+            Role::Worker { .. } => WORKER_LOGIN,
+            Role::Single | Role::Rank { .. } => ARRIVAL_TIMEOUT,
+        };
+        self.spec.lost_after + extra
     }
 
     fn open_uplink(&mut self) {

@@ -11,7 +11,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::model::HostName;
 
 /// The exit code for a failed connection, as in ssh.
-const CONNECTION_FAILED: i32 = 255;
+pub(crate) const CONNECTION_FAILED: i32 = 255;
 
 /// An exit code, and the error to print with it.
 #[derive(Debug)]
@@ -61,6 +61,7 @@ impl Status {
                 fail(Exit::Failed, format!("found no current peermon on {host}"), hint)
             }
             Outcome::NotConnected(Some(CONNECTION_FAILED) | None) => lost(format!("ssh to {host} failed")),
+            Outcome::LoginTimedOut => lost(format!("the login to {host} timed out")),
             Outcome::NotConnected(Some(code)) => {
                 let what = format!("ssh exited with status {code} before the job started on {host}");
                 fail(Exit::Failed, what, &format!("check that 'ssh {host} peermon --version' works"))
@@ -89,6 +90,7 @@ pub(crate) fn cannot(action: &str) -> impl Fn(io::Error) -> Failure {
 pub(crate) fn print_notice(notice: &Notice, host: &HostName, spec: &JobSpec, console: &Console) {
     match notice {
         Notice::Warning(text) => console.warn(format_args!("{host}: {text}")),
+        Notice::SlowLogin => console.warn(format_args!("still logging in to {host} after {WARN_AFTER:?}")),
         Notice::Silent => console.warn(format_args!(
             "no contact with {host} for {WARN_AFTER:?}; the job will be ended after {:?}",
             spec.lost_after

@@ -82,8 +82,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         Err(end) => return send(&Report::Ended(end)),
     };
     let processes = ProcessSet { group: Pid::from_raw(child.id().cast_signed()), marker };
-    let guard = (spec.role != Role::Single).then(|| processes.guard());
-    let guard = guard.transpose().inspect_err(|_| processes.signal(Signal::SIGKILL))?;
+    let mut guard = processes.guard().inspect_err(|_| processes.signal(Signal::SIGKILL))?;
     let retire = match &spec.role {
         Role::Worker { retire, .. } => retire.as_ref().map(|line| retire_command(line, &command, &child)),
         Role::Single | Role::Rank { .. } => None,
@@ -111,9 +110,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         Err(_) => Event::Disconnected,
     });
     supervisor.run();
-    if let Some(mut guard) = guard {
-        let _ = guard.kill().and_then(|()| guard.wait());
-    }
+    let _ = guard.kill().and_then(|()| guard.wait());
     supervisor.report_end();
     Ok(())
 }

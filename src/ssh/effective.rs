@@ -31,6 +31,8 @@ pub(crate) struct Effective {
     pub alone: Option<String>,
     /// Whether ssh will use a running ControlMaster.
     pub has_master: bool,
+    /// Whether ssh would share its connection without `ControlPersist`, and so serve other sessions itself.
+    pub is_foreground_master: bool,
     /// `UserKnownHostsFile` and `GlobalKnownHostsFile`
     pub known_hosts: Vec<PathBuf>,
     /// `RevokedHostKeys`
@@ -118,6 +120,9 @@ impl Effective {
             forwarded: FORWARDED.into_iter().filter(|keyword| is_on(&keyword.to_ascii_lowercase())).collect(),
             alone,
             has_master,
+            is_foreground_master: is_set("controlpath")
+                && value("controlmaster").is_some_and(|value| !matches!(value, "no" | "false"))
+                && !is_on("controlpersist"),
             known_hosts: ["userknownhostsfile", "globalknownhostsfile"]
                 .into_iter()
                 .filter_map(value)

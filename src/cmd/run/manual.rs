@@ -15,7 +15,7 @@ pub const RUN: Page = Page {
          those GPUs. Reservations are advisory: they do not stop programs started without peermon.",
         "INT and TERM are forwarded to the command's process group, followed by KILL after --grace. The job also ends if peermon run \
          is killed. After 15 seconds without contact, peermon run prints a warning; after --lost-after, it exits and the host ends \
-         the job. Jobs are never retried.",
+         the job. A job that has started is never retried. If the login fails, up to two other hosts are tried.",
         "With -n, one copy starts on each of N hosts once all of them are ready, and --gpu applies to each host. If a copy fails, \
          the others are ended and its status is returned. Rank 0 gets the standard input. If N is above 1, output lines start with \
          the host name and ssh does not prompt. Each copy gets PEERMON_RANK, PEERMON_HOSTS, MASTER_ADDR, MASTER_PORT, torchrun's \

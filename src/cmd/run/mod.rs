@@ -18,7 +18,7 @@ use crate::job::frames::{JobEnd, JobSpec, Role};
 use crate::job::ranks::{self, Placed};
 use crate::job::remote::{Outcome, RemoteJob, Streams};
 use crate::job::signals::SignalRelay;
-use crate::job::status::{Status, cannot, print_notice};
+use crate::job::status::{CONNECTION_FAILED, Status, cannot, print_notice};
 use crate::job::takeover::Ticket;
 use crate::model::HostView;
 use crate::placement::Policy;
@@ -30,6 +30,9 @@ use args::{JobArgs, RunArgs};
 
 /// Three heartbeats.
 const LOST_AFTER_MIN: Duration = Duration::from_secs(3);
+
+/// Logins that may fail before `run` gives up. A wrong password must not be tried on every host.
+const FAILED_LOGINS_MAX: usize = 3;
 
 /// Enough for 5,000 hosts.
 const FILES_WANTED: rlim_t = 16_384;
@@ -57,20 +60,36 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
         let ticket = grant.and_then(|grant| Ticket::new(host.id, grant, args.job.gpu_uuid, &daemon));
         Placed { host, ssh, spec: JobSpec { ticket, ..spec.clone() } }
     };
+    let mut failed_logins: Vec<Failure> = Vec::new();
     loop {
         let result = if args.num.is_some() {
-            let placed = launcher.connect_all(&mut reserver, hosts)?.into_iter().map(place).collect();
-            ranks::run(placed, gpus.map(|request| request.count), &signals, console)
+            launcher.connect_all(&mut reserver, hosts).map(|connections| {
+                let placed = connections.into_iter().map(place).collect();
+                ranks::run(placed, gpus.map(|request| request.count), &signals, console)
+            })
         } else {
-            run_single(place(launcher.connect(&mut reserver)?), &signals, console)
+            launcher.connect(&mut reserver).map(|connection| run_single(place(connection), &signals, console))
+        };
+        let result = match result {
+            // No other host is eligible.
+            Err(why) if failed_logins.contains(&why) => {
+                return Ok(Status { code: CONNECTION_FAILED, failure: Some(why) }.report(console));
+            }
+            result => result?,
         };
         if hosts > 1 || !matches!(result, Ok((_, Outcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_))))) {
             launcher.abandon(&mut reserver);
         }
         let (host, outcome) = result.map_err(cannot("start ssh"))?;
-        let can_try_another = matches!(outcome, Outcome::NoSupervisor);
+        let has_no_peermon = matches!(outcome, Outcome::NoSupervisor);
+        let has_login_failed =
+            matches!(outcome, Outcome::NotConnected(Some(CONNECTION_FAILED)) | Outcome::LoginTimedOut);
         match Status::of(outcome, &host.name, &spec) {
-            Status { failure: Some(why), .. } if can_try_another => launcher.exclude(host.id, why),
+            Status { failure: Some(why), .. } if has_no_peermon => launcher.exclude(host.id, why),
+            Status { failure: Some(why), .. } if has_login_failed && failed_logins.len() + 1 < FAILED_LOGINS_MAX => {
+                failed_logins.push(why.clone());
+                launcher.exclude(host.id, why);
+            }
             status => {
                 signals.raise_if_interrupted(status.code);
                 return Ok(status.report(console));

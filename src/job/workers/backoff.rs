@@ -17,6 +17,9 @@ pub(super) const STABLE_AFTER: Duration = Duration::from_secs(60);
 
 const DELAY_MAX: Duration = Duration::from_secs(60);
 
+/// A host's failures are forgotten this long after its delay, so that it regains its rank.
+const FORGET_AFTER: Duration = Duration::from_secs(300);
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Backoff {
     /// Consecutive failures of each host, and the time of its next attempt.
@@ -36,13 +39,18 @@ impl Backoff {
         self.next_wave.is_none_or(|at| at <= now) && self.hosts.get(&host).is_none_or(|(_, at)| *at <= now)
     }
 
-    pub fn failures(&self, host: NodeId) -> u32 {
-        self.hosts.get(&host).map_or(0, |(failures, _)| *failures)
+    pub fn failures(&self, now: Timestamp, host: NodeId) -> u32 {
+        self.hosts.get(&host).filter(|(_, at)| now < at.after(FORGET_AFTER)).map_or(0, |(failures, _)| *failures)
+    }
+
+    /// Delays the next attempt on `host` without counting a failure.
+    pub fn postpone(&mut self, now: Timestamp, host: NodeId, delay: Duration) {
+        self.hosts.insert(host, (self.failures(now, host), now.after(delay)));
     }
 
     /// Delays the next attempt on `host` by at least `minimum`.
     pub fn host_failed(&mut self, now: Timestamp, host: NodeId, minimum: Duration) {
-        let failures = self.failures(host).saturating_add(1);
+        let failures = self.failures(now, host).saturating_add(1);
         self.hosts.insert(host, (failures, now.after(delay(failures).max(minimum))));
     }
 
@@ -88,6 +96,14 @@ mod tests {
         assert!(backoff.clone().command_failed(NOW, backoff.wave(), None));
         backoff.command_worked();
         assert!(!backoff.command_failed(NOW, backoff.wave(), None));
+    }
+
+    #[test]
+    fn failures_are_forgotten() {
+        let mut backoff = Backoff::default();
+        backoff.host_failed(NOW, HOST, Duration::ZERO);
+        assert_eq!(backoff.failures(NOW.after(DELAY_MAX), HOST), 1);
+        assert_eq!(backoff.failures(NOW.after(DELAY_MAX + FORGET_AFTER), HOST), 0);
     }
 
     #[test]

@@ -55,7 +55,8 @@ pub(super) struct Pool<'a> {
     workers: BTreeMap<u64, Worker>,
     serial: u64,
     backoff: Backoff,
-    has_started_any: bool,
+    /// The hosts on which the command has started at some time.
+    started_on: BTreeSet<NodeId>,
     /// The hosts that gossip reports as down, and when the daemon was asked.
     down: Option<(BTreeSet<NodeId>, Timestamp)>,
     /// Set once the pool is shutting down.
@@ -73,7 +74,7 @@ impl<'a> Pool<'a> {
             workers,
             serial: 0,
             backoff,
-            has_started_any: false,
+            started_on: BTreeSet::new(),
             down: None,
             result: None,
         }
@@ -97,7 +98,7 @@ impl<'a> Pool<'a> {
             }
             Event::Found(Found::Unreachable(host, why)) => {
                 self.backoff.host_failed(clock::now(), host, Duration::ZERO);
-                if !self.has_started_any {
+                if self.started_on.is_empty() {
                     self.count_failure(self.backoff.wave(), why.into(), &[]);
                 }
             }
@@ -145,7 +146,8 @@ impl<'a> Pool<'a> {
         let Some(worker) = self.workers.get_mut(&serial) else { return };
         match notice {
             Notice::Started if worker.leaving.is_none() => {
-                (worker.joined, self.has_started_any) = (Some(clock::now()), true);
+                worker.joined = Some(clock::now());
+                self.started_on.insert(worker.host.id);
                 let worker = worker.clone();
                 self.announce(&worker, Change::Joined);
             }
@@ -192,21 +194,27 @@ impl<'a> Pool<'a> {
             (Outcome::Disconnected, _) if worker.joined.is_some() => self.lost(&worker, Loss::Disconnected),
             (Outcome::Ended(JobEnd::Declined(reason)), None) | (_, Some(reason)) => {
                 if matches!(reason, Withdrawal::Console | Withdrawal::Drained) {
-                    self.backoff.host_failed(now, host, GOSSIP_LAG);
+                    self.backoff.postpone(now, host, GOSSIP_LAG);
                 }
                 self.announce(&worker, Change::Left(reason));
             }
             (outcome, None) => {
                 // Once the command has run somewhere, hosts that cannot be used are no reason to give up.
-                let is_hosts_fault =
-                    matches!(outcome, Outcome::Ended(JobEnd::SetupFailed(_))) || !matches!(outcome, Outcome::Ended(_));
+                let is_hosts_fault = match outcome {
+                    Outcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)) => false,
+                    // If it started here before, the files have been removed.
+                    Outcome::Ended(JobEnd::NoDirectory(_) | JobEnd::NotFound | JobEnd::NotExecutable(_)) => {
+                        !self.started_on.contains(&host)
+                    }
+                    _ => true,
+                };
                 let status = Status::of(outcome, &worker.host.name, &self.plan.spec);
                 match &status.failure {
                     Some(failure) => self.console.warn(&failure.what),
                     None => self.announce(&worker, Change::Lost(Loss::Exited(status.code))),
                 }
                 self.backoff.host_failed(now, host, Duration::ZERO);
-                if !(is_hosts_fault && self.has_started_any) {
+                if !is_hosts_fault || self.started_on.is_empty() {
                     self.count_failure(worker.wave, status, errors);
                 }
             }

@@ -79,7 +79,7 @@ impl Demand {
         ranking.eligible.retain(|ranked| !occupied.contains(&ranked.host.id));
         let obstacle = if ranking.eligible.is_empty() { "no other host is eligible" } else { "retrying after a delay" };
         ranking.eligible.retain(|ranked| backoff.allows(now, ranked.host.id));
-        ranking.eligible.sort_by_key(|ranked| backoff.failures(ranked.host.id));
+        ranking.eligible.sort_by_key(|ranked| backoff.failures(now, ranked.host.id));
         if ranking.eligible.is_empty() {
             return Err(Failure::new(
                 Exit::NobodyEligible,

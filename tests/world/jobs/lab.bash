@@ -39,6 +39,9 @@ ended() { ! grep -qs '^State:.[^Z]' "/proc/$1/status"; }
 reserved() { exits 125 'reserved or busy' on 2 peermon run --gpu 1 --no-wait -- true; }
 available() { on 2 peermon run --gpu 1 --wait 20 -- true; }
 
+# share_connections PERSIST: the value of ControlPersist.
+share_connections() { printf '%s\n' 'ControlMaster auto' 'ControlPath ~/.ssh/%C' "ControlPersist $1" >>~/.ssh/config; }
+
 # free_gpus COUNT: whether both login hosts see that many.
 free_gpus() {
     local port

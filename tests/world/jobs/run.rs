@@ -55,10 +55,7 @@ exits 125 'ssh alice@node3' smarterSSH alice@node3
 "#);
 }
 
-#[test]
-fn signals_end_the_process_group() {
-    run(r#"
-start_lab 1
+const SIGNALS: &str = r#"
 set -m
 for signal in INT TERM KILL; do
     rm -f child
@@ -76,6 +73,84 @@ for signal in INT TERM KILL; do
     eventually ended "$(<child)"
 done
 available
+nohup peermon run -- sh -c 'touch started; until [ -e finish ]; do sleep 0.1; done' </dev/null >output 2>&1 &
+eventually test -e started
+kill -HUP -- -$!
+sleep 1
+touch finish
+wait $!
+"#;
+
+#[test]
+fn signals_end_the_process_group() {
+    run(&format!("start_lab 1{SIGNALS}"));
+}
+
+#[test]
+fn signals_work_on_a_shared_connection() {
+    run(&format!("start_lab 1; share_connections 60{SIGNALS} ssh -O check node3"));
+}
+
+#[test]
+fn finished_job_leaves_other_sessions_alone() {
+    run(r#"
+start_lab 1
+share_connections no
+hold() { peermon run -- sh -c "touch started.$1; until [ -e finish.$1 ]; do sleep 0.1; done"; }
+hold first &
+first=$!
+eventually test -e started.first
+hold second &
+eventually test -e started.second
+touch finish.first
+wait $first
+touch finish.second
+wait $!
+"#);
+}
+
+#[test]
+fn job_ends_with_its_supervisor() {
+    run(r#"
+start_lab 1
+peermon run --gpu 1 -- sh -c 'sleep 1; echo $$ $PPID >pids; exec sleep 300' &
+eventually test -s pids
+read -r job supervisor <pids
+kill -9 $supervisor
+exits 255 '' wait $!
+eventually ended $job
+available
+"#);
+}
+
+#[test]
+fn failed_login_tries_other_hosts() {
+    run(r#"
+start_lab 1 1 1 1
+printf 'Host node4\n    PubkeyAuthentication no\n' >>~/.ssh/config
+echo '50.00 50.00 50.00 51/200 1' >/tmp/lab/3/loadavg
+is_loaded() { peermon query --where 'load > 9' | grep -q node3; }
+eventually is_loaded
+exits 0 'ssh to node4 failed; looking' peermon run --exclude node5,node6 -- printenv HOST_NUMBER >host
+same "$(<host)" 3
+exits 255 'failed' peermon run -o PubkeyAuthentication=no -- true
+same "$(grep -c 'Permission denied' /tmp/lab/stderr.log)" 3
+"#);
+}
+
+#[test]
+fn waits_briefly_for_the_daemon() {
+    run(r#"
+start_lab 1
+kill -9 "$(</tmp/lab/1/pid)"
+exits 125 'no daemon' peermon run --no-wait -- true
+exits 125 'no daemon' peermon run -- true
+peermon run --gpu 1 -- touch done 2>errors &
+job=$!
+eventually grep -q 'waiting: no daemon' errors
+start_daemon 1
+wait $job
+test -e done
 "#);
 }
 

@@ -194,6 +194,61 @@ test ! -e pids.3
 }
 
 #[test]
+fn hung_login_gives_way_to_another_host() {
+    run(r#"
+start_network 0 0
+set_load 4 50
+eventually has_hosts 1 --where 'load < 1'
+echo '[ $HOST_NUMBER != 3 ] || cat >/dev/null' >~/.bashrc
+start -n 1 --lost-after 8 -- worker
+running 4
+grep -q 'still logging in to node3' $errors
+grep -q 'login to node3 timed out' $errors
+stop
+"#);
+}
+
+#[test]
+fn returns_to_the_best_host() {
+    run(r#"
+start_network 0 0 0
+set_load 4 4
+set_load 5 50
+eventually has_hosts 2 --where 'load > 1'
+start -n 1 -- worker
+running 3
+sit_down 3
+running 4
+stand_up 3
+eventually has_hosts 3 --where '!console'
+# A host that withdrew its worker is left alone for ten seconds.
+sleep 11
+sit_down 4
+eventually count joined 3
+exits 1 '' event joined 5
+stop
+"#);
+}
+
+#[test]
+fn outlasts_a_host_without_the_directory() {
+    run(r#"
+start_network 0 0
+mkdir -p local/data
+on 4 mount -t tmpfs tmpfs local
+start -n 2 --chdir local/data -- worker
+eventually event joined 3
+sit_down 3
+eventually event left 3
+failed_often() { [ "$(grep -c 'data on node4' $errors)" -ge 6 ]; }
+eventually failed_often
+stand_up 3
+eventually count joined 2
+stop
+"#);
+}
+
+#[test]
 fn gives_up_only_if_nothing_works() {
     run(r#"
 start_network 0 0
