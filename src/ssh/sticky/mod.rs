@@ -71,11 +71,18 @@ impl<'a> Chooser<'a> {
         mut reach: impl FnMut(&[&HostView]) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let Self { question, console, .. } = *self;
-        let table = question.ask(console)?.table;
+        let previous = self.previous.as_ref().filter(|_| !self.chooses_again);
+        let table = match (question.ask(console), previous) {
+            (Err(why), Some(record)) if why.exit == Exit::NoDaemon && self.is_trusted(record) => {
+                console.warn(format_args!("{}; using your previous host {}", why.what, record.name));
+                return reach(&[&unlisted(record)]);
+            }
+            (answer, _) => answer?.table,
+        };
         let mut ranking = question.rank(&table);
         console.explain(&question.explanation(&ranking, Naming::Names));
         let mut unreachable = None;
-        if let Some(record) = self.previous.as_ref().filter(|_| !self.chooses_again) {
+        if let Some(record) = previous {
             match self.usable(record, &table).map(|host| reach(&[&host])) {
                 Ok(Ok(reached)) => return Ok(reached),
                 Ok(Err(failure)) => {
@@ -92,8 +99,7 @@ impl<'a> Chooser<'a> {
     /// Returns the previous host, or the reason to leave it. While a connection is open, only the probe decides whether
     /// the host is down, because a stopped daemon does not end ssh sessions.
     fn usable(&self, record: &Record, table: &HostTable) -> Result<HostView, &'static str> {
-        let names = self.question.settings.files.ssh.names.as_ref();
-        if names.is_some_and(|names| !names.iter().any(|pattern| pattern.fits(&record.name))) {
+        if !self.is_trusted(record) {
             return Err("not listed in [ssh] names");
         }
         let named = table.hosts.iter().filter(|host| host.name == record.name);
@@ -107,6 +113,11 @@ impl<'a> Chooser<'a> {
             Some(host) if host.not_offered || host.collector => Err("not accepting work"),
             Some(host) => Ok(host.clone()),
         }
+    }
+
+    fn is_trusted(&self, record: &Record) -> bool {
+        let names = self.question.settings.files.ssh.names.as_ref();
+        names.is_none_or(|names| names.iter().any(|pattern| pattern.fits(&record.name)))
     }
 
     /// Records a connection to `host`. Only a change of host counts as pending load.

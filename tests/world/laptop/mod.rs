@@ -118,6 +118,8 @@ eventually all_closed
 exits 0 'node1 is down' ssh lab true
 ssh -fN lab
 for machine in node2 node3 gate; do stop_daemon $machine; done
+exits 0 'using your previous host node2' ssh lab hostname >host
+same "$(<host)" node2
 run_daemon gate --collector --advertise 10.7.0.100
 eventually matches 'name == gate'
 same "$(ssh lab hostname)" node2
