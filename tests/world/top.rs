@@ -306,6 +306,12 @@ fn expired_hosts_stay_listed() {
 }
 
 #[test]
+fn expired_host_is_not_a_drain_reason() {
+    let (code, text) = run(&example::lab(12), "drain node9");
+    assert!(code == 2 && text.contains("a reason is required to drain 'node9'"), "{text}");
+}
+
+#[test]
 fn expired_host_keeps_loopback_eligible() {
     let local = HostView { address: [127, 0, 0, 2].into(), ..busy("node1", 0.0, 8, 64) };
     let expired = HostView { address: [0; 4].into(), state: HostState::Dead, ..busy("node2", 0.0, 8, 64) };

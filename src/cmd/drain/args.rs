@@ -10,7 +10,7 @@ use crate::cmd::manual;
 #[command(after_long_help = manual::examples("peermon-drain"))]
 #[command(override_usage = "peermon drain [OPTIONS] [HOSTS]... [REASON]")]
 pub struct DrainArgs {
-    /// Hosts such as node7 or 'node[1-3]' [default: this host], then the reason unless --reason is given
+    /// Hosts such as node7 or 'node[1-3]' [default: this host]. Without --reason, the last argument is the reason
     #[arg(value_name = "HOSTS")]
     pub words: Vec<String>,
     /// Record TEXT as the reason, and treat all arguments as hosts

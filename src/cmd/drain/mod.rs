@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::demo;
+use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
 use crate::cli::time;
@@ -55,7 +56,7 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     let hosts = targets::parse(words)?;
     let until = args.until.as_deref().map(time::to_come).transpose()?;
     // Other hosts can be drained from a machine that runs no daemon.
-    let table = local.table().ok();
+    let table = local.full_table().ok();
     if args.reason.is_none() {
         targets::check_reason(typed, &hosts, table.as_ref())?;
     }
@@ -73,7 +74,7 @@ pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
 pub fn undo(args: &UndrainArgs, console: &Console) -> Result<Exit, Failure> {
     let hosts = targets::parse(&args.hosts)?;
     let local = LocalDaemon::new(&args.client, console)?;
-    let table = local.table().ok();
+    let table = local.full_table().ok();
     if let Some(table) = &table {
         targets::check_known(&hosts, table, None)?;
     }
@@ -85,7 +86,7 @@ fn missing_reason() -> Failure {
 }
 
 fn print_list(words: &[String], local: &LocalDaemon, console: &Console) -> Result<Exit, Failure> {
-    let (hosts, table) = (targets::parse(words)?, local.table()?);
+    let (hosts, table) = (targets::parse(words)?, local.full_table()?);
     targets::check_known(&hosts, &table, None)?;
     let rows: Vec<&HostView> = if hosts.is_empty() {
         table.hosts.iter().collect()
@@ -164,6 +165,13 @@ impl LocalDaemon {
 
     fn table(&self) -> Result<HostTable, Failure> {
         Ok(self.settings.ask(&self.daemon, Client::hosts)?.1)
+    }
+
+    /// Includes hosts that have been down for long, so that their names are not taken for a reason.
+    fn full_table(&self) -> Result<HostTable, Failure> {
+        let mut table = self.table()?;
+        down_hosts::merge(&mut table, &down_hosts::fetch(&self.settings, &self.daemon).unwrap_or_default());
+        Ok(table)
     }
 
     fn send(&self, order: Option<&DrainOrder>) -> Result<(), Failure> {

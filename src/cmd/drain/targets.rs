@@ -117,7 +117,12 @@ fn is_host_list(text: &str, names: &[&str]) -> bool {
     }
     let has_range = text.split(['[', '{']).skip(1).any(|inside| inside.starts_with(is_digit));
     let is_numbered_list = entries.len() > 1 && entries.iter().all(|entry| entry.contains(is_digit));
-    has_range || is_numbered_list || text.contains('*') || entries.iter().any(|entry| resembles_host(entry, names))
+    let is_joined = text.split(['-', ';', ':', '/', '+', '&']).all(|part| resembles_host(part, names));
+    has_range
+        || is_numbered_list
+        || is_joined
+        || text.contains('*')
+        || entries.iter().any(|entry| resembles_host(entry, names))
 }
 
 /// Whether `word` is an address, one of `names`, or one of them with another number or a typo.
@@ -153,10 +158,15 @@ mod tests {
             "root@nod2.lab",
             "node*",
             "10.0.0.9",
+            "node1-node4",
+            "node2;login",
+            "node1/node2",
         ] {
             assert!(is_host_list(text, &names), "{text}");
         }
-        for text in ["fan", "new disk", "INC12345", "fan, disk", "see ticket [123]", "node1 is hot", "logic"] {
+        for text in
+            ["fan", "new disk", "INC12345", "fan, disk", "see ticket [123]", "node1 is hot", "logic", "login-broken"]
+        {
             assert!(!is_host_list(text, &names), "{text}");
         }
     }
