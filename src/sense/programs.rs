@@ -26,7 +26,7 @@ use crate::parse::duration;
 const TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The limit on a program's output.
-const OUTPUT_MAX: u64 = 4_096;
+const OUTPUT_MAX: usize = 4_096;
 
 /// The default interval, which a line such as `# every: 10s` overrides, and the shortest interval.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -61,6 +61,9 @@ pub enum ProgramError {
     /// The program exited with an error.
     #[error("failed ({0})")]
     Failed(ExitStatus),
+    /// The end of the output was ignored.
+    #[error("output beyond {OUTPUT_MAX} bytes is ignored")]
+    TooLong,
     /// The output line with this number is invalid.
     #[error("line {0}: {1}")]
     Line(usize, OwnFactError),
@@ -124,11 +127,16 @@ impl FactProgram {
 
     /// Runs it, and reads the facts that it prints.
     pub fn run(&self) -> Result<ProgramOutput, ProgramError> {
-        let (status, text) = self.run_whole()?;
-        if !status.success() {
+        let (status, mut bytes) = self.execute()?;
+        let mut output = ProgramOutput::default();
+        // A program that prints too much may die of the closed pipe.
+        if bytes.len() > OUTPUT_MAX {
+            bytes.truncate(bytes[..OUTPUT_MAX].iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
+            output.errors.push(ProgramError::TooLong);
+        } else if !status.success() {
             return Err(ProgramError::Failed(status));
         }
-        let mut output = ProgramOutput::default();
+        let text = String::from_utf8_lossy(&bytes);
         let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
         for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
             match line.parse() {
@@ -141,6 +149,11 @@ impl FactProgram {
 
     /// Runs the program and returns its exit status and output.
     pub fn run_whole(&self) -> Result<(ExitStatus, String), ProgramError> {
+        self.execute().map(|(status, bytes)| (status, String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
+    /// Reads one byte more than the limit, so that the caller can tell if the output is incomplete.
+    fn execute(&self) -> Result<(ExitStatus, Vec<u8>), ProgramError> {
         // An interpreter reopens the script through this descriptor.
         fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::empty())).map_err(io::Error::from)?;
         let child = Command::new(format!("/proc/self/fd/{}", self.file.as_raw_fd()))
@@ -155,31 +168,31 @@ impl FactProgram {
             .spawn();
         fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).map_err(io::Error::from)?;
         let mut child = child?;
-        let text = read_within(&mut child, TIME_MAX);
+        let output = read_within(&mut child, TIME_MAX);
         // Kill any processes that it left behind.
         let _ = i32::try_from(child.id()).map(|group| killpg(Pid::from_raw(group), Signal::SIGKILL));
         let status = child.wait()?;
-        Ok((status, text.ok_or(ProgramError::TooSlow)?))
+        Ok((status, output.ok_or(ProgramError::TooSlow)?))
     }
 }
 
 /// Collects the output until the program exits. `None` if it times out.
-fn read_within(child: &mut Child, span: Duration) -> Option<String> {
+fn read_within(child: &mut Child, span: Duration) -> Option<Vec<u8>> {
     let output = child.stdout.take()?;
     let (sender, read) = mpsc::channel();
     thread::spawn(move || {
         let mut bytes = Vec::new();
-        let _ = output.take(OUTPUT_MAX).read_to_end(&mut bytes);
+        let _ = output.take(OUTPUT_MAX as u64 + 1).read_to_end(&mut bytes);
         let _ = sender.send(bytes);
     });
-    let text = String::from_utf8_lossy(&read.recv_timeout(span).ok()?).into_owned();
+    let bytes = read.recv_timeout(span).ok()?;
     // It may keep running after it closes its output.
     let mut left = span;
     while child.try_wait().is_ok_and(|status| status.is_none()) {
         left = left.checked_sub(WAIT_PAUSE)?;
         thread::sleep(WAIT_PAUSE);
     }
-    Some(text)
+    Some(bytes)
 }
 
 /// The polling interval for a program's exit.
@@ -194,6 +207,9 @@ fn pause_of(file: &File) -> Option<Duration> {
         io::Seek::rewind(&mut file)
     });
     let head = String::from_utf8_lossy(&head).into_owned();
-    let Some(text) = head.lines().find_map(|line| line.strip_prefix("# every:")) else { return Some(PAUSE) };
+    let mut comments = head.lines().filter_map(|line| line.strip_prefix('#')?.split_once(':'));
+    let Some((_, text)) = comments.find(|(key, _)| key.trim().eq_ignore_ascii_case("every")) else {
+        return Some(PAUSE);
+    };
     Some(duration::parse(text).ok()?.max(PAUSE_MIN))
 }

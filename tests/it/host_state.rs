@@ -234,6 +234,19 @@ fn custom_facts_keep_good_lines_and_their_spelling() {
 }
 
 #[test]
+fn long_fact_output_is_cut_between_lines() {
+    let Some(mut host) = trusted::directory().map(Host::at) else { return };
+    host.write(
+        ".config/peermon/facts.d/long",
+        "#!/bin/sh\n#Every : soon\nprintf 'a=1\\n#%04080d\\nseats=123456\\n' 0\n",
+    );
+    host.restart();
+    host.wait_for("facts", json!({ "a": 1.0 }));
+    host.wait_for_log("long: output beyond 4096 bytes");
+    host.wait_for_log("long: invalid '# every:' line");
+}
+
+#[test]
 fn ninth_fact_is_reported() {
     let Some(mut host) = trusted::directory().map(Host::at) else { return };
     host.write(".config/peermon/facts.d/many", "#!/bin/sh\nprintf 'k%s=1\\n' 1 2 3 4 5 6 7 8 9\n");
