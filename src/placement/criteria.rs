@@ -44,6 +44,18 @@ impl HostPattern {
     }
 }
 
+/// The hosts called exactly `name` or, failing that, those that it matches as a [`HostPattern`] if they share one name.
+#[must_use]
+pub fn hosts_named<'a>(hosts: &'a [HostView], name: &str) -> Vec<&'a HostView> {
+    let mut found: Vec<&HostView> = hosts.iter().filter(|host| host.name.as_str() == name).collect();
+    if found.is_empty()
+        && let Ok(pattern) = name.parse::<HostPattern>()
+    {
+        found.extend(hosts.iter().filter(|host| pattern.matches(host)));
+    }
+    if found.iter().all(|host| host.name == found[0].name) { found } else { Vec::new() }
+}
+
 /// Either name may have a trailing dot.
 fn without_dot(name: &str) -> &str {
     name.strip_suffix('.').unwrap_or(name)

@@ -13,7 +13,7 @@ pub mod publish;
 mod rank;
 mod slots;
 
-pub use criteria::{Criteria, HostPattern, LeftOut};
+pub use criteria::{Criteria, HostPattern, LeftOut, hosts_named};
 pub use filter::{Filter, FilterError, SortKey};
 pub use policy::{ClassicKey, Cost, Policy};
 pub use rank::{Ranked, Ranking, pick, rank};

@@ -7,6 +7,7 @@ use super::http::Reply;
 use crate::client::HostTable;
 use crate::facts::drain_of;
 use crate::model::{HostState, HostView};
+use crate::placement::hosts_named;
 
 /// The default port of node_exporter.
 const EXPORTER_PORT: u16 = 9100;
@@ -50,7 +51,7 @@ pub(super) fn discovery(table: &HostTable, port: Option<&str>, state: Option<&st
 /// A drain is sent as weight 0. Undoing `drain` would need `ready`, which also cancels an operator's maintenance.
 pub(super) fn agent(table: &HostTable, name: &str) -> Option<String> {
     // A host that changed its address is listed twice for a while.
-    let named = table.hosts.iter().filter(|host| host.name.as_str() == name);
+    let named = hosts_named(&table.hosts, name).into_iter();
     let host = named.min_by_key(|host| host.age_hundredths).filter(|_| is_trustworthy(table))?;
     if !host.state.is_offered() {
         return Some(format!("down #{}\n", host.state.as_str()));

@@ -15,7 +15,7 @@ use crate::facts::{FIELDS, Field, Presence};
 use crate::model::{HostView, LabPast, PastQuestion};
 use crate::parse::hostlist::natural_order;
 use crate::parse::{boolean, excerpt};
-use crate::placement::{Criteria, Policy, rank};
+use crate::placement::{Criteria, Policy, hosts_named, rank};
 use crate::render::names::Naming;
 use crate::render::{self, Style};
 
@@ -86,12 +86,12 @@ impl Site {
 
     fn host_details(&mut self, name: &str) -> Result<Value, String> {
         let snapshot = self.source.snapshot()?;
-        let named = snapshot.table.hosts.iter().filter(|host| host.name.as_str() == name);
+        let named = hosts_named(&snapshot.table.hosts, name).into_iter();
         let mut fields = named.min_by_key(|host| host.age_hundredths).map(render::json::node);
         if let Some(fields) = &mut fields {
             fields.retain(|name, _| self.shows(name));
         }
-        Ok(json!({ "fields": fields, "history": self.host_history(name) }))
+        Ok(json!({ "fields": fields, "history": self.host_history(name, &snapshot.table) }))
     }
 
     fn api(&mut self, path: &[&str], query: &Query, request: &Parts) -> Result<Reply, String> {
@@ -100,7 +100,7 @@ impl Site {
         let unknown = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
         let is_all = query.get("all").is_some_and(|all| all != "0" && boolean(all) != Some(false));
         Ok(match (path, unknown) {
-            (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name) {
+            (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table) {
                 Some(history) => Reply::json(render::json::past(&history)),
                 None => Reply::error(StatusCode::NOT_FOUND, "no history for this host"),
             },
@@ -110,7 +110,7 @@ impl Site {
             }
             (["api", "v1", "hosts"], _) => self.hosts(table, &best_first(table, is_all)),
             (["api", "v1", "hosts", name], _) => {
-                let named: Vec<&HostView> = table.hosts.iter().filter(|host| host.name.as_str() == *name).collect();
+                let named = hosts_named(&table.hosts, name);
                 if named.is_empty() {
                     Reply::error(StatusCode::NOT_FOUND, "unknown host")
                 } else {
@@ -144,7 +144,9 @@ impl Site {
         Reply::json(render::json::hosts(own, table.interval_hundredths, hosts, &fields))
     }
 
-    fn host_history(&self, name: &str) -> Option<LabPast> {
+    fn host_history(&self, name: &str, table: &HostTable) -> Option<LabPast> {
+        // The history may also know a host that has expired from the table.
+        let name = hosts_named(&table.hosts, name).first().map_or(name, |host| host.name.as_str());
         let mut history = self.source.history(&PastQuestion::Host(name.parse().ok()?)).ok()?;
         for span in history.hosts.iter_mut().flat_map(|host| [&mut host.recent, &mut host.day]) {
             span.figures.retain(|series| self.shows(&series.figure));

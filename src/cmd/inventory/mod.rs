@@ -6,6 +6,7 @@ pub mod manual;
 use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::placement::hosts_named;
 use crate::render::inventory;
 use args::InventoryArgs;
 
@@ -17,7 +18,7 @@ pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
         console.warn(format_args!("{}: omitting keys that start with __ansible, which Ansible reserves", host.name));
     }
     let text = match &args.host {
-        Some(name) => inventory::host(hosts.iter().find(|host| host.name.as_str() == name)),
+        Some(name) => inventory::host(hosts_named(&hosts, name).first().copied()),
         None => inventory::list(&hosts),
     };
     console.print(&text).map(|()| Exit::Done)

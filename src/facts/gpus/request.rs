@@ -53,7 +53,10 @@ impl FromStr for GpuWish {
     fn from_str(text: &str) -> Result<Self, GpuWishError> {
         let syntax = || GpuWishError::Syntax(text.escape_debug().to_string());
         // Slurm's --gres syntax is gpu:MODEL:COUNT.
-        let request = text.trim().strip_prefix("gpu:").unwrap_or(text.trim());
+        let request = match text.trim().split_once(':') {
+            Some((prefix, rest)) if prefix.eq_ignore_ascii_case("gpu") => rest,
+            Some(_) | None => text.trim(),
+        };
         // Four digits are a model number, such as 4090.
         if is_number(request) && request.len() != 4 {
             let count = parse_count(request).map_err(|error| match request.parse::<u16>() {

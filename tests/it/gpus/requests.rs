@@ -7,7 +7,7 @@ use super::{busy, host, idle, matching};
 #[test]
 fn common_spellings_match() {
     let host = host(vec![idle("GeForce RTX 4090", 24_564); 2]);
-    let accepted = "1|2|24G|2x24G|20g|24GB|2 x 20G|4090|2x4090|rtx4090|RTX-4090|rtx4090:2|gpu:4090:2|gpu:2|rtx40*|*rtx*|\
+    let accepted = "1|2|24G|2x24G|20g|24GB|2 x 20G|4090|2x4090|rtx4090|RTX-4090|rtx4090:2|gpu:4090:2|GPU:4090:2|gpu:2|rtx40*|*rtx*|\
                     nvidia|nvidia rtx 4090|NVIDIA GeForce RTX 4090";
     for request in accepted.split('|') {
         assert_eq!(matching(&host, request), 0b11, "{request}");

@@ -110,6 +110,17 @@ fn feeds_survive_clean_shutdowns() {
 }
 
 #[test]
+fn names_match_without_domain_or_case() {
+    let hosts = ["gpu7.a.edu", "n1.a.edu", "n1.b.edu"].map(|name| busy(name, 1.0, 4, 8));
+    let (daemon, agent) = (FakeDaemon::knowing(hosts.to_vec()), free_port());
+    let server = Server::start(&daemon, &format!("--haproxy-agent {agent}"));
+    assert!(server.get("/api/v1/hosts/GPU7").contains("gpu7.a.edu"));
+    assert!(ask(&daemon, "inventory --host gpu7").stdout.contains("peermon_"));
+    let replies = ["gpu7\n", "n1.b.edu\n", "n1\n"].map(|name| String::from_utf8(exchange(agent, name)).unwrap());
+    assert_eq!(replies, ["up 75%\n", "up 75%\n", ""], "an ambiguous name gets no reply");
+}
+
+#[test]
 fn invalid_options_are_refused() {
     let daemon = FakeDaemon::knowing(vec![host("node1")]);
     for (options, message) in [
