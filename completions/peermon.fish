@@ -99,7 +99,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l log -d 'Set t
 warn\t''
 info\t''
 debug\t''"
-complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s c -l collector -d 'Collect data only; never offer this host for work'
+complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s c -l collector -d 'Collect metrics only; never send work to this host'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-discovery -d 'Do not search DNS for peers when no seed hosts are listed'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -l no-tcp -d 'Serve clients through the Unix socket only'
 complete -c peermon -n "__fish_peermon_using_subcommand daemon" -s u -l user -d 'Run a private network as the current user, configured in ~/.config/peermon'
@@ -542,7 +542,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand connect" -l strict -d 'F
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l explain -d 'Show each host\'s cost, or why it is excluded'
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand connect" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s n -l num -l n -d 'Choose N hosts, or with -x enough hosts for N slots [default: 1]' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s n -l num -l n -d 'Choose up to N hosts, or with -x enough hosts for N slots [default: 1]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -s s -l slots -d 'Give each host N slots, one per physical core, or one per free GPU' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand mpigen" -l format -d 'Write the format of this launcher [default: openmpi]' -r -f -a "openmpi\t''
 mpich\t''

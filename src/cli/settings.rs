@@ -6,6 +6,7 @@ use super::demo;
 use super::exit::{Exit, Failure};
 use crate::client::{Client, ClientError, Daemon, NOT_REMEMBERED, Port};
 use crate::config::client::{ClientLayer, read_files};
+use crate::config::paths::{DaemonPaths, Realm};
 use crate::config::{Environment, FileSettings, deployment};
 use crate::os::services::ServiceManager;
 use crate::os::{privileges, shell};
@@ -113,7 +114,8 @@ fn no_daemon_hint(daemon: &Daemon) -> String {
         }
         (Daemon::OfPort(port), Some(deployed)) if demo::running().is_none() => {
             let select = deployment::selection_hint(deployed);
-            if *port == Port::CLIENT && (has_user_unit() || environment.system_config_folder().exists()) {
+            let has_own = DaemonPaths::of(Realm::User, &environment).is_some_and(|paths| paths.machines.exists());
+            if *port == Port::CLIENT && (has_own || has_user_unit() || environment.system_config_folder().exists()) {
                 format!("'peermon doctor' shows how to start the installed daemon; {select}")
             } else {
                 select

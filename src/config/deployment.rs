@@ -43,5 +43,5 @@ pub fn client_port(environment: &Environment) -> Option<Port> {
 /// The hint for a user whose command went to a port other than the deployment's, which is `port`.
 #[must_use]
 pub fn selection_hint(port: Port) -> String {
-    format!("to use your private network, run: export PEERMON_CLIENT_PORT={port}")
+    format!("to use the network from 'peermon net up', run: export PEERMON_CLIENT_PORT={port}")
 }

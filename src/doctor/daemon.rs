@@ -37,7 +37,7 @@ pub(crate) fn answers(facts: &CheckInput) -> Finding {
     {
         let select = deployment::selection_hint(deployed);
         finding.fix = Some(match finding.fix {
-            Some(fix) if facts.deployment.is_none() => format!("{fix}; {select}"),
+            Some(fix) if facts.deployment.is_none() => format!("{fix} (or, {select})"),
             Some(_) | None => select,
         });
     }
@@ -200,7 +200,12 @@ fn why_none(facts: &CheckInput, what: &str) -> Finding {
 fn taken(what: &str, holder: &UdpSocket) -> Finding {
     let user = processes::user_name(holder.uid);
     let port = holder.port;
+    let is_private_to_another = ![0, privileges::own_uid()].contains(&holder.uid) && user != privileges::USER;
     match processes::holder_of_socket(holder.inode) {
+        Some(process) if process.name == "peermon" && is_private_to_another => DoctorCheck::Daemon.fail(
+            format!("{what}, but a private daemon of {user} (process {}) holds UDP port {port}", process.pid),
+            format!("to check that daemon, run peermon doctor as {user}"),
+        ),
         Some(process) if process.name == "peermon" => DoctorCheck::Daemon.fail(
             format!(
                 "{what}, but a peermon run by {user} (process {}) holds UDP port {port}; it may use a different \

@@ -46,7 +46,7 @@ fn one_command_installs_all_starts_a_daemon_and_says_what_to_type_next() {
     let table: Vec<Vec<&str>> = printed.lines().take(2).map(|line| line.split_whitespace().collect()).collect();
     assert_eq!((table[0][0], table[1][0], table[1][1]), ("NAME", "ada", "fresh"), "{printed}");
     assert_eq!(next_line(&printed), "./install.sh --user --join 10.9.8.7:1288");
-    check_contains(&printed, &["get an invitation code here:", "to your PATH:", "After a reboot"]);
+    check_contains(&printed, &["get an invitation code here", "to your PATH:", "After a reboot"]);
     for link in ["smarterSSH", "autoMPIgen"] {
         assert_eq!(fs::read_link(machine.home(".local/bin").join(link)).unwrap(), Path::new("peermon"));
     }
@@ -272,7 +272,7 @@ fn a_name_that_leads_nowhere_is_said_to_do_so() {
     let outcome = machine
         .install_with("PEERMON_BINARY=/mnt/peermon", "--user --open --join=nosuch.invalid:1299 --join 127.0.0.1");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    check_contains(&outcome.stderr, &["\nhint: cannot resolve nosuch.invalid"]);
+    check_contains(&outcome.stderr, &["\nhint: cannot resolve nosuch.invalid", "machines.txt"]);
 }
 
 #[test]

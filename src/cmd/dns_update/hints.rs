@@ -53,8 +53,8 @@ pub(super) fn dns_failure(error: &DnsError) -> Failure {
         }
         DnsError::Refused { .. } => (
             Exit::Refused,
-            "allow the key (--key-file) or this host to update the name (update-policy or allow-update in \
-             named.conf), and check that the zone is not frozen",
+            "pass --key-file with a key that may update the name (update-policy or allow-update in named.conf), \
+             and check that the zone is not frozen",
         ),
         DnsError::NotAuthoritative { .. } => (Exit::Refused, "check --zone, and that --server is its primary"),
         DnsError::BadKey { .. } => (

@@ -28,7 +28,7 @@ pub(super) fn load(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Op
         let hint = if args.local_key.is_some() {
             "set `update-policy local` for the zone, or pass BIND's session-keyfile with --local-key=FILE"
         } else {
-            "create one with tsig-keygen -a hmac-sha256 peermon-key"
+            "check the path, or create a key with tsig-keygen -a hmac-sha256 peermon-key"
         };
         return Err(Failure::new(Exit::Usage, what, hint));
     };

@@ -43,7 +43,7 @@ pub struct MpigenArgs {
     /// Write the host file here (- for stdout)
     #[arg(value_name = "HOSTFILE", required_unless_present = "info")]
     pub hostfile: Option<PathBuf>,
-    /// Choose N hosts, or with -x enough hosts for N slots [default: 1]
+    /// Choose up to N hosts, or with -x enough hosts for N slots [default: 1]
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]
     pub num: Option<Count>,
     /// Print the host file instead of writing it

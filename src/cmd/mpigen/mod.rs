@@ -165,9 +165,7 @@ fn warn_about_threads(shares: &[Share<'_>], slots: Slots, format: HostfileFormat
     if slots == Slots::PerCore
         && let Some(names) = names(|share| physical_cores::of(share.host).is_none())
     {
-        console.warn(format_args!(
-            "physical cores are unknown on {names} (older peermon?); counting hardware threads there"
-        ));
+        console.warn(format_args!("physical cores are unknown on {names}; counting hardware threads there"));
     }
 }
 

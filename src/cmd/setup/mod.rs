@@ -159,7 +159,7 @@ fn next(realm: Realm, joins: &[String], console: &Console) -> Result<Exit, Failu
     let mut seen = table();
     while !joins.is_empty() && seen.as_ref().is_none_or(|table| table.hosts.len() < 2) {
         if begin.elapsed() > MEET_MAX {
-            console.explain(&no_response(joins, settings.port));
+            console.explain(&no_response(joins, settings.port, settings.machines.path()));
             break;
         }
         thread::sleep(MEET_PAUSE);
@@ -182,13 +182,13 @@ fn next(realm: Realm, joins: &[String], console: &Console) -> Result<Exit, Failu
     Ok(Exit::Done)
 }
 
-fn no_response(joins: &[String], port: Port) -> String {
+fn no_response(joins: &[String], port: Port, seeds: &Path) -> String {
     let leads_nowhere = |join: &String| match Machine::parse(join, Port::GOSSIP) {
         Ok(Machine::Name(name, port)) if (name.as_str(), port).to_socket_addrs().is_err() => Some(name),
         _ => None,
     };
     let hint = match joins.iter().find_map(leads_nowhere) {
-        Some(name) => format!("cannot resolve {name}; check the name with getent hosts {name}"),
+        Some(name) => format!("cannot resolve {name}; if it is misspelt, correct it in {}", shell::path(seeds)),
         None => format!(
             "check that its daemon is running with the same key (see peermon join) and that firewalls allow UDP \
              ports {port} and {}",
@@ -236,8 +236,8 @@ fn steps_of_user(environment: &Environment, settings: &DaemonSettings, own: &str
     let mut steps = if key.exists() {
         let typed = if is_found { "peermon" } else { &program };
         format!(
-            "\nTo add another host, get an invitation code here:\n    {typed} invite\n\
-             Then run this on the new host and enter the code:\n    ./install.sh --user --join {own}:{port}\n"
+            "\nTo add another host, get an invitation code here, unless it shares this home directory:\n    {typed} invite\n\
+             Then run this on the new host:\n    ./install.sh --user --join {own}:{port}\n"
         )
     } else {
         format!(

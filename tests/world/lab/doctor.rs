@@ -669,21 +669,41 @@ fn root_shows_no_line_of_a_file_that_only_another_users_daemon_names_and_reads_n
     });
 }
 
+/// Starts a private daemon of another user on the first host.
+fn start_stranger(lab: &Lab, arguments: &[&str]) -> std::process::Child {
+    let folder = lab[0].folder.join("stranger");
+    fs::create_dir(&folder).unwrap();
+    open_to_all(&lab[0]);
+    nix::unistd::chown(&folder, Some(STRANGER.into()), Some(STRANGER.into())).unwrap();
+    let mut command = lab[0].program(Path::new("setpriv"));
+    command.args(["--pdeathsig", "KILL"]).args(become_user(STRANGER));
+    command.arg(binary()).args(["daemon", "-u"]).args(arguments);
+    command.env("XDG_RUNTIME_DIR", &folder).env("XDG_CONFIG_HOME", &folder).current_dir(&folder);
+    command.stdin(Stdio::null()).stderr(Stdio::null());
+    lab[0].network.within(|| command.spawn()).unwrap()
+}
+
+#[test]
+fn root_is_referred_to_the_owner_of_a_private_daemon() {
+    in_a_lab_of_several_users(|| {
+        let (mut lab, _sshd) = running(|_| {});
+        lab[0].kill();
+        let mut stranger = start_stranger(&lab, &["--no-tcp"]);
+        lab.expect("doctor names the owner", SECOND * 30, Instant::now(), |lab| {
+            let found = Said::of(&lab[0], &[]).checks[0].1.clone();
+            let is_referred = found.fix.as_ref().is_some_and(|fix| fix.contains("run peermon doctor as"));
+            if is_referred { Ok(()) } else { Err(format!("{found:?}")) }
+        });
+        stranger.kill().unwrap();
+        stranger.wait().unwrap();
+    });
+}
+
 #[test]
 fn another_users_process_on_the_client_port_is_found() {
     in_a_lab_of_several_users(|| {
         let (lab, _sshd) = running(|lab| lab[0].give(&["--no-tcp"]));
-        // A private network of somebody else, who has never heard of the host's own.
-        let folder = lab[0].folder.join("stranger");
-        fs::create_dir(&folder).unwrap();
-        open_to_all(&lab[0]);
-        nix::unistd::chown(&folder, Some(STRANGER.into()), Some(STRANGER.into())).unwrap();
-        let mut command = lab[0].program(Path::new("setpriv"));
-        command.args(["--pdeathsig", "KILL"]).args(become_user(STRANGER));
-        command.arg(binary()).args(["daemon", "-u", "-p", "1400", "--network", "other"]);
-        command.env("XDG_RUNTIME_DIR", &folder).env("XDG_CONFIG_HOME", &folder).current_dir(&folder);
-        command.stdin(Stdio::null()).stderr(Stdio::null());
-        let mut stranger = lab[0].network.within(|| command.spawn()).unwrap();
+        let mut stranger = start_stranger(&lab, &["-p", "1400", "--network", "other"]);
         lab.expect("it listens", SECOND * 5, Instant::now(), |lab| {
             let table = lab[0].network.within(|| fs::read_to_string("/proc/thread-self/net/tcp")).unwrap();
             if table.contains("0100007F:07BD") { Ok(()) } else { Err("not yet".to_owned()) }

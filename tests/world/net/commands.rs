@@ -15,6 +15,9 @@ fn drain_and_doctor_find_the_private_network() {
     let export = "export PEERMON_CLIENT_PORT=22728";
     check("peermon net up 'node[1-3]'", 0, &[export]);
     check("peermon query", 3, &[export]);
+    let installed = "mkdir -p ~/.config/peermon && touch ~/.config/peermon/machines.txt";
+    check(&format!("{installed} && peermon query"), 3, &["start the installed daemon", export]);
+    check("rm ~/.config/peermon/machines.txt", 0, &[]);
     check("peermon query -p 22728", 3, &["on a host of your private network"]);
     check(&format!("ssh node1 {PROGRAM} query"), 3, &[export]);
     check(&format!("ssh node1 {PROGRAM} doctor"), 1, &[export, " duplicates ", " versions ", " metrics "]);
