@@ -229,8 +229,11 @@ fn the_deb_is_installed_upgraded_and_purged_and_an_upgrade_keeps_the_key() {
     let_services_start(&machine);
     let files = || -> BTreeSet<String> {
         let others = "^/etc/[a-z]*[-.]|^/var/(lib/dpkg|log|cache|lib/systemd)|^/run/(lock|log|adduser)";
-        let line =
-            format!("find /usr /etc /var /run /lib/systemd/ -xdev -printf '%p %M %u:%g %l\\n' | grep -vE '{others}'");
+        // Other tests write to the target directory, which may be below /var or /usr.
+        let scratch = format!("-path /var/tmp -prune -o -path '{}' -prune -o", env!("CARGO_TARGET_TMPDIR"));
+        let line = format!(
+            "find /usr /etc /var /run /lib/systemd/ -xdev {scratch} -printf '%p %M %u:%g %l\\n' | grep -vE '{others}'"
+        );
         machine.said(&line).lines().map(str::to_owned).collect()
     };
     let before = files();
