@@ -168,7 +168,7 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
 
 /// Writes the head of a message with `fields` fields, followed by those that `write` writes.
 fn message_of(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Writer {
-    let mut out = Writer::default();
+    let mut out = Writer::with_room(super::split::UNIT_CAPACITY);
     out.array(1 + fields);
     out.uint(kind);
     write(&mut out);

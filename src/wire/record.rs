@@ -32,7 +32,7 @@ fn len_max(kind: u32) -> usize {
 pub(super) fn write(out: &mut Writer, aged: &Aged<Record>) {
     let record = &aged.value;
     let kind = record.kind();
-    let mut content = Writer::default();
+    let mut content = Writer::with_room(super::split::UNIT_CAPACITY);
     content.uint(aged.age.as_hundredths());
     let age_len = content.len();
     content.id(record.id());

@@ -5,7 +5,10 @@ use std::slice;
 use crate::codec::{Writer, head_len};
 
 /// Holds a typical report without reallocation.
-const UNIT_CAPACITY: usize = 128;
+pub(super) const UNIT_CAPACITY: usize = 128;
+
+/// The same for a typical bundle.
+const PART_CAPACITY: usize = 512;
 
 /// A part of a list.
 #[derive(Debug)]
@@ -28,7 +31,7 @@ pub(super) struct Elements<T> {
 /// Splits `items`, in order, into one or more parts of at most `room` bytes. A single element that is longer is
 /// omitted.
 pub(super) fn split<T>(items: &[T], room: usize, elements: Elements<T>) -> Vec<Part> {
-    let mut parts = Parts { room, count: 0, written: Writer::default(), taken: 0, parts: Vec::new() };
+    let mut parts = Parts { room, count: 0, written: Writer::with_room(PART_CAPACITY), taken: 0, parts: Vec::new() };
     for unit in items.chunk_by(elements.belongs) {
         if !parts.take(unit, elements.write) {
             for item in unit {
