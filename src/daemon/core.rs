@@ -3,14 +3,13 @@
 //! It also tracks changes of the clock, addresses and host name. It never blocks on a file or a client: `sensors`
 //! samples metrics, `reload` reads files, and clients get snapshots.
 
-use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, Sender};
-use nix::poll::PollTimeout;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tracing::{debug, error, info, warn};
 
 use super::clients::snapshot::{ProbeResults, Snapshot, SnapshotRequest};
@@ -36,7 +35,6 @@ use crate::facts::{self, HostFacts, Presence, Teller};
 use crate::gossip::Input;
 use crate::model::{Destination, Further, Message, NodeId, PastTalk, Row, Timestamp};
 use crate::os::clock::{self, JumpWatch};
-use crate::os::poller::Poller;
 use crate::os::sockets::ReceiveBuffer;
 
 /// Longest poll. Kernel timers stop during suspend, so this bounds the delay of the first report after a resume.
@@ -115,28 +113,28 @@ pub(super) struct Core {
 }
 
 impl Core {
-    /// The poller for [`Core::run`]: the gossip sockets, then the waker.
-    pub fn poller(&self) -> io::Result<Poller> {
-        Poller::new(self.transport.sockets.descriptors().chain([self.waker.as_fd()]))
-    }
-
     /// Runs until [`CoreCommand::Stop`].
-    pub fn run(mut self, mut poller: Poller) {
+    pub fn run(mut self) {
         let mut buffer = ReceiveBuffer::default();
         let mut periodic = Periodic::new(clock::now(), self.settings.interval.get());
-        let waker_index = self.transport.sockets.descriptors().count();
+        let (sockets, waker) = (Arc::clone(&self.transport.sockets), Arc::clone(&self.waker));
+        let descriptors = sockets.descriptors().chain([waker.as_fd()]);
+        let mut polled: Vec<PollFd<'_>> = descriptors.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
         loop {
-            let ready = poller.wait(self.timeout(&periodic));
-            let (is_woken, has_errors) = (ready.has_input(waker_index), ready.has_errors());
+            // After a signal or a temporary lack of memory, any descriptor may be ready.
+            let failed = poll(&mut polled, self.timeout(&periodic)).is_err();
+            let has = |fd: &PollFd<'_>, event| failed || fd.revents().is_none_or(|events| events.contains(event));
+            let is_woken = polled.last().is_some_and(|fd| has(fd, PollFlags::POLLIN));
             if is_woken {
-                self.waker.clear();
+                waker.clear();
             }
             self.shared.note_move(self.is_cut_off());
+            let has_errors = polled.iter().any(|fd| has(fd, PollFlags::POLLERR));
             if has_errors {
                 self.transport.receive_errors(&mut buffer);
             }
             // An error that is not in the error queue is cleared only by a read.
-            self.transport.go_on(&mut buffer, |index| has_errors || ready.has_input(index));
+            self.transport.go_on(&mut buffer, |index| has_errors || has(&polled[index], PollFlags::POLLIN));
             while is_woken && let Ok(command) = self.commands.try_recv() {
                 match command {
                     CoreCommand::FilesRead(read) => self.end_reload(&mut periodic, read),

@@ -142,7 +142,6 @@ impl Threads {
             to_self: commands.clone(),
             clients_moved: Arc::clone(&clients_moved),
         };
-        let poller = core.poller().map_err(system("create an epoll instance"))?;
         let window =
             SnapshotReader::new(WakingSender { sender: asked, waker }, views, core.snapshot(SnapshotRequest::Look));
         let (stop, clients_waker) = (Arc::new(AtomicBool::new(false)), Arc::clone(&link.waker));
@@ -198,7 +197,7 @@ impl Threads {
         let _ = resolver.send(seeds::ResolverRequest::Machines(machines));
         let (held, goodbye) = channel::bounded::<()>(0);
         spawn("core", move || {
-            core.run(poller);
+            core.run();
             drop(held);
         })?;
         Ok(Self { commands, reload, goodbye, tidied, stop, clients_waker })

@@ -15,7 +15,6 @@ pub mod netlink;
 pub mod new_file;
 pub mod parent;
 pub mod peer;
-pub mod poller;
 pub mod privileges;
 pub mod probe;
 pub mod processes;
