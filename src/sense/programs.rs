@@ -129,8 +129,11 @@ impl FactProgram {
     pub fn run(&self) -> Result<ProgramOutput, ProgramError> {
         let (status, mut bytes) = self.execute()?;
         let mut output = ProgramOutput::default();
-        // A program that prints too much may die of the closed pipe.
         if bytes.len() > OUTPUT_MAX {
+            // It probably died of the closed pipe.
+            if !status.success() {
+                return Err(ProgramError::TooLong);
+            }
             bytes.truncate(bytes[..OUTPUT_MAX].iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
             output.errors.push(ProgramError::TooLong);
         } else if !status.success() {
