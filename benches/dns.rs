@@ -2,7 +2,7 @@
 //!
 //! A stand-in daemon supplies 1,000 hosts; a real one would add about a millisecond to build the table.
 //! `PEERMON_BINARY` selects the executable. Exits 1 if a goal is missed.
-#![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a bench measures")]
+#![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 #![allow(dead_code, reason = "the tests use more of it")]
 
 #[path = "../tests/support/command.rs"]
@@ -77,7 +77,7 @@ fn main() -> ExitCode {
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// A fleet with five idle hosts, selected by `turn`.
+/// Returns a fleet in which five hosts are idle. `turn` selects which five.
 fn hosts(turn: usize) -> Vec<HostView> {
     let is_best = |number: usize| (turn * 5..turn * 5 + 5).contains(&number);
     let load = |number: usize| if is_best(number) { 0.0 } else { 20.0 + number as f64 / 100.0 };

@@ -1,13 +1,12 @@
-//! `cargo bench --bench query`: how long a client waits, with 100 and with 2,000 hosts in the table; and the memory of 10,000.
+//! `cargo bench --bench query` measures client latency with 100 and 2,000 hosts, and daemon memory with 10,000.
 //!
-//! A real daemon (the release executable) runs on a loopback address; stand-ins fill its table with cards and
-//! reports of invented hosts, sealed as any member's. Then whole processes are timed, `peermon query` and
-//! `peermon --version` (the floor: a process that only starts) in turn, and the daemon's part by itself: one request and
-//! its reply, read to the end and not decoded. Exits 1 where a figure is above what is promised.
+//! A real daemon (the release executable) runs on a loopback address, and stand-in peers fill its table with synthetic
+//! hosts. Command times include process start, which `peermon --version` measures on its own. The daemon's share is
+//! timed as one request and its reply, read completely but not decoded. Exits 1 if a limit is exceeded.
 //!
 //! With `PEERMON_BASELINE=FILE` it instead compares `mpigen` and `query` at 2,000 hosts with another executable, each
 //! against its own daemon, and exits 1 if a command has become slower.
-#![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a bench measures")]
+#![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 
 mod filled;
 
@@ -24,7 +23,7 @@ fn main() -> ExitCode {
         return compare(baseline.into());
     }
     let mut kept = true;
-    println!("{:<44} {:>9} {:>9} {:>9}  promise", "", "median", "p90", "ratio");
+    println!("{:<44} {:>9} {:>9} {:>9}  limit", "", "median", "p90", "ratio");
     for (hosts, whole_max) in [(100, 5.0), (2_000, 15.0)] {
         let daemon = Daemon::start("");
         fill(hosts - 1, Words::Plain);
@@ -34,8 +33,8 @@ fn main() -> ExitCode {
         let json = summary(|| timed(|| daemon.peermon(&["query", "--json"])));
         let names = summary(|| timed(|| daemon.peermon(&["query", "-n", "5", "--output", "names"])));
         let exchange = summary(|| daemon.exchange());
-        print(&format!("peermon --version (floor), N={hosts}"), floor, floor, None);
-        kept &= print(&format!("peermon query, whole table, N={hosts}"), table, floor, Some(whole_max));
+        print(&format!("peermon --version (process start), N={hosts}"), floor, floor, None);
+        kept &= print(&format!("peermon query, full table, N={hosts}"), table, floor, Some(whole_max));
         kept &= print(&format!("peermon query --json, N={hosts}"), json, floor, Some(whole_max));
         kept &= print(&format!("peermon query -n 5, N={hosts}"), names, floor, Some(whole_max));
         kept &=
@@ -43,7 +42,7 @@ fn main() -> ExitCode {
     }
     kept &= memory();
     let size = std::fs::metadata(binary()).unwrap().len() as f64 / 1e6;
-    println!("\n{:<44} {size:>6.1} MB  5 MB stripped (this one keeps its symbol table)", binary().display());
+    println!("\n{:<44} {size:>6.1} MB", binary().display());
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -79,8 +78,8 @@ fn compare(baseline: PathBuf) -> ExitCode {
     if results.iter().all(|[old, new]| new.0 <= old.0) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Of a daemon without history that knows 10,000 hosts, after clients have asked for all of them. What is not its own are
-/// pages of the program and the C library, however many hosts there are.
+/// Measures the memory of a daemon with 10,000 hosts and no history, after clients have requested the full table. The
+/// limits apply to private memory; the rest is the executable and the C library, which do not grow with the table.
 fn memory() -> bool {
     const HOSTS: usize = 10_000;
     let kept = [(Words::Plain, 16.0), (Words::Signed, 18.0)].map(|(words, most)| {
@@ -91,8 +90,8 @@ fn memory() -> bool {
             daemon.exchange();
         }
         let [all, own] = daemon.resident();
-        let verdict = if own <= most { "kept" } else { "NOT kept" };
-        println!("N={HOSTS}, {words:?}: {all:.1} MiB resident, {own:.1} of them its own  {most} MiB: {verdict}");
+        let verdict = if own <= most { "met" } else { "MISSED" };
+        println!("N={HOSTS}, {words:?}: {all:.1} MiB resident, {own:.1} MiB private  limit {most} MiB: {verdict}");
         own <= most
     });
     kept == [true; 2]
@@ -101,19 +100,19 @@ fn memory() -> bool {
 fn print(what: &str, (median, p90): (f64, f64), (floor, _): (f64, f64), most: Option<f64>) -> bool {
     let ratio = median / floor;
     let promise =
-        most.map_or(String::new(), |most| format!("{most} ms: {}", if median <= most { "kept" } else { "NOT kept" }));
+        most.map_or(String::new(), |most| format!("{most} ms: {}", if median <= most { "met" } else { "MISSED" }));
     println!("{what:<44} {median:>6.2} ms {p90:>6.2} ms {ratio:>9.2}  {promise}");
     most.is_none_or(|most| median <= most)
 }
 
-/// How long `run` takes, in milliseconds.
+/// Returns the duration of `run` in milliseconds.
 fn timed(run: impl Fn()) -> f64 {
     let start = Instant::now();
     run();
     start.elapsed().as_secs_f64() * 1e3
 }
 
-/// Median and 90th percentile.
+/// Returns the median and the 90th percentile of `RUNS` runs, after one warm-up run.
 fn summary(mut run: impl FnMut() -> f64) -> (f64, f64) {
     run();
     let mut times: Vec<f64> = (0..RUNS).map(|_| run()).collect();

@@ -1,5 +1,5 @@
-//! Measures the cost of encryption: `cargo bench --bench seal`. Without AES instructions:
-//! `RUSTFLAGS='--cfg aes_backend="soft" --cfg polyval_backend="soft"' cargo bench --bench seal --target-dir target/soft`.
+//! Measures the cost of encryption: `cargo bench --bench seal`. To measure it without AES instructions,
+//! set `RUSTFLAGS='--cfg aes_backend="soft" --cfg polyval_backend="soft"'` and add `--target-dir target/soft`.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
 use std::hint::black_box;
@@ -15,13 +15,13 @@ use peermon::session::{DATAGRAM_DEFAULT, Keyring, Opened, Reject, Session};
 use peermon::wire::datagram;
 use peermon::wire::limits::{HOSTS_MAX, SEAL_OVERHEAD};
 
-/// Datagrams in a batch: enough that the clock is no part of it.
+/// Datagrams per batch, enough to make the cost of reading the clock negligible.
 const BATCH: u32 = 1_000;
 
-/// Batches, of which the median counts.
+/// The number of batches whose median is reported.
 const BATCHES: usize = 21;
 
-/// Between two datagrams, so that no budget is spent.
+/// The virtual time between datagrams, long enough to stay within the rate limits.
 const STEP: Duration = Duration::from_millis(4);
 
 fn main() {
@@ -30,7 +30,7 @@ fn main() {
     let mut now = Timestamp::ZERO;
     a.admit(now, to.clone());
     b.admit(now, from.clone());
-    // Until a peer has answered a hello, it has a stranger's rate limit.
+    // Until a peer has answered a hello, the rate limit for unknown senders applies to it.
     let hello = b.hello(now, from.address).datagrams.remove(0);
     let Ok(Opened::Hello { reply }) = a.open(now, to.address, &hello) else { panic!("the hello was rejected") };
     b.open(now, from.address, &reply).unwrap();
@@ -74,7 +74,7 @@ fn main() {
     memory();
 }
 
-/// Resident memory of a session with as many members as there may be, each of them heard.
+/// Measures the resident memory of a session that has received a datagram from the maximum number of members.
 fn memory() {
     let before = resident_kib();
     let mut host = host(1);
@@ -120,7 +120,7 @@ fn seal(session: &mut Session, now: Timestamp, to: &Destination, message: &Messa
     datagrams.remove(0)
 }
 
-/// As many reports as one datagram holds.
+/// Returns a bundle with as many reports as fit in one datagram.
 fn full_bundle() -> Message {
     let report = |number: u32| {
         let id = NodeId::derive(address(number).ip(), 1288, 0);
@@ -134,12 +134,12 @@ fn full_bundle() -> Message {
     bundle((1..200).take_while(fits).last().unwrap())
 }
 
-/// The median time of one of a batch.
+/// Returns the time per call of `work` in the median batch.
 fn median(mut work: impl FnMut()) -> Duration {
     median_of(|| vec![(); BATCH as usize], |()| work())
 }
 
-/// The same of what is prepared first, and used up.
+/// Like [`median`], but `work` consumes inputs that `prepare` creates outside the timed section.
 fn median_of<T>(mut prepare: impl FnMut() -> Vec<T>, mut work: impl FnMut(T)) -> Duration {
     let mut times: Vec<Duration> = (0..BATCHES)
         .map(|_| {

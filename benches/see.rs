@@ -4,7 +4,7 @@
 //!     cargo bench --bench see -- --rows dashboard,top    selected parts: history, serve, dashboard, top
 //!
 //! A stand-in daemon supplies the hosts. `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded.
-#![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a bench measures")]
+#![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 #![allow(dead_code, reason = "the modules are shared with the tests")]
 
 #[path = "../tests/world/browsing/driver.rs"]
@@ -114,7 +114,8 @@ fn dashboard(count: u32) -> bool {
     let ((_server, port), browser) = (start_server(&daemon), Browser::open());
     // Resolves after the first frame that contains hosts, with the time since navigation.
     let painted = "new Promise(done => { const check = () => document.querySelector('td.name, a.tile') \
-                   ? setTimeout(() => done(performance.now())) : requestAnimationFrame(check); requestAnimationFrame(check); })";
+                   ? setTimeout(() => done(performance.now())) : requestAnimationFrame(check); \
+                   requestAnimationFrame(check); })";
     let mut kept = true;
     for view in ["grid", "hosts"] {
         let times = (0..5).map(|run| {

@@ -16,7 +16,7 @@ use peermon::wire::client::{self, HostTable, Reply};
 use peermon::wire::datagram::{decode, encode};
 use peermon::wire::limits::{DATAGRAM_DEFAULT, SEAL_OVERHEAD};
 
-/// What a full datagram of the default size may take to decode, and a table of 2,000 hosts to encode.
+/// The goals for decoding a full datagram of the default size and for encoding a table of 2,000 hosts.
 const DECODE_GOAL: Duration = Duration::from_micros(100);
 const TABLE_GOAL: Duration = Duration::from_millis(2);
 
@@ -54,7 +54,7 @@ fn main() {
     line("decode them", bytes.len(), median(|| drop(black_box(decode()))), None);
 }
 
-/// A row as serde would write it, without its checks and its further facts.
+/// A table row with derived serde code, for comparison. It omits validation and the additional metrics.
 #[derive(serde::Serialize, serde::Deserialize)]
 struct SerdeRow {
     #[serde(with = "serde_bytes")]
@@ -104,7 +104,7 @@ fn line(what: &str, bytes: usize, time: Duration, goal: Option<Duration>) {
     println!("{what:<46} {bytes:>8} {:>10} {goal:>10}", format!("{time:.1?}"));
 }
 
-/// The median of many, after as many to warm up.
+/// Returns the median time of 501 runs, after 50 warm-up runs.
 fn median(mut work: impl FnMut()) -> Duration {
     (0..50).for_each(|_| work());
     let mut times: Vec<Duration> = (0..501)
@@ -118,7 +118,7 @@ fn median(mut work: impl FnMut()) -> Duration {
     times[times.len() / 2]
 }
 
-/// The first datagram of the default size.
+/// Encodes `message` into datagrams of the default size and returns the first.
 fn full(message: &Message) -> Vec<u8> {
     encode(message, DATAGRAM_DEFAULT - SEAL_OVERHEAD).swap_remove(0)
 }

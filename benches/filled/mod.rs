@@ -1,5 +1,5 @@
-//! A real daemon (the release executable) on a loopback address, whose table a few stand-ins fill with cards and reports of
-//! invented hosts, sealed as any member's.
+//! Runs a real daemon (the release executable) on a loopback address. A few stand-in peers fill its table with the
+//! metadata and reports of synthetic hosts, encrypted and authenticated like any peer's.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -21,12 +21,12 @@ use peermon::wire::client::{FRAME_HEADER_LEN, Request, encode_request, reply_len
 const PORT: u16 = 22_880;
 const CLIENT_PORT: u16 = 22_882;
 
-/// The executable that is measured.
+/// The executable under test: `PEERMON_BINARY` if set, otherwise the one that Cargo built.
 pub fn binary() -> PathBuf {
     std::env::var_os("PEERMON_BINARY").map_or_else(|| env!("CARGO_BIN_EXE_peermon").into(), PathBuf::from)
 }
 
-/// It ends with this value.
+/// A daemon process that is killed on drop.
 pub struct Daemon {
     pub folder: tempfile::TempDir,
     executable: PathBuf,
@@ -34,7 +34,7 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// `settings`: its peermon.toml.
+    /// Starts a daemon with `settings` as its peermon.toml.
     pub fn start(settings: &str) -> Self {
         Self::start_from(binary(), settings)
     }
@@ -56,7 +56,7 @@ impl Daemon {
         let daemon = Self { folder, executable, process };
         let deadline = Instant::now() + Duration::from_secs(10);
         while !daemon.socket().exists() {
-            assert!(Instant::now() < deadline, "no daemon");
+            assert!(Instant::now() < deadline, "the daemon did not start");
             std::thread::sleep(Duration::from_millis(20));
         }
         daemon
@@ -66,7 +66,7 @@ impl Daemon {
         self.folder.path().join(format!("peermon/{CLIENT_PORT}.sock"))
     }
 
-    /// What is resident, in MiB: all, and what it shares with no other process.
+    /// Returns the total and the private (anonymous) resident memory, in MiB.
     pub fn resident(&self) -> [f64; 2] {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
         ["VmRSS:", "RssAnon:"].map(|name| {
@@ -79,7 +79,8 @@ impl Daemon {
         self.run(&mut Command::new(&self.executable), arguments);
     }
 
-    /// The instructions that a client executes, or `None` without valgrind. The profile stays in `target/tmp`.
+    /// Counts the instructions that a client executes, or returns `None` without valgrind. The profile is saved in
+    /// `target/tmp`.
     pub fn instructions(&self, label: &str, arguments: &[&str]) -> Option<f64> {
         Command::new("valgrind").arg("--version").output().ok()?;
         let file = format!("{}/callgrind.{label}.{}", env!("CARGO_TARGET_TMPDIR"), arguments.concat());
@@ -101,9 +102,9 @@ impl Daemon {
         assert!(output.status.success(), "{arguments:?}: {output:?}");
     }
 
-    /// How long a reply takes, in milliseconds; each is made anew.
+    /// Times one uncached request for the host table, in milliseconds.
     pub fn exchange(&self) -> f64 {
-        // What was made a moment ago (daemon::answers::TABLE_AGE_MAX, daemon::snapshot::RENEWED_AFTER) would answer again.
+        // Wait for the caches to expire (TABLE_AGE_MAX and RENEWED_AFTER in daemon::clients).
         std::thread::sleep(Duration::from_millis(110));
         let start = Instant::now();
         exchange(&self.socket());
@@ -136,7 +137,7 @@ impl Drop for Daemon {
     }
 }
 
-/// One request and its reply, to the last byte.
+/// Requests the host table and reads the complete reply without decoding it.
 fn exchange(socket: &Path) {
     let mut stream = UnixStream::connect(socket).unwrap();
     stream.write_all(&encode_request(&Request::Hosts)).unwrap();
@@ -146,23 +147,25 @@ fn exchange(socket: &Path) {
     stream.read_exact(&mut reply).unwrap();
 }
 
-/// Whether invented hosts prove what they say.
+/// Whether synthetic hosts authenticate their records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Words {
     Plain,
     Signed,
 }
 
-/// Stand-ins that speak for the others, two for each: a daemon checks no more than 3,000 signatures at once for one member.
+/// The number of stand-ins that relay the other hosts' records; two of them send each record. Several are needed
+/// because a daemon limits the signature checks that one peer can cause.
 const VOICES: usize = 8;
 
-/// Tells the daemon of so many invented hosts, all on loopback addresses. The first of them are there and speak for the rest.
+/// Adds `hosts` synthetic hosts with loopback addresses to the daemon's table. The first `VOICES` have real sockets and
+/// relay the records of the rest.
 pub fn fill(hosts: usize, words: Words) {
     let invent = |number| if words == Words::Signed { signed(number) } else { plain(card(number, &[])) };
     let others: Vec<(Card, Report)> = (VOICES..hosts).map(invent).collect();
     let mut voices: [StandIn; VOICES] = std::array::from_fn(StandIn::meet);
     let sessions = voices.each_ref().map(|voice| voice.session.id());
-    // Themselves first: from then on they are members, and have a member's budget.
+    // The stand-ins send their own records first, so that the daemon applies a member's rate limit to them.
     for (number, voice) in voices.iter_mut().enumerate() {
         voice.tell(&[plain(card(number, &sessions))]);
         voice.answer();
@@ -175,14 +178,14 @@ pub fn fill(hosts: usize, words: Words) {
 
 const NOW: Timestamp = Timestamp::from_micros(1_000_000_000);
 
-/// One of the invented hosts, at its address.
+/// A synthetic host with a socket bound to its address.
 struct StandIn {
     socket: UdpSocket,
     session: Session,
 }
 
 impl StandIn {
-    /// It and the daemon know each other's sessions.
+    /// Creates stand-in `number` and performs the handshake with the daemon.
     fn meet(number: usize) -> Self {
         let socket = UdpSocket::bind(endpoint(number).socket()).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
@@ -196,13 +199,13 @@ impl StandIn {
         }
         let mut met = Self { socket, session };
         let Opened::Welcome { session, .. } = met.hear(|opened| matches!(opened, Opened::Welcome { .. })) else {
-            unreachable!("it waited for that")
+            unreachable!("`hear` returns only the requested kind")
         };
         met.session.admit(NOW, peermon::model::Member { id: daemon().id(), address, session, key_ids, key: None });
         met
     }
 
-    /// What comes, up to the first that is wanted.
+    /// Receives datagrams until one satisfies `is_wanted`, and returns it.
     fn hear(&mut self, is_wanted: impl Fn(&Opened) -> bool) -> Opened {
         let mut buffer = [0; 2048];
         loop {
@@ -214,10 +217,10 @@ impl StandIn {
         }
     }
 
-    /// Answers the daemon, which wants to know who is there.
+    /// Waits for the daemon's hello and replies to it.
     fn answer(&mut self) {
         let Opened::Hello { reply } = self.hear(|opened| matches!(opened, Opened::Hello { .. })) else {
-            unreachable!("it waited for that")
+            unreachable!("`hear` returns only the requested kind")
         };
         self.socket.send_to(&reply, daemon().socket()).unwrap();
     }
@@ -240,7 +243,7 @@ fn endpoint(number: usize) -> Endpoint {
     Endpoint { address: Ipv4Addr::new(127, 7, high, low).into(), port: 22_990, salt: 0 }
 }
 
-/// `sessions`: of the first ones.
+/// Returns the metadata of host `number`. `sessions` holds the session IDs of the stand-ins, which come first.
 fn card(number: usize, sessions: &[SessionId]) -> Card {
     let endpoint = endpoint(number);
     let session = sessions.get(number).copied().unwrap_or_else(|| SessionId::from_entropy(number as u64 + 7));

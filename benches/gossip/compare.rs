@@ -5,10 +5,10 @@ use peermon::sim::original::{self, Choice};
 use crate::quiet::{among_standins, quiet};
 use crate::rows::{Effort, Report, seconds};
 
-/// A report in CBOR, its age and its place in a record.
+/// The size of a CBOR-encoded report, including its age and record framing.
 const REPORT_BYTES: f64 = 26.0;
 
-/// For each N: bytes per host and second, mean and p99 age, missing pairs.
+/// Prints the bytes per host and second, the mean and p99 age, and the missing pairs for each fleet size.
 pub fn designs(_: &mut Report, effort: Effort) {
     println!();
     println!(
@@ -25,7 +25,7 @@ pub fn designs(_: &mut Report, effort: Effort) {
             continue;
         }
         let limit = hosts as f64 * REPORT_BYTES / interval;
-        // Ten thousand tables of ten thousand hosts don't fit into memory: a hundred whole hosts among stand-ins.
+        // 10,000 tables of 10,000 hosts do not fit in memory, so simulate 100 full hosts among stand-ins.
         let (survey, rate) = if hosts > 2_000 {
             let (survey, rate) = among_standins(100, hosts, 7, interval);
             (survey, rate)

@@ -6,7 +6,7 @@ use peermon::sim::Fleet;
 use crate::dice::Dice;
 use crate::rows::{Effort, Report, seconds, settled, until_gone};
 
-/// One host crashes, its machine too: nobody offers it after so many seconds, at worst.
+/// Measures the worst time from a host's power loss until all peers exclude it.
 pub fn crash(report: &mut Report, effort: Effort) {
     let cases: &[(usize, f64)] = &[(2, 5.0), (3, 5.0), (10, 20.0), (32, 0.5), (32, 5.0), (100, 5.0), (500, 20.0)];
     for (hosts, interval) in cases.iter().filter(|(hosts, _)| effort == Effort::Whole || *hosts <= 100) {
@@ -20,7 +20,7 @@ pub fn crash(report: &mut Report, effort: Effort) {
             fleet.start(turn).run(seconds(interval.max(10.0)));
         }
         report.row(
-            &format!("crash known to all, s, N={hosts}, T={interval} s"),
+            &format!("crash detected by all, s, N={hosts}, T={interval} s"),
             Some(5.0),
             (*interval <= 5.0).then_some(3.0),
             worst,
@@ -28,7 +28,7 @@ pub fn crash(report: &mut Report, effort: Effort) {
     }
 }
 
-/// A tenth of all crashes at once, at 10 % loss: another tenth each time, at another moment.
+/// Crashes 10 % of the hosts at once, with 10 % packet loss. Each run uses different hosts and a different time.
 pub fn a_tenth_crashes(report: &mut Report, effort: Effort) {
     let (hosts, interval) = effort.pick((100, 5.0), (500, 20.0));
     let (fleets, crashes) = effort.pick((2, 5), (4, 25));
@@ -49,20 +49,20 @@ pub fn a_tenth_crashes(report: &mut Report, effort: Effort) {
     let case = format!("N={hosts}, T={interval} s, {} runs", last.len());
     let name = format!("10 % of hosts crash, 10 % loss: share undetected after 6 s, {case}");
     report.row(&name, Some(0.005), Some(0.0005), left as f64 / pairs as f64);
-    let name = format!("10 % of hosts crash, 10 % loss: known to all, s, p95, {case}");
+    let name = format!("10 % of hosts crash, 10 % loss: detected by all, s, p95, {case}");
     report.row(&name, Some(8.0), None, last[(last.len() * 95).div_ceil(100) - 1]);
-    let name = format!("10 % of hosts crash, 10 % loss: known to all, s, worst, {case}");
+    let name = format!("10 % of hosts crash, 10 % loss: detected by all, s, worst, {case}");
     report.row(&name, Some(12.0), None, last[last.len() - 1]);
 }
 
-/// Any tenth of the hosts, as `seed` decides: their ids.
+/// Crashes 10 % of the live hosts, chosen at random from `seed`, and returns their IDs.
 pub fn crash_a_tenth(fleet: &mut Fleet, seed: u64) -> Vec<NodeId> {
     let mut hosts: Vec<usize> = fleet.living().collect();
     Dice::new(seed).shuffle(&mut hosts);
     hosts[..hosts.len() / 10].iter().map(|host| fleet.crash(*host).id_at_start(*host)).collect()
 }
 
-/// A host says goodbye.
+/// Measures the worst time from a clean shutdown until all peers exclude the host.
 pub fn leave(report: &mut Report, effort: Effort) {
     for (loss, must) in [(0, Some(2.0)), (10, None)] {
         for hosts in effort.pick(vec![3, 32, 100], vec![3, 32, 100, 500]) {
@@ -74,12 +74,12 @@ pub fn leave(report: &mut Report, effort: Effort) {
                 worst = worst.max(until_gone(&mut fleet, &[id], 60.0));
                 fleet.run(seconds(3.0));
             }
-            report.row(&format!("shutdown known to all, s, N={hosts}, {loss} % loss"), must, Some(2.0), worst);
+            report.row(&format!("shutdown detected by all, s, N={hosts}, {loss} % loss"), must, Some(2.0), worst);
         }
     }
 }
 
-/// One more host.
+/// Measures the worst convergence time after one host joins.
 pub fn newcomer(report: &mut Report, effort: Effort) {
     let hosts = effort.pick(100, 1_000);
     let mut fleet = settled(8, hosts, 20.0, 0);
@@ -99,10 +99,11 @@ pub fn newcomer(report: &mut Report, effort: Effort) {
     report.row(&format!("convergence after one host joins, s, N={hosts}"), Some(5.0), Some(2.0), worst);
 }
 
-/// No segment of a campus has more: a kernel has 1,024 places for neighbours, and at a start each seed meets all.
+/// Hosts per network segment. Linux's neighbour table holds 1,024 entries by default, and during a cold start each seed
+/// host is contacted by every host.
 const SEGMENT: usize = 250;
 
-/// All start at once with three seeds: how long that takes, and what it costs.
+/// Measures the convergence time and traffic when all hosts start at once from three seed hosts.
 pub fn cold_start(report: &mut Report, effort: Effort) {
     let cases = [(100, 6.0, 2.5), (500, 10.0, 5.0), (2_000, 15.0, 5.0)];
     for (hosts, must, goal) in cases.into_iter().take(effort.pick(1, 3)) {
@@ -127,7 +128,7 @@ pub fn cold_start(report: &mut Report, effort: Effort) {
     }
 }
 
-/// Two halves for ten removal times and more.
+/// Splits the fleet in half for at least ten removal timeouts, and measures convergence after the partition heals.
 pub fn partition(report: &mut Report, effort: Effort) {
     for (hosts, interval, rounds) in
         effort.pick(vec![(60, 5.0, 60)], vec![(60, 5.0, 60), (100, 20.0, 60), (20, 20.0, 4_320)])

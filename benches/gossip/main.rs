@@ -1,9 +1,9 @@
-//! The targets of the gossip, measured in virtual time through the real codec and the real sessions, beside a model
-//! of the original and the limit N r / T.
+//! Checks the gossip protocol against its targets in virtual time, using the real codec and sessions. Also compares it
+//! with a model of the original PeerMon and with the minimum traffic N r / T (N hosts, report size r, interval T).
 //!
 //!     cargo bench --bench gossip                     everything, about two hours
 //!     cargo bench --bench gossip -- --quick          small samples, under three minutes
-//!     cargo bench --bench gossip -- --rows crash     only rows whose name contains a word
+//!     cargo bench --bench gossip -- --rows crash     only parts whose name contains a word
 //!
 //! Exits 1 if a limit is exceeded.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]

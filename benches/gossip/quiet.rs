@@ -6,7 +6,7 @@ use peermon::sim::{Crowd, Fleet, Survey};
 
 use crate::rows::{Effort, Report, seconds, settle, settled};
 
-/// Bytes per host and second, and ages.
+/// Measures traffic and data age without packet loss and with 30 % loss.
 pub fn bytes_and_ages(report: &mut Report, effort: Effort) {
     let cases = [(32, 5.0, (700.0, 450.0)), (100, 5.0, (1_500.0, 1_050.0)), (500, 20.0, (1_500.0, 1_050.0))];
     let cases = cases.into_iter().take(effort.pick(2, 3));
@@ -21,7 +21,7 @@ pub fn bytes_and_ages(report: &mut Report, effort: Effort) {
     }
 }
 
-/// A settled network for some rounds: what the tables hold, and bytes per host and second.
+/// Runs a converged fleet for `rounds` intervals. Returns a survey of its tables and the bytes per host and second.
 pub fn quiet(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (Survey, f64) {
     let mut fleet = settled(hosts as u64, hosts, interval, loss);
     let before = fleet.total_traffic();
@@ -30,7 +30,7 @@ pub fn quiet(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (Survey, f6
     (survey, sent / hosts as f64 / interval / f64::from(rounds))
 }
 
-/// What it costs that hosts prove what they say: the same fleets with and without that, one after the other.
+/// Measures the traffic and CPU cost of host authentication by running the same fleet without and with it.
 pub fn proving(report: &mut Report, effort: Effort) {
     let cases = [(32, 5.0, Some(510.0), None), (100, 5.0, Some(1_050.0), Some(0.03)), (500, 20.0, None, None)];
     for (hosts, interval, bytes_max, cpu_max) in cases.into_iter().take(effort.pick(2, 3)) {
@@ -62,7 +62,7 @@ pub fn proving(report: &mut Report, effort: Effort) {
     }
 }
 
-/// A living host offers a living host; and it is not suspected.
+/// Measures how often packet loss causes a live host to be unavailable or falsely suspected.
 pub fn looks(report: &mut Report, effort: Effort) {
     for (loss, goal) in [(10, Some(0.01)), (30, None)] {
         let (hosts, rounds) = effort.pick((100, 40), (100, 540));
@@ -80,7 +80,7 @@ pub fn looks(report: &mut Report, effort: Effort) {
     }
 }
 
-/// Datagrams that one host receives in any T.
+/// Compares the most datagrams that any host receives in one interval with the mean.
 pub fn evenness(report: &mut Report, effort: Effort) {
     for hosts in effort.pick(vec![25, 100], vec![25, 100, 500]) {
         let mut fleet = settled(3, hosts, 5.0, 0);
@@ -101,7 +101,7 @@ pub fn evenness(report: &mut Report, effort: Effort) {
     }
 }
 
-/// Half with T = 1 s, half with 20 s.
+/// Checks availability and data age when half of the hosts use T = 1 s and half use T = 20 s.
 pub fn mixed_intervals(report: &mut Report, effort: Effort) {
     let half = effort.pick(20, 50);
     let fleet = Fleet::new(17);
@@ -112,7 +112,7 @@ pub fn mixed_intervals(report: &mut Report, effort: Effort) {
     report.row("p99 age in the larger T, half T=1 s, half T=20 s", Some(1.6), None, survey.age_percentile(99.0));
 }
 
-/// A job starts on every host within 2 s.
+/// Measures the increase in traffic when a job starts on every host within 2 s.
 pub fn job_start(report: &mut Report, effort: Effort) {
     let hosts = effort.pick(100, 500);
     let mut fleet = settled(5, hosts, 20.0, 0);
@@ -124,7 +124,7 @@ pub fn job_start(report: &mut Report, effort: Effort) {
     report.row(&format!("job on every host: datagram rate relative to idle, N={hosts}"), Some(2.0), None, ratio);
 }
 
-/// Ten thousand hosts: a hundred full hosts among stand-ins.
+/// Measures a fleet of 10,000 hosts, simulated as 100 full hosts among stand-ins.
 pub fn ten_thousand(report: &mut Report, effort: Effort) {
     let (whole, hosts, bits, interval) = effort.pick((20, 1_000, 6, 20.0), (100, 10_000, 7, 20.0));
     let (survey, rate) = among_standins(whole, hosts, bits, interval);
@@ -135,7 +135,7 @@ pub fn ten_thousand(report: &mut Report, effort: Effort) {
     report.row(&format!("live hosts missing, {case}"), None, Some(0.0), survey.missing as f64);
 }
 
-/// As [`quiet`], for whole hosts among stand-ins.
+/// Like [`quiet`], but only `whole` hosts are fully simulated; the rest are stand-ins that generate traffic.
 pub fn among_standins(whole: usize, hosts: usize, bits: u8, interval: f64) -> (Survey, f64) {
     let mut crowd = Crowd::new(10, whole, hosts - whole, seconds(interval), bits);
     crowd.run(seconds(2.0 * interval));
@@ -149,7 +149,8 @@ pub fn among_standins(whole: usize, hosts: usize, bits: u8, interval: f64) -> (S
     (survey, sent / whole as f64 / interval / 2.0)
 }
 
-/// What one core does for one host, codec and sealing and this simulator included; and a client's whole table.
+/// Measures the CPU time per host, including the codec, encryption and the simulator itself, and the time to build a
+/// client's table.
 pub fn cost(report: &mut Report, effort: Effort) {
     let mut fleet = settled(6, 100, 5.0, 0);
     let start = Instant::now();
@@ -158,7 +159,7 @@ pub fn cost(report: &mut Report, effort: Effort) {
     report.row("user CPU, % of a core, N=100, T=5 s", Some(0.2), Some(0.05), share);
     let hosts = effort.pick(500, 2_000);
     let fleet = settled(6, hosts, 20.0, 0);
-    // One host asked again and again, as a daemon's table that is in use.
+    // Query the same host repeatedly, as the clients of a busy daemon do. The first query is a warm-up.
     let mut rows = fleet.table(0).len();
     let start = Instant::now();
     rows += (1..10).map(|_| fleet.table(0).len()).sum::<usize>();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use peermon::sim::Fleet;
 
-/// How much is run.
+/// The size of a benchmark run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Effort {
     /// Small samples.
@@ -24,13 +24,13 @@ impl Effort {
     }
 }
 
-/// A part of a bench: its name, and what measures it.
+/// The name of a benchmark part and the function that measures it.
 pub type Part = (&'static str, fn(&mut Report, Effort));
 
-/// Runs the parts whose names contain a word behind `--rows`; without that all, but for those in `only_by_name`.
+/// Runs the parts whose names contain a word given after `--rows`. Without that option, runs all parts except those in
+/// `only_by_name`.
 pub fn run(parts: &[Part], only_by_name: &[&str]) -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    // `cargo bench` says `--bench`, `cargo test --benches` does not.
     let effort = if arguments.iter().any(|argument| argument == "--quick") { Effort::Quick } else { Effort::Whole };
     let selected = crate::selection::selected(parts.iter().map(|(name, _)| *name));
     let wanted = |name: &str| match &selected {
@@ -47,7 +47,7 @@ pub fn run(parts: &[Part], only_by_name: &[&str]) -> ExitCode {
     report.end()
 }
 
-/// Counts what was missed.
+/// Records the results that exceeded their limit or goal.
 #[derive(Default)]
 pub struct Report {
     above_must: Vec<String>,
@@ -56,7 +56,8 @@ pub struct Report {
 }
 
 impl Report {
-    /// One row; less is better. `None`: nothing was asked.
+    /// Prints and records one result; lower is better. `must` is the limit. `None` means that there is no limit or
+    /// goal.
     pub fn row(&mut self, name: &str, must: Option<f64>, goal: Option<f64>, measured: f64) {
         let verdict = match (must.is_some_and(|must| measured > must), goal.is_some_and(|goal| measured > goal)) {
             (true, _) => {
@@ -102,12 +103,12 @@ pub fn seconds(seconds: f64) -> Duration {
     Duration::from_secs_f64(seconds)
 }
 
-/// Hosts that know each other; loss begins then.
+/// Returns a converged fleet. Packet loss of `loss` percent starts after convergence.
 pub fn settled(seed: u64, hosts: usize, interval: f64, loss: u32) -> Fleet {
     settle(Fleet::new(seed), hosts, interval, loss)
 }
 
-/// The same of a fleet that was told more about its hosts.
+/// Like [`settled`], but adds the hosts to a preconfigured `fleet`.
 pub fn settle(fleet: Fleet, hosts: usize, interval: f64, loss: u32) -> Fleet {
     let mut fleet = fleet.interval(seconds(interval)).hosts(hosts);
     fleet.run_until(seconds(60.0), seconds(0.5), |fleet| {
@@ -119,7 +120,7 @@ pub fn settle(fleet: Fleet, hosts: usize, interval: f64, loss: u32) -> Fleet {
     fleet
 }
 
-/// How long until nobody offers any of `gone`; infinite where that is later than `limit`.
+/// Returns the seconds until no live host lists any of `gone` as available, or infinity if that exceeds `limit`.
 pub fn until_gone(fleet: &mut Fleet, gone: &[peermon::model::NodeId], limit: f64) -> f64 {
     let nobody = |fleet: &Fleet| gone.iter().all(|id| fleet.offered_by(*id) == 0);
     fleet.run_until(seconds(limit), seconds(0.1), nobody).map_or(f64::INFINITY, |took| took.as_secs_f64())

@@ -8,11 +8,11 @@ use peermon::sim::{Crowd, Fleet};
 use crate::events::crash_a_tenth;
 use crate::rows::{Effort, Report, seconds, settle, until_gone};
 
-/// Linux forgets a UDP "connection" that was silent for this long (`nf_conntrack_udp_timeout_stream`). Each pair of hosts has two, since who begins
-/// speaks from the port above.
+/// The idle timeout of a UDP connection tracking entry in Linux (`nf_conntrack_udp_timeout_stream`). Each pair of hosts
+/// needs two entries, because unsolicited datagrams are sent from the port above the gossip port.
 const CONNECTION: Duration = Duration::from_secs(120);
 
-/// Lookups of neighbours (ARP) that wake everybody, and the entries that a kernel needs.
+/// Measures ARP traffic and the number of neighbour table and connection tracking entries.
 pub fn lookups(report: &mut Report, effort: Effort) {
     let cases = [(32, 5.0, None), (100, 5.0, None), (250, 20.0, Some((12.0, 5.0)))];
     for (hosts, interval, broadcasts) in cases {
@@ -63,7 +63,7 @@ pub fn lookups(report: &mut Report, effort: Effort) {
     }
 }
 
-/// Each rule left out in turn.
+/// Disables one gossip mechanism at a time and measures the effect.
 pub fn ablation(report: &mut Report, effort: Effort) {
     let cases = [
         None,
@@ -99,7 +99,7 @@ pub fn ablation(report: &mut Report, effort: Effort) {
             until_gone(fleet.crash(host), &[id], 120.0)
         };
         let mean = (50..50 + crashes).map(crash).sum::<f64>() / crashes as f64;
-        report.row(&format!("crash known to all, s, mean, {case}"), None, None, mean);
+        report.row(&format!("crash detected by all, s, mean, {case}"), None, None, mean);
         let mut fleet = with_loss(10);
         let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 4.0));
         report.row(&format!("p99 age in T, 10 % loss, {case}"), None, None, survey.age_percentile(99.0));
@@ -109,7 +109,7 @@ pub fn ablation(report: &mut Report, effort: Effort) {
             until_gone(&mut fleet, &gone, 120.0)
         });
         report.row(
-            &format!("10 % of hosts crash, 10 % loss: known to all, s, worst, {case}"),
+            &format!("10 % of hosts crash, 10 % loss: detected by all, s, worst, {case}"),
             None,
             None,
             last.fold(0.0, f64::max),

@@ -19,10 +19,10 @@ use crate::world::{Host, Lab, Namespace, Packet, Spoofer, flood};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// T of all hosts here.
+/// The report interval of all hosts, in seconds.
 const T: f64 = 1.0;
 
-/// The first three hosts run and know each other; the last is the attacker's.
+/// Returns a lab in which three daemons have converged. The fourth host runs no daemon and acts as the attacker.
 fn lab() -> Option<Lab> {
     if let Err(why) = Namespace::new() {
         println!("skipped: cannot create a network namespace: {why}");
@@ -39,18 +39,18 @@ fn lab() -> Option<Lab> {
 fn v4(host: &Host) -> Ipv4Addr {
     match host.address {
         IpAddr::V4(address) => address,
-        IpAddr::V6(_) => unreachable!("a lab of IPv4"),
+        IpAddr::V6(_) => unreachable!("the lab uses IPv4"),
     }
 }
 
-/// What clients and neighbours notice.
+/// The effects that clients and peers observe during an attack.
 #[derive(Default)]
 struct Noticed {
     queries: Vec<Duration>,
-    /// The greatest age at which the others held the first host, in T.
+    /// The maximum age of the first host's report on its peers, in T.
     oldest: f64,
     looks: u64,
-    /// Looks at a table in which one of the three was not offered, and in which one was not at all.
+    /// Samples in which one of the three hosts was unavailable (`missing`) or absent from the table (`gone`).
     missing: u64,
     gone: u64,
 }
@@ -88,7 +88,7 @@ impl Noticed {
     }
 }
 
-/// Looks until `work` is done in another thread.
+/// Runs `work` in another thread and samples the hosts' tables until it finishes.
 fn watch<W: Send>(lab: &Lab, work: impl FnOnce() -> W + Send) -> (W, Noticed) {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -102,11 +102,11 @@ fn watch<W: Send>(lab: &Lab, work: impl FnOnce() -> W + Send) -> (W, Noticed) {
             noticed.look(lab);
             thread::sleep(Duration::from_millis(20));
         }
-        (working.join().expect("the work ends well"), noticed)
+        (working.join().expect("the worker thread panicked"), noticed)
     })
 }
 
-/// 20,000 garbage datagrams a second.
+/// Floods a daemon with 20,000 garbage datagrams a second.
 pub fn garbage(report: &mut Report, effort: Effort) {
     let Some(mut lab) = lab() else { return };
     let socket = lab[3].network.within(|| UdpSocket::bind(("0.0.0.0", 4_000))).unwrap();
@@ -127,7 +127,7 @@ pub fn garbage(report: &mut Report, effort: Effort) {
     let rate = sent as f64 / span.as_secs_f64();
     let case = format!("{rate:.0} garbage datagrams a second");
     report.row(&format!("{case}: query p99, ms"), Some(50.0), None, noticed.percentile_ms(99));
-    // A report is made every T, with 5 % jitter, and may be another T late.
+    // A report is generated every T, with 5 % jitter, and may be delayed by another T.
     report.row(&format!("{case}: maximum age on peers, T"), Some(2.1), Some(1.6), noticed.oldest);
     report.row(&format!("{case}: samples with a host missing"), Some(0.0), None, noticed.missing as f64);
     let lost = lab[0].status().map_or(f64::INFINITY, |status| status.kernel_drops as f64 / sent as f64 * 100.0);
@@ -138,7 +138,7 @@ pub fn garbage(report: &mut Report, effort: Effort) {
     report.row(&format!("{case}: age one interval later, T"), Some(1.6), None, after);
 }
 
-/// A thousand clients that say nothing, half of something, or never read.
+/// Connects 1,000 clients that send nothing, send a partial request, or never read the reply.
 pub fn clients(report: &mut Report, effort: Effort) {
     let Some(lab) = lab() else { return };
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
@@ -160,7 +160,7 @@ pub fn clients(report: &mut Report, effort: Effort) {
         for _ in 0..turns {
             let clients = come();
             held = clients.len();
-            // Longer than the two seconds in which a request must be whole.
+            // Exceed the daemon's 2 s timeout for completing a request.
             thread::sleep(Duration::from_millis(2_500));
         }
         held
@@ -171,7 +171,7 @@ pub fn clients(report: &mut Report, effort: Effort) {
     report.row(&format!("{case}: samples with a host missing"), Some(0.0), None, noticed.missing as f64);
 }
 
-/// A million hosts that a key holder invents, from addresses that it forges.
+/// Simulates an attacker with the cluster key who advertises a million forged hosts from spoofed addresses.
 pub fn invented(report: &mut Report, effort: Effort) {
     let Some(mut lab) = lab() else { return };
     let (first, attacker) = (v4(&lab[0]), v4(&lab[3]));
@@ -185,7 +185,7 @@ pub fn invented(report: &mut Report, effort: Effort) {
     let mut bytes = [0; 2_048];
     let (length, from) = socket.recv_from(&mut bytes).unwrap();
     let Ok(Opened::Welcome { session: theirs, .. }) = session.open(Timestamp::ZERO, from, &bytes[..length]) else {
-        panic!("a hello is answered");
+        panic!("the daemon did not reply to the hello with a welcome");
     };
     let there = NodeId::derive(first.into(), 1288, 0);
     session.admit(Timestamp::ZERO, Member { id: there, address: to, session: theirs, key_ids, key: None });
@@ -202,7 +202,7 @@ pub fn invented(report: &mut Report, effort: Effort) {
                 let from = Ipv4Addr::from(u32::from(Ipv4Addr::new(10, 77, 64, 0)) + turn);
                 spoofer.send(&Packet::forged((from, 1289), (first, 1288), &datagram));
             }
-            // As fast as the daemon takes them, so that none gets lost.
+            // Pace the datagrams so that the daemon keeps up and none are dropped.
             if number % 20 == 19 {
                 thread::sleep((Duration::from_micros(200) * number).saturating_sub(begin.elapsed()));
             }
@@ -219,7 +219,7 @@ pub fn invented(report: &mut Report, effort: Effort) {
     report.row(&format!("{case}: full-table query p99, ms"), None, Some(100.0), noticed.percentile_ms(99));
 }
 
-/// Of 50 daemons one is killed and started every 200 ms, for a minute.
+/// Kills and restarts one of 50 daemons every 200 ms for a minute.
 pub fn restarts(report: &mut Report, effort: Effort) {
     if let Err(why) = Namespace::new() {
         println!("skipped: cannot create a network namespace: {why}");
@@ -231,7 +231,7 @@ pub fn restarts(report: &mut Report, effort: Effort) {
     lab.start();
     let all: Vec<usize> = (0..count).collect();
     lab.expect("the fleet converges", SECOND * 4, Instant::now(), |lab| lab.all_offer(&all));
-    // The first four are never restarted: they are followed.
+    // The first four daemons are monitored and never restarted.
     const FOLLOWED: usize = 4;
     let (begin, mut turn, mut missing, mut early) = (Instant::now(), 0, 0u64, None);
     while begin.elapsed() < span {
@@ -246,7 +246,7 @@ pub fn restarts(report: &mut Report, effort: Effort) {
         }
         thread::sleep((SECOND / 5 * turn as u32).saturating_sub(begin.elapsed()));
     }
-    let early = early.expect("a third of the time is less than all of it");
+    let early = early.expect("no sample was taken after the warm-up");
     let late = [0, 1, 2, 3].map(|place| (resident_mib(&mut lab[place]), files(&mut lab[place])));
     let grown = late.iter().zip(&early).map(|(late, early)| late.0 / early.0).fold(0.0, f64::max);
     let opened = late.iter().zip(&early).map(|(late, early)| late.1 - early.1).fold(f64::MIN, f64::max);
@@ -271,11 +271,11 @@ fn files(host: &mut Host) -> f64 {
     std::fs::read_dir(format!("/proc/{}/fd", host.daemon().pid())).unwrap().count() as f64
 }
 
-/// Hundredths of a second on a processor so far.
+/// Returns the daemon's cumulative CPU time in hundredths of a second.
 fn ticks(host: &mut Host) -> u64 {
     let text = std::fs::read_to_string(format!("/proc/{}/stat", host.daemon().pid())).unwrap();
     let (_, fields) = text.rsplit_once(')').unwrap();
-    // utime and stime: fields 14 and 15, where the name is the second (proc_pid_stat(5)).
+    // utime and stime are fields 14 and 15; the command name is field 2 (proc_pid_stat(5)).
     fields.split_whitespace().skip(11).take(2).map(|field| field.parse::<u64>().unwrap()).sum()
 }
 

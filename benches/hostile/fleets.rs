@@ -1,4 +1,4 @@
-//! Fleets in virtual time: storms and churn.
+//! Traffic storms and churn in simulated fleets, and the cost of decoding hostile input.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use peermon::wire::datagram::decode as decode_datagram;
 use crate::plaintexts;
 use crate::rows::{Effort, Report, seconds, settled};
 
-/// The slowest of the datagrams that were made to keep a decoder busy.
+/// Reports the highest median decoding time among the hostile plaintexts.
 pub fn decode(report: &mut Report, _: Effort) {
     let slowest = plaintexts::hostile().into_iter().map(|(_, plaintext)| {
         let mut times: Vec<Duration> = (0..501)
@@ -27,7 +27,8 @@ pub fn decode(report: &mut Report, _: Effort) {
     report.row("hostile CBOR: the slowest datagram to decode, us", None, Some(100.0), micros);
 }
 
-/// Datagrams of a host in the next 20 s, as a multiple of those in a quiet T, and suspicions of who lives.
+/// Returns the datagrams per host in the 20 s after `strike` relative to the 20 s before it, and the number of
+/// suspicions of hosts that are not in `gone`.
 fn storm(fleet: &mut Fleet, gone: &[NodeId], strike: impl FnOnce(&mut Fleet)) -> (f64, usize) {
     let hosts = fleet.living().count() as f64;
     let before = fleet.total_traffic().sent;
@@ -41,7 +42,7 @@ fn storm(fleet: &mut Fleet, gone: &[NodeId], strike: impl FnOnce(&mut Fleet)) ->
     (busy / quiet, fleet.suspicions_since(after).filter(|(_, about)| !gone.contains(about)).count())
 }
 
-/// A job starts on every host.
+/// Measures traffic and false suspicions when a job starts on every host.
 pub fn job_start(report: &mut Report, effort: Effort) {
     let hosts = effort.pick(100, 500);
     let mut fleet = settled(5, hosts, 20.0, 0);
@@ -53,7 +54,7 @@ pub fn job_start(report: &mut Report, effort: Effort) {
     report.row(&format!("job on every host: false suspicions, N={hosts}"), Some(0.0), None, wrong as f64);
 }
 
-/// A tenth of all crashes at once.
+/// Measures traffic and false suspicions when 10 % of the hosts crash at once.
 pub fn a_tenth_crashes(report: &mut Report, effort: Effort) {
     let hosts = effort.pick(200, 2_000);
     let mut fleet = settled(6, hosts, 20.0, 0);
@@ -68,7 +69,7 @@ pub fn a_tenth_crashes(report: &mut Report, effort: Effort) {
     report.row(&format!("10 % of hosts crash: false suspicions, N={hosts}"), Some(0.0), None, wrong as f64);
 }
 
-/// One host behind a link that loses 30 %, for an hour: how often it is wrong about others, and they about it.
+/// Gives one host 30 % packet loss for an hour, and counts the false suspicions that it raises or causes.
 pub fn lossy_watcher(report: &mut Report, effort: Effort) {
     let (hosts, hours) = effort.pick((60, 0.2), (100, 1.0));
     let mut fleet = settled(8, hosts, 20.0, 0);
@@ -82,12 +83,12 @@ pub fn lossy_watcher(report: &mut Report, effort: Effort) {
     report.row(&name, Some(1e-5), Some(0.0), survey.missing as f64 / survey.looks as f64);
 }
 
-/// One of 50 hosts is killed and started every 200 ms, for an hour.
+/// Kills and restarts one of 50 hosts every 200 ms for a simulated hour.
 pub fn churn(report: &mut Report, effort: Effort) {
     churn_for(report, effort.pick(120, 3_600));
 }
 
-/// The same for a day.
+/// Like [`churn`], but for a simulated day.
 pub fn a_day_of_churn(report: &mut Report, _: Effort) {
     churn_for(report, 86_400);
 }
@@ -99,7 +100,7 @@ fn churn_for(report: &mut Report, span: u32) {
         let host = (turn * 17 % 50) as usize;
         fleet.kill(host).start(host).run(seconds(0.2));
         if turn % 50 == 49 {
-            // Those that were not started in the last 5 s.
+            // The hosts that were not restarted in the last 5 s.
             let old: Vec<usize> = (0..50)
                 .filter(|host| (0..25).all(|ago| (turn - ago) * 17 % 50 != *host))
                 .map(|host| host as usize)

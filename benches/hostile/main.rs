@@ -13,7 +13,7 @@
 mod forged;
 #[path = "../shared/plaintexts.rs"]
 mod plaintexts;
-#[allow(dead_code, reason = "shared with the bench of the gossip")]
+#[allow(dead_code, reason = "shared with the gossip benchmark")]
 #[path = "../gossip/rows.rs"]
 mod rows;
 #[path = "../shared/selection.rs"]
@@ -42,7 +42,7 @@ const PARTS: &[Part] = &[
     ("day", fleets::a_day_of_churn),
 ];
 
-/// Takes an hour.
+/// Parts that run only if `--rows` selects them. `day` takes an hour.
 const ONLY_BY_NAME: &[&str] = &["day"];
 
 fn main() -> ExitCode {

@@ -9,20 +9,22 @@ use std::time::{Duration, Instant};
 use crate::fleets::{self, Processor};
 use crate::world::{Host, Lab};
 
-/// Processes that want a core all the time, for each core, and for how long.
+/// The number of busy-looping processes per core, and how long they run.
 const LOAD: usize = 10;
 const OVERLOADED: Duration = Duration::from_secs(60);
 
-/// A fleet whose machine was overloaded is whole again so long after.
+/// The limit for convergence after the overload ends.
 const WHOLE_AGAIN: Duration = Duration::from_secs(10);
 
-/// Version 2 and 1 of control groups: what is there, the folder of groups, the file of a group's share, and the default.
+/// For cgroup v2 and v1: a file that identifies the version, the root directory, the CPU weight file and the default
+/// weight.
 const CONTROL_GROUPS: [(&str, &str, &str, usize); 2] = [
     ("/sys/fs/cgroup/cgroup.controllers", "/sys/fs/cgroup", "cpu.weight", 100),
     ("/sys/fs/cgroup/cpu/cpu.shares", "/sys/fs/cgroup/cpu", "cpu.shares", 1_024),
 ];
 
-/// All start in one moment, without proofs and with them: seconds of a processor in the first ten seconds, and in ten quiet ones.
+/// Starts all daemons at once, without and with host authentication. Prints their CPU time in the first 10 s and in 10
+/// s of idle operation.
 pub fn start(count: usize, interval: Duration) -> ExitCode {
     const SPAN: Duration = Duration::from_secs(10);
     for authentic in [false, true] {
@@ -30,7 +32,7 @@ pub fn start(count: usize, interval: Duration) -> ExitCode {
         let settings = format!("[gossip]\nauthentic = {authentic}\n");
         lab.hosts().iter().for_each(|host| host.write_config("peermon.toml", &settings));
         let started = lab.start();
-        // Whoever asks costs something too.
+        // Send no queries during the measurement, because they use CPU time too.
         thread::sleep(SPAN);
         let used = fleets::processor(&mut lab);
         let all: Vec<usize> = (0..count).collect();
@@ -51,7 +53,8 @@ fn print_start(when: &str, count: usize, Processor { own, kernel }: Processor) {
     println!("N={count}, {when}: {own:.2} s user, {kernel:.2} s system, {each:.0} ms per host");
 }
 
-/// The machine of a whole fleet has a load of ten per core for a minute, and the fleet has one part of eleven.
+/// Runs ten busy processes per core for a minute, which leaves the fleet 1/11 of the CPU time, and measures how long
+/// the fleet takes to converge afterwards.
 pub fn overload(count: usize, interval: Duration) -> ExitCode {
     let mut lab = fleets::lab(count, interval);
     let started = lab.start();
@@ -88,18 +91,18 @@ pub fn overload(count: usize, interval: Duration) -> ExitCode {
     if took <= WHOLE_AGAIN { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Lines with these words in the logs of all hosts.
+/// Counts the occurrences of `words` in the logs of all hosts.
 fn lines(lab: &Lab, words: &str) -> usize {
     lab.hosts().iter().map(Host::log).map(|log| log.matches(words).count()).sum()
 }
 
-/// A control group whose processes have together what one process outside has, on each core.
+/// A cgroup whose processes together have the CPU weight of one outside process per core.
 struct Group(PathBuf);
 
 impl Group {
     fn of(pids: &[u32]) -> Self {
         let known = CONTROL_GROUPS.into_iter().find(|(mark, ..)| fs::exists(mark).unwrap());
-        let (_, folder, share, default) = known.expect("this machine has control groups");
+        let (_, folder, share, default) = known.expect("the cgroup CPU controller is required");
         let folder = PathBuf::from(folder).join(format!("peermon-lab-{}", std::process::id()));
         fs::create_dir(&folder).unwrap();
         let group = Self(folder);

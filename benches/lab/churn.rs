@@ -1,4 +1,4 @@
-//! Hosts are killed and started again for an hour.
+//! Kills and restarts daemons continuously, by default for an hour.
 
 use std::fs;
 use std::process::ExitCode;
@@ -8,20 +8,20 @@ use std::time::{Duration, Instant};
 use crate::resident_of;
 use crate::world::Lab;
 
-/// How many hosts live through the churn, and how much of what they send is lost.
+/// The number of hosts, and their packet loss in percent.
 const CHURNED: usize = 30;
 const CHURN_LOSS: u8 = 5;
 
-/// One is killed this often, and started again after half of it.
+/// The time between kills. Each daemon is restarted after half of this time.
 const CHURN_PAUSE: Duration = Duration::from_secs(10);
 
-/// After so many minutes memory has come to rest.
+/// The warm-up time, after which memory use should be stable.
 const CHURN_REST_MINUTES: u64 = 5;
 
-/// Memory may grow by so much after that.
+/// The maximum factor by which memory may grow after the warm-up.
 const CHURN_GROWTH: f64 = 1.1;
 
-/// A row a minute; exits 1 when a living host was missing anywhere, or memory grew.
+/// Prints one row per minute. Exits 1 if any table missed a live host or memory grew by more than `CHURN_GROWTH`.
 pub fn run(minutes: u64) -> ExitCode {
     let mut lab = Lab::new(CHURNED);
     lab.seeds(3);
@@ -35,7 +35,7 @@ pub fn run(minutes: u64) -> ExitCode {
     let (mut at_rest, mut grown) = (None, 0.0);
     for minute in 1..=minutes {
         while begin.elapsed() < Duration::from_secs(60 * minute) {
-            // The first six are never killed: their memory is what is followed.
+            // The first six daemons are never killed, so that their memory can be tracked.
             let victim = 6 + restarts * 7 % (CHURNED - 6);
             lab[victim].kill();
             look_for(&lab, CHURN_PAUSE / 2, &started, &mut looks, &mut missing);
@@ -62,10 +62,10 @@ pub fn run(minutes: u64) -> ExitCode {
     if missing == 0 && grown <= CHURN_GROWTH { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// A restarted host is one that must be known after this.
+/// The time within which a restarted host must converge with its peers.
 const KNOWN_AFTER: Duration = Duration::from_secs(4);
 
-/// For `span`: does every host that has run for a while offer every such host?
+/// Checks repeatedly during `span` that all hosts that have run for `KNOWN_AFTER` list each other as available.
 fn look_for(lab: &Lab, span: Duration, started: &[Instant], looks: &mut u64, missing: &mut u64) {
     let begin = Instant::now();
     while begin.elapsed() < span {

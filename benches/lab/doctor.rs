@@ -1,4 +1,4 @@
-//! How long `peermon doctor` takes in a large lab.
+//! Measures the run time of `peermon doctor` in a large lab.
 
 use std::fs;
 use std::process::{Command, ExitCode};
@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 
 use crate::world::Lab;
 
-/// `peermon doctor` takes no longer than this at 100 hosts.
+/// The maximum run time at 100 hosts.
 const DOCTOR_GOAL: Duration = Duration::from_secs(3);
 
-/// Doctors that are timed of each kind; an examination may begin anew after the pause.
+/// The number of runs per case, and the pause before each. The pause exceeds the daemon's minimum time between
+/// connectivity checks.
 const DOCTORS: usize = 10;
 const DOCTOR_PAUSE: Duration = Duration::from_millis(2_100);
 
-/// A row for a host on which all is well and one for a host that must wait; exits 1 above the goal.
+/// Times a healthy host and one whose checks must time out. Exits 1 if a run exceeds the goal.
 pub fn run(hosts: usize) -> ExitCode {
     let mut lab = Lab::new(hosts);
     lab.seeds(3);
@@ -22,7 +23,7 @@ pub fn run(hosts: usize) -> ExitCode {
         host.take("-n");
         host.give(&["-n", "5"]);
     }
-    // Nobody is there.
+    // Add a seed address at which no host responds.
     let machines = fs::read_to_string(lab[1].config("machines.txt")).unwrap();
     lab[1].write_config("machines.txt", &format!("{machines}10.77.200.200\n"));
     let started = lab.start();
@@ -36,7 +37,7 @@ pub fn run(hosts: usize) -> ExitCode {
             let rules = "add table inet lab; add chain inet lab in { type filter hook input priority 0; }; \
                          add rule inet lab in udp dport 1288 drop";
             let add = || Command::new("nft").arg(rules).status().is_ok_and(|status| status.success());
-            assert!(lab[place].network.within(add), "nft is installed");
+            assert!(lab[place].network.within(add), "cannot add the firewall rule; is nft installed?");
         }
         let mut took: Vec<Duration> = (0..DOCTORS)
             .map(|_| {

@@ -12,46 +12,46 @@ use peermon::sim::plot::PlottedRun;
 use crate::resident_of;
 use crate::world::{Host, Lab};
 
-/// Ethernet's check sequence, which interfaces don't count.
+/// The size of the Ethernet frame check sequence, which interface counters exclude.
 const CHECK_SEQUENCE: u64 = 4;
 
-/// The kernel's clock ticks in a second (`CONF_CLK_TCK`), the same on all architectures of today.
+/// Clock ticks per second (`_SC_CLK_TCK`), which is the same on all current architectures.
 const TICKS: f64 = 100.0;
 
-/// The hosts whose tables are read: a fifth of a hundred is enough, and spares the machine.
+/// The number of hosts whose tables are sampled. Querying all of them would add load to the machine.
 const WATCHERS: usize = 20;
 
-/// Hosts that crash, one after the other, and how often it is looked who offers them.
+/// The number of hosts that crash in sequence, and the minimum polling interval for detecting each crash.
 const CRASHES: usize = 12;
 const GLANCE: Duration = Duration::from_millis(50);
 
-/// A table costs whoever tells it and whoever reads it: a glance at many hosts is so much later for each of them.
+/// The polling interval per host in the fleet. Larger tables cost more to send and read, so they are polled less often.
 const TABLE: Duration = Duration::from_micros(500);
 
-/// All start from the first few.
+/// The first `SEEDS` hosts are the seed hosts.
 const SEEDS: usize = 3;
 
-/// Each two hosts agree on a key when they meet. Where one machine does that for more hosts than this they start one after the other, and each has so
-/// long for each that is there.
+/// Each pair of hosts performs a key exchange on first contact. To spread that cost on one machine, fleets larger than
+/// `AT_ONCE` pause after starting each daemon, for `MEETING` per daemon that was already running.
 pub const AT_ONCE: usize = 100;
 const MEETING: Duration = Duration::from_millis(3);
 
-/// Nobody needs so long to know all, or to notice.
+/// Timeouts for convergence and for crash detection.
 const ACQUAINTED: Duration = Duration::from_secs(400);
 const UNNOTICED: Duration = Duration::from_secs(60);
 
-/// What is measured of a fleet, real or not.
+/// The measurements of a real or simulated fleet.
 #[derive(Clone, Debug)]
 pub struct Figures {
     pub known_seconds: f64,
     pub bytes: f64,
     pub most_bytes: f64,
-    /// Of a core, in percent; resident memory in MiB. A simulator has neither.
+    /// CPU use in percent of a core and resident memory in MiB, per host. `None` for the simulator.
     pub cpu_and_memory: Option<(f64, f64)>,
-    /// In T.
+    /// Ages are in units of the interval T.
     pub mean_age: f64,
     pub p99_age: f64,
-    /// Until none of the watchers offers a host that crashed: the mean of all crashes.
+    /// The mean time from a crash until no sampled host lists the crashed host as available.
     pub crash_seconds: f64,
     interval: Duration,
     seconds: f64,
@@ -60,20 +60,20 @@ pub struct Figures {
     offered: Vec<(f64, f64)>,
 }
 
-/// Hosts, wherever their time passes.
+/// A fleet that runs in real or virtual time.
 trait Hosts {
     fn pass(&mut self, span: Duration);
-    /// Since the last one was started.
+    /// The time since the last host was started.
     fn elapsed(&self) -> Duration;
-    /// Whether each of the first `watchers` offers all.
+    /// Whether each of the first `watchers` hosts lists all hosts as available.
     fn is_whole(&self, watchers: usize) -> bool;
-    /// Bytes of each host so far.
+    /// The cumulative bytes sent by each host.
     fn sent(&self) -> Vec<u64>;
-    /// Of the others that a host shows, in hundredths of a second.
+    /// The ages of the peers in the table of host `who`, in hundredths of a second.
     fn ages(&self, who: usize) -> Vec<u64>;
     fn crash(&mut self, place: usize);
     fn offers(&self, who: usize, place: usize) -> bool;
-    /// Seconds on a processor, and MiB of memory, of all together.
+    /// The total CPU time in seconds and resident memory in MiB of all hosts.
     fn usage(&mut self) -> Option<(f64, f64)>;
 }
 
@@ -85,11 +85,11 @@ struct Daemons {
 struct Simulated {
     fleet: Fleet,
     count: usize,
-    /// When the last one was started.
+    /// The time at which the last host was started.
     start: Duration,
 }
 
-/// A lab whose daemons are to tell their load each `interval`.
+/// Creates a lab whose daemons report every `interval`, without starting them.
 pub fn lab(count: usize, interval: Duration) -> Lab {
     let mut lab = Lab::seeded(count, SEEDS.min(count));
     for host in lab.hosts_mut() {
@@ -99,7 +99,7 @@ pub fn lab(count: usize, interval: Duration) -> Lab {
     lab
 }
 
-/// Starts all daemons. Says when the last one was started, and how long that took.
+/// Starts all daemons. Returns the time at which the startup ended, and its duration.
 pub fn start(lab: &mut Lab) -> (Instant, Duration) {
     let begin = Instant::now();
     let meeting = if lab.hosts().len() > AT_ONCE { MEETING } else { Duration::ZERO };
@@ -110,14 +110,14 @@ pub fn start(lab: &mut Lab) -> (Instant, Duration) {
     (Instant::now(), begin.elapsed())
 }
 
-/// The same in virtual time.
+/// Creates a simulated fleet whose hosts start within `start`, and runs it for that long.
 pub fn simulated(count: usize, interval: Duration, start: Duration) -> Fleet {
     let mut fleet = Fleet::new(1).interval(interval).seeds(SEEDS.min(count)).start_within(start).hosts(count);
     fleet.run(start);
     fleet
 }
 
-/// Of real daemons, and of the same fleet in virtual time: as long a start, and hosts that say the same of themselves.
+/// Measures real daemons, then a simulated fleet with the same startup duration and the same metrics.
 pub fn of_both(count: usize, interval: Duration) -> [Figures; 2] {
     let mut lab = lab(count, interval);
     let (started, start) = self::start(&mut lab);
@@ -132,7 +132,7 @@ pub fn of_both(count: usize, interval: Duration) -> [Figures; 2] {
     [real, look(&mut Simulated { fleet, count, start }, count, interval)]
 }
 
-/// What makes reports of the size that this daemon's have.
+/// Returns metrics that give a simulated host's reports the same size as this daemon's.
 fn reported(view: &HostView) -> HostFacts {
     let HostView { load1_hundredths, memory_available_mib, cores, memory_total_mib, .. } = *view;
     let load = Load { load1_hundredths, memory_available_mib };
@@ -152,7 +152,7 @@ fn look(hosts: &mut dyn Hosts, count: usize, interval: Duration) -> Figures {
     let known_seconds = hosts.elapsed().as_secs_f64();
     hosts.pass(interval * 6);
 
-    // Nobody asks them anything meanwhile.
+    // Measure traffic and CPU time without any queries.
     let (begin, before, busy) = (hosts.elapsed(), hosts.sent(), hosts.usage());
     let steps = (30.0 / interval.as_secs_f64()).ceil().max(8.0) as usize;
     let mut totals = vec![before.iter().sum::<u64>()];
@@ -177,7 +177,7 @@ fn look(hosts: &mut dyn Hosts, count: usize, interval: Duration) -> Figures {
     }
     ages.sort_by(f64::total_cmp);
 
-    // One of few is not missed by many.
+    // In a small fleet, crash fewer hosts so that enough remain to observe the crashes.
     let crashes = CRASHES.min(count.saturating_sub(watchers).max(1)).min(count - 1);
     let watchers = watchers.min(count - crashes);
     let noticed: Vec<Vec<f64>> = (0..crashes).map(|crash| noticed(hosts, count, watchers, count - 1 - crash)).collect();
@@ -203,9 +203,9 @@ fn look(hosts: &mut dyn Hosts, count: usize, interval: Duration) -> Figures {
     }
 }
 
-/// After how many seconds each watcher no longer offers the host at `place`, which crashes.
+/// Crashes the host at `place` and returns the seconds that each watcher takes to exclude it.
 fn noticed(hosts: &mut dyn Hosts, count: usize, watchers: usize, place: usize) -> Vec<f64> {
-    // Not in step with anything.
+    // Vary the delay so that crashes are not synchronized with any timer.
     hosts.pass(Duration::from_millis(1_700 + 130 * (place as u64 % 10)));
     hosts.crash(place);
     let begin = hosts.elapsed();
@@ -221,7 +221,7 @@ fn noticed(hosts: &mut dyn Hosts, count: usize, watchers: usize, place: usize) -
     noticed.into_iter().flatten().collect()
 }
 
-/// The share of the ages in each tenth of T.
+/// Returns a normalized histogram of the sorted `ages`, with bins of T / 10.
 fn shares(ages: &[f64]) -> Vec<f64> {
     let mut shares = vec![0.0; ages.last().map_or(0, |oldest| (oldest * 10.0) as usize + 1)];
     ages.iter().for_each(|age| shares[(age * 10.0) as usize] += 1.0 / ages.len() as f64);
@@ -229,7 +229,7 @@ fn shares(ages: &[f64]) -> Vec<f64> {
 }
 
 impl Figures {
-    /// As it is drawn.
+    /// Returns the chart data, with `name` as the legend label.
     pub fn plotted<'a>(&'a self, name: &'a str) -> PlottedRun<'a> {
         PlottedRun {
             name,
@@ -316,25 +316,25 @@ impl Hosts for Simulated {
     }
 }
 
-/// Seconds on a processor.
+/// User (`own`) and system (`kernel`) CPU time in seconds.
 #[derive(Clone, Copy, Debug)]
 pub struct Processor {
     pub own: f64,
     pub kernel: f64,
 }
 
-/// What all daemons have used so far.
+/// Returns the cumulative CPU time of all daemons.
 pub fn processor(lab: &mut Lab) -> Processor {
     let used: Vec<[f64; 2]> = lab.hosts_mut().iter_mut().map(used).collect();
     let sum = |which: usize| used.iter().map(|used| used[which]).sum::<f64>() / TICKS;
     Processor { own: sum(0), kernel: sum(1) }
 }
 
-/// Ticks of its own and in the kernel.
+/// Returns the daemon's user and system CPU time in clock ticks.
 fn used(host: &mut Host) -> [f64; 2] {
     let text = fs::read_to_string(format!("/proc/{}/stat", host.daemon().pid())).unwrap();
     let (_, fields) = text.rsplit_once(')').unwrap();
-    // utime and stime: fields 14 and 15, where the name is the second (proc_pid_stat(5)).
+    // utime and stime are fields 14 and 15; the command name is field 2 (proc_pid_stat(5)).
     let mut fields = fields.split_whitespace().skip(11).map(|field| field.parse().unwrap());
     [fields.next().unwrap(), fields.next().unwrap()]
 }

@@ -8,18 +8,20 @@ use std::time::Duration;
 use crate::fleets;
 use crate::world::Wiretap;
 
-/// What a start needs is over after a minute, as in `benches/gossip/wires.rs`; where one machine starts more than a hundred it takes longer.
+/// The warm-up time. Startup traffic ends within a minute, as in `benches/gossip/wires.rs`, but takes longer if one
+/// machine runs more than 100 daemons.
 const BEGIN: Duration = Duration::from_secs(60);
 const BEGIN_OF_MANY: Duration = Duration::from_secs(240);
 const SPAN: Duration = Duration::from_secs(40);
 
-/// A kernel has one table for all its networks. With as much room for each of them it is that of so many machines.
+/// The default neighbour table thresholds. All network namespaces share one table, so the thresholds are multiplied by
+/// the number of hosts to model separate machines.
 const THRESHOLDS: [(&str, usize); 3] = [("gc_thresh1", 128), ("gc_thresh2", 512), ("gc_thresh3", 1_024)];
 
-/// Ethernet's type of ARP, and where it is in a frame.
+/// The EtherType of ARP.
 const ARP: [u8; 2] = [0x08, 0x06];
 
-/// What passes at one host of the lab, and what the simulator says of the same fleet.
+/// Prints the frame rates at one host and the largest neighbour table, compared with the simulator's results.
 pub fn run(count: usize, interval: Duration) -> ExitCode {
     let _room = Room::for_hosts(count);
     let begin = if count > fleets::AT_ONCE { BEGIN_OF_MANY } else { BEGIN };
@@ -49,10 +51,11 @@ pub fn run(count: usize, interval: Duration) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// ARP broadcasts, other ARP frames and IP frames in a second.
+/// Returns the ARP broadcasts, other ARP frames and IP frames per second.
 fn heard(tap: &mut Wiretap) -> (f64, f64, f64) {
     let mut counts = [0usize; 3];
-    // The same question comes again after a second (RETRANS_TIME), and is another frame then.
+    // An ARP request is retransmitted after a second (RETRANS_TIME). Capture in shorter windows so that each
+    // retransmission counts as a separate frame.
     for _ in 0..SPAN.as_secs() * 2 {
         for frame in tap.frames(Duration::from_millis(500)) {
             let kind = match (frame[12..14] == ARP, frame[..6] == [0xFF; 6]) {
@@ -67,12 +70,12 @@ fn heard(tap: &mut Wiretap) -> (f64, f64, f64) {
     (broadcasts, others, datagrams)
 }
 
-/// Entries in the table of the calling thread's network.
+/// Counts the ARP entries in the calling thread's network namespace.
 fn neighbours() -> usize {
     fs::read_to_string("/proc/thread-self/net/arp").unwrap().lines().skip(1).count()
 }
 
-/// Room for neighbours; what the kernel had comes back when this value goes.
+/// Raises the kernel's neighbour table thresholds, and restores them on drop.
 struct Room([(&'static str, String); 3]);
 
 impl Room {

@@ -8,8 +8,9 @@
 //!     cargo bench --bench lab -- start 200 20      the CPU cost of a simultaneous start
 //!     cargo bench --bench lab -- overload 100 5    a load of ten per core for a minute
 //!
-//! Bytes are counted at the bridge and include Ethernet framing. CPU and bytes are measured without queries; then ages are
-//! sampled and a dozen hosts are killed. The daemons read a minimal synthetic /proc; `benches/compare/run` uses the real one.
+//! Bytes are counted at the bridge and include Ethernet framing. CPU and bytes are measured without queries; then ages
+//! are sampled and a dozen hosts are killed. The daemons read a minimal synthetic /proc; `benches/compare/run` uses the
+//! real one.
 //!
 //! `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded or the simulator differs by more than 15 %.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
@@ -37,7 +38,7 @@ use world::{Host, Namespace};
 /// The largest accepted relative difference between the daemons and the simulator.
 const OFF_MAX: f64 = 0.15;
 
-/// A line of the targets; what has none is infinite.
+/// One set of limits or goals. A metric without a target is `NONE`.
 #[derive(Clone, Copy, Debug)]
 struct Target {
     known_seconds: f64,
@@ -50,7 +51,7 @@ struct Target {
 
 const NONE: f64 = f64::INFINITY;
 
-/// Required and target values for so many hosts with this interval.
+/// Returns the limits and the goals for a fleet size and an interval.
 fn targets(hosts: usize, seconds: u64) -> [(&'static str, Target); 2] {
     let known = if hosts <= 10 {
         1.0
@@ -80,7 +81,7 @@ fn targets(hosts: usize, seconds: u64) -> [(&'static str, Target); 2] {
     [("limit", must), ("goal", goal)]
 }
 
-/// What is measured of so many hosts with such an interval, where its name is said.
+/// A measurement that is selected by name on the command line and takes the number of hosts and the interval.
 type Measurement = fn(usize, Duration) -> ExitCode;
 const NAMED: [(&str, Measurement); 3] = [("wires", lookups::run), ("start", busy::start), ("overload", busy::overload)];
 
@@ -136,7 +137,7 @@ fn main() -> ExitCode {
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Says what the daemons have, of what the simulator says.
+/// Prints the ratios of real to simulated results, and returns whether all are within `OFF_MAX` of 1.
 fn is_near(real: &Figures, simulated: &Figures) -> bool {
     let of = |figure: fn(&Figures) -> f64| figure(real) / figure(simulated);
     let ratios = [
@@ -150,7 +151,7 @@ fn is_near(real: &Figures, simulated: &Figures) -> bool {
     ratios.iter().all(|(_, ratio)| (ratio - 1.0).abs() <= OFF_MAX)
 }
 
-/// In MiB.
+/// Returns the daemon's resident memory in MiB.
 fn resident_of(host: &mut Host) -> f64 {
     let text = fs::read_to_string(format!("/proc/{}/status", host.daemon().pid())).unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
@@ -164,7 +165,8 @@ fn print(hosts: usize, seconds: u64, name: &str, figures: &Figures) {
         None => ["", ""].map(str::to_owned),
     };
     println!(
-        "{hosts:>4} {seconds:>4}  {name:<10} {known_seconds:>9.2} {bytes:>9.0} {most_bytes:>9.0} {cpu:>8} {memory:>8} {mean_age:>9.2} {p99_age:>9.2} {crash_seconds:>9.2}"
+        "{hosts:>4} {seconds:>4}  {name:<10} {known_seconds:>9.2} {bytes:>9.0} {most_bytes:>9.0} {cpu:>8} {memory:>8} \
+         {mean_age:>9.2} {p99_age:>9.2} {crash_seconds:>9.2}"
     );
 }
 
@@ -174,12 +176,13 @@ fn print_target(hosts: usize, seconds: u64, name: &str, target: Target) {
     let [known_seconds, bytes, cpu, memory, mean_age, p99_age] =
         [known_seconds, bytes, cpu, memory, mean_age, p99_age].map(text);
     println!(
-        "{hosts:>4} {seconds:>4}  {name:<10} {known_seconds:>9} {bytes:>9} {:>9} {cpu:>8} {memory:>8} {mean_age:>9} {p99_age:>9}",
+        "{hosts:>4} {seconds:>4}  {name:<10} {known_seconds:>9} {bytes:>9} {:>9} {cpu:>8} {memory:>8} \
+         {mean_age:>9} {p99_age:>9}",
         ""
     );
 }
 
-/// What is above its target.
+/// Returns the names of the metrics that exceed their targets.
 fn missed(figures: &Figures, target: Target) -> Vec<&'static str> {
     let (cpu, memory) = figures.cpu_and_memory.unwrap_or_default();
     let pairs = [

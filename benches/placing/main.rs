@@ -1,8 +1,9 @@
 //! `cargo bench --bench placing` simulates the same jobs placed by different metrics, and prints their slowdown.
 //!
 //! Jobs arrive at thirty unequal hosts singly or in bursts, alongside jobs that peermon did not place. Hosts report the
-//! 1-minute load, the mean run queue and CPU pressure every interval, and early after a large change. Each client applies the
-//! real ranking code to those reports and its own pending jobs. Time is virtual, so the results are repeatable.
+//! 1-minute load, the mean run queue and CPU pressure every interval, and early after a large change. Each client
+//! applies the real ranking code to those reports and its own pending jobs. Time is virtual, so the results are
+//! repeatable.
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
 use std::collections::VecDeque;
@@ -13,24 +14,24 @@ use peermon::placement::{Criteria, Policy, pick};
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
-/// Steps of the invented clock, in seconds.
+/// The simulation time step, in seconds.
 const STEP: f64 = 0.1;
 
-/// One run.
+/// The simulated duration of one run.
 const SECONDS: f64 = 3_600.0;
 
-/// What the hosts have.
+/// Core counts, assigned to the hosts in rotation.
 const CORES: [u32; 6] = [4, 4, 8, 8, 16, 32];
 const HOSTS: usize = 30;
 
-/// How busy all are together, of which part nobody placed.
+/// The fleet's mean utilization, and the share of that work that peermon does not place.
 const BUSY: f64 = 0.7;
 const UNPLACED: f64 = 0.3;
 
-/// Who places: each knows only what it has placed itself.
+/// The number of daemons that place jobs. Each knows only its own placements.
 const DAEMONS: usize = 6;
 
-/// By what hosts are judged.
+/// The metric or rule that selects a host.
 #[derive(Clone, Copy, PartialEq)]
 enum Figure {
     Load1,
@@ -38,15 +39,15 @@ enum Figure {
     Pressure,
     Random,
     InTurn,
-    /// A scheduler that knows all.
+    /// A central scheduler that knows the current number of jobs on every host.
     Present,
 }
 
-/// One way to place.
+/// A placement strategy.
 struct Way {
     name: &'static str,
     figure: Figure,
-    /// In how many seconds what was sent is believed to show.
+    /// The decay time constant of a pending job's weight, in seconds. `None` ignores pending jobs.
     pending: Option<f64>,
 }
 
@@ -77,15 +78,15 @@ struct Host {
     load1: f64,
     pressure: f64,
     queue: VecDeque<f64>,
-    /// What others know: load, run queue, pressure.
+    /// The last reported load, run queue and pressure.
     told: [f64; 3],
     report_due: f64,
-    /// By whom something was sent there, and when.
+    /// The daemon and time of each recent placement on this host.
     sent: Vec<(usize, f64)>,
 }
 
 impl Host {
-    /// What its kernel says of this moment.
+    /// Returns the current 1-minute load, mean run queue and pressure.
     fn figures(&self) -> [f64; 3] {
         let recent = self.queue.iter().sum::<f64>() / self.queue.len().max(1) as f64;
         [self.load1, recent, self.pressure]
@@ -126,7 +127,7 @@ impl Host {
         let load = match way.figure {
             Figure::Load1 => self.told[0],
             Figure::Recent => self.told[1],
-            // The cost is per core: all of the time is as bad as twice the jobs that there is room for.
+            // The cost is per core, so treat 100 % pressure as two jobs per core.
             Figure::Pressure => self.told[2] / 100.0 * self.cores * 2.0,
             Figure::Present => self.jobs.len() as f64,
             Figure::Random | Figure::InTurn => 0.0,
@@ -138,7 +139,7 @@ impl Host {
         let address = [10, 0, 0, id as u8 + 1].into();
         HostView {
             id: NodeId::derive(address, 1288, 0),
-            name: format!("n{id}").parse().expect("a name"),
+            name: format!("n{id}").parse().expect("the host name is valid"),
             address,
             addresses: vec![address],
             port: 1288,
@@ -159,18 +160,18 @@ impl Host {
     }
 }
 
-/// What comes: processor time of a job in seconds, on average, and how many come together.
+/// A workload: the mean CPU time of a job in seconds, and the number of jobs that arrive together.
 #[derive(Clone, Copy)]
 struct Load {
     work: f64,
     burst: usize,
 }
 
-/// How many times as long each job took as on an idle host.
+/// Returns the slowdown of each completed job that was placed, relative to an idle host.
 fn run(way: &Way, interval: f64, load: Load, seed: u64) -> Vec<f64> {
     let Load { work: usual, burst } = load;
     let mut dice = Pcg64::seed_from_u64(seed);
-    // What is drawn while choosing changes nothing of what comes.
+    // Placement uses a separate random generator, so that every strategy gets the same arrivals.
     let mut choice = Pcg64::seed_from_u64(seed ^ 0xffff);
     let unit = |dice: &mut Pcg64| dice.random_range(1e-9..1.0_f64);
     let mut hosts: Vec<Host> = (0..HOSTS)
@@ -193,7 +194,7 @@ fn run(way: &Way, interval: f64, load: Load, seed: u64) -> Vec<f64> {
         let now = step as f64 * STEP;
         while next_other <= now {
             next_other += -unit(&mut dice).ln() / rate(UNPLACED);
-            // Who does not ask sits where he always sits.
+            // Jobs that bypass peermon land on a random host, regardless of its load.
             let place = dice.random_range(0..HOSTS);
             let work = -unit(&mut dice).ln() * usual;
             hosts[place].jobs.push(Job { left: work, work, began: now, is_placed: false });
@@ -212,7 +213,7 @@ fn run(way: &Way, interval: f64, load: Load, seed: u64) -> Vec<f64> {
                         let delta = if way.figure == Figure::Present { 0.0 } else { Policy::CPU_DELTA };
                         let criteria = Criteria::all(Policy::Balanced { delta });
                         let best = pick(&views, &criteria, 1, choice.next_u64())[0].id;
-                        views.iter().position(|view| view.id == best).expect("one of them")
+                        views.iter().position(|view| view.id == best).expect("the chosen host is a candidate")
                     }
                 };
                 hosts[place].jobs.push(Job { left: work, work, began: now, is_placed: true });
@@ -228,7 +229,6 @@ fn run(way: &Way, interval: f64, load: Load, seed: u64) -> Vec<f64> {
 }
 
 fn main() {
-    // Cargo passes `--bench`.
     let seeds = if env::args().any(|argument| argument == "--quick") { 1 } else { 5 };
     println!("slowdown relative to an idle host: mean, p95");
     let runs = [(5.0, 1), (5.0, 20), (20.0, 1), (20.0, 20)];

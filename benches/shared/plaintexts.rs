@@ -1,6 +1,7 @@
-//! What a hostile holder of the key would send to keep a decoder busy.
+//! Plaintexts that an attacker with the cluster key could send to waste decoding time.
 
-/// What costs most for its bytes: the smallest items, the deepest nesting, the most elements.
+/// Returns named inputs with a high decoding cost per byte (the smallest items, the deepest nesting, the most
+/// elements), and two malformed ones.
 pub fn hostile() -> Vec<(&'static str, Vec<u8>)> {
     let in_unknown_records = |item: &[u8]| {
         let mut content = vec![0x00, 0x46, 1, 2, 3, 4, 5, 6, 0x01, 0x01];
@@ -21,7 +22,7 @@ pub fn hostile() -> Vec<(&'static str, Vec<u8>)> {
         ("hostile: trailing small items", in_unknown_records(&[0x00])),
         ("hostile: trailing nested arrays", in_unknown_records(&[0x81, 0x81, 0x81, 0x81, 0x00])),
         ("hostile: a list of ids", ids),
-        ("hostile: a false length", vec![0x82, 0x01, 0x9b, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]),
+        ("hostile: an oversized length", vec![0x82, 0x01, 0x9b, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]),
         ("hostile: noise", (0..1_168u32).map(|byte| (byte.wrapping_mul(2_654_435_761) >> 24) as u8).collect()),
     ]
 }

@@ -10,7 +10,7 @@
 //! - `net`: `peermon net` on twenty hosts, each with its own sshd. Needs root.
 //!
 //! `PEERMON_BINARY` selects the executable. Exits 1 if a limit is exceeded.
-#![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a bench measures")]
+#![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/support/command.rs"]
@@ -18,7 +18,7 @@ mod command;
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/support/fake_daemon.rs"]
 mod fake_daemon;
-#[allow(dead_code, reason = "shared with the bench of queries")]
+#[allow(dead_code, reason = "shared with the query benchmark")]
 #[path = "../filled/mod.rs"]
 mod filled;
 #[path = "../../tests/world/rush/fleet.rs"]
@@ -81,7 +81,7 @@ fn main() -> ExitCode {
     if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// `--where` in the largest table.
+/// Times a `--where` filter on the largest possible table.
 fn filter() -> bool {
     const HOSTS: usize = 16_384;
     let few: Vec<HostView> = (1..=20).flat_map(fleet::fleet).map(rows::talkative).collect();
@@ -99,7 +99,7 @@ fn filter() -> bool {
     true
 }
 
-/// Each rule beside the scheduler, over all seeds.
+/// Compares each placement rule with the central scheduler over all seeds.
 fn rush() -> bool {
     println!("50 users, 100 hosts, 20 fleets: cost relative to a central scheduler, and users on the busiest host");
     println!("{:<22} {:>10} {:>10} {:>10} {:>10}   limits", "", "mean cost", "worst cost", "max users", "relative");

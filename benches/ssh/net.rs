@@ -1,4 +1,4 @@
-//! `peermon net up` of twenty hosts, each with an sshd, a home and a `/tmp` of its own.
+//! Times `peermon net` on twenty hosts, each with its own sshd and `/tmp`, with separate and shared home directories.
 
 use std::time::Instant;
 
@@ -6,7 +6,7 @@ use super::village::{Homes, Village};
 
 const HOSTS: usize = 20;
 
-/// What is aimed at, copy included.
+/// The goal for `peermon net up`, including the time to copy the executable.
 const GOAL_SECONDS: f64 = 15.0;
 
 pub fn up_of_twenty() -> bool {

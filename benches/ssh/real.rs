@@ -1,4 +1,4 @@
-//! Fifty smarterSSH within two seconds, with a demo's real daemons.
+//! Starts fifty smarterSSH processes within two seconds against the real daemons of `peermon demo`.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -15,7 +15,7 @@ use super::filled::binary;
 const HOSTS: usize = 16;
 const USERS: u32 = 50;
 
-/// From one start to the next.
+/// The time between process starts.
 const PAUSE: Duration = Duration::from_millis(35);
 
 struct Demo {
@@ -49,7 +49,7 @@ impl Demo {
 
 impl Drop for Demo {
     fn drop(&mut self) {
-        // As Ctrl-C does, so that its daemons and folders go too.
+        // Send SIGINT so that the demo stops its daemons and removes its directories.
         let pid = nix::unistd::Pid::from_raw(self.child.id().try_into().unwrap());
         let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT);
         let _ = self.child.wait();

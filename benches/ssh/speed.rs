@@ -20,10 +20,10 @@ const RUNS: usize = 60;
 /// A command that waits for a timeout varies little, so fewer runs suffice.
 const STALLED_RUNS: usize = 10;
 
-/// Where a tmpfs is on every Linux machine.
+/// The standard tmpfs mount on Linux.
 const TMPFS: &str = "/dev/shm";
 
-/// A port on which every loopback address greets as sshd does, and hangs up.
+/// Starts a server that sends an SSH banner and disconnects, and returns its port. It serves every loopback address.
 fn open_port() -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -33,10 +33,10 @@ fn open_port() -> u16 {
     port
 }
 
-/// In the place of ssh: ends at once, where ssh would have begun. `-G` is ssh's own.
+/// A stand-in for ssh that exits immediately. It passes `-G` (print the configuration) to the real ssh.
 const ENDS: &str = "#!/bin/sh\n[ \"$1\" != -G ] || exec ssh \"$@\"\n";
 
-/// What is run, and its goal in milliseconds.
+/// A command to time, and its goal in milliseconds.
 struct Row<'a> {
     what: &'a str,
     program: &'a Path,
@@ -44,7 +44,8 @@ struct Row<'a> {
     goal: Option<f64>,
 }
 
-/// Gives this thread a private network whose name server is 127.0.0.1, so that the machine's DNS does not affect the times.
+/// Gives this thread a private network whose name server is 127.0.0.1, so that the machine's DNS does not affect the
+/// times.
 fn isolate() -> Result<(), Box<dyn Error>> {
     const NONE: Option<&str> = None;
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS)?;
@@ -98,7 +99,7 @@ fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
     let ends = home.path().join("ends");
     fs::write(&ends, ENDS).unwrap();
     fs::set_permissions(&ends, Permissions::from_mode(0o755)).unwrap();
-    // The daemon is asked, ssh is asked for its settings, a host greets, and its connection is handed over.
+    // This command queries the daemon, reads ssh's settings, waits for a host's banner and hands over the connection.
     let to_exec = vec!["ssh", "--exclude-self", "-F", "none", "-o", &option];
     let by_address = [&to_exec[..], &["-I"]].concat();
     let mpigen = vec!["mpigen", "-n", "100", "-q", file];
@@ -132,7 +133,7 @@ fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
         assert!(output.status.success() || row.program == ssh && disconnected, "{}: {stderr}", row.what);
         elapsed.as_secs_f64() * 1e3
     };
-    // One of each in turn, so that all of them meet the same noise.
+    // Interleave the commands so that background noise affects them equally.
     let rounds: Vec<Vec<f64>> = (0..RUNS).map(|_| rows.iter().map(run).collect()).collect();
     let times = |of: &dyn Fn(&[f64]) -> f64| {
         let mut times: Vec<f64> = rounds.iter().map(|round| of(round)).collect();
@@ -143,7 +144,7 @@ fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
     for (place, row) in rows.iter().enumerate() {
         print(row.what, &times(&|round| round[place]), floor, row.goal);
     }
-    // The shell was run twice: once to ask ssh.
+    // Subtract two runs of the stand-in script: one for `ssh -G` and one for the final exec.
     let exec = times(&|round| round[3] - 2.0 * round[2]);
     print("smarterSSH -I, until it executes ssh", &exec, floor, Some(goal));
     let longer = times(&|round| round[7] - round[6]);
