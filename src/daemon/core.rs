@@ -3,13 +3,13 @@
 //! It also tracks changes of the clock, addresses and host name. It never blocks on a file or a client: `sensors`
 //! samples metrics, `reload` reads files, and clients get snapshots.
 
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crossbeam::channel::{Receiver, Sender};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::poll::PollTimeout;
 use tracing::{debug, error, info, warn};
 
 use super::clients::snapshot::{ProbeResults, Snapshot, SnapshotRequest};
@@ -35,6 +35,7 @@ use crate::facts::{self, HostFacts, Presence, Teller};
 use crate::gossip::Input;
 use crate::model::{Destination, Further, Message, NodeId, PastTalk, Row, Timestamp};
 use crate::os::clock::{self, JumpWatch};
+use crate::os::poller::Poller;
 use crate::os::sockets::ReceiveBuffer;
 
 /// Longest poll. Kernel timers stop during suspend, so this bounds the delay of the first report after a resume.
@@ -113,28 +114,25 @@ pub(super) struct Core {
 }
 
 impl Core {
-    /// Runs until [`CoreCommand::Stop`].
-    pub fn run(mut self) {
+    /// Runs until [`CoreCommand::Stop`]. `files` is the limit on open files.
+    pub fn run(mut self, files: u64) {
         let mut buffer = ReceiveBuffer::default();
         let mut periodic = Periodic::new(clock::now(), self.settings.interval.get());
         let (sockets, waker) = (Arc::clone(&self.transport.sockets), Arc::clone(&self.waker));
-        let descriptors = sockets.descriptors().chain([waker.as_fd()]);
-        let mut polled: Vec<PollFd<'_>> = descriptors.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+        let descriptors: Vec<BorrowedFd<'_>> = sockets.descriptors().chain([waker.as_fd()]).collect();
+        let mut poller = poller(&descriptors, files);
         loop {
-            // After a signal or a temporary lack of memory, any descriptor may be ready.
-            let failed = poll(&mut polled, self.timeout(&periodic)).is_err();
-            let has = |fd: &PollFd<'_>, event| failed || fd.revents().is_none_or(|events| events.contains(event));
-            let is_woken = polled.last().is_some_and(|fd| has(fd, PollFlags::POLLIN));
+            let ready = poller.wait(self.timeout(&periodic));
+            let (is_woken, has_errors) = (ready.has_input(descriptors.len() - 1), ready.has_errors);
             if is_woken {
                 waker.clear();
             }
             self.shared.note_move(self.is_cut_off());
-            let has_errors = polled.iter().any(|fd| has(fd, PollFlags::POLLERR));
             if has_errors {
                 self.transport.receive_errors(&mut buffer);
             }
             // An error that is not in the error queue is cleared only by a read.
-            self.transport.go_on(&mut buffer, |index| has_errors || has(&polled[index], PollFlags::POLLIN));
+            self.transport.go_on(&mut buffer, |index| has_errors || ready.has_input(index));
             while is_woken && let Ok(command) = self.commands.try_recv() {
                 match command {
                     CoreCommand::FilesRead(read) => self.end_reload(&mut periodic, read),
@@ -447,6 +445,19 @@ impl Core {
         self.follow_name();
         Ok(())
     }
+}
+
+/// Uses epoll if a descriptor can be spared for it.
+fn poller<'a>(descriptors: &[BorrowedFd<'a>], files: u64) -> Poller<'a> {
+    let epoll = if files < startup::FILES_TO_SPARE {
+        Err(format!("the limit of {files} open files leaves none for epoll"))
+    } else {
+        Poller::epoll(descriptors).map_err(|error| format!("cannot use epoll: {error}"))
+    };
+    epoll.unwrap_or_else(|why| {
+        info!("waiting with poll, which uses more CPU: {why}");
+        Poller::poll(descriptors)
+    })
 }
 
 /// Deadlines and state of the housekeeping tasks.

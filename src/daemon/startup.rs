@@ -28,6 +28,9 @@ use crate::session::Keyring;
 /// File descriptors needed for the maximum number of clients.
 const FILES_WANTED: u64 = 2_048;
 
+/// Below this limit, descriptors that only save CPU time are left for sampling and clients.
+pub(super) const FILES_TO_SPARE: u64 = 64;
+
 /// Why a daemon did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {

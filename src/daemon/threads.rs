@@ -197,7 +197,7 @@ impl Threads {
         let _ = resolver.send(seeds::ResolverRequest::Machines(machines));
         let (held, goodbye) = channel::bounded::<()>(0);
         spawn("core", move || {
-            core.run();
+            core.run(most_files);
             drop(held);
         })?;
         Ok(Self { commands, reload, goodbye, tidied, stop, clients_waker })

@@ -15,6 +15,7 @@ pub mod netlink;
 pub mod new_file;
 pub mod parent;
 pub mod peer;
+pub mod poller;
 pub mod privileges;
 pub mod probe;
 pub mod processes;

@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use tracing::info;
 
+use crate::daemon::startup::FILES_TO_SPARE;
 use crate::model::Timestamp;
 use crate::os::netlink::NetworkChanges;
-
-/// Below this limit on open files, the descriptor is left for sampling and clients.
-const FILES_MIN: u64 = 64;
 
 /// Scans that must confirm the current address. The kernel announces some changes before it has completed them.
 const CONFIRMATIONS: u8 = 2;
@@ -31,7 +29,7 @@ pub(crate) struct ScanGate {
 impl ScanGate {
     /// Subscribes to changes, or logs why that is not possible. `files` is the limit on open files.
     pub fn subscribe(files: u64) -> Self {
-        let changes = if files < FILES_MIN {
+        let changes = if files < FILES_TO_SPARE {
             Err(format!("the limit of {files} open files leaves none for netlink"))
         } else {
             NetworkChanges::subscribe().map_err(|error| format!("cannot use AF_NETLINK: {error}"))

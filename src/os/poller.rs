@@ -1,0 +1,105 @@
+//! Waits on a fixed set of descriptors. epoll is preferred, because `poll` registers with each of them on every wait.
+
+use std::os::fd::BorrowedFd;
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
+
+/// Watches up to 64 descriptors for input and errors. Each is identified by its position in the list.
+#[derive(Debug)]
+pub enum Poller<'a> {
+    /// The instance, and room for one event per descriptor.
+    Epoll(Epoll, Vec<EpollEvent>),
+    /// Needs no descriptor of its own.
+    Poll(Vec<PollFd<'a>>),
+}
+
+/// The result of a wait.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Ready {
+    /// One bit per descriptor.
+    input: u64,
+    /// Whether any descriptor may have an error pending.
+    pub has_errors: bool,
+}
+
+impl<'a> Poller<'a> {
+    /// Waits with epoll.
+    pub fn epoll(descriptors: &[BorrowedFd<'a>]) -> nix::Result<Self> {
+        let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
+        for (index, descriptor) in (0..).zip(descriptors) {
+            epoll.add(descriptor, EpollEvent::new(EpollFlags::EPOLLIN, index))?;
+        }
+        Ok(Self::Epoll(epoll, vec![EpollEvent::empty(); descriptors.len()]))
+    }
+
+    /// Waits with `poll`.
+    #[must_use]
+    pub fn poll(descriptors: &[BorrowedFd<'a>]) -> Self {
+        Self::Poll(descriptors.iter().map(|descriptor| PollFd::new(*descriptor, PollFlags::POLLIN)).collect())
+    }
+
+    /// Blocks until a descriptor is ready or the time is up. After a signal or a temporary lack of memory, all are
+    /// reported as ready.
+    pub fn wait(&mut self, timeout: PollTimeout) -> Ready {
+        let mut ready = Ready::default();
+        let mut note = |index: u64, has_input: bool, has_error: bool| {
+            ready.input |= u64::from(has_input) << index;
+            ready.has_errors |= has_error;
+        };
+        let waited = match self {
+            Self::Epoll(epoll, events) => epoll.wait(events, timeout).map(|count| {
+                for event in &events[..count] {
+                    let has = |flag| event.events().contains(flag);
+                    note(event.data(), has(EpollFlags::EPOLLIN), has(EpollFlags::EPOLLERR));
+                }
+            }),
+            Self::Poll(descriptors) => poll(descriptors, timeout).map(|_| {
+                for (index, descriptor) in (0..).zip(descriptors.iter()) {
+                    let has = |flag| descriptor.revents().is_none_or(|events| events.contains(flag));
+                    note(index, has(PollFlags::POLLIN), has(PollFlags::POLLERR));
+                }
+            }),
+        };
+        waited.map_or(Ready { input: u64::MAX, has_errors: true }, |()| ready)
+    }
+}
+
+impl Ready {
+    /// Whether the descriptor at `index` may have input.
+    #[must_use]
+    pub fn has_input(self, index: usize) -> bool {
+        self.input >> index & 1 == 1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::UdpSocket;
+    use std::os::fd::AsFd;
+
+    use super::*;
+
+    #[test]
+    fn both_methods_report_input_and_errors() {
+        for uses_epoll in [true, false] {
+            let [idle, busy, closed] = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
+            let descriptors = [idle.as_fd(), busy.as_fd()];
+            let mut poller = if uses_epoll { Poller::epoll(&descriptors).unwrap() } else { Poller::poll(&descriptors) };
+            let patience = PollTimeout::from(30_000u16);
+            assert_eq!(poller.wait(PollTimeout::ZERO), Ready::default());
+
+            closed.send_to(b"x", busy.local_addr().unwrap()).unwrap();
+            let ready = poller.wait(patience);
+            assert_eq!((ready.has_input(0), ready.has_input(1), ready.has_errors), (false, true, false));
+            assert_eq!(poller.wait(PollTimeout::ZERO), ready, "input is reported until it is read");
+            busy.recv(&mut [0]).unwrap();
+
+            // A connected socket refuses datagrams from any other address.
+            closed.connect(busy.local_addr().unwrap()).unwrap();
+            idle.connect(closed.local_addr().unwrap()).unwrap();
+            idle.send(b"x").unwrap();
+            assert_eq!(poller.wait(patience), Ready { input: 0, has_errors: true });
+        }
+    }
+}
