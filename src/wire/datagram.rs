@@ -159,11 +159,22 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
     if !reader.is_empty() {
         return Err(DecodeError::Malformed);
     }
-    // This catches any other value that has two encodings, such as an explicit default for "offered".
+    if is_routine(&message) {
+        return Ok(message);
+    }
+    // This catches any other value that has two encodings.
     match encode(&message, PLAINTEXT_MAX).as_slice() {
         [again] if again == bytes => Ok(message),
         _ => Err(DecodeError::Malformed),
     }
+}
+
+/// Whether `message` is a heartbeat or consists of reports, as nearly all do. Their readers accept only one encoding.
+fn is_routine(message: &Message) -> bool {
+    if let Message::Handover { records, .. } | Message::Bundle { records } = message {
+        return records.iter().all(|record| matches!(record.value, Record::Report(_)));
+    }
+    matches!(message, Message::Heartbeat)
 }
 
 /// Writes the head of a message with `fields` fields, followed by those that `write` writes.

@@ -11,8 +11,8 @@ use super::limits::{PLAINTEXT_MAX, PLAINTEXT_MIN, REPORT_MAX, REQUEST_MAX};
 use super::samples::*;
 use crate::facts::HostFacts;
 use crate::model::{
-    Aged, Body, Card, Known, LABELS_MAX, Message, NETWORK_ADDRESSES_MAX, NodeId, Record, Report, Signed, UnknownRecord,
-    Version,
+    Aged, Body, Card, ChainLink, Known, LABELS_MAX, Message, NETWORK_ADDRESSES_MAX, NodeId, Record, Report, Signed,
+    UnknownRecord, Urgency, Version,
 };
 
 /// Cases per property, including in CI.
@@ -126,6 +126,26 @@ fn memory(message: &Message) -> usize {
             | Message::Claimed { .. }
             | Message::Past(_) => 0,
         }
+}
+
+/// `decode` does not check these messages by encoding them again.
+#[test]
+fn no_changed_or_inserted_byte_gives_routine_messages_a_second_encoding() {
+    let link = Some(ChainLink { link: [1; 7], mac: [2; 2] });
+    let reports = [report(), Report { not_offered: true, ..report() }, Report { not_offered: true, link, ..report() }];
+    let Message::Bundle { records } = bundle(reports.map(Record::Report).into()) else { unreachable!() };
+    let handover = Message::Handover { bits: 2, urgency: Urgency::Routine, records: records.clone() };
+    for message in [Message::Heartbeat, Message::Bundle { records }, handover] {
+        let original = encode(&message, PLAINTEXT_MAX).remove(0);
+        for (place, byte) in (0..original.len()).flat_map(|place| (0..=u8::MAX).map(move |byte| (place, byte))) {
+            for replaced in [0, 1] {
+                let bytes = [&original[..place], &[byte], &original[place + replaced..]].concat();
+                if let Ok(decoded) = decode(&bytes) {
+                    assert_eq!(encode(&decoded, PLAINTEXT_MAX), [bytes]);
+                }
+            }
+        }
+    }
 }
 
 #[test]

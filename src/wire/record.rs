@@ -155,7 +155,11 @@ pub(super) fn read(list: &mut Reader<'_>) -> Result<Aged<Record>, Fault> {
             let link = if content.is_bytes() { Some(read_link(&mut content)?) } else { None };
             let incarnation = if link.is_none() { content.uint()? } else { 0 };
             let version = Version { incarnation, sequence: content.uint()? };
-            let not_offered = content.is_bool() && content.bool()?;
+            // The flag is omitted unless it is set.
+            let not_offered = content.is_bool();
+            if not_offered && !content.bool()? {
+                return Err(Fault::Malformed);
+            }
             let card = content.uint()?;
             Record::Report(Report { id, version, card, not_offered, link, quick: read_body(content)? })
         }
