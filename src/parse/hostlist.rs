@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 use std::fmt::Display;
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use super::ValueError;
@@ -88,23 +89,52 @@ fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
     Ok(names)
 }
 
-/// Expands `1-3,07-10`. The first number of a range gives the width.
-pub(super) fn numbers(ranges: &str, entry: &str) -> Result<Vec<String>, ValueError> {
+/// Numbers that are padded with zeros to a width.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct NumberRange {
+    values: RangeInclusive<u64>,
+    width: usize,
+}
+
+impl NumberRange {
+    pub fn len(&self) -> usize {
+        (self.values.end() - self.values.start()) as usize + 1
+    }
+
+    /// Whether `text` is one of the numbers, with the right padding.
+    pub fn contains(&self, text: &str) -> bool {
+        text.parse().is_ok_and(|number| self.values.contains(&number) && self.padded(number) == text)
+    }
+
+    fn padded(&self, number: u64) -> String {
+        format!("{number:0width$}", width = self.width)
+    }
+}
+
+/// Expands `1-3,07-10`.
+fn numbers(list: &str, entry: &str) -> Result<Vec<String>, ValueError> {
+    Ok(ranges(list, entry)?.iter().flat_map(|range| range.values.clone().map(|number| range.padded(number))).collect())
+}
+
+/// Parses `1-3,07-10`. The first number of a range gives the width.
+pub(super) fn ranges(list: &str, entry: &str) -> Result<Vec<NumberRange>, ValueError> {
     let number = |text: &str| {
         let is_plain = text.len() <= ENTRY_MAX && text.bytes().all(|byte| byte.is_ascii_digit());
         text.parse::<u64>().ok().filter(|_| is_plain).ok_or_else(|| malformed(entry))
     };
-    let mut numbers = Vec::new();
-    for range in ranges.split(',') {
+    let (mut ranges, mut count) = (Vec::new(), 0);
+    for range in list.split(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         let width = first.trim().len();
         let (first, last) = (number(first.trim())?, number(last.trim())?);
-        if last.checked_sub(first).ok_or_else(|| malformed(entry))? >= (HOSTS_MAX - numbers.len()) as u64 {
+        if last.checked_sub(first).ok_or_else(|| malformed(entry))? >= (HOSTS_MAX - count) as u64 {
             return Err(too_many(entry));
         }
-        numbers.extend((first..=last).map(|number| format!("{number:0width$}")));
+        let range = NumberRange { values: first..=last, width };
+        count += range.len();
+        ranges.push(range);
     }
-    Ok(numbers)
+    Ok(ranges)
 }
 
 fn malformed(entry: &str) -> ValueError {

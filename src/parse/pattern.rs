@@ -1,22 +1,45 @@
 //! Shell patterns: `*`, `?`, `[a-c]` and `[!0-4]`. They match the whole text and ignore letter case.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::str::FromStr;
 
 use super::ValueError;
-use super::hostlist::{self, HOSTS_MAX};
+use super::hostlist::{self, HOSTS_MAX, NumberRange};
 
 /// A compiled pattern. Brackets with a numeric range or list, as in `node[8-12,20]`, match those numbers as a host list does.
 /// For single digits that is what a shell does too.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pattern(Vec<glob::Pattern>);
+pub struct Pattern {
+    /// Each list of numbers, with the shell pattern that precedes it.
+    numbered: Box<[(glob::Pattern, Vec<NumberRange>)]>,
+    rest: Box<glob::Pattern>,
+}
 
 impl Pattern {
     /// Whether all of `text` matches.
     #[must_use]
     pub fn matches(&self, text: &str) -> bool {
         let text = text.to_lowercase();
-        self.0.iter().any(|pattern| pattern.matches(&text))
+        // The offsets at which the next part of the pattern can begin.
+        let mut starts = BTreeSet::from([0]);
+        for (before, ranges) in &self.numbered {
+            let fits = |number: &Range<usize>| {
+                ranges.iter().any(|range| range.contains(&text[number.clone()]))
+                    && starts.range(..=number.start).any(|start| before.matches(&text[*start..number.start]))
+            };
+            starts = digit_spans(&text).filter(fits).map(|number| number.end).collect();
+        }
+        starts.iter().any(|start| self.rest.matches(&text[*start..]))
     }
+}
+
+/// Every substring that consists of digits.
+fn digit_spans(text: &str) -> impl Iterator<Item = Range<usize>> {
+    (0..text.len()).flat_map(|start| {
+        let digits = text.as_bytes()[start..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        (1..=digits).map(move |len| start..start + len)
+    })
 }
 
 impl FromStr for Pattern {
@@ -26,21 +49,24 @@ impl FromStr for Pattern {
         // The glob crate gives `**` a meaning for paths, and knows only `!` for negation.
         let mut chars: Vec<char> = text.to_lowercase().replace("[^", "[!").chars().collect();
         chars.dedup_by(|a, b| *a == '*' && *b == '*');
-        let mut globs = vec![String::new()];
+        let compile = |glob: &str| {
+            glob::Pattern::new(glob).map_err(|_| ValueError::of(text, "a valid pattern (such as gpu* or node[1-4])"))
+        };
+        let (mut numbered, mut glob, mut hosts) = (Vec::new(), String::new(), 1);
         for piece in String::from_iter(chars).split_inclusive(']') {
-            let range = piece.strip_suffix(']').and_then(|piece| piece.split_once('['));
-            let (before, parts) = match range.filter(|(_, inside)| is_number_list(inside)) {
-                Some((before, inside)) => (before, hostlist::numbers(inside, text)?),
-                None => (piece, vec![String::new()]),
+            let brackets = piece.strip_suffix(']').and_then(|piece| piece.split_once('['));
+            let Some((before, inside)) = brackets.filter(|(_, inside)| is_number_list(inside)) else {
+                glob += piece;
+                continue;
             };
-            if globs.len() * parts.len() > HOSTS_MAX {
+            let ranges = hostlist::ranges(inside, text)?;
+            hosts *= ranges.iter().map(NumberRange::len).sum::<usize>();
+            if hosts > HOSTS_MAX {
                 return Err(hostlist::too_many(text));
             }
-            globs =
-                globs.iter().flat_map(|glob| parts.iter().map(move |part| format!("{glob}{before}{part}"))).collect();
+            numbered.push((compile(&(std::mem::take(&mut glob) + before))?, ranges));
         }
-        let compiled: Result<_, _> = globs.iter().map(|glob| glob::Pattern::new(glob)).collect();
-        compiled.map(Self).map_err(|_| ValueError::of(text, "a valid pattern (such as gpu* or node[1-4])"))
+        Ok(Self { numbered: numbered.into(), rest: compile(&glob)?.into() })
     }
 }
 
@@ -63,11 +89,21 @@ mod tests {
             ("[A-C]?", "b1", "d1"),
             ("**a100*", "NVIDIA A100/80G", "a10"),
             ("node[8-12,20].*", "node11.lab", "node1.lab"),
+            ("n[08-10]", "n09", "n9"),
+            ("n[8-10]", "n10", "n09"),
+            ("*[10-12]?", "é9110", "é911é5"),
+            ("r[1-12][1-12]0", "r1110", "r13130"),
             ("", "", "a"),
         ] {
             let compiled: Pattern = pattern.parse().unwrap();
             assert!(compiled.matches(matching) && !compiled.matches(other), "{pattern}");
         }
         assert!("node[1".parse::<Pattern>().is_err() && "n[1-999][1-999]".parse::<Pattern>().is_err());
+    }
+
+    #[test]
+    fn a_range_is_stored_without_being_expanded() {
+        let size = |pattern: &str| format!("{:?}", pattern.parse::<Pattern>().unwrap()).len();
+        assert_eq!(size("n[1-9999]"), size("n[1-1000]"));
     }
 }
