@@ -73,3 +73,24 @@ fn what_a_daemon_would_refuse_is_refused_in_the_same_words_and_not_written() {
     check_failure(&place.run("settings get --file none.toml log"), 2, "cannot read none.toml", "");
     assert_eq!(written(&place), TEXT);
 }
+
+#[test]
+fn values_that_mpigen_or_dns_update_would_reject_are_reported_and_not_written() {
+    const VALID: &str = "[mpigen]\nformat = 'mpich'\n[dns]\nzone = 'lab.test'\nname = 'best'\nserver = '[::1]:53'\n";
+    check_said(&place(VALID), "settings check -u", "");
+    for (name, valid, invalid) in [
+        ("mpigen.format", "mpich", "mpicj"),
+        ("dns.zone", "lab.test", "lab..test"),
+        ("dns.name", "best", "best.other.test."),
+        ("dns.server", "[::1]:53", "[::1]:99999"),
+    ] {
+        let untouched = place(VALID);
+        check_failure(&untouched.run(&format!("settings set -u {name} {invalid}")), 2, name, "");
+        assert_eq!(written(&untouched), VALID);
+
+        let edited = place(&VALID.replace(valid, invalid));
+        let outcome = edited.run("settings check -u");
+        assert!(outcome.code == Some(0) && outcome.stderr.contains(&format!("peermon.toml: {name}: ")), "{outcome:?}");
+        check_said(&edited, "settings set -u log warn", "");
+    }
+}

@@ -12,9 +12,14 @@ use crate::cli::exit::{Exit, Failure};
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::edit::SettingName;
 use crate::config::file::{FileError, FileSettings};
+use crate::config::machines::Machine;
 use crate::config::paths::{DaemonPaths, Realm};
+use crate::config::values::Port;
 use crate::config::{DaemonSource, Environment, FileWarning, edit};
+use crate::dns::{Owner, Zone};
 use crate::os::{new_file, text_file};
+use crate::parse::excerpt;
+use crate::render::hostfile::HostfileFormat;
 use args::{GetArgs, SetArgs, SettingsAction, WhichFileArgs};
 
 /// Reads, changes or checks the file.
@@ -29,7 +34,12 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
             SettingsFile::open(file)?.set(*name, values)?;
         }
         SettingsAction::Check(file) => {
-            SettingsFile::open(file)?.check()?.warnings.iter().for_each(|warning| console.warn(warning))
+            let file = SettingsFile::open(file)?;
+            let settings = file.check()?;
+            settings.warnings.iter().for_each(|warning| console.warn(warning));
+            for (name, problem) in invalid_command_settings(&settings) {
+                console.warn(format_args!("{}: {name}: {problem}", file.path.display()));
+            }
         }
     }
     Ok(Exit::Done)
@@ -70,7 +80,10 @@ impl SettingsFile {
         let text = edit::set(&self.path, &self.text, name, values).map_err(wrong)?;
         if text != self.text {
             self.text = text;
-            self.check()?;
+            let invalid = invalid_command_settings(&self.check()?);
+            if let Some((_, problem)) = invalid.iter().find(|(other, _)| *other == name.to_string()) {
+                return Err(Failure::new(Exit::Usage, format_args!("{name}: {problem}"), ""));
+            }
             self.write()?;
         }
         Ok(())
@@ -81,6 +94,25 @@ impl SettingsFile {
         let made = if is_own { new_file::make_folder_of(&self.path) } else { Ok(()) };
         made.and_then(|()| new_file::replace(&self.path, &self.text)).map_err(|error| cannot_write(&self.path, &error))
     }
+}
+
+/// The settings that `mpigen` or `dns-update` would reject, and why. The daemon ignores them, so they do not make the
+/// file invalid.
+fn invalid_command_settings(FileSettings { mpigen, dns, .. }: &FileSettings) -> Vec<(&'static str, String)> {
+    let format = |text: &str| Some(format!("'{}' is {}", excerpt(text), text.parse::<HostfileFormat>().err()?));
+    let server = |text: &str| Some(Machine::parse(text, Port::DNS).err()?.to_string());
+    let zone = dns.zone.as_deref().map(str::parse::<Zone>);
+    let name = match (&dns.name, &zone) {
+        (Some(name), Some(Ok(zone))) => Owner::parse(name, zone).err(),
+        _ => None,
+    };
+    let problems = [
+        ("mpigen.format", mpigen.format.as_deref().and_then(format)),
+        ("dns.zone", zone.and_then(Result::err).map(|error| error.to_string())),
+        ("dns.name", name.map(|error| error.to_string())),
+        ("dns.server", dns.server.as_deref().and_then(server)),
+    ];
+    problems.into_iter().filter_map(|(name, problem)| Some((name, problem?))).collect()
 }
 
 pub(super) fn cannot_write(path: &Path, error: &io::Error) -> Failure {
