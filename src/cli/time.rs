@@ -22,11 +22,9 @@ fn invalid(error: ValueError) -> Failure {
     Failure::new(Exit::Usage, error, "")
 }
 
-/// Parses a time in the future and returns it as Unix time. Gossip carries such a time in 32 bits.
+/// Parses a time in the future and returns it as Unix time.
 pub(crate) fn to_come(text: &str) -> Result<u64, Failure> {
-    let seconds = parse::time::future(text, &now()).map_err(invalid)?.as_second();
-    let too_late = |_| invalid(ValueError::about(text, "is too far in the future: the limit is February 2106"));
-    u32::try_from(seconds).map(u64::from).map_err(too_late)
+    Ok(parse::time::future(text, &now()).map_err(invalid)?.as_second().unsigned_abs())
 }
 
 /// Parses a time within the history and returns how many seconds ago it was.

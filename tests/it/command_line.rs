@@ -109,7 +109,6 @@ fn other_values_are_refused_in_words_that_show_them() {
         ("query --watch soon", "'soon' is not a duration"),
         ("query --socket :", "'' is not a port"),
         ("drain disk --until yesterday", "'yesterday' is in the past"),
-        ("drain disk --until 2206-01-01", "'2206-01-01' is too far in the future"),
     ] {
         check_refused(arguments, 2, what, "");
     }

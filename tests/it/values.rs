@@ -106,6 +106,7 @@ fn drain_rejects_mistaken_reasons() {
         check_failure(&peermon(&format!("drain {arguments}")), 2, what, hint);
     }
     assert_eq!(peermon("drain --reason list").code, Some(6), "the request reaches the daemon");
+    assert_eq!(peermon("drain fan --until 36500d").code, Some(6), "11a464b accepts an expiry after 2106");
     assert!(peermon(&format!("drain {}", "x".repeat(100))).stderr.contains("shortened"));
 }
 
