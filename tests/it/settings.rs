@@ -78,6 +78,7 @@ fn what_a_daemon_would_refuse_is_refused_in_the_same_words_and_not_written() {
 fn values_that_mpigen_or_dns_update_would_reject_are_reported_and_not_written() {
     const VALID: &str = "[mpigen]\nformat = 'mpich'\n[dns]\nzone = 'lab.test'\nname = 'best'\nserver = '[::1]:53'\n";
     check_said(&place(VALID), "settings check -u", "");
+    check_failure(&place("").run("settings set -u dns.name a..b"), 2, "dns.name", "");
     for (name, valid, invalid) in [
         ("mpigen.format", "mpich", "mpicj"),
         ("dns.zone", "lab.test", "lab..test"),

@@ -104,7 +104,9 @@ fn invalid_command_settings(FileSettings { mpigen, dns, .. }: &FileSettings) -> 
     let zone = dns.zone.as_deref().map(str::parse::<Zone>);
     let name = match (&dns.name, &zone) {
         (Some(name), Some(Ok(zone))) => Owner::parse(name, zone).err(),
-        _ => None,
+        // Without a zone, only the syntax can be checked.
+        (Some(name), _) => name.parse::<Zone>().err(),
+        (None, _) => None,
     };
     let problems = [
         ("mpigen.format", mpigen.format.as_deref().and_then(format)),
