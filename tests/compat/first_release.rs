@@ -36,7 +36,7 @@ fn without_later_fields(reply: Reply) -> Reply {
 }
 
 #[test]
-fn replies_decode() {
+fn first_release_replies_decode() {
     let current = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/wire/v1");
     for name in ["hosts", "status", "checkup"] {
         let old = body(&fixture::directory("e0050a6"), name);

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use ciborium::Value;
 
-/// The releases recorded by the `record` script.
-const RELEASES: &[&str] = &["11a464b"];
+/// The releases recorded by the `record` script, oldest first.
+const RELEASES: &[&str] = &["11a464b", "3373d26"];
 
 pub fn directory(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/fixtures").join(release)
@@ -15,6 +16,11 @@ pub fn directory(release: &str) -> PathBuf {
 
 pub fn releases() -> impl Iterator<Item = PathBuf> {
     RELEASES.iter().copied().map(directory)
+}
+
+/// The releases from 3373d26 on, which added jobs, held reservations, GPU details, sticky hosts and Dask support.
+pub fn releases_with_jobs() -> impl Iterator<Item = PathBuf> {
+    releases().skip(1)
 }
 
 pub fn read(path: &Path) -> String {
@@ -54,6 +60,61 @@ pub fn json_extends(new: &str, old: &str) -> bool {
     extends(&serde_json::from_str(new).unwrap(), &serde_json::from_str(old).unwrap())
 }
 
+/// Calls `change` on the value of every map entry, at any depth, whose key is one of `keys`.
+fn visit(value: &mut Value, keys: &[&str], change: &impl Fn(&mut Value)) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| visit(item, keys, change)),
+        Value::Map(entries) => {
+            for (key, item) in entries {
+                if key.as_text().is_some_and(|key| keys.contains(&key)) {
+                    change(item);
+                } else {
+                    visit(item, keys, change);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Sets every map entry named `key` to `new`.
+pub fn replace(value: &mut Value, key: &str, new: &Value) {
+    visit(value, &[key], &|item| *item = new.clone());
+}
+
+/// Reduces the numbers and strings stored under `keys` to their type, because they vary between runs.
+pub fn mask(value: &mut Value, keys: &[&str]) {
+    fn erase(value: &mut Value) {
+        match value {
+            Value::Integer(_) => *value = 0.into(),
+            Value::Text(text) => text.clear(),
+            Value::Array(items) => items.iter_mut().for_each(erase),
+            Value::Map(entries) => entries.iter_mut().for_each(|(_, item)| erase(item)),
+            _ => {}
+        }
+    }
+    visit(value, keys, &erase);
+}
+
+/// Reads a four-byte big-endian length and that many bytes. The client protocol and the job channel share this framing.
+pub fn read_frame(stream: &mut impl Read) -> Option<Vec<u8>> {
+    let mut header = [0; 4];
+    stream.read_exact(&mut header).ok()?;
+    let mut body = vec![0; u32::from_be_bytes(header) as usize];
+    stream.read_exact(&mut body).ok()?;
+    Some([&header[..], &body].concat())
+}
+
+pub fn cbor(frame: &[u8]) -> Value {
+    ciborium::from_reader(&frame[4..]).unwrap()
+}
+
+pub fn to_frame(value: &Value) -> Vec<u8> {
+    let mut body = Vec::new();
+    ciborium::into_writer(value, &mut body).unwrap();
+    [&u32::try_from(body.len()).unwrap().to_be_bytes()[..], &body].concat()
+}
+
 pub fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -64,7 +125,7 @@ pub fn from_hex(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn only_additions_pass() {
+fn comparison_accepts_only_additions() {
     let mut flags = crate::flags::all();
     flags.remove("peermon query --json");
     assert!(check("flags.txt", &flags).unwrap_err().contains("peermon query --json"));

@@ -1,25 +1,48 @@
 //! The client protocol. Each line of frames.txt is a command, a request that it sent and the daemon's reply.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
 use ciborium::Value;
-use peermon::client::{Client, Daemon, Place};
-use peermon::config::Environment;
-use peermon::wire::client::{Reply, Request, decode_reply, decode_request, encode_reply, encode_request};
+use peermon::wire::client::{decode_reply, decode_request, encode_reply, encode_request};
 
 use crate::command::ask;
 use crate::fake_daemon::{Answer, FakeDaemon};
-use crate::fixture::{self, extends, from_hex, to_hex};
+use crate::fixture::{self, cbor, extends, from_hex, read_frame, to_frame, to_hex};
 use crate::host::{Host, Process, eventually};
 
 /// Commands whose output depends only on their one reply, and the files that hold it.
 const PRINTED: &[(&str, &str)] = &[("query --all --json", "query.json"), ("query --status --json", "status.json")];
+
+pub const HOSTS_REQUEST: &[u8] = &[0, 0, 0, 3, 0x82, 1, 0];
+
+/// A request of type 255, which no version defines.
+const UNKNOWN_REQUEST: &[u8] = &[0, 0, 0, 4, 0x82, 1, 0x18, 255];
+
+// Request types.
+const SUBMIT_FACTS: u64 = 4;
+const CLAIM: u64 = 7;
+const HOLD: u64 = 16;
+const RELEASE: u64 = 17;
+const SUBSCRIBE_SAMPLE: u64 = 18;
+const SUBSCRIBE_WAITER: u64 = 19;
+
+/// The reply type of a refusal.
+const REFUSED: u64 = 0;
+
+/// The first field of the reply to a hold request while the daemon has no GPU sample.
+const SETTLING: u64 = 1;
+
+/// The client port of the proxy, which selects its socket.
+const PROXY_PORT: &str = "28884";
 
 struct Exchange {
     command: String,
@@ -35,24 +58,30 @@ fn exchanges(release: &Path) -> Vec<Exchange> {
     fixture::read(&release.join("frames.txt")).lines().map(parse).collect()
 }
 
-fn cbor(frame: &[u8]) -> Value {
-    ciborium::from_reader(&frame[4..]).unwrap()
+/// An integer in a frame. Index 0 is the protocol version, and index 1 is the frame type.
+fn integer(frame: &[u8], index: usize) -> u64 {
+    cbor(frame).as_array().unwrap()[index].deserialized().unwrap()
 }
 
-/// The protocol version and frame type.
-fn kind(frame: &[u8]) -> Vec<Value> {
-    cbor(frame).as_array().unwrap()[..2].to_vec()
+fn frame_type(frame: &[u8]) -> u64 {
+    integer(frame, 1)
 }
 
-fn read_frame(stream: &mut UnixStream) -> Option<Vec<u8>> {
-    let mut header = [0; 4];
-    stream.read_exact(&mut header).ok()?;
-    let mut body = vec![0; u32::from_be_bytes(header) as usize];
-    stream.read_exact(&mut body).ok()?;
-    Some([&header[..], &body].concat())
+fn with_field(frame: &[u8], index: usize, value: Value) -> Vec<u8> {
+    let mut fields = cbor(frame);
+    fields.as_array_mut().unwrap()[index] = value;
+    to_frame(&fields)
 }
 
-fn send(socket: &Path, request: &[u8]) -> Vec<u8> {
+/// Replaces the recorded host's id in the requests that contain one.
+fn addressed_to(host: &Host, request: &[u8]) -> Vec<u8> {
+    match frame_type(request) {
+        CLAIM | HOLD => with_field(request, 2, host.id().as_bytes()[..].into()),
+        _ => request.to_vec(),
+    }
+}
+
+pub fn send(socket: &Path, request: &[u8]) -> Vec<u8> {
     let mut stream = UnixStream::connect(socket).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     stream.write_all(request).unwrap();
@@ -73,26 +102,66 @@ fn frames_keep_their_fields() {
 #[test]
 fn daemon_serves_released_requests() {
     let host = Host::running();
-    let daemon = Daemon::At(Place::Socket(host.socket()));
-    let own = Client::connect(&daemon, &Environment::of_process()).unwrap().hosts().unwrap().own;
-    for Exchange { command, mut request, reply } in fixture::releases().flat_map(|release| exchanges(&release)) {
+    for Exchange { command, request, reply } in fixture::releases().flat_map(|release| exchanges(&release)) {
         // Whether the rate limit refuses a request depends on timing.
-        if matches!(decode_reply(&reply[4..]), Ok(Reply::Refused(_))) {
+        if frame_type(&reply) == REFUSED {
             continue;
         }
-        // A host's id depends on its address, which differs from the recording.
-        if let Ok(Request::Claim(_, claim)) = decode_request(&request[4..]) {
-            request = encode_request(&Request::Claim(own, claim));
-        }
+        let request = addressed_to(&host, &request);
         eventually(|| {
             let new = send(&host.socket(), &request);
-            if kind(&new) == kind(&reply) { Ok(()) } else { Err(format!("{command}: {:?}", cbor(&new))) }
+            let is_same_type = (0..2).all(|index| integer(&new, index) == integer(&reply, index));
+            if is_same_type { Ok(()) } else { Err(format!("{command}: {:?}", cbor(&new))) }
         });
     }
 }
 
 #[test]
-fn released_replies_print_the_same_values() {
+fn released_holders_reserve_and_release() {
+    for release in fixture::releases_with_jobs() {
+        let host = Host::running();
+        let exchanges = exchanges(&release);
+        // The status and the GPUs. The last field is an idle time.
+        let answer = |reply: &[u8]| [2, 3].map(|index| integer(reply, index));
+        let is_final = |hold: &&Exchange| frame_type(&hold.request) == HOLD && answer(&hold.reply)[0] != SETTLING;
+        for Exchange { command, request, reply } in exchanges.iter().filter(is_final) {
+            let request =
+                if command == "hold on another host" { request.clone() } else { addressed_to(&host, request) };
+            eventually(|| {
+                let new = answer(&send(&host.socket(), &request));
+                if new == answer(reply) { Ok(()) } else { Err(format!("{command}: {new:?}")) }
+            });
+        }
+        host.wait_for("gpus", "reserved");
+        let last = exchanges.iter().find(|exchange| frame_type(&exchange.request) == RELEASE).unwrap();
+        assert_eq!(send(&host.socket(), &last.request), last.reply);
+        host.wait_for("query --gpu 1", "node1");
+    }
+}
+
+#[test]
+fn daemon_notifies_released_subscribers() {
+    for release in fixture::releases_with_jobs() {
+        let host = Host::running();
+        let exchanges = exchanges(&release);
+        let first = |wanted| exchanges.iter().find(|exchange| frame_type(&exchange.request) == wanted).unwrap();
+        let subscription = first(SUBSCRIBE_SAMPLE);
+        eventually(|| {
+            let mut stream = UnixStream::connect(host.socket()).unwrap();
+            stream.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
+            stream.write_all(&subscription.request).unwrap();
+            // The daemon needs a new sample after a reservation has ended.
+            send(&host.socket(), &addressed_to(&host, &first(HOLD).request));
+            send(&host.socket(), &first(RELEASE).request);
+            let frames = [(); 2].map(|()| read_frame(&mut stream));
+            let is_notified = frames.iter().all(|frame| frame.as_ref() == Some(&subscription.reply));
+            if is_notified { Ok(()) } else { Err(format!("expected a confirmation and an event, got {frames:?}")) }
+        });
+    }
+}
+
+#[test]
+fn released_replies_print_same_values() {
     for release in fixture::releases() {
         for (command, file) in PRINTED {
             let exchange = exchanges(&release).into_iter().find(|exchange| exchange.command == *command).unwrap();
@@ -110,7 +179,7 @@ pub fn record(directory: &Path) {
     host.wait_for("query --gpu 1", "node1");
     host.wait_for("history node1 --json", "load_percent");
     host.write(".config/peermon/peermon.toml", "[ssh]\nprogram = \"/bin/true\"\nprobe = false\n");
-    let traffic = proxy(&host);
+    let traffic = proxy(&host, |_| None);
     let mut lines = Vec::new();
     let mut keep = |command: &str| {
         let mut frames = vec![traffic.recv_timeout(Duration::from_secs(60)).expect(command)];
@@ -119,7 +188,7 @@ pub fn record(directory: &Path) {
         lines.extend(frames.iter().map(|frames| format!("{command}\t{frames}")));
     };
     let mut run = |command: &str| {
-        let outcome = host.run(&format!("{command} --socket ./proxy"));
+        let outcome = host.run(&format!("{command} --socket {}", proxy_socket(&host).display()));
         keep(command);
         outcome.stdout
     };
@@ -133,20 +202,82 @@ pub fn record(directory: &Path) {
     for command in ["history node1", "query --at 1s", "events", "undrain"] {
         run(command);
     }
-    let _sensor = Process(host.command("sense --socket ./proxy --proc-root").arg(host.path("proc")).spawn().unwrap());
-    keep("sense");
+    record_holds(&mut lines);
     fixture::write_lines(&directory.join("frames.txt"), lines);
 }
 
-fn proxy(host: &Host) -> mpsc::Receiver<String> {
-    let (listener, daemon) = (UnixListener::bind(host.path("proxy")).unwrap(), host.socket());
+/// Records the sensor, a job that holds the only GPU and a job that waits for it.
+fn record_holds(lines: &mut Vec<String>) {
+    let host = Host::running();
+    host.install_ssh("");
+    host.wait_for("query --gpu 1", "node1");
+    let traffic = proxy(&host, |_| None);
+    let spawn = |arguments: &str| {
+        Process(
+            host.job_command(arguments).env("PEERMON_CLIENT_PORT", PROXY_PORT).stdin(Stdio::piped()).spawn().unwrap(),
+        )
+    };
+    let mut seen = Vec::new();
+    // Records new reservation and sensor frames until a request satisfies `is_last`, and returns that request.
+    let mut keep_until = |command: &str, is_last: &dyn Fn(&[u8]) -> bool| loop {
+        let frames = traffic.recv_timeout(Duration::from_secs(60)).expect(command);
+        let request = from_hex(frames.split_once('\t').unwrap().0);
+        if request != HOSTS_REQUEST && !seen.contains(&frames) {
+            lines.push(format!("{command}\t{frames}"));
+            seen.push(frames);
+        }
+        if is_last(&request) {
+            break request;
+        }
+    };
+    let mut job = spawn("run --no-probe --gpu 1 -- cat");
+    // A renewal names the GPUs on which the job runs.
+    let renewal = keep_until("run --gpu 1", &|request| frame_type(request) == HOLD && integer(request, 6) != 0);
+    let waiter = spawn("run --no-probe --gpu 1 -- true");
+    keep_until("run --gpu 1", &|request| frame_type(request) == SUBSCRIBE_WAITER);
+    drop(waiter);
+
+    // No command provokes the other answers reliably, so these requests are variations of the renewal.
+    let takeover = with_field(&with_field(&renewal, 3, 1.into()), 6, 0.into());
+    let elsewhere = with_field(&takeover, 2, [0; 6][..].into());
+    for (command, request) in [("hold a taken GPU", takeover), ("hold on another host", elsewhere)] {
+        eventually(|| {
+            let reply = send(&proxy_socket(&host), &request);
+            keep_until(command, &|sent| sent == request);
+            if integer(&reply, 2) == SETTLING { Err(format!("{command}: no sample")) } else { Ok(()) }
+        });
+    }
+    job.0.stdin.take();
+    keep_until("run --gpu 1", &|request| frame_type(request) == RELEASE);
+
+    let _sensor = spawn("sense --proc-root proc");
+    let types = RefCell::new(BTreeSet::new());
+    keep_until("sense", &|request| {
+        types.borrow_mut().insert(frame_type(request));
+        types.borrow().is_superset(&[SUBMIT_FACTS, SUBSCRIBE_SAMPLE].into())
+    });
+}
+
+/// Records the daemon's reply to a request from a later version.
+pub fn record_refusal(directory: &Path) {
+    let host = Host::running();
+    fixture::write_lines(&directory.join("unknown-request.hex"), [to_hex(&send(&host.socket(), UNKNOWN_REQUEST))]);
+}
+
+fn proxy_socket(host: &Host) -> PathBuf {
+    host.socket().with_file_name(format!("{PROXY_PORT}.sock"))
+}
+
+/// Forwards the requests that `intercept` does not answer to the daemon, and reports each request and reply in hex.
+fn proxy(host: &Host, intercept: impl Fn(&[u8]) -> Option<Vec<u8>> + Clone + Send + 'static) -> mpsc::Receiver<String> {
+    let (listener, daemon) = (UnixListener::bind(proxy_socket(host)).unwrap(), host.socket());
     let (sender, traffic) = mpsc::channel();
     thread::spawn(move || {
         for mut client in listener.incoming().flatten() {
-            let (sender, daemon) = (sender.clone(), daemon.clone());
+            let (sender, daemon, intercept) = (sender.clone(), daemon.clone(), intercept.clone());
             thread::spawn(move || {
-                while let Some(request) = read_frame(&mut client) {
-                    let reply = send(&daemon, &request);
+                while let Some(request) = read_frame(&mut client).filter(|_| daemon.exists()) {
+                    let reply = intercept(&request).unwrap_or_else(|| send(&daemon, &request));
                     let _ = sender.send(format!("{}\t{}", to_hex(&request), to_hex(&reply)));
                     let _ = client.write_all(&reply);
                 }

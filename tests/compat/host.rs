@@ -1,7 +1,7 @@
 //! A real daemon on loopback, with a private home directory and fixed metrics.
 
 use std::fs::{self, DirBuilder, Permissions};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -9,15 +9,18 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use peermon::client::{self, Client, Daemon};
+use peermon::config::Environment;
+use peermon::model::NodeId;
 
-use crate::command::{Outcome, Place};
+use crate::command::{Outcome, Place, binary};
 use crate::support::nvml;
 
 const PRESSURE: &str =
     "some avg10=20.00 avg60=20.00 avg300=20.00 total=1\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=0\n";
 
 /// The contents of `--proc-root`, chosen so that optional fields and metrics have values.
-const MACHINE: &[(&str, &str)] = &[
+const PROC_FILES: &[(&str, &str)] = &[
     ("loadavg", "1.50 1.50 1.50 2/100 4242\n"),
     ("uptime", "5000.00 9000.00\n"),
     ("stat", "cpu  2 0 2 2 0 0 0 0 0 0\ncpu0 1 0 1 1 0 0 0 0 0 0\ncpu1 1 0 1 1 0 0 0 0 0 0\n"),
@@ -35,13 +38,41 @@ const MACHINE: &[(&str, &str)] = &[
     ("nvml", "gpu NVIDIA_A100 40960 0 0 0 0\n"),
 ];
 
+/// Stands in for ssh. Runs the first connection's command locally, and copies the command and both streams into the home
+/// directory. Later connections fail. The caller ignores and blocks signals for ssh, so `env` restores them as sshd would.
+const SSH: &str = r#"#!/bin/bash
+[[ " $* " != *" -G "* ]] || exit 0
+mkdir "$HOME/connected" 2>/dev/null || exit 255
+printf %s "${!#}" >"$HOME/command"
+PATH=$HOME/bin:/usr/bin:/bin
+LOGIN
+exec < <(tee "$HOME/orders" 2>/dev/null)
+exec > >(tee "$HOME/reports" 2>/dev/null)
+exec env --default-signal sh -c "${!#}"
+"#;
+
 /// A child process that is terminated when dropped.
 pub struct Process(pub Child);
 
+impl Process {
+    pub fn signal(&self, signal: Signal) {
+        let _ = kill(Pid::from_raw(self.0.id().cast_signed()), signal);
+    }
+
+    /// Waits up to a minute for the process to exit, and returns its exit code.
+    #[track_caller]
+    pub fn wait(&mut self) -> Option<i32> {
+        eventually(|| self.0.try_wait().unwrap().ok_or_else(|| "the process is still running".to_owned())).code()
+    }
+}
+
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = kill(Pid::from_raw(self.0.id().cast_signed()), Signal::SIGTERM);
-        let _ = self.0.wait();
+        // The id of a process that has been reaped may already belong to another one.
+        if matches!(self.0.try_wait(), Ok(None)) {
+            self.signal(Signal::SIGTERM);
+            let _ = self.0.wait();
+        }
     }
 }
 
@@ -54,7 +85,7 @@ impl Host {
     pub fn new() -> Self {
         let host = Self { daemon: None, place: Place::new() };
         DirBuilder::new().mode(0o700).recursive(true).create(host.path("run")).unwrap();
-        for (name, text) in MACHINE {
+        for (name, text) in PROC_FILES {
             host.write(&format!("proc/{name}"), text);
         }
         host
@@ -105,6 +136,46 @@ impl Host {
         command
     }
 
+    /// Like `command`, but with the stand-in ssh. It selects the daemon by port, so that jobs contain no temporary path.
+    pub fn job_command(&self, arguments: &str) -> Command {
+        let mut command = self.command(arguments);
+        command.env_remove("PEERMON_SOCKET").env("PEERMON_SSH", self.path("ssh")).env("PATH", "/usr/bin:/bin");
+        command
+    }
+
+    /// Installs the stand-in ssh, which runs the shell commands `login` first and finds the program under test.
+    pub fn install_ssh(&self, login: &str) {
+        self.write("ssh", SSH.replace("LOGIN", login));
+        fs::set_permissions(self.path("ssh"), Permissions::from_mode(0o700)).unwrap();
+        fs::create_dir(self.path("bin")).unwrap();
+        symlink(binary(), self.path("bin/peermon")).unwrap();
+    }
+
+    /// Makes the stand-in ssh find `script` instead of peermon, which is renamed to `bin/original`.
+    pub fn install_peermon(&self, script: &str) {
+        fs::rename(self.path("bin/peermon"), self.path("bin/original")).unwrap();
+        self.place.script("bin/peermon", script);
+    }
+
+    /// The contents of a file, which are empty if it does not exist yet.
+    pub fn read(&self, name: &str) -> Vec<u8> {
+        fs::read(self.path(name)).unwrap_or_default()
+    }
+
+    /// Whether the stand-in ssh has seen a job message with this name in `stream`, which is "orders" or "reports".
+    pub fn has_sent(&self, stream: &str, name: &str) -> bool {
+        self.read(stream).windows(name.len()).any(|window| window == name.as_bytes())
+    }
+
+    pub fn client(&self) -> Client {
+        Client::connect(&Daemon::At(client::Place::Socket(self.socket())), &Environment::of_process()).unwrap()
+    }
+
+    /// The host's id. It depends on the address, so it differs from the id in a recording.
+    pub fn id(&self) -> NodeId {
+        self.client().hosts().unwrap().own
+    }
+
     pub fn run(&self, arguments: &str) -> Outcome {
         self.command(arguments).output().unwrap().into()
     }
@@ -135,6 +206,6 @@ pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
             Ok(value) => return value,
             Err(error) => assert!(Instant::now() < deadline, "{error}"),
         }
-        std::thread::sleep(Duration::from_millis(250));
+        std::thread::sleep(Duration::from_millis(100));
     }
 }

@@ -5,9 +5,12 @@ mod first_release;
 mod fixture;
 mod flags;
 mod frames;
+mod gpu_facts;
 mod host;
+mod jobs;
 mod outputs;
 mod rust_api;
+mod sticky_hosts;
 mod stored_files;
 #[path = "../support/mod.rs"]
 mod support;
@@ -17,12 +20,12 @@ use std::path::PathBuf;
 use support::{command, fake_daemon, skip};
 
 #[test]
-fn commands_and_flags() {
+fn released_commands_and_flags_exist() {
     fixture::check("flags.txt", &flags::all()).unwrap();
 }
 
 #[test]
-fn python_api() {
+fn released_python_program_runs() {
     let host = host::Host::running();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/python_api.py");
     let socket = host.socket();
@@ -32,10 +35,34 @@ fn python_api() {
 }
 
 #[test]
-#[ignore = "writes fixtures; run tests/compat/record"]
-fn record() {
-    let directory = PathBuf::from(std::env::var_os("PEERMON_FIXTURES").expect("run tests/compat/record"));
-    outputs::record(&directory);
-    frames::record(&directory);
-    stored_files::record(&directory);
+fn released_dask_api_exists() {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/dask_api.py");
+    let Some(outcome) = support::python::python(&command::Place::new(), &[script], &[]) else { return };
+    assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
+    for release in fixture::releases_with_jobs() {
+        let old = fixture::read(&release.join("dask-api.txt"));
+        let missing: Vec<&str> = old.lines().filter(|line| !outcome.stdout.lines().any(|new| new == *line)).collect();
+        assert!(missing.is_empty(), "released, but now missing: {missing:?}");
+    }
+}
+
+/// Each test writes the fixtures of one module, from the program in `PEERMON_BINARY`.
+macro_rules! recorders {
+    ($($name:ident: $record:path,)*) => {$(
+        #[test]
+        #[ignore = "writes fixtures; run tests/compat/record"]
+        fn $name() {
+            $record(&PathBuf::from(std::env::var_os("PEERMON_FIXTURES").expect("run tests/compat/record")));
+        }
+    )*};
+}
+
+recorders! {
+    record_command_outputs: outputs::record,
+    record_client_frames: frames::record,
+    record_unknown_request_refusal: frames::record_refusal,
+    record_stored_files: stored_files::record,
+    record_job_channel: jobs::record,
+    record_gpu_facts: gpu_facts::record,
+    record_sticky_hosts: sticky_hosts::record,
 }

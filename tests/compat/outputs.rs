@@ -1,4 +1,4 @@
-//! What scripts read: exit codes, JSON keys and types, CSV columns, HTTP routes and metric names.
+//! Machine-readable output: exit codes, JSON keys and types, CSV columns, HTTP routes and metric names.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -16,6 +16,8 @@ const JSON: &[&str] = &[
     "query --json",
     "query --status --json",
     "query --at 1s --json",
+    "status --json",
+    "gpus --json",
     "show node1 --json",
     "history node1 --json",
     "events --json",
@@ -39,6 +41,9 @@ const EXIT_CODES: &[&str] = &[
     "ssh -i --exclude node1",
     "mpigen --exclude node1 -",
     "show missing",
+    "run --no-such-flag",
+    "run --no-wait --exclude node1 -- true",
+    "workers -n 1 --socket ./missing -- true",
 ];
 
 const ROUTES: &[&str] = &[
@@ -55,7 +60,7 @@ const ROUTES: &[&str] = &[
 ];
 
 #[test]
-fn machine_readable_output() {
+fn machine_readable_output_keeps_its_shape() {
     let (_server, host) = start();
     eventually(|| fixture::check("outputs.txt", &observe(&host)));
 }

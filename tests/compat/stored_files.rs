@@ -28,7 +28,8 @@ const VALUES: &str = "log=warn gossip.port=1300 gossip.interval=2.5 gossip.machi
     sense.gpu_idle_memory=10 sense.gpu_idle_processes=1 history.hours=12 history.people=true
     client.port=1990 client.tcp=false client.legacy_port=1991 client.socket=/run/lab.sock choose.policy=cpu
     choose.cpu_delta=0.2 choose.mem_delta=512M choose.max_age=120 choose.exclude=login ssh.program=/usr/bin/ssh
-    ssh.probe=false ssh.tries=2 ssh.names=node* ssh.sticky=true mpigen.format=mpich dns.zone=cs.example.edu dns.name=lab
+    ssh.probe=false ssh.tries=2 ssh.names=node* ssh.sticky=true ssh.gpu_idle_timeout=10m
+    mpigen.format=mpich dns.zone=cs.example.edu dns.name=lab
     dns.count=3 dns.ttl=60 dns.server=127.0.0.1 dns.key_file=dns.key dns.hysteresis=20 dns.min=2";
 
 /// The tables that `settings set` cannot write.
@@ -37,7 +38,9 @@ const TABLES: &str = "[pool.gpu]\nwhere = \"gpus_free >= 1 && !console\"\n\n[sen
 /// Expands `STATE`, which depends on this machine's name. A machine without a name uses its runtime directory.
 fn resolve(path: &str) -> String {
     match Environment::of_process().host_state_folder {
-        Some(own) => path.replace("STATE", &format!(".local/state/peermon/{}", own.file_name().unwrap().display())),
+        Some(directory) => {
+            path.replace("STATE", &format!(".local/state/peermon/{}", directory.file_name().unwrap().display()))
+        }
         None => path.replace("STATE", "run/peermon"),
     }
 }
@@ -51,7 +54,7 @@ fn host_with(release: &Path, files: &[StoredFile]) -> Host {
 }
 
 #[test]
-fn settings_load() {
+fn released_settings_load() {
     for release in fixture::releases() {
         let host = host_with(&release, &[SETTINGS]);
         host.stdout("settings check --user");
@@ -63,7 +66,7 @@ fn settings_load() {
 }
 
 #[test]
-fn key_and_drain_load() {
+fn released_key_and_drain_load() {
     for release in fixture::releases() {
         let mut host = host_with(&release, &[KEY, DRAIN]);
         host.start("node1");
@@ -73,9 +76,9 @@ fn key_and_drain_load() {
 }
 
 #[test]
-fn history_loads() {
+fn released_history_loads() {
     for release in fixture::releases() {
-        // History expires after a day, so move the time of saving to now. The payload is not touched.
+        // History expires after a day, so set its timestamp to now. The payload is unchanged.
         let mut file: ciborium::Value = ciborium::from_reader(&*fs::read(release.join(HISTORY.0)).unwrap()).unwrap();
         let saved = file.as_map_mut().unwrap().iter_mut().find(|(key, _)| key.as_text() == Some("wall_seconds"));
         saved.unwrap().1 = UNIX_EPOCH.elapsed().unwrap().as_secs().into();
@@ -102,7 +105,7 @@ fn history(output: &str) -> String {
 }
 
 #[test]
-fn network_loads() {
+fn released_network_state_loads() {
     for release in fixture::releases() {
         let host = host_with(&release, &[NETWORK]);
         assert_eq!(host.stdout("net hosts"), "192.0.2.1\n");
@@ -121,7 +124,7 @@ fn with_ssh(host: &Host, script: &str, arguments: &str) -> Outcome {
 }
 
 pub fn record(directory: &Path) {
-    let keep = |host: &Host, (name, path): StoredFile| {
+    let save = |host: &Host, (name, path): StoredFile| {
         fs::write(directory.join(name), fs::read(host.path(&resolve(path))).expect(path)).unwrap();
     };
 
@@ -133,9 +136,9 @@ pub fn record(directory: &Path) {
         format!("{key} {}", host.stdout(&format!("settings get --user {key}")).trim_end())
     });
     fixture::write_lines(&directory.join("settings.txt"), settings);
-    keep(&host, SETTINGS);
+    save(&host, SETTINGS);
     host.stdout(&format!("keygen {}", KEY.1));
-    keep(&host, KEY);
+    save(&host, KEY);
 
     let mut host = Host::new();
     host.start("recorded");
@@ -144,13 +147,13 @@ pub fn record(directory: &Path) {
     host.wait_for("events", "maintenance");
     fs::write(directory.join("history.json"), host.stdout("history recorded --json")).unwrap();
     host.stop();
-    keep(&host, DRAIN);
-    keep(&host, HISTORY);
+    save(&host, DRAIN);
+    save(&host, HISTORY);
 
     let host = Host::new();
     let local_shell = r#"for last; do :; done; SSH_CONNECTION="192.0.2.2 1 192.0.2.1 22" exec sh -c "$last""#;
     let up = with_ssh(&host, local_shell, "net up student@192.0.2.1 -p 28891 -l 28893 --ssh-arg=-oPort=2222");
     let down = with_ssh(&host, local_shell, "net down");
     assert_eq!((up.code, down.code), (Some(0), Some(0)), "{up:?} {down:?}");
-    keep(&host, NETWORK);
+    save(&host, NETWORK);
 }

@@ -1,12 +1,13 @@
 //! Code written against each release's Rust API. If it stops compiling, fix the library rather than these modules.
 
 mod release_11a464b;
+mod release_3373d26;
 mod release_e0050a6;
 
 use crate::host::Host;
 
 #[test]
-fn released_programs_run() {
+fn released_rust_programs_run() {
     let host = Host::running();
     let mut client = release_e0050a6::connect(&host.socket()).unwrap();
     assert_eq!(release_e0050a6::place_job(&mut client).unwrap(), "node1 fresh rack=7 2 cores");
