@@ -4,6 +4,10 @@ use super::{Client, ClientError};
 use crate::reservation::protocol::{Hold, HoldAnswer};
 use crate::wire::client::{Reply, Request};
 
+/// How released daemons begin the refusal of an unknown request type: up to 11a464b, and from 3373d26. A refusal has no
+/// error code, so its text is part of the protocol.
+const UNKNOWN_REQUEST_PREFIXES: [&str; 2] = ["a kind of frame (", "unknown frame type "];
+
 impl Client {
     /// Takes over, renews or restores a reservation on the daemon's host.
     pub(crate) fn hold(&mut self, hold: Hold) -> Result<HoldAnswer, ClientError> {
@@ -25,6 +29,6 @@ impl Client {
 impl ClientError {
     /// Whether an older daemon refused a request because it does not know that request type.
     pub(crate) fn is_from_older_daemon(&self) -> bool {
-        matches!(self, Self::Refused(why) if why.starts_with("a kind of frame ("))
+        matches!(self, Self::Refused(why) if UNKNOWN_REQUEST_PREFIXES.iter().any(|prefix| why.starts_with(prefix)))
     }
 }

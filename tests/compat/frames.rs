@@ -14,7 +14,7 @@ use std::time::Duration;
 use ciborium::Value;
 use peermon::wire::client::{decode_reply, decode_request, encode_reply, encode_request};
 
-use crate::command::ask;
+use crate::command::{Outcome, ask};
 use crate::fake_daemon::{Answer, FakeDaemon};
 use crate::fixture::{self, cbor, extends, from_hex, read_frame, to_frame, to_hex};
 use crate::host::{Host, Process, eventually};
@@ -170,6 +170,22 @@ fn released_replies_print_same_values() {
             let old = fixture::read(&release.join(file));
             assert!(fixture::json_extends(&new.stdout, &old), "{command} printed\n{}instead of\n{old}", new.stdout);
         }
+    }
+}
+
+#[test]
+fn client_recognises_unknown_request_refusals() {
+    let host = Host::running();
+    let released = fixture::releases().map(|release| from_hex(&fixture::read(&release.join("unknown-request.hex"))));
+    for refusal in released.chain([send(&host.socket(), UNKNOWN_REQUEST)]) {
+        let host = Host::running();
+        host.install_ssh("");
+        let text = format!("{:?}", cbor(&refusal));
+        proxy(&host, move |request| (frame_type(request) == HOLD).then(|| refusal.clone()));
+        let mut job = host.job_command("run --no-probe --gpu 1 -- printenv CUDA_VISIBLE_DEVICES");
+        let outcome = Outcome::from(job.env("PEERMON_CLIENT_PORT", PROXY_PORT).output().unwrap());
+        assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(0), "0\n"), "{text}: {outcome:?}");
+        assert!(outcome.stderr.contains("older daemon"), "{text}: {outcome:?}");
     }
 }
 
