@@ -6,12 +6,12 @@ use std::hint::black_box;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use peermon::authentic::SessionKeys;
+use peermon::cluster::auth::SessionKeys;
+use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Reject, Session};
 use peermon::facts::Load;
 use peermon::model::{
     Age, Aged, Destination, Member, Message, NetworkList, NodeId, Record, Report, SessionId, Timestamp, Version,
 };
-use peermon::session::{DATAGRAM_DEFAULT, Keyring, Opened, Reject, Session};
 use peermon::wire::datagram;
 use peermon::wire::limits::{HOSTS_MAX, SEAL_OVERHEAD};
 

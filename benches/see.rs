@@ -29,7 +29,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::pty::{Winsize, openpty};
-use peermon::history::{History, STEP};
+use peermon::cluster::history::{History, STEP};
 use peermon::model::Timestamp;
 use peermon::wire::client::{Reply, encode_reply};
 

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use peermon::sim::Fleet;
+use peermon::cluster::sim::Fleet;
 
 /// The events applied to a fleet.
 type Scenario = fn(&mut Fleet);

@@ -8,51 +8,30 @@
 use aes as _;
 
 #[doc(hidden)]
-pub mod authentic;
+pub mod admin;
 #[doc(hidden)]
 pub mod cli;
 pub mod client;
 #[doc(hidden)]
-pub mod cmd;
+pub mod cluster;
 #[doc(hidden)]
-pub mod codec;
+pub mod commands;
 #[doc(hidden)]
 pub mod config;
 #[doc(hidden)]
 pub mod daemon;
-mod deploy;
+mod dashboard;
 #[doc(hidden)]
 pub mod dns;
 #[doc(hidden)]
-pub mod doctor;
-#[doc(hidden)]
 pub mod facts;
-#[doc(hidden)]
-pub mod gossip;
-#[doc(hidden)]
-pub mod history;
-mod job;
-#[doc(hidden)]
-pub mod member;
+mod launch;
 pub mod model;
 #[doc(hidden)]
 pub mod os;
 #[doc(hidden)]
-pub mod parse;
+pub mod scheduler;
 #[doc(hidden)]
-pub mod placement;
-#[doc(hidden)]
-pub mod render;
-#[doc(hidden)]
-pub mod reservation;
-#[doc(hidden)]
-pub mod sense;
-#[doc(hidden)]
-pub mod session;
-#[doc(hidden)]
-pub mod sim;
-mod ssh;
-mod tui;
-mod web;
+pub mod sensors;
 #[doc(hidden)]
 pub mod wire;

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    peermon::cmd::main()
+    peermon::commands::main()
 }

@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use peermon::authentic::{HashChain, SessionKeys, report_code, sign_card};
+use peermon::cluster::auth::{HashChain, SessionKeys, report_code, sign_card};
+use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{
     Age, Aged, Card, ChainLink, Destination, Endpoint, Message, NetworkList, Record, Report, SessionId, Signed,
     Timestamp, Version,
 };
-use peermon::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::wire::client::{FRAME_HEADER_LEN, Request, encode_request, reply_len};
 
 const PORT: u16 = 22_880;

@@ -1,6 +1,6 @@
 //! Compares peermon with a model of the original PeerMon and with the theoretical minimum traffic.
 
-use peermon::sim::original::{self, Choice};
+use peermon::cluster::sim::original::{self, Choice};
 
 use crate::quiet::{among_standins, quiet};
 use crate::rows::{Effort, Report, seconds};

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use peermon::sim::{Crowd, Fleet, Survey};
+use peermon::cluster::sim::{Crowd, Fleet, Survey};
 
 use crate::rows::{Effort, Report, seconds, settle, settled};
 

@@ -4,7 +4,7 @@ use std::env;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use peermon::sim::Fleet;
+use peermon::cluster::sim::Fleet;
 
 /// The size of a benchmark run.
 #[derive(Clone, Copy, PartialEq, Eq)]

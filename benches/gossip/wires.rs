@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use peermon::gossip::Omission;
-use peermon::sim::{Crowd, Fleet};
+use peermon::cluster::gossip::Omission;
+use peermon::cluster::sim::{Crowd, Fleet};
 
 use crate::events::crash_a_tenth;
 use crate::rows::{Effort, Report, seconds, settle, until_gone};

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use peermon::client::HostTable;
+use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::model::{Destination, HostView, Member, Message, NetworkList, NodeId, SessionId, Timestamp};
-use peermon::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::wire::client::{Request, encode_request};
 
 use crate::forged;

@@ -30,7 +30,7 @@ use std::fs;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use peermon::sim::plot;
+use peermon::cluster::sim::plot;
 
 use fleets::Figures;
 use world::{Host, Namespace};

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::env;
 
 use peermon::model::{HostState, HostView, NodeId};
-use peermon::placement::{Criteria, Policy, pick};
+use peermon::scheduler::placement::{Criteria, Policy, pick};
 use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 

@@ -46,7 +46,7 @@ use std::time::Instant;
 
 use fleet::{Outcome, Rule, choose};
 use peermon::model::HostView;
-use peermon::placement::Filter;
+use peermon::scheduler::placement::Filter;
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=20;
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use peermon::client::{Client, Daemon, HostTable, Place};
 use peermon::config::Environment;
-use peermon::placement::{Criteria, Policy, rank};
+use peermon::scheduler::placement::{Criteria, Policy, rank};
 
 use super::filled::binary;
 

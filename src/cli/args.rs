@@ -7,8 +7,8 @@ use crate::client::{Place, Port};
 use crate::config::choose::PolicyName;
 use crate::config::values::{Count, Delta, MemorySize, Seconds, Seed};
 use crate::facts::GpuWish;
-use crate::parse::hostlist::HostList;
-use crate::placement::{Filter, HostPattern};
+use crate::model::parse::hostlist::HostList;
+use crate::scheduler::placement::{Filter, HostPattern};
 
 /// Selects the daemon.
 #[derive(Clone, Debug, Default, Args)]

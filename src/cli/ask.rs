@@ -16,15 +16,15 @@ use super::choose::{self, ChooseError};
 use super::console::Console;
 use super::exit::{Exit, Failure};
 use super::settings::LoadedSettings;
+use crate::cli::render::names::Naming;
+use crate::cli::render::{self, Style};
 use crate::client::{Client, Daemon, HostTable, Placement};
 use crate::config::nearest;
 use crate::config::values::{Count, Seed};
 use crate::facts::FIELDS;
 use crate::model::{HostView, LabPast, NodeId, PastQuestion};
 use crate::os::entropy;
-use crate::placement::{Criteria, Filter, FilterError, HostPattern, LeftOut, Policy, Ranking, rank};
-use crate::render::names::Naming;
-use crate::render::{self, Style};
+use crate::scheduler::placement::{Criteria, Filter, FilterError, HostPattern, LeftOut, Policy, Ranking, rank};
 
 const EXPLAIN_HINT: &str = "add --explain to see why each host is excluded";
 

@@ -5,9 +5,9 @@ use crate::config::choose::PolicyName;
 use crate::config::client::{VariableError, variable};
 use crate::config::values::{Count, Delta, MemorySize, Seconds};
 use crate::config::{Environment, file};
-use crate::parse::hostlist::HostList;
-use crate::parse::size;
-use crate::placement::{ClassicKey, Criteria, Filter, Policy};
+use crate::model::parse::hostlist::HostList;
+use crate::model::parse::size;
+use crate::scheduler::placement::{ClassicKey, Criteria, Filter, Policy};
 
 /// The options do not select a policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

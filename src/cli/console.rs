@@ -7,8 +7,8 @@ use std::panic;
 use std::process;
 
 use super::exit::{Exit, Failure};
+use crate::cli::render::{Style, one_line};
 use crate::os::journal;
-use crate::render::{Style, one_line};
 
 /// The output streams of one command, and the prefix of its messages.
 #[derive(Clone, Debug)]

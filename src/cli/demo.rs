@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use crate::client::{Daemon, Place};
-use crate::os::privileges;
+use crate::os::process::privileges;
 
 /// The start of the name of a demo's temporary directory.
 pub(crate) const DIRECTORY_PREFIX: &str = "peermon-demo-";

@@ -13,7 +13,7 @@ pub(crate) mod demo;
 pub(crate) mod down_hosts;
 pub mod exit;
 pub(crate) mod reminder;
-pub(crate) mod reserve;
+pub mod render;
 pub(crate) mod search;
 pub(crate) mod settings;
 pub(crate) mod time;

@@ -8,7 +8,9 @@ use crate::client::Client;
 use crate::config::Environment;
 use crate::facts::{Gpus, Traits};
 use crate::model::HostView;
-use crate::os::{clock, new_file, privileges};
+use crate::os::clock;
+use crate::os::fs::new_file;
+use crate::os::process::privileges;
 
 const DAY: u64 = 24 * 60 * 60;
 

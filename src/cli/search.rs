@@ -3,9 +3,9 @@
 use super::ask::know_names;
 use crate::client::HostTable;
 use crate::facts::{Gpus, Presence, drain_of};
+use crate::model::parse::pattern::Pattern;
 use crate::model::{HostState, HostView};
-use crate::parse::pattern::Pattern;
-use crate::placement::Filter;
+use crate::scheduler::placement::Filter;
 
 /// Bounds the work that one request can cause.
 const LENGTH_MAX: usize = 500;

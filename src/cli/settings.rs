@@ -8,8 +8,9 @@ use crate::client::{Client, ClientError, Daemon, NOT_REMEMBERED, Port};
 use crate::config::client::{ClientLayer, read_files};
 use crate::config::paths::{DaemonPaths, Realm};
 use crate::config::{Environment, FileSettings, deployment};
+use crate::os::process::privileges;
 use crate::os::services::ServiceManager;
-use crate::os::{privileges, shell};
+use crate::os::shell;
 
 /// The environment and the settings files, read once.
 #[derive(Clone, Debug)]

@@ -4,8 +4,8 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
 use super::exit::{Exit, Failure};
+use crate::model::parse::{self, ValueError};
 use crate::os::clock;
-use crate::parse::{self, ValueError};
 
 /// The longest history that a daemon keeps, in seconds.
 const HISTORY_MAX: u64 = 24 * 3_600;

@@ -48,7 +48,7 @@ fn mistake(error: &Error, command: &Command, path: &str) -> Failure {
             } else if why.contains(&value) || why.starts_with('\'') {
                 format!("{why}{option}")
             } else {
-                format!("'{}': {why}{option}", crate::parse::excerpt(&value))
+                format!("'{}': {why}{option}", crate::model::parse::excerpt(&value))
             }
         }
         ErrorKind::ArgumentConflict => match context(ContextKind::PriorArg) {

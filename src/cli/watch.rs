@@ -9,7 +9,7 @@ use terminal_size::{Height, terminal_size};
 
 use super::console::Console;
 use super::exit::{Exit, Failure};
-use crate::os::new_file;
+use crate::os::fs::new_file;
 
 /// The rendered result of one query.
 #[derive(Clone, Debug, Default)]

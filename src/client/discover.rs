@@ -15,8 +15,8 @@ use crate::config::Environment;
 use crate::config::client::{Daemon, Place};
 use crate::config::machines::Machine;
 use crate::config::paths::{Candidate, candidates};
-use crate::os::peer::PeerConnection;
-use crate::os::privileges;
+use crate::os::net::peer::PeerConnection;
+use crate::os::process::privileges;
 
 /// A failed attempt to connect to a daemon.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! The requests that a reservation's holder sends.
 
 use super::{Client, ClientError};
-use crate::reservation::protocol::{Hold, HoldAnswer};
+use crate::model::reservation::{Hold, HoldAnswer};
 use crate::wire::client::{Reply, Request};
 
 /// How released daemons begin the refusal of an unknown request type: up to 11a464b, and from 3373d26. A refusal has no

@@ -28,7 +28,7 @@ use crate::model::{
     Checkup, Claim, ClaimAnswer, DaemonStatus, Further, LabPast, NodeId, PastQuestion, Timestamp, can_be_told,
 };
 use crate::os::clock;
-use crate::os::peer::PeerConnection;
+use crate::os::net::peer::PeerConnection;
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, Request, decode_reply, encode_request, reply_len};
 
 #[doc(inline)]

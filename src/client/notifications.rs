@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{Client, ClientError, Daemon};
 use crate::config::Environment;
+use crate::model::reservation::Topic;
 use crate::os::clock;
-use crate::reservation::protocol::Topic;
 use crate::wire::client::{Reply, Request, encode_reply};
 
 /// Longer than the daemon keeps a silent connection, so that only a hung daemon reaches it.

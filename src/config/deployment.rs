@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::paths::{Environment, RuntimeFolders};
 use super::values::Port;
-use crate::os::privileges;
+use crate::os::process::privileges;
 
 /// The deployment's directory, relative to the XDG data directory.
 pub const DIRECTORY: &str = "peermon/net";

@@ -18,9 +18,9 @@ use super::values::{
     Count, Delta, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Percent, Port, Seconds, Ttl, WaitTime,
     host_lists, lenient_size, parsed, parsed_list,
 };
+use crate::model::parse::{excerpt, size};
 use crate::model::{HostName, Label};
-use crate::parse::{excerpt, size};
-use crate::placement::{Filter, HostPattern};
+use crate::scheduler::placement::{Filter, HostPattern};
 
 /// Defines one table of the file. Every key is optional and is named only once, here.
 macro_rules! table {

@@ -4,8 +4,8 @@ use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-pub(super) use crate::os::text_file::{TextSource, read_text};
-pub(super) use crate::parse::text::content_lines;
+pub(super) use crate::model::parse::text::content_lines;
+pub(super) use crate::os::fs::text_file::{TextSource, read_text};
 
 /// The most problems reported for one file. With more than this, it is probably the wrong file.
 pub(super) const WARNINGS_MAX: usize = 50;

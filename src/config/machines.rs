@@ -9,7 +9,7 @@ use std::str::FromStr;
 use super::lines::{FileWarning, TextSource, WARNINGS_MAX, content_lines, read_text};
 use super::values::{Port, ValueError};
 use crate::model::HostName;
-use crate::parse::{excerpt, hostlist};
+use crate::model::parse::{excerpt, hostlist};
 
 /// The maximum number of seed hosts. Each is contacted once a second at startup.
 pub const MACHINES_MAX: usize = 1000;

@@ -24,7 +24,7 @@ pub mod ssh_hosts;
 pub mod valid_ips;
 pub mod values;
 
-pub use crate::os::text_file::{NoFile, TEXT_FILE_MAX, TextSource};
+pub use crate::os::fs::text_file::{NoFile, TEXT_FILE_MAX, TextSource};
 pub use daemon::{DaemonSettings, DaemonSource, FileSource};
 pub use file::FileSettings;
 pub use lines::FileWarning;

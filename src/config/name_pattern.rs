@@ -3,8 +3,8 @@
 use std::str::FromStr;
 
 use crate::model::HostName;
-use crate::parse::ValueError;
-use crate::parse::pattern::Pattern;
+use crate::model::parse::ValueError;
+use crate::model::parse::pattern::Pattern;
 
 /// The maximum pattern length, which is that of a host name.
 const LENGTH_MAX: usize = 253;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, de};
 
-use crate::placement::Filter;
+use crate::scheduler::placement::Filter;
 
 /// All pools defined in the settings.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ impl<'de> Deserialize<'de> for Pools {
         let pools = BTreeMap::<String, Pool>::deserialize(deserializer)?;
         let read = |(name, pool): (String, Pool)| {
             let (filter, _) = Filter::parse_lenient(&pool.r#where).map_err(|why| {
-                de::Error::custom(format_args!("pool {}: {}", crate::parse::excerpt(&name), why.message()))
+                de::Error::custom(format_args!("pool {}: {}", crate::model::parse::excerpt(&name), why.message()))
             })?;
             Ok((name, filter))
         };

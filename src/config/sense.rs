@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, de};
 use super::file::table;
 use super::values::{ValueError, parsed};
 use crate::facts::{ConsolePolicy, FOLDER_NAME_MAX, FOLDERS_MAX, is_folder_name};
-use crate::parse;
+use crate::model::parse;
 
 /// How a host is treated while its console is in use: `avoid`, `exclude` or `ignore`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use super::lines::{TextSource, content_lines, read_text};
 use crate::model::HostName;
-use crate::parse::{ValueError, excerpt, hostlist};
+use crate::model::parse::{ValueError, excerpt, hostlist};
 
 /// Maximum hosts in one list, the same as in the seed list.
 pub const SSH_HOSTS_MAX: usize = super::machines::MACHINES_MAX;

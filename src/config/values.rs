@@ -8,10 +8,10 @@ use std::time::Duration;
 use serde::Deserializer;
 use serde::de::{self, Visitor};
 
-pub use crate::parse::ValueError;
-use crate::parse::hostlist::{HOSTS_MAX, HostList};
-use crate::parse::{self, duration, size};
-use crate::session::{DATAGRAM_DEFAULT, DATAGRAM_MAX, DATAGRAM_MIN};
+use crate::cluster::session::{DATAGRAM_DEFAULT, DATAGRAM_MAX, DATAGRAM_MIN};
+pub use crate::model::parse::ValueError;
+use crate::model::parse::hostlist::{HOSTS_MAX, HostList};
+use crate::model::parse::{self, duration, size};
 
 fn refuse<T>(text: &str, wanted: &str) -> Result<T, ValueError> {
     Err(ValueError::of(text, wanted))

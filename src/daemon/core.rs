@@ -30,13 +30,13 @@ use super::startup;
 use super::store::drain::Drained;
 use super::store::history_feed::{HistoryFeed, HistorySample};
 use super::waker::{Waker, WakingSender};
+use crate::cluster::gossip::Input;
 use crate::config::{DaemonSettings, DaemonSource};
 use crate::facts::{self, HostFacts, Presence, Teller};
-use crate::gossip::Input;
 use crate::model::{Destination, Further, Message, NodeId, PastTalk, Row, Timestamp};
 use crate::os::clock::{self, JumpWatch};
+use crate::os::net::sockets::ReceiveBuffer;
 use crate::os::poller::Poller;
-use crate::os::sockets::ReceiveBuffer;
 
 /// Longest poll. Kernel timers stop during suspend, so this bounds the delay of the first report after a resume.
 const WAIT_MAX: Duration = Duration::from_secs(1);

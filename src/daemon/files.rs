@@ -6,15 +6,16 @@ use std::path::{Path, PathBuf};
 
 use tracing::warn;
 
+use crate::cluster::session::{KeyError, Keyring};
 use crate::config::machines::{self, Machine};
 use crate::config::paths::{DaemonPaths, Realm};
 use crate::config::valid_ips::{self, ValidIpsError};
 use crate::config::values::Port;
 use crate::config::{DaemonSettings, DaemonSource, FileSource, FileWarning, TextSource};
 use crate::model::{FileInUse, Given, NetworkList};
-use crate::os::secret::{self, SecretError, Trusted};
-use crate::os::{addresses, privileges};
-use crate::session::{KeyError, Keyring};
+use crate::os::fs::secret::{self, SecretError, Trusted};
+use crate::os::net::addresses;
+use crate::os::process::privileges;
 
 /// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]

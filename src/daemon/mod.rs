@@ -36,8 +36,9 @@ use tracing::{error, info, warn};
 
 use crate::config::paths::{Realm, RuntimeFolders};
 use crate::config::{DaemonSettings, DaemonSource};
-use crate::os::restarts::FailedStarts;
-use crate::os::{privileges, shell};
+use crate::os::process::privileges;
+use crate::os::process::restarts::FailedStarts;
+use crate::os::shell;
 
 pub use files::{FilesError, keyring_in, machines_in, trusted, valid_ips_in};
 pub(crate) use hints::{files_hint, settings_hint};

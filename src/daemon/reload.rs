@@ -12,12 +12,12 @@ use super::core::CoreCommand;
 use super::files::{read_keyring, read_machines, read_valid_ips};
 use super::stalls::StallTracker;
 use super::waker::WakingSender;
+use crate::cluster::session::Keyring;
 use crate::config::machines::Machine;
 use crate::config::paths::DaemonPaths;
 use crate::config::{DaemonSettings, DaemonSource};
 use crate::model::{NetworkList, Timestamp};
-use crate::os::fuse;
-use crate::session::Keyring;
+use crate::os::fs::fuse;
 
 /// After this long, the reload is logged as blocked and systemd is notified that the daemon is ready.
 const PATIENCE: Duration = Duration::from_secs(2);

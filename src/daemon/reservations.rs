@@ -11,12 +11,13 @@ use super::clients::snapshot::TooBusy;
 use super::core::CoreCommand;
 use super::net::transport::Transport;
 use super::waker::{Waker, WakingSender};
-use crate::gossip::Input;
+use crate::cluster::gossip::Input;
+use crate::model::reservation::{Hold, HoldAnswer, Topic};
 use crate::model::{Claim, NodeId, Timestamp};
-use crate::os::{clock, processes};
-use crate::placement::pending::{ClientProcess, User};
-use crate::reservation::ledger::Owner;
-use crate::reservation::protocol::{Hold, HoldAnswer, Topic};
+use crate::os::clock;
+use crate::os::process::processes;
+use crate::scheduler::placement::pending::{ClientProcess, User};
+use crate::scheduler::reservation::ledger::Owner;
 use crate::wire::client::Reply;
 
 /// A core thread that takes longer to answer is stalled.

@@ -14,16 +14,16 @@ use super::log::Log;
 use super::net::address::{self, AddressTracker, IdentityError};
 use super::net::seeds;
 use super::{Start, runtime_folders};
+use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
 use crate::config::machines::Machine;
 use crate::config::paths::Realm;
 use crate::config::values::Port;
 use crate::model::{HostName, HostNameError, NetworkList};
 use crate::os::clock;
-use crate::os::privileges::{self, Account, DropError, KeptFrom};
-use crate::os::runtime::{self, Access, ClaimError, ClientSocket, PidFile};
-use crate::os::sockets::{BindError, GossipSockets};
-use crate::session::Keyring;
+use crate::os::fs::runtime::{self, Access, ClaimError, ClientSocket, PidFile};
+use crate::os::net::sockets::{BindError, GossipSockets};
+use crate::os::process::privileges::{self, Account, DropError, KeptFrom};
 
 /// File descriptors needed for the maximum number of clients.
 const FILES_WANTED: u64 = 2_048;

@@ -29,18 +29,18 @@ use super::store::history_feed::HistoryFeed;
 use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
 use super::{Start, reservations, system};
-use crate::authentic::SessionKeys;
+use crate::cluster::auth::SessionKeys;
+use crate::cluster::gossip::{HOSTS_MAX, Settings};
+use crate::cluster::membership::{Life, Membership};
 use crate::config::paths::{Realm, RuntimeFolders};
 use crate::config::{DaemonSettings, DaemonSource};
-use crate::gossip::{HOSTS_MAX, Settings};
-use crate::member::{Life, Membership};
 
 use crate::os::clock;
 use crate::os::entropy;
-use crate::os::privileges;
-use crate::placement::pending::User;
-use crate::sense::{Figure, Slice, ThisMachine};
-use crate::sense::{gpu, programs};
+use crate::os::process::privileges;
+use crate::scheduler::placement::pending::User;
+use crate::sensors::{Figure, Slice, ThisMachine};
+use crate::sensors::{gpu, programs};
 
 /// Backfill messages queued between two history samples: one peer's pieces plus some requests.
 const PAST_TALKS_MAX: usize = 32;

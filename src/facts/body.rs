@@ -5,8 +5,8 @@
 
 use super::FACTS;
 use super::fact::{Bytes, Kind};
-use crate::codec::limits::REPORT_MAX;
-use crate::codec::{Fault, Reader, Writer};
+use crate::model::cbor::limits::REPORT_MAX;
+use crate::model::cbor::{Fault, Reader, Writer};
 use crate::model::{Body, Further, Label, Statement};
 
 /// Upper bound on the encoded size of a fact's number and length.

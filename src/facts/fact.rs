@@ -2,7 +2,7 @@
 
 use super::body::HostFacts;
 use super::fields::Field;
-use crate::codec::{Fault, Reader, Writer};
+use crate::model::cbor::{Fault, Reader, Writer};
 
 /// The first number of an optional fact. Optional facts follow the mandatory ones, each prefixed by its number.
 pub const FURTHER: u32 = 16;

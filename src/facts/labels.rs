@@ -2,8 +2,8 @@
 
 use super::fact::{Bytes, Fact, Kind};
 use super::fields::{Field, Section, Unit, Value};
-use crate::codec::Reader;
 use crate::model::LABELS_MAX;
+use crate::model::cbor::Reader;
 
 pub(super) const FACT: Fact = Fact {
     number: 3,

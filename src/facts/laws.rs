@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::fact::Bytes;
 use super::*;
-use crate::codec::hex;
+use crate::model::cbor::hex;
 use crate::model::{Body, Further, Label};
 
 fn further(facts: &std::collections::BTreeMap<u32, Vec<u8>>) -> Further {

@@ -9,6 +9,8 @@
 
 mod address;
 mod card;
+#[doc(hidden)]
+pub mod cbor;
 mod checkup;
 mod claim;
 mod dice;
@@ -16,8 +18,12 @@ mod id_map;
 mod message;
 mod networks;
 mod node;
+#[doc(hidden)]
+pub mod parse;
 mod past;
 mod record;
+#[doc(hidden)]
+pub mod reservation;
 mod row;
 mod time;
 mod told;

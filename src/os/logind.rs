@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use super::{privileges, processes, tool};
+use super::process::{privileges, processes, tool};
 
 /// The directory in which loginctl creates a file for each lingering user.
 pub const LINGERING: &str = "/var/lib/systemd/linger";

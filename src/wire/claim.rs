@@ -1,6 +1,6 @@
 //! Encodes reservation requests and replies for both protocols.
 
-use crate::codec::{Fault, Reader, Writer};
+use crate::model::cbor::{Fault, Reader, Writer};
 use crate::model::{Claim, ClaimAnswer};
 
 /// Four fields.

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use super::limits::{CLIENT_VERSION, PLACEMENTS_MAX, REFUSAL_MAX, REPLY_MAX, REQUEST_MAX};
 pub use super::table::{PresentRow, WrittenRow};
 use super::{claim, first_release, hold, table};
-use crate::codec::check_unique;
-use crate::codec::{Fault, Reader, Writer};
-use crate::reservation::protocol::{Hold, HoldAnswer, Topic};
+use crate::model::cbor::check_unique;
+use crate::model::cbor::{Fault, Reader, Writer};
+use crate::model::reservation::{Hold, HoldAnswer, Topic};
 
 /// The length of a frame's header.
 pub const FRAME_HEADER_LEN: usize = 4;

@@ -5,8 +5,8 @@ use crate::model::{Age, Aged, Inquiry, Known, Message, NodeId, PastTalk, Record,
 use super::limits::{GROUP_BITS_MAX, PLAINTEXT_MAX};
 use super::split::{Elements, split};
 use super::{claim, record};
-use crate::codec::check_unique;
-use crate::codec::{Fault, Reader, Writer};
+use crate::model::cbor::check_unique;
+use crate::model::cbor::{Fault, Reader, Writer};
 
 pub use super::record::{CardError, check_card};
 

@@ -4,7 +4,7 @@
 //! tell which form a client expects and always sends the map. Clients accept both, because an old daemon keeps running
 //! after an upgrade until it is restarted.
 
-use crate::codec::{Fault, Reader};
+use crate::model::cbor::{Fault, Reader};
 use crate::model::{
     Checkup, DaemonStatus, FileInUse, Given, IntervalInUse, PeerFinding, Reach, RejectCount, SeedFinding, SeedState,
     StateCounts,

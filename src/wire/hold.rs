@@ -1,8 +1,8 @@
 //! Encodes a holder's request and its answer in the client protocol.
 
-use crate::codec::{Fault, Reader, Writer};
 use crate::model::Claim;
-use crate::reservation::protocol::{Hold, HoldAnswer};
+use crate::model::cbor::{Fault, Reader, Writer};
+use crate::model::reservation::{Hold, HoldAnswer};
 
 pub(super) const FIELDS: usize = 6;
 pub(super) const ANSWER_FIELDS: usize = 3;
@@ -52,7 +52,7 @@ pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldAnswer, Fault> 
 mod tests {
     use super::*;
     use crate::model::NodeId;
-    use crate::reservation::protocol::Topic;
+    use crate::model::reservation::Topic;
     use crate::wire::client::{Reply, Request, decode_reply, decode_request, encode_reply, encode_request};
     use crate::wire::samples::hex;
 

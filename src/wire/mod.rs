@@ -20,4 +20,4 @@ mod samples;
 mod split;
 mod table;
 
-pub use crate::codec::limits;
+pub use crate::model::cbor::limits;

@@ -1,7 +1,7 @@
 //! Control messages of the session layer. Their kinds are numbered above those of [`super::datagram`], and they never
 //! reach the gossip state machine.
 
-use crate::codec::{Fault, Reader, Writer};
+use crate::model::cbor::{Fault, Reader, Writer};
 
 /// The type code, above those of gossip messages.
 const KIND: u64 = 16;

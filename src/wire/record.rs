@@ -12,7 +12,7 @@ use crate::model::{
 use super::limits::{
     CARD_MAX, INTERVAL_MAX_HUNDREDTHS, INTERVAL_MIN_HUNDREDTHS, KEY_IDS_MAX, REPORT_MAX, SLOW_FIGURES_MAX,
 };
-use crate::codec::{Fault, Reader, Writer};
+use crate::model::cbor::{Fault, Reader, Writer};
 
 const REPORT: u32 = RecordKind::Report as u32;
 const CARD: u32 = RecordKind::Card as u32;

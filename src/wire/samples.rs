@@ -8,8 +8,8 @@ use proptest::prelude::*;
 
 use super::client::{HostTable, Placement, Reply, Request};
 use super::limits::{CARD_MAX, CORES_MAX, INTERVAL_MAX_HUNDREDTHS, INTERVAL_MIN_HUNDREDTHS, PLACEMENTS_MAX, PORT_MAX};
-pub(super) use crate::codec::hex;
 use crate::facts::{HostFacts, Load};
+pub(super) use crate::model::cbor::hex;
 use crate::model::{
     Age, Aged, Body, Card, ChainLink, Checkup, Claim, ClaimAnswer, DaemonStatus, Departure, Endpoint, FileInUse,
     Further, Given, Hanging, HostName, HostState, HostView, Inquiry, IntervalInUse, Known, LABELS_MAX, Label, Message,

@@ -2,7 +2,7 @@
 
 use std::slice;
 
-use crate::codec::{Writer, head_len};
+use crate::model::cbor::{Writer, head_len};
 
 /// Holds a typical report without reallocation.
 pub(super) const UNIT_CAPACITY: usize = 128;

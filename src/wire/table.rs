@@ -5,8 +5,8 @@ use crate::model::{Further, Hanging, HostState, HostView, LABELS_MAX, NETWORK_AD
 
 use super::client::HostTable;
 use super::limits::{FURTHER_MAX, HANGING_MAX, HANGING_WHAT_MAX, HOSTS_MAX};
-use crate::codec::check_unique;
-use crate::codec::{Fault, Reader, Writer};
+use crate::model::cbor::check_unique;
+use crate::model::cbor::{Fault, Reader, Writer};
 
 /// Fields of the reply.
 pub(super) const FIELDS: usize = 6;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use peermon::cmd::invocation::Program;
+use peermon::commands::invocation::Program;
 
 /// One line for each command, option spelling and enumerated value, including hidden ones.
 pub fn all() -> BTreeSet<String> {

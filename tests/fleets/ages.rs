@@ -1,7 +1,7 @@
 //! What a row claims: its figures are of the host that it names, and no younger than they are.
 
+use peermon::cluster::sim::Fleet;
 use peermon::model::Label;
-use peermon::sim::Fleet;
 
 use super::{seconds, settle};
 

@@ -4,10 +4,10 @@
 use std::cell::OnceCell;
 use std::time::Duration;
 
-use peermon::authentic::{SessionKeys, sign_card};
+use peermon::cluster::auth::{SessionKeys, sign_card};
+use peermon::cluster::sim::Fleet;
 use peermon::facts::Load;
 use peermon::model::{Age, Aged, Card, Departure, HashLink, Inquiry, Message, Record, Report, Signed, Version};
-use peermon::sim::Fleet;
 
 use super::{GLANCE, seconds, settled};
 

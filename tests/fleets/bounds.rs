@@ -3,11 +3,11 @@
 
 use std::net::SocketAddr;
 
+use peermon::cluster::session::{Keyring, Reject, Session};
+use peermon::cluster::sim::{Datagram, Fleet};
 use peermon::model::{
     Aged, Destination, Endpoint, Message, NetworkList, Record, SessionId, Timestamp, Urgency, Version,
 };
-use peermon::session::{Keyring, Reject, Session};
-use peermon::sim::{Datagram, Fleet};
 
 use super::{GLANCE, plain, seconds, settled};
 use crate::forged::lies;

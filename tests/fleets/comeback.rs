@@ -1,6 +1,6 @@
 //! Hosts that come back and know nobody: their machines.txt names no living host.
 
-use peermon::sim::Fleet;
+use peermon::cluster::sim::Fleet;
 
 use super::{GLANCE, seconds, settled};
 

@@ -1,8 +1,8 @@
 //! Splits, deafness, sleep, snapshots, clones, clocks.
 
-use peermon::gossip::Event;
+use peermon::cluster::gossip::Event;
+use peermon::cluster::sim::Fleet;
 use peermon::model::{HostState, NetworkList};
-use peermon::sim::Fleet;
 
 use super::{GLANCE, seconds, settle, settled};
 

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use peermon::authentic::SessionKeys;
+use peermon::cluster::auth::SessionKeys;
+use peermon::cluster::gossip::{HOSTS_MAX, Identity, Input, Settings};
+use peermon::cluster::membership::{Action, Life, Membership, Source};
+use peermon::cluster::session::{DATAGRAM_DEFAULT, DATAGRAM_MIN, Keyring, new_key_file};
 use peermon::facts::{HostFacts, Load};
-use peermon::gossip::{HOSTS_MAX, Identity, Input, Settings};
-use peermon::member::{Action, Life, Membership, Source};
 use peermon::model::{Body, Endpoint, HostState, NetworkList, Timestamp};
-use peermon::session::{DATAGRAM_DEFAULT, DATAGRAM_MIN, Keyring, new_key_file};
 
 const PORT: u16 = 1288;
 

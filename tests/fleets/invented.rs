@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
+use peermon::cluster::sim::{Fleet, Survey};
 use peermon::model::Message;
-use peermon::sim::{Fleet, Survey};
 
 use super::{GLANCE, seconds, settled};
 use crate::forged::invented;

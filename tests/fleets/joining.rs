@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use peermon::sim::Fleet;
+use peermon::cluster::sim::Fleet;
 
 use super::{GLANCE, seconds, settled};
 

@@ -30,7 +30,7 @@ mod trust;
 
 use std::time::Duration;
 
-use peermon::sim::Fleet;
+use peermon::cluster::sim::Fleet;
 
 /// How closely a fleet is watched for an event.
 const GLANCE: Duration = Duration::from_millis(100);

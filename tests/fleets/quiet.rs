@@ -1,7 +1,7 @@
 //! A network in which nothing happens: everybody is offered, ages, bytes, evenness, determinism.
 
+use peermon::cluster::sim::Fleet;
 use peermon::facts::drain_of;
-use peermon::sim::Fleet;
 
 use super::{seconds, settle, settled};
 

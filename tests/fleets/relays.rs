@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use peermon::sim::{Crowd, Fleet, Survey};
+use peermon::cluster::sim::{Crowd, Fleet, Survey};
 
 use super::{seconds, settled};
 
@@ -56,7 +56,7 @@ fn a_minute_after_the_start_few_look_for_neighbours_that_they_have_never_spoken_
 #[track_caller]
 fn check_neighbours(hosts: usize, destinations_max: usize, entries_max: usize) {
     let whole = 12;
-    let mut crowd = Crowd::new(10, whole, hosts - whole, seconds(20.0), peermon::gossip::group_bits(hosts));
+    let mut crowd = Crowd::new(10, whole, hosts - whole, seconds(20.0), peermon::cluster::gossip::group_bits(hosts));
     crowd.run(seconds(100.0));
     crowd.count_anew();
     crowd.run(seconds(600.0));

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use peermon::cluster::sim::Fleet;
 use peermon::facts::{CheckLevel, CheckResult, Gpu, Gpus, HostFacts, SentJobs, may_drain};
 use peermon::model::{Claim, ClaimAnswer};
-use peermon::sim::Fleet;
 
 use crate::{seconds, settled};
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use peermon::gossip::HOSTS_MAX;
+use peermon::cluster::gossip::HOSTS_MAX;
+use peermon::cluster::session::{Keyring, Reject, Session, new_key_file};
+use peermon::cluster::sim::{Datagram, Fleet};
 use peermon::model::{Destination, Endpoint, Known, Message, NodeId, Timestamp, Version};
-use peermon::session::{Keyring, Reject, Session, new_key_file};
-use peermon::sim::{Datagram, Fleet};
 
 use super::dice::Dice;
 use super::{GLANCE, plain, seconds, settle, settled};

@@ -65,7 +65,7 @@ fn suggestions_are_visible_and_related() {
 #[test]
 fn help_lists_each_visible_command_once() {
     let help = Place::new().run("--help").stdout;
-    for command in peermon::cmd::invocation::Program::Peermon.command().get_subcommands() {
+    for command in peermon::commands::invocation::Program::Peermon.command().get_subcommands() {
         let listed = help.matches(&format!("\n  {} ", command.get_name())).count();
         assert_eq!(listed, usize::from(!command.is_hide_set()), "{}", command.get_name());
     }
@@ -371,7 +371,7 @@ const PROBE: &str = "PEERMON_TESTS_PROBE_PANIC";
 #[test]
 fn a_defect_of_ours_is_two_lines_and_exit_1() {
     if std::env::var_os(PROBE).is_some() {
-        peermon::cmd::explain_panics();
+        peermon::commands::explain_panics();
         std::thread::spawn(|| panic!("the reason\nof it")).join().unwrap_err();
         return;
     }

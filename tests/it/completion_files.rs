@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 use clap::{Arg, Command, ValueHint};
 use clap_complete::{Shell, generate};
-use peermon::cmd::invocation::Program;
+use peermon::commands::invocation::Program;
 
 /// What may stand as the value of an option, or as an argument.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

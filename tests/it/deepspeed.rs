@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use peermon::cli::render::deepspeed::Selection;
 use peermon::facts::{Gpu, GpuUnusable, GpuVendor, Gpus, HostFacts};
 use peermon::model::HostView;
-use peermon::render::deepspeed::Selection;
 
 use crate::command::{ask, check_failure};
 use crate::fake_daemon::FakeDaemon;

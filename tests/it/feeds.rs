@@ -1,6 +1,6 @@
 //! What other people's programs are told.
 
-use peermon::render::metrics;
+use peermon::cli::render::metrics;
 use serde_json::{Value, json};
 
 use crate::command::{Place, ask};

@@ -7,8 +7,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap_mangen::Man;
-use peermon::cmd::invocation::Program;
-use peermon::cmd::manual::{self, Page};
+use peermon::commands::invocation::Program;
+use peermon::commands::manual::{self, Page};
 use peermon::config::FileSettings;
 use peermon::facts::{FIELDS, Field, Unit, Value};
 
@@ -151,9 +151,9 @@ fn check_files(folder: &str, files: &BTreeMap<String, String>) {
     assert!(drifted.is_empty(), "{drifted:?} drifted: {BLESS}=1 cargo test generated_files writes them anew");
 }
 
-/// The page of one command: what clap_mangen makes of its definitions, and what src/cmd/manual says.
+/// The page of one command: what clap_mangen makes of its definitions, and what src/commands/manual says.
 fn man_page(command: clap::Command, name: &str) -> String {
-    let page = manual::page(name).unwrap_or_else(|| panic!("src/cmd/manual has no page {name}"));
+    let page = manual::page(name).unwrap_or_else(|| panic!("src/commands/manual has no page {name}"));
     let mut usage = command.clone();
     let usage = usage.render_usage().to_string();
     let usage = usage.strip_prefix("Usage: ").expect("clap's usage").to_owned();

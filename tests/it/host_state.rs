@@ -57,7 +57,7 @@ impl Host {
             None => self.runtime.path().join("peermon"),
         };
         let path = folder.join(format!("9.{extension}"));
-        peermon::os::new_file::make_folder_of(&path).unwrap();
+        peermon::os::fs::new_file::make_folder_of(&path).unwrap();
         path
     }
 
@@ -192,7 +192,7 @@ fn failed_history_save_is_logged() {
 #[test]
 fn history_survives_a_clock_that_is_behind() {
     let (mut host, start) = (Host::new(), peermon::model::Timestamp::ZERO);
-    let mut history = peermon::history::History::new(start, 12, false);
+    let mut history = peermon::cluster::history::History::new(start, 12, false);
     history.note(start, [crate::rows::busy("old", 1.0, 4, 8)].into_iter());
     let file = ciborium::Value::Map(vec![
         ("wall_seconds".into(), (peermon::os::clock::wall_seconds() + 300).into()),

@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
-use peermon::session::Keyring;
+use peermon::cluster::session::Keyring;
 
 use crate::command::{Outcome, Place, binary, check_failure};
 use crate::skip;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use nix::unistd::geteuid;
 use peermon::facts::{OwnFact, OwnValue};
-use peermon::sense::programs::{FactProgram, ProgramError, list};
+use peermon::sensors::programs::{FactProgram, ProgramError, list};
 
 use crate::support::trusted;
 

@@ -52,7 +52,7 @@ fn the_page_names_every_limit_with_its_value() {
         CLIENT_VERSION REQUEST_MAX PLACEMENTS_MAX HOSTS_MAX FURTHER_MAX REPLY_MAX
         HANGING_MAX HANGING_WHAT_MAX REFUSAL_MAX
     );
-    let source = read("src/codec/limits.rs");
+    let source = read("src/model/cbor/limits.rs");
     let names: Vec<&str> = source
         .lines()
         .filter_map(|line| line.strip_prefix("pub const ")?.split_once(':').map(|(name, _)| name))
@@ -68,7 +68,7 @@ fn the_page_names_every_limit_with_its_value() {
 
 #[test]
 fn a_table_on_the_wire_holds_as_many_hosts_as_the_gossip() {
-    assert_eq!(limits::HOSTS_MAX, peermon::gossip::HOSTS_MAX);
+    assert_eq!(limits::HOSTS_MAX, peermon::cluster::gossip::HOSTS_MAX);
 }
 
 /// The bytes of each fenced block ```` ```hex NAME ````; what follows a `#` is for people.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use peermon::facts::{Drain, HostFacts, Presence, Pressure};
 use peermon::model::{HostState, HostView};
-use peermon::placement::{ClassicKey, Criteria, HostPattern, LeftOut, Policy, Ranked, pick, rank};
+use peermon::scheduler::placement::{ClassicKey, Criteria, HostPattern, LeftOut, Policy, Ranked, pick, rank};
 use proptest::prelude::*;
 
 use crate::rows::{busy, host};

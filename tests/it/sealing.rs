@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Reject, Session, new_key_file};
 use peermon::facts::Load;
 use peermon::model::{
     Age, Aged, Destination, Known, Member, Message, NetworkList, NodeId, Record, Report, SessionId, Timestamp, Urgency,
     Version,
 };
-use peermon::session::{DATAGRAM_DEFAULT, Keyring, Opened, Reject, Session, new_key_file};
 use peermon::wire::datagram;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;

@@ -3,12 +3,12 @@
 use std::fs;
 use std::time::Duration;
 
+use peermon::cluster::sim::Fleet;
 use peermon::facts::{
     Field, Gpu, Gpus, HostFacts, Presence, Pressure, SentJobs, Space, TMP, Traits, Value, recent_load, tell_own,
 };
 use peermon::model::{Further, HostView, NodeId};
-use peermon::sense::{Slice, sample};
-use peermon::sim::Fleet;
+use peermon::sensors::{Slice, sample};
 
 #[test]
 fn a_machine_tells_what_runs_who_is_there_and_what_is_amiss() {

@@ -9,7 +9,8 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use peermon::authentic::SessionKeys;
+use peermon::cluster::auth::SessionKeys;
+use peermon::cluster::session::{Keyring, Opened, Session};
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{
     Age, Aged, Body, Card, ChainLink, Checkup, Claim, ClaimAnswer, DaemonStatus, Departure, Destination, Endpoint,
@@ -17,7 +18,6 @@ use peermon::model::{
     NetworkList, NodeId, PastTalk, PeerFinding, Reach, Record, RejectCount, Report, SeedFinding, SeedState, Sender,
     SessionId, Signed, StateCounts, Suspicion, Timestamp, UnknownRecord, Urgency, Verdict, Version,
 };
-use peermon::session::{Keyring, Opened, Session};
 use peermon::wire::client::{
     FRAME_HEADER_LEN, HostTable, Placement, Reply, Request, decode_reply, decode_request, encode_reply, encode_request,
     reply_len, request_len,

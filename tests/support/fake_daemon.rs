@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-use peermon::history::History;
+use peermon::cluster::history::History;
 use peermon::model::{DaemonStatus, HostView, StateCounts, Timestamp};
 use peermon::wire::client::{
     FRAME_HEADER_LEN, HostTable, Placement, Reply, Request, decode_request, encode_reply, request_len,

@@ -6,8 +6,8 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::process::Command;
 
+use peermon::cli::render::fold::fold;
 use peermon::model::HostView;
-use peermon::render::fold::fold;
 use proptest::prelude::*;
 
 use crate::command::{Outcome, Place};

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 use clap::error::ErrorKind;
-use peermon::cmd::invocation::Invocation;
+use peermon::commands::invocation::Invocation;
 
 use crate::documents::page;
 use crate::machine::{Machine, SOURCE};

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use nix::sys::signal::Signal;
-use peermon::history::History;
+use peermon::cluster::history::History;
 use peermon::model::{HostState, HostView, Timestamp};
 use serde_json::Value;
 

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use peermon::model::{HostState, HostView};
-use peermon::placement::{Criteria, Policy, rank};
+use peermon::scheduler::placement::{Criteria, Policy, rank};
 use tempfile::TempDir;
 
 use crate::browsing::example;

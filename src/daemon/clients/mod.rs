@@ -16,10 +16,10 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{getsockopt, sockopt};
 
 use crate::model::Timestamp;
+use crate::model::reservation::Topic;
 use crate::os::clock;
-use crate::os::socket_owner;
-use crate::placement::pending::{ClientProcess, User};
-use crate::reservation::protocol::Topic;
+use crate::os::net::socket_owner;
+use crate::scheduler::placement::pending::{ClientProcess, User};
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, encode_reply, request_len};
 use requests::{RequestHandler, SharedReply};
 

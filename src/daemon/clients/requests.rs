@@ -18,13 +18,13 @@ use crate::daemon::store::drain::{self, Drained};
 use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
 use crate::facts::{self, Teller, kind_of_told};
+use crate::model::reservation::Topic;
 use crate::model::{
     Checkup, DaemonStatus, Examination, Further, HostName, IntervalInUse, NodeId, PeerFinding, Reach, RejectCount, Row,
     SeedFinding, SeedState, Timestamp,
 };
 use crate::os::clock;
-use crate::placement::pending::{ClientProcess, Pending, Placed, User};
-use crate::reservation::protocol::Topic;
+use crate::scheduler::placement::pending::{ClientProcess, Pending, Placed, User};
 use crate::wire::client::{
     DrainOrder, FrameError, HostTable, NOT_REMEMBERED, Placement, Reply, Request, decode_request, encode_reply,
     encode_table,

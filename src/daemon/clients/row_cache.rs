@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::facts::{self, SentJobs};
 use crate::model::{Age, NodeId, Row, Timestamp};
-use crate::placement::pending;
+use crate::scheduler::placement::pending;
 use crate::wire::client::{PresentRow, WrittenRow};
 
 /// All rows of the last snapshot.

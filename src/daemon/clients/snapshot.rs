@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use crossbeam::channel::{Receiver, TrySendError};
 
+use crate::cluster::gossip::Summary;
 use crate::daemon::files::Files;
 use crate::daemon::net::transport::Traffic;
 use crate::daemon::waker::WakingSender;
 use crate::facts;
-use crate::gossip::Summary;
 use crate::model::{Examination, Family, HostName, HostView, NodeId, RejectCount, Row, Timestamp};
 use crate::os::clock;
 

@@ -15,8 +15,8 @@ use tracing::{Level, Metadata, info, warn};
 use tracing_subscriber::fmt::MakeWriter;
 
 use super::stalls::StallTracker;
+use crate::cluster::gossip::Event;
 use crate::config::values::LogLevel;
-use crate::gossip::Event;
 use crate::model::RejectCount;
 use queue::{LogFile, LogQueue};
 

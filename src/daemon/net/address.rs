@@ -6,12 +6,12 @@ use std::time::Duration;
 use tracing::warn;
 
 use super::scan_gate::ScanGate;
+use crate::cluster::gossip::Identity;
 use crate::config::{DaemonSettings, FileSource};
 use crate::facts::HostFacts;
-use crate::gossip::Identity;
 use crate::model::{Age, Body, Card, Endpoint, Family, HostName, Label, NetworkList, SessionId, Timestamp, Version};
-use crate::os::addresses::{self, AddressNeeds, AdvertiseError, Advertised, Wish};
-use crate::os::sockets::Listen;
+use crate::os::net::addresses::{self, AddressNeeds, AdvertiseError, Advertised, Wish};
+use crate::os::net::sockets::Listen;
 use crate::wire::datagram::{CardError, check_card};
 
 /// The addresses to listen on. A configured loopback address is bound exclusively.

@@ -8,7 +8,7 @@ use tracing::info;
 
 use crate::daemon::startup::FILES_TO_SPARE;
 use crate::model::Timestamp;
-use crate::os::netlink::NetworkChanges;
+use crate::os::net::netlink::NetworkChanges;
 
 /// Scans that must confirm the current address. The kernel announces some changes before it has completed them.
 const CONFIRMATIONS: u8 = 2;

@@ -14,8 +14,9 @@ use crate::config::machines::Machine;
 use crate::daemon::core::CoreCommand;
 use crate::daemon::waker::WakingSender;
 use crate::model::HostName;
-use crate::os::sockets::Listen;
-use crate::os::{addresses, clock};
+use crate::os::clock;
+use crate::os::net::addresses;
+use crate::os::net::sockets::Listen;
 
 /// Bounds of the retry interval while a name does not resolve or this host has no peers. The interval grows by a
 /// quarter each time, so a late DNS update is noticed within a quarter of its own delay, plus a second.

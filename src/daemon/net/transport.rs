@@ -9,16 +9,16 @@ use tracing::debug;
 
 use super::address::{OTHERS_MAX, PeerActivity};
 use super::recent_sends::SentDatagrams;
-use crate::authentic::SessionKeys;
+use crate::cluster::auth::SessionKeys;
+use crate::cluster::gossip::Input;
+use crate::cluster::membership::{Action, Membership, Receipt, Source, Transmit};
 use crate::daemon::log;
 use crate::daemon::log::rate_limit::LineLimit;
 use crate::facts::HostFacts;
-use crate::gossip::Input;
-use crate::member::{Action, Membership, Receipt, Source, Transmit};
 use crate::model::{Family, NodeId, PastTalk, Timestamp, can_be_told};
 use crate::os::clock;
 use crate::os::entropy;
-use crate::os::sockets::{Arrival, GossipSockets, ReceiveBuffer};
+use crate::os::net::sockets::{Arrival, GossipSockets, ReceiveBuffer};
 
 /// Datagrams read from each socket before timers are checked again.
 const ARRIVALS_AT_ONCE: usize = 256;

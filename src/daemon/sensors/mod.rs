@@ -18,7 +18,7 @@ use super::waker::Waker;
 use crate::facts::HostFacts;
 use crate::model::Timestamp;
 use crate::os::clock;
-use crate::sense::{Figure, FileBudget, Probe, ReadContext, Reading, ThisMachine};
+use crate::sensors::{Figure, FileBudget, Probe, ReadContext, Reading, ThisMachine};
 
 /// Poll interval while waiting for the first sample.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);

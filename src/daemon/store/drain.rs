@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use crate::facts::{Drain, HostFacts};
-use crate::os::{clock, new_file};
+use crate::os::clock;
+use crate::os::fs::new_file;
 use crate::wire::client::DrainOrder;
 
 /// Write timeout, so that a hung disk does not block clients.

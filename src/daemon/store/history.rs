@@ -12,10 +12,11 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::history_feed::HistorySample;
+use crate::cluster::history::{History, RestoreError};
 use crate::facts;
-use crate::history::{History, RestoreError};
 use crate::model::{HostState, LabPast, NodeId, PastQuestion, PastTalk, Timestamp};
-use crate::os::{clock, new_file};
+use crate::os::clock;
+use crate::os::fs::new_file;
 
 /// Time between saves, and so the most history that a crash loses.
 const SAVED_EACH: Duration = Duration::from_secs(3_600);

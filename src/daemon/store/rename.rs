@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use tracing::{info, warn};
 
 use super::history;
-use crate::os::new_file;
+use crate::os::fs::new_file;
 
 /// If `folder` has no state for `client_port`, moves it there from the directory of this host's previous name.
 pub(crate) fn adopt_previous_state(folder: &Path, client_port: u16) {

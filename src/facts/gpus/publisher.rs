@@ -1,9 +1,9 @@
 //! Combines the sensor's reading with the reservation ledger before a report is sent.
 
 use super::{GpuState, Gpus, details, usage};
-use crate::codec::limits::REPORT_MAX;
 use crate::facts::HostFacts;
 use crate::model::Timestamp;
+use crate::model::cbor::limits::REPORT_MAX;
 
 /// The room in a report after its largest header: id, chain link, sequence, flag and metadata version.
 const BODY_MAX: usize = REPORT_MAX - 32;

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use super::{GPUS_MAX, Gpu, GpuVendor, Gpus};
 use crate::model::HostView;
-use crate::parse::size;
+use crate::model::parse::size;
 
 /// A card with at most this share of its memory in use matches the size that it is sold with.
 const IDLE_MEMORY_PERCENT: u64 = 10;

@@ -1,14 +1,14 @@
 //! The client protocol, seen from the daemon (requests) and from a command (replies).
 
+use peermon::cli::render::hostfile::{self, HostfileFormat};
+use peermon::cli::render::names::Naming;
+use peermon::cli::render::spelling::{Surroundings, spell};
+use peermon::cli::render::status::HowToClose;
+use peermon::cli::render::{Style, csv, explain, fold, json, names, status, table};
+use peermon::cluster::session::Reject;
 use peermon::facts::FIELDS;
 use peermon::model::{Checkup, DaemonStatus, HostView};
-use peermon::placement::{ClassicKey, Criteria, Policy, Slots, Wanted, rank, share};
-use peermon::render::hostfile::{self, HostfileFormat};
-use peermon::render::names::Naming;
-use peermon::render::spelling::{Surroundings, spell};
-use peermon::render::status::HowToClose;
-use peermon::render::{Style, csv, explain, fold, json, names, status, table};
-use peermon::session::Reject;
+use peermon::scheduler::placement::{ClassicKey, Criteria, Policy, Slots, Wanted, rank, share};
 use peermon::wire::client::{self, FRAME_HEADER_LEN, HostTable, Reply};
 use peermon::wire::limits::{REPLY_MAX, REQUEST_MAX};
 

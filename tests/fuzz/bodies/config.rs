@@ -6,6 +6,7 @@ use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
+use peermon::cluster::session::{DATAGRAM_MAX, DATAGRAM_MIN, Keyring};
 use peermon::config::choose::PolicyName;
 use peermon::config::client::Place;
 use peermon::config::machines::{self, MACHINES_MAX, Machine};
@@ -14,8 +15,7 @@ use peermon::config::values::{
 };
 use peermon::config::{FileSettings, FileWarning, nearest, valid_ips};
 use peermon::model::{HostName, Label, NetworkList};
-use peermon::placement::HostPattern;
-use peermon::session::{DATAGRAM_MAX, DATAGRAM_MIN, Keyring};
+use peermon::scheduler::placement::HostPattern;
 
 use super::words::check_one_line;
 

@@ -2,7 +2,7 @@
 
 use peermon::facts::FIELDS;
 use peermon::model::HostView;
-use peermon::placement::Filter;
+use peermon::scheduler::placement::Filter;
 
 use super::lab;
 use super::words::check_one_line;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use peermon::cluster::gossip::{Input, Node, Output, Settings};
 use peermon::facts::HostFacts;
-use peermon::gossip::{Input, Node, Output, Settings};
 use peermon::model::{
     Age, Aged, Body, Departure, HostState, Message, NetworkList, NodeId, Record, Sender, SessionId, Suspicion,
     Timestamp, UnknownRecord, Urgency, Version,

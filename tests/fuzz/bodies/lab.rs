@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use peermon::cluster::gossip::Identity;
 use peermon::facts::{HostFacts, Load};
-use peermon::gossip::Identity;
 use peermon::model::{Age, Card, Endpoint, HostState, HostView, Member, NodeId, Report, SessionId, Timestamp, Version};
 
 /// Hosts that know each other when a fuzz input begins: enough that there are groups and relays.

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use peermon::facts::HostFacts;
-use peermon::sense::{Slice, sample};
+use peermon::sensors::{Slice, sample};
 use tempfile::TempDir;
 
 /// The files that an input can name, below a folder that stands for `/`.

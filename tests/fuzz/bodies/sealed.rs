@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::model::{Destination, Member, Message, NetworkList, SessionId, Timestamp};
-use peermon::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::wire::datagram;
 use peermon::wire::limits::SEAL_OVERHEAD;
 

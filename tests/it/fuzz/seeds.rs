@@ -4,15 +4,15 @@
 use std::fs;
 use std::net::Ipv6Addr;
 
+use peermon::cluster::gossip::Identity;
+use peermon::cluster::session::Opened;
 use peermon::facts::HostFacts;
-use peermon::gossip::Identity;
 use peermon::model::{
     Age, Aged, Body, Card, ChainLink, Checkup, Claim, ClaimAnswer, DaemonStatus, Departure, Destination, FileInUse,
     Further, Given, Hanging, HostName, HostState, HostView, Inquiry, IntervalInUse, Known, Message, PastTalk,
     PeerFinding, Reach, Record, RejectCount, Report, SeedFinding, SeedState, SessionId, Signed, StateCounts, Suspicion,
     UnknownRecord, Urgency, Verdict, Version,
 };
-use peermon::session::Opened;
 use peermon::wire::client::{FRAME_HEADER_LEN, HostTable, Placement, Reply, Request, encode_reply, encode_request};
 use peermon::wire::datagram;
 use peermon::wire::limits::PLAINTEXT_MAX;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use peermon::cluster::sim::Fleet;
 use peermon::facts::{
     Field, Gpu, GpuPublisher, GpuReservation, GpuTrouble, GpuUnusable, GpuVendor, Gpus, HostFacts, Value,
 };
 use peermon::model::{HostView, Timestamp};
-use peermon::sim::Fleet;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -204,7 +204,7 @@ proptest! {
         let mut bytes = host.further.get(number).unwrap().to_vec();
         *position.get_mut(&mut bytes) = byte;
         host.further.put(number, &bytes);
-        let text: String = peermon::render::gpus::rows(&host).iter().flat_map(|row| row.cells()).collect();
+        let text: String = peermon::cli::render::gpus::rows(&host).iter().flat_map(|row| row.cells()).collect();
         prop_assert!(text.chars().all(|char| (' '..='~').contains(&char)));
     }
 }

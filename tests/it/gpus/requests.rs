@@ -83,6 +83,6 @@ fn only_working_gpus_are_awaited() {
 #[test]
 fn refusal_says_that_gpus_must_share_a_host() {
     let single = host(vec![idle("RTX 4090", 24_564)]);
-    let filter: peermon::placement::Filter = "gpu(2x24G)".parse().unwrap();
+    let filter: peermon::scheduler::placement::Filter = "gpu(2x24G)".parse().unwrap();
     assert!(filter.counts(&[&single, &single])[0].contains("on one host"));
 }

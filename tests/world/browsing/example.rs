@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use peermon::cluster::history::History;
 use peermon::facts::{
     CheckLevel, CheckResult, Drain, Gpu, GpuPublisher, GpuReservation, Gpus, HostFacts, Presence, Space, TMP, Traits,
     tell_own, tell_own_error,
 };
-use peermon::history::History;
 use peermon::model::{HostState, HostView, Timestamp};
 
 use crate::fake_daemon::{Answer, FakeDaemon, table};

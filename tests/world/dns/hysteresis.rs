@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use peermon::model::HostView;
-use peermon::placement::publish::{Families, Publishing};
-use peermon::placement::{Criteria, Policy, rank};
+use peermon::scheduler::placement::publish::{Families, Publishing};
+use peermon::scheduler::placement::{Criteria, Policy, rank};
 use rand::Rng;
 use rand_pcg::Pcg64Mcg;
 

@@ -63,7 +63,7 @@ fn the_unit_does_not_lock_out_what_it_needs() {
 #[test]
 fn every_line_for_cron_that_is_shown_names_the_program_by_its_full_path() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let (mut folders, mut lines) = (vec![root.join("docs"), root.join("packaging"), root.join("src/cmd")], 0);
+    let (mut folders, mut lines) = (vec![root.join("docs"), root.join("packaging"), root.join("src/commands")], 0);
     let mut files = vec![root.join("README.md")];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).unwrap() {

@@ -468,7 +468,7 @@ fn each_interface_has_the_addresses_that_netlink_tells() {
             "link set wide down\nlink set ens4 down\n",
         ] {
             lab[0].network.ip(lines);
-            let (found, mut netlink) = lab[0].network.within(|| (peermon::os::addresses::local(), by_netlink()));
+            let (found, mut netlink) = lab[0].network.within(|| (peermon::os::net::addresses::local(), by_netlink()));
             let mut found: Vec<_> = found.into_iter().map(|local| (local.interface, local.address)).collect();
             found.sort();
             netlink.sort();

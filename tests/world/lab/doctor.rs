@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use peermon::doctor::check::DoctorCheck;
+use peermon::admin::doctor::check::DoctorCheck;
 
 use super::accounts::{USER, in_a_lab_of_several_users, lend, open_to_all, with_system_daemon};
 use super::world::{Host, Lab, binary, key};
@@ -723,7 +723,7 @@ fn the_page_has_a_row_for_each_check() {
     for check in DoctorCheck::ALL {
         assert!(
             page.lines()
-                .any(|line| line.starts_with(&format!("| `{}` | ", peermon::render::doctor::label(check.name())))),
+                .any(|line| line.starts_with(&format!("| `{}` | ", peermon::cli::render::doctor::label(check.name())))),
             "{check:?}"
         );
     }

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::model::{
     Destination, Endpoint, Known, Member, Message, NetworkList, NodeId, Record, SessionId, Timestamp, Urgency, Version,
 };
-use peermon::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 
 use super::resources::resident_kib;
 use super::world::{Lab, flood};

@@ -9,8 +9,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::model::{NetworkList, SessionId, Timestamp};
-use peermon::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 
 use super::world::{Host, Lab, key, through_signals};
 use super::{in_a_lab, in_a_lab_that_filters};

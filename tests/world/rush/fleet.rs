@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use peermon::facts::{SENT_JOBS_MAX, SENT_MAX};
 use peermon::model::{HostView, NodeId, Timestamp};
-use peermon::placement::pending::{ClientProcess, Pending, Placed, User, fading};
-use peermon::placement::{ClassicKey, Criteria, Policy, rank};
+use peermon::scheduler::placement::pending::{ClientProcess, Pending, Placed, User, fading};
+use peermon::scheduler::placement::{ClassicKey, Criteria, Policy, rank};
 
 use crate::rows::busy;
 

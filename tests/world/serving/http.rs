@@ -88,7 +88,7 @@ fn assets_are_served_and_small() {
     let daemon = FakeDaemon::knowing(vec![host("node1")]);
     let server = Server::start(&daemon, "");
     let mut total = 0;
-    for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/web/assets")).unwrap() {
+    for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/dashboard/web/assets")).unwrap() {
         let line = format!("GET /assets/{}", file.unwrap().file_name().display()).replace("assets/index.html", "");
         let (head, body) = request(&server, &line, "Accept-Encoding: gzip\r\n");
         assert!(head.starts_with("HTTP/1.1 200 "), "{line}: {head}");

@@ -165,7 +165,7 @@ fn check_dashboard(says: &impl Fn(&str) -> Value) {
         assert_eq!(answer["status"], "success", "{expression}: {answer}");
         let words = expression.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let names: Vec<&str> = words.filter(|word| word.starts_with("peermon_")).collect();
-        let known = peermon::render::metrics::names();
+        let known = peermon::cli::render::metrics::names();
         assert!(!names.is_empty() && names.iter().all(|name| known.contains(name)), "{expression}");
     }
     assert!(count >= 8, "{count} panels");

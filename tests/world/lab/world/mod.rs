@@ -19,7 +19,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use peermon::session::new_key_file;
+use peermon::cluster::session::new_key_file;
 use tempfile::TempDir;
 
 pub use host::{Figures, Host, binary};

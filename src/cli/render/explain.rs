@@ -1,0 +1,112 @@
+//! The output of `--explain`: each host's cost and its terms, or why the host is excluded.
+
+use super::names::Naming;
+use super::table::{Cell, Side, Tone, lines};
+use super::{Style, units};
+use crate::facts::{Presence, recent_load};
+use crate::model::parse::hostlist::natural_order;
+use crate::scheduler::placement::{ClassicKey, Cost, Policy, Ranked, Ranking};
+
+/// Lists the eligible hosts best first, then the excluded ones, then the formula and the seed that reproduces the
+/// order.
+#[must_use]
+pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming, style: Style) -> String {
+    let heading = |text: &str| Cell { text: text.to_owned(), tone: Tone::Heading };
+    let mut rows = vec![["RANK", "NAME", "COST", "WHY"].map(heading).to_vec()];
+    for (place, ranked) in ranking.eligible.iter().enumerate() {
+        let size =
+            uncounted(ranked).map(|told| format!("; {told} cores capped at {} (8 times the median)", ranked.cores));
+        let blocked = recent_load::explanation(ranked.host).map(|why| format!("; {why}"));
+        let notes: String = size.into_iter().chain(blocked).collect();
+        rows.push(vec![
+            (place + 1).to_string().into(),
+            naming.of(ranked.host).into(),
+            number(&ranked.cost).into(),
+            (terms(ranked, policy) + &notes).into(),
+        ]);
+    }
+    let mut excluded: Vec<_> = ranking.left_out.iter().collect();
+    excluded
+        .sort_by(|(a, _), (b, _)| a.state.cmp(&b.state).then_with(|| natural_order(a.name.as_str(), b.name.as_str())));
+    for (host, why) in excluded {
+        let rank = Cell { text: "excluded".to_owned(), tone: Tone::Faint };
+        rows.push(vec![rank, naming.of(host).into(), String::new().into(), why.to_string().into()]);
+    }
+    let table = lines(&rows, &[Side::Right, Side::Left, Side::Right, Side::Left], style);
+    format!("{table}\n{}\n--seed {seed} reproduces this order.\n", rule(policy))
+}
+
+/// The total cost in a readable unit.
+fn number(cost: &Cost) -> String {
+    match cost {
+        Cost::Balanced { .. } | Cost::Cpu { .. } => format!("{:.3}", cost.total()),
+        Cost::Memory { available_mib } => format!("-{}", units::memory(*available_mib)),
+        Cost::Random => "0".to_owned(),
+        Cost::Classic { .. } => cost.total().to_string(),
+    }
+}
+
+/// The formula with the host's values filled in.
+pub(super) fn terms(ranked: &Ranked<'_>, policy: &Policy) -> String {
+    let Ranked { host, cost, cores } = ranked;
+    let load = host.load1_hundredths.map_or("?".to_owned(), |load| units::hundredths(load.into()));
+    let load = uncounted(ranked).map_or(load.clone(), |told| format!("{load} * {cores}/{told}"));
+    let pending = units::hundredths(host.pending_hundredths.into());
+    let sits = if Presence::is_avoided_at(host) { " + 1 (console in use)" } else { "" };
+    let memory = host.memory_available_mib;
+    match *cost {
+        Cost::Balanced { crowding, scarcity } => {
+            let gib =
+                memory.map_or("memory unknown: 1".to_owned(), |mib| format!("1 / {:.2}", f64::from(mib) / 1024.0));
+            format!("crowding {crowding:.3} = ({load} + {pending} + 1) / {cores}{sits}; memory {scarcity:.3} = {gib}")
+        }
+        Cost::Cpu { load_per_core } => format!("{load_per_core:.3} = ({load} + {pending}) / {cores}{sits}"),
+        Cost::Memory { .. } => memory.map_or("memory unknown".to_owned(), |mib| format!("{mib} MiB available")),
+        Cost::Random => "all hosts are equal".to_owned(),
+        Cost::Classic { cpu, memory: steps, .. } => {
+            let Policy::Classic { key, .. } = policy else { return String::new() };
+            let cpu = format!("cpu {cpu} from load {load} on {cores} cores");
+            let memory = format!("mem {steps} from {} KiB", u64::from(memory.unwrap_or(0)) * 1024);
+            match key {
+                ClassicKey::Cpu => cpu,
+                ClassicKey::Memory => memory,
+                ClassicKey::Both => format!("{cpu}; {memory}"),
+            }
+        }
+    }
+}
+
+/// The core count that a host reports, if it was capped.
+fn uncounted(ranked: &Ranked<'_>) -> Option<u32> {
+    ranked.host.cores.filter(|told| *told > ranked.cores)
+}
+
+/// One line with the formula and, if it applies, a second about the limit on large hosts.
+fn rule(policy: &Policy) -> String {
+    let equal = "are tied and ordered at random";
+    match *policy {
+        Policy::Balanced { delta } => {
+            let size = "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.";
+            let size = if delta > 0.0 { size } else { "" };
+            format!(
+                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} {equal}.{size}"
+            )
+        }
+        Policy::Cpu { delta } => {
+            format!("cpu: (load + pending) / cores; lower is better; costs within {delta} {equal}.")
+        }
+        Policy::Memory { delta_bytes } => {
+            let delta = units::data(delta_bytes);
+            format!("mem: available memory; more is better; amounts within {delta} {equal}.")
+        }
+        Policy::Random => format!("random: all hosts {equal}."),
+        Policy::Classic { key, .. } => {
+            let key = match key {
+                ClassicKey::Cpu => "cpu",
+                ClassicKey::Memory => "mem",
+                ClassicKey::Both => "floor(mem / (1 + cpu))",
+            };
+            format!("classic: {key}, as in PeerMon 1.1; lower is better; equal costs {equal}.")
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Folds names into the host list syntax that ClusterShell and Slurm share: `login,gpu[01-12],node[1-3,7]`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most digits that are folded, which fit Slurm's 64-bit counter. Slurm turns a longer number into 2^64 - 1 unless
+/// its last digits are in brackets.
+const DIGITS_MAX: usize = 18;
+
+/// A name split before its trailing number. Slurm accepts nothing after a bracket, so no other number is folded.
+#[derive(Clone, Copy)]
+struct Numbered<'a> {
+    before: &'a str,
+    digits: &'a str,
+}
+
+impl<'a> Numbered<'a> {
+    /// Returns `None` if `name` does not end in a number.
+    fn of(name: &'a str) -> Option<Self> {
+        let number = name.len() - name.trim_end_matches(is_digit).len();
+        let (before, digits) = name.split_at(name.len() - number.min(DIGITS_MAX));
+        (!digits.is_empty()).then_some(Self { before, digits })
+    }
+
+    /// The width of the number, if it is zero-padded.
+    fn padding(&self) -> Option<usize> {
+        (self.digits.len() > 1 && self.digits.starts_with('0')).then_some(self.digits.len())
+    }
+}
+
+fn is_digit(letter: char) -> bool {
+    letter.is_ascii_digit()
+}
+
+/// Folds `names` into one comma-separated line without duplicates. Numbers of different widths are kept apart, so that
+/// expanding the result gives exactly these names.
+#[must_use]
+pub fn fold<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let names: BTreeSet<&str> = names.into_iter().collect();
+    let mut folded = Vec::new();
+    let mut groups: BTreeMap<&str, Vec<Numbered<'_>>> = BTreeMap::new();
+    for name in names {
+        match Numbered::of(name) {
+            Some(numbered) => groups.entry(numbered.before).or_default().push(numbered),
+            None => folded.push(name.to_owned()),
+        }
+    }
+    folded.extend(groups.into_iter().flat_map(|(before, numbers)| fold_group(before, &numbers)));
+    folded.join(",")
+}
+
+/// One folded name for each width.
+fn fold_group(before: &str, names: &[Numbered<'_>]) -> Vec<String> {
+    let widths: BTreeSet<usize> = names.iter().filter_map(Numbered::padding).collect();
+    let mut by_width: BTreeMap<usize, BTreeSet<u64>> = BTreeMap::new();
+    for name in names {
+        // 10 belongs with 01 to 09. Width 0 means unpadded.
+        let width = if widths.contains(&name.digits.len()) { name.digits.len() } else { 0 };
+        let number = name.digits.parse().expect("the digits fit in 64 bits");
+        by_width.entry(width).or_default().insert(number);
+    }
+    let folded = by_width.into_iter().map(|(width, numbers)| {
+        let ranges = ranges(&numbers, width);
+        let fits = !before.ends_with(is_digit);
+        if numbers.len() == 1 && fits { format!("{before}{ranges}") } else { format!("{before}[{ranges}]") }
+    });
+    folded.collect()
+}
+
+/// `1-3,7`
+fn ranges(numbers: &BTreeSet<u64>, width: usize) -> String {
+    let mut ranges: Vec<(u64, u64)> = Vec::new();
+    for number in numbers {
+        match ranges.last_mut() {
+            Some((_, last)) if *last + 1 == *number => *last = *number,
+            Some(_) | None => ranges.push((*number, *number)),
+        }
+    }
+    let texts: Vec<String> = ranges
+        .into_iter()
+        .map(
+            |(first, last)| {
+                if first == last { format!("{first:0width$}") } else { format!("{first:0width$}-{last:0width$}") }
+            },
+        )
+        .collect();
+    texts.join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[track_caller]
+    fn check_fold(names: &[&str], folded: &str) {
+        assert_eq!(fold(names.iter().copied()), folded, "{names:?}");
+    }
+
+    #[test]
+    fn numbers_fold_into_ranges() {
+        check_fold(&[], "");
+        check_fold(&["node7"], "node7");
+        check_fold(&["node7", "node2", "node1", "node3"], "node[1-3,7]");
+        check_fold(&["node1", "node2", "node1"], "node[1-2]");
+        check_fold(&["login", "node9", "node10", "db"], "db,login,node[9-10]");
+    }
+
+    #[test]
+    fn filled_numbers_keep_their_width_and_stay_apart_from_others() {
+        check_fold(&["node01", "node02", "node09", "node10"], "node[01-02,09-10]");
+        check_fold(&["node1", "node01", "node001"], "node1,node01,node001");
+        check_fold(&["node01", "node99", "node100"], "node100,node[01,99]");
+        check_fold(&["node0", "node1"], "node[0-1]");
+    }
+
+    #[test]
+    fn nothing_stands_after_a_bracket() {
+        check_fold(&["node1.a.edu", "node2.a.edu"], "node1.a.edu,node2.a.edu");
+        check_fold(&["node1-ib", "node2-ib", "n3"], "node1-ib,node2-ib,n3");
+        check_fold(&["rack1-n1", "rack1-n2", "rack2-n1"], "rack1-n[1-2],rack2-n1");
+        check_fold(&["10.0.1.9", "10.0.1.10", "10.0.2.9"], "10.0.1.[9-10],10.0.2.9");
+        check_fold(&["fd77::9", "fd77::a", "fd77::10"], "fd77::a,fd77::[9-10]");
+        check_fold(&["7", "8", "10"], "[7-8,10]");
+    }
+
+    #[test]
+    fn of_a_number_too_large_to_count_the_last_digits_are_folded() {
+        check_fold(&["n99999999999999999999", "n99999999999999999998"], "n99[999999999999999998-999999999999999999]");
+        check_fold(&["n7200000000000000000001"], "n7200[000000000000000001]");
+    }
+
+    /// Expands a folded list as ClusterShell and Slurm do.
+    fn unfold(folded: &str) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        let mut rest = folded;
+        while !rest.is_empty() {
+            let bracket = rest.find('[').filter(|bracket| !rest[..*bracket].contains(','));
+            let end = match bracket {
+                Some(bracket) => rest[bracket..].find(']').unwrap() + bracket,
+                None => 0,
+            };
+            let end = rest[end..].find(',').map_or(rest.len(), |comma| comma + end);
+            let item = &rest[..end];
+            match bracket {
+                Some(bracket) => {
+                    let inside = item[bracket + 1..].strip_suffix(']').expect("nothing stands after a bracket");
+                    for range in inside.split(',') {
+                        let (first, last) = range.split_once('-').unwrap_or((range, range));
+                        let width = if first.starts_with('0') { first.len() } else { 0 };
+                        for number in first.parse::<u64>().unwrap()..=last.parse().unwrap() {
+                            names.insert(format!("{}{number:0width$}", &item[..bracket]));
+                        }
+                    }
+                }
+                None => drop(names.insert(item.to_owned())),
+            }
+            rest = rest[end..].trim_start_matches(',');
+        }
+        names
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(1000))]
+
+        #[test]
+        fn unfolding_gives_the_same_names_again(
+            names in prop::collection::btree_set("[a-c]{0,1}[0-9]{0,3}-?[a-b]?[0-9]{0,2}(\\.[a-b][0-2])?", 0..40),
+        ) {
+            let names: BTreeSet<String> = names.into_iter().filter(|name| !name.is_empty()).collect();
+            let folded = fold(names.iter().map(String::as_str));
+            prop_assert_eq!(&BTreeSet::from_iter(crate::model::parse::hostlist::expand(&folded).unwrap_or_default()), &names);
+            prop_assert_eq!(unfold(&folded), names);
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Host files of MPI launchers.
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::scheduler::placement::Share;
+
+/// A launcher's host file format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub enum HostfileFormat {
+    /// `name slots=N`, or the name alone, as PeerMon 1.1 wrote it.
+    #[default]
+    OpenMpi,
+    /// `name:N` (the hydra launcher's).
+    Mpich,
+    /// `name:N` (a machine file).
+    Intel,
+    /// A line for each process, for `SLURM_HOSTFILE`.
+    Slurm,
+    /// A line for each process, as `PBS_NODEFILE`.
+    Pbs,
+    /// Only names.
+    Hosts,
+    /// `name slots=N`, always with a number.
+    DeepSpeed,
+    /// The torchrun options that all hosts share, on one line.
+    Torchrun,
+    /// The part of a Ray cluster configuration that lists its machines (`provider: type: local`).
+    Ray,
+    /// Only names, for `dask ssh --hostfile`.
+    Dask,
+    /// `N/name`, for `parallel --sshloginfile`.
+    Parallel,
+}
+
+/// An unknown format name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a host file format (openmpi, mpich, intel, slurm, pbs, hosts, deepspeed, torchrun, ray, dask, parallel)")]
+pub struct NoSuchFormat;
+
+impl HostfileFormat {
+    /// All formats.
+    pub const ALL: [Self; 11] = [
+        Self::OpenMpi,
+        Self::Mpich,
+        Self::Intel,
+        Self::Slurm,
+        Self::Pbs,
+        Self::Hosts,
+        Self::DeepSpeed,
+        Self::Torchrun,
+        Self::Ray,
+        Self::Dask,
+        Self::Parallel,
+    ];
+
+    /// The name that users type.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::OpenMpi => "openmpi",
+            Self::Mpich => "mpich",
+            Self::Intel => "intel",
+            Self::Slurm => "slurm",
+            Self::Pbs => "pbs",
+            Self::Hosts => "hosts",
+            Self::DeepSpeed => "deepspeed",
+            Self::Torchrun => "torchrun",
+            Self::Ray => "ray",
+            Self::Dask => "dask",
+            Self::Parallel => "parallel",
+        }
+    }
+}
+
+impl FromStr for HostfileFormat {
+    type Err = NoSuchFormat;
+
+    fn from_str(text: &str) -> Result<Self, NoSuchFormat> {
+        Self::ALL.into_iter().find(|format| format.as_str().eq_ignore_ascii_case(text.trim())).ok_or(NoSuchFormat)
+    }
+}
+
+impl fmt::Display for HostfileFormat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+/// torchrun's default rendezvous port.
+const TORCHRUN_PORT: u16 = 29_400;
+
+/// Formats `shares` in `format`, using the given text for each host.
+#[must_use]
+pub fn lines(shares: &[Share<'_>], texts: &[String], format: HostfileFormat) -> String {
+    match format {
+        HostfileFormat::Torchrun => return torchrun(shares, texts),
+        HostfileFormat::Ray => return ray(texts),
+        _ => {}
+    }
+    let line = |(share, text): (&Share<'_>, &String)| match (format, share.slots) {
+        (HostfileFormat::OpenMpi, Some(slots)) => format!("{text} slots={slots}\n"),
+        (HostfileFormat::DeepSpeed, slots) => format!("{text} slots={}\n", slots.unwrap_or(1)),
+        (HostfileFormat::Mpich | HostfileFormat::Intel, Some(slots)) => format!("{text}:{slots}\n"),
+        (HostfileFormat::Slurm | HostfileFormat::Pbs, Some(slots)) => format!("{text}\n").repeat(slots as usize),
+        (HostfileFormat::Parallel, Some(slots)) => format!("{slots}/{text}\n"),
+        _ => format!("{text}\n"),
+    };
+    shares.iter().zip(texts).map(line).collect()
+}
+
+/// Every host runs the same command, and the first one hosts the rendezvous.
+fn torchrun(shares: &[Share<'_>], texts: &[String]) -> String {
+    let Some(first) = texts.first() else { return String::new() };
+    let first = if first.contains(':') { format!("[{first}]") } else { first.clone() };
+    // torchrun needs the same number of processes on each host.
+    let processes = shares.iter().map(|share| share.slots.unwrap_or(1)).min().unwrap_or(1);
+    let count = texts.len();
+    format!(
+        "--nnodes={count} --nproc-per-node={processes} --rdzv-backend=c10d --rdzv-endpoint={first}:{TORCHRUN_PORT}\n"
+    )
+}
+
+/// The first one is the head.
+fn ray(texts: &[String]) -> String {
+    let Some((head, workers)) = texts.split_first() else { return String::new() };
+    let quoted: Vec<String> = workers.iter().map(|text| format!("\"{text}\"")).collect();
+    format!("provider:\n    type: local\n    head_ip: \"{head}\"\n    worker_ips: [{}]\n", quoted.join(", "))
+}

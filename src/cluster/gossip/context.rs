@@ -1,0 +1,265 @@
+//! The interface between the node and its protocol components.
+//!
+//! A component owns its state and deadline. It reads an immutable [`Context`] and returns [`Effect`]s, which the node
+//! applies in order. Cascades terminate: secondary effects only send a message, request a sample or invalidate the live
+//! set.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::model::{
+    Aged, Departure, Destination, Endpoint, HostState, Message, NodeId, Record, RecordKind, Sender, Timestamp,
+};
+
+use super::state::expiry::Expiry;
+use super::state::incarnation::IncarnationClock;
+use super::state::live_set::LiveSet;
+use super::state::roster::{Host, Roster};
+use super::{Event, Settings};
+
+/// Silence threshold as a percentage of T, allowing for a slightly late report.
+const UNHEARD_PERCENT: u32 = 125;
+
+/// A read-only view of the node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Context<'a> {
+    pub now: Timestamp,
+    /// The local host's id.
+    pub me: NodeId,
+    /// The local host's advertised endpoint.
+    pub endpoint: Endpoint,
+    pub settings: &'a Settings,
+    /// Bounds the acceptable incarnations.
+    pub clock: IncarnationClock,
+    /// No member has been heard recently, so silence is no evidence of a peer's failure.
+    pub is_isolated: bool,
+    /// Whether the initial sync is still running.
+    pub is_newcomer: bool,
+    pub roster: &'a Roster,
+    pub live_set: &'a LiveSet,
+}
+
+impl Context<'_> {
+    /// When an authenticated datagram last arrived from `id`.
+    pub fn heard(&self, id: NodeId) -> Option<Timestamp> {
+        self.roster.get(id)?.heard
+    }
+
+    /// Whether `id` has been silent for longer than both 1.25 T and `least`. In direct mode every host is heard once
+    /// per T.
+    pub fn was_not_heard_for(&self, id: NodeId, least: Duration) -> bool {
+        let long = (self.expiry_of(id).interval * UNHEARD_PERCENT / 100).max(least);
+        self.heard(id).is_none_or(|heard| self.now.since(heard) > long)
+    }
+
+    /// The state of a host. The local host is always fresh.
+    pub fn state_of(&self, id: NodeId, host: &Host) -> HostState {
+        self.live_set.state_of(self.now, host, id == self.me)
+    }
+
+    /// Whether `id` is in the suspect state.
+    pub fn is_suspect(&self, id: NodeId) -> bool {
+        self.live_set.counts.suspect > 0
+            && self.roster.get(id).is_some_and(|host| self.state_of(id, host) == HostState::Suspect)
+    }
+
+    /// The age thresholds for `id`, which need not be in the table.
+    pub fn expiry_of(&self, id: NodeId) -> Expiry {
+        self.roster.get(id).map_or(Expiry { interval: self.live_set.median }, |host| self.live_set.expiry(host))
+    }
+
+    /// Hosts at `address`, excluding `id` and the local host.
+    pub fn others_at(&self, address: SocketAddr, id: NodeId) -> impl Iterator<Item = NodeId> {
+        let there = self.roster.at_address(address.ip());
+        there.filter(move |other| ![id, self.me].contains(other) && self.roster.socket_of(*other) == Some(address))
+    }
+
+    /// The destination for a reply. A sender whose session differs from its card's can only decrypt replies for the
+    /// session that it used.
+    pub fn reply_to(&self, sender: &Sender) -> Destination {
+        match sender.member.filter(|id| self.roster.session_of(*id) == Some(sender.session)) {
+            Some(id) => Destination::Member(id),
+            None => Destination::Stranger { address: sender.address, session: sender.session },
+        }
+    }
+
+    /// The live member at `address`.
+    pub fn living_at(&self, address: SocketAddr) -> Option<NodeId> {
+        let others = self.roster.at_address(address.ip());
+        let me = (self.endpoint.socket() == address).then_some(self.me);
+        let is_there = |id: &NodeId| self.roster.socket_of(*id) == Some(address) && self.live_set.is_living(*id);
+        me.into_iter().chain(others).find(is_there)
+    }
+}
+
+/// An action that a component asks the node to perform.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Effect {
+    /// Send a message immediately.
+    Send(Destination, Message),
+    /// Send a potentially large response through the outbox.
+    Answer(Destination, Vec<Aged<Record>>),
+    /// Start a handshake.
+    Hello(SocketAddr),
+    /// Log an event.
+    Event(Event),
+    /// Another host may have used up our session's counters.
+    SessionAtRisk,
+    /// Replace the exhausted session, subject to a rate limit.
+    ReplaceSession,
+    /// Broadcast a record urgently.
+    Broadcast(Record),
+    /// Invalidate the live set because reachability changed.
+    InvalidateLiveSet,
+    /// Raise a suspicion against a host.
+    Suspect(NodeId),
+    /// A host has answered no ping since the given time.
+    Unanswered(NodeId, Timestamp),
+    /// A host is known to be alive, though perhaps unreachable.
+    Alive(NodeId),
+    /// Check whether a host is reachable.
+    CheckReachability(NodeId),
+    /// Discard our last contact with a suspect that responded but never refuted.
+    ExpireContact(NodeId),
+    /// A live host may be unable to hear us.
+    NotHeardBy(NodeId),
+    /// Sample the local metrics.
+    Measure,
+    /// Generate a new session.
+    DrawSession,
+    /// Store a new local report or card.
+    StoreLocal(Record),
+    /// Broadcast the local report routinely.
+    HandOver,
+    /// Broadcast the local record of this kind urgently.
+    BroadcastLocal(RecordKind),
+    /// Broadcast the local report as a refutation.
+    Refute,
+    /// Send the local report to these peers and to our watchers. A report unknown to the watchers could later refute a
+    /// correct suspicion.
+    SendReport(Vec<NodeId>),
+    /// Broadcast the local host's departure.
+    Depart(Departure),
+    /// The local id changed from the given one.
+    Renamed(NodeId),
+    /// Restart the initial sync.
+    StartInitialSync,
+}
+
+/// Effects in the order in which they are applied.
+pub(crate) type Effects = Vec<Effect>;
+
+#[cfg(test)]
+pub(crate) mod fixture {
+    //! A small converged cluster for component unit tests.
+
+    use super::*;
+    use crate::cluster::gossip::HOSTS_MAX;
+    use crate::cluster::gossip::test_records::{card, endpoint, report, settings};
+    use crate::model::{Body, Suspicion, Version};
+
+    /// Owns the state behind a [`Context`]. Hosts are indexed in ring order; the local host is 0.
+    pub struct Fixture {
+        pub now: Timestamp,
+        pub roster: Roster,
+        pub live_set: LiveSet,
+        pub is_isolated: bool,
+        settings: Settings,
+        ring: Vec<(NodeId, u8)>,
+    }
+
+    impl Fixture {
+        /// Creates a cluster with T = 20 s in which every host has just been heard.
+        pub fn new(hosts: u8) -> Self {
+            let now = Timestamp::from_micros(1_000_000_000);
+            let mut ring: Vec<(NodeId, u8)> = (0..hosts).map(|host| (endpoint(host).id(), host)).collect();
+            ring.sort_unstable();
+            let live_set = LiveSet::new(now, Duration::from_secs(20));
+            let mut fixture = Self {
+                now,
+                roster: Roster::default(),
+                live_set,
+                is_isolated: false,
+                settings: settings(HOSTS_MAX),
+                ring,
+            };
+            fixture.live_set.living = fixture.ring.iter().map(|(id, _)| *id).collect();
+            fixture.live_set.ring.clone_from(&fixture.live_set.living);
+            for host in 0..usize::from(hosts) {
+                fixture.publishes(host);
+                fixture.hears(host);
+            }
+            fixture
+        }
+
+        pub fn id(&self, host: usize) -> NodeId {
+            self.ring[host].0
+        }
+
+        /// Converts a ring index to the number used by [`card`] and [`report`].
+        pub fn number(&self, host: usize) -> u8 {
+            self.ring[host].1
+        }
+
+        /// Advances the clock.
+        pub fn pass(&mut self, millis: u64) {
+            self.now = self.now.after(Duration::from_millis(millis));
+        }
+
+        /// Records a datagram from `host`.
+        pub fn hears(&mut self, host: usize) {
+            let (id, now) = (self.id(host), self.now);
+            self.roster.get_mut(id).unwrap().heard = Some(now);
+        }
+
+        /// Merges a new report from `host`.
+        pub fn publishes(&mut self, host: usize) {
+            let (id, number) = self.ring[host];
+            let sequence = self.roster.get(id).map_or(0, |held| held.version().sequence) + 1;
+            let version = Version { incarnation: 1, sequence };
+            if sequence == 1 {
+                let card = Record::Card(Box::new(card(number, version, Body::default())));
+                self.roster.merge(self.now, self.now, card);
+                self.roster.prove(id);
+            }
+            self.roster.merge(self.now, self.now, Record::Report(report(number, version, 0, Body::default())));
+        }
+
+        /// Simulates a restart whose first report arrives before the new card.
+        pub fn starts_again(&mut self, host: usize) {
+            let version = Version { incarnation: 2, sequence: 1 };
+            let report = Record::Report(report(self.ring[host].1, version, 0, Body::default()));
+            self.roster.merge(self.now, self.now, report);
+        }
+
+        /// Merges a suspicion of `id` raised by `by`.
+        pub fn accuse(&mut self, id: NodeId, by: NodeId) {
+            let version = self.roster.get(id).map(Host::version).unwrap_or_default();
+            let suspicion = Suspicion { id, version, by, signature: None, tail: Body::default() };
+            self.roster.merge(self.now, self.now, Record::Suspicion(suspicion));
+        }
+
+        pub fn context(&self) -> Context<'_> {
+            Context {
+                now: self.now,
+                me: self.id(0),
+                endpoint: endpoint(self.ring[0].1),
+                settings: &self.settings,
+                clock: IncarnationClock::new(self.now, 1),
+                is_isolated: self.is_isolated,
+                is_newcomer: false,
+                roster: &self.roster,
+                live_set: &self.live_set,
+            }
+        }
+    }
+
+    /// Recipients of the messages that match `fits`.
+    pub fn sent_to(effects: &[Effect], fits: impl Fn(&Message) -> bool) -> Vec<NodeId> {
+        let to = |effect: &Effect| match effect {
+            Effect::Send(Destination::Member(id), message) if fits(message) => Some(*id),
+            _ => None,
+        };
+        effects.iter().filter_map(to).collect()
+    }
+}

@@ -1,0 +1,141 @@
+//! The inputs and outputs of the state machine.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use super::settings::Identity;
+use crate::cluster::auth::SessionKeys;
+use crate::model::{
+    Body, Destination, HostName, Member, Message, NetworkList, NodeId, Sender, SessionId, StateCounts, Statement,
+};
+
+/// An input to the state machine.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Input {
+    /// A deadline expired. Extra ticks are harmless.
+    Tick,
+    /// The response to [`Output::Measure`].
+    Measured(Statement),
+    /// An authenticated datagram arrived.
+    Received {
+        /// Its sender.
+        sender: Sender,
+        /// Time spent in the socket buffer.
+        lag: Duration,
+        /// The payload.
+        message: Message,
+    },
+    /// A peer answered our hello.
+    Welcomed {
+        /// The peer's address.
+        address: SocketAddr,
+        /// The peer's session.
+        session: SessionId,
+    },
+    /// An ICMP port unreachable error arrived.
+    Refused {
+        /// The destination of the rejected datagram.
+        address: SocketAddr,
+    },
+    /// A datagram with one of our key ids failed to decrypt, and was large enough to answer with hellos without
+    /// amplification (`session::Session::take_stray`).
+    Strayed {
+        /// The source address, which may be spoofed.
+        from: SocketAddr,
+    },
+    /// The complete list of resolved seed addresses.
+    Seeds(Vec<SocketAddr>),
+    /// The configuration was reloaded.
+    Reload {
+        /// The allowed addresses.
+        valid: NetworkList,
+        /// The host metadata that comes from the configuration.
+        slow: Body,
+        /// Ids (first hash byte) of the cluster keys, in order of preference.
+        key_ids: Vec<u8>,
+    },
+    /// The local state changed and must be broadcast immediately.
+    Restate,
+    /// The local addresses changed. A new advertised address causes a departure and a join.
+    Moved(Identity),
+    /// The wall clock jumped relative to the boot clock, as after a snapshot restore. The node responds with
+    /// [`Output::DrawSession`].
+    ClockJumped {
+        /// The Unix time, as a hint for the next incarnation.
+        wall_seconds: u64,
+    },
+    /// The session is exhausted (`session::Session::is_spent`). The node responds with [`Output::DrawSession`].
+    SessionSpent,
+    /// The response to [`Output::DrawSession`]. The session layer already has these keys.
+    SessionDrawn(SessionKeys),
+    /// Start a connectivity check for `peermon doctor`. [`super::Node::examination`] returns the results.
+    Examine,
+    /// Leave the cluster. This is the last step.
+    Leave,
+}
+
+/// An action for the caller to perform.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Output {
+    /// Encrypt and send a message.
+    Send {
+        /// The recipient.
+        to: Destination,
+        /// The payload.
+        message: Message,
+    },
+    /// Send a hello to learn a peer's session.
+    Hello {
+        /// The recipient.
+        to: SocketAddr,
+    },
+    /// Add a member, or update its address, session or keys.
+    Admit(Member),
+    /// Remove a member.
+    Dismiss(NodeId),
+    /// Count a forged record from this address.
+    Forged(IpAddr),
+    /// Sample the local metrics and respond with [`Input::Measured`].
+    Measure,
+    /// Generate a session from system entropy and respond with [`Input::SessionDrawn`].
+    DrawSession,
+    /// Log an event.
+    Event(Event),
+}
+
+/// A membership event for the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "fields are the host that the event is about")]
+pub enum Event {
+    /// A host joined or returned.
+    Joined { name: HostName, address: SocketAddr },
+    /// A host announced its departure.
+    Left { name: HostName, address: SocketAddr },
+    /// A watcher suspects that a host has crashed.
+    Suspected { name: HostName, address: SocketAddr, by: NodeId },
+    /// A suspicion was refuted.
+    Recovered { name: HostName, address: SocketAddr },
+    /// A host has not reported for 6 T.
+    Lost { name: HostName, address: SocketAddr },
+    /// No member has been heard for 10 s.
+    Isolated,
+    /// A member was heard again.
+    Reconnected,
+    /// Another host appears to use our id, for example a cloned machine.
+    Twin,
+}
+
+/// Membership status for `--status`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// Host counts by state, including the local host.
+    pub hosts: StateCounts,
+    /// Time since a member was last heard.
+    pub last_heard: Option<Duration>,
+    /// No member has been heard for 10 s.
+    pub isolated: bool,
+    /// See [`Event::Twin`].
+    pub twin: bool,
+    /// Live members that lack our preferred key.
+    pub lacking_first_key: u32,
+}

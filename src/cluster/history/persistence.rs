@@ -1,0 +1,174 @@
+//! Serialises and restores the history.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::backfill::{BackfilledRange, Gap};
+use super::metric::GAP;
+use super::ring::{HostRing, MetricRing, place};
+use super::{CELL, History, Metric, RECENT, RecordedState, STEP, StateChange};
+use crate::model::cbor::{Reader, Writer};
+use crate::model::{NodeId, Timestamp};
+
+/// Version of the file format.
+const FORM: u8 = 2;
+
+/// Why saved history cannot be restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RestoreError {
+    /// The data is truncated or invalid.
+    #[error("the file is damaged")]
+    Damaged,
+    /// Another version of peermon wrote the data.
+    #[error("the file has format {0}, but this version of peermon reads format {FORM}")]
+    Format(u64),
+}
+
+/// The part that every format has.
+#[derive(Deserialize)]
+struct Header {
+    form: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SavedHistory {
+    form: u8,
+    step: u64,
+    cells: usize,
+    hosts: Vec<SavedHost>,
+    events: Vec<SavedEvent>,
+    first: u64,
+    /// The start of an unfinished backfill.
+    absent_from: Option<u64>,
+    hearsay: Vec<BackfilledRange>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SavedHost {
+    id: [u8; 6],
+    name: String,
+    since: u64,
+    heard: u64,
+    condition: RecordedState,
+    /// For each metric: the recent samples, then two bytes per cell.
+    columns: Vec<Option<SavedColumn>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SavedColumn(#[serde(with = "serde_bytes")] Vec<u8>);
+
+#[derive(Serialize, Deserialize)]
+struct SavedEvent {
+    step: u64,
+    host: [u8; 6],
+    name: String,
+    before: Option<RecordedState>,
+    now: RecordedState,
+}
+
+impl History {
+    /// Serialises the history.
+    #[must_use]
+    pub fn save(&self) -> Vec<u8> {
+        let column = |column: &MetricRing| {
+            SavedColumn(
+                column.recent.iter().copied().chain(column.cells.iter().flat_map(|cell| [cell.0, cell.1])).collect(),
+            )
+        };
+        let host = |(id, ring): (&NodeId, &HostRing)| SavedHost {
+            id: *id.as_bytes(),
+            name: ring.name.to_string(),
+            since: ring.since,
+            heard: ring.heard,
+            condition: ring.condition.clone(),
+            columns: ring.columns.iter().map(|one| one.as_deref().map(column)).collect(),
+        };
+        let event = |event: &StateChange| SavedEvent {
+            step: event.step,
+            host: *event.host.as_bytes(),
+            name: event.name.to_string(),
+            before: event.before.clone(),
+            now: event.now.clone(),
+        };
+        let mut out = Writer::default();
+        out.object(&SavedHistory {
+            form: FORM,
+            step: self.step,
+            cells: self.cells,
+            hosts: self.hosts.iter().map(host).collect(),
+            events: self.events.iter().map(event).collect(),
+            first: self.first,
+            absent_from: self.gap.map(|gap| gap.from),
+            hearsay: self.hearsay.clone(),
+        });
+        out.into_bytes()
+    }
+
+    /// Restores history that was saved `ago`, keeping what fits the current retention. The time since is a gap.
+    pub fn restored(self, now: Timestamp, bytes: &[u8], ago: Duration) -> Result<Self, RestoreError> {
+        let Header { form } = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
+        if form != u64::from(FORM) {
+            return Err(RestoreError::Format(form));
+        }
+        let saved: SavedHistory = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
+        if ago.as_secs() >= STEP.as_secs() * (self.cells * CELL) as u64 {
+            return Ok(self);
+        }
+        self.with_saved(now, saved, ago).ok_or(RestoreError::Damaged)
+    }
+
+    /// Returns `None` if `saved` is inconsistent.
+    fn with_saved(mut self, now: Timestamp, saved: SavedHistory, ago: Duration) -> Option<Self> {
+        let column = |SavedColumn(bytes): SavedColumn| {
+            let (recent, cells) = bytes.split_at_checked(RECENT)?;
+            let cells: Box<[(u8, u8)]> = cells.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+            let fits = cells.is_empty() || cells.len() == saved.cells;
+            let cells = resized(&cells, saved.step, self.cells);
+            fits.then(|| Some(Box::new(MetricRing { recent: recent.try_into().ok()?, cells })))?
+        };
+        let host = |host: SavedHost| {
+            let mut ring = HostRing::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
+            ring.heard = host.heard.clamp(ring.since, saved.step);
+            let columns = ring.columns.iter_mut().zip(host.columns).zip(Metric::ALL);
+            for ((place, saved), _) in columns.filter(|(_, figure)| self.has_people || *figure != Metric::Users) {
+                if let Some(saved) = saved {
+                    *place = Some(column(saved)?);
+                }
+            }
+            Some((NodeId::from_bytes(host.id), ring))
+        };
+        let event = |event: SavedEvent| {
+            let name = event.name.parse().ok()?;
+            Some(StateChange {
+                step: event.step,
+                host: NodeId::from_bytes(event.host),
+                name,
+                before: event.before,
+                now: event.now,
+            })
+        };
+        self.hosts = saved.hosts.into_iter().take(super::HOSTS_MAX).map(host).collect::<Option<BTreeMap<_, _>>>()?;
+        self.events = saved.events.into_iter().take(super::EVENTS_MAX).map(event).collect::<Option<_>>()?;
+        (self.step, self.first, self.hearsay) = (saved.step, saved.first, saved.hearsay);
+        self.began = now.before(ago + STEP * u32::try_from(saved.step).ok()?);
+        // Hosts in the first samples after a restart have not newly joined.
+        let again = saved.step + ago.as_secs() / STEP.as_secs();
+        self.quiet_until = again + super::STEPS_OF_START;
+        self.gap = Gap::between(saved.absent_from.unwrap_or(saved.step + 1), again, &self.hearsay);
+        Some(self)
+    }
+}
+
+/// Copies the newest cells that were complete at `step` into a ring of `len` cells.
+fn resized(old: &[(u8, u8)], step: u64, len: usize) -> Box<[(u8, u8)]> {
+    if old.is_empty() {
+        return Box::default();
+    }
+    let mut new = vec![(GAP, GAP); len];
+    for cell in (0..step / CELL as u64).rev().take(len.min(old.len())) {
+        new[place(cell, len)] = old[place(cell, old.len())];
+    }
+    new.into()
+}

@@ -1,0 +1,238 @@
+//! Builds and runs a simulated fleet. [`super::faults`] injects faults, and [`super::measure`] observes the results.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use crate::cluster::gossip::Omission;
+use crate::model::Timestamp;
+
+use super::host::{HostPlan, SimHost};
+use super::world::{Happening, World};
+
+/// The port of all hosts.
+pub(super) const PORT: u16 = 1288;
+
+/// The maximum offset between two machines' boot clocks, which exposes any code that compares them.
+const BOOT_SPREAD: Duration = Duration::from_secs(30 * 86_400);
+
+/// Hosts in virtual time, and the network between them.
+///
+/// Hosts are numbered from 0 in the order in which they were added. Settings for new hosts ([`Fleet::interval`],
+/// [`Fleet::seeds`], …) must precede [`Fleet::hosts`].
+#[derive(Clone, Debug)]
+pub struct Fleet {
+    pub(super) world: World,
+    pub(super) hosts: Vec<SimHost>,
+    pub(super) plan: HostPlan,
+    pub(super) seeds: usize,
+    start_within: Duration,
+    seed: u64,
+}
+
+impl Fleet {
+    /// A fleet without hosts; all its randomness comes from `seed`.
+    #[must_use]
+    pub fn new(seed: u64) -> Self {
+        Self {
+            world: World::new(seed),
+            hosts: Vec::new(),
+            plan: HostPlan::new(),
+            seeds: 3,
+            start_within: Duration::from_secs(1),
+            seed,
+        }
+    }
+
+    /// Sets T for new hosts. The default is 20 s.
+    #[must_use]
+    pub fn interval(mut self, interval: Duration) -> Self {
+        self.plan.interval = interval;
+        self
+    }
+
+    /// Makes this many of the first hosts the seeds. The default is 3.
+    #[must_use]
+    pub fn seeds(mut self, count: usize) -> Self {
+        self.seeds = count;
+        self
+    }
+
+    /// Starts new hosts at random times within `span`. The default is one second.
+    #[must_use]
+    pub fn start_within(mut self, span: Duration) -> Self {
+        self.start_within = span;
+        self
+    }
+
+    /// Puts this many consecutive hosts on each network segment, with routers between segments. By default all share
+    /// one.
+    #[must_use]
+    pub fn segments_of(mut self, hosts: usize) -> Self {
+        self.world.segment = hosts;
+        self
+    }
+
+    /// Sets the network name of new hosts.
+    #[must_use]
+    pub fn network(mut self, name: &str) -> Self {
+        name.clone_into(&mut self.plan.network);
+        self
+    }
+
+    /// Disables record signing on new hosts.
+    #[must_use]
+    pub fn plain(mut self) -> Self {
+        self.plan.authentic = false;
+        self
+    }
+
+    /// Disables this mechanism on new hosts.
+    #[must_use]
+    pub fn without(mut self, omission: Omission) -> Self {
+        self.plan.without = Some(omission);
+        self
+    }
+
+    /// Sets the maximum datagram size of new hosts.
+    #[must_use]
+    pub fn max_datagram(mut self, bytes: usize) -> Self {
+        self.plan.max_datagram = bytes;
+        self
+    }
+
+    /// Adds hosts and starts them.
+    #[must_use]
+    pub fn hosts(mut self, count: usize) -> Self {
+        for _ in 0..count {
+            let index = self.add_host();
+            let at = self.world.now.after(self.world.dice.within(self.start_within));
+            self.world.schedule(at, index, Happening::Start);
+        }
+        self
+    }
+
+    /// Adds collectors, as [`Fleet::hosts`] does.
+    #[must_use]
+    pub fn collectors(mut self, count: usize) -> Self {
+        self.plan.collector = true;
+        self = self.hosts(count);
+        self.plan.collector = false;
+        self
+    }
+
+    /// Adds hosts of a newer version, which send data that the others do not understand.
+    #[must_use]
+    pub fn newer_hosts(mut self, count: usize) -> Self {
+        self.plan.newer = true;
+        self = self.hosts(count);
+        self.plan.newer = false;
+        self
+    }
+
+    /// Sets the packet loss in percent.
+    #[must_use]
+    pub fn loss(mut self, percent: u32) -> Self {
+        self.world.network.loss = percent;
+        self
+    }
+
+    /// Sets the range of network delays. The default is 0.1 to 0.5 ms.
+    #[must_use]
+    pub fn delay(mut self, least: Duration, most: Duration) -> Self {
+        self.world.network.delay = (least, most);
+        self
+    }
+
+    /// Sets the percentage of duplicated datagrams.
+    #[must_use]
+    pub fn duplicates(mut self, percent: u32) -> Self {
+        self.world.network.duplicates = percent;
+        self
+    }
+
+    /// Sets the percentage of reordered datagrams.
+    #[must_use]
+    pub fn reordering(mut self, percent: u32) -> Self {
+        self.world.network.reordered = percent;
+        self
+    }
+
+    /// Adds a machine on which nothing runs yet, and returns its number.
+    pub fn add_host(&mut self) -> usize {
+        let index = self.hosts.len();
+        let address = SocketAddr::new(address_of(index), PORT);
+        let boot_offset = self.world.dice.within(BOOT_SPREAD).as_micros() as i64;
+        let mut plan = self.plan.clone();
+        plan.seeds = (0..self.seeds).map(|seed| SocketAddr::new(address_of(seed), PORT)).collect();
+        self.hosts.push(SimHost::new(index, address, plan, boot_offset));
+        self.world.traffic.push(Default::default());
+        self.world.neighbours.push(Default::default());
+        self.world.network.islands.push(0);
+        self.world.addresses.entry(address.ip()).or_default().push(index);
+        index
+    }
+
+    /// Advances time by `span`.
+    pub fn run(&mut self, span: Duration) -> &mut Self {
+        let end = self.world.now.after(span);
+        while let Some((host, what)) = self.world.next_until(end) {
+            self.hosts[host].happen(&mut self.world, what);
+        }
+        self.world.now = end;
+        self
+    }
+
+    /// Advances time by this many intervals, using the T that was set last.
+    pub fn run_rounds(&mut self, rounds: u32) -> &mut Self {
+        self.run(self.plan.interval * rounds)
+    }
+
+    /// Advances time until `reached` holds, checking every `step`. Returns the time taken, or `None` after `limit`.
+    pub fn run_until(
+        &mut self,
+        limit: Duration,
+        step: Duration,
+        mut reached: impl FnMut(&Self) -> bool,
+    ) -> Option<Duration> {
+        let start = self.world.now;
+        loop {
+            if reached(self) {
+                return Some(self.world.now.since(start));
+            }
+            if self.world.now.since(start) >= limit {
+                return None;
+            }
+            self.run(step);
+        }
+    }
+
+    /// T of the hosts that were added last.
+    #[must_use]
+    pub fn round(&self) -> Duration {
+        self.plan.interval
+    }
+
+    /// Virtual time since the beginning.
+    #[must_use]
+    pub fn elapsed(&self) -> Duration {
+        self.world.now.since(Timestamp::ZERO)
+    }
+
+    /// The seed of this run.
+    #[must_use]
+    pub fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// A hash of every datagram's bytes and time. Identical runs have the same value.
+    #[must_use]
+    pub fn fingerprint(&self) -> u64 {
+        self.world.fingerprint()
+    }
+}
+
+/// The address of a machine, counting from 10.0.0.1.
+pub(super) fn address_of(index: usize) -> IpAddr {
+    let number = u32::try_from(index + 1).unwrap_or(u32::MAX);
+    IpAddr::V4(Ipv4Addr::from(0x0a00_0000 | number))
+}

@@ -1,0 +1,50 @@
+//! A deterministic simulator that uses the real protocol, encoding and encryption. This module does no I/O.
+//!
+//! [`Fleet`] runs any number of hosts in one thread in virtual time, each with the daemon's
+//! [`crate::member::Membership`]. A run depends only on its seed, so failures can be replayed and identical runs have
+//! the same [`Fleet::fingerprint`].
+//!
+//! ```
+//! use std::time::Duration;
+//! use peermon::cluster::sim::Fleet;
+//!
+//! let mut fleet = Fleet::new(7).interval(Duration::from_secs(5)).hosts(12).loss(10);
+//! fleet.run_rounds(4);
+//! fleet.split(6).run_rounds(10);
+//! fleet.heal().run_rounds(3);
+//! fleet.assert_everyone_knows_everyone();
+//! ```
+//!
+//! - `fleet`, `host`: the fleet and its hosts.
+//! - `network`, `neighbours`: packet delivery and ARP caches.
+//! - `faults`: host and network failures.
+//! - `outsider`, `manner`: network attackers and malicious members.
+//! - `measure`, `ages`: measurements and their ground truth.
+//! - `crowd`: a few complete hosts among thousands of traffic generators.
+//! - `scenario`: one run of `peermon simulate`.
+//! - `rivals`, `original`: models of other protocols and of the PeerMon paper.
+
+mod ages;
+mod crowd;
+mod faults;
+mod fleet;
+mod host;
+mod manner;
+mod measure;
+mod neighbours;
+mod network;
+pub mod original;
+mod outsider;
+pub mod plot;
+mod rivals;
+mod scenario;
+mod world;
+
+pub use crowd::Crowd;
+pub use faults::VmSnapshot;
+pub use fleet::Fleet;
+pub use measure::Survey;
+pub use neighbours::Lookups;
+pub use network::{FRAMING, HostTraffic};
+pub use outsider::Datagram;
+pub use scenario::{Findings, Scenario, SplitLab, SystemModel, WHOLE_MAX};

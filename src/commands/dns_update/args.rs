@@ -1,0 +1,83 @@
+//! `peermon dns-update`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use ipnet::IpNet;
+
+use crate::cli::args::{ChooseArgs, ClientArgs};
+use crate::commands::manual;
+use crate::config::values::{Count, Percent, Timeout, Ttl};
+use crate::dns::Zone;
+use crate::model::NetworkList;
+
+/// `--family`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum FamilyArg {
+    /// IPv4 addresses (A)
+    #[value(name = "4")]
+    V4,
+    /// IPv6 addresses (AAAA)
+    #[value(name = "6")]
+    V6,
+    /// Both IPv4 and IPv6 addresses
+    Both,
+}
+
+/// `peermon dns-update`
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = manual::examples("peermon-dns-update"))]
+pub struct DnsUpdateArgs {
+    /// Update a name in ZONE
+    #[arg(long, value_name = "ZONE")]
+    pub zone: Option<Zone>,
+    /// Update this label or fully qualified name [default: peermon]
+    #[arg(long, value_name = "LABEL", allow_hyphen_values = true)]
+    pub name: Option<String>,
+    /// Publish the best N hosts [default: 5]
+    #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]
+    pub num: Option<Count>,
+    /// Set the records' time to live [default: 30]
+    #[arg(long, value_name = "SECS", allow_hyphen_values = true)]
+    pub ttl: Option<Ttl>,
+    /// Send the update to this primary server [default: 127.0.0.1]
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub server: Option<String>,
+    /// Sign the update with the TSIG key in FILE
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+    /// Sign with BIND's session key, for `update-policy local` [default file: /run/named/session.key]
+    #[arg(hide_short_help = true)]
+    #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true, conflicts_with = "key_file")]
+    #[arg(default_missing_value = SESSION_KEY)]
+    pub local_key: Option<PathBuf>,
+    /// Publish only this address family [default: both]
+    #[arg(hide_short_help = true)]
+    #[arg(long, ignore_case = true)]
+    pub family: Option<FamilyArg>,
+    /// Publish only addresses in these comma-separated networks, such as 130.58.68 or 10.0.0.0/8 [default: valid_ips
+    /// and this host's networks]
+    #[arg(hide_short_help = true)]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = NetworkList::parse_line)]
+    pub only_network: Vec<IpNet>,
+    /// Keep a published host until its cost exceeds its replacement's by PERCENT [default: 15]
+    #[arg(hide_short_help = true)]
+    #[arg(long, value_name = "PERCENT", allow_hyphen_values = true)]
+    pub hysteresis: Option<Percent>,
+    /// Limit the whole DNS exchange to this time, from 0.1 to 60 seconds [default: 5]
+    #[arg(hide_short_help = true)]
+    #[arg(long, value_name = "SECS", allow_hyphen_values = true)]
+    pub timeout: Option<Timeout>,
+    /// Print the update as an nsupdate script instead of sending it
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Host selection.
+    #[command(flatten)]
+    pub choose: ChooseArgs,
+    /// Daemon selection.
+    #[command(flatten)]
+    pub client: ClientArgs,
+}
+
+/// BIND's default `session-keyfile` on Debian, Fedora and SUSE.
+const SESSION_KEY: &str = "/run/named/session.key";

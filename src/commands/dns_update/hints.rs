@@ -1,0 +1,80 @@
+//! Exit codes and hints for DNS errors.
+
+use super::SAID_MAX;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::excerpt;
+use crate::dns::{DnsError, Owner};
+use crate::os::services;
+
+/// Like [`dns_failure`], for the query that precedes an update. Servers refuse queries for zones that they do not serve.
+pub(super) fn lookup_failure(error: &DnsError, owner: &Owner) -> Failure {
+    let failure = dns_failure(error);
+    let zone = format!("check the spelling of --zone, and that --server answers queries for {owner}");
+    match error {
+        DnsError::Refused { code: "REFUSED", .. } => Failure { hint: zone, ..failure },
+        DnsError::Unsigned { code, .. } if code == "REFUSED" || code == "NOTAUTH" => {
+            Failure { hint: format!("{zone}; if so, {}", failure.hint), ..failure }
+        }
+        _ => failure,
+    }
+}
+
+/// Maps a DNS error to an exit code and a hint.
+pub(super) fn dns_failure(error: &DnsError) -> Failure {
+    let (exit, hint) = match error {
+        DnsError::NoSuchServer { .. } => (Exit::Network, "check the name, or pass an IP address to --server"),
+        DnsError::NoAnswer { .. } => {
+            (Exit::Network, "check that the zone's primary server is running, or specify it with --server")
+        }
+        DnsError::Forged { .. } => {
+            (Exit::Network, "check that --server is the primary itself, not a proxy, and that it has the key")
+        }
+        DnsError::Unsigned { code, .. } => match code.as_str() {
+            "NOTAUTH" | "REFUSED" => (
+                Exit::Refused,
+                "configure the same key name and secret for this zone on the server (PowerDNS: pdnsutil \
+                 import-tsig-key)",
+            ),
+            "NOTIMP" => {
+                (Exit::Refused, "check that --server is the zone's primary and supports signed dynamic updates")
+            }
+            "NOTZONE" => (Exit::Usage, "check that --zone matches a zone on the server and contains the name"),
+            "SERVFAIL" => (Exit::Network, "check the server's log"),
+            _ => (Exit::Failed, "check the server's log and that it supports TSIG"),
+        },
+        DnsError::Truncated { .. } | DnsError::NoTcp { .. } => {
+            (Exit::Network, "allow TCP connections from this host to the server's DNS port")
+        }
+        DnsError::ServerFailed { .. } => {
+            (Exit::Network, "check the server's log and that it can write to the zone's directory")
+        }
+        DnsError::Refused { code: "NOTIMP", .. } => {
+            (Exit::Refused, "check that --server is the zone's primary and supports dynamic updates")
+        }
+        DnsError::Refused { .. } => (
+            Exit::Refused,
+            "pass --key-file with a key that may update the name (update-policy or allow-update in named.conf), \
+             and check that the zone is not frozen",
+        ),
+        DnsError::NotAuthoritative { .. } => (Exit::Refused, "check --zone, and that --server is its primary"),
+        DnsError::BadKey { .. } => (
+            Exit::Refused,
+            "configure the same key on the server; with Knot, also check that the acl allows it to update the \
+             name",
+        ),
+        DnsError::BadSignature { .. } => (Exit::Refused, "copy the key file from the server again"),
+        DnsError::BadTime { .. } => {
+            let hint = format!("synchronise both clocks with NTP ({})", services::typed("status", "chrony"));
+            return Failure::new(Exit::Refused, error, hint);
+        }
+        DnsError::NotZone { .. } | DnsError::NoSuchName { .. } => {
+            (Exit::Usage, "check that --zone matches a zone on the server and contains the name")
+        }
+        DnsError::Alias { .. } => (Exit::Usage, "remove the CNAME record, or use a different --name"),
+        DnsError::Renamed { .. } => (Exit::Usage, "use a --name outside the DNAME's subtree"),
+        DnsError::TooLarge(_) => (Exit::Failed, "delete the existing records with nsupdate, then try again"),
+        DnsError::Other { .. } => (Exit::Failed, "check the server's log"),
+    };
+    // The message can quote an alias target from the server.
+    Failure::new(exit, excerpt(&error.to_string(), SAID_MAX), hint)
+}

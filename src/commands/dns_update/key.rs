@@ -1,0 +1,77 @@
+//! Resolves `--key-file` and `--local-key`.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use super::args::DnsUpdateArgs;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::settings::LoadedSettings;
+use crate::dns::{TsigKey, TsigKeyError};
+use crate::os::fs::secret::{self, SecretError, Trusted};
+use crate::os::process::privileges;
+
+/// Loads the TSIG key, if one is configured.
+pub(super) fn load(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey>, Failure> {
+    let own = privileges::own_uid();
+    let (path, uid) = match (&args.local_key, args.key_file.as_ref().or(settings.files.dns.key_file.as_ref())) {
+        // Root may use the session key although BIND's user owns it.
+        (Some(path), _) if own == 0 => (path, fs::symlink_metadata(path).map_or(own, |metadata| metadata.uid())),
+        (Some(path), _) | (None, Some(path)) => (path, own),
+        (None, None) => return Ok(None),
+    };
+    refuse_secret(path)?;
+    let is_key = |text: &str| TsigKey::parse(text).is_ok();
+    let text = secret::read(path, Trusted { uid, gid: None }, is_key).map_err(|error| unread(&error))?;
+    let Some(text) = text else {
+        let what = format!("key file {} does not exist", path.display());
+        let hint = if args.local_key.is_some() {
+            "set `update-policy local` for the zone, or pass BIND's session-keyfile with --local-key=FILE"
+        } else {
+            "check the path, or create a key with tsig-keygen -a hmac-sha256 peermon-key"
+        };
+        return Err(Failure::new(Exit::Usage, what, hint));
+    };
+    TsigKey::parse(&text).map(Some).map_err(|error| {
+        let what = format!("the key file {} {error}", path.display());
+        let hint = match error {
+            TsigKeyError::Several(_) => "copy the key that you need into a separate file with mode 0600",
+            TsigKeyError::Nameless => "use the matching .key file from dnssec-keygen, with mode 0600",
+            TsigKeyError::Form
+            | TsigKeyError::Dnssec
+            | TsigKeyError::Weak(_)
+            | TsigKeyError::Algorithm(_)
+            | TsigKeyError::Name
+            | TsigKeyError::Secret => {
+                "create a key with tsig-keygen -a hmac-sha256 peermon-key (hmac-sha384 and hmac-sha512 also work)"
+            }
+        };
+        Failure::new(Exit::Usage, what, hint)
+    })
+}
+
+/// Rejects a key that was passed instead of a path, without echoing it.
+fn refuse_secret(path: &Path) -> Result<(), Failure> {
+    let looks_like_a_key = path.to_string_lossy().to_ascii_lowercase().starts_with("hmac-");
+    if looks_like_a_key && path.to_string_lossy().matches(':').count() >= 2 && !path.exists() {
+        let hint = "other users may have seen this key in the process list; create a new one in a file that only you can \
+         read";
+        return Err(Failure::new(Exit::Usage, "--key-file takes the name of a file, not the key", hint));
+    }
+    Ok(())
+}
+
+fn unread(error: &SecretError) -> Failure {
+    let hint = match error {
+        SecretError::Unreadable { path, user, owner: Some(owner), .. } if owner != user => {
+            Some(format!("make it readable by user {user}: chown {user} {}", path.display()))
+        }
+        SecretError::Open { .. }
+        | SecretError::Owner { .. }
+        | SecretError::Link(_)
+        | SecretError::Unreadable { .. } => error.hint(),
+        SecretError::NotAFile(_) | SecretError::TooLarge(_) | SecretError::NotText(_) => None,
+    };
+    let hint = hint.unwrap_or_else(|| "use a text file that you own, with one key and mode 0600".to_owned());
+    Failure::new(Exit::Usage, format_args!("key file: {error}"), hint)
+}

@@ -1,0 +1,28 @@
+//! `peermon doctor`: diagnoses the local daemon and its network.
+
+pub mod args;
+pub mod manual;
+
+use crate::admin::doctor::{self, Report};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::doctor::CheckVerdict;
+use crate::cli::render::{self, json};
+use crate::config::client::ClientLayer;
+use args::DoctorArgs;
+
+/// Runs the checks and prints the report.
+pub fn run(args: &DoctorArgs, console: &Console) -> Result<Exit, Failure> {
+    let target = ClientLayer { port: args.client.port, socket: args.client.socket.clone() };
+    let Report { host, findings } = doctor::diagnose(target, args.user).map_err(|error| {
+        let variable = error.variable;
+        Failure::new(Exit::Usage, error, format_args!("unset {variable} or correct its value"))
+    })?;
+    console.print(&if args.json {
+        json::findings(host.as_ref(), &findings)
+    } else {
+        render::doctor::findings(&findings, console.style())
+    })?;
+    let failed = findings.iter().any(|finding| finding.verdict == CheckVerdict::Fail);
+    Ok(if failed { Exit::Failed } else { Exit::Done })
+}

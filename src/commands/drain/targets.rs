@@ -1,0 +1,173 @@
+//! Separates the hosts from the reason in `drain [HOSTS]... REASON`.
+//!
+//! With no hosts the local host is drained, so a host list that is mistaken for the reason would drain the wrong machine.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use crate::cli::ask::unknown_host_hint;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::time;
+use crate::client::HostTable;
+use crate::config::nearest;
+use crate::config::ssh_hosts::SshHost;
+use crate::model::HostView;
+use crate::model::parse::excerpt;
+use crate::model::parse::hostlist::{self, HostList};
+use crate::scheduler::placement::HostPattern;
+
+/// Words that were meant as subcommands, and the commands that do those jobs.
+const COMMANDS: [(&[&str], &str); 4] = [
+    (&["list", "ls", "show", "status"], "peermon drain --list"),
+    (&["off", "undo", "clear", "cancel", "resume"], "peermon undrain"),
+    (&["all"], "peermon drain \"$(peermon query --fold)\" --reason TEXT"),
+    (&["help"], "peermon drain --help"),
+];
+
+/// Expands host lists and removes duplicates.
+pub(super) fn parse(words: &[String]) -> Result<Vec<SshHost>, Failure> {
+    let lists: Result<Vec<HostList<SshHost>>, _> = words.iter().map(|word| word.parse()).collect();
+    let hint = "put quotes around a reason or time that has spaces";
+    let hint = if words.iter().any(|word| word.contains('[')) { "" } else { hint };
+    let mut hosts = HostList::flatten(&lists.map_err(|error| Failure::new(Exit::Usage, error, hint))?);
+    let mut seen = BTreeSet::new();
+    hosts.retain(|host| seen.insert(host.clone()));
+    Ok(hosts)
+}
+
+/// Fails if one of `words` is the second half of an unquoted time, as in `--until tomorrow 08:00`.
+pub(super) fn check_split_time(until: Option<&str>, words: &[String]) -> Result<(), Failure> {
+    let Some(until) = until else { return Ok(()) };
+    let Some(rest) =
+        words.iter().find(|word| time::to_come(&format!("{until} {word}")).is_ok() && !word.trim().is_empty())
+    else {
+        return Ok(());
+    };
+    let hint = format!("put quotes around the whole time: --until '{until} {rest}'");
+    Err(Failure::new(Exit::Usage, format_args!("'{rest}' looks like a time, not a host or a reason"), hint))
+}
+
+/// The row of `[USER@]HOST`.
+pub(super) fn find<'a>(word: &str, table: &'a HostTable) -> Option<&'a HostView> {
+    let pattern = word.rsplit('@').next()?.parse::<HostPattern>().ok()?;
+    table.hosts.iter().find(|host| pattern.matches(host))
+}
+
+/// Fails if a host is not in the table. `words` is the whole command line if it might be one unquoted reason.
+pub(super) fn check_known(hosts: &[SshHost], table: &HostTable, words: Option<&[String]>) -> Result<(), Failure> {
+    let Some(unknown) = hosts.iter().map(SshHost::host).find(|host| find(host, table).is_none()) else { return Ok(()) };
+    let names = names(table);
+    let is_prose = |host: &SshHost| nearest(&host.host(), &names).is_none() && !resembles_host(&host.host(), &names);
+    let hint = match words {
+        Some(words) if hosts.iter().all(is_prose) && !words.iter().any(|word| word.contains([' ', '['])) => {
+            format!("to drain this host, quote the reason: peermon drain \"{}\"", words.join(" "))
+        }
+        Some(_) | None => unknown_host_hint(&unknown, table),
+    };
+    Err(Failure::new(Exit::Usage, format_args!("unknown host '{unknown}'"), hint))
+}
+
+/// Fails if the last argument, `reason`, was probably not meant as one. `hosts` are the arguments before it.
+pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostTable>) -> Result<(), Failure> {
+    let reason = reason.trim();
+    let fail = |what: String, hint: String| Err(Failure::new(Exit::Usage, what, hint));
+    if let Some((_, command)) = COMMANDS.iter().find(|(words, _)| words.contains(&&*reason.to_ascii_lowercase())) {
+        let hint = format!("did you mean '{command}'? To use the word as the reason, pass --reason {reason}");
+        return fail(format!("'{reason}' looks like a command, not a reason"), hint);
+    }
+    if reason.starts_with(is_digit) && time::to_come(reason).is_ok() {
+        let hint = "use --until, with quotes around a time that has spaces: --until 'tomorrow 08:00' --reason TEXT";
+        return fail(format!("'{reason}' looks like a time, not a reason"), hint.to_owned());
+    }
+    let given: Vec<String> = hosts.iter().map(SshHost::host).collect();
+    let mut names = table.map(names).unwrap_or_default();
+    names.extend(given.iter().map(String::as_str));
+    if is_host_list(reason, &names) {
+        if let (Some(table), Ok(listed)) = (table, parse(&[reason.to_owned()])) {
+            check_known(&listed, table, None).map_err(|failure| Failure {
+                what: format!("{} (if this is the reason, use --reason)", failure.what),
+                ..failure
+            })?;
+        }
+        let hint = "add one, such as --reason 'new disk'";
+        return fail(format!("a reason is required to drain '{}'", excerpt(reason)), hint.to_owned());
+    }
+    // "node2 is hot" is a fine reason on node2, and a mistake on any other host.
+    let Some((first, rest)) = reason.split_once(char::is_whitespace).filter(|_| hosts.is_empty()) else {
+        return Ok(());
+    };
+    let first = first.trim_end_matches([',', ':']);
+    let is_other =
+        |name: &String| table.is_some_and(|table| find(name, table).is_some_and(|host| host.id != table.own));
+    if hostlist::expand(first).is_ok_and(|entries| entries.iter().any(is_other)) {
+        let hint = format!("did you mean: peermon drain {first} \"{}\"? To drain this host, use --reason", rest.trim());
+        return fail(format!("the reason starts with '{first}', which is not this host"), hint);
+    }
+    Ok(())
+}
+
+fn names(table: &HostTable) -> Vec<&str> {
+    table.hosts.iter().map(|host| host.name.short()).collect()
+}
+
+fn is_host_list(text: &str, names: &[&str]) -> bool {
+    let entries = hostlist::expand(text).unwrap_or_else(|_| vec![text.to_owned()]);
+    if text.replace(", ", ",").contains(char::is_whitespace) {
+        return entries.iter().all(|entry| resembles_host(entry, names));
+    }
+    let has_range = text.split(['[', '{']).skip(1).any(|inside| inside.starts_with(is_digit));
+    let is_numbered_list = entries.len() > 1 && entries.iter().all(|entry| entry.contains(is_digit));
+    let is_joined = text.split(['-', ';', ':', '/', '+', '&']).all(|part| resembles_host(part, names));
+    has_range
+        || is_numbered_list
+        || is_joined
+        || text.contains('*')
+        || entries.iter().any(|entry| resembles_host(entry, names))
+}
+
+/// Whether `word` is an address, one of `names`, or one of them with another number or a typo.
+fn resembles_host(word: &str, names: &[&str]) -> bool {
+    let host = word.rsplit('@').next().unwrap_or(word);
+    let short = host.split('.').next().unwrap_or(host);
+    let stem = |name: &str| name.replace(is_digit, "").trim_end_matches('-').to_ascii_lowercase();
+    let is_similar = || nearest(short, names).is_some() || names.iter().any(|name| stem(name) == stem(short));
+    host.parse::<IpAddr>().is_ok()
+        || names.iter().any(|name| name.eq_ignore_ascii_case(short))
+        || (short.contains(is_digit) && is_similar())
+}
+
+fn is_digit(char: char) -> bool {
+    char.is_ascii_digit()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tells_host_lists_from_reasons() {
+        let names = ["node1", "node2", "login"];
+        for text in [
+            "LOGIN",
+            "node1, node2",
+            "node1\nnode2",
+            "x1,x2",
+            "gpu[1-3",
+            "node1-4",
+            "node1234",
+            "root@nod2.lab",
+            "node*",
+            "10.0.0.9",
+            "node1-node4",
+            "node2;login",
+            "node1/node2",
+        ] {
+            assert!(is_host_list(text, &names), "{text}");
+        }
+        for text in
+            ["fan", "new disk", "INC12345", "fan, disk", "see ticket [123]", "node1 is hot", "logic", "login-broken"]
+        {
+            assert!(!is_host_list(text, &names), "{text}");
+        }
+    }
+}

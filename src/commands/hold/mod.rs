@@ -1,0 +1,30 @@
+//! `peermon hold`: the hidden entry point on the host where a job runs.
+
+pub mod args;
+
+use std::error::Error;
+
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::launch::job::caller::bootstrap;
+use crate::launch::job::target::{holder, supervisor, takeover};
+use args::HoldStep;
+
+/// Runs one step.
+pub fn run(step: &HoldStep, console: &Console) -> Result<Exit, Failure> {
+    dispatch(step, console).map(|()| Exit::Done).map_err(|error| Failure::new(Exit::InPlaceOfSsh, error, ""))
+}
+
+fn dispatch(step: &HoldStep, console: &Console) -> Result<(), Box<dyn Error>> {
+    match step {
+        HoldStep::Protocol => console.print(&format!("{}\n", bootstrap::PROTOCOL)).map_err(|failure| failure.what)?,
+        HoldStep::Shell { ticket, command, unheld } => {
+            let warn = |warning: &str| console.warn(warning);
+            return Err(takeover::exec_shell(&serde_json::from_str(ticket)?, command, unheld, warn).into());
+        }
+        HoldStep::Supervise => supervisor::supervise()?,
+        HoldStep::Detach { assignment } => holder::detach(&serde_json::from_str(assignment)?)?,
+        HoldStep::Watch { assignment } => holder::watch(&serde_json::from_str(assignment)?)?,
+    }
+    Ok(())
+}

@@ -1,0 +1,25 @@
+//! `peermon inventory`, which Ansible calls as `peermon-inventory`.
+
+pub mod args;
+pub mod manual;
+
+use crate::cli::ask::Question;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::inventory;
+use crate::scheduler::placement::hosts_named;
+use args::InventoryArgs;
+
+/// Prints what Ansible asks for.
+pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
+    let question = Question::of_all(&args.client, console)?;
+    let hosts = question.ask(console)?.table.hosts;
+    for host in hosts.iter().filter(|host| inventory::has_reserved_keys(host)) {
+        console.warn(format_args!("{}: omitting keys that start with __ansible, which Ansible reserves", host.name));
+    }
+    let text = match &args.host {
+        Some(name) => inventory::host(hosts_named(&hosts, name).first().copied()),
+        None => inventory::list(&hosts),
+    };
+    console.print(&text).map(|()| Exit::Done)
+}

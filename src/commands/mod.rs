@@ -1,0 +1,161 @@
+//! The subcommands and their dispatch.
+//!
+//! Each command has a directory with its arguments (`args.rs`), handler (`mod.rs`) and manual text (`manual.rs`). Man
+//! pages and completions are generated from them.
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_macros,
+    reason = "I/O layer: reads arguments and the environment, and prints"
+)]
+
+pub mod args;
+mod completions;
+mod connect;
+pub(crate) mod daemon;
+mod demo;
+mod dns_update;
+pub mod doctor;
+mod drain;
+mod gpus;
+mod help;
+mod history;
+mod hold;
+mod inventory;
+mod invite;
+pub mod invocation;
+mod join;
+mod keygen;
+pub mod manual;
+mod mpigen;
+mod net;
+mod query;
+mod run;
+mod sense;
+mod serve;
+mod settings;
+mod setup;
+mod show;
+mod simulate;
+pub(crate) mod ssh;
+pub(crate) mod ssh_config;
+mod status;
+pub(crate) mod top;
+mod upgrade_check;
+mod workers;
+
+use std::env;
+use std::ffi::OsString;
+use std::process::ExitCode;
+use std::thread;
+
+pub use crate::cli::console::{Console, explain_panics};
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::usage;
+use crate::commands::invocation::Invocation;
+use args::Command;
+use query::monitoring;
+
+/// The program's entry point.
+#[must_use]
+pub fn main() -> ExitCode {
+    explain_panics();
+    let invocation = Invocation::of(env::args_os());
+    let console = Console::new(invocation.title());
+    let mut starts = None;
+    let result = match invocation.parse() {
+        _ if invocation.unknown_name.is_some() => Err(unknown_name(&invocation)),
+        Ok(command) => {
+            starts = daemon::failed_starts(&command);
+            run(command, &console)
+        }
+        Err(error) => explain(error, &invocation, &console),
+    };
+    result
+        .unwrap_or_else(|failure| {
+            console.fail(&failure);
+            if let Some(starts) = starts {
+                thread::sleep(starts.pause_after(&failure.what));
+            }
+            failure.exit
+        })
+        .into()
+}
+
+fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
+    match command {
+        Command::Daemon(args) => daemon::run(&args),
+        Command::Query(args) => query::run(*args, console),
+        Command::Status(args) => status::run(&args, console),
+        Command::Top(args) => top::run(&args, console),
+        Command::Inventory(args) => inventory::run(&args, console),
+        Command::History(args) => history::run(&args, console),
+        Command::Events(args) => history::events(&args, console),
+        Command::Serve(args) => serve::run(&args, console),
+        Command::Gpus(args) => gpus::run(&args, console),
+        Command::Show(args) => show::run(&args, console),
+        Command::Run(args) => run::run(&args, console),
+        Command::Workers(args) => workers::run(&args, console),
+        Command::Hold(args) => hold::run(&args.step, console),
+        Command::Ssh(args) => ssh::run(&args, console),
+        Command::Connect(args) => connect::run(&args, console),
+        Command::SshConfig(args) => ssh_config::run(&args.action, console),
+        Command::Mpigen(args) => mpigen::run(&args, console),
+        Command::DnsUpdate(args) => dns_update::run(*args, console),
+        Command::Drain(args) => drain::run(&args, console),
+        Command::Undrain(args) => drain::undo(&args, console),
+        Command::Net(args) => net::run(&args.action, console),
+        Command::Settings(args) => settings::run(&args.action, console),
+        Command::Sense(args) => sense::run(&args, console),
+        Command::Setup(args) => setup::run(&args.step, console),
+        Command::Keygen(args) => keygen::run(&args, console),
+        Command::Invite(args) => invite::run(&args, console),
+        Command::Join(args) => join::run(&args, console),
+        Command::UpgradeCheck(args) => upgrade_check::run(&args, console),
+        Command::Simulate(args) => simulate::run(&args, console),
+        Command::Demo(args) => demo::run(&args, console),
+        Command::Doctor(args) => doctor::run(&args, console),
+        Command::Completions(args) => completions::run(args, console),
+    }
+}
+
+/// The error for options without a subcommand under an unknown program name.
+fn unknown_name(invocation: &Invocation) -> Failure {
+    let name = invocation.unknown_name.clone().unwrap_or_default();
+    let typed: Vec<_> = invocation.arguments.iter().take(1).map(|typed| typed.to_string_lossy()).collect();
+    let what =
+        format!("unknown program name '{}': a command is required before {}", name.to_string_lossy(), typed.concat());
+    let hint = "give the command first, as in 'daemon -p 1288', or name the program peermon, smarterSSH or autoMPIgen";
+    Failure::new(Exit::Usage, what, hint)
+}
+
+/// `--check-limit EXPR`, or with `=`.
+fn is_for_a_limit(word: &OsString) -> bool {
+    word.as_encoded_bytes().starts_with(b"--check-limit")
+}
+
+/// Prints help or the version, or returns the usage error.
+fn explain(error: clap::Error, invocation: &Invocation, console: &Console) -> Result<Exit, Failure> {
+    let (command, path) = invocation.innermost();
+    match usage::read(error, &command, &path) {
+        usage::ParseOutcome::Asked(help) => {
+            let help = match console.style() {
+                crate::cli::render::Style::Colour => help.render().ansi().to_string(),
+                crate::cli::render::Style::Plain => help.render().to_string(),
+            };
+            console.print(&help)?;
+            Ok(Exit::Done)
+        }
+        usage::ParseOutcome::Nothing(help) => {
+            console.explain(&help.render().to_string());
+            Ok(Exit::Usage)
+        }
+        usage::ParseOutcome::Mistake(failure) if invocation.would_become_ssh() => Err(failure.in_place_of_ssh()),
+        usage::ParseOutcome::Mistake(failure) if invocation.arguments.iter().any(|word| word == "nagios") => {
+            monitoring::mistaken(&failure, console)
+        }
+        usage::ParseOutcome::Mistake(failure) if invocation.arguments.iter().any(is_for_a_limit) => {
+            Err(failure.for_a_limit())
+        }
+        usage::ParseOutcome::Mistake(failure) => Err(failure),
+    }
+}

@@ -1,0 +1,74 @@
+//! Arguments of `peermon run`.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser};
+
+use crate::cli::args::{ChooseArgs, ClientArgs};
+use crate::commands::manual;
+use crate::config::values::{Count, WaitTime};
+use crate::launch::job::caller::environment::Variable;
+
+/// `peermon run`
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = manual::examples("peermon-run"))]
+pub struct RunArgs {
+    /// Start one copy on each of N hosts, all or none, with the variables that torchrun needs
+    #[arg(short, long, value_name = "N", allow_hyphen_values = true)]
+    pub num: Option<Count>,
+    /// Wait at most TIME for a host, such as 10m [default: no limit]
+    #[arg(long, value_name = "TIME", num_args = 0..=1)]
+    pub wait: Option<Option<WaitTime>>,
+    /// Fail if no host is available now
+    #[arg(long, conflicts_with = "wait")]
+    pub no_wait: bool,
+    /// End the job after TIME without contact
+    #[arg(long, value_name = "TIME", default_value = "5m")]
+    pub lost_after: WaitTime,
+    /// The job.
+    #[command(flatten)]
+    pub job: JobArgs,
+}
+
+/// The arguments that `run` and `workers` share.
+#[derive(Clone, Debug, Args)]
+pub struct JobArgs {
+    /// The command and its arguments; no shell interprets them
+    #[arg(value_name = "COMMAND", required = true, trailing_var_arg = true)]
+    pub command: Vec<OsString>,
+    /// Run in DIR [default: the current directory]
+    #[arg(long, value_name = "DIR")]
+    pub chdir: Option<PathBuf>,
+    /// Pass or set an environment variable; may be repeated
+    #[arg(long, value_name = "NAME[=VALUE]", value_parser = OsStringValueParser::new().try_map(|text| Variable::parse(&text)))]
+    pub env: Vec<Variable>,
+    /// Kill the job if it is still running TIME after a signal
+    #[arg(long, value_name = "TIME", default_value = "5s", hide_short_help = true)]
+    pub grace: WaitTime,
+    /// Show the candidate hosts and the one chosen
+    #[arg(short, long)]
+    pub verbose: bool,
+    /// Identify NVIDIA GPUs by UUID instead of index
+    #[arg(long, requires = "gpu", hide_short_help = true)]
+    pub gpu_uuid: bool,
+    /// Skip the check that the host's sshd answers
+    #[arg(long, hide_short_help = true)]
+    pub no_probe: bool,
+    /// Log in as USER
+    #[arg(short = 'l', value_name = "USER", hide_short_help = true)]
+    pub login: Option<OsString>,
+    /// Pass an ssh_config(5) option to ssh, such as Port=2222
+    #[arg(short = 'o', value_name = "OPTION")]
+    pub options: Vec<OsString>,
+    /// Use FILE as the ssh configuration
+    #[arg(short = 'F', value_name = "FILE", hide_short_help = true)]
+    pub config: Option<OsString>,
+    /// Host selection.
+    #[command(flatten)]
+    pub choose: ChooseArgs,
+    /// Daemon selection.
+    #[command(flatten)]
+    pub client: ClientArgs,
+}

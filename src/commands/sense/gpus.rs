@@ -1,0 +1,231 @@
+//! The GPU sensor: a supervisor process and the reader process that it starts.
+//!
+//! A hung driver blocks its caller, and an open device prevents driver upgrades. So only the reader touches drivers,
+//! and it exits while the GPUs are idle. It prints one JSON line per reading; a line on its stdin requests one at once.
+//! A hung reader gets TERM and never KILL, because killing a process inside a GPU driver can freeze the machine.
+
+use std::io::{self, BufRead, BufReader, Write};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
+use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::{Speaker, say};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::client::notifications::on_sample_request;
+use crate::config::sense::Sense;
+use crate::daemon::ENDS_WITH_STDIN;
+use crate::facts::{GpuState, GpuTrouble, Gpus, HostFacts};
+use crate::model::Timestamp;
+use crate::os::clock;
+use crate::sensors::ThisMachine;
+use crate::sensors::gpu::{self, FreeRule, KnownCards};
+
+/// The time between readings while GPUs are in use or in demand.
+const ACTIVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The reader exits after this long without a busy GPU or a request.
+const IDLE_AFTER: Duration = Duration::from_secs(600);
+
+/// The time between readings after that.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The least time between readings, however many are requested.
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+/// A driver that takes longer has hung. Without nvidia-persistenced, initialisation alone takes seconds.
+const READING_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The bounds of the exponential backoff after a reader has failed.
+const RETRY_MIN: Duration = Duration::from_secs(60);
+const RETRY_MAX: Duration = Duration::from_secs(3_600);
+
+/// The reader: prints readings until the GPUs have been idle for long, or with `glance` if they are idle now.
+pub(super) fn read(machine: &ThisMachine, settings: &Sense, glance: bool, console: &Console) -> Result<Exit, Failure> {
+    let default = FreeRule::default();
+    let rule = FreeRule {
+        memory_percent: settings.gpu_idle_memory.map_or(default.memory_percent, |percent| percent.min(100)),
+        processes: settings.gpu_idle_processes.unwrap_or(default.processes),
+    };
+    // `sender` stays alive here, so that the end of stdin does not cut the waits short.
+    let (sender, requests) = mpsc::channel();
+    let forward = sender.clone();
+    thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|_| forward.send(())));
+    let mut idle = IdleTimer { last_active: (!glance).then(clock::now) };
+    let mut is_requested = false;
+    loop {
+        let gpus = gpu::read_all(machine, rule, settings.gpu_integrated.unwrap_or(false));
+        console.print(&(serde_json::to_string(&gpus).expect("plain data serialises") + "\n"))?;
+        if idle.has_expired(clock::now(), is_requested || gpus.list.iter().any(|gpu| gpu.state() == GpuState::Busy)) {
+            return Ok(Exit::Done);
+        }
+        let finished = clock::now();
+        is_requested = requests.recv_timeout(ACTIVE_INTERVAL).is_ok();
+        thread::sleep(INTERVAL_MIN.saturating_sub(clock::now().since(finished)));
+        requests.try_iter().for_each(drop);
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct IdleTimer {
+    last_active: Option<Timestamp>,
+}
+
+impl IdleTimer {
+    fn has_expired(&mut self, now: Timestamp, is_active: bool) -> bool {
+        if is_active {
+            self.last_active = Some(now);
+        }
+        self.last_active.is_none_or(|then| now.since(then) >= IDLE_AFTER)
+    }
+}
+
+/// The supervisor: reports readings to the daemon for as long as the machine has GPUs.
+pub(super) fn supervise(machine: &ThisMachine, proc_root: &Path, speaker: &Speaker) {
+    let use_integrated = speaker.settings.files.sense.gpu_integrated.unwrap_or(false);
+    let has_gpus = if use_integrated { gpu::is_any_there } else { gpu::is_there };
+    let (sender, events) = mpsc::channel();
+    let wake = sender.clone();
+    on_sample_request(speaker.daemon.clone(), speaker.settings.environment.clone(), move || {
+        drop(wake.send(Event::Request))
+    });
+    let mut supervisor =
+        Supervisor { machine, proc_root, speaker, sender, events, known: KnownCards::default(), last: Gpus::default() };
+    let (mut retry, mut glance) = (RETRY_MIN, false);
+    while has_gpus(machine) {
+        match supervisor.run_reader(glance) {
+            Ok(ReaderExit::RequestPending) => (retry, glance) = (RETRY_MIN, false),
+            Ok(ReaderExit::Idle) => {
+                (retry, glance) = (RETRY_MIN, supervisor.events.recv_timeout(IDLE_INTERVAL).is_err())
+            }
+            Err(error) => {
+                say(format_args!("cannot read the GPUs: {error}; retrying in {} s", retry.as_secs()));
+                supervisor.wait_stuck(retry);
+                retry = (retry * 2).min(RETRY_MAX);
+            }
+        }
+    }
+}
+
+enum Event {
+    /// The daemon wants a fresh reading.
+    Request,
+    Reading(Gpus),
+    /// The reader closed its output.
+    Closed,
+}
+
+enum ReaderExit {
+    Idle,
+    /// A request arrived too late for the reader to see it.
+    RequestPending,
+}
+
+struct Supervisor<'a> {
+    machine: &'a ThisMachine,
+    proc_root: &'a Path,
+    speaker: &'a Speaker,
+    sender: Sender<Event>,
+    events: Receiver<Event>,
+    known: KnownCards,
+    last: Gpus,
+}
+
+impl Supervisor<'_> {
+    /// Starts a reader and relays requests and readings until it exits.
+    fn run_reader(&mut self, glance: bool) -> io::Result<ReaderExit> {
+        let mut reader = self.start_reader(glance)?;
+        let mut input = reader.stdin.take().expect("stdin is piped");
+        let (mut last_reading, mut was_requested, mut is_forwarded) = (clock::now(), false, false);
+        loop {
+            let left = (ACTIVE_INTERVAL + READING_TIMEOUT).checked_sub(clock::now().since(last_reading));
+            match left.and_then(|left| self.events.recv_timeout(left).ok()) {
+                Some(Event::Request) => {
+                    // If the write fails, the reader is exiting and `Closed` follows.
+                    let _ = input.write_all(b"\n");
+                    is_forwarded = true;
+                }
+                Some(Event::Reading(gpus)) => {
+                    self.last = self.known.complete(self.machine, gpus);
+                    self.report(&self.last);
+                    // This reading may have begun before the request, so only the next one certainly answers it.
+                    (last_reading, was_requested, is_forwarded) = (clock::now(), is_forwarded, false);
+                }
+                Some(Event::Closed) => {
+                    return match reader.wait()? {
+                        status if !status.success() => Err(io::Error::other(format!("the reader failed ({status})"))),
+                        _ if was_requested || is_forwarded => Ok(ReaderExit::RequestPending),
+                        _ => Ok(ReaderExit::Idle),
+                    };
+                }
+                None => {
+                    self.terminate(&mut reader);
+                    return Err(io::Error::other("the driver does not respond"));
+                }
+            }
+        }
+    }
+
+    fn start_reader(&self, glance: bool) -> io::Result<Child> {
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0("peermon").args(["sense", "--read", "--proc-root"]).arg(self.proc_root);
+        command.args(glance.then_some("--glance")).env_remove(ENDS_WITH_STDIN);
+        let mut reader = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let output = reader.stdout.take().map(BufReader::new).expect("stdout is piped");
+        let sender = self.sender.clone();
+        thread::spawn(move || {
+            let readings = output.lines().map_while(Result::ok).filter_map(|line| serde_json::from_str(&line).ok());
+            readings.map(Event::Reading).chain([Event::Closed]).try_for_each(|event| sender.send(event))
+        });
+        Ok(reader)
+    }
+
+    /// Waits without a limit, because a process blocked in a driver exits only when the call returns.
+    fn terminate(&self, reader: &mut Child) {
+        let _ = i32::try_from(reader.id()).map(|pid| kill(Pid::from_raw(pid), Signal::SIGTERM));
+        while reader.try_wait().is_ok_and(|status| status.is_none()) {
+            self.wait_stuck(ACTIVE_INTERVAL);
+        }
+    }
+
+    /// Keeps reporting a stuck driver for `span`, discarding requests and the failed reader's last output.
+    fn wait_stuck(&self, span: Duration) {
+        let until = clock::now().after(span);
+        while clock::now() < until {
+            self.report(&Gpus { trouble: Some(GpuTrouble::Stuck), ..self.last.clone() });
+            thread::sleep(IDLE_INTERVAL.min(until.since(clock::now())));
+            self.events.try_iter().for_each(drop);
+        }
+    }
+
+    fn report(&self, gpus: &Gpus) {
+        let mut facts = HostFacts::default();
+        gpus.tell(&mut facts);
+        self.speaker.tell(&facts);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The second at which the reader exits if the GPUs are active until second `active`.
+    fn exit_time(active: u64, glance: bool) -> u64 {
+        let start = Timestamp::from_micros(1);
+        let mut idle = IdleTimer { last_active: (!glance).then_some(start) };
+        let has_expired = |second: &u64| idle.has_expired(start.after(Duration::from_secs(*second)), *second < active);
+        (0..10_000).step_by(5).find(has_expired).unwrap()
+    }
+
+    #[test]
+    fn reader_exits_after_ten_idle_minutes() {
+        assert_eq!([0, 5, 1_000].map(|active| exit_time(active, false)), [600, 600, 1_595]);
+        assert_eq!([0, 5, 1_000].map(|active| exit_time(active, true)), [0, 600, 1_595]);
+    }
+}

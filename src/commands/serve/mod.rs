@@ -1,0 +1,111 @@
+//! `peermon serve`: validates the options and starts the web server.
+
+pub mod args;
+pub mod manual;
+
+use std::io;
+use std::path::Path;
+
+use crate::cli::ask::Question;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::{OTHERS_LINE_MAX, excerpt};
+use crate::dashboard::web::access::Access;
+use crate::dashboard::web::listener::{ListenAddress, Listener, bind_unix};
+use crate::dashboard::web::routes::Site;
+use crate::dashboard::web::seats::{self, Room};
+use crate::dashboard::web::server;
+use crate::dashboard::web::source::Source;
+use crate::model::{INTERFACES, NetworkList};
+use crate::os::fs::{runtime, text_file};
+use crate::os::net::addresses;
+use args::ServeArgs;
+
+/// Serves until the process is stopped.
+pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
+    if matches!(args.listen, ListenAddress::Tcp(_)) && args.listen_mode.or(args.listen_group).is_some() {
+        return Err(Failure::new(
+            Exit::Usage,
+            "--listen-mode and --listen-group need a Unix socket",
+            "add --listen unix:PATH",
+        ));
+    }
+    let question = Question::of_all(&args.client, console)?;
+    let access = Access::new(allowed_networks(args)?, &args.name);
+    let rooms = args.seats.as_deref().map(read_seats).transpose()?.unwrap_or_default();
+    let http = bind(&args.listen, "--listen", args)?;
+    let agent =
+        args.haproxy_agent.map(|address| bind(&ListenAddress::Tcp(address), "--haproxy-agent", args)).transpose()?;
+    if args.seats.is_some() && rooms.is_empty() {
+        console.warn("the seat plan names no hosts");
+    }
+    check_daemon(&question, &rooms, args, console);
+
+    let failed =
+        |error: io::Error| Failure::new(Exit::Failed, format_args!("cannot start the web server: {error}"), "");
+    match &http {
+        Listener::Tcp(socket) => {
+            console.say(format_args!("listening on http://{}/", socket.local_addr().map_err(failed)?))
+        }
+        Listener::Unix(_) => console.say(format_args!("listening on {}", args.listen)),
+    }
+    let shows_people = args.people || (args.listen.is_local() && !args.no_people);
+    let Err(error) = server::run(http, agent, access, Site { source: Source::new(question), shows_people, rooms });
+    Err(failed(error))
+}
+
+fn bind(address: &ListenAddress, option: &str, args: &ServeArgs) -> Result<Listener, Failure> {
+    let listener = match address {
+        ListenAddress::Tcp(address) => runtime::listen_tcp(*address).map(Listener::Tcp),
+        ListenAddress::Unix(path) => bind_unix(path, args.listen_mode, args.listen_group).map(Listener::Unix),
+    };
+    listener.map_err(|error| {
+        let hint = format!("choose another address with {option}");
+        Failure::new(Exit::Usage, format_args!("cannot listen on {address}: {error}"), hint)
+    })
+}
+
+fn read_seats(path: &Path) -> Result<Vec<Room>, Failure> {
+    let rooms = text_file::read(path).map_err(|error| error.to_string()).and_then(|text| seats::parse(&text));
+    rooms.map_err(|error| {
+        Failure::new(Exit::Usage, format_args!("cannot read the seat plan {}: {error}", path.display()), "")
+    })
+}
+
+/// Only warns, because the daemon and the hosts of the plan may start later.
+fn check_daemon(question: &Question, rooms: &[Room], args: &ServeArgs, console: &Console) {
+    match question.look() {
+        Ok(answer) => {
+            let unknown = seats::unknown_names(rooms, &answer.table.hosts).join(" ");
+            if !unknown.is_empty() {
+                console.warn(format_args!("unknown hosts in the seat plan: {}", excerpt(&unknown, OTHERS_LINE_MAX)));
+            }
+        }
+        Err(failure) => {
+            console.warn(&failure.what);
+            if args.client.port.is_some() {
+                console.warn("--port selects the daemon to query; use --listen PORT to set the web server's port");
+            }
+        }
+    }
+}
+
+fn allowed_networks(args: &ServeArgs) -> Result<NetworkList, Failure> {
+    let mut listeners = [args.listen.clone()].into_iter().chain(args.haproxy_agent.map(ListenAddress::Tcp));
+    if args.allow.is_empty()
+        && let Some(address) = listeners.find(|address| !address.is_local())
+    {
+        return Err(Failure::new(
+            Exit::Usage,
+            format_args!("listening on {address} requires --allow"),
+            "add --allow 192.168.7.0/24, or --allow interfaces for this host's own networks",
+        ));
+    }
+    let (interfaces, networks): (Vec<&String>, Vec<&String>) = args.allow.iter().partition(|text| *text == INTERFACES);
+    let parse = |text: &&String| {
+        NetworkList::parse_line(text)
+            .map_err(|error| Failure::new(Exit::Usage, format_args!("--allow: {error}"), "use the form 192.168.7.0/24"))
+    };
+    let list = NetworkList::new(networks.iter().map(parse).collect::<Result<_, _>>()?);
+    Ok(if interfaces.is_empty() { list } else { list.with_interfaces(addresses::networks()) })
+}

@@ -1,0 +1,101 @@
+//! Arguments of `peermon ssh`.
+
+use std::ffi::OsString;
+use std::str::FromStr;
+
+use clap::Args;
+
+use crate::cli::args::{ChooseArgs, ClientArgs};
+use crate::commands::manual;
+use crate::config::values::{Count, WaitTime};
+use crate::launch::ssh::options::SshOptions;
+use crate::model::HostName;
+
+/// `peermon ssh`, `smarterSSH`
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = manual::examples("peermon-ssh"))]
+pub struct SshArgs {
+    /// List the best hosts instead of logging in
+    #[arg(short, long)]
+    pub info: bool,
+    /// Try at most N hosts [default: all tied for best, plus 5]; with -i, list N [default: 1]
+    #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]
+    pub num: Option<Count>,
+    /// Show the candidate hosts and how they are probed
+    #[arg(short, long)]
+    pub verbose: bool,
+    /// Use IP addresses instead of names
+    #[arg(short = 'I', long = "ip", visible_alias = "IP", hide_short_help = true)]
+    pub ip: bool,
+    /// Print the ssh command without connecting or reserving
+    #[arg(long, conflicts_with = "info")]
+    pub print: bool,
+    /// Skip the check that the host's sshd answers
+    #[arg(long, hide_short_help = true)]
+    pub no_probe: bool,
+    /// Do not count this login as pending load
+    #[arg(long, hide_short_help = true)]
+    pub no_pending: bool,
+    /// Queue until a host is available, for at most TIME (such as 10m)
+    #[arg(long, value_name = "TIME", num_args = 0..=1, conflicts_with_all = ["info", "print"])]
+    pub wait: Option<Option<WaitTime>>,
+    /// Prefer your usual host while it is nearly as good as the best
+    #[arg(long, hide_short_help = true)]
+    pub sticky: bool,
+    /// Connect to this host (used by `peermon top`)
+    #[arg(long, hide = true, value_name = "NAME", conflicts_with_all = ["info", "wait", "sticky", "back"])]
+    pub host: Option<HostName>,
+    /// Return to the host you used last
+    #[arg(long, conflicts_with_all = ["info", "wait", "sticky"])]
+    pub back: bool,
+    /// Identify NVIDIA GPUs by UUID instead of index
+    #[arg(long, requires = "gpu", hide_short_help = true)]
+    pub gpu_uuid: bool,
+    /// Host selection.
+    #[command(flatten)]
+    pub choose: ChooseArgs,
+    /// Daemon selection.
+    #[command(flatten)]
+    pub client: ClientArgs,
+    /// Options for ssh.
+    #[command(flatten)]
+    pub ssh: SshOptions,
+    /// Log in as USER, or choose from POOL: ada@, @gpu or ada@gpu
+    #[arg(value_name = "[USER]@[POOL]")]
+    pub target: Option<LoginTarget>,
+    /// Run this command instead of a shell
+    #[arg(value_name = "COMMAND", last = true)]
+    pub command: Vec<OsString>,
+}
+
+/// `[USER]@[POOL]`
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoginTarget {
+    /// The login name.
+    pub user: Option<String>,
+    /// The pool to choose from.
+    pub pool: Option<String>,
+}
+
+impl FromStr for LoginTarget {
+    type Err = &'static str;
+
+    /// Splits at the last `@`, as ssh does, because domain user names contain one.
+    fn from_str(typed: &str) -> Result<Self, &'static str> {
+        let some = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+        match typed.rsplit_once('@').map(|(user, pool)| Self { user: some(user), pool: some(pool) }) {
+            None => Err("expected USER@ or @POOL; the host is chosen for you, and a command goes after --"),
+            Some(Self { user: None, pool: None }) => Err("expected a user name before the @ or a pool after it"),
+            Some(target) => Ok(target),
+        }
+    }
+}
+
+impl SshArgs {
+    /// The selection options, including a pool given after `@`.
+    #[must_use]
+    pub fn chosen(&self) -> ChooseArgs {
+        let pool = self.target.as_ref().and_then(|target| target.pool.clone());
+        ChooseArgs { pool: pool.or_else(|| self.choose.pool.clone()), ..self.choose.clone() }
+    }
+}

@@ -1,0 +1,123 @@
+//! Arguments of `peermon ssh-config`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use crate::cli::args::{ChooseArgs, ClientArgs};
+use crate::commands::manual;
+use crate::launch::ssh::alias::options::AliasOptions;
+use crate::launch::ssh::gateway::GatewayOptions;
+use crate::launch::ssh::gateway::stanza::Gateway;
+use crate::model::HostName;
+
+/// `peermon ssh-config`
+#[derive(Debug, Args)]
+#[command(after_long_help = manual::examples("peermon-ssh-config"))]
+pub struct SshConfigArgs {
+    /// The subcommand.
+    #[command(subcommand)]
+    pub action: SshConfigAction,
+}
+
+/// Subcommands of `peermon ssh-config`.
+#[derive(Debug, Subcommand)]
+pub enum SshConfigAction {
+    /// Add an alias to ~/.ssh/config
+    #[command(after_long_help = manual::examples("peermon-ssh-config"))]
+    Install(Box<AliasOptions>),
+    /// Remove aliases
+    Remove(RemoveArgs),
+    /// Print an alias for a laptop that connects through this host
+    #[command(after_long_help = manual::examples("peermon-ssh-config-print"))]
+    Print(Box<PrintArgs>),
+    /// Print the known-hosts lines for a laptop's alias
+    #[command(after_long_help = manual::examples("peermon-ssh-config-keys"))]
+    Keys(Box<LaptopArgs>),
+    /// Make a sticky alias choose its host again
+    Forget(Box<ForgetArgs>),
+    /// Choose a host for the calling ssh
+    #[command(hide = true)]
+    Pick(Box<PickArgs>),
+    /// Keep a connection open until ssh takes it
+    #[command(hide = true)]
+    Keep,
+    /// Pass that connection to the calling ssh
+    #[command(hide = true)]
+    Take(TakeArgs),
+    /// Keep the sticky host while an ssh is connected
+    #[command(hide = true)]
+    Watch(WatchArgs),
+}
+
+/// `peermon ssh-config print`
+#[derive(Clone, Debug, Args)]
+pub struct PrintArgs {
+    /// Reach this host from the laptop as GATEWAY, such as gate or ada@gate:2222
+    #[arg(long, value_name = "GATEWAY")]
+    pub via: Gateway,
+    /// The alias.
+    #[command(flatten)]
+    pub laptop: LaptopArgs,
+}
+
+/// A laptop's alias.
+#[derive(Clone, Debug, Args)]
+pub struct LaptopArgs {
+    /// Name the alias, as in `ssh lab`
+    #[arg(long, value_name = "NAME", default_value = "lab")]
+    pub name: HostName,
+    /// The hosts and how to reach them.
+    #[command(flatten)]
+    pub options: GatewayOptions,
+}
+
+/// `peermon ssh-config forget`
+#[derive(Clone, Debug, Args)]
+pub struct ForgetArgs {
+    /// Host selection.
+    #[command(flatten)]
+    pub choose: ChooseArgs,
+    /// Daemon selection.
+    #[command(flatten)]
+    pub client: ClientArgs,
+}
+
+/// `peermon ssh-config watch`
+#[derive(Clone, Debug, Args)]
+pub struct WatchArgs {
+    /// The id and start time of the ssh process
+    pub process: String,
+    /// The inode of its socket
+    pub inode: Option<u64>,
+}
+
+/// `peermon ssh-config pick`
+#[derive(Clone, Debug, Args)]
+pub struct PickArgs {
+    /// Use DIR as the ssh directory
+    #[arg(long, value_name = "DIR")]
+    pub folder: PathBuf,
+    /// The options given to `install`.
+    #[command(flatten)]
+    pub lab: AliasOptions,
+}
+
+/// `peermon ssh-config take`
+#[derive(Clone, Debug, Args)]
+pub struct TakeArgs {
+    /// The name of the kept connection
+    pub connection: String,
+    /// The host to connect to if that connection is gone
+    pub host: String,
+    /// Its ssh port
+    pub port: u16,
+}
+
+/// `peermon ssh-config remove`
+#[derive(Clone, Debug, Args)]
+pub struct RemoveArgs {
+    /// Remove only this alias [default: all]
+    #[arg(long, value_name = "NAME")]
+    pub name: Option<HostName>,
+}

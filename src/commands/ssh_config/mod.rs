@@ -1,0 +1,25 @@
+//! `peermon ssh-config`: manages ssh aliases that connect to the best host.
+
+pub mod args;
+pub mod manual;
+
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::launch::ssh::gateway::{keys, stanza};
+use crate::launch::ssh::{alias, handover, sticky};
+use args::SshConfigAction;
+
+/// Runs a subcommand.
+pub fn run(action: &SshConfigAction, console: &Console) -> Result<Exit, Failure> {
+    match action {
+        SshConfigAction::Install(args) => alias::install(args, console),
+        SshConfigAction::Remove(args) => alias::remove(args.name.as_ref()),
+        SshConfigAction::Print(args) => stanza::print(&args.laptop.name, &args.via, &args.laptop.options, console),
+        SshConfigAction::Keys(args) => keys::print(&args.name, &args.options, console),
+        SshConfigAction::Forget(args) => sticky::forget(&args.choose, &args.client, console),
+        SshConfigAction::Watch(args) => Ok(sticky::lease::watch(&args.process, args.inode)),
+        SshConfigAction::Pick(args) => alias::pick::run(&args.lab, &args.folder, console),
+        SshConfigAction::Keep => handover::keep(),
+        SshConfigAction::Take(args) => handover::take(&args.connection, &args.host, args.port),
+    }
+}

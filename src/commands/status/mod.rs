@@ -1,0 +1,27 @@
+//! `peermon status`: the state of the daemon and a summary of the hosts.
+
+pub mod args;
+pub mod manual;
+
+use super::query::status::{self, StatusFormat};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::table;
+use crate::cli::settings::LoadedSettings;
+use crate::cli::{down_hosts, watch};
+use crate::client::Client;
+use args::StatusArgs;
+
+/// Prints the status.
+pub fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
+    let settings = LoadedSettings::read(console)?;
+    let daemon = settings.daemon(&args.client)?;
+    let format = if args.json { StatusFormat::Json } else { StatusFormat::Words(console.style()) };
+    let exit = watch::once(|| status::picture(&settings, &daemon, format), console)?;
+    if !args.json {
+        let (_, mut known, _) = settings.ask(&daemon, Client::hosts)?;
+        down_hosts::merge(&mut known, &down_hosts::fetch(&settings, &daemon).unwrap_or_default());
+        console.print(&format!("\n{}", table::by_state(&known.hosts, console.style())))?;
+    }
+    Ok(exit)
+}

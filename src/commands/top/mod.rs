@@ -1,0 +1,54 @@
+//! `peermon top`: a live table of hosts or GPUs.
+
+pub mod args;
+pub mod manual;
+
+use crate::cli::args::ChooseArgs;
+use crate::cli::ask::Question;
+use crate::cli::console::Console;
+use crate::cli::down_hosts;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::Style;
+use crate::cli::trends::TrendCache;
+use crate::dashboard::tui::app;
+use crate::dashboard::tui::listing::Listing;
+use crate::dashboard::tui::screen::Screen;
+use crate::dashboard::tui::table::{self, Theme};
+use crate::os::clock;
+use crate::scheduler::placement::Policy;
+use args::TopArgs;
+
+/// The width of a snapshot if there is no terminal.
+const DEFAULT_WIDTH: u16 = 100;
+
+/// Runs until the user quits, or prints one snapshot.
+pub fn run(args: &TopArgs, console: &Console) -> Result<Exit, Failure> {
+    let TopArgs { filter, pool, gpu, .. } = args.clone();
+    let choose = ChooseArgs { filters: filter.into_iter().collect(), pool, gpu, ..ChooseArgs::default() };
+    let mut question = Question::read(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let mut hosts = question.ask(console)?.table;
+    down_hosts::add(&question, &mut hosts);
+    let mut listing = Listing::new(clock::now(), hosts, args.sort, args.view, question.take_filters());
+    if let Some(label) = &args.group {
+        listing.group_by(label).map_err(|error| Failure::new(Exit::Usage, error, ""))?;
+    }
+    let theme = Theme { colours: console.style() == Style::Colour, ascii: args.ascii };
+    if args.once || !console.is_terminal() {
+        let width = terminal_size::terminal_size().map_or(DEFAULT_WIDTH, |(width, _)| width.0);
+        if usize::from(width) >= table::WIDE {
+            listing.trends = TrendCache::new().fetch(&question).unwrap_or_default();
+        }
+        console.print(&table::snapshot(&listing, width, theme))?;
+    } else {
+        app::run(Screen::new(listing, theme, args.readonly), &question, &args.client, args.delay.0).map_err(
+            |error| {
+                Failure::new(
+                    Exit::Failed,
+                    format_args!("cannot use this terminal: {error}"),
+                    "try 'peermon top --once'",
+                )
+            },
+        )?;
+    }
+    Ok(Exit::Done)
+}

@@ -1,0 +1,44 @@
+//! Arguments of `peermon workers`.
+
+use std::ffi::OsString;
+
+use clap::Args;
+
+use crate::commands::manual;
+use crate::commands::run::args::JobArgs;
+use crate::config::values::WaitTime;
+
+/// `peermon workers`
+#[derive(Clone, Debug, Args)]
+#[command(after_long_help = manual::examples("peermon-workers"))]
+pub struct WorkersArgs {
+    /// Keep one worker on each of N hosts
+    #[arg(short, long, value_name = "N", allow_hyphen_values = true, value_parser = count)]
+    pub num: usize,
+    /// Run this shell command on a worker's host before withdrawing the worker
+    #[arg(long, value_name = "COMMAND")]
+    pub retire: Option<OsString>,
+    /// Lower the workers' priority by N, from 0 to 19
+    #[arg(long, value_name = "N", default_value = "10", allow_hyphen_values = true, value_parser = nice)]
+    pub nice: u8,
+    /// Print events as JSON lines, and send the workers' output to stderr
+    #[arg(long)]
+    pub json: bool,
+    /// Read 'scale N' lines from stdin, and stop when it closes
+    #[arg(long, hide_short_help = true)]
+    pub control: bool,
+    /// End a worker after TIME without contact
+    #[arg(long, value_name = "TIME", default_value = "20s", hide_short_help = true)]
+    pub lost_after: WaitTime,
+    /// The job of each worker.
+    #[command(flatten)]
+    pub job: JobArgs,
+}
+
+fn count(text: &str) -> Result<usize, String> {
+    text.parse().map_err(|_| format!("'{text}' is not a number of hosts"))
+}
+
+fn nice(text: &str) -> Result<u8, String> {
+    text.parse().ok().filter(|nice| *nice <= 19).ok_or_else(|| format!("'{text}' is not a number from 0 to 19"))
+}

@@ -1,0 +1,141 @@
+//! The event loop. A separate thread polls the daemon, so that a slow reply does not delay the keys.
+
+use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::Duration;
+use std::{env, thread};
+
+use crossbeam::channel::{self, Receiver, Sender};
+use nix::sys::signal::{Signal, raise};
+use ratatui::crossterm::event::{Event, KeyEventKind, poll, read};
+
+use super::screen::{Action, Screen};
+use super::terminal::RawTerminal;
+use crate::cli::args::ClientArgs;
+use crate::cli::ask::Question;
+use crate::cli::exit::Failure;
+use crate::cli::render::{Style, page, past};
+use crate::cli::trends::{TrendCache, Trends};
+use crate::cli::{down_hosts, time};
+use crate::client::HostTable;
+use crate::model::{HostName, PastQuestion};
+use crate::os::clock;
+use crate::os::fs::new_file;
+
+/// The redraw interval, and the shortest refresh interval.
+const TICK: Duration = Duration::from_millis(250);
+
+type Update = Result<(HostTable, Trends), Failure>;
+
+/// Runs until the user quits.
+pub(crate) fn run(screen: Screen, question: &Question, client: &ClientArgs, interval: Duration) -> io::Result<()> {
+    let (updates, refresh) = start_polling(question.clone(), interval.max(TICK))?;
+    let mut app = App { screen, question, client, terminal: RawTerminal::open()?, history: String::new() };
+    loop {
+        updates.try_iter().for_each(|update| app.update(update));
+        app.terminal.0.draw(|frame| app.screen.draw(clock::now(), frame.area(), frame.buffer_mut()))?;
+        if !poll(TICK)? {
+            continue;
+        }
+        let action = match read()? {
+            Event::Key(key) if key.kind != KeyEventKind::Release => app.screen.press(key),
+            Event::Mouse(mouse) => {
+                app.screen.click(mouse);
+                Action::None
+            }
+            _ => Action::None,
+        };
+        match action {
+            Action::None => continue,
+            Action::Quit => return Ok(()),
+            Action::Refresh => {}
+            Action::Suspend => app.terminal.suspend(|| raise(Signal::SIGTSTP))??,
+            Action::Details(name) => app.load_details(name),
+            Action::Login(name) => app.call("ssh", &[format!("--host={name}")])?,
+            Action::Drain(names, reason) => app.call("drain", &[names, vec![format!("--reason={reason}")]].concat())?,
+            Action::Undrain(names) => app.call("undrain", &names)?,
+            Action::Write(file, names) => {
+                app.screen.note = match new_file::replace(file.as_ref(), &(names.join("\n") + "\n")) {
+                    Ok(()) => format!("wrote {} to {file}", super::table::host_count(names.len())),
+                    Err(error) => format!("cannot write {file}: {error}"),
+                };
+            }
+        }
+        let _ = refresh.try_send(());
+    }
+}
+
+/// Returns the updates, and a channel that requests one immediately.
+fn start_polling(question: Question, interval: Duration) -> io::Result<(Receiver<Update>, Sender<()>)> {
+    let (sender, updates) = channel::bounded(1);
+    let (refresh, requests) = channel::bounded(1);
+    let mut trends = TrendCache::new();
+    let mut fetch = move || -> Update {
+        let mut table = question.look()?.table;
+        down_hosts::add(&question, &mut table);
+        Ok((table, trends.fetch(&question).unwrap_or_default()))
+    };
+    thread::Builder::new().name("poll".to_owned()).spawn(move || {
+        while sender.send(fetch()).is_ok() {
+            let _ = requests.recv_timeout(interval);
+        }
+    })?;
+    Ok((updates, refresh))
+}
+
+struct App<'a> {
+    screen: Screen,
+    question: &'a Question,
+    client: &'a ClientArgs,
+    terminal: RawTerminal,
+    /// The history section of the open details.
+    history: String,
+}
+
+impl App<'_> {
+    fn update(&mut self, update: Update) {
+        self.screen.error = update.as_ref().err().map(|failure| format!("Stale data: {}", failure.what));
+        if let Ok((table, trends)) = update {
+            self.screen.listing.update(clock::now(), table, trends);
+            self.render_details();
+        }
+    }
+
+    fn load_details(&mut self, name: HostName) {
+        let charts = match self.question.past(&PastQuestion::Host(name)) {
+            Ok(lab) => lab.hosts.first().map(|host| past::sparklines(&host.day, self.screen.theme.ascii)),
+            Err(failure) => Some(format!("  unavailable: {}", failure.what)),
+        };
+        self.history = charts.map(|charts| format!("History (up to 24 h)\n{charts}")).unwrap_or_default();
+        self.render_details();
+    }
+
+    fn render_details(&mut self) {
+        let Some(name) = self.screen.detailed_host() else { return };
+        let table = &self.screen.listing.table;
+        let ranking = self.question.rank(table);
+        let render = |host| page::host(host, &ranking, self.question.policy(), time::shown, Style::Plain) + "\n";
+        let text: String = table.hosts.iter().filter(|host| host.name == *name).map(render).collect();
+        self.screen.set_details(text + &self.history);
+    }
+
+    /// Runs another peermon command on the terminal.
+    fn call(&mut self, name: &str, arguments: &[String]) -> io::Result<()> {
+        let mut command = Command::new(env::current_exe()?);
+        command.arg0("peermon").arg(name).args(arguments);
+        command.args(self.client.port.map(|port| format!("--port={port}")));
+        command.args(self.client.socket.as_ref().map(|socket| format!("--socket={socket}")));
+        self.screen.note = self.terminal.suspend(|| match command.status() {
+            Ok(status) if status.success() => String::new(),
+            Ok(status) => {
+                // Keep the error on screen until the user has read it.
+                let _ = write!(io::stderr(), "Press Enter to return to top ");
+                let _ = io::stdin().read_line(&mut String::new());
+                format!("{name}: {status}")
+            }
+            Err(error) => format!("{name}: {error}"),
+        })?;
+        Ok(())
+    }
+}

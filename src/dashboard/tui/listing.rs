@@ -1,0 +1,286 @@
+//! Filters, sorts and groups the rows, and tracks the selection.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use clap::ValueEnum;
+
+use crate::cli::render::{Style, gpus};
+use crate::cli::search;
+use crate::cli::trends::Trends;
+use crate::client::HostTable;
+use crate::facts::{Gpus, Presence};
+use crate::model::parse::hostlist::natural_order;
+use crate::model::{HostView, NodeId, Timestamp};
+use crate::scheduler::placement::{Criteria, Filter, Policy, rank};
+
+/// The order of the hosts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum SortKey {
+    /// Best host first
+    #[default]
+    Best,
+    /// By name
+    Name,
+    /// Highest load per core first
+    Load,
+    /// Least available memory first
+    Memory,
+    /// Most free GPUs first
+    Gpus,
+    /// Most users first
+    Users,
+    /// Oldest metrics first
+    Age,
+}
+
+/// What the table lists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum View {
+    /// One row per host
+    Hosts,
+    /// One row per GPU
+    Gpus,
+}
+
+/// One line of the table. Numbers are indices into the host table.
+#[derive(Debug)]
+pub(crate) enum Row {
+    Group { title: String, hosts: Vec<usize> },
+    Host(usize),
+    Gpu { host: usize, text: String },
+}
+
+/// The host table and its arrangement on screen.
+#[derive(Debug)]
+pub(crate) struct Listing {
+    pub table: HostTable,
+    pub trends: Trends,
+    pub fetched: Timestamp,
+    pub sort: SortKey,
+    is_reversed: bool,
+    pub view: View,
+    group: Option<String>,
+    /// The filters from the command line.
+    pub filters: Vec<Filter>,
+    /// The typed filter. It has no effect while it is invalid.
+    pub search: String,
+    pub search_error: Option<String>,
+    /// The indices of all hosts in name order.
+    by_name: Vec<usize>,
+    /// The indices of the hosts that match the filters.
+    pub matching: Vec<usize>,
+    pub rows: Vec<Row>,
+    pub gpu_heading: String,
+    /// The selected row.
+    pub cursor: usize,
+    /// Its host and the offset among that host's rows, which the cursor follows when rows move.
+    anchor: Option<(NodeId, usize)>,
+    pub tagged: BTreeSet<NodeId>,
+}
+
+impl Listing {
+    pub fn new(fetched: Timestamp, table: HostTable, sort: SortKey, view: View, filters: Vec<Filter>) -> Self {
+        let mut listing = Self {
+            table,
+            trends: Trends::new(),
+            fetched,
+            sort,
+            is_reversed: false,
+            view,
+            group: None,
+            filters,
+            search: String::new(),
+            search_error: None,
+            by_name: Vec::new(),
+            matching: Vec::new(),
+            rows: Vec::new(),
+            gpu_heading: String::new(),
+            cursor: 0,
+            anchor: None,
+            tagged: BTreeSet::new(),
+        };
+        listing.sort_names();
+        listing.arrange();
+        listing
+    }
+
+    /// Replaces the data, keeping the selection and tags.
+    pub fn update(&mut self, now: Timestamp, table: HostTable, trends: Trends) {
+        (self.table, self.trends, self.fetched) = (table, trends, now);
+        self.sort_names();
+        self.arrange();
+    }
+
+    /// Sorts by `sort`, or reverses the order if that is the current key.
+    pub fn sort_by(&mut self, sort: SortKey) {
+        self.is_reversed = self.sort == sort && !self.is_reversed;
+        (self.sort, self.anchor) = (sort, None);
+        self.arrange();
+    }
+
+    pub fn set_search(&mut self, text: String) {
+        self.search = text;
+        self.arrange();
+    }
+
+    pub fn toggle_view(&mut self) {
+        self.view = if self.view == View::Hosts { View::Gpus } else { View::Hosts };
+        self.arrange();
+    }
+
+    /// The label keys of all hosts.
+    pub fn labels(&self) -> BTreeSet<&str> {
+        self.table.hosts.iter().flat_map(|host| &host.labels).map(|label| label.key()).collect()
+    }
+
+    /// Groups by `label`. Fails if no host has it.
+    pub fn group_by(&mut self, label: &str) -> Result<(), String> {
+        let (label, known) = (label.strip_prefix("label.").unwrap_or(label), Vec::from_iter(self.labels()));
+        let Some(key) = known.iter().find(|key| key.eq_ignore_ascii_case(label)) else {
+            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+            return Err(format!("no host has the label '{}' (known labels: {known})", label.escape_debug()));
+        };
+        (self.group, self.anchor) = (Some((*key).to_owned()), None);
+        self.arrange();
+        Ok(())
+    }
+
+    /// Groups by the next label, or by none after the last.
+    pub fn next_group(&mut self) {
+        let next = self.labels().into_iter().find(|key| Some(*key) > self.group.as_deref()).map(str::to_owned);
+        (self.group, self.anchor) = (next, None);
+        self.arrange();
+    }
+
+    /// The host in `row`, unless that is a group heading.
+    pub fn host(&self, row: usize) -> Option<&HostView> {
+        match self.rows.get(row)? {
+            Row::Host(host) | Row::Gpu { host, .. } => Some(&self.table.hosts[*host]),
+            Row::Group { .. } => None,
+        }
+    }
+
+    /// Moves the cursor to `row`, skipping a group heading.
+    pub fn select(&mut self, row: usize) {
+        let row = row.min(self.rows.len().saturating_sub(1));
+        self.cursor = match self.rows.get(row) {
+            Some(Row::Group { .. }) if (1..self.cursor).contains(&row) => row - 1,
+            Some(Row::Group { .. }) => row + 1,
+            _ => row,
+        };
+        self.anchor =
+            self.selected().map(|host| (host.id, self.rows_of(host.id).take_while(|row| *row < self.cursor).count()));
+    }
+
+    pub fn selected(&self) -> Option<&HostView> {
+        self.host(self.cursor)
+    }
+
+    /// The names of the tagged hosts, or of the selected host if none is tagged.
+    pub fn targets(&self) -> Vec<String> {
+        let tagged = self.table.hosts.iter().filter(|host| self.tagged.contains(&host.id));
+        tagged.chain(self.selected().filter(|_| self.tagged.is_empty())).map(|host| host.name.to_string()).collect()
+    }
+
+    /// The current age of a host's metrics in seconds.
+    pub fn age(&self, now: Timestamp, host: &HostView) -> u64 {
+        (Duration::from_millis(host.age_hundredths.saturating_mul(10)) + now.since(self.fetched)).as_secs()
+    }
+
+    fn rows_of(&self, id: NodeId) -> impl Iterator<Item = usize> {
+        (0..self.rows.len()).filter(move |row| self.host(*row).is_some_and(|host| host.id == id))
+    }
+
+    /// Starts from the previous order, which a refresh rarely changes, so this usually takes one pass.
+    fn sort_names(&mut self) {
+        let hosts = &self.table.hosts;
+        if self.by_name.len() != hosts.len() {
+            self.by_name = (0..hosts.len()).collect();
+        }
+        self.by_name.sort_by(|a, b| {
+            let (a, b) = (&hosts[*a], &hosts[*b]);
+            natural_order(a.name.as_str(), b.name.as_str()).then(a.id.cmp(&b.id))
+        });
+    }
+
+    fn arrange(&mut self) {
+        self.filter_and_sort();
+        self.build_rows();
+        let row = self.anchor.and_then(|(id, offset)| self.rows_of(id).take(offset + 1).last());
+        self.select(row.unwrap_or(0));
+    }
+
+    fn filter_and_sort(&mut self) {
+        let hosts = &self.table.hosts;
+        let found = search::matches(&self.search, &self.table, true);
+        let is_match = |index: &usize| {
+            found.as_ref().map_or(true, |found| found[*index])
+                && self.filters.iter().all(|filter| filter.accepts(&hosts[*index]) == Some(true))
+        };
+        self.matching = self.by_name.iter().copied().filter(is_match).collect();
+        self.search_error = found.err();
+        // The sorts are stable, so names break ties.
+        let keys: Vec<f64> = hosts.iter().map(|host| sort_value(self.sort, host)).collect();
+        self.matching.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
+        if self.sort == SortKey::Best {
+            let ranking = rank(hosts, &Criteria::all(Policy::Balanced { delta: 0.0 }), 0);
+            let ranks: BTreeMap<NodeId, usize> =
+                ranking.eligible.iter().map(|ranked| ranked.host.id).zip(0..).collect();
+            self.matching.sort_by_cached_key(|index| ranks.get(&hosts[*index].id).copied().unwrap_or(usize::MAX));
+        }
+        if self.is_reversed {
+            self.matching.reverse();
+        }
+    }
+
+    fn build_rows(&mut self) {
+        let hosts = &self.table.hosts;
+        let devices = |index: &usize| if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
+        let value = |index: &usize| {
+            hosts[*index]
+                .labels
+                .iter()
+                .find(|label| Some(label.key()) == self.group.as_deref())
+                .map(|label| label.value())
+        };
+        let mut listed = self.matching.clone();
+        listed.retain(|index| self.view == View::Hosts || !devices(index).is_empty());
+        listed.sort_by(|a, b| match (value(a), value(b)) {
+            (Some(a), Some(b)) => natural_order(a, b).then(a.cmp(b)),
+            (a, b) => a.is_none().cmp(&b.is_none()),
+        });
+        // One table for all groups keeps the columns aligned.
+        let gpu_table = gpus::table(&listed.iter().flat_map(devices).collect::<Vec<_>>(), Style::Plain);
+        let mut lines = gpu_table.lines().map(str::to_owned);
+        self.gpu_heading = lines.next().unwrap_or_default();
+        self.rows.clear();
+        for group in listed.chunk_by(|a, b| value(a) == value(b)) {
+            if let Some(key) = &self.group {
+                let title = value(&group[0]).map_or_else(|| format!("no {key}"), |value| format!("{key}={value}"));
+                self.rows.push(Row::Group { title, hosts: group.to_vec() });
+            }
+            for &host in group {
+                match self.view {
+                    View::Hosts => self.rows.push(Row::Host(host)),
+                    View::Gpus => {
+                        self.rows.extend(lines.by_ref().take(devices(&host).len()).map(|text| Row::Gpu { host, text }))
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Higher values sort first, and unknown ones last.
+fn sort_value(sort: SortKey, host: &HostView) -> f64 {
+    let value = match sort {
+        SortKey::Best | SortKey::Name => None,
+        SortKey::Load => host.load1_hundredths.map(|load| f64::from(load) / f64::from(host.cores.unwrap_or(1).max(1))),
+        SortKey::Memory => host.memory_available_mib.map(|free| -f64::from(free)),
+        SortKey::Gpus => Gpus::of(host).and_then(|gpus| gpus.free()).map(|free| free as f64),
+        SortKey::Users => Presence::of(host).map(|there| f64::from(there.users)),
+        SortKey::Age => Some(host.age_hundredths as f64),
+    };
+    value.unwrap_or(f64::NEG_INFINITY)
+}

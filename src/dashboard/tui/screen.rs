@@ -1,0 +1,319 @@
+//! Turns keys and clicks into [`Action`]s, and draws the frame around the table.
+
+use ratatui::buffer::Buffer;
+use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
+use ratatui::layout::Rect;
+use ratatui::style::{Modifier, Style};
+
+use super::listing::{Listing, SortKey, View};
+use super::pager::{Pager, movement, wrap};
+use super::table::{self, Theme};
+use crate::cli::render::fold::fold;
+use crate::model::{HostName, Timestamp};
+use crate::scheduler::placement::Filter;
+
+/// At most one in this many hosts can be drained at once, which limits the damage of a mistake.
+const HOSTS_PER_DRAIN: usize = 5;
+
+/// The totals and the column headings.
+const HEADER_LINES: u16 = 2;
+
+/// The keys, for the help screen and the manual.
+pub(crate) const KEYS: &[(&str, &str)] = &[
+    ("Up, Down, j, k", "Select a row (also PgUp, PgDn, Home, End and the mouse)"),
+    ("Enter", "Log in to the selected host"),
+    ("s", "Show its details and history"),
+    ("Tab", "Switch between hosts and GPUs"),
+    ("L", "Group by the next label"),
+    ("/, \\, F4", "Filter by name, label, GPU model or --where expression"),
+    ("Esc", "Clear tags and the typed filter, then command-line filters"),
+    ("B N C M g U A", "Sort by best, name, CPU load, memory, GPUs, users or age"),
+    ("same key again", "Reverse the order"),
+    ("<, >", "Sort by the previous or next column (or click a heading)"),
+    ("Space", "Tag a host for w, d and u"),
+    ("w", "Write the tagged or selected hosts to a file"),
+    ("d", "Drain them (at most a fifth of all hosts)"),
+    ("u", "Undrain them"),
+    ("r", "Refresh now"),
+    ("?, h", "Show the keys"),
+    ("Ctrl-Z", "Suspend"),
+    ("q", "Quit"),
+];
+
+const LEGEND: &str = "\nBars show what is in use. @ under USERS means that the console is in use.";
+
+/// A request to the event loop.
+#[derive(Debug)]
+pub(super) enum Action {
+    None,
+    Quit,
+    Suspend,
+    Refresh,
+    Login(HostName),
+    Details(HostName),
+    /// A file name and the hosts to write.
+    Write(String, Vec<String>),
+    /// The hosts and the reason.
+    Drain(Vec<String>, String),
+    Undrain(Vec<String>),
+}
+
+/// What receives the keys. Prompts hold their hosts, because a refresh can move the selection.
+#[derive(Debug, Default)]
+enum Mode {
+    #[default]
+    Table,
+    Filter,
+    Write(Vec<String>, String),
+    Drain(Vec<String>, String),
+    Undrain(Vec<String>),
+    /// A host's details, or the help.
+    Pager(Pager, Option<HostName>),
+}
+
+/// The state of the interface.
+#[derive(Debug)]
+pub(crate) struct Screen {
+    pub listing: Listing,
+    pub theme: Theme,
+    /// Why the last refresh failed.
+    pub error: Option<String>,
+    /// The result of the last action.
+    pub note: String,
+    is_readonly: bool,
+    mode: Mode,
+    /// The first visible row.
+    first: usize,
+    /// Where the rows were last drawn.
+    area: Rect,
+}
+
+impl Screen {
+    pub fn new(listing: Listing, theme: Theme, is_readonly: bool) -> Self {
+        Self {
+            listing,
+            theme,
+            error: None,
+            note: String::new(),
+            is_readonly,
+            mode: Mode::Table,
+            first: 0,
+            area: Rect::ZERO,
+        }
+    }
+
+    /// The host whose details are open.
+    pub fn detailed_host(&self) -> Option<&HostName> {
+        if let Mode::Pager(_, name) = &self.mode { name.as_ref() } else { None }
+    }
+
+    /// Replaces the text of the details, keeping the scroll position.
+    pub fn set_details(&mut self, text: String) {
+        if let Mode::Pager(pager, _) = &mut self.mode {
+            pager.text = text;
+        }
+    }
+
+    pub(super) fn press(&mut self, key: KeyEvent) -> Action {
+        self.note.clear();
+        let code = match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
+            (KeyCode::Char('c'), true) => return Action::Quit,
+            (KeyCode::Char('z'), true) => return Action::Suspend,
+            (KeyCode::Char('h'), true) => KeyCode::Backspace,
+            (KeyCode::Char(_), true) => return Action::None,
+            (code, _) => code,
+        };
+        match (std::mem::take(&mut self.mode), code) {
+            (Mode::Table, _) => return self.press_in_table(code),
+            (Mode::Filter, KeyCode::Esc) => self.listing.set_search(String::new()),
+            (Mode::Write(names, file), KeyCode::Enter) if !file.is_empty() => return Action::Write(file, names),
+            (Mode::Drain(names, reason), KeyCode::Enter) if !reason.trim().is_empty() => {
+                return Action::Drain(names, reason);
+            }
+            (Mode::Undrain(names), KeyCode::Char('y' | 'Y')) => return Action::Undrain(names),
+            (_, KeyCode::Esc)
+            | (Mode::Undrain(_), _)
+            | (Mode::Filter, KeyCode::Enter)
+            | (Mode::Pager(..), KeyCode::Enter | KeyCode::Char('q' | 's' | '?')) => {}
+            (Mode::Filter, _) => {
+                self.listing.set_search(edit(self.listing.search.clone(), code));
+                self.mode = Mode::Filter;
+            }
+            (Mode::Write(names, file), _) => self.mode = Mode::Write(names, edit(file, code)),
+            (Mode::Drain(names, reason), _) => self.mode = Mode::Drain(names, edit(reason, code)),
+            (Mode::Pager(mut pager, name), _) => {
+                pager.scroll(code);
+                self.mode = Mode::Pager(pager, name);
+            }
+        }
+        Action::None
+    }
+
+    fn press_in_table(&mut self, key: KeyCode) -> Action {
+        let (selected, targets) = (self.listing.selected().map(|host| host.name.clone()), self.listing.targets());
+        match key {
+            KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = Mode::Filter,
+            KeyCode::Tab | KeyCode::BackTab => self.listing.toggle_view(),
+            KeyCode::Char('L') if self.listing.labels().is_empty() => self.note = "no host has labels".to_owned(),
+            KeyCode::Char('L') => self.listing.next_group(),
+            KeyCode::Char('B') => self.listing.sort_by(SortKey::Best),
+            KeyCode::Char('N') => self.listing.sort_by(SortKey::Name),
+            KeyCode::Char('C') => self.listing.sort_by(SortKey::Load),
+            KeyCode::Char('M') => self.listing.sort_by(SortKey::Memory),
+            KeyCode::Char('g' | 'P') => self.listing.sort_by(SortKey::Gpus),
+            KeyCode::Char('U') => self.listing.sort_by(SortKey::Users),
+            KeyCode::Char('A') => self.listing.sort_by(SortKey::Age),
+            KeyCode::Char('<') => self.sort_by_adjacent(-1),
+            KeyCode::Char('>') => self.sort_by_adjacent(1),
+            KeyCode::Char(' ') => {
+                let id = self.listing.selected().map(|host| host.id);
+                if let Some(id) = id.filter(|id| !self.listing.tagged.remove(id)) {
+                    self.listing.tagged.insert(id);
+                }
+                self.scroll(KeyCode::Down);
+            }
+            KeyCode::Enter => return selected.map_or(Action::None, Action::Login),
+            KeyCode::Char('s') => {
+                if let Some(name) = selected {
+                    self.mode = Mode::Pager(Pager::default(), Some(name.clone()));
+                    return Action::Details(name);
+                }
+            }
+            KeyCode::Char('d' | 'u') if self.is_readonly => self.note = "disabled by --readonly".to_owned(),
+            KeyCode::Char('w' | 'd' | 'u') if targets.is_empty() => self.note = "no host is selected".to_owned(),
+            KeyCode::Char('w') => self.mode = Mode::Write(targets, "hosts".to_owned()),
+            KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / HOSTS_PER_DRAIN).max(1) => {
+                self.note = "use 'peermon drain' to drain more than a fifth of all hosts".to_owned();
+            }
+            KeyCode::Char('d') => self.mode = Mode::Drain(targets, String::new()),
+            KeyCode::Char('u') => self.mode = Mode::Undrain(targets),
+            KeyCode::Char('?' | 'h') => {
+                let keys: String = KEYS.iter().map(|(key, action)| format!("{key:<16}{action}\n")).collect();
+                self.mode = Mode::Pager(Pager::new(keys + LEGEND), None);
+            }
+            KeyCode::Char('r') => return Action::Refresh,
+            KeyCode::Char('q') | KeyCode::F(10) => return Action::Quit,
+            KeyCode::Esc => {
+                if self.listing.search.is_empty() && self.listing.tagged.is_empty() {
+                    self.listing.filters.clear();
+                }
+                self.listing.tagged.clear();
+                self.listing.set_search(String::new());
+            }
+            _ => self.scroll(key),
+        }
+        Action::None
+    }
+
+    fn scroll(&mut self, key: KeyCode) {
+        if let Mode::Pager(pager, _) = &mut self.mode {
+            pager.scroll(key);
+        } else if let Some(rows) = movement(key, self.area.height.into()) {
+            self.listing.select(self.listing.cursor.saturating_add_signed(rows));
+        }
+    }
+
+    /// Sorts by the previous or next sortable column.
+    fn sort_by_adjacent(&mut self, step: isize) {
+        let columns = table::columns(&self.listing, self.area.width.into());
+        let keys: Vec<SortKey> = columns.iter().filter_map(|(column, _)| column.sort()).collect();
+        let at = keys.iter().position(|key| *key == self.listing.sort).map_or(0, |at| at.wrapping_add_signed(step));
+        if let Some(key) = keys.get(at) {
+            self.listing.sort_by(*key);
+        }
+    }
+
+    /// Scrolls, sorts by a heading or selects a row.
+    pub fn click(&mut self, mouse: MouseEvent) {
+        match mouse.kind {
+            MouseEventKind::ScrollUp => self.scroll(KeyCode::Up),
+            MouseEventKind::ScrollDown => self.scroll(KeyCode::Down),
+            MouseEventKind::Down(MouseButton::Left) if matches!(self.mode, Mode::Table) => {
+                if (self.area.y..self.area.bottom()).contains(&mouse.row) {
+                    self.listing.select(self.first + usize::from(mouse.row - self.area.y));
+                } else if mouse.row == HEADER_LINES - 1 && self.listing.view == View::Hosts {
+                    let columns = table::columns(&self.listing, self.area.width.into());
+                    if let Some(key) = table::column_at(&columns, mouse.column.into()).and_then(table::Column::sort) {
+                        self.listing.sort_by(key);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub fn draw(&mut self, now: Timestamp, area: Rect, buffer: &mut Buffer) {
+        let width = usize::from(area.width);
+        let line = |buffer: &mut Buffer, y: u16, text: &str, modifier: Modifier| {
+            table::put(buffer, area.x, y, &format!("{text:width$}"), width, Style::new().add_modifier(modifier));
+        };
+        if let Mode::Pager(pager, _) = &mut self.mode {
+            let top = u16::from(self.error.is_some());
+            let body = Rect { y: area.y + top, height: area.height.saturating_sub(top + 1), ..area };
+            let footer = pager.draw(body, buffer);
+            line(buffer, body.bottom(), &footer, Modifier::REVERSED);
+        } else {
+            let footer = self.filter_lines() + &self.prompt();
+            let footer = wrap(&footer, width);
+            let height = usize::from(area.height.saturating_sub(HEADER_LINES)).saturating_sub(footer.len());
+            self.area = Rect { y: area.y + HEADER_LINES, height: height as u16, ..area };
+            // The row above the cursor stays visible, because it may be a group heading.
+            let cursor = self.listing.cursor;
+            self.first = self.first.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
+            self.first = self.first.min(self.listing.rows.len().saturating_sub(height));
+            line(buffer, area.y, &table::totals(&self.listing, &self.listing.matching), Modifier::empty());
+            let body = Rect { y: area.y + 1, height: self.area.height + 1, ..area };
+            table::draw(&self.listing, now, self.first, body, self.theme, buffer);
+            for (y, text) in (body.bottom()..area.bottom()).zip(footer) {
+                line(buffer, y, text, Modifier::BOLD);
+            }
+        }
+        if let Some(error) = &self.error {
+            line(buffer, area.y, error, Modifier::REVERSED | Modifier::BOLD);
+        }
+    }
+
+    /// The active filters and their error, or nothing if there are none.
+    fn filter_lines(&self) -> String {
+        let Listing { filters, search, search_error, matching, table, .. } = &self.listing;
+        let typed = if matches!(self.mode, Mode::Filter) { format!("{search}_") } else { search.clone() };
+        let parts: Vec<&str> =
+            filters.iter().map(Filter::text).chain([&*typed]).filter(|text| !text.is_empty()).collect();
+        match search_error {
+            _ if parts.is_empty() => String::new(),
+            Some(error) => format!("Filter: {}\nNot applied: {error}\n", parts.join("; ")),
+            None => format!(
+                "Filter: {}  ({} of {})\n",
+                parts.join("; "),
+                matching.len(),
+                table::host_count(table.hosts.len())
+            ),
+        }
+    }
+
+    fn prompt(&self) -> String {
+        let list = |names: &[String]| fold(names.iter().map(String::as_str));
+        match &self.mode {
+            Mode::Filter => "Type a name, label or expression (gpus_free > 0)  Enter keep  Esc clear".to_owned(),
+            Mode::Write(names, file) => format!("Write {} to file: {file}_  (Esc cancels)", list(names)),
+            Mode::Drain(names, reason) => format!("Reason for draining {}: {reason}_  (Esc cancels)", list(names)),
+            Mode::Undrain(names) => format!("Undrain {}? (y/N)", list(names)),
+            Mode::Table | Mode::Pager(..) if !self.note.is_empty() => self.note.clone(),
+            Mode::Table | Mode::Pager(..) => {
+                let view = if self.listing.view == View::Hosts { "GPUs" } else { "hosts" };
+                let drain = if self.is_readonly { "" } else { "d drain  " };
+                format!("Enter ssh  s details  / filter  Tab {view}  L group  {drain}? help  q quit")
+            }
+        }
+    }
+}
+
+/// Applies `key` to a line of input.
+fn edit(mut text: String, key: KeyCode) -> String {
+    match key {
+        KeyCode::Backspace => drop(text.pop()),
+        KeyCode::Char(char) => text.push(char),
+        _ => {}
+    }
+    text
+}

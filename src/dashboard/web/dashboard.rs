@@ -1,0 +1,97 @@
+//! The data that the dashboard polls. It is not a stable interface; `assets/api.js` declares the matching types.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::assets;
+use super::seats::Room;
+use crate::cli::render::gpus::{self, GpuRow};
+use crate::cli::search::{self, status};
+use crate::client::HostTable;
+use crate::facts::{CheckResult, Presence, drain_of};
+use crate::model::{HostView, NodeId};
+use crate::scheduler::placement::Ranking;
+
+#[derive(Serialize)]
+struct Overview<'a> {
+    /// An open page reloads when this changes.
+    assets: &'a str,
+    isolated: bool,
+    filter_error: Option<&'a String>,
+    rooms: &'a [Room],
+    hosts: Vec<HostSummary<'a>>,
+}
+
+#[derive(Serialize)]
+struct HostSummary<'a> {
+    name: &'a str,
+    status: &'static str,
+    state: &'static str,
+    matches: bool,
+    /// The position among the eligible hosts, starting at 1.
+    rank: Option<usize>,
+    age_seconds: u64,
+    load: Option<f64>,
+    cores: Option<u32>,
+    memory_free: Option<u64>,
+    memory_total: Option<u64>,
+    users: Option<u64>,
+    console: bool,
+    /// The drain reason, or else the message of a health check.
+    note: Option<String>,
+    labels: BTreeMap<&'a str, &'a str>,
+    gpus: Vec<GpuRow>,
+}
+
+/// The GPUs of `host`, with user names only if `shows_people`.
+pub(super) fn gpu_rows(host: &HostView, shows_people: bool) -> Vec<GpuRow> {
+    let mut rows = gpus::rows(host);
+    if !shows_people {
+        rows.iter_mut().for_each(|row| row.user_names.clear());
+    }
+    rows
+}
+
+/// A JSON summary of every host. If `filter` is invalid, all hosts match and the error is included.
+pub(super) fn overview(
+    table: &HostTable,
+    ranking: &Ranking<'_>,
+    filter: &str,
+    rooms: &[Room],
+    shows_people: bool,
+) -> String {
+    let found = search::matches(filter, table, shows_people);
+    let ranks: BTreeMap<NodeId, usize> = ranking.eligible.iter().map(|ranked| ranked.host.id).zip(1..).collect();
+    let hosts = table.hosts.iter().enumerate().map(|(index, host)| {
+        // The last metrics of a host that is down would look current.
+        let is_up = host.state.is_offered();
+        let presence = Presence::of(host).filter(|_| shows_people && is_up);
+        let bytes = |mib: u32| u64::from(mib) << 20;
+        HostSummary {
+            name: host.name.as_str(),
+            status: status(host),
+            state: host.state.as_str(),
+            matches: found.as_ref().map_or(true, |found| found[index]),
+            rank: ranks.get(&host.id).copied(),
+            age_seconds: host.age_hundredths / 100,
+            load: host.load1_hundredths.filter(|_| is_up).map(|load| f64::from(load) / 100.0),
+            cores: host.cores,
+            memory_free: host.memory_available_mib.filter(|_| is_up).map(bytes),
+            memory_total: host.memory_total_mib.map(bytes),
+            users: presence.as_ref().map(|presence| presence.users.into()),
+            console: presence.is_some_and(|presence| presence.console),
+            note: drain_of(host).map(|drain| drain.reason).or_else(|| CheckResult::of(host).map(|check| check.reason)),
+            labels: host.labels.iter().map(|label| (label.key(), label.value())).collect(),
+            gpus: gpu_rows(host, shows_people),
+        }
+    });
+    let overview = Overview {
+        assets: &assets::VERSION,
+        isolated: table.isolated,
+        filter_error: found.as_ref().err(),
+        rooms,
+        hosts: hosts.collect(),
+    };
+    serde_json::to_string(&overview).expect("plain data serialises")
+}

@@ -1,0 +1,68 @@
+//! Feeds on which other systems act: Prometheus service discovery and HAProxy agent checks.
+
+use hyper::StatusCode;
+use serde_json::{Map, Value, json};
+
+use super::http::Reply;
+use crate::client::HostTable;
+use crate::facts::drain_of;
+use crate::model::{HostState, HostView};
+use crate::scheduler::placement::hosts_named;
+
+/// The default port of node_exporter.
+const EXPORTER_PORT: u16 = 9100;
+
+const STATES: [&str; 5] = ["fresh", "late", "suspect", "left", "dead"];
+
+/// False if this host may be on the small side of a partition. Hosts that shut down cleanly are no sign of one.
+fn is_trustworthy(table: &HostTable) -> bool {
+    let alive = table.hosts.iter().filter(|host| host.state.is_offered()).count();
+    let expected = table.hosts.iter().filter(|host| host.state != HostState::Left).count();
+    !table.isolated && alive * 2 >= expected
+}
+
+/// The target list for `http_sd`. After an error, Prometheus keeps its previous list.
+pub(super) fn discovery(table: &HostTable, port: Option<&str>, state: Option<&str>) -> Reply {
+    if !is_trustworthy(table) {
+        return Reply::unavailable("fewer than half of the known hosts are reachable");
+    }
+    let Ok(port) = port.map_or(Ok(EXPORTER_PORT), str::parse) else {
+        return Reply::error(StatusCode::BAD_REQUEST, "port must be a number up to 65535");
+    };
+    if state.is_some_and(|state| !STATES.contains(&state)) {
+        return Reply::error(StatusCode::BAD_REQUEST, &format!("state must be one of {}", STATES.join(", ")));
+    }
+    let target = |host: &HostView| {
+        let mut labels = Map::new();
+        labels.insert("__meta_peermon_state".to_owned(), json!(host.state.as_str()));
+        labels.insert("__meta_peermon_address".to_owned(), json!(host.address.to_string()));
+        for label in &host.labels {
+            let key = label.key().replace(|char: char| !char.is_ascii_alphanumeric(), "_");
+            labels.insert(format!("__meta_peermon_label_{key}"), json!(label.value()));
+        }
+        json!({ "targets": [format!("{}:{port}", host.name)], "labels": labels })
+    };
+    let hosts = table.hosts.iter().filter(|host| state.is_none_or(|state| host.state.as_str() == state));
+    Reply::json(hosts.map(target).collect::<Value>().to_string())
+}
+
+/// The agent check reply for `name`. Without a reply, HAProxy keeps the server's previous state.
+///
+/// A drain is sent as weight 0. Undoing `drain` would need `ready`, which also cancels an operator's maintenance.
+pub(super) fn agent(table: &HostTable, name: &str) -> Option<String> {
+    // A host that changed its address is listed twice for a while.
+    let named = hosts_named(&table.hosts, name).into_iter();
+    let host = named.min_by_key(|host| host.age_hundredths).filter(|_| is_trustworthy(table))?;
+    if !host.state.is_offered() {
+        return Some(format!("down #{}\n", host.state.as_str()));
+    }
+    if let Some(drain) = drain_of(host) {
+        return Some(format!("up 0% #{}\n", drain.reason));
+    }
+    if !host.is_offered() {
+        return Some("up 0% #not accepting work\n".to_owned());
+    }
+    let load = (f64::from(host.load1_hundredths?) + f64::from(host.pending_hundredths)) / 100.0;
+    let free = 100.0 * (1.0 - load / f64::from(host.cores?.max(1)));
+    Some(format!("up {}%\n", free.clamp(1.0, 100.0).round()))
+}

@@ -1,0 +1,181 @@
+//! Maps request paths to replies.
+
+use hyper::StatusCode;
+use hyper::header::ACCEPT;
+use hyper::http::request::Parts;
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+
+use super::http::{Reply, TEXT, accepts};
+use super::seats::Room;
+use super::source::{Snapshot, Source};
+use super::{assets, dashboard, feeds};
+use crate::cli::render::names::Naming;
+use crate::cli::render::{self, Style};
+use crate::client::HostTable;
+use crate::facts::{FIELDS, Field, Presence};
+use crate::model::parse::hostlist::natural_order;
+use crate::model::parse::{boolean, excerpt};
+use crate::model::{HostView, LabPast, PastQuestion};
+use crate::scheduler::placement::{Criteria, Policy, hosts_named, rank};
+
+/// The API rejects other parameters, so that a misspelt one is not silently ignored.
+const API_PARAMETERS: [&str; 3] = ["all", "port", "state"];
+
+const PATHS: &str = "/, /api/v1/hosts, /api/v1/hosts/NAME, /api/v1/hosts/NAME/history, /api/v1/gpus, /api/v1/events, /metrics, /sd, /healthz";
+
+/// Decoded query parameters.
+struct Query(Vec<(String, String)>);
+
+impl Query {
+    fn get(&self, key: &str) -> Option<&str> {
+        self.0.iter().find(|(found, _)| found == key).map(|(_, value)| value.as_str())
+    }
+}
+
+/// Everything that is served.
+pub(crate) struct Site {
+    pub source: Source,
+    /// Whether user counts, user names and console use are published.
+    pub shows_people: bool,
+    pub rooms: Vec<Room>,
+}
+
+impl Site {
+    pub(super) fn reply(&mut self, request: &Parts) -> Reply {
+        let path = percent_decode_str(request.uri.path()).decode_utf8_lossy();
+        let path: Vec<&str> = path.split('/').skip(1).collect();
+        let query =
+            Query(form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes()).into_owned().collect());
+        let reply = match path[..] {
+            [""] => Ok(self.page()),
+            ["assets", name] => Ok(assets::file(name).unwrap_or_else(not_found)),
+            ["data", name] => self.dashboard_data(name, &query),
+            _ => self.api(&path, &query, request),
+        };
+        reply.unwrap_or_else(Reply::unavailable)
+    }
+
+    pub(super) fn agent_reply(&mut self, name: &str) -> Option<String> {
+        feeds::agent(&self.source.snapshot().ok()?.table, name)
+    }
+
+    fn page(&mut self) -> Reply {
+        let text = self.source.snapshot().map(|snapshot| {
+            let mut columns = render::table::columns(&[], Naming::Names, &snapshot.table.hosts);
+            columns.retain(|field| self.shows(field.name));
+            render::table::hosts(&best_first(&snapshot.table, true), &columns, Style::Plain)
+        });
+        assets::page(&text.unwrap_or_else(|error| error))
+    }
+
+    /// History is `null` if the daemon cannot provide it; the page then says so and shows the rest.
+    fn dashboard_data(&mut self, name: &str, query: &Query) -> Result<Reply, String> {
+        Ok(Reply::json(match name {
+            "overview" => {
+                let table = self.source.full_table()?;
+                let filter = query.get("q").unwrap_or_default();
+                dashboard::overview(&table, &self.source.question.rank(&table), filter, &self.rooms, self.shows_people)
+            }
+            "host" => self.host_details(query.get("name").unwrap_or_default())?.to_string(),
+            "trends" => json!(self.source.trends().ok()).to_string(),
+            "events" => json!(self.source.history(&PastQuestion::Events).ok()).to_string(),
+            _ => return Ok(not_found()),
+        }))
+    }
+
+    fn host_details(&mut self, name: &str) -> Result<Value, String> {
+        let snapshot = self.source.snapshot()?;
+        let named = hosts_named(&snapshot.table.hosts, name).into_iter();
+        let mut fields = named.min_by_key(|host| host.age_hundredths).map(render::json::node);
+        if let Some(fields) = &mut fields {
+            fields.retain(|name, _| self.shows(name));
+        }
+        Ok(json!({ "fields": fields, "history": self.host_history(name, &snapshot.table) }))
+    }
+
+    fn api(&mut self, path: &[&str], query: &Query, request: &Parts) -> Result<Reply, String> {
+        let snapshot = self.source.snapshot()?;
+        let table = &snapshot.table;
+        let unknown = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
+        let is_all = query.get("all").is_some_and(|all| all != "0" && boolean(all) != Some(false));
+        Ok(match (path, unknown) {
+            (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table) {
+                Some(history) => Reply::json(render::json::past(&history)),
+                None => Reply::error(StatusCode::NOT_FOUND, "no history for this host"),
+            },
+            (_, Some((key, _))) => {
+                let message = format!("unknown parameter '{}'; expected {}", excerpt(key), API_PARAMETERS.join(", "));
+                Reply::error(StatusCode::BAD_REQUEST, &message)
+            }
+            (["api", "v1", "hosts"], _) => self.hosts(table, &best_first(table, is_all)),
+            (["api", "v1", "hosts", name], _) => {
+                let named = hosts_named(&table.hosts, name);
+                if named.is_empty() {
+                    Reply::error(StatusCode::NOT_FOUND, "unknown host")
+                } else {
+                    self.hosts(table, &named)
+                }
+            }
+            (["api", "v1", "gpus"], _) => {
+                let mut rows: Vec<_> =
+                    table.hosts.iter().flat_map(|host| dashboard::gpu_rows(host, self.shows_people)).collect();
+                rows.sort_by(|a, b| natural_order(&a.host, &b.host));
+                Reply::json(render::gpus::json(&rows))
+            }
+            (["api", "v1", "events"], _) => {
+                Reply::json(render::json::past(&self.source.history(&PastQuestion::Events)?))
+            }
+            (["metrics"], _) => self.metrics(&snapshot, is_all, request),
+            (["sd"], _) => feeds::discovery(table, query.get("port"), query.get("state")),
+            (["healthz"], _) if table.isolated => Reply::unavailable("the daemon has lost contact with all peers"),
+            (["healthz"], _) => Reply::ok(TEXT, "ok\n"),
+            _ => not_found(),
+        })
+    }
+
+    fn shows(&self, field: &str) -> bool {
+        self.shows_people || !Presence::FIELDS.contains(&field)
+    }
+
+    fn hosts(&self, table: &HostTable, hosts: &[&HostView]) -> Reply {
+        let own = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
+        let fields: Vec<Field> = FIELDS.iter().filter(|field| self.shows(field.name)).copied().collect();
+        Reply::json(render::json::hosts(own, table.interval_hundredths, hosts, &fields))
+    }
+
+    fn host_history(&self, name: &str, table: &HostTable) -> Option<LabPast> {
+        // The history may also know a host that has expired from the table.
+        let name = hosts_named(&table.hosts, name).first().map_or(name, |host| host.name.as_str());
+        let mut history = self.source.history(&PastQuestion::Host(name.parse().ok()?)).ok()?;
+        for span in history.hosts.iter_mut().flat_map(|host| [&mut host.recent, &mut host.day]) {
+            span.figures.retain(|series| self.shows(&series.figure));
+        }
+        (!history.hosts.is_empty()).then_some(history)
+    }
+
+    fn metrics(&self, Snapshot { table, status }: &Snapshot, is_all: bool, request: &Parts) -> Reply {
+        let is_open_metrics = accepts(&request.headers, ACCEPT, "application/openmetrics-text");
+        let content_type = if is_open_metrics {
+            "application/openmetrics-text; version=1.0.0; charset=utf-8"
+        } else {
+            "text/plain; version=0.0.4; charset=utf-8"
+        };
+        let shown: Vec<&HostView> = table.hosts.iter().filter(|host| is_all || host.id == table.own).collect();
+        let text =
+            render::metrics::text(&shown, is_all, self.shows_people, &table.hosts, status.as_ref(), is_open_metrics);
+        Reply::ok(content_type, text)
+    }
+}
+
+fn not_found() -> Reply {
+    Reply::error(StatusCode::NOT_FOUND, &format!("not found; the paths are {PATHS}"))
+}
+
+/// The eligible hosts in rank order, followed by the others if `is_all`.
+fn best_first(table: &HostTable, is_all: bool) -> Vec<&HostView> {
+    let ranking = rank(&table.hosts, &Criteria::all(Policy::Balanced { delta: 0.0 }), 0);
+    let eligible = ranking.eligible.iter().map(|ranked| ranked.host);
+    let others = ranking.left_out.iter().filter(|_| is_all).map(|(host, _)| *host);
+    eligible.chain(others).collect()
+}

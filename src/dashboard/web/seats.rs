@@ -1,0 +1,91 @@
+//! The seat plan of `--seats`.
+
+use serde::Serialize;
+
+use crate::model::HostView;
+use crate::model::parse::hostlist;
+
+/// Enough for the largest supported cluster and its aisles.
+const PLACES_MAX: usize = 4 * hostlist::HOSTS_MAX;
+
+/// One room of the plan.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Room {
+    name: String,
+    /// Host names as written in the plan. `None` is an empty place.
+    rows: Vec<Vec<Option<String>>>,
+}
+
+/// What spreadsheets put between cells.
+const SEPARATORS: [char; 3] = ['\t', ',', ';'];
+
+/// Parses a plan. `# NAME` starts a room, and every other line is a row of host names or ranges.
+pub(crate) fn parse(text: &str) -> Result<Vec<Room>, String> {
+    let is_padding = |char: char| char.is_whitespace() || char == '"' || SEPARATORS.contains(&char);
+    let (mut rooms, mut room, mut places) = (Vec::new(), Room::default(), 0);
+    for (number, line) in (1..).zip(text.lines()) {
+        let line = line.trim_end_matches(is_padding);
+        if let Some(name) = line.trim_start_matches(is_padding).strip_prefix('#') {
+            rooms.push(room);
+            room = Room { name: name.trim().to_owned(), rows: Vec::new() };
+        } else if !line.is_empty() {
+            let row = parse_row(line, PLACES_MAX - places).map_err(|error| format!("line {number}: {error}"))?;
+            places += row.len();
+            room.rows.push(row);
+        }
+    }
+    rooms.push(room);
+    rooms.retain(|room| !room.rows.is_empty());
+    Ok(rooms)
+}
+
+/// An empty cell or `-` is an empty place.
+fn parse_row(line: &str, places_left: usize) -> Result<Vec<Option<String>>, String> {
+    let mut in_brackets = false;
+    let ends_cell = |char: char| {
+        in_brackets = char == '[' || (in_brackets && char != ']');
+        !in_brackets && SEPARATORS.contains(&char)
+    };
+    let mut row = Vec::new();
+    for cell in line.split(ends_cell).map(|cell| cell.trim().trim_matches('"').trim()) {
+        let names = hostlist::expand(if cell.is_empty() { "-" } else { cell }).map_err(|error| error.to_string())?;
+        row.extend(names.into_iter().map(|name| (name != "-").then_some(name)));
+        if row.len() > places_left {
+            return Err(format!("the plan has more than {PLACES_MAX} places"));
+        }
+    }
+    Ok(row)
+}
+
+/// The names in the plan that match no host. Case is ignored, and the domain may be omitted.
+pub(crate) fn unknown_names<'a>(rooms: &'a [Room], hosts: &[HostView]) -> Vec<&'a str> {
+    let known = || hosts.iter().flat_map(|host| [host.name.as_str(), host.name.short()]);
+    let names = rooms.iter().flat_map(|room| &room.rows).flatten().flatten().map(String::as_str);
+    names.filter(|name| !known().any(|known| known.eq_ignore_ascii_case(name))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::parse;
+
+    #[test]
+    fn spreadsheets_and_ranges_give_the_same_plan() {
+        let expected = json!([{ "name": "B12, east", "rows": [[null, "n1", "n3", null, "n4"]] }]);
+        for text in [
+            "# B12, east\n- n1 n3 - n4",
+            "# B12, east\n- n[1,3] - n4",
+            "# B12, east;;;;\n;;;;\n;n1;n3;;n4;",
+            "\"# B12, east\",,,\n\"\",\"n1\", n3,,\"n4\"",
+        ] {
+            assert_eq!(json!(parse(text).unwrap()), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn errors_name_the_line() {
+        assert!(parse("# B12\n\nn[1-").unwrap_err().starts_with("line 3: "));
+        assert_eq!(parse(&"n[1-9999]\n".repeat(9)).unwrap_err(), "line 5: the plan has more than 40000 places");
+    }
+}

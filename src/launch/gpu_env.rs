@@ -1,0 +1,226 @@
+//! Restricts a job to the GPUs that it was granted.
+//!
+//! sshd accepts only the variables listed in `AcceptEnv`, so the remote command itself sets them.
+
+use std::ffi::OsString;
+use std::fmt::{self, Write};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::process::Command;
+
+use crate::facts::{Gpu, GpuVendor, GpuWish, Gpus};
+use crate::model::HostView;
+
+/// Prints the UUIDs of the devices in `$keys`, and fails unless it finds `$count` of them.
+///
+/// A key is `cN` for card N, `cNiM` for its M-th MIG instance, or a position in the list of all devices. The script is
+/// one line without `'` or `!`, so that every login shell passes it on unchanged.
+const FIND_UUIDS: &str = concat!(
+    r#"nvidia-smi -L | { n=0 last= ids=; "#,
+    r#"take() { case ",$keys," in (*",$n,"*|*",$2,"*) ids=$ids,$1 count=$((count - 1));; esac; n=$((n + 1)); }; "#,
+    r#"while IFS= read -r line; do id=${line##*UUID: }; id=${id%?}; case $line in "#,
+    r#"(GPU*UUID*) [ -z "$last" ] || take "$last" "$card"; last=$id i=0 card=${line#GPU }; card=c${card%%:*};; "#,
+    r#"(*MIG*UUID*) last=; take "$id" "${card}i$i"; i=$((i + 1));; esac; done; "#,
+    r#"[ -z "$last" ] || take "$last" "$card"; echo "${ids#,}"; [ "$count" = 0 ]; }"#,
+);
+
+const UUIDS_NOT_FOUND: &str = "cannot find the reserved GPUs in the output of nvidia-smi -L";
+
+/// Some GPUs of one host, all of one vendor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Devices {
+    /// Their indices among that vendor's GPUs.
+    numbers: Vec<usize>,
+    vendor: GpuVendor,
+    model: String,
+    /// Their keys for [`FIND_UUIDS`], if they are selected by UUID.
+    uuid_keys: Option<Vec<String>>,
+}
+
+impl Devices {
+    /// The GPUs of `host` in the slot mask `granted`, or `None` if there are none.
+    pub fn new(host: &HostView, granted: u32, by_uuid: bool) -> Option<Self> {
+        Self::among(&Gpus::slots(host)?.list, granted, by_uuid)
+    }
+
+    fn among(slots: &[Gpu], granted: u32, by_uuid: bool) -> Option<Self> {
+        let is_granted = |gpu: &&Gpu| granted & (1 << gpu.slot) != 0;
+        let first = slots.iter().find(is_granted)?;
+        let of_vendor = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
+        // CUDA has no numbers for MIG instances, and may skip cards that it cannot use.
+        let is_irregular = of_vendor().any(|gpu| gpu.mig || gpu.unusable.is_some() || gpu.free.is_none());
+        let key = |gpu: &Gpu| match gpu.driver_index {
+            Some(card) if gpu.mig => {
+                let instance = slots[..gpu.slot].iter().filter(|other| other.driver_index == Some(card)).count();
+                format!("c{card}i{instance}")
+            }
+            Some(card) => format!("c{card}"),
+            None => gpu.index.to_string(),
+        };
+        let by_uuid = first.vendor == GpuVendor::Nvidia && (by_uuid || is_irregular);
+        Some(Self {
+            numbers: of_vendor().filter(is_granted).map(|gpu| gpu.index).collect(),
+            vendor: first.vendor,
+            model: first.model.clone(),
+            uuid_keys: by_uuid.then(|| of_vendor().filter(is_granted).map(key).collect()),
+        })
+    }
+
+    /// The first GPUs of `host` that satisfy `wish`, without reserving them.
+    pub fn free_at(host: &HostView, wish: &GpuWish) -> Option<Self> {
+        let free = wish.places(host);
+        let bits = (0..u32::BITS).map(|slot| free & (1 << slot)).filter(|bit| *bit != 0);
+        Self::new(host, bits.take(wish.count).sum(), false)
+    }
+
+    fn list(&self) -> String {
+        let numbers: Vec<String> = self.numbers.iter().map(usize::to_string).collect();
+        numbers.join(",")
+    }
+
+    fn uuid_script(&self) -> Option<String> {
+        self.uuid_keys.as_ref().map(|keys| format!("keys={} count={}; {FIND_UUIDS}", keys.join(","), keys.len()))
+    }
+
+    fn variables_by_number(&self) -> Vec<(&'static str, String)> {
+        let mut variables = match self.vendor {
+            GpuVendor::Nvidia => {
+                vec![("CUDA_DEVICE_ORDER", "PCI_BUS_ID".to_owned()), ("CUDA_VISIBLE_DEVICES", self.list())]
+            }
+            // HIP would apply CUDA_VISIBLE_DEVICES on top of this, so that one is not set.
+            GpuVendor::Amd => vec![("ROCR_VISIBLE_DEVICES", self.list())],
+            GpuVendor::Intel => vec![("ZE_AFFINITY_MASK", self.list())],
+        };
+        variables.push(("PEERMON_GPUS", self.list()));
+        variables
+    }
+
+    /// The environment variables for the job. Call this on the GPUs' own host: it may run `nvidia-smi`.
+    pub fn environment(&self) -> io::Result<Vec<(&'static str, String)>> {
+        let Some(script) = self.uuid_script() else { return Ok(self.variables_by_number()) };
+        let output = Command::new("/bin/sh").args(["-c", &script]).output()?;
+        if !output.status.success() {
+            return Err(io::Error::other(UUIDS_NOT_FOUND));
+        }
+        let uuids = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+        Ok(vec![("CUDA_VISIBLE_DEVICES", uuids), ("PEERMON_GPUS", self.list())])
+    }
+
+    /// A remote command, valid in any login shell, that runs `typed` on these GPUs, or a login shell if it is empty.
+    pub fn command(&self, typed: &[OsString]) -> String {
+        let typed: Vec<u8> = typed.iter().map(|word| word.as_bytes()).collect::<Vec<_>>().join(&b' ');
+        let escaped = escaped(&typed);
+        if let Some(script) = self.uuid_script() {
+            let find = format!(r#"uuids=$({script}) || {{ echo "peermon: {UUIDS_NOT_FOUND}" >&2; exit 125; }}"#);
+            let export = r#"export CUDA_VISIBLE_DEVICES="$uuids" PEERMON_GPUS="$0""#;
+            let run = if typed.is_empty() { r#"exec "$SHELL" -l"# } else { r#"exec "$SHELL" -c "$(printf %b "$1")""# };
+            return format!("exec /bin/sh -c '{find}; {export}; {run}' {} '{escaped}'", self.list());
+        }
+        let variables: Vec<String> =
+            self.variables_by_number().iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let env = format!("exec env {}", variables.join(" "));
+        if typed.is_empty() {
+            format!(r#"{env} "$SHELL" -l"#)
+        } else if escaped.as_bytes() == typed {
+            format!(r#"{env} "$SHELL" -c '{escaped}'"#)
+        } else {
+            format!(r#"{env} /bin/sh -c 'exec "$SHELL" -c "$(printf %b "$0")"' '{escaped}'"#)
+        }
+    }
+}
+
+/// Escapes, for `printf %b`, every byte that some shell interprets between single quotes.
+pub(crate) fn escaped(text: &[u8]) -> String {
+    let mut escaped = String::new();
+    for byte in text {
+        match byte {
+            b'\'' | b'\\' | b'!' | 0..=0x1f | 0x7f.. => write!(escaped, r"\0{byte:03o}").expect("cannot fail"),
+            byte => escaped.push(char::from(*byte)),
+        }
+    }
+    escaped
+}
+
+impl fmt::Display for Devices {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let plural = if self.numbers.len() == 1 { "" } else { "s" };
+        write!(f, "GPU{plural} {} ({})", self.list(), self.model)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Output;
+
+    use super::*;
+    use crate::facts::GpuUnusable;
+
+    /// Slots 0 and 3 of a host that reports no driver indices, like an older version.
+    fn devices(vendor: GpuVendor, by_uuid: bool) -> Devices {
+        let slots = [0, 1, 2, 3].map(|slot| Gpu { vendor, ..gpu(slot) });
+        Devices::among(&slots, 0b1001, by_uuid).unwrap()
+    }
+
+    fn gpu(slot: usize) -> Gpu {
+        Gpu { model: "A100".to_owned(), slot, index: slot, free: Some(true), ..Gpu::default() }
+    }
+
+    #[track_caller]
+    fn run(devices: &Devices, typed: &[&str]) -> String {
+        let output = output(devices, typed);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Runs the command with /bin/sh as the login shell.
+    fn output(devices: &Devices, typed: &[&str]) -> Output {
+        let typed: Vec<OsString> = typed.iter().map(OsString::from).collect();
+        let folder = tempfile::tempdir().unwrap();
+        let smi = "GPU 0: A100 (UUID: GPU-a)\n  MIG 1g.5gb Device 0: (UUID: MIG-b)\n  MIG 1g.5gb Device 1: (UUID: MIG-c)\n\
+                   GPU 1: A100 (UUID: GPU-d)\nUnable to determine the device handle\nGPU 3: A100 (UUID: GPU-e)";
+        let script = format!("#!/bin/sh\ncat <<'END'\n{smi}\nEND\n");
+        crate::os::fs::new_file::create(&folder.path().join("nvidia-smi"), &script, None).unwrap();
+        let path = folder.path().join("nvidia-smi");
+        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+        Command::new("sh")
+            .args(["-c", &devices.command(&typed)])
+            .env("SHELL", "/bin/sh")
+            .env("PATH", format!("{}:/usr/bin:/bin", folder.path().display()))
+            .output()
+            .unwrap()
+    }
+
+    #[test]
+    fn command_keeps_arguments_and_gets_gpus() {
+        let nvidia = devices(GpuVendor::Nvidia, false);
+        assert_eq!(nvidia.to_string(), "GPUs 0,3 (A100)");
+        assert_eq!(
+            nvidia.command(&["python".into(), "train.py".into()]),
+            r#"exec env CUDA_DEVICE_ORDER=PCI_BUS_ID CUDA_VISIBLE_DEVICES=0,3 PEERMON_GPUS=0,3 "$SHELL" -c 'python train.py'"#
+        );
+        assert_eq!(run(&nvidia, &["echo", "$CUDA_VISIBLE_DEVICES", "$PEERMON_GPUS"]), "0,3 0,3\n");
+        let odd = "printf '%s|' 'a!b' \"it's\" 'back\\slash' 'two\nlines' é";
+        assert_eq!(run(&nvidia, &[odd]), "a!b|it's|back\\slash|two\nlines|é|");
+        assert_eq!(run(&devices(GpuVendor::Amd, false), &["echo $ROCR_VISIBLE_DEVICES$CUDA_VISIBLE_DEVICES"]), "0,3\n");
+    }
+
+    #[test]
+    fn instances_are_named_by_their_uuids() {
+        let parts = devices(GpuVendor::Nvidia, true);
+        assert_eq!(run(&parts, &["echo $CUDA_VISIBLE_DEVICES $PEERMON_GPUS 'it!'"]), "MIG-b,GPU-e 0,3 it!\n");
+    }
+
+    #[test]
+    fn failed_card_does_not_shift_the_selection() {
+        let mut slots = [(0, 0), (1, 0), (2, 1), (3, 2), (4, 3)].map(|(slot, card)| Gpu {
+            driver_index: Some(card),
+            mig: card == 0,
+            ..gpu(slot)
+        });
+        slots[3].unusable = Some(GpuUnusable::Failed);
+        let devices = |granted| Devices::among(&slots, granted, false).unwrap();
+        assert_eq!(run(&devices(0b10010), &["echo $CUDA_VISIBLE_DEVICES"]), "MIG-c,GPU-e\n");
+        let missing = output(&devices(0b01100), &["echo started"]);
+        assert_eq!((missing.status.code(), missing.stdout.len()), (Some(125), 0));
+    }
+}

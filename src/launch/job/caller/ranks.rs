@@ -1,0 +1,107 @@
+//! Runs one copy of a job on each of several hosts, all or none.
+//!
+//! Each supervisor first takes over its GPUs and enters the directory. No command starts until all have done so.
+
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::{io, thread};
+
+use nix::sys::signal::Signal;
+
+use super::labelled::LabelledOutput;
+use super::remote::{JobHandle, Notice, Outcome, RemoteJob, Streams};
+use super::signals::SignalRelay;
+use super::status::print_notice;
+use crate::cli::console::Console;
+use crate::launch::job::frames::{JobEnd, JobSpec, Role};
+use crate::launch::job::rendezvous;
+use crate::launch::ssh::command::SshCommand;
+use crate::model::HostView;
+
+/// A job and the host chosen for it.
+pub(crate) struct Placed {
+    pub host: HostView,
+    pub ssh: SshCommand,
+    pub spec: JobSpec,
+}
+
+enum Event {
+    Ready(Option<u16>),
+    Over(usize, Outcome),
+    Signal(Signal),
+}
+
+/// Waits for all copies. Returns the first that failed, or rank 0 if none did. `gpus` is the number on each host.
+pub(crate) fn run(
+    ranks: Vec<Placed>,
+    gpus: Option<usize>,
+    signals: &SignalRelay,
+    console: &Console,
+) -> io::Result<(HostView, Outcome)> {
+    let mut hosts: Vec<HostView> = ranks.iter().map(|placed| placed.host.clone()).collect();
+    let ((sender, events), mut jobs) = (mpsc::channel(), Vec::new());
+    let signalled = sender.clone();
+    signals.forward_to(move |signal| signalled.send(Event::Signal(signal)).is_ok());
+    for (rank, mut placed) in ranks.into_iter().enumerate() {
+        placed.spec.role = Role::Rank { address: placed.host.address, is_first: rank == 0 };
+        placed.spec.variables.splice(..0, rendezvous::variables(&hosts, rank, gpus));
+        jobs.push(start(rank, placed, hosts.len() > 1, sender.clone(), console.clone())?);
+    }
+    let (rank, outcome) = coordinate(&jobs, &hosts, &events, console);
+    Ok((hosts.swap_remove(rank), outcome))
+}
+
+fn start(rank: usize, placed: Placed, labels: bool, events: Sender<Event>, console: Console) -> io::Result<JobHandle> {
+    let Placed { host, ssh, spec } = placed;
+    let output = LabelledOutput::new(&host.name, false);
+    let job =
+        RemoteJob::start(ssh, spec.clone(), if labels { output.streams(rank == 0) } else { Streams::inherited() })?;
+    let handle = job.handle();
+    thread::spawn(move || {
+        let outcome = job.wait(|notice| match notice {
+            Notice::Ready(port) => drop(events.send(Event::Ready(port))),
+            notice => print_notice(&notice, &host.name, &spec, &console),
+        });
+        let _ = events.send(Event::Over(rank, output.finish().map_or_else(Outcome::StreamFailed, |()| outcome)));
+    });
+    Ok(handle)
+}
+
+fn coordinate(jobs: &[JobHandle], hosts: &[HostView], events: &Receiver<Event>, console: &Console) -> (usize, Outcome) {
+    let stop_all = |signal| jobs.iter().for_each(|job| _ = job.stop(signal));
+    let (mut unready, mut running) = (jobs.len(), jobs.len());
+    let (mut port, mut first_failure, mut is_stopping) = (None, None, false);
+    while running > 0 {
+        match events.recv().expect("the caller has a sender") {
+            Event::Ready(offer) => {
+                (unready, port) = (unready - 1, port.or(offer));
+                if let Some(port) = port.filter(|_| unready == 0 && !is_stopping) {
+                    jobs.iter().for_each(|job| job.start(port));
+                }
+            }
+            Event::Signal(signal) => {
+                is_stopping = true;
+                stop_all(signal);
+                if unready > 0 {
+                    first_failure = Some((0, Outcome::Cancelled(signal)));
+                }
+            }
+            Event::Over(_, Outcome::Ended(JobEnd::Exited(0))) => running -= 1,
+            Event::Over(rank, outcome) => {
+                running -= 1;
+                if !std::mem::replace(&mut is_stopping, true) && jobs.len() > 1 {
+                    stop_all(Signal::SIGTERM);
+                    let say = |how: String| {
+                        console.say(format_args!("rank {rank} on {} {how}; ending the job", hosts[rank].name))
+                    };
+                    match outcome {
+                        Outcome::Ended(JobEnd::Exited(code)) => say(format!("exited with status {code}")),
+                        Outcome::Ended(JobEnd::Signalled(signal)) => say(format!("was killed by signal {signal}")),
+                        _ => {}
+                    }
+                }
+                first_failure.get_or_insert((rank, outcome));
+            }
+        }
+    }
+    first_failure.unwrap_or((0, Outcome::Ended(JobEnd::Exited(0))))
+}

@@ -1,0 +1,182 @@
+//! The messages between a caller and its job's supervisor, sent over ssh's standard input and output.
+//!
+//! A frame is a four-byte big-endian length followed by CBOR.
+
+use std::ffi::OsString;
+use std::io::{self, Read, Write};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use super::find_daemon::HostDaemon;
+use super::target::takeover::Ticket;
+
+/// The supervisor's first line. Anything before it comes from the user's shell startup files.
+pub(super) const GREETING: &str = "peermon-supervisor-1";
+
+/// Both sides send a frame at least this often.
+pub(super) const HEARTBEAT: Duration = Duration::from_secs(1);
+
+/// Number of unacknowledged input frames. The supervisor buffers them, so unread input never delays a signal or heartbeat.
+pub(super) const INPUT_WINDOW: usize = 16;
+
+/// Bytes of input or output in one frame.
+const CHUNK: usize = 32 << 10;
+
+/// Room for the largest argument list that Linux accepts.
+const FRAME_MAX: u32 = 32 << 20;
+
+/// What to run, and how.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct JobSpec {
+    pub command: Vec<OsString>,
+    pub directory: OsString,
+    pub variables: Vec<(OsString, OsString)>,
+    pub ticket: Option<Ticket>,
+    /// The job ends after this long without contact.
+    pub lost_after: Duration,
+    /// Time from the first signal to `KILL`.
+    pub grace: Duration,
+    pub nice: u8,
+    pub role: Role,
+}
+
+/// The job's part in the caller's request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Role {
+    Single,
+    /// One of several copies that start together, on the host with this address.
+    Rank {
+        address: IpAddr,
+        is_first: bool,
+    },
+    /// Runs until it is withdrawn. `retire` is a shell command.
+    Worker {
+        daemon: HostDaemon,
+        retire: Option<OsString>,
+    },
+}
+
+/// Why a worker is withdrawn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Withdrawal {
+    Console,
+    Drained,
+    Scaled,
+    Shutdown,
+}
+
+impl Withdrawal {
+    /// The name in JSON events and `PEERMON_REASON`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Console => "console",
+            Self::Drained => "drained",
+            Self::Scaled => "scaled",
+            Self::Shutdown => "shutdown",
+        }
+    }
+
+    pub fn explanation(self) -> &'static str {
+        match self {
+            Self::Console => "a user is at the console",
+            Self::Drained => "the host is drained",
+            Self::Scaled => "fewer workers are needed",
+            Self::Shutdown => "shutting down",
+        }
+    }
+}
+
+/// From the caller, after the [`JobSpec`].
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Order {
+    Heartbeat,
+    Input(ByteBuf),
+    EndOfInput,
+    /// End the job, starting with this signal.
+    Stop(i32),
+    /// All ranks are ready, and will meet at this port.
+    Start(u16),
+    /// Withdraw the worker, because it is no longer needed.
+    Retire,
+}
+
+/// From the supervisor.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Report {
+    Heartbeat,
+    /// The job can take one more input frame.
+    WantInput,
+    Stdout(ByteBuf),
+    Stderr(ByteBuf),
+    Warning(String),
+    /// The rank awaits [`Order::Start`]. The first rank offers a free port.
+    Ready(Option<u16>),
+    Started,
+    Leaving(Withdrawal),
+    Ended(JobEnd),
+}
+
+/// How a job ended on its host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum JobEnd {
+    Exited(i32),
+    Signalled(i32),
+    NoDirectory(String),
+    SetupFailed(String),
+    /// The worker was not started, because it would have been withdrawn at once.
+    Declined(Withdrawal),
+    NotFound,
+    NotExecutable(String),
+}
+
+pub(super) fn write(mut to: impl Write, message: &impl Serialize) -> io::Result<()> {
+    let mut frame = vec![0; 4];
+    ciborium::into_writer(message, &mut frame).map_err(io::Error::other)?;
+    let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    to.write_all(&frame)?;
+    to.flush()
+}
+
+pub(super) fn read<T: DeserializeOwned>(mut from: impl Read) -> io::Result<T> {
+    let mut header = [0; 4];
+    from.read_exact(&mut header)?;
+    let length = u32::from_be_bytes(header);
+    if length > FRAME_MAX {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut body = vec![0; length as usize];
+    from.read_exact(&mut body)?;
+    ciborium::from_reader(&body[..]).map_err(|_| io::ErrorKind::InvalidData.into())
+}
+
+/// Reads the payload of one frame. Returns `None` at the end of the stream.
+pub(super) fn read_chunk(mut from: impl Read) -> io::Result<Option<ByteBuf>> {
+    let mut bytes = vec![0; CHUNK];
+    let length = loop {
+        match from.read(&mut bytes) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => break result?,
+        }
+    };
+    bytes.truncate(length);
+    Ok((length > 0).then(|| ByteBuf::from(bytes)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_stray_text_and_truncation() {
+        let (report, mut frame) = (Report::Stdout(ByteBuf::from(vec![0xff; CHUNK])), Vec::new());
+        write(&mut frame, &report).unwrap();
+        assert_eq!(read::<Report>(&frame[..]).unwrap(), report);
+        assert!(read::<Report>(&frame[..100]).is_err());
+        assert_eq!(read::<Report>(&b"You have mail."[..]).unwrap_err().kind(), io::ErrorKind::InvalidData);
+    }
+}

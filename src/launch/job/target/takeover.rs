@@ -1,0 +1,134 @@
+//! Takes over a grant on the target host, just before the job starts.
+
+use std::ffi::OsStr;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::Duration;
+use std::{env, io, thread};
+
+use serde::{Deserialize, Serialize};
+
+use super::holder::{self, JobKind};
+use crate::client::{Client, ClientError, Daemon};
+use crate::launch::gpu_env::Devices;
+use crate::launch::job::find_daemon::{FindError, HostDaemon};
+use crate::launch::reserve::Grant;
+use crate::model::NodeId;
+use crate::model::reservation::{Hold, HoldAnswer};
+use crate::os::clock;
+
+/// Covers a restart of the daemon, its grace period and a slow first sample.
+const TIMEOUT: Duration = Duration::from_secs(25);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Describes a grant to the target host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ticket {
+    #[serde(flatten)]
+    daemon: HostDaemon,
+    pub request: u64,
+    fitting: u32,
+    count: u8,
+    pub devices: u32,
+    by_uuid: bool,
+}
+
+impl Ticket {
+    /// Returns `None` if the grant includes no GPUs.
+    pub fn new(host: NodeId, Grant { claim, devices }: Grant, by_uuid: bool, daemon: &Daemon) -> Option<Self> {
+        let (daemon, request, fitting, count) =
+            (HostDaemon::new(host, daemon), claim.request, claim.fitting, claim.count);
+        (devices != 0).then_some(Self { daemon, request, fitting, count, devices, by_uuid })
+    }
+
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("only strings and numbers")
+    }
+
+    /// The request of a job that has not started yet.
+    pub(super) fn hold(&self) -> Hold {
+        let Self { request, fitting, count, .. } = *self;
+        Hold { host: self.daemon.host(), request, fitting, count, running_on: 0, age_seconds: 0 }
+    }
+}
+
+/// Why the job must not start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TakeoverError {
+    #[error("the GPU reservation expired before the login completed, and the GPUs are now taken")]
+    Expired,
+    #[error("cannot hold the GPU reservation: {0}")]
+    Daemon(#[from] FindError),
+    #[error("cannot hold the GPU reservation: the host has no current GPU metrics")]
+    NoSample,
+    #[error("cannot hold the GPU reservation: {0}")]
+    Client(#[from] ClientError),
+    #[error("cannot set up the GPUs: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// Reserves the GPUs for this process and its descendants, and restricts `command` to them.
+pub(super) fn take_over(
+    ticket: &Ticket,
+    kind: JobKind,
+    command: &mut Command,
+    warn: impl Fn(&str),
+) -> Result<(), TakeoverError> {
+    let deadline = clock::now().after(TIMEOUT);
+    let (client, held, devices) = loop {
+        match attempt(ticket) {
+            Err(TakeoverError::Daemon(FindError::Silent) | TakeoverError::NoSample | TakeoverError::Client(_))
+                if clock::now() < deadline =>
+            {
+                thread::sleep(RETRY_PAUSE);
+            }
+            result => break result?,
+        }
+    };
+    match held {
+        Some(held) => {
+            holder::start(Ticket { devices: held, ..ticket.clone() }, kind, client.daemon(), command, &warn)?;
+            if held != ticket.devices {
+                warn(&format!("the reservation expired during the login; using {devices} instead"));
+            }
+        }
+        None => warn("the host runs an older daemon; the GPUs are reserved only briefly"),
+    }
+    command.envs(devices.environment()?);
+    Ok(())
+}
+
+/// Replaces this process with the user's shell, so that signals, the terminal and the exit status work as with plain ssh.
+/// `unheld` is the equivalent `sh` command without a holder. Returns only on failure.
+pub(crate) fn exec_shell(ticket: &Ticket, line: &OsStr, unheld: &OsStr, warn: impl Fn(&str)) -> TakeoverError {
+    let mut shell = Command::new(env::var_os("SHELL").unwrap_or_else(|| "/bin/sh".into()));
+    let (kind, arguments) = if line.is_empty() {
+        (JobKind::Login, vec![OsStr::new("-l")])
+    } else {
+        (JobKind::Command, vec![OsStr::new("-c"), line])
+    };
+    match take_over(ticket, kind, shell.args(arguments), &warn) {
+        Ok(()) => shell.exec().into(),
+        // A login under another name cannot use the caller's private daemon.
+        Err(error @ TakeoverError::Daemon(FindError::Foreign)) => {
+            warn(&format!("{error}; the GPUs are reserved only briefly"));
+            Command::new("/bin/sh").arg("-c").arg(unheld).exec().into()
+        }
+        Err(error) => error,
+    }
+}
+
+/// Returns the daemon, the held GPUs (`None` with an older daemon) and their description.
+fn attempt(ticket: &Ticket) -> Result<(Client, Option<u32>, Devices), TakeoverError> {
+    let (mut client, own) = ticket.daemon.find()?;
+    let held = match client.hold(ticket.hold()) {
+        Ok(HoldAnswer::Held { devices, .. }) => Some(devices),
+        Ok(HoldAnswer::Settling) => return Err(TakeoverError::NoSample),
+        Ok(HoldAnswer::Unavailable) => return Err(TakeoverError::Expired),
+        Ok(HoldAnswer::WrongDaemon) => return Err(FindError::Silent.into()),
+        Err(error) if error.is_from_older_daemon() => None,
+        Err(error) => return Err(error.into()),
+    };
+    let devices = Devices::new(&own, held.unwrap_or(ticket.devices), ticket.by_uuid);
+    Ok((client, held, devices.ok_or(TakeoverError::NoSample)?))
+}

@@ -1,0 +1,106 @@
+//! Keeps one copy of a command on each of N hosts.
+//!
+//! The `pool` makes all decisions on one thread. It receives events from the `search` for hosts, from one thread per
+//! worker, from signals and from standard input. Each worker's supervisor detects drains and console users itself.
+
+mod backoff;
+mod events;
+mod pool;
+mod search;
+
+use std::ffi::OsString;
+use std::io::{self, BufRead};
+use std::sync::mpsc::{self, Sender};
+use std::sync::{Arc, Mutex};
+use std::{mem, thread};
+
+use nix::sys::signal::Signal;
+
+use super::caller::remote::{Notice, Outcome};
+use super::caller::signals::SignalRelay;
+use super::caller::status::Status;
+use super::frames::JobSpec;
+use crate::cli::console::Console;
+use crate::launch::launcher::Launcher;
+use crate::launch::reserve::Reserver;
+use pool::Pool;
+use search::{Demand, Found};
+
+/// What to keep running.
+pub(crate) struct Plan {
+    pub count: usize,
+    pub spec: JobSpec,
+    pub retire: Option<OsString>,
+    pub gpus_by_uuid: bool,
+    pub json: bool,
+    /// Whether to read commands from standard input.
+    pub control: bool,
+}
+
+/// Workers are identified by their serial number.
+enum Event {
+    Found(Found),
+    Notice(u64, Notice),
+    /// Includes the last lines of the worker's error stream.
+    Over(u64, Outcome, Vec<String>),
+    Scale(usize),
+    /// Stop all workers and exit with this code.
+    Shutdown(i32),
+}
+
+/// Runs until it is stopped or gives up, and then waits for the workers to end.
+pub(crate) fn run(
+    plan: Plan,
+    launcher: Launcher<'static>,
+    reserver: Reserver,
+    signals: &SignalRelay,
+    console: &'static Console,
+) -> Status {
+    let ((sender, events), (search, requests)) = (mpsc::channel(), mpsc::channel());
+    let (signalled, mut was_interrupted) = (sender.clone(), false);
+    signals.forward_to(move |signal| match signal {
+        // A second Ctrl-C exits at once. The hosts then end the workers by themselves.
+        Signal::SIGINT if mem::replace(&mut was_interrupted, true) => false,
+        Signal::SIGINT => signalled.send(Event::Shutdown(128 + signal as i32)).is_ok(),
+        _ => signalled.send(Event::Shutdown(0)).is_ok(),
+    });
+    if plan.control {
+        let sender = sender.clone();
+        thread::spawn(move || read_commands(&sender, console));
+    }
+    let mut pool = Pool::new(plan, launcher.question.clone(), sender.clone(), console);
+    let demand = Arc::new(Mutex::new(Demand::default()));
+    let shared = Arc::clone(&demand);
+    thread::spawn(move || search::serve(launcher, reserver, &shared, &requests, &sender));
+    let mut is_searching = false;
+    loop {
+        let current = pool.demand();
+        let needs_host = current.active < current.target;
+        *demand.lock().expect("a panic ends the process") = current;
+        if needs_host && !is_searching {
+            is_searching = search.send(()).is_ok();
+        }
+        let event = events.recv().expect("the pool has a sender");
+        is_searching &= !matches!(event, Event::Found(_));
+        if let Some(status) = pool.handle(event) {
+            return status;
+        }
+    }
+}
+
+fn read_commands(events: &Sender<Event>, console: &Console) {
+    for line in io::stdin().lock().split(b'\n') {
+        let Ok(line) = line.inspect_err(|error| console.warn(format_args!("--control: {error}"))) else { break };
+        let line = String::from_utf8_lossy(&line);
+        let count = match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [] => continue,
+            ["scale", count] => count.parse().ok(),
+            _ => None,
+        };
+        match count {
+            Some(count) => drop(events.send(Event::Scale(count))),
+            None => console.warn(format_args!("--control: ignored '{line:.80}'; expected 'scale N'")),
+        }
+    }
+    let _ = events.send(Event::Shutdown(0));
+}

@@ -1,0 +1,92 @@
+//! Finds the host for the next worker. It has its own thread, because queueing for GPUs and probing block.
+
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::sync::mpsc::{Receiver, Sender};
+
+use super::Event;
+use super::backoff::Backoff;
+use crate::cli::exit::{Exit, Failure};
+use crate::facts::Presence;
+use crate::launch::launcher::{Connection, Launcher};
+use crate::launch::reserve::Reserver;
+use crate::model::NodeId;
+use crate::os::clock;
+use crate::scheduler::placement::{LeftOut, Ranking};
+
+/// The pool's needs. They can change during a search.
+#[derive(Default)]
+pub(super) struct Demand {
+    pub target: usize,
+    /// Workers that are starting or running.
+    pub active: usize,
+    /// Includes the hosts of workers that are leaving.
+    pub occupied: BTreeSet<NodeId>,
+    pub backoff: Backoff,
+}
+
+pub(super) enum Found {
+    Host(Box<(Connection, Reserver)>),
+    /// No sshd answered. This host was the best.
+    Unreachable(NodeId, Failure),
+    NotNeeded,
+    Failed(Failure),
+}
+
+/// Answers each request with one [`Event::Found`].
+pub(super) fn serve(
+    mut launcher: Launcher<'_>,
+    mut reserver: Reserver,
+    demand: &Mutex<Demand>,
+    requests: &Receiver<()>,
+    events: &Sender<Event>,
+) {
+    for () in requests {
+        let mut best = None;
+        let result = launcher.connect_among(&mut reserver, |ranking| {
+            demand.lock().expect("a panic ends the process").narrow(ranking)?;
+            best = ranking.eligible.first().map(|ranked| ranked.host.id);
+            Ok(())
+        });
+        let next = reserver.successor();
+        let found = match (result, best) {
+            (Ok(connection), _) => {
+                // `--min` applies only until the first worker starts.
+                launcher.question.min = None;
+                Found::Host(Box::new((connection, reserver)))
+            }
+            (Err(why), _) if why.exit == Exit::Done => Found::NotNeeded,
+            (Err(why), Some(host)) if why.exit == Exit::Network => Found::Unreachable(host, why),
+            (Err(why), _) => Found::Failed(why),
+        };
+        reserver = next;
+        let _ = events.send(Event::Found(found));
+    }
+}
+
+impl Demand {
+    /// Keeps the hosts that can take a worker now. Fails with [`Exit::Done`] to cancel the search.
+    fn narrow(&self, ranking: &mut Ranking<'_>) -> Result<(), Failure> {
+        let (Self { target, active, occupied, backoff }, now) = (self, clock::now());
+        if active >= target {
+            return Err(Failure::new(Exit::Done, "no further worker is needed", ""));
+        }
+        ranking.leave_out(&LeftOut::Console, |host| Presence::of(host).is_some_and(|presence| presence.console));
+        if ranking.eligible.is_empty() && occupied.is_empty() {
+            // The launcher explains why the hosts are excluded.
+            return Ok(());
+        }
+        ranking.eligible.retain(|ranked| !occupied.contains(&ranked.host.id));
+        let obstacle = if ranking.eligible.is_empty() { "no other host is eligible" } else { "retrying after a delay" };
+        ranking.eligible.retain(|ranked| backoff.allows(now, ranked.host.id));
+        ranking.eligible.sort_by_key(|ranked| backoff.failures(now, ranked.host.id));
+        if ranking.eligible.is_empty() {
+            return Err(Failure::new(
+                Exit::NobodyEligible,
+                format_args!("{active} of {target} workers; {obstacle}"),
+                "",
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,9 @@
+//! Everything that starts work on another host.
+//!
+//! [`reserve`] obtains hosts and GPUs, [`launcher`] finds an [`ssh`] route to them, and [`job`] runs a command there.
+
+pub mod gpu_env;
+pub mod job;
+pub mod launcher;
+pub mod reserve;
+pub mod ssh;

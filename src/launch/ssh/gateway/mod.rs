@@ -1,0 +1,60 @@
+//! Gives a laptop that has only OpenSSH an alias for the best host. Everything here runs on the gateway.
+
+pub mod connect;
+pub mod keys;
+mod known_hosts;
+mod relay;
+pub mod stanza;
+
+use std::ffi::OsString;
+
+use clap::Args;
+
+use super::command::program;
+use super::effective::Effective;
+use crate::cli::args::{ChooseArgs, ClientArgs};
+use crate::cli::ask::Question;
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::client::Port;
+use crate::model::HostView;
+use crate::scheduler::placement::Policy;
+
+/// The options that `connect`, `ssh-config print` and `ssh-config keys` share.
+#[derive(Clone, Debug, Args)]
+pub struct GatewayOptions {
+    /// Reach the hosts' sshd on PORT [default: from the gateway's ssh configuration]
+    #[arg(long, value_name = "PORT", allow_hyphen_values = true)]
+    pub ssh_port: Option<Port>,
+    /// Host selection.
+    #[command(flatten)]
+    pub choose: ChooseArgs,
+    /// Daemon selection.
+    #[command(flatten)]
+    pub client: ClientArgs,
+}
+
+impl GatewayOptions {
+    fn question(&self, console: &Console) -> Result<Question, Failure> {
+        Question::read(&self.choose, &self.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)
+    }
+
+    /// The gateway's ssh configuration for `host`, or the defaults if it has no ssh client.
+    fn effective(&self, question: &Question, host: &HostView) -> Effective {
+        let options: Vec<OsString> = self.ssh_port.iter().map(|port| format!("-p{port}").into()).collect();
+        let effective = Effective::ask(&program(&question.settings), &options, host.name.as_str());
+        Effective { port: self.ssh_port.map_or(effective.port, Port::get), ..effective }
+    }
+
+    /// Adds a hint for users who took `-p` for ssh's port option.
+    fn explain_port(&self, failure: Failure) -> Failure {
+        let Some(port) = self.client.port.filter(|_| failure.exit == Exit::NoDaemon) else { return failure };
+        Failure { hint: format!("{}; for the hosts' ssh port, use --ssh-port {port}", failure.hint), ..failure }
+    }
+
+    fn explain_gpu(&self, console: &Console) {
+        if self.choose.gpu.is_some() {
+            console.say("--gpu only filters hosts and reserves nothing; use 'peermon run --gpu' for a reservation");
+        }
+    }
+}

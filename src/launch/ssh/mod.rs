@@ -1,0 +1,16 @@
+//! Builds ssh command lines and connects to the chosen host.
+#![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks, threads and the environment")]
+
+pub mod alias;
+mod banner;
+pub mod candidates;
+mod choose_words;
+pub mod command;
+pub mod effective;
+pub mod gateway;
+pub mod handover;
+pub mod last_host;
+pub mod options;
+pub mod resolve;
+pub mod route;
+pub mod sticky;

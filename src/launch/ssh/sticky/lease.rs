@@ -1,0 +1,99 @@
+//! Marks a connection as open with a shared file lock, which the kernel releases however the process ends.
+
+use std::fs::{self, File};
+use std::net::TcpStream;
+use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant, SystemTime};
+use std::{env, io, mem, thread};
+
+use nix::fcntl::{Flock, FlockArg};
+use nix::sys::stat::fstat;
+
+use crate::cli::exit::Exit;
+use crate::os::process::parent;
+
+/// How often the time of last use is stored. A killed process cannot store it on exit.
+const RENEW_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Limits of the interval at which the watcher checks its ssh. Young connections are checked more often.
+const WATCH_MIN: Duration = Duration::from_millis(100);
+const WATCH_MAX: Duration = Duration::from_secs(5);
+
+/// The position of the inode in a line of `/proc/net/tcp`.
+const INODE_COLUMN: usize = 9;
+
+/// One open connection to the sticky host.
+pub(crate) struct Lease(Flock<File>);
+
+impl Lease {
+    pub(super) fn take(file: File) -> io::Result<Self> {
+        file.set_modified(SystemTime::now())?;
+        Flock::lock(file, FlockArg::LockSharedNonblock).map(Self).map_err(|(_, errno)| errno.into())
+    }
+
+    /// Holds the lease while `work` runs.
+    pub fn hold<T>(self, work: impl FnOnce() -> T) -> T {
+        renewing(&self.0, work)
+    }
+
+    /// Passes the lease to a background process that runs [`watch`].
+    pub fn hold_for_ssh(self, mark: &str, socket_inode: Option<u64>) -> io::Result<()> {
+        Command::new(env::current_exe()?)
+            .args(["ssh-config", "watch", mark])
+            .args(socket_inode.map(|inode| inode.to_string()))
+            .stdin(self.0.try_clone()?)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .current_dir("/")
+            .process_group(0)
+            .spawn()?;
+        // Dropping the lock would release it for the child too.
+        mem::forget(self);
+        Ok(())
+    }
+}
+
+fn renewing<T>(file: &File, work: impl FnOnce() -> T) -> T {
+    let (running, finished) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            let mut is_running = true;
+            while is_running {
+                is_running = finished.recv_timeout(RENEW_INTERVAL) == Err(RecvTimeoutError::Timeout);
+                // A failure only makes the choice expire sooner, and must not end the session.
+                let _ = file.set_modified(SystemTime::now());
+            }
+        });
+        let result = work();
+        drop(running);
+        result
+    })
+}
+
+/// Identifies a connection without keeping it open.
+pub(crate) fn socket_inode(connection: &TcpStream) -> Option<u64> {
+    fstat(connection).ok().map(|stat| stat.st_ino)
+}
+
+/// `peermon ssh-config watch`: holds the lease on stdin until the ssh identified by `mark` has exited and its socket is
+/// closed. With `-f` or ControlPersist, the socket outlives that process.
+pub(crate) fn watch(mark: &str, socket_inode: Option<u64>) -> Exit {
+    let Ok(file) = io::stdin().as_fd().try_clone_to_owned() else { return Exit::Failed };
+    let start = Instant::now();
+    renewing(&file.into(), || {
+        while parent::lives(mark) || socket_inode.is_some_and(is_open) {
+            thread::sleep((start.elapsed() / 10).clamp(WATCH_MIN, WATCH_MAX));
+        }
+    });
+    Exit::Done
+}
+
+fn is_open(socket_inode: u64) -> bool {
+    let inode = socket_inode.to_string();
+    // The kernel can skip a line while other sockets close, so a miss is checked again.
+    let mut tables = ["/proc/net/tcp", "/proc/net/tcp6"].repeat(2).into_iter().flat_map(fs::read_to_string);
+    tables.any(|table| table.lines().any(|line| line.split_whitespace().nth(INODE_COLUMN) == Some(&inode)))
+}

@@ -1,0 +1,188 @@
+//! Keeps a user on one host across connections, for `peermon connect` and `ssh-config install --sticky`.
+//!
+//! Filters and load apply only when a host is chosen, so a user's own work never causes a move.
+
+pub mod lease;
+mod store;
+
+use std::time::Duration;
+use std::{fs, io};
+
+use super::candidates::{keep_trusted_names, to_try};
+use super::choose_words;
+use crate::cli::args::{ChooseArgs, ClientArgs};
+use crate::cli::ask::{Question, place};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::render::names::Naming;
+use crate::client::{Client, HostTable};
+use crate::config::values::Count;
+use crate::facts::drain_of;
+use crate::model::{Further, HostState, HostView, NodeId};
+use crate::scheduler::placement::Policy;
+use lease::Lease;
+use store::{Record, Store};
+
+/// How long a host is kept after the last connection: a working day.
+const IDLE_MAX: Duration = Duration::from_secs(8 * 3600);
+
+/// A daemon younger than this may not have heard of every host yet.
+const CONVERGENCE_SECONDS: u64 = 30;
+
+/// Chooses the host for one connection. While a sticky chooser exists, others with the same options wait.
+pub(crate) struct Chooser<'a> {
+    question: &'a Question,
+    console: &'a Console,
+    store: Option<Store>,
+    /// The stored choice, unless it has expired.
+    previous: Option<Record>,
+    /// Whether to rank the hosts even if the previous one is usable.
+    pub chooses_again: bool,
+    pub counts_as_pending: bool,
+}
+
+impl<'a> Chooser<'a> {
+    /// A chooser that neither reads nor stores a choice.
+    pub fn stateless(question: &'a Question, console: &'a Console) -> Self {
+        Self { question, console, store: None, previous: None, chooses_again: false, counts_as_pending: true }
+    }
+
+    /// Loads the choice for these options. Storage errors are warnings, so that a user over quota can still log in.
+    pub fn sticky(question: &'a Question, choose: &ChooseArgs, console: &'a Console) -> Self {
+        let store = open(question, choose)
+            .inspect_err(|failure| {
+                console.warn(format_args!("{}; connections may reach different hosts", failure.what))
+            })
+            .ok();
+        let previous = store.as_ref().and_then(|store| {
+            store.read().unwrap_or_else(|error| {
+                console.warn(format_args!("cannot read {} ({error}); choosing again", store.host_file().display()));
+                None
+            })
+        });
+        let previous = previous.filter(|record| record.idle.is_none_or(|idle| idle < IDLE_MAX));
+        Self { store, previous, ..Self::stateless(question, console) }
+    }
+
+    /// Calls `reach` with the previous host alone and, if that fails, with the best other hosts.
+    pub fn choose<T>(
+        &self,
+        tries: Option<Count>,
+        mut reach: impl FnMut(&[&HostView]) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let Self { question, console, .. } = *self;
+        let previous = self.previous.as_ref().filter(|_| !self.chooses_again);
+        let table = match (question.ask(console), previous) {
+            (Err(why), Some(record)) if why.exit == Exit::NoDaemon && self.is_trusted(record) => {
+                console.warn(format_args!("{}; using your previous host {}", why.what, record.name));
+                return reach(&[&unlisted(record)]);
+            }
+            (answer, _) => answer?.table,
+        };
+        let mut ranking = question.rank(&table);
+        console.explain(&question.explanation(&ranking, Naming::Names));
+        let mut unreachable = None;
+        if let Some(record) = previous {
+            match self.usable(record, &table).map(|host| reach(&[&host])) {
+                Ok(Ok(reached)) => return Ok(reached),
+                Ok(Err(failure)) => {
+                    ranking.eligible.retain(|ranked| ranked.host.name != record.name);
+                    unreachable = Some(failure);
+                }
+                Err(why) => console.say(format_args!("your previous host {} is {why}", record.name)),
+            }
+        }
+        keep_trusted_names(question, &mut ranking, Some(console));
+        reach(&to_try(question, &table, &ranking, tries).map_err(|failure| unreachable.unwrap_or(failure))?)
+    }
+
+    /// Returns the previous host, or the reason to leave it. While a connection is open, only the probe decides whether
+    /// the host is down, because a stopped daemon does not end ssh sessions.
+    fn usable(&self, record: &Record, table: &HostTable) -> Result<HostView, &'static str> {
+        if !self.is_trusted(record) {
+            return Err("not listed in [ssh] names");
+        }
+        let named = table.hosts.iter().filter(|host| host.name == record.name);
+        let is_open = record.idle.is_none();
+        match named.min_by_key(|host| (!host.state.is_offered(), host.address != record.address)) {
+            None if is_open || table.up_seconds < CONVERGENCE_SECONDS => Ok(unlisted(record)),
+            None => Err("down"),
+            Some(host) if is_open => Ok(host.clone()),
+            Some(host) if matches!(host.state, HostState::Dead | HostState::Left) => Err("down"),
+            Some(host) if drain_of(host).is_some() => Err("drained"),
+            Some(host) if host.not_offered || host.collector => Err("not accepting work"),
+            Some(host) => Ok(host.clone()),
+        }
+    }
+
+    fn is_trusted(&self, record: &Record) -> bool {
+        let names = self.question.settings.files.ssh.names.as_ref();
+        names.is_none_or(|names| names.iter().any(|pattern| pattern.fits(&record.name)))
+    }
+
+    /// Records a connection to `host`. Only a change of host counts as pending load.
+    pub fn commit(self, host: &HostView) -> Option<Lease> {
+        let is_new = self.previous.as_ref().is_none_or(|record| record.name != host.name);
+        // Probing can outlast the daemon's deadline for the first connection.
+        if is_new
+            && self.counts_as_pending
+            && let Ok(mut client) = Client::connect(&self.question.daemon, &self.question.settings.environment)
+        {
+            place(&mut client, [(host, 1)]);
+        }
+        let store = self.store?;
+        if is_new || self.chooses_again {
+            self.console.say(format_args!("using {}", host.name));
+        }
+        let warn = |error: &io::Error| {
+            let path = store.host_file();
+            let what = format!("cannot write {} ({error}); connections may reach different hosts", path.display());
+            self.console.warn(what);
+        };
+        store.write(host).inspect_err(warn).ok()
+    }
+}
+
+fn open(question: &Question, choose: &ChooseArgs) -> Result<Store, Failure> {
+    let directory = Store::directory(&question.settings.environment, &choose_words::of(choose, &question.daemon))
+        .ok_or_else(|| Failure::new(Exit::Failed, "cannot find your home directory", "set HOME to an absolute path"))?;
+    Store::open(directory.clone())
+        .map_err(|error| Failure::new(Exit::Failed, format_args!("cannot use {} ({error})", directory.display()), ""))
+}
+
+/// `peermon ssh-config forget`: makes the next connection with these options choose again.
+pub(crate) fn forget(choose: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Exit, Failure> {
+    let store = open(&Question::read(choose, client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?, choose)?;
+    let path = store.host_file();
+    fs::remove_file(&path).map(|()| Exit::Done).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => {
+            let hint = "give the same options for choosing hosts as the alias has";
+            Failure::new(Exit::Failed, "no host is stored for these options", hint)
+        }
+        _ => Failure::new(Exit::Failed, format_args!("cannot remove {} ({error})", path.display()), ""),
+    })
+}
+
+/// A row for a stored host that the daemon does not list.
+fn unlisted(record: &Record) -> HostView {
+    HostView {
+        id: NodeId::derive(record.address, 0, 0),
+        name: record.name.clone(),
+        address: record.address,
+        addresses: vec![record.address],
+        port: 0,
+        state: HostState::Suspect,
+        age_hundredths: 0,
+        load1_hundredths: None,
+        pending_hundredths: 0,
+        cores: None,
+        memory_available_mib: None,
+        memory_total_mib: None,
+        uptime_seconds: None,
+        collector: false,
+        labels: Vec::new(),
+        software: "".into(),
+        not_offered: true,
+        further: Further::default(),
+    }
+}

@@ -1,0 +1,98 @@
+//! The files of one sticky choice, in `~/.local/state/peermon/sticky-hosts/HASH`.
+//!
+//! | File | Purpose |
+//! | --- | --- |
+//! | `lock` | Locked while a process chooses, so that simultaneous connections agree |
+//! | `host` | `NAME ADDRESS`; further words are ignored |
+//! | `open.NAME` | Each connection holds a shared lock on it. Its modification time is the last use. |
+
+use std::fs::{self, File};
+use std::io;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use sha2::{Digest, Sha256};
+
+use super::lease::Lease;
+use crate::config::Environment;
+use crate::model::{HostName, HostView};
+use crate::os::fs::lock::{self, Lock};
+use crate::os::fs::new_file;
+
+/// Longer than probing overloaded hosts takes. After that, the lock's holder is probably suspended.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
+const LOCK_PAUSE: Duration = Duration::from_millis(10);
+
+/// A stored choice.
+pub(super) struct Record {
+    pub name: HostName,
+    pub address: IpAddr,
+    /// The time since the last connection closed, or `None` while one is open.
+    pub idle: Option<Duration>,
+}
+
+/// Exclusive access to one choice.
+pub(super) struct Store {
+    directory: PathBuf,
+    _lock: Lock,
+}
+
+impl Store {
+    /// The directory for the options in `words`.
+    pub fn directory(environment: &Environment, words: &[String]) -> Option<PathBuf> {
+        let hash: String = Sha256::digest(words.join("\0"))[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+        Some(environment.state_folder.as_ref()?.join("peermon/sticky-hosts").join(hash))
+    }
+
+    /// Waits for the lock.
+    pub fn open(directory: PathBuf) -> io::Result<Self> {
+        let path = directory.join("lock");
+        new_file::make_folder_of(&path)?;
+        let start = Instant::now();
+        while start.elapsed() < LOCK_TIMEOUT {
+            if let Some(lock) = lock::take(&path)? {
+                return Ok(Self { directory, _lock: lock });
+            }
+            thread::sleep(LOCK_PAUSE);
+        }
+        Err(io::Error::new(io::ErrorKind::TimedOut, "locked by another process"))
+    }
+
+    pub fn host_file(&self) -> PathBuf {
+        self.directory.join("host")
+    }
+
+    fn lease_file(&self, name: &HostName) -> PathBuf {
+        self.directory.join(format!("open.{name}"))
+    }
+
+    fn host(&self) -> io::Result<(HostName, IpAddr)> {
+        let text = fs::read_to_string(self.host_file())?;
+        let mut words = text.split_whitespace();
+        let name = words.next().and_then(|name| name.parse().ok());
+        let address = words.next().and_then(|address| address.parse().ok());
+        name.zip(address).ok_or_else(|| io::Error::other("expected a host name and an address"))
+    }
+
+    pub fn read(&self) -> io::Result<Option<Record>> {
+        let (name, address) = match self.host() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            host => host?,
+        };
+        let path = self.lease_file(&name);
+        let is_closed = lock::take(&path)?.is_some();
+        let idle = fs::metadata(&path)?.modified()?.elapsed().unwrap_or_default();
+        Ok(Some(Record { name, address, idle: is_closed.then_some(idle) }))
+    }
+
+    /// Stores `host` and registers one open connection to it.
+    pub fn write(&self, host: &HostView) -> io::Result<Lease> {
+        if !self.host().is_ok_and(|(name, address)| name == host.name && address == host.address) {
+            new_file::replace_secret(&self.host_file(), &format!("{} {}\n", host.name, host.address), None)?;
+        }
+        // On NFS, a shared lock needs read access.
+        Lease::take(File::options().read(true).append(true).create(true).open(self.lease_file(&host.name))?)
+    }
+}

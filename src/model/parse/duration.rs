@@ -1,0 +1,86 @@
+//! Durations: `30`, `90s`, `1.5h`, `1h30m`, `2 min 5 s`. `m` and `M` are both minutes; there is no unit for months.
+
+use std::time::Duration;
+
+use super::{ValueError, number};
+
+/// The spellings of each unit, and its length in seconds.
+const UNITS: [(&[&str], f64); 6] = [
+    (&["ms", "msec"], 0.001),
+    (&["s", "sec", "secs", "second", "seconds"], 1.0),
+    (&["m", "min", "mins", "minute", "minutes"], 60.0),
+    (&["h", "hr", "hrs", "hour", "hours"], 3_600.0),
+    (&["d", "day", "days"], 86_400.0),
+    (&["w", "week", "weeks"], 604_800.0),
+];
+
+/// About 30,000 years. Any longer, and adding the duration to a clock could overflow.
+const SECONDS_MAX: f64 = 1e12;
+
+/// Parses a duration. A number without a unit is seconds.
+pub fn parse(text: &str) -> Result<Duration, ValueError> {
+    let duration = number(text)
+        .or_else(|| sum(text))
+        .filter(|seconds| *seconds <= SECONDS_MAX)
+        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    duration.ok_or_else(|| ValueError::of(text, "a duration (such as 30s, 10m or 1h30m)"))
+}
+
+/// Adds up the parts in seconds. Each needs a unit, because `1h30` could mean 30 minutes or 30 seconds more than an hour.
+fn sum(text: &str) -> Option<f64> {
+    let lower = text.trim().to_ascii_lowercase();
+    let mut rest = lower.strip_prefix('+').unwrap_or(&lower);
+    let mut seconds = 0.0;
+    loop {
+        let (digits, after) = split(rest, |char| char.is_ascii_digit() || char == '.');
+        let (unit, after) = split(after, |char| char.is_ascii_alphabetic());
+        seconds += number(digits)? * UNITS.iter().find(|(names, _)| names.contains(&unit))?.1;
+        if after.is_empty() {
+            return Some(seconds);
+        }
+        rest = after;
+    }
+}
+
+/// The leading characters that satisfy `is_part`, and the rest without leading spaces.
+fn split(text: &str, is_part: fn(char) -> bool) -> (&str, &str) {
+    let rest = text.trim_start_matches(is_part);
+    (&text[..text.len() - rest.len()], rest.trim_start())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn reads_units() {
+        for (text, seconds) in
+            [("30", 30), ("30M", 1800), ("30min", 1800), ("2H", 7200), ("1.5d", 129_600), ("2000ms", 2)]
+        {
+            assert_eq!(parse(text), Ok(Duration::from_secs(seconds)), "{text}");
+        }
+        for text in ["", "s", "-1", "-1s", "nan", "inf", "1h30", "2G", "5%", "1mo", "1,5h", "1e19", "1:30"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(crate::model::parse::seeded())]
+
+        #[test]
+        fn parts_add_up(
+            (hours, minutes, seconds) in (0..999_u64, 0..99_u64, 0..99_u64),
+            (h, m, s) in (" ?(h|H|Hours) ?", " ?(m|M|min) ?", " ?(s|S|SEC) ?"),
+        ) {
+            let expected = Duration::from_secs(hours * 3600 + minutes * 60 + seconds);
+            prop_assert_eq!(parse(&format!("{hours}{h}{minutes}{m}{seconds}{s}")), Ok(expected));
+        }
+
+        #[test]
+        fn text_without_digits_is_rejected(text in "[^0-9]{0,12}") {
+            prop_assert!(parse(&text).is_err());
+        }
+    }
+}

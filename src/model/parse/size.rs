@@ -1,0 +1,99 @@
+//! Sizes: `512M`, `1.5 GiB`, `32gb`. All units are powers of 1024, as in Slurm and systemd.
+
+use super::{ValueError, excerpt, number};
+
+/// The prefixes in order: each is 1024 times the previous one.
+const PREFIXES: [&str; 5] = ["K", "M", "G", "T", "P"];
+
+/// Sizes stay below 2^63 bytes, so that two can be added.
+const BYTES_MAX: f64 = 9e18;
+
+/// A smaller amount of memory without a unit is almost certainly missing its unit.
+const BARE_MEMORY_MIN: f64 = 1_048_576.0;
+
+/// From here up, a number without a unit was more likely meant as MiB than as GiB.
+const LIKELY_MIB_MIN: f64 = 1000.0;
+
+/// Parses a size in bytes. A number without a unit is bytes.
+pub fn bytes(text: &str) -> Result<u64, ValueError> {
+    let invalid = || ValueError::of(text, "a size (such as 512M or 2G)");
+    let upper = text.trim().to_ascii_uppercase();
+    let digits = upper.trim_end_matches(|char: char| char.is_ascii_alphabetic());
+    let unit = &upper[digits.len()..];
+    let power = match unit.strip_suffix('B').unwrap_or(unit) {
+        "" => 0,
+        unit => {
+            let prefix = unit.strip_suffix('I').unwrap_or(unit);
+            1 + PREFIXES.iter().position(|known| *known == prefix).ok_or_else(invalid)?
+        }
+    };
+    let bytes = number(digits).ok_or_else(invalid)? * (1_u64 << (10 * power)) as f64;
+    if (0.0..BYTES_MAX).contains(&bytes) { Ok(bytes as u64) } else { Err(invalid()) }
+}
+
+/// Parses an amount of memory or disk space: like [`bytes`], but rejects a non-zero number below 1 MiB that has no unit.
+pub fn memory(text: &str) -> Result<u64, ValueError> {
+    match number(text) {
+        Some(bare) if bare > 0.0 && bare < BARE_MEMORY_MIN => {
+            let unit = if bare < LIKELY_MIB_MIN { 'G' } else { 'M' };
+            Err(ValueError::about(text, format_args!("has no unit; did you mean {}{unit}?", excerpt(text.trim()))))
+        }
+        Some(_) | None => bytes(text),
+    }
+}
+
+/// Formats `bytes` in the largest unit that loses nothing: `32G`, `1536M`, `17B`.
+#[must_use]
+pub fn exact(bytes: u64) -> String {
+    match (bytes.trailing_zeros() as usize / 10).min(PREFIXES.len()) {
+        power if power == 0 || bytes == 0 => format!("{bytes}B"),
+        power => format!("{}{}", bytes >> (10 * power), PREFIXES[power - 1]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn reads_units() {
+        for (text, expected) in
+            [("0", 0), ("1000", 1000), ("512m", 512 << 20), ("1.5 KiB", 1536), ("1e9", 1_000_000_000)]
+        {
+            assert_eq!(bytes(text), Ok(expected), "{text}");
+        }
+        for text in ["", "G", "-1G", "2X", "nan", "inf", "1e30T", "1,5G", "2h", "5%", "1iB", "1 2G"] {
+            assert!(bytes(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn small_memory_needs_a_unit() {
+        for (text, meant) in [("32", "32G"), ("0.5", "0.5G"), ("16000", "16000M")] {
+            assert!(memory(text).unwrap_err().to_string().ends_with(&format!("did you mean {meant}?")));
+        }
+        assert_eq!(["0", "32B", "1048576"].map(memory), [Ok(0), Ok(32), Ok(1 << 20)]);
+    }
+
+    proptest! {
+        #![proptest_config(crate::model::parse::seeded())]
+
+        #[test]
+        fn spelling_does_not_matter(count in 0..8000_u64, power in 1..=4_usize, lower: bool, gap in " {0,2}", end in "[iI]?[bB]?") {
+            let prefix = if lower { PREFIXES[power - 1].to_lowercase() } else { PREFIXES[power - 1].to_owned() };
+            prop_assert_eq!(memory(&format!("{gap}{count}{gap}{prefix}{end}{gap}")), Ok(count << (10 * power)));
+        }
+
+        #[test]
+        fn exact_round_trips(count in 0..1_u64 << 20, shift in 0..42) {
+            prop_assert_eq!(memory(&exact(count << shift)), Ok(count << shift));
+        }
+
+        #[test]
+        fn text_without_digits_is_rejected(text in "[^0-9]{0,12}") {
+            prop_assert!(bytes(&text).is_err());
+        }
+    }
+}

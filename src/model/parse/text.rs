@@ -1,0 +1,68 @@
+//! Decoding of text files, whichever editor or system wrote them.
+
+/// Decodes a text file and converts CRLF and lone CR to LF.
+///
+/// UTF-16 is recognised by its byte order mark, or by an ASCII first character. Anything else is UTF-8, with invalid bytes read as
+/// Latin-1. Byte order marks are dropped everywhere, because concatenated files have them in the middle.
+#[must_use]
+pub fn decode(bytes: &[u8]) -> String {
+    // Large enough never to grow: that would leave a copy of a key in freed memory.
+    let mut text = String::with_capacity(2 * bytes.len() + 2);
+    let mut after_cr = false;
+    let push = |char: char| {
+        match char {
+            '\u{feff}' => {}
+            '\n' if after_cr => {}
+            '\r' => text.push('\n'),
+            char => text.push(char),
+        }
+        after_cr = char == '\r';
+    };
+    match bytes {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes).for_each(push),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes).for_each(push),
+        _ => bytes
+            .utf8_chunks()
+            .flat_map(|chunk| chunk.valid().chars().chain(chunk.invalid().iter().map(|byte| char::from(*byte))))
+            .for_each(push),
+    }
+    text
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> impl Iterator<Item = char> {
+    let units = bytes.chunks(2).map(move |pair| pair.try_into().map_or(char::REPLACEMENT_CHARACTER as u16, unit));
+    char::decode_utf16(units).map(|char| char.unwrap_or(char::REPLACEMENT_CHARACTER))
+}
+
+/// The non-empty lines of `text`, numbered from 1, without `#` comments and surrounding spaces.
+pub fn content_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    text.lines()
+        .zip(1..)
+        .map(|(line, number)| (number, line.split('#').next().unwrap_or("").trim()))
+        .filter(|(_, line)| !line.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn reads_latin1() {
+        assert_eq!(decode(b"# B\xfcro\nnode1"), "# B\u{fc}ro\nnode1");
+    }
+
+    proptest! {
+        #![proptest_config(crate::model::parse::seeded())]
+
+        #[test]
+        fn encoding_does_not_matter(text in "[a-z#][a-z \u{fc}\u{4e2d}\u{1f600}\n]{0,30}", mark in "\u{feff}?", end in "\n|\r\n|\r") {
+            let saved = mark + &text.replace('\n', &end);
+            prop_assert_eq!(&decode(saved.as_bytes()), &text);
+            for order in [u16::to_le_bytes, u16::to_be_bytes] {
+                prop_assert_eq!(&decode(&saved.encode_utf16().flat_map(order).collect::<Vec<u8>>()), &text);
+            }
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Points in time: `2h`, `18:00`, `tomorrow 8am`, `monday`, `2027-01-15`, `2027-01-15T08:00Z`, `@1800000000`.
+//!
+//! The caller supplies the current time and time zone. Days are calendar days, so `08:00` is 08:00 on the clock even across a
+//! daylight saving change. A day without a time means its start.
+
+use jiff::civil::{Date, Time};
+use jiff::tz::{AmbiguousOffset, TimeZone};
+use jiff::{Timestamp, ToSpan, Zoned};
+
+use super::{ValueError, duration, excerpt, number};
+
+const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    Future,
+    Past,
+}
+
+/// Parses a time after `now`. A time of day or a weekday means its next occurrence.
+pub fn future(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
+    let times = candidates(text, now, Direction::Future)
+        .ok_or_else(|| invalid(text, "a time (such as 2h, 18:00, 'tomorrow 08:00' or YYYY-MM-DD)"))?;
+    times.into_iter().filter(|at| *at > now.timestamp()).min().ok_or_else(|| ValueError::about(text, "is in the past"))
+}
+
+/// Parses a time no later than `now`. A time of day or a weekday means its latest occurrence.
+pub fn past(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
+    let times = candidates(text, now, Direction::Past)
+        .ok_or_else(|| invalid(text, "a time (such as 2h, 03:10, 'yesterday 22:00' or YYYY-MM-DDTHH:MM)"))?;
+    let latest = times.into_iter().filter(|at| *at <= now.timestamp()).max();
+    latest.ok_or_else(|| ValueError::about(text, "is in the future"))
+}
+
+fn invalid(text: &str, wanted: &str) -> ValueError {
+    if number(text).is_some_and(|number| number > 0.0) {
+        return ValueError::about(text, format_args!("has no unit; did you mean {0}m or {0}h?", excerpt(text.trim())));
+    }
+    ValueError::of(text, wanted)
+}
+
+/// Every instant near `now` that `text` can mean; `None` if it is not a time.
+fn candidates(text: &str, now: &Zoned, direction: Direction) -> Option<Vec<Timestamp>> {
+    let text = text.trim().to_ascii_lowercase();
+    if text == "now" {
+        return Some(vec![now.timestamp()]);
+    }
+    let epoch = || Timestamp::from_second(text.strip_prefix('@')?.parse().ok()?).ok();
+    let with_offset = || text.to_ascii_uppercase().replace(" +", "+").replace(" -", "-").parse().ok();
+    match relative(&text, now.timestamp(), direction).or_else(epoch).or_else(with_offset) {
+        Some(at) => Some(vec![at]),
+        None => match text.strip_suffix('z').or_else(|| text.strip_suffix("utc")) {
+            Some(text) => on_calendar(text, &now.with_time_zone(TimeZone::UTC)),
+            None => on_calendar(&text, now),
+        },
+    }
+}
+
+/// `2h`, `in 2h`, `now+2h`, `2h ago`, `-2h`. A bare number could be seconds or an hour of the day, so it is rejected.
+fn relative(text: &str, now: Timestamp, direction: Direction) -> Option<Timestamp> {
+    let text = text.strip_prefix("now").unwrap_or(text).trim_start();
+    let earlier = text.strip_prefix('-').or_else(|| text.strip_suffix("ago")).map(|text| (text, Direction::Past));
+    let later = text.strip_prefix('+').or_else(|| text.strip_prefix("in ")).map(|text| (text, Direction::Future));
+    let (text, direction) = earlier.or(later).unwrap_or((text, direction));
+    let span = duration::parse(text).ok().filter(|_| number(text).is_none())?;
+    match direction {
+        Direction::Future => now.checked_add(span).ok(),
+        Direction::Past => now.checked_sub(span).ok(),
+    }
+}
+
+/// A day, a time of day or both, in the time zone of `now`.
+fn on_calendar(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
+    let text = text.replace(" am", "am").replace(" pm", "pm");
+    let words: Vec<&str> = match text.split_once('t') {
+        Some((date, time)) if date.ends_with(|char: char| char.is_ascii_digit()) => vec![date, time.trim()],
+        Some(_) | None => text.split_whitespace().collect(),
+    };
+    let today = now.date();
+    let both = |day: &str, time: &str| dates(day, today).zip(time_of_day(time));
+    let (days, time) = match words[..] {
+        [word] => both(word, "00:00").or_else(|| Some((around(today).collect(), time_of_day(word)?)))?,
+        [first, second] => both(first, second).or_else(|| both(second, first))?,
+        _ => return None,
+    };
+    let mut times = Vec::new();
+    for day in days {
+        let local = now.time_zone().to_ambiguous_timestamp(day.to_datetime(time));
+        // When the clocks go back, an hour occurs twice.
+        if matches!(local.offset(), AmbiguousOffset::Fold { .. }) {
+            times.push(local.later().ok()?);
+        }
+        times.push(local.compatible().ok()?);
+    }
+    Some(times)
+}
+
+/// The days from a week before `today` to a week after.
+fn around(today: Date) -> impl Iterator<Item = Date> {
+    (-7..=7_i32).filter_map(move |offset| today.checked_add(offset.days()).ok())
+}
+
+fn dates(word: &str, today: Date) -> Option<Vec<Date>> {
+    if let Some(weekday) = WEEKDAYS.iter().position(|name| word.len() >= 3 && name.starts_with(word)) {
+        return Some(around(today).filter(|day| day.weekday().to_monday_zero_offset() as usize == weekday).collect());
+    }
+    let date = match word {
+        "today" => Ok(today),
+        "tomorrow" => today.tomorrow(),
+        "yesterday" => today.yesterday(),
+        // Without a four-digit year the order of the parts is ambiguous.
+        _ if word.find('-') != Some(4) => return None,
+        _ => Date::strptime("%Y-%m-%d", word),
+    };
+    Some(vec![date.ok()?])
+}
+
+fn time_of_day(word: &str) -> Option<Time> {
+    let word = match word {
+        "noon" => "12:00",
+        "midnight" => "00:00",
+        word => word,
+    };
+    ["%H:%M", "%H:%M:%S%.f", "%I%P", "%I:%M%P"].into_iter().find_map(|format| Time::strptime(format, word).ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// In 2027 the clocks go forward on 28 March and back on 31 October, both at 01:00 UTC.
+    fn berlin() -> TimeZone {
+        TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap()
+    }
+
+    fn at(utc: &str) -> Zoned {
+        format!("2027-{utc}Z").parse::<Timestamp>().unwrap().to_zoned(berlin())
+    }
+
+    #[test]
+    fn future_across_a_clock_change() {
+        let saturday = at("03-27T20:00");
+        for (texts, expected) in [
+            (
+                &["08:00", "8:00", "8 AM", "Tomorrow 08:00", "8am tomorrow", "sun 8:00", "2027-03-28T08:00"][..],
+                "03-28T06:00",
+            ),
+            (&["2027-3-28 8:00:00", "2027-03-28T06:00Z", "2027-03-28 07:00 +01:00", "06:00Z", "10H"], "03-28T06:00"),
+            (&["30M", "30min", "in 30 minutes", "now+30m", "21:30", "9:30pm"], "03-27T20:30"),
+            (&["tomorrow", "2027-03-28", "midnight"], "03-27T23:00"),
+            (&["02:30"], "03-28T01:30"),
+            (&["saturday"], "04-02T22:00"),
+        ] {
+            for text in texts {
+                assert_eq!(future(text, &saturday), Ok(at(expected).timestamp()), "{text}");
+            }
+        }
+        assert_eq!(future("08:00", &at("10-30T20:00")), Ok(at("10-31T07:00").timestamp()));
+    }
+
+    #[test]
+    fn repeated_hour_means_the_nearest() {
+        assert_eq!(future("02:30", &at("10-31T00:45")), Ok(at("10-31T01:30").timestamp()));
+        assert_eq!(past("02:30", &at("10-31T01:15")), Ok(at("10-31T00:30").timestamp()));
+    }
+
+    #[test]
+    fn explicit_dates_are_never_moved() {
+        let now = at("06-01T12:00");
+        for text in ["2027-06-01 09:00", "today 09:00", "2h ago"] {
+            assert!(future(text, &now).unwrap_err().to_string().contains("in the past"), "{text}");
+        }
+        assert!(past("2027-06-01 18:00", &now).unwrap_err().to_string().contains("in the future"));
+        assert_eq!(past("18:00", &now), Ok(at("05-31T16:00").timestamp()));
+        for text in ["", "z", "18", "25:00", "2027-02-30", "01/02/2028", "01-02-28", "2G", "soon", "99999999999d"] {
+            assert!(future(text, &now).is_err() && past(text, &now).is_err(), "{text}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(crate::model::parse::seeded())]
+
+        #[test]
+        fn printed_times_round_trip(change in prop::sample::select(vec!["03-28T01:00", "10-31T01:00"]), minutes in -1500..1500_i32) {
+            let then = (at(change).timestamp() + minutes.minutes()).to_zoned(berlin());
+            for format in ["%Y-%m-%dT%H:%M", "%H:%M:%S", "%Y-%m-%dT%H:%M:%S%:z", "@%s"] {
+                let text = then.strftime(format).to_string();
+                prop_assert_eq!(future(&text, &(&then - 50.minutes())), Ok(then.timestamp()), "{}", text);
+                prop_assert_eq!(past(&text, &(&then + 50.minutes())), Ok(then.timestamp()), "{}", text);
+            }
+        }
+    }
+}

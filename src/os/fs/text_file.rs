@@ -1,0 +1,131 @@
+//! The reader for all text files that users write. It limits the size and [`decode`]s the content.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use nix::libc;
+
+use crate::model::parse::text::decode;
+
+/// The largest text file: room for ten thousand long host names. Reading a device or the wrong file stops here.
+pub const TEXT_FILE_MAX: u64 = 4 << 20;
+
+/// Which kinds of file may be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextSource {
+    /// Any kind, including a pipe, which may block. For paths that the user chose.
+    Anything,
+    /// Regular files only. For paths that another user controls and may replace at any moment.
+    FilesOnly,
+}
+
+/// The path is neither a regular file nor a directory.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("it is a pipe, a socket or a device")]
+pub struct NoFile;
+
+impl NoFile {
+    /// Whether this is the cause of `error`.
+    #[must_use]
+    pub fn is_why(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|why| why.is::<Self>())
+    }
+}
+
+/// Reads and decodes the file at `path` if `source` allows its kind.
+pub fn read_text(path: &Path, source: TextSource) -> io::Result<String> {
+    read_from(match source {
+        TextSource::Anything => File::open(path)?,
+        TextSource::FilesOnly => open_file(path)?,
+    })
+}
+
+/// Reads and decodes the file or pipe at `path`.
+pub fn read(path: &Path) -> io::Result<String> {
+    read_text(path, TextSource::Anything)
+}
+
+/// Reads and decodes an open file, such as standard input.
+pub fn read_from(file: impl Read) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    file.take(TEXT_FILE_MAX + 1).read_to_end(&mut bytes)?;
+    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > TEXT_FILE_MAX {
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("larger than {} MiB", TEXT_FILE_MAX >> 20)));
+    }
+    Ok(decode(&bytes))
+}
+
+/// Opens a regular file without a race: pins the inode with `O_PATH`, checks its type, then reopens it. This never blocks on a pipe
+/// and never opens a device, which can have side effects.
+fn open_file(path: &Path) -> io::Result<File> {
+    let held = OpenOptions::new().read(true).custom_flags(libc::O_PATH).open(path)?;
+    let metadata = held.metadata()?;
+    if !metadata.is_file() && !metadata.is_dir() {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, NoFile));
+    }
+    let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
+    OpenOptions::new().read(true).custom_flags(flags).open(format!("/proc/self/fd/{}", held.as_raw_fd()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::thread;
+
+    use super::*;
+
+    /// The minimum number of reads with each outcome.
+    const TURNS: usize = 2_000;
+
+    #[test]
+    fn swapping_in_a_pipe_never_blocks() {
+        let folder = tempfile::tempdir().unwrap();
+        let [file, pipe, path, next] = ["file", "pipe", "machines.txt", "next"].map(|name| folder.path().join(name));
+        fs::write(&file, "node1\n").unwrap();
+        nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        symlink(&file, &path).unwrap();
+        let is_over = AtomicBool::new(false);
+        let (mut texts, mut refused) = (0, 0);
+        thread::scope(|scope| {
+            let flip = || {
+                for there in [&file, &pipe, &file, Path::new("/dev/zero")].into_iter().cycle() {
+                    if is_over.load(Ordering::Relaxed) {
+                        return;
+                    }
+                    symlink(there, &next).unwrap();
+                    fs::rename(&next, &path).unwrap();
+                }
+            };
+            scope.spawn(flip);
+            while texts < TURNS || refused < TURNS {
+                match read_text(&path, TextSource::FilesOnly) {
+                    Ok(text) => {
+                        assert_eq!(text, "node1\n");
+                        texts += 1;
+                    }
+                    Err(error) => {
+                        assert!(NoFile::is_why(&error), "{error}");
+                        refused += 1;
+                    }
+                }
+            }
+            is_over.store(true, Ordering::Relaxed);
+        });
+    }
+
+    #[test]
+    fn reads_a_pipe() {
+        let folder = tempfile::tempdir().unwrap();
+        let pipe = folder.path().join("pipe");
+        nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+        thread::scope(|scope| {
+            scope.spawn(|| fs::write(&pipe, "node1\n").unwrap());
+            assert_eq!(read_text(&pipe, TextSource::Anything).unwrap(), "node1\n");
+        });
+    }
+}

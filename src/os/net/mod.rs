@@ -1,0 +1,14 @@
+//! Addresses, interfaces, sockets and name resolution.
+
+pub mod addresses;
+pub mod handover;
+pub mod links;
+pub mod listeners;
+pub mod netlink;
+pub mod peer;
+pub mod probe;
+pub mod resolver;
+mod routes;
+pub mod socket_owner;
+pub mod sockets;
+pub mod udp;

@@ -1,0 +1,493 @@
+//! The gossip UDP sockets: PORT and PORT+1 for each address family.
+//!
+//! Each family has its own sockets, so IPv4 addresses never appear as IPv4-mapped. The kernel tags each datagram with
+//! its arrival time, its destination address and the number of earlier drops. ICMP port unreachable errors arrive
+//! through the socket's error queue.
+
+use std::io::{self, IoSlice, IoSliceMut};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::sys::socket::{
+    ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt, sockopt,
+};
+use socket2::{Domain, Protocol, Socket, Type};
+
+use crate::os::clock::wall_micros;
+
+/// The receive buffer, which covers a brief stall of this process: half a second at 2,000 datagrams.
+const RECEIVE_BUFFER: usize = 1 << 20;
+
+/// The send buffer. Hellos to powered-off hosts stay in it for seconds, and other traffic must still fit.
+/// `net.core.wmem_max` may limit it, usually to 416 KiB.
+const SEND_BUFFER: usize = 1 << 20;
+
+/// Attempts to bind a port, and the pause between them. A daemon that was just killed may still hold it.
+const BIND_PAUSE: Duration = Duration::from_millis(20);
+const BIND_TRIES: u32 = 25;
+
+/// The receive size. A longer datagram is not peermon's; it is truncated and fails to decrypt.
+const DATAGRAM_BUFFER: usize = 2048;
+
+/// A datagram that was queued for less than this shows that there is no backlog, so another read would probably find
+/// nothing.
+const BACKLOG_AFTER: Duration = Duration::from_millis(1);
+
+/// Where to listen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listen {
+    /// At all addresses of both families.
+    Everywhere,
+    /// At this address only.
+    At(IpAddr),
+}
+
+/// Why a port cannot be bound.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen on UDP port {port}: {error}")]
+pub struct BindError {
+    /// Which of the two ports.
+    pub port: u16,
+    /// The I/O error.
+    pub error: io::Error,
+}
+
+impl BindError {
+    /// Whether another program has the port.
+    #[must_use]
+    pub fn is_taken(&self) -> bool {
+        self.error.kind() == io::ErrorKind::AddrInUse
+    }
+}
+
+/// An event read from a socket.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Arrival<'a> {
+    /// A datagram.
+    Datagram {
+        /// The source address.
+        from: SocketAddr,
+        /// The local destination address.
+        to: Option<IpAddr>,
+        /// How long it was queued in the socket.
+        lag: Duration,
+        /// Its bytes.
+        bytes: &'a [u8],
+    },
+    /// An ICMP port unreachable error for one of our datagrams. It may be spoofed.
+    Refused {
+        /// The datagram's destination.
+        address: SocketAddr,
+        /// The quoted start of the datagram, which may be empty.
+        quoted: &'a [u8],
+    },
+}
+
+/// Both ports.
+#[derive(Debug)]
+pub struct GossipSockets {
+    /// PORT, which receives requests and sends replies.
+    asked: Vec<GossipSocket>,
+    /// PORT+1, which sends everything else.
+    above: Vec<GossipSocket>,
+}
+
+#[derive(Debug)]
+struct GossipSocket {
+    socket: Socket,
+    is_v6: bool,
+    /// The socket options that the kernel does not support.
+    refused: Vec<&'static str>,
+    /// The kernel's count of datagrams that found the socket full.
+    drops: AtomicU32,
+}
+
+/// A receive buffer. Each receiving thread has its own.
+#[derive(Debug)]
+pub struct ReceiveBuffer {
+    bytes: Box<[u8; DATAGRAM_BUFFER]>,
+    control: Vec<u8>,
+}
+
+impl Default for ReceiveBuffer {
+    fn default() -> Self {
+        Self {
+            bytes: Box::new([0; DATAGRAM_BUFFER]),
+            control: nix::cmsg_space!(
+                libc::timespec,
+                u32,
+                libc::in6_pktinfo,
+                libc::sock_extended_err,
+                libc::sockaddr_in6
+            ),
+        }
+    }
+}
+
+impl GossipSockets {
+    /// Binds `port` and `port + 1`. If one address family is unavailable, the other is used alone.
+    pub fn bind(listen: Listen, port: u16) -> Result<Self, BindError> {
+        let bind = |port| Self::bind_port(listen, port).map_err(|error| BindError { port, error });
+        Ok(Self { asked: bind(port)?, above: bind(port + 1)? })
+    }
+
+    fn bind_port(listen: Listen, port: u16) -> io::Result<Vec<GossipSocket>> {
+        let everywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+        let addresses = match listen {
+            Listen::At(address) => vec![address],
+            Listen::Everywhere => everywhere.to_vec(),
+        };
+        let mut sockets = Vec::new();
+        let mut missing = None;
+        for address in addresses {
+            match GossipSocket::bind((address, port).into()) {
+                Ok(socket) => sockets.push(socket),
+                Err(error) if is_family_missing(&error) => missing = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        match missing {
+            Some(error) if sockets.is_empty() => Err(error),
+            Some(_) | None => Ok(sockets),
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &GossipSocket> {
+        self.asked.iter().chain(&self.above)
+    }
+
+    /// The descriptors to poll.
+    pub fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        self.all().map(|socket| socket.socket.as_fd())
+    }
+
+    /// Passes up to `most` datagrams from each ready socket to `each`, without blocking. `is_ready` takes an index into
+    /// [`Self::descriptors`]. Datagrams that arrived within the last millisecond may be left for the next call.
+    pub fn receive(
+        &self,
+        buffer: &mut ReceiveBuffer,
+        most: usize,
+        is_ready: impl Fn(usize) -> bool,
+        mut each: impl FnMut(Arrival<'_>),
+    ) {
+        for (_, socket) in self.all().enumerate().filter(|(index, _)| is_ready(*index)) {
+            socket.receive(buffer, most, &mut each);
+        }
+    }
+
+    /// Passes up to `most` errors from each socket's error queue to `each`. Call this when `poll` reports `POLLERR`,
+    /// which it does until they are read. A failing `recvmsg` also signals them, unless another thread's `sendmsg` got
+    /// the error first.
+    pub fn receive_errors(&self, buffer: &mut ReceiveBuffer, most: usize, mut each: impl FnMut(Arrival<'_>)) {
+        self.all().for_each(|socket| socket.read_error_queue(buffer, most, &mut each));
+    }
+
+    /// Sends a reply from the gossip port, and from `source` if that is known.
+    pub fn answer(&self, source: Option<IpAddr>, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
+        GossipSocket::for_family(&self.asked, to)?.send(source, to, bytes)
+    }
+
+    /// Sends an unsolicited datagram from the next port up.
+    pub fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
+        GossipSocket::for_family(&self.above, to)?.send(None, to, bytes)
+    }
+
+    /// The socket options that this kernel rejects, as old kernels and emulators (gVisor, qemu-user) do. Without them,
+    /// queueing delay and drops are unknown, routing chooses a reply's source address, and a closed port is detected
+    /// only by timeout.
+    #[must_use]
+    pub fn refused_options(&self) -> Vec<&'static str> {
+        let mut names: Vec<_> = self.all().flat_map(|socket| socket.refused.iter().copied()).collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    /// The number of datagrams dropped since startup because a socket was full.
+    #[must_use]
+    pub fn kernel_drops(&self) -> u64 {
+        self.all().map(|socket| u64::from(socket.drops.load(Ordering::Relaxed))).sum()
+    }
+}
+
+fn is_family_missing(error: &io::Error) -> bool {
+    let missing = [libc::EAFNOSUPPORT, libc::EADDRNOTAVAIL, libc::EPFNOSUPPORT];
+    error.raw_os_error().is_some_and(|number| missing.contains(&number))
+}
+
+impl GossipSocket {
+    fn bind(address: SocketAddr) -> io::Result<Self> {
+        let socket = Socket::new(Domain::for_address(address), Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
+        let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
+        let _ = socket.set_send_buffer_size(SEND_BUFFER);
+        let mut options = vec![
+            ("SO_TIMESTAMPNS", setsockopt(&socket, sockopt::ReceiveTimestampns, &true)),
+            ("SO_RXQ_OVFL", setsockopt(&socket, sockopt::RxqOvfl, &1)),
+        ];
+        if address.is_ipv6() {
+            // A socket that cannot exclude IPv4 is unusable as the IPv6 socket.
+            socket.set_only_v6(true).map_err(|_| io::Error::from_raw_os_error(libc::EAFNOSUPPORT))?;
+            options.push(("IPV6_RECVPKTINFO", setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)));
+            options.push(("IPV6_RECVERR", setsockopt(&socket, sockopt::Ipv6RecvErr, &true)));
+        } else {
+            options.push(("IP_PKTINFO", setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)));
+            options.push(("IP_RECVERR", setsockopt(&socket, sockopt::Ipv4RecvErr, &true)));
+        }
+        let refused = options.into_iter().filter(|(_, set)| set.is_err()).map(|(name, _)| name).collect();
+        let mut tries = 1;
+        while let Err(error) = socket.bind(&address.into()) {
+            if error.kind() != io::ErrorKind::AddrInUse || tries == BIND_TRIES {
+                return Err(error);
+            }
+            tries += 1;
+            thread::sleep(BIND_PAUSE);
+        }
+        Ok(Self { socket, is_v6: address.is_ipv6(), refused, drops: AtomicU32::new(0) })
+    }
+
+    fn for_family(sockets: &[Self], to: SocketAddr) -> io::Result<&Self> {
+        let family = sockets.iter().find(|socket| socket.is_v6 == to.is_ipv6());
+        family.ok_or_else(|| io::Error::from_raw_os_error(libc::EAFNOSUPPORT))
+    }
+
+    fn receive(&self, buffer: &mut ReceiveBuffer, most: usize, each: &mut impl FnMut(Arrival<'_>)) {
+        for _ in 0..most {
+            match self.receive_one(buffer, each) {
+                Ok(Some(lag)) if lag < BACKLOG_AFTER => return,
+                Err(Errno::EAGAIN) => return,
+                // Other errors are interruptions, or concern an earlier send and are also in the error queue.
+                Ok(_) | Err(_) => {}
+            }
+        }
+    }
+
+    /// Returns how long the datagram was queued, if that is known.
+    fn receive_one(
+        &self,
+        buffer: &mut ReceiveBuffer,
+        each: &mut impl FnMut(Arrival<'_>),
+    ) -> nix::Result<Option<Duration>> {
+        let mut space = [IoSliceMut::new(&mut buffer.bytes[..])];
+        let message = recvmsg::<SockaddrStorage>(
+            self.socket.as_raw_fd(),
+            &mut space,
+            Some(&mut buffer.control),
+            MsgFlags::MSG_DONTWAIT,
+        )?;
+        let (mut to, mut lag) = (None, None);
+        for control in message.cmsgs()? {
+            match control {
+                ControlMessageOwned::ScmTimestampns(stamp) => {
+                    let arrived = stamp.tv_sec() * 1_000_000 + stamp.tv_nsec() / 1000;
+                    lag = u64::try_from(wall_micros() - arrived).ok().map(Duration::from_micros);
+                }
+                ControlMessageOwned::Ipv4PacketInfo(info) => {
+                    to = Some(IpAddr::from(Ipv4Addr::from(info.ipi_addr.s_addr.to_ne_bytes())));
+                }
+                ControlMessageOwned::Ipv6PacketInfo(info) => {
+                    to = Some(IpAddr::from(Ipv6Addr::from(info.ipi6_addr.s6_addr)));
+                }
+                ControlMessageOwned::RxqOvfl(drops) => self.drops.store(drops, Ordering::Relaxed),
+                _ => {}
+            }
+        }
+        let Some(from) = message.address.as_ref().and_then(socket_address) else { return Ok(lag) };
+        let length = message.bytes;
+        each(Arrival::Datagram { from, to, lag: lag.unwrap_or_default(), bytes: &buffer.bytes[..length] });
+        Ok(lag)
+    }
+
+    fn read_error_queue(&self, buffer: &mut ReceiveBuffer, most: usize, each: &mut impl FnMut(Arrival<'_>)) {
+        for _ in 0..most {
+            let mut space = [IoSliceMut::new(&mut buffer.bytes[..])];
+            let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;
+            let Ok(message) =
+                recvmsg::<SockaddrStorage>(self.socket.as_raw_fd(), &mut space, Some(&mut buffer.control), flags)
+            else {
+                return;
+            };
+            let refused = message.cmsgs().is_ok_and(|mut controls| {
+                controls.any(|control| match control {
+                    ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _) => {
+                        i32::try_from(error.ee_errno) == Ok(libc::ECONNREFUSED)
+                            && matches!(error.ee_origin, libc::SO_EE_ORIGIN_ICMP | libc::SO_EE_ORIGIN_ICMP6)
+                    }
+                    _ => false,
+                })
+            });
+            let (address, length) = (message.address.as_ref().and_then(socket_address), message.bytes);
+            if let (true, Some(address)) = (refused, address) {
+                each(Arrival::Refused { address, quoted: &buffer.bytes[..length] });
+            }
+        }
+    }
+
+    fn send(&self, source: Option<IpAddr>, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
+        match self.send_once(source, to, bytes) {
+            // The error concerns an earlier datagram, and this one has not been sent yet.
+            Err(Errno::ECONNREFUSED | Errno::EHOSTUNREACH | Errno::ENETUNREACH | Errno::EINTR) => {
+                Ok(self.send_once(source, to, bytes)?)
+            }
+            sent => Ok(sent?),
+        }
+    }
+
+    fn send_once(&self, source: Option<IpAddr>, to: SocketAddr, bytes: &[u8]) -> nix::Result<()> {
+        let (v4, v6);
+        let control = match source {
+            Some(IpAddr::V4(source)) if !self.is_v6 => {
+                v4 = libc::in_pktinfo {
+                    ipi_ifindex: 0,
+                    ipi_spec_dst: libc::in_addr { s_addr: u32::from_ne_bytes(source.octets()) },
+                    ipi_addr: libc::in_addr { s_addr: 0 },
+                };
+                Some(ControlMessage::Ipv4PacketInfo(&v4))
+            }
+            Some(IpAddr::V6(source)) if self.is_v6 => {
+                v6 = libc::in6_pktinfo { ipi6_addr: libc::in6_addr { s6_addr: source.octets() }, ipi6_ifindex: 0 };
+                Some(ControlMessage::Ipv6PacketInfo(&v6))
+            }
+            Some(_) | None => None,
+        };
+        let to = SockaddrStorage::from(to);
+        let descriptor = self.socket.as_raw_fd();
+        sendmsg(descriptor, &[IoSlice::new(bytes)], control.as_slice(), MsgFlags::MSG_DONTWAIT, Some(&to)).map(drop)
+    }
+}
+
+fn socket_address(storage: &SockaddrStorage) -> Option<SocketAddr> {
+    if let Some(v4) = storage.as_sockaddr_in() {
+        return Some(SocketAddrV4::from(*v4).into());
+    }
+    Some(SocketAddrV6::from(*storage.as_sockaddr_in6()?).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::UdpSocket;
+
+    use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+    use super::*;
+
+    /// Two consecutive free ports.
+    fn bind_somewhere(listen: Listen) -> (GossipSockets, u16) {
+        for _ in 0..50 {
+            let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+            if let Ok(sockets) = GossipSockets::bind(listen, port.min(65534)) {
+                return (sockets, port.min(65534));
+            }
+        }
+        panic!("no two free ports");
+    }
+
+    fn wait(sockets: &GossipSockets) {
+        let mut waiting: Vec<PollFd> = sockets.descriptors().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+        assert_ne!(poll(&mut waiting, PollTimeout::from(5000u16)).unwrap(), 0, "nothing came in 5 s");
+    }
+
+    fn localhost(port: u16) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, port).into()
+    }
+
+    #[test]
+    fn a_datagram_tells_who_sent_it_to_which_address_and_the_answer_leaves_from_there() {
+        let (sockets, port) = bind_somewhere(Listen::Everywhere);
+        let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
+        peer.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        let asked: SocketAddr = ([127, 0, 0, 7], port).into();
+        peer.send_to(b"hello", asked).unwrap();
+        wait(&sockets);
+        let mut seen = Vec::new();
+        sockets.receive(
+            &mut ReceiveBuffer::default(),
+            10,
+            |_| true,
+            |arrival| {
+                let Arrival::Datagram { from, to, lag, bytes } = arrival else { panic!("{arrival:?}") };
+                assert!(lag < Duration::from_secs(5), "{lag:?}");
+                seen.push((from, to, bytes.to_vec()));
+            },
+        );
+        assert_eq!(seen, [(peer.local_addr().unwrap(), Some(asked.ip()), b"hello".to_vec())]);
+        sockets.answer(Some(asked.ip()), peer.local_addr().unwrap(), b"answer").unwrap();
+        sockets.send(peer.local_addr().unwrap(), b"news").unwrap();
+        let mut buffer = [0; 100];
+        assert_eq!(peer.recv_from(&mut buffer).unwrap(), (6, asked));
+        assert_eq!(peer.recv_from(&mut buffer).unwrap(), (4, localhost(port + 1)));
+    }
+
+    /// The unreachable addresses reported to `sockets`, with the quoted bytes.
+    fn refused(sockets: &GossipSockets) -> Vec<(SocketAddr, Vec<u8>)> {
+        let (mut buffer, mut refused) = (ReceiveBuffer::default(), Vec::new());
+        sockets.receive(&mut buffer, 10, |_| true, |arrival| panic!("{arrival:?}"));
+        sockets.receive_errors(&mut buffer, 10, |arrival| match arrival {
+            Arrival::Refused { address, quoted } => refused.push((address, quoted.to_vec())),
+            Arrival::Datagram { .. } => panic!("{arrival:?}"),
+        });
+        refused
+    }
+
+    #[test]
+    fn a_port_where_nobody_listens_is_told_and_stops_nothing() {
+        let (sockets, _) = bind_somewhere(Listen::At(Ipv4Addr::LOCALHOST.into()));
+        let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        sockets.send(closed, b"anybody?").unwrap();
+        wait(&sockets);
+        assert_eq!(refused(&sockets), [(closed, b"anybody?".to_vec())]);
+        let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
+        sockets.send(peer.local_addr().unwrap(), b"still there").unwrap();
+    }
+
+    #[test]
+    fn a_refusal_that_a_sender_was_told_of_first_does_not_make_the_listener_spin() {
+        let (sockets, _) = bind_somewhere(Listen::At(Ipv4Addr::LOCALHOST.into()));
+        let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
+        sockets.send(closed, b"anybody?").unwrap();
+        wait(&sockets);
+        sockets.send(peer.local_addr().unwrap(), b"takes the error").unwrap();
+        wait(&sockets);
+        assert_eq!(refused(&sockets), [(closed, b"anybody?".to_vec())]);
+        let mut waiting: Vec<PollFd> = sockets.descriptors().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+        assert_eq!(poll(&mut waiting, PollTimeout::ZERO).unwrap(), 0, "{waiting:?}");
+    }
+
+    #[test]
+    fn a_taken_port_is_named_also_the_one_above() {
+        let (_sockets, port) = bind_somewhere(Listen::Everywhere);
+        let error = GossipSockets::bind(Listen::Everywhere, port).expect_err("taken");
+        assert!(error.is_taken() && error.port == port, "{error}");
+        let error = GossipSockets::bind(Listen::Everywhere, port - 1).expect_err("taken");
+        assert!(error.is_taken(), "{error}");
+    }
+
+    #[test]
+    fn datagrams_over_ipv6_arrive_as_such() {
+        let (sockets, port) = bind_somewhere(Listen::Everywhere);
+        let Ok(peer) = UdpSocket::bind("[::1]:0") else {
+            // A host without IPv6 still listens.
+            assert!(!sockets.asked.is_empty());
+            return;
+        };
+        peer.send_to(b"six", (Ipv6Addr::LOCALHOST, port)).unwrap();
+        wait(&sockets);
+        let mut seen = Vec::new();
+        sockets.receive(
+            &mut ReceiveBuffer::default(),
+            10,
+            |_| true,
+            |arrival| {
+                let Arrival::Datagram { from, to, .. } = arrival else { panic!("{arrival:?}") };
+                seen.push((from, to));
+            },
+        );
+        assert_eq!(seen, [(peer.local_addr().unwrap(), Some(Ipv6Addr::LOCALHOST.into()))]);
+        sockets.answer(Some(Ipv6Addr::LOCALHOST.into()), peer.local_addr().unwrap(), b"six").unwrap();
+    }
+}

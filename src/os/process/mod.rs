@@ -1,0 +1,7 @@
+//! The identity and privileges of processes, and running other programs.
+
+pub mod parent;
+pub mod privileges;
+pub mod processes;
+pub mod restarts;
+pub mod tool;

@@ -1,0 +1,96 @@
+//! Inspects the visible processes on this host: their owners, names and sockets.
+
+use std::fs;
+use std::path::Path;
+
+use nix::errno::Errno;
+use nix::sys::signal::kill;
+use nix::unistd::{Pid, Uid, User};
+
+/// Maximum processes scanned in a search, more than a busy login host has.
+const PROCESSES_MAX: usize = 20_000;
+
+/// A process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Process {
+    /// Its id.
+    pub pid: u32,
+    /// Its command name, truncated to 15 bytes by the kernel.
+    pub name: String,
+}
+
+/// The process that holds the socket with this inode. `None` if there is none, or if it belongs to another user and
+/// this is not root.
+#[must_use]
+pub fn holder_of_socket(inode: u64) -> Option<Process> {
+    let wanted = format!("socket:[{inode}]");
+    let all = fs::read_dir("/proc").ok()?.filter_map(Result::ok);
+    let pids = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).take(PROCESSES_MAX);
+    let mut holders = pids.filter(|pid: &u32| {
+        let held = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().filter_map(Result::ok);
+        let mut links = held.filter_map(|entry| fs::read_link(entry.path()).ok());
+        links.any(|link| link == Path::new(&wanted))
+    });
+    let pid = holders.next()?;
+    let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+    Some(Process { pid, name: name.trim_end().to_owned() })
+}
+
+/// Whether a process with this command name is running.
+#[must_use]
+pub fn is_running(name: &str) -> bool {
+    let all = fs::read_dir("/proc").into_iter().flatten().flatten().take(PROCESSES_MAX);
+    let mut names = all.filter_map(|entry| fs::read_to_string(entry.path().join("comm")).ok());
+    names.any(|found| found.trim_end() == name)
+}
+
+/// The user that a process runs as. The owner of its `/proc` files is no guide: it is root for a non-dumpable process.
+#[must_use]
+pub fn uid_of(pid: u32) -> Option<u32> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    // The real, effective, saved and file system ids (proc_pid_status(5)).
+    status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().nth(1)?.parse().ok()
+}
+
+/// Whether a process was stopped (SIGSTOP, Ctrl-Z), and can be continued.
+#[must_use]
+pub fn is_stopped(pid: u32) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    // The state follows the name, which may contain any character (proc_pid_stat(5)).
+    stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('T'))
+}
+
+/// `ada`, or `user 1000` where the name is not known.
+#[must_use]
+pub fn user_name(uid: u32) -> String {
+    let known = User::from_uid(Uid::from_raw(uid)).ok().flatten();
+    known.map_or_else(|| format!("user {uid}"), |user| user.name)
+}
+
+/// Whether a process exists and is not a zombie. If `/proc` hides it, a zombie counts until its parent reaps it.
+#[must_use]
+pub fn is_alive(pid: u32) -> bool {
+    let exists = kill(Pid::from_raw(pid.cast_signed()), None) != Err(Errno::ESRCH);
+    // Unlike `stat`, `status` does not block while the process is stuck in exec.
+    exists && !fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| status.contains("\nState:\tZ"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::UdpSocket;
+
+    use super::*;
+    use crate::os::net::udp;
+
+    #[test]
+    fn this_test_holds_its_own_socket() {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let address = socket.local_addr().unwrap();
+        let seen = udp::sockets().into_iter().find(|seen| (seen.address, seen.port) == (address.ip(), address.port()));
+        let holder = holder_of_socket(seen.unwrap().inode).unwrap();
+        assert_eq!(holder.pid, std::process::id());
+        assert!(!holder.name.is_empty() && !is_stopped(holder.pid));
+        assert_eq!(uid_of(holder.pid), Some(crate::os::process::privileges::own_uid()));
+        assert_eq!(user_name(0), "root");
+    }
+}

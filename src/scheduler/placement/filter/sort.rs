@@ -1,0 +1,62 @@
+//! `--sort`: orders hosts by the names that expressions use.
+
+use std::cmp::Ordering;
+use std::str::FromStr;
+
+use super::Name;
+use super::values::{Found, magnitude};
+use crate::model::HostView;
+use crate::model::parse::ValueError;
+use crate::model::parse::hostlist::natural_order;
+
+/// A field, `label.KEY`, `fact.KEY` or `free.NAME`. A leading `-` reverses the order, as in `ps --sort`.
+#[derive(Clone, Debug)]
+pub struct SortKey {
+    name: Name,
+    is_descending: bool,
+}
+
+impl FromStr for SortKey {
+    type Err = ValueError;
+
+    fn from_str(text: &str) -> Result<Self, ValueError> {
+        let text = text.trim();
+        match super::parse::name(text.strip_prefix(['-', '+']).unwrap_or(text), 0) {
+            Name::Bare(word, _) => Err(ValueError::of(&word, "a field (see --fields help), label.KEY or fact.KEY")),
+            name => Ok(Self { name, is_descending: text.starts_with('-') }),
+        }
+    }
+}
+
+impl SortKey {
+    /// Sorts `hosts` by `keys`. Ties keep their order, and hosts without a value come last in either direction.
+    pub fn sort(keys: &[Self], hosts: &mut Vec<&HostView>) {
+        for key in keys.iter().rev() {
+            let mut keyed: Vec<_> = hosts.iter().map(|host| (key.value(host), *host)).collect();
+            keyed.sort_by(|(left, _), (right, _)| match (left, right) {
+                (Some(left), Some(right)) if key.is_descending => compare(right, left),
+                (Some(left), Some(right)) => compare(left, right),
+                _ => left.is_none().cmp(&right.is_none()),
+            });
+            *hosts = keyed.into_iter().map(|(_, host)| host).collect();
+        }
+    }
+
+    /// A number and a text. Text that is not a number sorts after all numbers.
+    fn value(&self, host: &HostView) -> Option<(f64, String)> {
+        let text = match self.name.of(host) {
+            Found::Unknown | Found::Absent => return None,
+            Found::Number(number, _) => return Some((number, String::new())),
+            Found::Flag(flag) => flag.to_string(),
+            Found::Texts(texts) => texts.join(" "),
+            Found::Aliases(texts) => texts.into_iter().next()?,
+            Found::Fact(text) => text,
+        };
+        let number = magnitude(&text).filter(|_| self.name.field().is_none());
+        (!text.is_empty()).then(|| (number.unwrap_or(f64::INFINITY), text))
+    }
+}
+
+fn compare(left: &(f64, String), right: &(f64, String)) -> Ordering {
+    left.0.total_cmp(&right.0).then_with(|| natural_order(&left.1, &right.1))
+}

@@ -1,0 +1,187 @@
+//! Tracks the claims of this daemon's clients: caches answers, repeats cancellations and cleans up after dead clients.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::ledger::{ARRIVAL_TIMEOUT, UNHELD_LIFETIME};
+use crate::model::reservation::{RequestId, expects_holder};
+use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
+
+/// Enough for 500 commands that each wait at 16 hosts.
+const CLAIMS_MAX: usize = 8_192;
+
+/// A claim is forgotten this long after it was last sent.
+const CLAIM_LIFETIME: Duration = Duration::from_secs(10);
+
+/// Minimum time between two transmissions of an unanswered claim.
+const RESEND_AFTER: Duration = Duration::from_millis(50);
+
+/// An answer that no client collected in this time is outdated. It exceeds the time between two rounds of a waiter, so that
+/// a host on a slow link is heard in the next round.
+const ANSWER_LIFETIME: Duration = Duration::from_secs(3);
+
+/// The same for a refusal sent to an older client, which never collects the answers to its empty claims.
+const OLD_REFUSAL_LIFETIME: Duration = Duration::from_millis(500);
+
+/// Claims in progress, by target host and request number.
+#[derive(Clone, Debug, Default)]
+pub struct Forwarder {
+    claims: BTreeMap<(NodeId, u64), Forwarded>,
+    outbox: Vec<(NodeId, Claim)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Forwarded {
+    claim: Claim,
+    pid: Option<u32>,
+    sent: Timestamp,
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Sent,
+    Answered(ClaimAnswer),
+    /// The client has collected a refusal.
+    Refused,
+    /// The client has collected a grant.
+    Granted,
+}
+
+impl Forwarder {
+    /// Returns the answer to `claim` if one has arrived. Otherwise queues the claim for sending.
+    pub fn claim(&mut self, now: Timestamp, host: NodeId, claim: Claim, pid: Option<u32>) -> Option<ClaimAnswer> {
+        let is_full = self.claims.len() >= CLAIMS_MAX;
+        match self.claims.get_mut(&(host, claim.request)) {
+            Some(known) if known.claim == claim => {
+                let age = now.since(known.sent);
+                let is_old_client = RequestId::decode(claim.request).is_none();
+                match known.state {
+                    State::Answered(ClaimAnswer::NotNow(_)) if is_old_client && age > OLD_REFUSAL_LIFETIME => {}
+                    State::Answered(answer) if age <= ANSWER_LIFETIME => {
+                        let is_grant = matches!(answer, ClaimAnswer::Given(_));
+                        known.state = if is_grant { State::Granted } else { State::Refused };
+                        return Some(answer);
+                    }
+                    State::Sent if age < RESEND_AFTER => return None,
+                    State::Sent | State::Answered(_) | State::Refused | State::Granted => {}
+                }
+            }
+            None if is_full => {
+                self.outbox.extend((claim.count == 0).then_some((host, claim)));
+                return Some(ClaimAnswer::NotNow(0));
+            }
+            Some(_) | None => {}
+        }
+        self.claims.insert((host, claim.request), Forwarded { claim, pid, sent: now, state: State::Sent });
+        self.outbox.push((host, claim));
+        None
+    }
+
+    /// Records an answer from `host`. `Given(0)` acknowledges a cancellation and is never passed to a client.
+    pub fn receive(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
+        let Some(known) = self.claims.get_mut(&(host, request)) else { return };
+        match (known.claim.count == 0, answer == ClaimAnswer::Given(0)) {
+            (true, true) => drop(self.claims.remove(&(host, request))),
+            (false, false) if known.state == State::Sent => known.state = State::Answered(answer),
+            _ => {}
+        }
+    }
+
+    /// Whether a local client has this claim at `host`.
+    #[must_use]
+    pub fn knows(&self, host: NodeId, request: u64) -> bool {
+        self.claims.contains_key(&(host, request))
+    }
+
+    /// Forgets old claims and repeats unacknowledged cancellations.
+    pub fn tick(&mut self, now: Timestamp) {
+        self.claims.retain(|(_, request), known| {
+            let awaits_holder = known.state == State::Granted && expects_holder(*request);
+            now.since(known.sent) <= if awaits_holder { ARRIVAL_TIMEOUT } else { CLAIM_LIFETIME }
+        });
+        let cancelled = self.claims.iter().filter(|(_, known)| known.claim.count == 0);
+        self.outbox.extend(cancelled.map(|((host, _), known)| (*host, known.claim)));
+    }
+
+    /// Cancels the claims of dead clients. A grant is first left for its minimum lifetime, because the client may have
+    /// started a background job without a holder.
+    pub fn reap(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
+        let mut checked = BTreeMap::new();
+        for ((host, _), known) in &mut self.claims {
+            let is_protected = known.state == State::Granted && now.since(known.sent) < UNHELD_LIFETIME;
+            let Some(pid) = known.pid.filter(|_| known.claim.count > 0 && !is_protected) else { continue };
+            // An older client starts its job after 200 ms of silence, without collecting the grant.
+            if RequestId::decode(known.claim.request).is_some() && !*checked.entry(pid).or_insert_with(|| is_alive(pid))
+            {
+                *known = Forwarded { claim: known.claim.given_up(), pid: None, sent: now, state: State::Sent };
+                self.outbox.push((*host, known.claim));
+            }
+        }
+    }
+
+    /// Returns the claims to send.
+    pub fn take_outbox(&mut self) -> Vec<(NodeId, Claim)> {
+        std::mem::take(&mut self.outbox)
+    }
+
+    /// Whether no timer is needed.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.claims.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOST: NodeId = NodeId::from_u64(1);
+    const NOW: Timestamp = Timestamp::from_micros(1);
+    const CLAIM: Claim = Claim { request: 7, fitting: 1, count: 1, waits: true };
+
+    #[test]
+    fn release_acknowledgement_is_not_a_grant() {
+        let mut forwarder = Forwarder::default();
+        forwarder.claim(NOW, HOST, CLAIM.given_up(), None);
+        for _ in 0..2 {
+            forwarder.receive(HOST, 7, ClaimAnswer::Given(0));
+            assert_eq!(forwarder.claim(NOW, HOST, CLAIM, None), None);
+        }
+    }
+
+    #[test]
+    fn cancellation_is_sent_until_acknowledged() {
+        let mut forwarder = Forwarder::default();
+        forwarder.claim(NOW, HOST, CLAIM, None);
+        forwarder.receive(HOST, 7, ClaimAnswer::NotNow(0));
+        forwarder.claim(NOW, HOST, CLAIM.given_up(), None);
+        forwarder.tick(NOW);
+        assert_eq!(forwarder.take_outbox(), [CLAIM, CLAIM.given_up(), CLAIM.given_up()].map(|claim| (HOST, claim)));
+        forwarder.receive(HOST, 7, ClaimAnswer::Given(0));
+        assert!(forwarder.is_idle());
+    }
+
+    #[test]
+    fn overload_refuses() {
+        let mut forwarder = Forwarder::default();
+        for request in 100..100 + CLAIMS_MAX as u64 {
+            forwarder.claim(NOW, HOST, Claim { request, ..CLAIM }, None);
+        }
+        assert_eq!(forwarder.claim(NOW, HOST, CLAIM, None), Some(ClaimAnswer::NotNow(0)));
+    }
+
+    #[test]
+    fn dead_client_loses_its_grant_after_30_seconds() {
+        let claim = Claim { request: RequestId { expects_holder: true, waiter: 1, attempt: 0 }.encode(), ..CLAIM };
+        let mut forwarder = Forwarder::default();
+        forwarder.claim(NOW, HOST, claim, Some(9));
+        forwarder.receive(HOST, claim.request, ClaimAnswer::Given(1));
+        assert_eq!(forwarder.claim(NOW, HOST, claim, Some(9)), Some(ClaimAnswer::Given(1)));
+        forwarder.reap(NOW, |_| false);
+        forwarder.reap(NOW.after(UNHELD_LIFETIME), |_| true);
+        assert_eq!(forwarder.take_outbox(), [(HOST, claim)]);
+        forwarder.reap(NOW.after(UNHELD_LIFETIME), |_| false);
+        assert_eq!(forwarder.take_outbox(), [(HOST, claim.given_up())]);
+    }
+}

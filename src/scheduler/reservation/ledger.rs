@@ -1,0 +1,464 @@
+//! The ledger of GPU reservations on this host.
+//!
+//! A grant starts out *unclaimed* and expires unless a holder takes it over. It then lasts until the holder releases it or
+//! dies. Waiters are served in order of arrival, and free GPUs are set aside for an earlier request that needs more of them.
+//!
+//! A waiter whose other conditions (low load, say) are not met yet queues with an empty mask. A later waiter is served only
+//! after that one has asked again, which gives it the first chance.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::credit::Credits;
+use crate::model::reservation::{Hold, HoldAnswer, RequestId, SETTLING, expects_holder, lowest};
+use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
+
+/// Lifetime of a grant that gets no holder.
+pub const UNHELD_LIFETIME: Duration = Duration::from_secs(30);
+
+/// Time for a holder to arrive: sshd's default `LoginGraceTime`, which bounds a password prompt.
+pub const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Lifetime of a grant without GPUs. By then the job shows in the host's load.
+const PLACE_LIFETIME: Duration = Duration::from_secs(10);
+
+/// No GPU is granted for this long after a start. Holders renew every second.
+pub const RESTART_GRACE: Duration = Duration::from_secs(5);
+
+/// A holder whose process cannot be watched (TCP, another PID namespace) must renew within this time.
+const LEASE: Duration = Duration::from_secs(10);
+
+/// Maximum age of the sample on which a grant is based.
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// A driver can take this long to report a GPU as free after its job has ended.
+const RELEASE_SETTLING: Duration = Duration::from_millis(1_500);
+
+/// A late holder that was told to ask again has precedence for this long.
+const LATE_HOLDER_PRECEDENCE: Duration = Duration::from_millis(500);
+
+/// A silent waiter is skipped after the first period and loses its position after the second.
+const WAITER_ACTIVE: Duration = Duration::from_secs(10);
+const WAITER_REMEMBERED: Duration = Duration::from_secs(900);
+
+/// Queue limits, per requesting host and in total. Further waiters join as room becomes available.
+const WAITERS_PER_HOST: usize = 256;
+const WAITERS_MAX: usize = 1_024;
+
+/// Bounds what local users can add by restoring reservations. A host has at most 16 GPUs.
+const HOLDS_PER_USER: usize = 32;
+
+/// A reservation has two processes: the command and its holder.
+const PROCESSES_MAX: usize = 2;
+
+/// Number of finished requests remembered, so that a delayed claim does not revive one.
+const FINISHED_MAX: usize = 256;
+
+const GPU_BITS: u32 = Claim::PLACE - 1;
+
+/// The local client that sent a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Owner {
+    /// Its user.
+    pub uid: u32,
+    /// Its process, if the daemon can see it.
+    pub pid: Option<u32>,
+    /// The user's name, if this host shares names.
+    pub name: Option<String>,
+}
+
+/// Grants and waiters of one host.
+#[derive(Clone, Debug)]
+pub struct Ledger {
+    /// The GPUs that exist and those that are idle in the latest sample, as bits of [`Claim::fitting`].
+    all: u32,
+    free: u32,
+    sampled: Option<Timestamp>,
+    wants_sample: bool,
+    /// Recently released GPUs, and until when a busy sample of them is not final.
+    released: (u32, Timestamp),
+    grace_ends: Timestamp,
+    late_holder_until: Timestamp,
+    grants: Vec<Grant>,
+    queue: Vec<QueueEntry>,
+    finished: VecDeque<u64>,
+    credits: Credits,
+    advanced: Timestamp,
+}
+
+#[derive(Clone, Debug)]
+struct Grant {
+    by: NodeId,
+    request: u64,
+    devices: u32,
+    since: Timestamp,
+    /// Applies unless the holder's processes are watched.
+    expires: Timestamp,
+    last_busy: Option<Timestamp>,
+    holder: Option<Holder>,
+}
+
+#[derive(Clone, Debug)]
+struct Holder {
+    owner: Owner,
+    processes: Vec<u32>,
+    arrived: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct QueueEntry {
+    by: NodeId,
+    claim: Claim,
+    heard: Timestamp,
+    /// When its mask stopped being empty.
+    ready: Timestamp,
+    /// An inactive entry only preserves a position.
+    is_active: bool,
+    is_woken: bool,
+    /// GPU-seconds charged for GPUs set aside. They are refunded when a holder arrives.
+    charged: f64,
+}
+
+impl QueueEntry {
+    fn belongs_to(&self, by: NodeId, request: u64) -> bool {
+        let waiter = |request| RequestId::decode(request).map_or(request, |id| RequestId { attempt: 0, ..id }.encode());
+        self.by == by && waiter(self.claim.request) == waiter(request)
+    }
+}
+
+impl Ledger {
+    /// Creates the ledger of a daemon that starts at `now`.
+    #[must_use]
+    pub fn new(now: Timestamp) -> Self {
+        Self {
+            all: 0,
+            free: 0,
+            sampled: None,
+            wants_sample: false,
+            released: (0, now),
+            grace_ends: now.after(RESTART_GRACE),
+            late_holder_until: now,
+            grants: Vec::new(),
+            queue: Vec::new(),
+            finished: VecDeque::new(),
+            credits: Credits::default(),
+            advanced: now,
+        }
+    }
+
+    /// Records a sample: the GPUs that exist and those that are idle.
+    pub fn observe(&mut self, now: Timestamp, (all, free): (u32, u32)) {
+        self.advance(now);
+        (self.all, self.free, self.sampled, self.wants_sample) = (all, free, Some(now), false);
+        self.released.0 &= !free;
+        for grant in self.grants.iter_mut().filter(|grant| grant.devices & all & !free != 0) {
+            grant.last_busy = Some(now);
+        }
+    }
+
+    /// Answers a claim from host `by`. The answer is never `Open`, on which older clients start without a reservation.
+    pub fn answer(&mut self, now: Timestamp, by: NodeId, claim: Claim) -> ClaimAnswer {
+        self.advance(now);
+        if claim.count == 0 {
+            self.cancel(now, by, claim);
+            return ClaimAnswer::Given(0);
+        }
+        if let Some(grant) = self.grants.iter().find(|grant| grant.by == by && grant.request == claim.request) {
+            return ClaimAnswer::Given(grant.devices);
+        }
+        if self.finished.contains(&claim.request) {
+            return ClaimAnswer::NotNow(0);
+        }
+        let position = self.enqueue(now, by, claim);
+        let attempt = |idle: u32| {
+            let (left, ahead) = self.after_earlier_waiters(now, position, claim, idle);
+            (pick(claim.fitting & left, claim.count), ahead)
+        };
+        let wants_gpus = claim.fitting & GPU_BITS != 0;
+        let is_blocked = wants_gpus && (!self.can_grant(now) || self.is_throttled(now, by));
+        let (devices, ahead) = attempt(self.free);
+        let Some(devices) = devices.filter(|_| !is_blocked) else {
+            let is_settling = attempt(self.possibly_free(now)).0.is_some();
+            self.wants_sample |= is_settling && (devices.is_none() || !self.is_fresh(now));
+            let flag = if is_settling && RequestId::decode(claim.request).is_some() { SETTLING } else { 0 };
+            return ClaimAnswer::NotNow(ahead | flag);
+        };
+        if let Some(position) = position {
+            self.queue[position].is_active = false;
+        }
+        let lifetime = match (wants_gpus, expects_holder(claim.request)) {
+            (false, _) => PLACE_LIFETIME,
+            (true, false) => UNHELD_LIFETIME,
+            (true, true) => ARRIVAL_TIMEOUT,
+        };
+        let (request, expires) = (claim.request, now.after(lifetime));
+        self.grants.push(Grant { by, request, devices, since: now, expires, last_busy: None, holder: None });
+        ClaimAnswer::Given(devices)
+    }
+
+    /// Lets a local holder take over, renew or restore a reservation.
+    pub fn hold(&mut self, now: Timestamp, hold: Hold, owner: Owner) -> HoldAnswer {
+        self.advance(now);
+        self.wants_sample |= !self.is_fresh(now);
+        if hold.running_on != 0 {
+            // A running job outranks a grant whose job has not started. That job's holder will reserve again.
+            let conflicts = |grant: &Grant| grant.devices & hold.running_on != 0 || grant.request == hold.request;
+            self.grants.retain(|grant| grant.holder.is_some() || !conflicts(grant));
+        }
+        let known = self.grants.iter().position(|grant| grant.request == hold.request && grant.devices <= GPU_BITS);
+        let index = match known.map_or_else(|| self.grant_to_holder(now, hold, owner.uid), Ok) {
+            Ok(index) => index,
+            Err(answer) => return answer,
+        };
+        let grant = &mut self.grants[index];
+        let holder =
+            grant.holder.get_or_insert_with(|| Holder { owner: owner.clone(), processes: Vec::new(), arrived: now });
+        if holder.owner.uid != owner.uid {
+            return HoldAnswer::Unavailable;
+        }
+        let new_process = owner.pid.filter(|pid| !holder.processes.contains(pid));
+        holder.processes.extend(new_process);
+        holder.processes.truncate(PROCESSES_MAX);
+        holder.owner = owner;
+        grant.expires = now.after(LEASE);
+        for entry in self.queue.extract_if(.., |entry| entry.belongs_to(grant.by, hold.request)) {
+            self.credits.charge(now, entry.by, -entry.charged);
+        }
+        // Only sampled time counts: a stopped sensor must not make a busy GPU look idle.
+        let idle = self.sampled.map_or(Duration::ZERO, |at| at.since(grant.last_busy.unwrap_or(holder.arrived)));
+        HoldAnswer::Held { devices: grant.devices, idle_seconds: u32::try_from(idle.as_secs()).unwrap_or(u32::MAX) }
+    }
+
+    /// Ends a reservation that user `uid` holds.
+    pub fn release(&mut self, now: Timestamp, request: u64, uid: u32) {
+        self.advance(now);
+        self.end_grants(now, |grant| grant.request == request && grant.is_held_by(uid));
+    }
+
+    /// Ends the reservations whose processes have all died.
+    pub fn reap(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
+        for grant in &mut self.grants {
+            if let Some(holder) = grant.holder.as_mut().filter(|holder| !holder.processes.is_empty()) {
+                holder.processes.retain(|pid| is_alive(*pid));
+                grant.expires = now;
+            }
+        }
+        self.advance(now);
+    }
+
+    /// Charges for GPUs set aside, and expires grants and silent waiters.
+    pub fn advance(&mut self, now: Timestamp) {
+        let elapsed = now.since(self.advanced).min(WAITER_ACTIVE).as_secs_f64();
+        self.advanced = now;
+        for (position, devices) in self.set_aside(now) {
+            let cost = f64::from((devices & GPU_BITS).count_ones()) * elapsed;
+            self.queue[position].charged += cost;
+            self.credits.charge(now, self.queue[position].by, cost);
+        }
+        self.end_grants(now, |grant| {
+            grant.expires <= now && grant.holder.as_ref().is_none_or(|holder| holder.processes.is_empty())
+        });
+        self.queue.retain_mut(|entry| {
+            let silence = now.since(entry.heard);
+            entry.is_active &= silence <= WAITER_ACTIVE;
+            silence <= WAITER_REMEMBERED
+        });
+        if self.released.1 <= now {
+            self.released.0 = 0;
+        }
+    }
+
+    /// Returns the waiters that can now be served, each once per claim that it sent.
+    pub fn take_wake_ups(&mut self, now: Timestamp) -> Vec<(NodeId, RequestId)> {
+        let (can_grant, mut woken) = (self.can_grant(now), Vec::new());
+        for (position, devices) in self.set_aside(now) {
+            let QueueEntry { by, claim, is_woken, .. } = self.queue[position];
+            if is_woken || !(can_grant || devices == Claim::PLACE) {
+                continue;
+            }
+            let (left, _) = self.after_earlier_waiters(now, Some(position), claim, self.free);
+            if pick(claim.fitting & left, claim.count).is_some() {
+                self.queue[position].is_woken = true;
+                woken.extend(RequestId::decode(claim.request).map(|id| (by, id)));
+            }
+        }
+        woken
+    }
+
+    /// Whether a sample has been needed since the last call.
+    pub fn take_sample_request(&mut self) -> bool {
+        std::mem::take(&mut self.wants_sample)
+    }
+
+    /// Whether the sensor has reported since the daemon started.
+    #[must_use]
+    pub fn has_sample(&self) -> bool {
+        self.sampled.is_some()
+    }
+
+    /// Whether no timer is needed.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.grants.is_empty() && !self.wants_sample && !self.queue.iter().any(|entry| entry.is_active)
+    }
+
+    /// The GPUs, start time and user name of each reservation.
+    pub fn reserved(&self) -> impl Iterator<Item = (u32, Timestamp, Option<&str>)> {
+        self.grants.iter().filter(|grant| grant.devices & GPU_BITS != 0).map(|grant| {
+            let user = grant.holder.as_ref().and_then(|holder| holder.owner.name.as_deref());
+            (grant.devices & GPU_BITS, grant.since, user)
+        })
+    }
+
+    /// The number of requests waiting for GPUs.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.queue.iter().filter(|entry| entry.is_active && entry.claim.fitting & GPU_BITS != 0).count()
+    }
+
+    /// Makes a grant for a holder that has none. A late holder has already had its turn, so it does not queue.
+    fn grant_to_holder(&mut self, now: Timestamp, hold: Hold, uid: u32) -> Result<usize, HoldAnswer> {
+        if self.grants.iter().filter(|grant| grant.is_held_by(uid)).count() >= HOLDS_PER_USER {
+            return Err(HoldAnswer::Unavailable);
+        }
+        let among = |idle: u32| pick(hold.fitting & GPU_BITS & self.ungranted(idle), hold.count);
+        let devices = match among(self.free) {
+            _ if hold.running_on != 0 => hold.running_on,
+            Some(devices) if self.grace_ends <= now && self.is_fresh(now) => devices,
+            _ if among(self.possibly_free(now)).is_none() => return Err(HoldAnswer::Unavailable),
+            _ => {
+                (self.late_holder_until, self.wants_sample) = (now.after(LATE_HOLDER_PRECEDENCE), true);
+                return Err(HoldAnswer::Settling);
+            }
+        };
+        let (request, since) = (hold.request, now.before(Duration::from_secs(hold.age_seconds.into())));
+        self.grants.push(Grant { by: hold.host, request, devices, since, expires: now, last_busy: None, holder: None });
+        Ok(self.grants.len() - 1)
+    }
+
+    /// Withdraws a claim. With `claim.waits` the waiter keeps its position. A remote host cannot end a held reservation.
+    fn cancel(&mut self, now: Timestamp, by: NodeId, claim: Claim) {
+        self.queue.retain_mut(|entry| {
+            let is_meant = entry.by == by && entry.claim.request == claim.request;
+            entry.is_active &= !is_meant;
+            !is_meant || claim.waits
+        });
+        self.end_grants(now, |grant| grant.by == by && grant.request == claim.request && grant.holder.is_none());
+        self.finish(claim.request);
+    }
+
+    fn finish(&mut self, request: u64) {
+        // Older clients reuse a request number after cancelling it.
+        if RequestId::decode(request).is_some() && !self.finished.contains(&request) {
+            self.finished.truncate(FINISHED_MAX - 1);
+            self.finished.push_front(request);
+        }
+    }
+
+    fn end_grants(&mut self, now: Timestamp, has_ended: impl Fn(&Grant) -> bool) {
+        let ended: Vec<Grant> = self.grants.extract_if(.., |grant| has_ended(grant)).collect();
+        for grant in ended {
+            if grant.holder.is_some() {
+                self.released = (self.released.0 | grant.devices, now.after(RELEASE_SETTLING));
+                self.wants_sample = true;
+                self.finish(grant.request);
+            } else if grant.last_busy.is_none() {
+                let seconds = now.min(grant.expires).since(grant.since).as_secs_f64();
+                self.credits.charge(now, grant.by, f64::from((grant.devices & GPU_BITS).count_ones()) * seconds);
+            }
+        }
+    }
+
+    /// Adds or refreshes a waiter and returns its position. `None` means behind all waiters.
+    fn enqueue(&mut self, now: Timestamp, by: NodeId, claim: Claim) -> Option<usize> {
+        let new = QueueEntry { by, claim, heard: now, ready: now, is_active: true, is_woken: false, charged: 0.0 };
+        if let Some(position) = self.queue.iter().position(|entry| entry.belongs_to(by, claim.request)) {
+            let entry = &mut self.queue[position];
+            let ready = if entry.claim.fitting == 0 { now } else { entry.ready };
+            *entry = QueueEntry { ready, charged: entry.charged, ..new };
+            return Some(position);
+        }
+        if !claim.waits {
+            return None;
+        }
+        let host_is_full = self.queue.iter().filter(|entry| entry.by == by).count() >= WAITERS_PER_HOST;
+        if host_is_full || self.queue.len() >= WAITERS_MAX {
+            let evicted = self.queue.iter().position(|entry| !entry.is_active && (entry.by == by || !host_is_full))?;
+            self.queue.remove(evicted);
+        }
+        self.queue.push(new);
+        Some(self.queue.len() - 1)
+    }
+
+    /// Returns what the waiters before `position` leave of `idle`, and how many of them compete with `claim`.
+    fn after_earlier_waiters(&self, now: Timestamp, position: Option<usize>, claim: Claim, idle: u32) -> (u32, u32) {
+        let ready = position.map(|position| self.queue[position].ready);
+        let (mut left, mut ahead) = (self.ungranted(idle), 0);
+        for entry in self.queue[..position.unwrap_or(self.queue.len())].iter().filter(|entry| entry.is_active) {
+            let is_undecided = entry.claim.fitting == 0 && ready.is_some_and(|ready| entry.heard < ready);
+            left &= if is_undecided { 0 } else { !self.share(now, entry, left) };
+            ahead += u32::from(is_undecided || claim.fitting == 0 || entry.claim.fitting & claim.fitting != 0);
+        }
+        (left, ahead)
+    }
+
+    /// The queue positions for which something is set aside, and what.
+    fn set_aside(&self, now: Timestamp) -> Vec<(usize, u32)> {
+        let (mut left, mut shares) = (self.ungranted(self.free), Vec::new());
+        for (position, entry) in self.queue.iter().enumerate() {
+            let share = self.share(now, entry, left);
+            if share != 0 {
+                left &= !share;
+                shares.push((position, share));
+            }
+        }
+        shares
+    }
+
+    /// The part of `available` that is set aside for `entry`.
+    fn share(&self, now: Timestamp, entry: &QueueEntry, available: u32) -> u32 {
+        let Claim { fitting, count, .. } = entry.claim;
+        if !entry.is_active || fitting & available == 0 || fitting != Claim::PLACE && self.is_throttled(now, entry.by) {
+            return 0;
+        }
+        let may_hold_part = pick(fitting & self.all, count).is_some() && !self.credits.is_spent(now, entry.by);
+        pick(fitting & available, count).unwrap_or(if may_hold_part { fitting & available } else { 0 })
+    }
+
+    /// A host without credit gets one unclaimed grant at a time.
+    fn is_throttled(&self, now: Timestamp, by: NodeId) -> bool {
+        let is_unclaimed = |grant: &Grant| grant.by == by && grant.holder.is_none() && grant.devices != Claim::PLACE;
+        self.credits.is_spent(now, by) && self.grants.iter().any(is_unclaimed)
+    }
+
+    fn ungranted(&self, idle: u32) -> u32 {
+        self.grants.iter().fold(idle | Claim::PLACE, |left, grant| left & !grant.devices)
+    }
+
+    /// The GPUs that the next sample might show as idle.
+    fn possibly_free(&self, now: Timestamp) -> u32 {
+        if self.is_fresh(now) { self.free | self.released.0 } else { GPU_BITS }
+    }
+
+    fn is_fresh(&self, now: Timestamp) -> bool {
+        self.sampled.is_some_and(|sampled| now.since(sampled) <= SAMPLE_AGE_MAX)
+    }
+
+    fn can_grant(&self, now: Timestamp) -> bool {
+        self.grace_ends.max(self.late_holder_until) <= now && self.is_fresh(now)
+    }
+}
+
+impl Grant {
+    fn is_held_by(&self, uid: u32) -> bool {
+        self.holder.as_ref().is_some_and(|holder| holder.owner.uid == uid)
+    }
+}
+
+/// Picks exactly `count` of `bits`, if there are enough.
+fn pick(bits: u32, count: u8) -> Option<u32> {
+    (count > 0 && bits.count_ones() >= u32::from(count)).then(|| lowest(bits, count))
+}

@@ -1,0 +1,236 @@
+//! The client side of a reservation: which hosts to ask, what their answers mean and when to ask again.
+//!
+//! The caller works in rounds. It calls [`Waiter::ask`] for one host after another and repeats each claim until
+//! [`Waiter::interpret`] gives a verdict. If the round brings too little, [`Waiter::end_round`] says how to continue.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::model::reservation::{AHEAD, RequestId, SETTLING};
+use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
+
+/// Number of hosts at which a request queues.
+pub const QUEUES_MAX: usize = 16;
+
+/// A host that is silent for this long is skipped until the next round.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The same for a request that needs several answers in one round, where one late answer wastes all the others.
+const JOINT_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time between rounds, and the shorter time used while a host is settling.
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+const SETTLING_PAUSE: Duration = Duration::from_millis(100);
+
+/// How long a request that does not queue keeps trying: after a refusal (the user's previous job may just be releasing its
+/// GPU), after silence, and while a host is settling (a cold driver takes many seconds to answer).
+const REFUSED_PATIENCE: Duration = Duration::from_millis(300);
+const SILENT_PATIENCE: Duration = Duration::from_secs(3);
+const SETTLING_PATIENCE: Duration = Duration::from_secs(20);
+
+/// How long a request queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Patience {
+    /// It does not queue.
+    None,
+    /// Up to this long.
+    For(Duration),
+    /// Without a limit.
+    Forever,
+}
+
+/// The result of asking one host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// These GPUs are reserved. The mask is empty for a request without GPUs.
+    Granted(u32),
+    /// An older daemon declined to reserve anything.
+    Unreserved,
+    /// The job must not start on this host now.
+    Blocked(Obstacle),
+}
+
+/// Why a host granted nothing, from the most to the least promising reason.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// The host is sampling its GPUs or has just restarted.
+    Settling,
+    /// Too little is free, and this many requests are ahead.
+    Queued(u32),
+    /// No answer arrived.
+    Silent,
+}
+
+/// The state of one command's request.
+#[derive(Clone, Debug)]
+pub struct Waiter {
+    id: RequestId,
+    count: u8,
+    patience: Patience,
+    started: Timestamp,
+    asked: Timestamp,
+    /// The current attempt at every host asked so far.
+    attempts: BTreeMap<NodeId, u16>,
+    /// The claims that have not been cancelled.
+    open: BTreeMap<NodeId, Claim>,
+    /// The obstacles met in this round.
+    obstacles: Vec<(Obstacle, NodeId)>,
+    /// The end of the last round in which no host was settling.
+    settled: Timestamp,
+    answer_timeout: Duration,
+}
+
+impl Waiter {
+    /// Starts a request for `count` devices per host.
+    #[must_use]
+    pub fn new(now: Timestamp, id: RequestId, count: u8, patience: Patience) -> Self {
+        let (attempts, open) = (BTreeMap::new(), BTreeMap::new());
+        Self {
+            id,
+            count,
+            patience,
+            started: now,
+            asked: now,
+            settled: now,
+            attempts,
+            open,
+            obstacles: Vec::new(),
+            answer_timeout: ANSWER_TIMEOUT,
+        }
+    }
+
+    /// Gives slow hosts more time to answer from now on.
+    pub fn wait_for_slow_hosts(&mut self) {
+        self.answer_timeout = JOINT_ANSWER_TIMEOUT;
+    }
+
+    /// Chooses the busy hosts to queue at. Hosts that already have the claim come first, so that positions survive
+    /// changes in the ranking.
+    #[must_use]
+    pub fn shortlist(&self, mut ranked: Vec<NodeId>) -> Vec<NodeId> {
+        ranked.sort_by_key(|host| !self.open.contains_key(host));
+        ranked.truncate(QUEUES_MAX);
+        ranked
+    }
+
+    /// Returns the claim to send to `host`.
+    pub fn ask(&mut self, now: Timestamp, host: NodeId, fitting: u32) -> Claim {
+        let request = RequestId { attempt: *self.attempts.entry(host).or_default(), ..self.id }.encode();
+        let claim = Claim { request, fitting, count: self.count, waits: self.patience != Patience::None };
+        self.asked = now;
+        self.open.insert(host, claim);
+        claim
+    }
+
+    /// Interprets the answer to the last claim; pass `None` for silence or an error. Returns `None` to have it repeated.
+    pub fn interpret(&mut self, now: Timestamp, host: NodeId, answer: Option<ClaimAnswer>) -> Option<Verdict> {
+        let obstacle = match answer {
+            Some(ClaimAnswer::Given(devices)) if devices.count_ones() == u32::from(self.count) => {
+                return Some(Verdict::Granted(devices & !Claim::PLACE));
+            }
+            Some(ClaimAnswer::Open) => return Some(Verdict::Unreserved),
+            Some(ClaimAnswer::NotNow(flags)) if flags & SETTLING != 0 => Obstacle::Settling,
+            Some(ClaimAnswer::NotNow(flags)) => Obstacle::Queued(flags & AHEAD),
+            Some(ClaimAnswer::Given(_)) | None if now.since(self.asked) < self.answer_timeout => return None,
+            Some(ClaimAnswer::Given(_)) | None => Obstacle::Silent,
+        };
+        self.obstacles.push((obstacle, host));
+        Some(Verdict::Blocked(obstacle))
+    }
+
+    /// Returns the cancellations to send to the hosts that `is_meant` selects.
+    pub fn cancel(&mut self, keep_position: bool, is_meant: impl Fn(NodeId) -> bool) -> Vec<(NodeId, Claim)> {
+        let mut cancelled = Vec::new();
+        self.open.retain(|host, claim| {
+            if is_meant(*host) {
+                cancelled.push((*host, Claim { waits: keep_position, ..claim.given_up() }));
+                self.attempts.entry(*host).and_modify(|attempt| *attempt = attempt.wrapping_add(1));
+            }
+            !is_meant(*host)
+        });
+        cancelled
+    }
+
+    /// The most promising host of this round.
+    #[must_use]
+    pub fn best_prospect(&self) -> Option<(Obstacle, NodeId)> {
+        self.obstacles.iter().copied().min()
+    }
+
+    /// Ends an unsuccessful round. Returns the pause before the next one, or `None` if the time is up.
+    pub fn end_round(&mut self, now: Timestamp) -> Option<Duration> {
+        let is_settling = matches!(self.best_prospect(), Some((Obstacle::Settling, _)));
+        let unqueued_limit = self.obstacles.drain(..).map(|(obstacle, _)| match obstacle {
+            Obstacle::Settling => SETTLING_PATIENCE,
+            Obstacle::Queued(_) => REFUSED_PATIENCE,
+            Obstacle::Silent => SILENT_PATIENCE,
+        });
+        let unqueued_limit = unqueued_limit.max().unwrap_or_default();
+        if !is_settling {
+            self.settled = now;
+        }
+        // A host whose sensor has stopped is settling for ever, and must not be polled at the fast rate.
+        let pause =
+            if is_settling && now.since(self.settled) < SETTLING_PATIENCE { SETTLING_PAUSE } else { ROUND_PAUSE };
+        let (limit, pause) = match self.patience {
+            Patience::None => (unqueued_limit, SETTLING_PAUSE),
+            // A short wait must not fail where no wait would succeed.
+            Patience::For(limit) if is_settling => (limit.max(SETTLING_PATIENCE), pause),
+            Patience::For(limit) => (limit, pause),
+            Patience::Forever => (Duration::MAX, pause),
+        };
+        let left = limit.saturating_sub(now.since(self.started));
+        (!left.is_zero()).then(|| left.min(pause))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOST: NodeId = NodeId::from_u64(99);
+
+    fn at(seconds: i64) -> Timestamp {
+        Timestamp::from_micros(seconds * 1_000_000)
+    }
+
+    fn waiter(patience: Patience) -> Waiter {
+        Waiter::new(at(0), RequestId { expects_holder: true, waiter: 5, attempt: 0 }, 1, patience)
+    }
+
+    #[test]
+    fn silence_and_empty_grants_block() {
+        for answer in [None, Some(ClaimAnswer::Given(0))] {
+            let mut waiter = waiter(Patience::None);
+            waiter.ask(at(0), HOST, 1);
+            assert_eq!(waiter.interpret(at(0), HOST, answer), None);
+            assert_eq!(waiter.interpret(at(1), HOST, answer), Some(Verdict::Blocked(Obstacle::Silent)));
+        }
+    }
+
+    #[test]
+    fn rides_out_a_sample_without_queueing() {
+        for (flags, second, retries) in [(SETTLING, 10, true), (SETTLING, 20, false), (0, 1, false)] {
+            let mut waiter = waiter(Patience::None);
+            waiter.interpret(at(second), HOST, Some(ClaimAnswer::NotNow(flags)));
+            assert_eq!(waiter.end_round(at(second)).is_some(), retries);
+        }
+    }
+
+    #[test]
+    fn attempts_are_numbered() {
+        let mut waiter = waiter(Patience::Forever);
+        let first = waiter.ask(at(0), HOST, 1);
+        assert_eq!(waiter.ask(at(1), HOST, 1), first);
+        assert_eq!(waiter.cancel(false, |_| true), [(HOST, first.given_up())]);
+        assert_ne!(waiter.ask(at(2), HOST, 1).request, first.request);
+    }
+
+    #[test]
+    fn stays_queued_when_the_ranking_changes() {
+        let mut waiter = waiter(Patience::Forever);
+        waiter.ask(at(0), HOST, 1);
+        let shortlist = waiter.shortlist((0..100).map(NodeId::from_u64).collect());
+        assert!(shortlist.contains(&HOST) && shortlist.len() == QUEUES_MAX);
+    }
+}

@@ -1,0 +1,381 @@
+//! Reads the CPU and memory limits of a container or of login sessions, from cgroups version 1 and 2.
+//!
+//! The limits of the daemon's own service are ignored, because they do not apply to other processes. A missing or
+//! unreadable limit counts as no limit (docs/internals/failures.md).
+
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use procfs::process::MountInfo;
+use procfs::{FromRead, ProcessCGroups};
+
+use super::machine::{Slice, ThisMachine, ascii};
+use super::mounts::{MountTable, MountWatch};
+use super::source::{ReadContext, Source};
+use crate::model::Timestamp;
+
+/// Under a memory limit, usage is read for every sample, but the limits themselves at most this often.
+const SETTINGS_PERIOD: Duration = Duration::from_secs(5);
+
+/// Version 1 reports "no limit" as a number just below 2^63.
+const UNLIMITED_BYTES: u64 = 1 << 62;
+
+/// Resource limits; `None` means unlimited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Limits {
+    /// CPUs, rounded up.
+    pub cores: Option<u32>,
+    /// Memory in KiB.
+    pub memory_kib: Option<u64>,
+    /// Unused memory in KiB. Caches count as available, as in `MemAvailable`.
+    pub memory_available_kib: Option<u64>,
+}
+
+impl Limits {
+    fn and(self, other: Self) -> Self {
+        fn least<T: Ord>(a: Option<T>, b: Option<T>) -> Option<T> {
+            match (a, b) {
+                (Some(a), Some(b)) => Some(a.min(b)),
+                (a, b) => a.or(b),
+            }
+        }
+        Self {
+            cores: least(self.cores, other.cores),
+            memory_kib: least(self.memory_kib, other.memory_kib),
+            memory_available_kib: least(self.memory_available_kib, other.memory_available_kib),
+        }
+    }
+}
+
+/// The cgroups whose limits apply to users' jobs.
+#[derive(Debug)]
+pub(super) struct Cgroups {
+    membership: Source,
+    /// The `mountinfo` of a stand-in for `/proc`.
+    stand_in_mounts: Option<MountWatch>,
+    /// The membership and mounts from which `controllers` was derived.
+    discovered_from: (String, MountTable),
+    controllers: Vec<Controller>,
+    configured: Limits,
+    configured_at: Option<Timestamp>,
+}
+
+impl Cgroups {
+    pub fn new(machine: &ThisMachine) -> Self {
+        Self {
+            membership: Source::optional(machine.proc.join("self/cgroup")),
+            stand_in_mounts: (!machine.is_real).then(|| MountWatch::new(machine.proc.join("self/mountinfo"))),
+            discovered_from: Default::default(),
+            controllers: Vec::new(),
+            configured: Limits::default(),
+            configured_at: None,
+        }
+    }
+
+    /// Whether available memory depends on the usage of a cgroup.
+    pub fn limits_memory(&self) -> bool {
+        self.configured.memory_kib.is_some()
+    }
+
+    /// The tightest of all limits.
+    pub fn read(&mut self, machine: &ThisMachine, cx: &ReadContext<'_>) -> Limits {
+        if self.configured_at.is_none_or(|then| cx.now.since(then) >= SETTINGS_PERIOD) {
+            self.discover(machine, cx);
+            let limits = self.controllers.iter_mut().map(|controller| controller.read_limit(cx));
+            self.configured = limits.fold(Limits::default(), Limits::and);
+            self.configured_at = Some(cx.now);
+        }
+        let available = self.controllers.iter_mut().filter_map(|controller| controller.available_kib(cx));
+        Limits { memory_available_kib: available.min(), ..self.configured }
+    }
+
+    /// Finds the controllers again if this process has moved or the mounts have changed.
+    fn discover(&mut self, machine: &ThisMachine, cx: &ReadContext<'_>) {
+        let Some(membership) = self.membership.text(cx) else { return };
+        let mounts = self.stand_in_mounts.as_mut().map_or_else(|| cx.mounts.clone(), |watch| watch.read(machine, cx));
+        let current = (membership, mounts);
+        if current == self.discovered_from {
+            return;
+        }
+        self.discovered_from = current;
+        self.controllers.clear();
+        let (membership, mounts) = &self.discovered_from;
+        let Ok(own) = ProcessCGroups::from_read(membership.as_bytes()) else { return };
+        for tree in mounts.cgroup_lines().filter_map(|line| Hierarchy::of(&ascii(line.to_vec()), &own)) {
+            for group in tree.groups(machine.slice) {
+                self.controllers
+                    .extend(tree.controllers.iter().filter_map(|name| Controller::new(tree.version, name, &group)));
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum CgroupVersion {
+    One,
+    Two,
+}
+
+/// A mounted cgroup hierarchy.
+struct Hierarchy {
+    version: CgroupVersion,
+    mount_point: PathBuf,
+    /// The controllers that may be attached to it.
+    controllers: Vec<&'static str>,
+    /// The cgroup of this process, relative to the mount point.
+    own: String,
+}
+
+impl Hierarchy {
+    /// Parses a line of `mountinfo`. `None` unless it is a cgroup mount that contains this process.
+    fn of(line: &str, own: &ProcessCGroups) -> Option<Self> {
+        let mount = MountInfo::from_line(line).ok()?;
+        let version = match mount.fs_type.as_str() {
+            "cgroup" => CgroupVersion::One,
+            "cgroup2" => CgroupVersion::Two,
+            _ => return None,
+        };
+        // A controller is attached to one hierarchy only.
+        let is_attached = |name: &&str| match version {
+            CgroupVersion::One => mount.super_options.contains_key(*name),
+            CgroupVersion::Two => !own.0.iter().flat_map(|group| &group.controllers).any(|taken| taken == name),
+        };
+        let controllers = ["cpu", "cpuset", "memory"].into_iter().filter(is_attached).collect();
+        let own = own.0.iter().find(|group| match version {
+            CgroupVersion::One => group.controllers.iter().any(|name| mount.super_options.contains_key(name)),
+            CgroupVersion::Two => group.hierarchy == 0,
+        })?;
+        let own = own.pathname.strip_prefix(mount.root.trim_end_matches('/'))?;
+        (own.is_empty() || own.starts_with('/')).then(|| Self {
+            version,
+            controllers,
+            mount_point: mount.mount_point,
+            own: own.to_owned(),
+        })
+    }
+
+    /// The groups whose limits count: the root, `user.slice` (where every login lands), and for a private daemon its
+    /// user's slice.
+    fn groups(&self, slice: Slice) -> Vec<PathBuf> {
+        let mut groups = vec![self.mount_point.clone()];
+        if slice == Slice::Host {
+            groups.push(self.mount_point.join("user.slice"));
+        }
+        let mut parts = self.own.split('/').skip(1);
+        if let (Slice::User, Some(users @ "user.slice"), Some(user)) = (slice, parts.next(), parts.next()) {
+            let users = self.mount_point.join(users);
+            if user.starts_with("user-") && user.ends_with(".slice") {
+                groups.push(users.join(user));
+            }
+            groups.push(users);
+        }
+        groups
+    }
+}
+
+/// The files of one controller in one cgroup.
+#[derive(Debug)]
+enum Controller {
+    CpuV1 { quota: Source, period: Source },
+    CpuV2(Source),
+    Cpuset(Source),
+    Memory { limits: Vec<Source>, limit: Option<u64>, usage: Source, stat: Source, caches: &'static [&'static str] },
+}
+
+impl Controller {
+    fn new(version: CgroupVersion, name: &str, group: &Path) -> Option<Self> {
+        let file = |name: &str| Source::optional(group.join(name));
+        let memory = |limits: &[&str], usage: &str, caches: &'static [&'static str]| Self::Memory {
+            limits: limits.iter().copied().map(file).collect(),
+            limit: None,
+            usage: file(usage),
+            stat: file("memory.stat"),
+            caches,
+        };
+        Some(match (version, name) {
+            (CgroupVersion::One, "cpu") => {
+                Self::CpuV1 { quota: file("cpu.cfs_quota_us"), period: file("cpu.cfs_period_us") }
+            }
+            (CgroupVersion::Two, "cpu") => Self::CpuV2(file("cpu.max")),
+            (CgroupVersion::One, "cpuset") => Self::Cpuset(file("cpuset.effective_cpus")),
+            (CgroupVersion::Two, "cpuset") => Self::Cpuset(file("cpuset.cpus.effective")),
+            (CgroupVersion::One, "memory") => memory(
+                &["memory.limit_in_bytes"],
+                "memory.usage_in_bytes",
+                &["total_inactive_file ", "total_active_file "],
+            ),
+            // Above memory.high the kernel throttles a job so hard that the memory is of no use.
+            (CgroupVersion::Two, "memory") => memory(
+                &["memory.max", "memory.high"],
+                "memory.current",
+                &["inactive_file ", "active_file ", "slab_reclaimable "],
+            ),
+            _ => return None,
+        })
+    }
+
+    fn read_limit(&mut self, cx: &ReadContext<'_>) -> Limits {
+        let cores = match self {
+            Self::CpuV1 { quota, period } => quota.number(cx).and_then(|quota| whole_cores(quota, period.number(cx)?)),
+            Self::CpuV2(max) => max.text(cx).and_then(|text| {
+                let (quota, period) = text.trim().split_once(' ')?;
+                whole_cores(quota.parse().ok()?, period.parse().ok()?)
+            }),
+            Self::Cpuset(cpus) => cpus.text(cx).and_then(|list| count_processors(&list)),
+            Self::Memory { limits, limit, .. } => {
+                *limit =
+                    limits.iter_mut().filter_map(|file| file.number(cx)).min().filter(|bytes| *bytes < UNLIMITED_BYTES);
+                return Limits { memory_kib: limit.map(|bytes| bytes >> 10), ..Limits::default() };
+            }
+        };
+        Limits { cores, ..Limits::default() }
+    }
+
+    /// The memory left under this controller's limit, if it has one.
+    fn available_kib(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
+        let Self::Memory { limit: Some(limit), usage, stat, caches, .. } = self else { return None };
+        let usage = usage.number(cx)?;
+        let statistics = stat.text(cx).unwrap_or_default();
+        let cached = statistics
+            .lines()
+            .filter_map(|line| caches.iter().find_map(|name| line.strip_prefix(name)))
+            .filter_map(|number| number.trim().parse().ok())
+            .fold(0, u64::saturating_add);
+        Some(limit.saturating_sub(usage.saturating_sub(cached)) >> 10)
+    }
+}
+
+fn whole_cores(quota: u64, period: u64) -> Option<u32> {
+    let cores = (period > 0).then(|| quota.div_ceil(period))?;
+    u32::try_from(cores.max(1)).ok()
+}
+
+/// Counts the CPUs in a list like `0-3,7`. `None` if the list is empty or invalid.
+pub(super) fn count_processors(list: &str) -> Option<u32> {
+    let add = |sum: u32, range: &RangeInclusive<u32>| sum.checked_add(range.end() - range.start())?.checked_add(1);
+    processor_ranges(list)?.iter().try_fold(0, add)
+}
+
+/// Parses a CPU list like `0-3,7`.
+pub(super) fn processor_ranges(list: &str) -> Option<Vec<RangeInclusive<u32>>> {
+    let range = |part: &str| {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        Some(first.parse::<u32>().ok()?..=last.parse().ok()?).filter(|range| !range.is_empty())
+    };
+    list.trim().split(',').map(range).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::sensors::tests::at;
+
+    /// Checks the limits found in a stand-in tree.
+    #[track_caller]
+    fn check_limits(own: &str, mounts: &[&str], slice: Slice, files: &[(&str, &str)], expected: Limits) {
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path().to_str().unwrap();
+        let write = |name: &str, text: &str| {
+            let path = folder.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        };
+        write("proc/self/cgroup", own);
+        write("proc/self/mountinfo", &mounts.join("\n").replace("ROOT", root));
+        files.iter().for_each(|(name, text)| write(name, text));
+        let machine = ThisMachine::at(&folder.path().join("proc"), slice);
+        assert_eq!(at(0, |cx| Cgroups::new(&machine).read(&machine, cx)), expected);
+    }
+
+    const TWO: &str = "30 23 0:26 / ROOT/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate";
+
+    #[test]
+    fn a_container_of_version_2_limits_cores_and_memory() {
+        check_limits(
+            "0::/\n",
+            &["22 1 8:1 / / rw - ext4 /dev/sda1 rw", TWO],
+            Slice::Host,
+            &[
+                ("cgroup/cpu.max", "150000 100000\n"),
+                ("cgroup/cpuset.cpus.effective", "0-3,8\n"),
+                ("cgroup/memory.max", "1073741824\n"),
+                ("cgroup/memory.current", "536870912\n"),
+                ("cgroup/memory.stat", "anon 1\ninactive_file 134217728\nactive_file 0\nslab_reclaimable 0\n"),
+            ],
+            Limits { cores: Some(2), memory_kib: Some(1 << 20), memory_available_kib: Some(640 << 10) },
+        );
+    }
+
+    #[test]
+    fn a_container_of_version_1_limits_cores_and_memory() {
+        let mount = |name: &str| format!("30 23 0:26 /docker/ab ROOT/{name} ro - cgroup cgroup rw,{name}");
+        check_limits(
+            "5:memory:/docker/ab\n4:cpu,cpuacct:/docker/ab\n",
+            &[&mount("memory"), &mount("cpu")],
+            Slice::Host,
+            &[
+                ("cpu/cpu.cfs_quota_us", "400000"),
+                ("cpu/cpu.cfs_period_us", "100000"),
+                ("memory/memory.limit_in_bytes", "2147483648"),
+            ],
+            Limits { cores: Some(4), memory_kib: Some(2 << 20), memory_available_kib: None },
+        );
+    }
+
+    #[test]
+    fn the_limits_of_the_daemons_own_service_never_count() {
+        check_limits(
+            "0::/system.slice/peermon.service\n",
+            &[TWO],
+            Slice::User,
+            &[
+                ("cgroup/system.slice/memory.max", "1024"),
+                ("cgroup/system.slice/peermon.service/memory.max", "1024"),
+                ("cgroup/system.slice/peermon.service/cpu.max", "1 100000"),
+            ],
+            Limits::default(),
+        );
+    }
+
+    #[test]
+    fn the_users_slice_counts_for_a_private_daemon_alone() {
+        let own = "0::/user.slice/user-7.slice/user@7.service/app.slice/peermon.service\n";
+        let files = [
+            ("cgroup/user.slice/user-7.slice/memory.max", "1048576"),
+            ("cgroup/user.slice/user-7.slice/user@7.service/memory.max", "1024"),
+        ];
+        let expected = Limits { memory_kib: Some(1024), ..Limits::default() };
+        check_limits(own, &[TWO], Slice::User, &files, expected);
+        check_limits(own, &[TWO], Slice::Host, &files, Limits::default());
+    }
+
+    #[test]
+    fn login_limits_count_for_the_system_daemon() {
+        let files = [
+            ("cgroup/user.slice/memory.max", "10240"),
+            ("cgroup/user.slice/memory.high", "6144"),
+            ("cgroup/user.slice/memory.current", "1024"),
+            ("cgroup/user.slice/cpu.max", "400000 100000"),
+        ];
+        let expected = Limits { cores: Some(4), memory_kib: Some(6), memory_available_kib: Some(5) };
+        check_limits("0::/system.slice/peermon.service\n", &[TWO], Slice::Host, &files, expected);
+    }
+
+    #[test]
+    fn a_limit_that_is_absent_or_odd_is_no_limit() {
+        let files = [("cgroup/cpu.max", "max 100000\n"), ("cgroup/memory.max", "max\n")];
+        check_limits("0::/\n", &[TWO], Slice::Host, &files, Limits::default());
+        let files = [("cgroup/cpu.max", "1 0"), ("cgroup/memory.max", "lots"), ("cgroup/cpuset.cpus.effective", "3-1")];
+        check_limits("0::/\n", &[TWO], Slice::Host, &files, Limits::default());
+        check_limits("nonsense", &[TWO, "more nonsense"], Slice::Host, &files, Limits::default());
+    }
+
+    #[test]
+    fn a_bind_mount_of_somebody_elses_groups_does_not_count() {
+        let mount = "30 23 0:26 /machine.slice/x ROOT/cgroup rw - cgroup2 cgroup2 rw";
+        check_limits("0::/\n", &[mount], Slice::Host, &[("cgroup/memory.max", "1024")], Limits::default());
+    }
+}

@@ -1,0 +1,121 @@
+//! AMD GPUs, read from amdgpu's sysfs files (Documentation/gpu/amdgpu in the kernel).
+
+use std::path::{Path, PathBuf};
+
+use super::idle::{Activity, Graphics};
+use super::{FreeRule, asleep, entries, is_asleep, kfd, read_number, read_text};
+use crate::facts::{Gpu, GpuUnusable, GpuVendor};
+use crate::sensors::machine::{ThisMachine, read};
+
+const PCI_VENDOR: u64 = 0x1002;
+
+/// Without a process list, this much utilisation is taken for a job.
+const BUSY_PERCENT: u8 = 10;
+
+pub(super) fn is_card(card: &Path) -> bool {
+    read_number(&card.join("device/vendor")) == Some(PCI_VENDOR) && card.join("device/mem_info_vram_total").exists()
+}
+
+pub(super) fn is_discrete(card: &Path) -> bool {
+    is_card(card) && !is_integrated(&card.join("device"))
+}
+
+/// sysfs has no APU flag, and the firmware sets the size of an APU's "VRAM". But the driver reports a memory vendor,
+/// memory load, PCIe counters or a product name only for cards.
+fn is_integrated(device: &Path) -> bool {
+    let is_board = ["mem_busy_percent", "pcie_bw"].iter().any(|file| device.join(file).exists())
+        || read_text(&device.join("mem_info_vram_vendor")).is_some_and(|vendor| vendor != "unknown")
+        || read_text(&device.join("product_name")).is_some();
+    !is_board && device.join("mem_info_gtt_total").exists()
+}
+
+/// The AMD GPUs among `cards`, each at the position of its ROCm device number.
+pub(super) fn read_all(machine: &ThisMachine, cards: &[PathBuf], rule: FreeRule, use_integrated: bool) -> Vec<Gpu> {
+    let cards: Vec<&Path> = cards.iter().map(PathBuf::as_path).filter(|card| is_card(card)).collect();
+    let nodes = kfd::nodes(machine);
+    let node_cards: Vec<Option<&Path>> = nodes.iter().map(|node| node.card(&cards)).collect();
+    let read_one = |card: &Path, node: Option<&kfd::Node>| {
+        let gpu = named(model(machine, &card.join("device")));
+        if !use_integrated && !is_discrete(card) {
+            gpu.into_unusable(GpuUnusable::Integrated)
+        } else if node.is_none() && !nodes.is_empty() {
+            gpu.into_unusable(GpuUnusable::ComputeDisabled)
+        } else {
+            let partitions = node_cards.iter().filter(|other| **other == Some(card)).count().max(1);
+            measure(machine, card, node, partitions as u64, gpu, rule)
+        }
+    };
+    let mut list = Vec::new();
+    for (node, card) in nodes.iter().zip(&node_cards) {
+        list.push(match card {
+            Some(card) => read_one(card, Some(node)),
+            None => named("AMD GPU".to_owned()),
+        });
+    }
+    list.extend(cards.iter().filter(|card| !node_cards.contains(&Some(**card))).map(|card| read_one(card, None)));
+    while list.last().is_some_and(|gpu| gpu.unusable == Some(GpuUnusable::Integrated)) {
+        list.pop();
+    }
+    list
+}
+
+fn named(model: String) -> Gpu {
+    Gpu { model, vendor: GpuVendor::Amd, ..Gpu::default() }
+}
+
+fn measure(
+    machine: &ThisMachine,
+    card: &Path,
+    node: Option<&kfd::Node>,
+    partitions: u64,
+    mut gpu: Gpu,
+    rule: FreeRule,
+) -> Gpu {
+    let device = card.join("device");
+    // An APU also computes in system memory (GTT).
+    let pools: &[&str] = if is_integrated(&device) { &["vram", "gtt"] } else { &["vram"] };
+    let memory = |what: &str| {
+        pools.iter().try_fold(0_u64, |sum, pool| {
+            sum.checked_add(read_number(&device.join(format!("mem_info_{pool}_{what}")))? / partitions)
+        })
+    };
+    // Reading the size does not wake the card.
+    gpu.memory_total_bytes = memory("total");
+    if is_asleep(&device) {
+        return asleep(gpu);
+    }
+    let has_display =
+        entries(card).any(|connector| read_text(&connector.join("enabled")).as_deref() == Some("enabled"));
+    let activity = Activity {
+        compute: node.and_then(|node| node.processes(machine)),
+        graphics: if has_display { Graphics::Desktop } else { Graphics::Unlisted },
+        used_bytes: memory("used"),
+        is_exclusive: false,
+    };
+    gpu.memory_free_bytes =
+        gpu.memory_total_bytes.zip(activity.used_bytes).map(|(total, used)| total.saturating_sub(used));
+    gpu.utilization_percent = read_number(&device.join("gpu_busy_percent")).and_then(|busy| u8::try_from(busy).ok());
+    gpu.temperature_celsius = entries(&device.join("hwmon"))
+        .find_map(|hwmon| u8::try_from(read_number(&hwmon.join("temp1_input"))? / 1_000).ok());
+    let mut gpu = rule.apply(machine, gpu, &activity);
+    if activity.compute.is_none() && gpu.utilization_percent.is_some_and(|percent| percent >= BUSY_PERCENT) {
+        gpu.free = Some(false);
+    }
+    gpu
+}
+
+/// The product name from the card or from libdrm's table, or else the PCI device id.
+fn model(machine: &ThisMachine, device: &Path) -> String {
+    let id = |file: &str| Some(read_text(&device.join(file))?.trim_start_matches("0x").to_ascii_uppercase());
+    let (number, revision) = (id("device").unwrap_or_default(), id("revision").unwrap_or_default());
+    // A line is: 7448, 00, AMD Radeon Pro W7900
+    let name = |line: &str| {
+        let mut columns = line.splitn(3, ',').map(str::trim);
+        let is_match =
+            columns.next()? == number && u8::from_str_radix(columns.next()?, 16) == u8::from_str_radix(&revision, 16);
+        is_match.then(|| columns.next()).flatten().map(str::to_owned)
+    };
+    let from_table = || read(&machine.share.join("libdrm/amdgpu.ids"))?.lines().find_map(name);
+    let full = read_text(&device.join("product_name")).or_else(from_table);
+    full.map_or_else(|| format!("AMD {number}"), |full| full.trim_start_matches("AMD ").to_owned())
+}

@@ -1,0 +1,100 @@
+//! Decides whether a GPU is free.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+use crate::facts::Gpu;
+use crate::os::process::processes::user_name;
+use crate::sensors::machine::ThisMachine;
+
+/// Graphics processes that hold more than this are an application, not just a desktop.
+const DESKTOP_BYTES_MAX: u64 = 2 << 30;
+
+/// What a desktop is assumed to hold if the driver does not attribute memory to processes.
+const DESKTOP_BYTES_ASSUMED: u64 = 1 << 30;
+
+/// Scrolling and video playback stay below this utilisation; a renderer or a game does not.
+const RENDERING_PERCENT: u8 = 50;
+
+/// With less memory in use nothing renders, and a high utilisation is a stale sample of a job that just ended.
+const RENDERING_BYTES_MIN: u64 = 128 << 20;
+
+/// The limits up to which a GPU counts as free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FreeRule {
+    /// The share of memory in use, apart from a desktop's.
+    pub memory_percent: u8,
+    /// The number of compute processes.
+    pub processes: u32,
+}
+
+impl Default for FreeRule {
+    fn default() -> Self {
+        Self { memory_percent: 10, processes: 0 }
+    }
+}
+
+/// What a driver reports about the use of one GPU.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Activity {
+    /// The ids of its compute processes.
+    pub compute: Option<Vec<u32>>,
+    pub graphics: Graphics,
+    /// Allocated memory, without what the driver keeps for itself.
+    pub used_bytes: Option<u64>,
+    /// Whether the compute mode allows only one process.
+    pub is_exclusive: bool,
+}
+
+/// What is known about graphics processes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Graphics {
+    /// There are none.
+    Absent,
+    /// They hold this many bytes.
+    Holding(u64),
+    /// There may be a desktop of unknown size.
+    Desktop,
+    /// There is no sign of a desktop, but something may render off screen.
+    #[default]
+    Unlisted,
+}
+
+impl FreeRule {
+    /// Completes `gpu` with its users and whether it is free.
+    pub(super) fn apply(self, machine: &ThisMachine, mut gpu: Gpu, activity: &Activity) -> Gpu {
+        if let Some(pids) = &activity.compute {
+            let owner = |pid: &u32| fs::metadata(machine.proc.join(pid.to_string())).ok().map(|process| process.uid());
+            let owners: BTreeSet<u32> = pids.iter().filter_map(owner).collect();
+            // In a container the driver lists the host's process ids, whose owners cannot be looked up.
+            gpu.users = (pids.is_empty() || !owners.is_empty()).then(|| u8::try_from(owners.len()).unwrap_or(u8::MAX));
+            gpu.user_names = owners.into_iter().map(user_name).collect();
+            gpu.closed = activity.is_exclusive && !pids.is_empty();
+        }
+        gpu.free = self.is_free(&gpu, activity);
+        gpu
+    }
+
+    fn is_free(self, gpu: &Gpu, activity: &Activity) -> Option<bool> {
+        let computes = activity.compute.as_ref().map(|pids| pids.len() > self.processes as usize);
+        // Utilisation caused by a tolerated compute process does not count.
+        let renders = activity.graphics != Graphics::Absent
+            && activity.compute.as_ref().is_none_or(Vec::is_empty)
+            && activity.used_bytes.is_none_or(|used| used >= RENDERING_BYTES_MIN)
+            && gpu.utilization_percent.is_some_and(|percent| percent >= RENDERING_PERCENT);
+        if gpu.closed || renders || computes == Some(true) {
+            return Some(false);
+        }
+        if gpu.unified_memory {
+            return computes.map(|computes| !computes);
+        }
+        let (total, used) = gpu.memory_total_bytes.zip(activity.used_bytes)?;
+        let desktop = match activity.graphics {
+            Graphics::Absent | Graphics::Unlisted => 0,
+            Graphics::Holding(bytes) => bytes.min(DESKTOP_BYTES_MAX).min(total / 2),
+            Graphics::Desktop => DESKTOP_BYTES_ASSUMED.min(total / 4),
+        };
+        Some(used.saturating_sub(desktop) <= total / 100 * u64::from(self.memory_percent))
+    }
+}

@@ -1,0 +1,56 @@
+//! KFD, the compute interface of amdgpu. It defines ROCm's device order and lists compute processes.
+
+use std::path::Path;
+
+use super::{entries, numbered, read_number, read_value};
+use crate::sensors::machine::ThisMachine;
+
+const ROOT: &str = "class/kfd/kfd";
+
+/// One ROCm device: a card or a partition of one.
+#[derive(Clone, Debug)]
+pub(super) struct Node {
+    gpu_id: u64,
+    render_minor: Option<u64>,
+    /// The PCI address without the function, which partitions use for their own number.
+    pci_device: Option<String>,
+}
+
+/// The GPU nodes in ROCm's order. Empty if the kernel has no KFD.
+pub(super) fn nodes(machine: &ThisMachine) -> Vec<Node> {
+    let node = |path: &Path| {
+        // CPU nodes have id 0.
+        let gpu_id = read_number(&path.join("gpu_id")).filter(|id| *id != 0)?;
+        let property = |key: &str| read_value(&path.join("properties"), key)?.parse::<u64>().ok();
+        let domain = property("domain ").unwrap_or(0);
+        let pci_device =
+            property("location_id ").map(|id| format!("{domain:04x}:{:02x}:{:02x}.", id >> 8, (id & 0xff) >> 3));
+        Some(Node { gpu_id, render_minor: property("drm_render_minor "), pci_device })
+    };
+    numbered(&machine.sys.join(ROOT).join("topology/nodes"), "").iter().filter_map(|(_, path)| node(path)).collect()
+}
+
+impl Node {
+    /// The DRM card that this node belongs to.
+    pub fn card<'a>(&self, cards: &[&'a Path]) -> Option<&'a Path> {
+        let has_render_node = |card: &&Path| {
+            self.render_minor.is_some_and(|minor| card.join(format!("device/drm/renderD{minor}")).exists())
+        };
+        let has_address = |card: &&Path| {
+            let address = read_value(&card.join("device/uevent"), "PCI_SLOT_NAME=").unwrap_or_default();
+            self.pci_device.as_ref().is_some_and(|device| address.starts_with(device))
+        };
+        cards.iter().copied().find(has_render_node).or_else(|| cards.iter().copied().find(has_address))
+    }
+
+    /// The processes that have memory or a queue on this node, if the kernel lists processes.
+    pub fn processes(&self, machine: &ThisMachine) -> Option<Vec<u32>> {
+        let directory = machine.sys.join(ROOT).join("proc");
+        let uses_node = |process: &Path| {
+            read_number(&process.join(format!("vram_{}", self.gpu_id))).is_some_and(|bytes| bytes > 0)
+                || entries(&process.join("queues")).any(|queue| read_number(&queue.join("gpuid")) == Some(self.gpu_id))
+        };
+        let pids = numbered(&directory, "").into_iter().filter(|(_, path)| uses_node(path)).map(|(pid, _)| pid);
+        directory.is_dir().then(|| pids.collect())
+    }
+}

@@ -1,0 +1,110 @@
+//! Remembers NVIDIA cards between readings.
+//!
+//! The driver reports no size or MIG instances for a suspended or failed card, and may drop a failed card from its
+//! list. Without this memory the later cards would move to other slots while they are reserved.
+
+use super::{asleep, nvidia};
+use crate::facts::{Gpu, GpuUnusable, GpuVendor, Gpus};
+use crate::sensors::machine::ThisMachine;
+
+/// The slots of one physical card. Never empty.
+type Card = Vec<Gpu>;
+
+/// The cards of the previous reading.
+#[derive(Debug, Default)]
+pub struct KnownCards {
+    cards: Vec<Card>,
+    /// The number of cards bound to the driver. A change is a reconfiguration, not a failure.
+    bound: usize,
+}
+
+impl KnownCards {
+    /// Completes a reading with what is known about the cards that could not be queried.
+    pub fn complete(&mut self, machine: &ThisMachine, reading: Gpus) -> Gpus {
+        let bound = nvidia::bound_devices(machine).len();
+        if std::mem::replace(&mut self.bound, bound) != bound {
+            self.cards.clear();
+        }
+        if reading.trouble.is_some() { reading } else { Gpus { trouble: None, list: self.merge(reading.list) } }
+    }
+
+    fn merge(&mut self, list: Vec<Gpu>) -> Vec<Gpu> {
+        let (own, others): (Vec<Gpu>, Vec<Gpu>) = list.into_iter().partition(|gpu| gpu.vendor == GpuVendor::Nvidia);
+        let current: Vec<&[Gpu]> = own.chunk_by(|a, b| a.mig && a.driver_index == b.driver_index).collect();
+        let is_same = |a: &[Gpu], b: &[Gpu]| a[0].card_uuid.is_some() && a[0].card_uuid == b[0].card_uuid;
+        let is_accounted_for = |card: &&[Gpu]| has_failed(card) || self.cards.iter().any(|known| is_same(known, card));
+        self.cards = if current.len() == self.cards.len() {
+            self.cards.iter().zip(current).map(|(known, card)| updated(known, Some(card))).collect()
+        } else if current.len() < self.cards.len() && current.iter().all(is_accounted_for) {
+            let find = |known: &Card| current.iter().copied().find(|card| is_same(known, card));
+            self.cards.iter().map(|known| updated(known, find(known))).collect()
+        } else {
+            current.into_iter().map(<[Gpu]>::to_vec).collect()
+        };
+        [self.cards.concat(), others].concat()
+    }
+}
+
+fn has_failed(card: &[Gpu]) -> bool {
+    card[0].unusable == Some(GpuUnusable::Failed)
+}
+
+fn updated(known: &[Gpu], current: Option<&[Gpu]>) -> Card {
+    let identity = |gpu: &Gpu| Gpu {
+        model: gpu.model.clone(),
+        memory_total_bytes: gpu.memory_total_bytes,
+        mig: gpu.mig,
+        unified_memory: gpu.unified_memory,
+        card_uuid: gpu.card_uuid.clone(),
+        driver_index: current.and_then(|card| card[0].driver_index),
+        ..Gpu::default()
+    };
+    // Suspending a card neither repairs nor enables it.
+    let suspended = |gpu: &Gpu| gpu.unusable.into_iter().fold(asleep(identity(gpu)), Gpu::into_unusable);
+    match current {
+        Some(card) if card[0].asleep => known.iter().map(suspended).collect(),
+        Some(card) if !has_failed(card) => card.to_vec(),
+        Some(_) | None => known.iter().map(|gpu| identity(gpu).into_unusable(GpuUnusable::Failed)).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::facts::GpuState::{self, Failed, Free};
+
+    fn card(index: u8, uuid: &str) -> Gpu {
+        Gpu {
+            memory_total_bytes: Some(40 << 30),
+            free: Some(true),
+            driver_index: Some(index),
+            card_uuid: Some(uuid.to_owned()),
+            ..Gpu::default()
+        }
+    }
+
+    fn states(list: &[Gpu]) -> Vec<GpuState> {
+        list.iter().map(Gpu::state).collect()
+    }
+
+    #[test]
+    fn slots_survive_a_failure() {
+        let instance = Gpu { mig: true, ..card(0, "a") };
+        let healthy = vec![instance.clone(), instance, card(1, "b")];
+        let mut known = KnownCards::default();
+        assert_eq!(known.merge(healthy.clone()), healthy);
+        assert_eq!(states(&known.merge(vec![nvidia::failed(None), card(1, "b")])), [Failed, Failed, Free]);
+        let renumbered = known.merge(vec![card(0, "b")]);
+        assert_eq!((states(&renumbered), renumbered[2].driver_index), (vec![Failed, Failed, Free], Some(0)));
+        assert_eq!(states(&known.merge(Vec::new())), [Failed; 3]);
+        assert_eq!(known.merge(healthy.clone()), healthy);
+    }
+
+    #[test]
+    fn suspended_card_keeps_its_size() {
+        let mut known = KnownCards::default();
+        known.merge(vec![card(0, "a")]);
+        let list = known.merge(vec![asleep(Gpu::default())]);
+        assert_eq!((list[0].asleep, list[0].state(), list[0].memory_total_bytes), (true, Free, Some(40 << 30)));
+    }
+}

@@ -1,0 +1,218 @@
+//! Runs the programs in `facts.d`, which publish an administrator's custom metrics.
+//!
+//! A file runs only if no user but root and the expected owner could have written or replaced it. The check is made on
+//! the open file, and that same open file is executed. It gets no environment, and is limited to 5 s and 4 KiB of
+//! output.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read};
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
+use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+
+use crate::facts::{OwnFact, OwnFactError};
+use crate::model::parse::duration;
+
+/// A program that takes longer is killed with all its children.
+const TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The limit on a program's output.
+const OUTPUT_MAX: usize = 4_096;
+
+/// The default interval, which a line such as `# every: 10s` overrides, and the shortest interval.
+const PAUSE: Duration = Duration::from_secs(60);
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+
+/// How much of the file is searched for that line.
+const HEAD_MAX: u64 = 512;
+
+/// Maximum number of files considered.
+const PROGRAMS_MAX: usize = 64;
+
+/// Endings of the copies that editors and package managers leave behind.
+const BACKUP_SUFFIXES: [&str; 10] =
+    ["~", ".bak", ".orig", ".swp", ".rpmnew", ".rpmsave", ".rpmorig", ".pacnew", ".pacsave", ".apk-new"];
+
+/// The mode bits for writable by others and for executable.
+const WRITABLE: u32 = 0o022;
+const RUNNABLE: u32 = 0o111;
+
+/// A problem with a program or its output.
+#[derive(Debug, thiserror::Error)]
+pub enum ProgramError {
+    /// Another user could have modified the program.
+    #[error("not run because other users can write to {} (chown root, chmod go-w)", .0.display())]
+    Writable(PathBuf),
+    /// The program cannot be opened or started.
+    #[error("cannot start: {0}")]
+    Start(#[from] io::Error),
+    /// The program timed out.
+    #[error("timed out after {} s", TIME_MAX.as_secs())]
+    TooSlow,
+    /// The program exited with an error.
+    #[error("failed ({0})")]
+    Failed(ExitStatus),
+    /// The end of the output was ignored.
+    #[error("output beyond {OUTPUT_MAX} bytes is ignored")]
+    TooLong,
+    /// The output line with this number is invalid.
+    #[error("line {0}: {1}")]
+    Line(usize, OwnFactError),
+}
+
+/// A program that has passed the ownership check.
+#[derive(Debug)]
+pub struct FactProgram {
+    file: OwnedFd,
+    /// Time between runs.
+    pub pause: Duration,
+    /// Set if the `# every:` line is invalid and the default interval applies.
+    pub warning: Option<String>,
+}
+
+/// The result of a successful run.
+#[derive(Debug, Default)]
+pub struct ProgramOutput {
+    /// The valid lines.
+    pub facts: Vec<OwnFact>,
+    /// One error for each invalid line.
+    pub errors: Vec<ProgramError>,
+}
+
+fn is_backup(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.starts_with('#')
+        || [".dpkg-", ".ucf-"].iter().any(|part| name.contains(part))
+        || BACKUP_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
+}
+
+/// The executable files in `folder`, sorted by name, without backup copies.
+#[must_use]
+pub fn list(folder: &Path) -> Vec<PathBuf> {
+    let there = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let is_one = |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & RUNNABLE != 0);
+    let mut files: Vec<PathBuf> = there.filter(is_one).filter(|path| !is_backup(path)).collect();
+    files.sort_unstable();
+    files.truncate(PROGRAMS_MAX);
+    files
+}
+
+impl FactProgram {
+    /// Opens the program at `path` if only root and user `owner` could have written it.
+    pub fn open(path: &Path, owner: u32) -> Result<Self, ProgramError> {
+        let path = fs::canonicalize(path)?;
+        let is_ours = |file: &Metadata| [0, owner].contains(&file.uid()) && file.mode() & WRITABLE == 0;
+        for folder in path.ancestors().skip(1) {
+            if !is_ours(&fs::metadata(folder)?) {
+                return Err(ProgramError::Writable(folder.to_owned()));
+            }
+        }
+        let file = fs::OpenOptions::new().read(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(&path)?;
+        if !is_ours(&file.metadata()?) {
+            return Err(ProgramError::Writable(path));
+        }
+        let pause = pause_of(&file);
+        let warning = pause.is_none().then(|| format!("invalid '# every:' line; running every {} s", PAUSE.as_secs()));
+        Ok(Self { file: file.into(), pause: pause.unwrap_or(PAUSE), warning })
+    }
+
+    /// Runs it, and reads the facts that it prints.
+    pub fn run(&self) -> Result<ProgramOutput, ProgramError> {
+        let (status, mut bytes) = self.execute()?;
+        let mut output = ProgramOutput::default();
+        if bytes.len() > OUTPUT_MAX {
+            // It probably died of the closed pipe.
+            if !status.success() {
+                return Err(ProgramError::TooLong);
+            }
+            bytes.truncate(bytes[..OUTPUT_MAX].iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
+            output.errors.push(ProgramError::TooLong);
+        } else if !status.success() {
+            return Err(ProgramError::Failed(status));
+        }
+        let text = String::from_utf8_lossy(&bytes);
+        let lines = (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim));
+        for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+            match line.parse() {
+                Ok(fact) => output.facts.push(fact),
+                Err(error) => output.errors.push(ProgramError::Line(number, error)),
+            }
+        }
+        Ok(output)
+    }
+
+    /// Runs the program and returns its exit status and output.
+    pub fn run_whole(&self) -> Result<(ExitStatus, String), ProgramError> {
+        self.execute().map(|(status, bytes)| (status, String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
+    /// Reads one byte more than the limit, so that the caller can tell if the output is incomplete.
+    fn execute(&self) -> Result<(ExitStatus, Vec<u8>), ProgramError> {
+        // An interpreter reopens the script through this descriptor.
+        fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::empty())).map_err(io::Error::from)?;
+        let child = Command::new(format!("/proc/self/fd/{}", self.file.as_raw_fd()))
+            .env_clear()
+            .env("PATH", "/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin")
+            .env("LANG", "C.UTF-8")
+            .current_dir("/")
+            .process_group(0)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn();
+        fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).map_err(io::Error::from)?;
+        let mut child = child?;
+        let output = read_within(&mut child, TIME_MAX);
+        // Kill any processes that it left behind.
+        let _ = i32::try_from(child.id()).map(|group| killpg(Pid::from_raw(group), Signal::SIGKILL));
+        let status = child.wait()?;
+        Ok((status, output.ok_or(ProgramError::TooSlow)?))
+    }
+}
+
+/// Collects the output until the program exits. `None` if it times out.
+fn read_within(child: &mut Child, span: Duration) -> Option<Vec<u8>> {
+    let output = child.stdout.take()?;
+    let (sender, read) = mpsc::channel();
+    thread::spawn(move || {
+        let mut bytes = Vec::new();
+        let _ = output.take(OUTPUT_MAX as u64 + 1).read_to_end(&mut bytes);
+        let _ = sender.send(bytes);
+    });
+    let bytes = read.recv_timeout(span).ok()?;
+    // It may keep running after it closes its output.
+    let mut left = span;
+    while child.try_wait().is_ok_and(|status| status.is_none()) {
+        left = left.checked_sub(WAIT_PAUSE)?;
+        thread::sleep(WAIT_PAUSE);
+    }
+    Some(bytes)
+}
+
+/// The polling interval for a program's exit.
+const WAIT_PAUSE: Duration = Duration::from_millis(20);
+
+/// The interval that the program asks for, or the default. `None` if its `# every:` line is invalid.
+fn pause_of(file: &File) -> Option<Duration> {
+    let mut head = Vec::new();
+    // The clone shares the file offset, so rewind it: the program must be read from its start.
+    let _ = file.try_clone().and_then(|mut file| {
+        Read::by_ref(&mut file).take(HEAD_MAX).read_to_end(&mut head)?;
+        io::Seek::rewind(&mut file)
+    });
+    let head = String::from_utf8_lossy(&head).into_owned();
+    let mut comments = head.lines().filter_map(|line| line.strip_prefix('#')?.split_once(':'));
+    let Some((_, text)) = comments.find(|(key, _)| key.trim().eq_ignore_ascii_case("every")) else {
+        return Some(PAUSE);
+    };
+    Some(duration::parse(text).ok()?.max(PAUSE_MIN))
+}

@@ -1,0 +1,224 @@
+//! Reads the same file repeatedly with as few system calls as its file system allows.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read, Seek};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use nix::libc;
+use nix::sys::statfs::{self, fstatfs};
+
+use super::machine::{FILE_MAX, ascii};
+use super::mounts::MountTable;
+use crate::model::Timestamp;
+use crate::os::clock;
+use crate::os::fs::fuse;
+
+/// How long an optional file is assumed to stay missing.
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+
+/// The kernel fills a page with whole records for each read. Records are short, so a read that returns less than half
+/// of this has reached the end, and no second read is needed to confirm it.
+const CHUNK: usize = 4096;
+
+/// File timestamps are coarse, so a file that changed this recently could change again with the same timestamp.
+const SETTLED_SECONDS: u64 = 2;
+
+/// Limits the number of files that stay open between samples. The default allows none.
+#[derive(Debug, Default)]
+pub struct FileBudget {
+    max: usize,
+    /// Each open file holds one clone.
+    permits: Arc<()>,
+}
+
+impl FileBudget {
+    /// Allows `max` open files.
+    #[must_use]
+    pub fn new(max: usize) -> Self {
+        Self { max, permits: Arc::default() }
+    }
+
+    fn permit(&self) -> Option<Arc<()>> {
+        Some(Arc::clone(&self.permits)).filter(|permit| Arc::strong_count(permit) - 1 <= self.max)
+    }
+}
+
+/// The circumstances of one read.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadContext<'a> {
+    /// When the read begins.
+    pub now: Timestamp,
+    /// The latest mount table.
+    pub mounts: &'a MountTable,
+    /// How many files may stay open.
+    pub budget: &'a FileBudget,
+    /// If false, only files that are already open are read.
+    pub may_block: bool,
+}
+
+/// What provides a file's content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Backing {
+    /// procfs, sysfs or cgroupfs, where an open descriptor always yields current data.
+    Kernel,
+    /// A FUSE server such as lxcfs, which may hang.
+    Fuse,
+    /// An ordinary file, which may be replaced at any time.
+    Stored,
+}
+
+/// One file. Its owner must discard it when the mount table changes.
+#[derive(Debug)]
+pub(super) struct Source {
+    path: PathBuf,
+    is_optional: bool,
+    backing: Option<Backing>,
+    kept: Option<(File, Arc<()>)>,
+    missing_since: Option<Timestamp>,
+}
+
+impl Source {
+    /// A file that every host should have. If it is missing, every read tries again.
+    pub fn required(path: PathBuf) -> Self {
+        Self { path, is_optional: false, backing: None, kept: None, missing_since: None }
+    }
+
+    /// A file that many hosts lack. If it is missing, it is tried again after [`RETRY_AFTER`].
+    pub fn optional(path: PathBuf) -> Self {
+        Self { is_optional: true, ..Self::required(path) }
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// `None` unless the last access succeeded.
+    pub fn backing(&self) -> Option<Backing> {
+        self.backing
+    }
+
+    /// The descriptor, if it is kept open.
+    pub fn kept(&self) -> Option<&File> {
+        self.kept.as_ref().map(|(file, _)| file)
+    }
+
+    /// Whether this is an optional file that the host lacks.
+    pub fn is_missing(&self) -> bool {
+        self.missing_since.is_some()
+    }
+
+    /// The current content of a small file.
+    pub fn text(&mut self, cx: &ReadContext<'_>) -> Option<String> {
+        self.read_with(cx, |file| {
+            let (mut bytes, mut chunk) = (Vec::new(), [0; CHUNK]);
+            loop {
+                let len = file.read_at(&mut chunk, bytes.len() as u64)?;
+                bytes.extend_from_slice(&chunk[..len]);
+                if len < CHUNK / 2 || bytes.len() as u64 >= FILE_MAX {
+                    return Ok(ascii(bytes));
+                }
+            }
+        })
+    }
+
+    /// The current content as a number.
+    pub fn number(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
+        self.text(cx)?.trim().parse().ok()
+    }
+
+    /// Folds the lines of a large file, with their line ends, without holding the file in memory.
+    pub fn fold_lines<T: Default>(&mut self, cx: &ReadContext<'_>, add: impl Fn(&mut T, &[u8])) -> Option<T> {
+        self.read_with(cx, |mut file| {
+            file.rewind()?;
+            let mut reader = BufReader::with_capacity(CHUNK, file.take(FILE_MAX));
+            let (mut folded, mut line) = (T::default(), Vec::new());
+            while reader.read_until(b'\n', &mut line)? > 0 {
+                add(&mut folded, &line);
+                line.clear();
+            }
+            Ok(folded)
+        })
+    }
+
+    fn read_with<T>(&mut self, cx: &ReadContext<'_>, read: impl Fn(&File) -> io::Result<T>) -> Option<T> {
+        match self.kept().map(&read) {
+            Some(Ok(value)) => return Some(value),
+            // The cgroup may have been removed and created again.
+            Some(Err(_)) | None => self.kept = None,
+        }
+        if !cx.may_block || self.missing_since.is_some_and(|since| cx.now.since(since) < RETRY_AFTER) {
+            return None;
+        }
+        let result = self.open_and_read(cx, read);
+        let is_lasting = |error: &io::Error| {
+            !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EINTR))
+        };
+        self.missing_since = (self.is_optional && result.as_ref().is_err_and(is_lasting)).then_some(cx.now);
+        result.ok()
+    }
+
+    fn open_and_read<T>(&mut self, cx: &ReadContext<'_>, read: impl Fn(&File) -> io::Result<T>) -> io::Result<T> {
+        let known = self.backing.take().or_else(|| cx.mounts.is_fuse(&self.path).then_some(Backing::Fuse));
+        if known == Some(Backing::Fuse) {
+            fuse::go_first(&self.path);
+        }
+        let file = File::open(&self.path)?;
+        let value = read(&file)?;
+        self.backing = known.or_else(|| backing_of(&file));
+        if self.backing == Some(Backing::Kernel) {
+            // A symbolic link to a kernel file can be replaced like any stored file.
+            self.kept = cx.budget.permit().filter(|_| !self.path.is_symlink()).map(|permit| (file, permit));
+        }
+        Ok(value)
+    }
+}
+
+fn backing_of(file: &File) -> Option<Backing> {
+    Some(match fstatfs(file).ok()?.filesystem_type() {
+        statfs::PROC_SUPER_MAGIC | statfs::SYSFS_MAGIC | statfs::CGROUP_SUPER_MAGIC | statfs::CGROUP2_SUPER_MAGIC => {
+            Backing::Kernel
+        }
+        statfs::FUSE_SUPER_MAGIC => Backing::Fuse,
+        _ => Backing::Stored,
+    })
+}
+
+/// Identifies one version of a stored file or directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Stamp {
+    inode: (u64, u64),
+    changed: (i64, i64),
+}
+
+impl Stamp {
+    /// `Ok(None)` if the file changed too recently for its timestamp to identify the version.
+    pub fn of(path: &Path) -> io::Result<Option<Self>> {
+        let file = fs::metadata(path)?;
+        let age = clock::wall_seconds().abs_diff(u64::try_from(file.ctime()).unwrap_or(0));
+        let stamp = Self { inode: (file.dev(), file.ino()), changed: (file.ctime(), file.ctime_nsec()) };
+        Ok((age >= SETTLED_SECONDS).then_some(stamp))
+    }
+}
+
+/// An expensive result that stays valid as long as a cheap key is unchanged.
+#[derive(Debug)]
+pub(super) struct Memo<K, V>(Option<(K, V)>);
+
+impl<K, V> Default for Memo<K, V> {
+    fn default() -> Self {
+        Self(None)
+    }
+}
+
+impl<K: PartialEq, V: Clone> Memo<K, V> {
+    /// Calls `compute` unless it last succeeded with the same key. Without a key, nothing is cached.
+    pub fn get(&mut self, key: Option<K>, compute: impl FnOnce() -> Option<V>) -> Option<V> {
+        let cached = self.0.take().filter(|(known, _)| key.as_ref() == Some(known));
+        let value = cached.map(|(_, value)| value).or_else(compute);
+        self.0 = key.zip(value.clone());
+        value
+    }
+}
