@@ -7,9 +7,9 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_macros, clippy::unwrap_used, reason = "a benchmark")]
 #![allow(dead_code, reason = "the modules are shared with the tests")]
 
-#[path = "../tests/world/browsing/driver.rs"]
+#[path = "../tests/world/dashboard/driver.rs"]
 mod driver;
-#[path = "../tests/world/browsing/example.rs"]
+#[path = "../tests/world/dashboard/example.rs"]
 mod example;
 #[path = "../tests/support/fake_daemon.rs"]
 mod fake_daemon;
@@ -17,7 +17,7 @@ mod fake_daemon;
 mod rows;
 #[path = "shared/selection.rs"]
 mod selection;
-#[path = "../tests/world/serving/process.rs"]
+#[path = "../tests/world/serve/process.rs"]
 mod serving;
 
 use std::fs;

@@ -2,8 +2,8 @@
 
 use peermon::cluster::sim::original::{self, Choice};
 
-use crate::quiet::{among_standins, quiet};
 use crate::rows::{Effort, Report, seconds};
+use crate::steady_state::{among_standins, quiet};
 
 /// The size of a CBOR-encoded report, including its age and record framing.
 const REPORT_BYTES: f64 = 26.0;

@@ -3,7 +3,7 @@
 use peermon::cluster::sim::Fleet;
 use peermon::model::NodeId;
 
-use crate::dice::Dice;
+use crate::rng::Dice;
 use crate::rows::{Effort, Report, seconds, settled, until_gone};
 
 /// Measures the worst time from a host's power loss until all peers exclude it.

@@ -9,15 +9,15 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
 mod compare;
-#[allow(dead_code, reason = "shared with the tests")]
-#[path = "../../tests/fleets/dice.rs"]
-mod dice;
 mod events;
-mod quiet;
+mod network_load;
+#[allow(dead_code, reason = "shared with the tests")]
+#[path = "../../tests/fleets/rng.rs"]
+mod rng;
 mod rows;
 #[path = "../shared/selection.rs"]
 mod selection;
-mod wires;
+mod steady_state;
 
 use std::process::ExitCode;
 
@@ -25,22 +25,22 @@ use rows::Part;
 
 const PARTS: &[Part] = &[
     ("compare", compare::designs),
-    ("quiet", quiet::bytes_and_ages),
-    ("authentic", quiet::proving),
-    ("looks", quiet::looks),
-    ("even", quiet::evenness),
-    ("mixed", quiet::mixed_intervals),
-    ("job", quiet::job_start),
+    ("quiet", steady_state::bytes_and_ages),
+    ("authentic", steady_state::proving),
+    ("looks", steady_state::looks),
+    ("even", steady_state::evenness),
+    ("mixed", steady_state::mixed_intervals),
+    ("job", steady_state::job_start),
     ("crash", events::crash),
     ("tenth", events::a_tenth_crashes),
     ("leave", events::leave),
     ("newcomer", events::newcomer),
     ("cold", events::cold_start),
     ("partition", events::partition),
-    ("thousands", quiet::ten_thousand),
-    ("cost", quiet::cost),
-    ("wires", wires::lookups),
-    ("ablation", wires::ablation),
+    ("thousands", steady_state::ten_thousand),
+    ("cost", steady_state::cost),
+    ("wires", network_load::lookups),
+    ("ablation", network_load::ablation),
 ];
 
 fn main() -> ExitCode {

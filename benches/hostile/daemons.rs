@@ -14,8 +14,8 @@ use peermon::model::{Destination, HostView, Member, Message, NetworkList, NodeId
 use peermon::wire::client::{Request, encode_request};
 
 use crate::forged;
+use crate::harness::{Host, Lab, Namespace, Packet, Spoofer, flood};
 use crate::rows::{Effort, Report};
-use crate::world::{Host, Lab, Namespace, Packet, Spoofer, flood};
 
 const SECOND: Duration = Duration::from_secs(1);
 

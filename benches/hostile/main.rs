@@ -11,6 +11,9 @@
 #[allow(dead_code, reason = "shared with the tests")]
 #[path = "../../tests/fleets/forged.rs"]
 mod forged;
+#[allow(dead_code, unused_imports, reason = "shared with the tests")]
+#[path = "../../tests/world/lab/harness/mod.rs"]
+mod harness;
 #[path = "../shared/plaintexts.rs"]
 mod plaintexts;
 #[allow(dead_code, reason = "shared with the gossip benchmark")]
@@ -18,9 +21,6 @@ mod plaintexts;
 mod rows;
 #[path = "../shared/selection.rs"]
 mod selection;
-#[allow(dead_code, unused_imports, reason = "shared with the tests")]
-#[path = "../../tests/world/lab/world/mod.rs"]
-mod world;
 
 mod daemons;
 mod fleets;

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::fleets::{self, Processor};
-use crate::world::{Host, Lab};
+use crate::harness::{Host, Lab};
 
 /// The number of busy-looping processes per core, and how long they run.
 const LOAD: usize = 10;

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::harness::Lab;
 use crate::resident_of;
-use crate::world::Lab;
 
 /// The number of hosts, and their packet loss in percent.
 const CHURNED: usize = 30;

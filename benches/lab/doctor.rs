@@ -5,7 +5,7 @@ use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::world::Lab;
+use crate::harness::Lab;
 
 /// The maximum run time at 100 hosts.
 const DOCTOR_GOAL: Duration = Duration::from_secs(3);

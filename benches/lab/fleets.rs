@@ -9,8 +9,8 @@ use peermon::cluster::sim::plot::PlottedRun;
 use peermon::facts::{FACTS, HostFacts, Kind, Load};
 use peermon::model::HostView;
 
+use crate::harness::{Host, Lab};
 use crate::resident_of;
-use crate::world::{Host, Lab};
 
 /// The size of the Ethernet frame check sequence, which interface counters exclude.
 const CHECK_SEQUENCE: u64 = 4;

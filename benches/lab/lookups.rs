@@ -6,9 +6,9 @@ use std::thread;
 use std::time::Duration;
 
 use crate::fleets;
-use crate::world::Wiretap;
+use crate::harness::Wiretap;
 
-/// The warm-up time. Startup traffic ends within a minute, as in `benches/gossip/wires.rs`, but takes longer if one
+/// The warm-up time. Startup traffic ends within a minute, as in `benches/gossip/network_load.rs`, but takes longer if one
 /// machine runs more than 100 daemons.
 const BEGIN: Duration = Duration::from_secs(60);
 const BEGIN_OF_MANY: Duration = Duration::from_secs(240);

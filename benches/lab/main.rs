@@ -16,8 +16,8 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_macros, reason = "a benchmark")]
 
 #[allow(dead_code, unused_imports, reason = "shared with the tests")]
-#[path = "../../tests/world/lab/world/mod.rs"]
-mod world;
+#[path = "../../tests/world/lab/harness/mod.rs"]
+mod harness;
 
 mod busy;
 mod churn;
@@ -33,7 +33,7 @@ use std::time::Duration;
 use peermon::cluster::sim::plot;
 
 use fleets::Figures;
-use world::{Host, Namespace};
+use harness::{Host, Namespace};
 
 /// The largest accepted relative difference between the daemons and the simulator.
 const OFF_MAX: f64 = 0.15;

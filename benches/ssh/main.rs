@@ -38,8 +38,8 @@ mod selection;
 mod skip;
 mod speed;
 #[allow(dead_code, reason = "shared with the tests")]
-#[path = "../../tests/world/net/village.rs"]
-mod village;
+#[path = "../../tests/world/net/ssh_lab.rs"]
+mod ssh_lab;
 
 use std::process::ExitCode;
 use std::time::Instant;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::village::{Homes, Village};
+use super::ssh_lab::{Homes, Village};
 
 const HOSTS: usize = 20;
 

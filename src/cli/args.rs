@@ -4,7 +4,7 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser, ValueParser};
 
 use crate::client::{Place, Port};
-use crate::config::choose::PolicyName;
+use crate::config::policy_name::PolicyName;
 use crate::config::values::{Count, Delta, MemorySize, Seconds, Seed};
 use crate::facts::GpuWish;
 use crate::model::parse::hostlist::HostList;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::Ipv4Addr;
 
-use super::ask::Question;
+use super::host_query::Question;
 use super::settings::LoadedSettings;
 use crate::client::{Daemon, HostTable};
 use crate::model::{Further, HostName, HostPast, HostState, HostView, NodeId, PastQuestion};

@@ -6,12 +6,12 @@
 )]
 
 pub mod args;
-pub(crate) mod ask;
-pub(crate) mod choose;
 pub mod console;
+pub(crate) mod criteria;
 pub(crate) mod demo;
 pub(crate) mod down_hosts;
 pub mod exit;
+pub(crate) mod host_query;
 pub(crate) mod reminder;
 pub mod render;
 pub(crate) mod search;

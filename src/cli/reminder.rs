@@ -9,7 +9,7 @@ use crate::config::Environment;
 use crate::facts::{Gpus, Traits};
 use crate::model::HostView;
 use crate::os::clock;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 use crate::os::process::privileges;
 
 const DAY: u64 = 24 * 60 * 60;
@@ -22,7 +22,7 @@ pub(crate) fn of_an_open_network(client: &mut Client, environment: &Environment)
         return None;
     }
     let status = client.status().ok().filter(|status| !status.keyed)?;
-    fs::create_dir_all(told.parent()?).and_then(|()| new_file::pass(&told, now.to_string())).ok()?;
+    fs::create_dir_all(told.parent()?).and_then(|()| atomic_file::pass(&told, now.to_string())).ok()?;
     Some(format!(
         "this network is open: anyone who can reach UDP port {} can join it and send false metrics; \
          run 'peermon query --status' to see how to add a key (shown once a day)",
@@ -41,7 +41,7 @@ pub(crate) fn of_silent_hosts(hosts: &[HostView], environment: &Environment) -> 
     if told.exists() || !is_due(&told, clock::wall_seconds()) {
         return None;
     }
-    fs::create_dir_all(told.parent()?).and_then(|()| new_file::pass(&told, "")).ok()?;
+    fs::create_dir_all(told.parent()?).and_then(|()| atomic_file::pass(&told, "")).ok()?;
     Some(format!(
         "{silent} of {} hosts run an older peermon and do not report GPUs, users or free disk space (shown once)",
         living.len()

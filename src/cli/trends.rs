@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use super::ask::Question;
 use super::exit::Failure;
+use super::host_query::Question;
 use crate::model::{HostName, HostPast, PastQuestion};
 
 /// A sparkline covers ten minutes.

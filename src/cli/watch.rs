@@ -9,7 +9,7 @@ use terminal_size::{Height, terminal_size};
 
 use super::console::Console;
 use super::exit::{Exit, Failure};
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 
 /// The rendered result of one query.
 #[derive(Clone, Debug, Default)]
@@ -70,7 +70,7 @@ pub fn into_file(
         })?;
         was_answered = true;
         if !picture.text.is_empty() && picture.text != written {
-            new_file::replace(path, &picture.text).map_err(|error| {
+            atomic_file::replace(path, &picture.text).map_err(|error| {
                 let what = format!("cannot write {} ({error})", path.display());
                 Failure::new(Exit::Failed, what, "check that the directory exists, is writable and has free space")
             })?;

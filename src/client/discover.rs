@@ -13,8 +13,8 @@ use std::time::Duration;
 use super::{Client, ClientError};
 use crate::config::Environment;
 use crate::config::client::{Daemon, Place};
-use crate::config::machines::Machine;
 use crate::config::paths::{Candidate, candidates};
+use crate::config::seeds::Machine;
 use crate::os::net::peer::PeerConnection;
 use crate::os::process::privileges;
 

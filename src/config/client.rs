@@ -7,8 +7,8 @@ use std::str::FromStr;
 
 use super::file::{self, FileError, FileSettings};
 use super::lines::FileWarning;
-use super::machines::Machine;
 use super::paths::{self, Environment};
+use super::seeds::Machine;
 use super::values::{Port, ValueError};
 
 /// Selects the daemon that a client connects to.

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use toml::de::DeTable;
 
-use super::choose::PolicyName;
 use super::client::Place;
 use super::lines::{FileWarning, TextSource, WARNINGS_MAX, line_of, read_text, toml_error};
 use super::name_pattern::NamePattern;
 use super::nearest;
+use super::policy_name::PolicyName;
 use super::pools::Pools;
 use super::sense::{ConsoleWish, HistorySettings, Sense};
 use super::values::{

@@ -7,18 +7,18 @@
 //! This module neither writes files nor prints. Non-fatal problems are returned as [`FileWarning`]s.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: reads the environment")]
 
-pub mod choose;
 pub mod client;
 pub mod daemon;
 pub mod deployment;
 pub mod edit;
 pub mod file;
 mod lines;
-pub mod machines;
 pub mod name_pattern;
 mod nearest;
 pub mod paths;
+pub mod policy_name;
 pub mod pools;
+pub mod seeds;
 pub mod sense;
 pub mod ssh_hosts;
 pub mod valid_ips;

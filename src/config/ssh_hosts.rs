@@ -11,7 +11,7 @@ use crate::model::HostName;
 use crate::model::parse::{ValueError, excerpt, hostlist};
 
 /// Maximum hosts in one list, the same as in the seed list.
-pub const SSH_HOSTS_MAX: usize = super::machines::MACHINES_MAX;
+pub const SSH_HOSTS_MAX: usize = super::seeds::MACHINES_MAX;
 
 /// An ssh destination: a host and an optional user. It is safe to pass to `ssh`, because it cannot look like an option
 /// or contain shell metacharacters.

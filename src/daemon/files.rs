@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use tracing::warn;
 
 use crate::cluster::session::{KeyError, Keyring};
-use crate::config::machines::{self, Machine};
 use crate::config::paths::{DaemonPaths, Realm};
+use crate::config::seeds::{self, Machine};
 use crate::config::valid_ips::{self, ValidIpsError};
 use crate::config::values::Port;
 use crate::config::{DaemonSettings, DaemonSource, FileSource, FileWarning, TextSource};
@@ -144,7 +144,7 @@ pub fn machines_in(
     source: TextSource,
     port: Port,
 ) -> Result<(Option<Vec<Machine>>, Vec<FileWarning>), FilesError> {
-    match (machines::read(file.path(), source, port), file) {
+    match (seeds::read(file.path(), source, port), file) {
         (Ok((machines, findings)), _) => Ok((Some(machines), findings)),
         (Err(error), FileSource::Usual(_)) if error.kind() == io::ErrorKind::NotFound => Ok((None, Vec::new())),
         (Err(error), source) => Err(FilesError::Machines { path: source.path().into(), error }),

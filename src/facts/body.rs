@@ -72,7 +72,7 @@ impl HostFacts {
         }
         // An oversized report would not be sent at all. The spelling of custom numbers is expendable.
         let mut essential = self.more_quick.clone();
-        essential.remove(super::own::PRINTED.number);
+        essential.remove(super::custom::PRINTED.number);
         self.write(Kind::Quick, &essential)
     }
 

@@ -9,49 +9,49 @@ mod body;
 mod checks;
 mod contact;
 mod cores;
+mod custom;
 mod drain;
 mod fact;
 mod fields;
+mod flags;
 mod gpus;
 mod labels;
-#[cfg(test)]
-mod laws;
 mod load;
 pub(crate) mod memory_available;
 pub(crate) mod memory_total;
 #[cfg(feature = "test-fact")]
 pub mod memory_used;
-mod own;
-mod people;
 pub mod physical_cores;
+mod placements;
 mod pressure;
+#[cfg(test)]
+mod proptests;
 pub mod recent_load;
-mod sent;
-mod short;
 mod software;
 mod space;
-mod traits;
 mod uptime;
+mod users;
+mod varint;
 mod view;
 
 pub use body::{HostFacts, Load};
 pub use checks::{CheckLevel, CheckResult, may_drain};
+pub use custom::{
+    OwnFact, OwnFactError, OwnValue, error_of as own_error_of, of as own_of, quantity, tell_own, tell_own_error,
+    text_of as own_text_of,
+};
 pub use drain::{AUTHOR_MAX, DRAIN_REASON, DRAINED_UNTIL, Drain, REASON_MAX, clean_reason, of as drain_of};
 pub use fact::{FURTHER, Fact, Kind};
 pub use fields::{FIELDS, Field, Section, Unit, UnknownField, Value, help};
+pub use flags::Traits;
 pub use gpus::{
     GPUS_MAX, Gpu, GpuPublisher, GpuReservation, GpuState, GpuTrouble, GpuUnusable, GpuVendor, GpuWish, GpuWishError,
     Gpus, gpu_inventory,
 };
-pub use own::{
-    OwnFact, OwnFactError, OwnValue, error_of as own_error_of, of as own_of, quantity, tell_own, tell_own_error,
-    text_of as own_text_of,
-};
-pub use people::{ConsolePolicy, Presence};
+pub use placements::{SENT_JOBS_MAX, SENT_MAX, SentJobs};
 pub use pressure::Pressure;
-pub use sent::{SENT_JOBS_MAX, SENT_MAX, SentJobs};
 pub use space::{FOLDER_NAME_MAX, FOLDERS_MAX, Space, TMP, free_in, is_folder_name};
-pub use traits::Traits;
+pub use users::{ConsolePolicy, Presence};
 pub use view::{unreadable, view};
 
 /// All facts, in the order of their fields in JSON and CSV. Facts of one kind are sorted by number.
@@ -67,16 +67,16 @@ pub const FACTS: &[Fact] = &[
     software::FACT,
     recent_load::FACT,
     pressure::FACT,
-    people::FACT,
+    users::FACT,
     gpus::USAGE,
-    own::FACT,
-    traits::FACT,
+    custom::FACT,
+    flags::FACT,
     space::FACT,
     gpus::MODELS,
-    people::WHO,
-    own::CARD,
+    users::WHO,
+    custom::CARD,
     drain::FACT,
-    sent::FACT,
+    placements::FACT,
     checks::FACT,
     gpus::STATUS,
     gpus::LAYOUT,
@@ -86,8 +86,8 @@ pub const FACTS: &[Fact] = &[
     gpus::USERS,
     physical_cores::FACT,
     drain::DETAILS,
-    own::PRINTED,
-    own::ERROR,
+    custom::PRINTED,
+    custom::ERROR,
     #[cfg(feature = "test-fact")]
     memory_used::FACT,
 ];
@@ -106,7 +106,7 @@ pub enum Teller {
 pub fn kind_of_told(teller: Teller, number: u32) -> Option<Kind> {
     let theirs: &[Fact] = match teller {
         Teller::Sensor => gpus::SENSED,
-        Teller::Programs => &[own::FACT, own::CARD, own::PRINTED, own::ERROR, checks::FACT],
+        Teller::Programs => &[custom::FACT, custom::CARD, custom::PRINTED, custom::ERROR, checks::FACT],
     };
     theirs.iter().find(|fact| fact.number == number).map(|fact| fact.kind)
 }

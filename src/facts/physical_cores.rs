@@ -3,7 +3,7 @@
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Section, Unit, number};
-use super::short;
+use super::varint;
 use crate::model::HostView;
 
 const NUMBER: u32 = 40;
@@ -20,17 +20,17 @@ pub(super) const FACT: Fact = Fact::further(
     )
     .shown_in(Section::Cpu, "Physical cores")
     .may_be_unknown()],
-    |bytes| short::read(bytes).is_some_and(|cores| cores > 0),
+    |bytes| varint::read(bytes).is_some_and(|cores| cores > 0),
     |before, now| before.more_slow.get(NUMBER) != now.more_slow.get(NUMBER),
 );
 
 /// The physical cores of `host`, capped by its usable CPUs. `None` if it does not report its topology.
 #[must_use]
 pub fn of(host: &HostView) -> Option<u32> {
-    Some(host.further.get(NUMBER).and_then(short::read)?.min(host.cores?))
+    Some(host.further.get(NUMBER).and_then(varint::read)?.min(host.cores?))
 }
 
 /// Adds the count to this host's facts.
 pub fn tell(facts: &mut HostFacts, cores: u32) {
-    short::write(cores, |bytes| facts.more_slow.put(NUMBER, bytes));
+    varint::write(cores, |bytes| facts.more_slow.put(NUMBER, bytes));
 }

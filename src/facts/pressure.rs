@@ -6,7 +6,7 @@
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Section, Unit, number};
-use super::traits::Traits;
+use super::flags::Traits;
 use crate::model::HostView;
 
 const NUMBER: u32 = 17;

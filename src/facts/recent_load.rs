@@ -7,12 +7,13 @@ use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Section, Unit, number};
 use super::load::is_another_job;
-use super::short;
+use super::varint;
 use crate::model::HostView;
 
 const NUMBER: u32 = 16;
 
-pub(super) const FACT: Fact = Fact::further(NUMBER, Kind::Quick, FIELDS, |bytes| short::read(bytes).is_some(), is_news);
+pub(super) const FACT: Fact =
+    Fact::further(NUMBER, Kind::Quick, FIELDS, |bytes| varint::read(bytes).is_some(), is_news);
 
 const FIELDS: &[Field] =
     &[Field::new("recent_load", "RECENT", "runnable tasks, averaged over the last 10 s", Unit::Jobs, |host| {
@@ -24,7 +25,7 @@ const FIELDS: &[Field] =
 /// The value that `host` reports.
 #[must_use]
 pub fn of(host: &HostView) -> Option<u32> {
-    host.further.get(NUMBER).and_then(short::read)
+    host.further.get(NUMBER).and_then(varint::read)
 }
 
 /// Explains a load average that running tasks do not account for. Linux also counts tasks in uninterruptible sleep.
@@ -37,11 +38,11 @@ pub fn explanation(host: &HostView) -> Option<&'static str> {
 
 /// Adds the value to this host's facts.
 pub fn tell(facts: &mut HostFacts, hundredths: u32) {
-    short::write(hundredths, |bytes| facts.more_quick.put(NUMBER, bytes));
+    varint::write(hundredths, |bytes| facts.more_quick.put(NUMBER, bytes));
 }
 
 pub(super) fn said(facts: &HostFacts) -> Option<u32> {
-    facts.more_quick.get(NUMBER).and_then(short::read)
+    facts.more_quick.get(NUMBER).and_then(varint::read)
 }
 
 fn is_news(told: &HostFacts, now: &HostFacts) -> bool {

@@ -4,7 +4,7 @@
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Section, Unit, Value, number};
-use super::short::amount;
+use super::varint::amount;
 use crate::model::HostView;
 
 const NUMBER: u32 = 22;

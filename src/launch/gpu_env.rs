@@ -179,7 +179,7 @@ mod tests {
         let smi = "GPU 0: A100 (UUID: GPU-a)\n  MIG 1g.5gb Device 0: (UUID: MIG-b)\n  MIG 1g.5gb Device 1: (UUID: MIG-c)\n\
                    GPU 1: A100 (UUID: GPU-d)\nUnable to determine the device handle\nGPU 3: A100 (UUID: GPU-e)";
         let script = format!("#!/bin/sh\ncat <<'END'\n{smi}\nEND\n");
-        crate::os::fs::new_file::create(&folder.path().join("nvidia-smi"), &script, None).unwrap();
+        crate::os::fs::atomic_file::create(&folder.path().join("nvidia-smi"), &script, None).unwrap();
         let path = folder.path().join("nvidia-smi");
         std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
         Command::new("sh")

@@ -3,9 +3,9 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::cli::ask::{Question, TableAnswer};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::{Question, TableAnswer};
 use crate::client::notifications::Subscription;
 use crate::client::{Client, ClientError, HostTable};
 use crate::config::values::WaitTime;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::node::{HostName, NodeId};
-use super::told;
+use super::serde_adapters;
 
 /// A daemon's configuration and the results of its connectivity test.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

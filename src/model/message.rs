@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use super::claim::{Claim, ClaimAnswer};
+use super::history::PastTalk;
 use super::node::{NodeId, PublicKey, SessionId, Version};
-use super::past::PastTalk;
 use super::record::Record;
 use super::time::{Age, Aged, Timestamp};
 
@@ -157,7 +157,7 @@ impl Message {
     #[must_use]
     pub fn memory(&self) -> usize {
         let of = |record: &Aged<Record>| {
-            let boxed = if matches!(record.value, Record::Card(_)) { size_of::<super::card::Card>() } else { 0 };
+            let boxed = if matches!(record.value, Record::Card(_)) { size_of::<super::metadata::Card>() } else { 0 };
             size_of::<Aged<Record>>() + boxed + record.value.wire_bytes()
         };
         let past = if let Self::Past(talk) = self { talk.as_bytes().len() } else { 0 };

@@ -8,43 +8,43 @@
 //! local to a host. Hosts exchange only [`Age`]s, so their clocks need not agree.
 
 mod address;
-mod card;
 #[doc(hidden)]
 pub mod cbor;
 mod checkup;
 mod claim;
-mod dice;
+mod history;
 mod id_map;
 mod message;
+mod metadata;
 mod networks;
 mod node;
 #[doc(hidden)]
 pub mod parse;
-mod past;
 mod record;
 #[doc(hidden)]
 pub mod reservation;
+mod rng;
 mod row;
+mod serde_adapters;
 mod time;
-mod told;
 mod view;
 
 pub use address::{Family, can_be_told};
-pub use card::{Card, Endpoint, LABELS_MAX, Label, LabelError, NETWORK_ADDRESSES_MAX, Signed};
 pub use checkup::{Checkup, Examination, FileInUse, Given, IntervalInUse, PeerFinding, Reach, SeedFinding, SeedState};
 pub use claim::{Claim, ClaimAnswer};
-pub(crate) use dice::Dice;
+pub use history::{HostPast, LabEvent, LabPast, PastHearsay, PastQuestion, PastSeries, PastSpan, PastTalk};
 pub(crate) use id_map::IdMap;
 pub use message::{Destination, Inquiry, Known, Member, Message, Sender, Urgency, Verdict};
+pub use metadata::{Card, Endpoint, LABELS_MAX, Label, LabelError, NETWORK_ADDRESSES_MAX, Signed};
 pub use networks::{INTERFACES, NetworkList, NetworkListError};
 pub use node::{HOST_NAME_MAX, HostName, HostNameError, NodeId, PublicKey, SessionId, Version};
-pub use past::{HostPast, LabEvent, LabPast, PastHearsay, PastQuestion, PastSeries, PastSpan, PastTalk};
 pub use record::{
     Body, ChainLink, Departure, Further, HashLink, Record, RecordKind, Report, Signature, Statement, Suspicion,
     UnknownRecord,
 };
+pub(crate) use rng::Dice;
 pub use row::Row;
 pub use time::{Age, Aged, Timestamp};
 pub use view::{DaemonStatus, Hanging, HostState, HostView, RejectCount, StateCounts};
 
-pub(crate) use told::is_unprintable;
+pub(crate) use serde_adapters::is_unprintable;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::card::Card;
+use super::metadata::Card;
 use super::node::{NodeId, Version};
 
 /// A record's payload: zero or more canonical CBOR items. Relays treat it as opaque, so older hosts forward the fields

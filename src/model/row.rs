@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::card::Card;
+use super::metadata::Card;
 use super::record::Body;
 use super::time::Timestamp;
 use super::view::HostState;

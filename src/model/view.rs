@@ -4,10 +4,10 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::card::Label;
+use super::metadata::Label;
 use super::node::{HostName, NodeId};
 use super::record::Further;
-use super::told;
+use super::serde_adapters;
 
 /// A host's liveness. T is the host's report interval or the median interval of all live hosts, whichever is longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

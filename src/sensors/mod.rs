@@ -7,14 +7,13 @@
 
 mod cgroup;
 pub mod checks;
-mod closed;
 mod condition;
 mod cpus;
-mod figure;
+mod drain_files;
 pub mod gpu;
 mod machine;
+mod metric;
 mod mounts;
-mod people;
 mod pressure;
 mod probe;
 mod procfs;
@@ -24,10 +23,11 @@ mod run_queue;
 mod source;
 #[cfg(test)]
 mod tests;
+mod users;
 mod utmp;
 
-pub use figure::{Figure, FigureValue};
 pub use machine::{Slice, ThisMachine};
+pub use metric::{Figure, FigureValue};
 pub use probe::Probe;
 pub use reading::{Reading, sample};
 pub use source::{FileBudget, ReadContext};

@@ -9,17 +9,17 @@ use std::time::Duration;
 use nix::sys::statvfs::statvfs;
 
 use super::cgroup::Cgroups;
-use super::closed::Closed;
 use super::condition::Condition;
 use super::cpus::{LogicalCpus, PhysicalCores};
-use super::figure::{Figure, FigureValue};
+use super::drain_files::Closed;
 use super::machine::ThisMachine;
+use super::metric::{Figure, FigureValue};
 use super::mounts::{MountTable, MountWatch};
-use super::people::Sessions;
 use super::pressure::PressureFiles;
 use super::procfs::{self, MemoryFiles};
 use super::run_queue;
 use super::source::{Backing, ReadContext, Source};
+use super::users::Sessions;
 
 /// For state that changes within seconds. The longer periods are multiples of this one, so they share its wake-ups.
 const SHORT_PERIOD: Duration = Duration::from_secs(5);

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use super::people::Login;
+use super::users::Login;
 
 /// Size of `struct utmp`. It is larger on the architectures where glibc gives it 64-bit times.
 const ENTRY: usize = if cfg!(any(target_arch = "aarch64", target_arch = "s390x")) { 400 } else { 384 };

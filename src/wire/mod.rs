@@ -8,12 +8,12 @@ pub mod client;
 pub mod datagram;
 mod first_release;
 mod hold;
-#[cfg(test)]
-mod hostile;
-#[cfg(test)]
-mod laws;
 pub mod legacy;
+#[cfg(test)]
+mod malformed_tests;
 pub mod notice;
+#[cfg(test)]
+mod proptests;
 mod record;
 #[cfg(test)]
 mod samples;

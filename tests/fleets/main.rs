@@ -9,23 +9,23 @@
 )]
 
 mod ages;
-mod authentic;
+mod authentication;
 mod bounds;
-mod comeback;
 mod crashes;
-mod dice;
 mod faults;
 mod forged;
 mod fuzz;
 mod handshakes;
-mod invented;
+mod invented_hosts;
 mod joining;
 mod mixed;
-mod quiet;
-mod reach;
+mod placement;
+mod reachability;
+mod rejoining;
 mod relays;
-mod steering;
-mod strain;
+mod rng;
+mod steady_state;
+mod stress;
 mod trust;
 
 use std::time::Duration;

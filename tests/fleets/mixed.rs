@@ -10,7 +10,7 @@ use std::time::Duration;
 use peermon::cluster::sim::Fleet;
 use peermon::model::NodeId;
 
-use super::dice::Dice;
+use super::rng::Dice;
 use super::trust::keys;
 use super::{seconds, settle};
 

@@ -9,7 +9,7 @@ use peermon::cluster::session::{Keyring, Reject, Session, new_key_file};
 use peermon::cluster::sim::{Datagram, Fleet};
 use peermon::model::{Destination, Endpoint, Known, Message, NodeId, Timestamp, Version};
 
-use super::dice::Dice;
+use super::rng::Dice;
 use super::{GLANCE, plain, seconds, settle, settled};
 use crate::forged::{invented, lies};
 

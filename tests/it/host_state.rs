@@ -57,7 +57,7 @@ impl Host {
             None => self.runtime.path().join("peermon"),
         };
         let path = folder.join(format!("9.{extension}"));
-        peermon::os::fs::new_file::make_folder_of(&path).unwrap();
+        peermon::os::fs::atomic_file::make_folder_of(&path).unwrap();
         path
     }
 

@@ -7,42 +7,42 @@
     reason = "tests stand outside: they start daemons, wait for them, and say what they skipped"
 )]
 
-mod booted;
-mod browsing;
-mod completing;
+mod binary_installs;
 mod container;
+mod dashboard;
 mod demo;
 mod dns;
-mod documents;
+mod doc_pages;
 mod engines;
 mod guest;
+mod history;
 mod install;
-mod install_machine;
+mod install_errors;
+mod install_system;
 mod jobs;
 mod lab;
 mod laptop;
 mod launchers;
 mod machine;
 mod net;
-mod other_languages;
 mod packages;
-mod picture;
 mod portable;
-mod private;
-mod python_installed;
+mod private_daemon;
+mod python_and_c_clients;
+mod python_install;
 mod readme;
+mod readme_image;
 mod real_ssh;
 mod recipes;
-mod releasing;
-mod remembering;
-mod returns;
+mod release;
+mod restart_backoff;
 mod rush;
 mod sensors;
+mod serve;
 mod service;
-mod serving;
-mod shipped;
-mod steering;
-mod surroundings;
+mod shell_completion;
+mod ssh_placement;
+mod systemd_units;
 mod top;
 
 #[allow(dead_code, reason = "shared with the fleets")]

@@ -12,9 +12,9 @@ use tempfile::TempDir;
 
 use crate::command::{Outcome, binary};
 use crate::install::invite;
-use crate::install_machine::check_contains;
+use crate::install_system::check_contains;
 use crate::machine::Machine;
-use crate::python_installed::check_example;
+use crate::python_install::check_example;
 use crate::skip;
 
 const PROJECT: &str = env!("CARGO_MANIFEST_DIR");

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::{env, fs};
 
 use crate::guest::Guest;
-use crate::install_machine::check_contains;
+use crate::install_system::check_contains;
 use crate::machine::Machine;
 use crate::skip;
 

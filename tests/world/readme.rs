@@ -11,7 +11,7 @@ use std::path::Path;
 use clap::error::ErrorKind;
 use peermon::commands::invocation::Invocation;
 
-use crate::documents::page;
+use crate::doc_pages::page;
 use crate::machine::{Machine, SOURCE};
 
 /// What its readers see: without comments.

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::install_machine::check_contains;
+use crate::install_system::check_contains;
 use crate::machine::{HOME, Machine};
 use crate::skip;
 

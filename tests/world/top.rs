@@ -11,10 +11,10 @@ use peermon::model::{HostState, HostView};
 use peermon::scheduler::placement::{Criteria, Policy, rank};
 use tempfile::TempDir;
 
-use crate::browsing::example;
 use crate::command::binary;
+use crate::dashboard::example;
 use crate::fake_daemon::FakeDaemon;
-use crate::private::PrivateDaemon;
+use crate::private_daemon::PrivateDaemon;
 use crate::rows::{busy, talkative};
 use crate::skip;
 

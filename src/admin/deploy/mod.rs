@@ -7,13 +7,13 @@
 pub mod agent;
 pub mod down;
 pub mod error;
+pub mod executables;
 pub mod fleet;
 pub mod host_profile;
 pub mod invitation;
 pub mod logs;
 pub mod parallel;
 pub mod ports;
-pub mod programs;
 pub mod protocol;
 pub mod remote;
 pub mod status;

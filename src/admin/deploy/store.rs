@@ -17,7 +17,7 @@ use crate::config::ssh_hosts::SshHost;
 use crate::config::values::Port;
 use crate::os::entropy;
 use crate::os::fs::lock::{self, Lock};
-use crate::os::fs::{new_file, secret};
+use crate::os::fs::{atomic_file, secret};
 use crate::os::process::privileges;
 
 /// Longest wait for another `peermon net`; deploying hundreds of hosts takes minutes.
@@ -115,7 +115,7 @@ impl DataDir {
         if fs::read_to_string(&path).is_ok_and(|old| old == text) {
             return Ok(());
         }
-        new_file::replace(&path, &text).map_err(|error| cannot_write(&path, &error))
+        atomic_file::replace(&path, &text).map_err(|error| cannot_write(&path, &error))
     }
 
     /// Reads the key file, creating it if necessary. Concurrent callers get the same key.
@@ -136,7 +136,7 @@ impl DataDir {
                     }
                 };
             }
-            match new_file::create(&path, &new_key_file(&entropy::draw_bytes()), None) {
+            match atomic_file::create(&path, &new_key_file(&entropy::draw_bytes()), None) {
                 Ok(()) => {}
                 // Another host with the same home has just created it.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => thread::sleep(PAUSE),

@@ -6,10 +6,10 @@ use std::time::Duration;
 use sha2::{Digest, Sha256};
 
 use super::error::{HostError, WORDS_MAX};
+use super::executables::Programs;
 use super::fleet::{REQUEST_TIMEOUT, SshOptions, ask_all, existing, report_failure, summarise_failures};
 use super::host_profile::{HostProfile, is_older};
 use super::ports::{Ports, RequestedPorts};
-use super::programs::Programs;
 use super::protocol::{AgentAnswer, AgentRequest, NamedHost, NetDaemon, StatusSummary, WantedDaemon};
 use super::remote::{RemoteRequest, SshTransport};
 use super::store::{DataDir, SavedNetwork};
@@ -19,7 +19,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::{OTHERS_LINE_MAX, excerpt};
 use crate::client::{Client, Daemon};
 use crate::config::Environment;
-use crate::config::machines::Machine;
+use crate::config::seeds::Machine;
 use crate::config::ssh_hosts::{SSH_HOSTS_MAX, SshHost};
 
 /// Timeout for a session that may copy the executable: about a minute at 1 Mbit/s, plus the daemon's startup.

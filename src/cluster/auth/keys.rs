@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use crate::model::{PublicKey, SessionId, Signature};
 
-use super::once;
+use super::sim_cache;
 
 /// The secrets of one session. They are never stored or shared.
 #[derive(Clone)]
@@ -64,7 +64,7 @@ impl SessionKeys {
     #[must_use]
     pub fn agree(&self, key: &PublicKey) -> Option<SharedSecret> {
         let own = self.secret.signing.as_ref()?;
-        let shared = once::secret(own.verifying_key().as_bytes(), key, || match VerifyingKey::from_bytes(key) {
+        let shared = sim_cache::secret(own.verifying_key().as_bytes(), key, || match VerifyingKey::from_bytes(key) {
             // This gives the same point as the Montgomery ladder, is also constant-time, and uses vector instructions
             // if available.
             Ok(theirs) => theirs.to_edwards().mul_clamped(own.to_scalar_bytes()).to_montgomery().to_bytes(),
@@ -115,7 +115,7 @@ impl fmt::Debug for SharedSecret {
 
 /// Whether the owner of `key` signed `words`.
 pub(super) fn has_signed(key: &PublicKey, words: &[u8], signature: &Signature) -> bool {
-    once::signature(key, words, signature, || {
+    sim_cache::signature(key, words, signature, || {
         let signature = ed25519_dalek::Signature::from_bytes(signature);
         VerifyingKey::from_bytes(key).is_ok_and(|key| key.verify_strict(words, &signature).is_ok())
     })

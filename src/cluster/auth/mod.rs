@@ -13,10 +13,10 @@
 
 mod chain;
 mod keys;
-mod once;
-mod words;
+mod signed_bytes;
+mod sim_cache;
 
 pub use chain::{CHAIN_LINKS, HashChain, ShownLink, report_code};
 pub use keys::{SessionKeys, SharedSecret};
-pub use once::compute_once;
-pub use words::{is_its_accusers, is_its_owners, sign_card, sign_suspicion};
+pub use signed_bytes::{is_its_accusers, is_its_owners, sign_card, sign_suspicion};
+pub use sim_cache::compute_once;

@@ -14,9 +14,9 @@
 //! All actions pass through one queue, which only [`Membership::poll`] drains. Messages are encrypted as they leave it,
 //! so a session change stays in order with the messages around it.
 
-mod held;
 #[cfg(test)]
-mod laws;
+mod tests;
+mod unsent;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -32,7 +32,7 @@ use crate::model::{
 
 use crate::model::reservation::Topic;
 use crate::scheduler::reservation::endpoint::Endpoint;
-use held::UnsentMessages;
+use unsent::UnsentMessages;
 
 /// A datagram that was queued for longer is dropped: this process was stopped, and repair will fetch the contents
 /// again.

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::budget::{Rate, TokenBucket};
-use super::recent::Recent;
+use super::lru::Recent;
 use crate::model::Timestamp;
 use crate::wire::limits::DATAGRAM_MAX;
 

@@ -17,11 +17,11 @@ mod addresses;
 mod budget;
 mod hellos;
 mod keyring;
-#[cfg(test)]
-mod laws;
+mod lru;
 pub mod pairing;
 mod pairs;
-mod recent;
+#[cfg(test)]
+mod proptests;
 mod rejects;
 mod seal;
 mod senders;
@@ -42,8 +42,8 @@ use addresses::Addresses;
 use budget::TokenBucket;
 use hellos::{Challenge, Hellos};
 use keyring::{Cipher, Key};
+use lru::Recent;
 use pairs::{AGREEMENTS, PairKey, answer};
-use recent::Recent;
 use rejects::Rejects;
 use seal::{DatagramKind, Header, NOBODY, Sealer};
 use senders::Senders;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use super::budget::{Rate, TokenBucket};
 use super::keyring::KEYS_MAX;
+use super::lru::Recent;
 use super::pairs::PairKey;
-use super::recent::Recent;
 use super::window::{ReplayWindow, WINDOW};
 use crate::model::{IdMap, Member, NodeId, SessionId, Timestamp};
 use crate::wire::limits::HOSTS_MAX;

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::recent::Recent;
+use super::lru::Recent;
 use crate::model::Timestamp;
 
 /// Maximum addresses tracked. One responding peer is enough to rejoin.

@@ -13,7 +13,7 @@ use crate::model::{
     Timestamp, UnknownRecord, Version,
 };
 
-use super::manner::Manner;
+use super::byzantine::Manner;
 use super::world::{Happening, World};
 
 /// The datagrams that a socket holds while its process is stopped: Linux's default buffer of 208 KiB, divided by the

@@ -25,26 +25,26 @@
 //! - `rivals`, `original`: models of other protocols and of the PeerMon paper.
 
 mod ages;
-mod crowd;
+mod attacker;
+mod byzantine;
 mod faults;
 mod fleet;
 mod host;
-mod manner;
+mod hybrid_fleet;
 mod measure;
 mod neighbours;
 mod network;
 pub mod original;
-mod outsider;
 pub mod plot;
 mod rivals;
 mod scenario;
 mod world;
 
-pub use crowd::Crowd;
+pub use attacker::Datagram;
 pub use faults::VmSnapshot;
 pub use fleet::Fleet;
+pub use hybrid_fleet::Crowd;
 pub use measure::Survey;
 pub use neighbours::Lookups;
 pub use network::{FRAMING, HostTraffic};
-pub use outsider::Datagram;
 pub use scenario::{Findings, Scenario, SplitLab, SystemModel, WHOLE_MAX};

@@ -7,8 +7,8 @@ use serde::Serialize;
 use crate::cluster::gossip::group_bits;
 use crate::model::Dice;
 
-use super::crowd::Crowd;
 use super::fleet::Fleet;
+use super::hybrid_fleet::Crowd;
 use super::measure::Survey;
 use super::network::{HostTraffic, Network};
 use super::original::Choice;

@@ -11,9 +11,9 @@ use crate::cluster::session::Reject;
 use crate::model::{Dice, NodeId, Timestamp};
 
 use super::ages::Measured;
+use super::attacker::Datagram;
 use super::neighbours::Neighbours;
 use super::network::{FRAMING, HostTraffic, Network};
-use super::outsider::Datagram;
 
 /// A scheduled event for a host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::machines::DemoMachine;
+use super::simulated_host::DemoMachine;
 use crate::cli::demo::{DIRECTORY_PREFIX, MARKER};
 use crate::client::{Client, ClientError, Daemon, HostTable, Place};
 use crate::cluster::session::new_key_file;
@@ -23,7 +23,7 @@ use crate::config::paths::socket_in;
 use crate::config::values::{Daemons, Port};
 use crate::model::Dice;
 use crate::os::entropy;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 
 /// A short gossip interval, so that changes appear quickly.
 const INTERVAL_SECONDS: &str = "1";
@@ -111,7 +111,7 @@ impl DemoFleet {
         make_folder(&settings)?;
         File::create(self.folder.path.join(MARKER))?;
         make_folder(&self.folder.path.join("log"))?;
-        new_file::create(&settings.join("gossip.key"), &new_key_file(&entropy::draw_bytes()), None)?;
+        atomic_file::create(&settings.join("gossip.key"), &new_key_file(&entropy::draw_bytes()), None)?;
         let seeds: String = (0..count.min(SEEDS)).map(|number| format!("{}\n", address(number))).collect();
         fs::write(settings.join("machines.txt"), seeds)
     }

@@ -2,8 +2,8 @@
 
 pub mod args;
 mod fleet;
-mod machines;
 pub mod manual;
+mod simulated_host;
 
 use std::borrow::Cow;
 use std::env;

@@ -4,9 +4,9 @@ pub mod args;
 pub mod manual;
 
 use crate::cli::args::ChooseArgs;
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::names::Naming;
 use crate::facts::{GpuState, Gpus, gpu_inventory};

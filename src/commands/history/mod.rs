@@ -6,10 +6,10 @@ pub mod manual;
 use std::env;
 
 use super::query::args::QueryArgs;
-use crate::cli::ask::{Question, unknown_host_hint};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::{json, past};
+use crate::cli::host_query::{Question, unknown_host_hint};
+use crate::cli::render::{history, json};
 use crate::cli::time;
 use crate::model::{LabPast, PastQuestion, PastSpan};
 use args::{EventsArgs, HistoryArgs, HistoryField};
@@ -45,7 +45,7 @@ pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
     let is_meant = |figure: &str| args.field.is_none_or(|field| field.figure() == figure);
     for span in [&mut host.recent, &mut host.day] {
         span.figures.retain(|series| is_meant(&series.figure));
-        *span = past::since(span, since.unwrap_or(u64::MAX));
+        *span = history::since(span, since.unwrap_or(u64::MAX));
     }
     if host.day.figures.is_empty() && args.field == Some(HistoryField::Users) {
         let what = "user counts are not recorded";
@@ -58,9 +58,9 @@ pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
     let text = if args.json {
         json::past(&lab)
     } else if args.csv {
-        past::csv(span)
+        history::csv(span)
     } else {
-        past::host(host, span, &lab.events, &time::clock_here(), is_ascii(console))
+        history::host(host, span, &lab.events, &time::clock_here(), is_ascii(console))
     };
     console.print(&text)?;
     tell_missing(&lab, since, console);
@@ -73,7 +73,7 @@ pub fn events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure> {
     let mut lab = ask(&args.client, &PastQuestion::Events, console)?;
     lab.events.retain(|event| event.ago_seconds <= since.unwrap_or(u64::MAX));
     let here = time::clock_here();
-    console.print(&if args.json { json::past(&lab) } else { past::diary(&lab.events, &here) })?;
+    console.print(&if args.json { json::past(&lab) } else { history::diary(&lab.events, &here) })?;
     if lab.events.is_empty() && console.is_watched() {
         console.say(format_args!("no events since {}", here(since.unwrap_or(u64::MAX).min(lab.since_seconds))));
     }
@@ -86,7 +86,7 @@ pub(super) fn then(at: &str, args: &QueryArgs, console: &Console) -> Result<Exit
     let ago = time::gone(at)?;
     let lab = ask(&args.client, &PastQuestion::Then(u32::try_from(ago).unwrap_or(u32::MAX)), console)?;
     if lab.hosts.is_empty() {
-        let why = past::missing(&lab, u64::MAX).unwrap_or_default();
+        let why = history::missing(&lab, u64::MAX).unwrap_or_default();
         return Err(Failure::new(
             Exit::NobodyEligible,
             format_args!("no history for {}", time::clock_here()(ago)),
@@ -96,7 +96,7 @@ pub(super) fn then(at: &str, args: &QueryArgs, console: &Console) -> Result<Exit
     if console.is_watched() {
         console.say(format_args!("hosts at {}", time::clock_here()(ago)));
     }
-    console.print(&if args.json { json::past(&lab) } else { past::then(&lab.hosts) })?;
+    console.print(&if args.json { json::past(&lab) } else { history::then(&lab.hosts) })?;
     if let Some(told) = lab.heard_from.iter().find(|told| (told.until_seconds..=told.from_seconds).contains(&ago)) {
         console.say(format_args!("this history was fetched from {}", told.name));
     }
@@ -114,7 +114,7 @@ fn tell_missing(lab: &LabPast, since: Option<u64>, console: &Console) {
         let (from, until) = (here(told.from_seconds), here(told.until_seconds));
         console.say(format_args!("history from {from} to {until} was fetched from {}", told.name));
     }
-    if let Some(missing) = past::missing(lab, since.unwrap_or(0)) {
+    if let Some(missing) = history::missing(lab, since.unwrap_or(0)) {
         console.warn(missing);
     }
 }
@@ -123,7 +123,7 @@ fn tell_missing(lab: &LabPast, since: Option<u64>, console: &Console) {
 pub(super) fn is_ascii(console: &Console) -> bool {
     let set =
         ["LC_ALL", "LC_CTYPE", "LANG"].iter().find_map(|name| env::var(name).ok().filter(|value| !value.is_empty()));
-    past::is_ascii(console.style(), &set.unwrap_or_default())
+    history::is_ascii(console.style(), &set.unwrap_or_default())
 }
 
 impl HistoryField {

@@ -3,9 +3,9 @@
 pub mod args;
 pub mod manual;
 
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::cli::render::inventory;
 use crate::scheduler::placement::hosts_named;
 use args::InventoryArgs;

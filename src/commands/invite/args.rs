@@ -8,7 +8,7 @@ use crate::cli::args::ClientArgs;
 use crate::client::Port;
 use crate::cluster::session::pairing::{JoinCode, JoinCodeError};
 use crate::commands::manual;
-use crate::config::machines::{Machine, MachineError};
+use crate::config::seeds::{Machine, MachineError};
 
 /// `peermon invite`
 #[derive(Debug, Args)]

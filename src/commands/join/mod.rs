@@ -27,12 +27,12 @@ use crate::cli::settings::has_user_unit;
 use crate::client::{Client, Daemon, Place};
 use crate::cluster::session::Keyring;
 use crate::cluster::session::pairing::JoinCode;
-use crate::config::machines::{self, Machine};
 use crate::config::paths::{Realm, RuntimeFolders, socket_in};
+use crate::config::seeds::{self, Machine};
 use crate::config::values::NetworkName;
 use crate::config::{DaemonSettings, DaemonSource, Environment, FileSettings, TextSource, valid_ips};
 use crate::os::clock;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 use crate::os::process::privileges;
 use crate::os::services::ServiceManager;
 
@@ -109,7 +109,7 @@ impl JoinTarget {
     /// Whether the daemon has no seeds and no peers, as after a fresh installation. Its key can then be replaced
     /// safely.
     fn is_alone(&self) -> bool {
-        let names_nobody = match machines::read(self.machines(), TextSource::Anything, self.settings.port) {
+        let names_nobody = match seeds::read(self.machines(), TextSource::Anything, self.settings.port) {
             Ok((machines, _)) => machines.is_empty(),
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
@@ -187,7 +187,7 @@ impl JoinTarget {
             file.set("gossip.network".parse().expect("the setting exists"), &[network.as_str().to_owned()])?;
         }
         let key = self.key();
-        new_file::replace_secret(key, &keys, keygen::group(key)).map_err(|error| cannot_write(key, &error))?;
+        atomic_file::replace_secret(key, &keys, keygen::group(key)).map_err(|error| cannot_write(key, &error))?;
         file.set("gossip.require_key".parse().expect("the setting exists"), &["true".to_owned()])?;
         Ok(changes_name)
     }

@@ -14,7 +14,7 @@ use crate::config::paths::Realm;
 use crate::config::{DaemonSource, Environment, FileSettings, FileSource};
 use crate::daemon::{self, FilesError, files_hint};
 use crate::os::entropy;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 use crate::os::fs::secret::SecretError;
 use crate::os::process::privileges;
 use args::KeygenArgs;
@@ -29,9 +29,9 @@ pub fn run(args: &KeygenArgs, console: &Console) -> Result<Exit, Failure> {
         console.print(&text)?;
     } else {
         if Environment::of_process().is_in_own_folder(&args.file) {
-            new_file::make_folder_of(&args.file).map_err(|error| failure(&args.file, &error))?;
+            atomic_file::make_folder_of(&args.file).map_err(|error| failure(&args.file, &error))?;
         }
-        new_file::create(&args.file, &text, group(&args.file)).map_err(|error| failure(&args.file, &error))?;
+        atomic_file::create(&args.file, &text, group(&args.file)).map_err(|error| failure(&args.file, &error))?;
     }
     Ok(Exit::Done)
 }

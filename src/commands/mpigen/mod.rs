@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use nix::unistd::gethostname;
 
-use crate::cli::ask::{Question, TableAnswer, place};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::{Question, TableAnswer, place};
 use crate::cli::render::deepspeed::{self, Selection};
+use crate::cli::render::host_naming::{self, NameDoubt, Surroundings};
 use crate::cli::render::hostfile::{self, HostfileFormat};
 use crate::cli::render::names::Naming;
-use crate::cli::render::spelling::{self, NameDoubt, Surroundings};
 use crate::cli::render::{self, table};
 use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
@@ -24,7 +24,7 @@ use crate::config::values::Count;
 use crate::facts::physical_cores;
 use crate::launch::reserve::{Purpose, Reserver, patience};
 use crate::model::HostView;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 use crate::os::net::addresses::is_here;
 use crate::os::net::resolver;
 use crate::scheduler::placement::{Policy, Share, Shares, Slots, Wanted, share};
@@ -46,7 +46,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     let slots = slots(args)?;
     let wanted = wanted(args)?;
     let path = args.hostfile.as_deref().unwrap_or(Path::new("-"));
-    let to_stdout = args.info || path == Path::new("-") || new_file::is_stdout(path);
+    let to_stdout = args.info || path == Path::new("-") || atomic_file::is_stdout(path);
     if args.print_include && (to_stdout || format != HostfileFormat::DeepSpeed) {
         let what = "--print-include requires --format deepspeed and a HOSTFILE other than stdout";
         return Err(Failure::new(Exit::Usage, what, ""));
@@ -97,7 +97,7 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
     if to_stdout {
         console.print(&text)?;
     } else {
-        new_file::replace(path, &text).map_err(|error| not_written(path, &error))?;
+        atomic_file::replace(path, &text).map_err(|error| not_written(path, &error))?;
         if let (None, Ok(count)) = (args.num, path.to_string_lossy().parse::<u32>()) {
             let name = path.display();
             console.warn(format_args!("wrote one host to a file named '{name}'; did you mean -n {count} HOSTFILE?"));
@@ -223,7 +223,7 @@ fn spelled(
         Naming::Names => surroundings(hosts, format),
         Naming::Addresses => Surroundings::default(),
     };
-    let spellings = spelling::spell(hosts, &table.hosts, format, naming, &surroundings);
+    let spellings = host_naming::spell(hosts, &table.hosts, format, naming, &surroundings);
     let mut doubted: BTreeMap<NameDoubt, Vec<&HostView>> = BTreeMap::new();
     let mut nowhere = Vec::new();
     let mut meant: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
@@ -275,7 +275,7 @@ fn surroundings(hosts: &[&HostView], format: HostfileFormat) -> Surroundings {
     Surroundings {
         own_name: gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default(),
         here: hosts.iter().filter(|host| is_here(host.address)).map(|host| host.id).collect(),
-        leads: resolver::look_up(spelling::names_to_look_up(hosts, format), PATIENCE),
+        leads: resolver::look_up(host_naming::names_to_look_up(hosts, format), PATIENCE),
     }
 }
 

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use super::history;
 use crate::cli::args::ChooseArgs;
-use crate::cli::ask::{HostCounts, Question, TableAnswer, nobody};
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::{HostCounts, Question, TableAnswer, nobody};
 use crate::cli::reminder;
 use crate::cli::render::monitoring::MonitoringFormat;
 use crate::cli::render::names::Naming;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::args::QueryArgs;
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::cli::render::monitoring::{CountedHosts, MonitoringFormat, MonitoringState, line};
 use crate::config::values::Count;
 use crate::model::{HostPast, HostState, PastQuestion};

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use nix::sys::resource::{Resource, getrlimit, rlim_t, setrlimit};
 
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::config::values::{Count, WaitTime};
 use crate::launch::gpu_env::Devices;
 use crate::launch::job::caller::environment;

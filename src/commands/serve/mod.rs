@@ -6,9 +6,9 @@ pub mod manual;
 use std::io;
 use std::path::Path;
 
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::cli::render::{OTHERS_LINE_MAX, excerpt};
 use crate::dashboard::web::access::Access;
 use crate::dashboard::web::listener::{ListenAddress, Listener, bind_unix};

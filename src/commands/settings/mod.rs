@@ -13,13 +13,13 @@ use crate::cli::render::hostfile::HostfileFormat;
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::edit::SettingName;
 use crate::config::file::{FileError, FileSettings};
-use crate::config::machines::Machine;
 use crate::config::paths::{DaemonPaths, Realm};
+use crate::config::seeds::Machine;
 use crate::config::values::Port;
 use crate::config::{DaemonSource, Environment, FileWarning, edit};
 use crate::dns::{Owner, Zone};
 use crate::model::parse::excerpt;
-use crate::os::fs::{new_file, text_file};
+use crate::os::fs::{atomic_file, text_file};
 use args::{GetArgs, SetArgs, SettingsAction, WhichFileArgs};
 
 /// Reads, changes or checks the file.
@@ -91,8 +91,9 @@ impl SettingsFile {
 
     fn write(&self) -> Result<(), Failure> {
         let is_own = self.source.environment.is_in_own_folder(&self.path);
-        let made = if is_own { new_file::make_folder_of(&self.path) } else { Ok(()) };
-        made.and_then(|()| new_file::replace(&self.path, &self.text)).map_err(|error| cannot_write(&self.path, &error))
+        let made = if is_own { atomic_file::make_folder_of(&self.path) } else { Ok(()) };
+        made.and_then(|()| atomic_file::replace(&self.path, &self.text))
+            .map_err(|error| cannot_write(&self.path, &error))
     }
 }
 

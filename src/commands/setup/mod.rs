@@ -25,11 +25,11 @@ use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::{Client, Daemon, HostTable};
 use crate::config::client::ClientLayer;
-use crate::config::machines::Machine;
 use crate::config::paths::{Realm, SYSTEM_RUNTIME_FOLDER, socket_in};
+use crate::config::seeds::Machine;
 use crate::config::values::Port;
 use crate::config::{DaemonSettings, DaemonSource, Environment, FileSettings};
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 use crate::os::net::{listeners, udp};
 use crate::os::process::{privileges, processes};
 use crate::os::{logind, shell};
@@ -89,7 +89,7 @@ fn lay_out_private_files() -> Result<(), Failure> {
     fs::create_dir_all(settings.parent().unwrap_or(Path::new("/"))).map_err(|error| cannot_write(&settings, &error))?;
     for (path, text) in [(&settings, SETTINGS), (&settings.with_file_name("machines.txt"), MACHINES)] {
         if !path.exists() {
-            new_file::replace(path, text).map_err(|error| cannot_write(path, &error))?;
+            atomic_file::replace(path, text).map_err(|error| cannot_write(path, &error))?;
         }
     }
     Ok(())
@@ -118,7 +118,7 @@ pub(super) fn add_lines(
         return Ok(());
     }
     changing()?;
-    new_file::replace(path, text).map_err(|error| cannot_write(path, &error))
+    atomic_file::replace(path, text).map_err(|error| cannot_write(path, &error))
 }
 
 /// Chooses ports for a private daemon, which must not be running.

@@ -16,7 +16,7 @@ use crate::commands::settings::{SettingsFile, cannot_write};
 use crate::config::paths::Realm;
 use crate::config::{TextSource, valid_ips};
 use crate::model::INTERFACES;
-use crate::os::fs::{new_file, text_file};
+use crate::os::fs::{atomic_file, text_file};
 use crate::os::{entropy, shell};
 
 /// The source of the cluster key.
@@ -143,7 +143,7 @@ impl<'a> NetworkFiles<'a> {
         }
         self.changing()?;
         let group = if self.args.image { None } else { keygen::group(self.key) };
-        new_file::replace_secret(self.key, text, group).map_err(|error| cannot_write(self.key, &error))
+        atomic_file::replace_secret(self.key, text, group).map_err(|error| cannot_write(self.key, &error))
     }
 
     /// Gives group `peermon` read access to a key that root created before the group existed.

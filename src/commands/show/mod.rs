@@ -3,10 +3,10 @@
 pub mod args;
 pub mod manual;
 
-use crate::cli::ask::{Question, unknown_host_hint};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::{json, page};
+use crate::cli::host_query::{Question, unknown_host_hint};
+use crate::cli::render::{host_details, json};
 use crate::cli::{down_hosts, time};
 use crate::facts::FIELDS;
 use crate::model::HostView;
@@ -31,7 +31,7 @@ pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
     let ranking = question.rank(&table);
     let pages: Vec<String> = found
         .into_iter()
-        .map(|host| page::host(host, &ranking, question.policy(), time::shown, console.style()))
+        .map(|host| host_details::host(host, &ranking, question.policy(), time::shown, console.style()))
         .collect();
     console.print(&pages.join("\n"))?;
     Ok(Exit::Done)

@@ -13,7 +13,7 @@ use crate::cluster::sim::plot::{self, PlottedRun};
 use crate::cluster::sim::{Findings, Scenario, SplitLab, SystemModel, WHOLE_MAX};
 use crate::config::values::{Count, Percent};
 use crate::os::clock;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 use args::{Hours, SimulateArgs, SystemArg};
 
 /// A longer run would not finish in practice.
@@ -40,7 +40,7 @@ pub fn run(args: &SimulateArgs, console: &Console) -> Result<Exit, Failure> {
     console.print(&if args.json { report::json(&found) } else { report::text(&found) })?;
     if let Some(file) = &args.plot {
         let runs: Vec<_> = found.iter().map(PlottedRun::from).collect();
-        new_file::replace(file, plot::runs(&runs)).map_err(|error| {
+        atomic_file::replace(file, plot::runs(&runs)).map_err(|error| {
             Failure::new(
                 Exit::Failed,
                 format_args!("cannot write {} ({error})", file.display()),

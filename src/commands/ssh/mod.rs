@@ -6,9 +6,9 @@ pub mod manual;
 use std::io;
 use std::os::unix::process::CommandExt;
 
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::cli::render::names::Naming;
 use crate::cli::render::{self, table};
 use crate::config::values::Count;

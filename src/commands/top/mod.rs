@@ -4,10 +4,10 @@ pub mod args;
 pub mod manual;
 
 use crate::cli::args::ChooseArgs;
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::cli::render::Style;
 use crate::cli::trends::TrendCache;
 use crate::dashboard::tui::app;

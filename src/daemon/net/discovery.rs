@@ -4,7 +4,7 @@
 use std::fs;
 use std::net::{SocketAddr, ToSocketAddrs};
 
-use crate::config::machines::Machine;
+use crate::config::seeds::Machine;
 use crate::dns::Resolvers;
 use crate::model::HostName;
 use crate::os::entropy;

@@ -10,7 +10,7 @@ use tracing::{debug, info};
 
 use super::address::ResolvedSeeds;
 use super::discovery;
-use crate::config::machines::Machine;
+use crate::config::seeds::Machine;
 use crate::daemon::core::CoreCommand;
 use crate::daemon::waker::WakingSender;
 use crate::model::HostName;

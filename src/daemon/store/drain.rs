@@ -13,7 +13,7 @@ use tracing::warn;
 
 use crate::facts::{Drain, HostFacts};
 use crate::os::clock;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 use crate::wire::client::DrainOrder;
 
 /// Write timeout, so that a hung disk does not block clients.
@@ -79,7 +79,7 @@ fn replace(path: &Path, text: Option<String>) -> io::Result<()> {
         super::set_aside(path)?;
     }
     match text {
-        Some(text) => new_file::make_folder_of(path).and_then(|()| new_file::replace(path, text)),
+        Some(text) => atomic_file::make_folder_of(path).and_then(|()| atomic_file::replace(path, text)),
         None => fs::remove_file(path).or_else(|error| match error.kind() {
             io::ErrorKind::NotFound => Ok(()),
             _ => Err(error),

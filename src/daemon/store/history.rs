@@ -16,7 +16,7 @@ use crate::cluster::history::{History, RestoreError};
 use crate::facts;
 use crate::model::{HostState, LabPast, NodeId, PastQuestion, PastTalk, Timestamp};
 use crate::os::clock;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 
 /// Time between saves, and so the most history that a crash loses.
 const SAVED_EACH: Duration = Duration::from_secs(3_600);
@@ -127,8 +127,8 @@ impl HistoryStore {
 fn save(path: &Path, file: &SavedFile) -> io::Result<()> {
     let mut bytes = Vec::new();
     ciborium::into_writer(file, &mut bytes).map_err(io::Error::other)?;
-    new_file::make_folder_of(path)?;
-    new_file::pass(path, bytes)
+    atomic_file::make_folder_of(path)?;
+    atomic_file::pass(path, bytes)
 }
 
 fn load(path: &Path) -> io::Result<Option<SavedFile>> {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use tracing::{info, warn};
 
 use super::history;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 
 /// If `folder` has no state for `client_port`, moves it there from the directory of this host's previous name.
 pub(crate) fn adopt_previous_state(folder: &Path, client_port: u16) {
@@ -31,7 +31,7 @@ pub(crate) fn adopt_previous_state(folder: &Path, client_port: u16) {
     };
     for name in [&drain, &history].into_iter().filter(|name| previous.join(name).exists()) {
         let (from, to) = (previous.join(name), folder.join(name));
-        match new_file::make_folder_of(&to).and_then(|()| fs::rename(&from, &to)) {
+        match atomic_file::make_folder_of(&to).and_then(|()| fs::rename(&from, &to)) {
             Ok(()) => info!("the host name changed: moved {} to {}", from.display(), to.display()),
             Err(error) => warn!("cannot move {} to {}: {error}", from.display(), to.display()),
         }

@@ -13,15 +13,15 @@ use ratatui::crossterm::event::{Event, KeyEventKind, poll, read};
 use super::screen::{Action, Screen};
 use super::terminal::RawTerminal;
 use crate::cli::args::ClientArgs;
-use crate::cli::ask::Question;
 use crate::cli::exit::Failure;
-use crate::cli::render::{Style, page, past};
+use crate::cli::host_query::Question;
+use crate::cli::render::{Style, history, host_details};
 use crate::cli::trends::{TrendCache, Trends};
 use crate::cli::{down_hosts, time};
 use crate::client::HostTable;
 use crate::model::{HostName, PastQuestion};
 use crate::os::clock;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 
 /// The redraw interval, and the shortest refresh interval.
 const TICK: Duration = Duration::from_millis(250);
@@ -56,7 +56,7 @@ pub(crate) fn run(screen: Screen, question: &Question, client: &ClientArgs, inte
             Action::Drain(names, reason) => app.call("drain", &[names, vec![format!("--reason={reason}")]].concat())?,
             Action::Undrain(names) => app.call("undrain", &names)?,
             Action::Write(file, names) => {
-                app.screen.note = match new_file::replace(file.as_ref(), &(names.join("\n") + "\n")) {
+                app.screen.note = match atomic_file::replace(file.as_ref(), &(names.join("\n") + "\n")) {
                     Ok(()) => format!("wrote {} to {file}", super::table::host_count(names.len())),
                     Err(error) => format!("cannot write {file}: {error}"),
                 };
@@ -104,7 +104,7 @@ impl App<'_> {
 
     fn load_details(&mut self, name: HostName) {
         let charts = match self.question.past(&PastQuestion::Host(name)) {
-            Ok(lab) => lab.hosts.first().map(|host| past::sparklines(&host.day, self.screen.theme.ascii)),
+            Ok(lab) => lab.hosts.first().map(|host| history::sparklines(&host.day, self.screen.theme.ascii)),
             Err(failure) => Some(format!("  unavailable: {}", failure.what)),
         };
         self.history = charts.map(|charts| format!("History (up to 24 h)\n{charts}")).unwrap_or_default();
@@ -115,7 +115,8 @@ impl App<'_> {
         let Some(name) = self.screen.detailed_host() else { return };
         let table = &self.screen.listing.table;
         let ranking = self.question.rank(table);
-        let render = |host| page::host(host, &ranking, self.question.policy(), time::shown, Style::Plain) + "\n";
+        let render =
+            |host| host_details::host(host, &ranking, self.question.policy(), time::shown, Style::Plain) + "\n";
         let text: String = table.hosts.iter().filter(|host| host.name == *name).map(render).collect();
         self.screen.set_details(text + &self.history);
     }

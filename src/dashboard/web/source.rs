@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::cli::ask::Question;
 use crate::cli::down_hosts;
+use crate::cli::host_query::Question;
 use crate::cli::trends::{TrendCache, Trends};
 use crate::client::HostTable;
 use crate::model::{DaemonStatus, HostView, LabPast, PastQuestion};

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Section, Unit, Value, number};
-use super::traits::Traits;
+use super::flags::Traits;
 use crate::model::{Further, HostView};
 pub use device::{Gpu, GpuState, GpuUnusable, GpuVendor};
 pub use publisher::{GpuPublisher, GpuReservation};

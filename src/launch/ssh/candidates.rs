@@ -1,8 +1,8 @@
 //! Selects the hosts to probe and reports those that failed.
 
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
 use crate::config::values::Count;

@@ -7,7 +7,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::client::HostTable;
 use crate::config::Environment;
 use crate::model::HostView;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 
 fn file(environment: &Environment) -> Option<PathBuf> {
     Some(environment.state_folder.as_ref()?.join("peermon/last-host"))
@@ -16,7 +16,7 @@ fn file(environment: &Environment) -> Option<PathBuf> {
 /// A failure to write affects only `--back`, so it does not stop the login.
 pub(crate) fn remember(environment: &Environment, host: &HostView) {
     if let Some(file) = file(environment) {
-        let _ = new_file::make_folder_of(&file).and_then(|()| new_file::pass(&file, host.name.as_str()));
+        let _ = atomic_file::make_folder_of(&file).and_then(|()| atomic_file::pass(&file, host.name.as_str()));
     }
 }
 

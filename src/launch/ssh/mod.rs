@@ -4,7 +4,7 @@
 pub mod alias;
 mod banner;
 pub mod candidates;
-mod choose_words;
+mod canonical_args;
 pub mod command;
 pub mod effective;
 pub mod gateway;

@@ -4,10 +4,10 @@
 
 mod canonical;
 pub mod limits;
-mod pieces;
+mod values;
 
 pub(crate) use canonical::{Fault, Reader, Writer, head_len};
-pub(crate) use pieces::check_unique;
+pub(crate) use values::check_unique;
 
 /// Decodes hexadecimal digits, ignoring white space.
 #[cfg(test)]

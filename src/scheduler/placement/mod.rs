@@ -5,13 +5,13 @@
 //! [`publish`] selects the hosts for a DNS name.
 
 mod criteria;
-mod equals;
+pub mod dns_selection;
 mod filter;
 pub mod pending;
 mod policy;
-pub mod publish;
 mod rank;
 mod slots;
+mod ties;
 
 pub use criteria::{Criteria, HostPattern, LeftOut, hosts_named};
 pub use filter::{Filter, FilterError, SortKey};

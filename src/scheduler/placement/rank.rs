@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use super::criteria::{Criteria, LeftOut};
-use super::equals::{Equals, counted_cores, load, take, usual_cores};
 use super::policy::{Cost, Policy};
+use super::ties::{Equals, counted_cores, load, take, usual_cores};
 use crate::model::{Dice, HostState, HostView, can_be_told};
 
 /// The number of top ranks in which hosts that lead only by size share with smaller ones. This exceeds typical requests

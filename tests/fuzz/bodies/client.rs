@@ -1,8 +1,8 @@
 //! The client protocol, seen from the daemon (requests) and from a command (replies).
 
+use peermon::cli::render::host_naming::{Surroundings, spell};
 use peermon::cli::render::hostfile::{self, HostfileFormat};
 use peermon::cli::render::names::Naming;
-use peermon::cli::render::spelling::{Surroundings, spell};
 use peermon::cli::render::status::HowToClose;
 use peermon::cli::render::{Style, csv, explain, fold, json, names, status, table};
 use peermon::cluster::session::Reject;
@@ -13,7 +13,7 @@ use peermon::wire::client::{self, FRAME_HEADER_LEN, HostTable, Reply};
 use peermon::wire::limits::{REPLY_MAX, REQUEST_MAX};
 
 use super::cbor::check_canonical;
-use super::words::check_one_line;
+use super::printable::check_one_line;
 
 /// The body of a request. What is decoded is encoded to no more bytes, and decoded to the same again.
 pub fn request(bytes: &[u8]) -> bool {

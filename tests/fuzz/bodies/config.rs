@@ -7,9 +7,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use peermon::cluster::session::{DATAGRAM_MAX, DATAGRAM_MIN, Keyring};
-use peermon::config::choose::PolicyName;
 use peermon::config::client::Place;
-use peermon::config::machines::{self, MACHINES_MAX, Machine};
+use peermon::config::policy_name::PolicyName;
+use peermon::config::seeds::{self, MACHINES_MAX, Machine};
 use peermon::config::values::{
     Count, Delta, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Percent, Port, Seconds, Seed,
 };
@@ -17,7 +17,7 @@ use peermon::config::{FileSettings, FileWarning, nearest, valid_ips};
 use peermon::model::{HostName, Label, NetworkList};
 use peermon::scheduler::placement::HostPattern;
 
-use super::words::check_one_line;
+use super::printable::check_one_line;
 
 /// A whole file of any of the kinds, whose lines are also taken as values of settings.
 ///
@@ -55,7 +55,7 @@ fn check_settings(text: &str) -> bool {
 }
 
 fn check_machines(text: &str) -> bool {
-    let (machines, findings) = machines::parse(Path::new("machines.txt"), text, Port::GOSSIP);
+    let (machines, findings) = seeds::parse(Path::new("machines.txt"), text, Port::GOSSIP);
     assert!(machines.len() <= MACHINES_MAX);
     findings.iter().for_each(|finding| check_finding(finding, text));
     for machine in &machines {

@@ -5,7 +5,7 @@ use peermon::model::HostView;
 use peermon::scheduler::placement::Filter;
 
 use super::lab;
-use super::words::check_one_line;
+use super::printable::check_one_line;
 
 /// An expression. What is taken can be printed and read again, and means the same of every host; what is not is said in words that no terminal
 /// obeys.

@@ -10,10 +10,10 @@ mod config;
 mod filter;
 mod gossip;
 pub mod lab;
+mod printable;
 mod proc;
 mod script;
 mod sealed;
-mod words;
 
 pub use client::{reply, request};
 pub use config::config;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use peermon::model::HostView;
-use peermon::scheduler::placement::publish::{Families, Publishing};
+use peermon::scheduler::placement::dns_selection::{Families, Publishing};
 use peermon::scheduler::placement::{Criteria, Policy, rank};
 use rand::Rng;
 use rand_pcg::Pcg64Mcg;

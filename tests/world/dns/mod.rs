@@ -1,17 +1,17 @@
 //! `peermon dns-update` against real name servers, and against one that lies.
 
 mod aliases;
-mod answers;
 mod bind;
-mod choosing;
+mod docs;
 mod fake_server;
 mod hysteresis;
+mod invalid_input;
 mod knot;
 mod packaged;
-mod page;
 mod powerdns;
+mod responses;
+mod selection;
 pub mod server;
-mod wrong_input;
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};

@@ -1,6 +1,6 @@
 //! Dask, torchrun, DeepSpeed, GNU parallel and Ansible, on hosts that each have a network namespace and an sshd.
 
-use crate::documents::page;
+use crate::doc_pages::page;
 use crate::jobs::lab::run_on_network;
 use crate::machine::SOURCE;
 use crate::readme::blocks;

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use nix::unistd::{chown, getuid};
 
+use super::harness::{Host, Lab};
 use super::in_a_lab;
-use super::world::{Host, Lab};
 use crate::skip;
 
 /// User `peermon` of the tests; no machine has an account with this number.

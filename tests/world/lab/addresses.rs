@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::world::{Families, Host, Lab};
+use super::harness::{Families, Host, Lab};
 use super::{in_a_lab, in_a_lab_that_filters};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use peermon::wire::client::{Reply, Request, decode_reply, encode_request};
 
-use super::world::{Host, Lab};
+use super::harness::{Host, Lab};
 use super::{alone_in_a_lab, in_a_lab};
 
 const SECOND: Duration = Duration::from_secs(1);

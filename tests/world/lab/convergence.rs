@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::world::Lab;
+use super::harness::Lab;
 use super::{alone_in_a_lab, in_a_lab};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use super::alone_in_a_lab;
-use super::world::{Lab, key};
+use super::harness::{Lab, key};
 use crate::dns::server::Server;
 use crate::skip;
 

@@ -13,7 +13,7 @@ use nix::sys::signal::Signal;
 use peermon::admin::doctor::check::DoctorCheck;
 
 use super::accounts::{USER, in_a_lab_of_several_users, lend, open_to_all, with_system_daemon};
-use super::world::{Host, Lab, binary, key};
+use super::harness::{Host, Lab, binary, key};
 use super::{in_a_lab, in_a_lab_that_filters};
 use crate::command::become_user;
 use crate::skip;

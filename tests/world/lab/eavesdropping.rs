@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
+use super::harness::{Lab, Packet, Spoofer, Wiretap, key};
 use super::in_a_lab;
-use super::world::{Lab, Packet, Spoofer, Wiretap, key};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::world::Lab;
+use super::harness::Lab;
 use super::{in_a_lab, in_a_lab_that_filters};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ fn halves_that_were_apart_for_ten_removal_times_are_one_network_again_without_a_
 fn a_network_whose_hosts_all_restart_at_once_is_whole_again_within_ten_intervals() {
     in_a_lab(|| {
         let mut lab = Lab::settled(10, 3);
-        lab.hosts_mut().iter_mut().for_each(super::world::Host::kill);
+        lab.hosts_mut().iter_mut().for_each(super::harness::Host::kill);
         let started = lab.start();
         lab.expect("the network is whole", T * 10, started, |lab| lab.all_offer(&ALL));
     });
@@ -56,7 +56,7 @@ fn without_its_seeds_a_network_goes_on_and_takes_in_a_newcomer_that_knows_one_li
     in_a_lab(|| {
         let mut lab = Lab::seeded(10, 3);
         lab.settle_first(9);
-        lab.hosts_mut()[..3].iter_mut().for_each(super::world::Host::kill);
+        lab.hosts_mut()[..3].iter_mut().for_each(super::harness::Host::kill);
         lab.expect("the rest goes on", REMOVAL, Instant::now(), |lab| lab.all_offer(&ALL[3..9]));
         let one = lab[5].address;
         lab[9].write_config("machines.txt", &format!("{one}\n"));

@@ -10,8 +10,8 @@ use peermon::model::{
     Destination, Endpoint, Known, Member, Message, NetworkList, NodeId, Record, SessionId, Timestamp, Urgency, Version,
 };
 
+use super::harness::{Lab, flood};
 use super::resources::resident_kib;
-use super::world::{Lab, flood};
 use super::{alone_in_a_lab, in_a_lab};
 use crate::forged::lies;
 

@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use super::harness::{Host, Lab};
 use super::in_a_lab;
-use super::world::{Host, Lab};
 
 const PATIENCE: Duration = Duration::from_secs(15);
 

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
+use super::harness::Lab;
 use super::in_a_lab;
-use super::world::Lab;
 
 const SECOND: Duration = Duration::from_secs(1);
 

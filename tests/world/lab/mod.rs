@@ -5,29 +5,29 @@
 
 mod accounts;
 mod addresses;
+mod blocked_io;
 mod clients;
 mod convergence;
 mod dns;
 mod doctor;
 mod eavesdropping;
-mod families;
 mod faults;
 mod flood;
-mod hanging;
+mod harness;
 mod idle;
-mod lab_itself;
-mod life;
+mod invalid_input;
+mod lifecycle;
 mod log_lines;
-mod measures;
+mod metrics;
+mod networking;
 mod options;
 mod other_users;
-mod placing;
+mod partial_failures;
+mod placements;
+mod privileges;
 mod resources;
-mod sick;
-mod strangers;
-mod users;
-mod world;
-mod wrong_input;
+mod self_test;
+mod unauthorized;
 
 use std::env;
 use std::process::Command;
@@ -35,7 +35,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 
 use crate::skip;
-use world::Namespace;
+use harness::Namespace;
 
 /// Set in a run of one test that is root of a user namespace.
 const INSIDE: &str = "PEERMON_TESTS_INSIDE_NAMESPACE";

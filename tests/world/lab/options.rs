@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::model::{NetworkList, SessionId, Timestamp};
 
-use super::world::{Host, Lab, key, through_signals};
+use super::harness::{Host, Lab, key, through_signals};
 use super::{in_a_lab, in_a_lab_that_filters};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use super::accounts::{in_a_lab_of_several_users, make_system_daemon};
-use super::world::{Figures, Host, Lab, binary};
+use super::harness::{Figures, Host, Lab, binary};
 use crate::command::become_user;
 
 /// Users of the tests; no machine has accounts with these numbers.

@@ -1,6 +1,6 @@
 //! `peermon connect`, the laptop's configuration and sticky aliases, through real sshds.
 
-use crate::documents::page;
+use crate::doc_pages::page;
 use crate::readme::blocks;
 
 #[track_caller]

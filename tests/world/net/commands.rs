@@ -1,6 +1,6 @@
 //! Other commands on a network that `peermon net up` created.
 
-use super::village::{Homes, Village};
+use super::ssh_lab::{Homes, Village};
 
 const PROGRAM: &str = ".local/share/peermon/net/bin/peermon";
 

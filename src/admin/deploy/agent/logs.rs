@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::AgentError;
-use super::site::Site;
+use super::host_dirs::Site;
 use crate::client::Port;
 
 /// Largest log excerpt. The caller reads 4 MiB, and JSON escaping doubles each newline.

@@ -1,10 +1,10 @@
 //! `peermon net agent`: the remote side of `peermon net`. It reads one request from stdin, which keeps the key out of
 //! process arguments, and replies on stdout.
 
+mod convergence;
+mod host_dirs;
 mod logs;
-mod meet;
 mod record;
-mod site;
 mod start;
 
 use std::fmt;
@@ -15,8 +15,8 @@ use super::protocol::{AgentAnswer, AgentRequest, NetDaemon};
 use super::remote::MARK;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use host_dirs::Site;
 use record::DaemonRecord;
-use site::Site;
 
 /// An error kind, from which the caller chooses a hint, and a message.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ fn answer(site: &Site, asked: AgentRequest) -> Result<AgentAnswer, AgentError> {
         }
         AgentRequest::Start(wanted) => AgentAnswer::Up(start::start(site, wanted)?),
         AgentRequest::Meet { client_port, members, patience_seconds } => {
-            meet::meet(site, client_port, &members, Duration::from_secs(patience_seconds))?
+            convergence::meet(site, client_port, &members, Duration::from_secs(patience_seconds))?
         }
         AgentRequest::Logs { client_port, lines } => AgentAnswer::Log(logs::last(site, client_port, lines as usize)?),
         AgentRequest::Down { client_port } => {

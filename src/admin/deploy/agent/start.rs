@@ -9,8 +9,8 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::AgentError;
+use super::host_dirs::{Site, put};
 use super::record::DaemonRecord;
-use super::site::{Site, put};
 use crate::admin::deploy::VERSION;
 use crate::admin::deploy::protocol::{NetDaemon, StatusSummary, WantedDaemon};
 use crate::os::logind::Outliving;

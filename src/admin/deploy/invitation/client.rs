@@ -8,7 +8,7 @@ use super::connection::{Connection, EXCHANGE_MAX};
 use crate::cli::exit::{Exit, Failure};
 use crate::client::Port;
 use crate::cluster::session::pairing::{JoinCode, Paired, Pairing, PairingError, PairingRole};
-use crate::config::machines::Machine;
+use crate::config::seeds::Machine;
 use crate::os::{entropy, shell};
 
 /// Pairs with `machine`. Returns the ticket and the connection, which stays open for the confirmation.

@@ -10,8 +10,8 @@ use crate::model::{
     Age, Aged, Destination, Dice, Message, NodeId, Record, RecordKind, SessionId, Timestamp, Urgency, Version,
 };
 
-use super::first_hops::FirstHops;
 use super::outbox::Outbox;
+use super::relay_selector::FirstHops;
 use crate::cluster::gossip::Omission;
 use crate::cluster::gossip::context::Context;
 use crate::cluster::gossip::failure::reachability::Reachability;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use crate::model::{Destination, Dice, Message, Record, RecordKind, Timestamp};
 
 use super::Node;
-use crate::cluster::gossip::broadcast::first_hops::FirstHops;
 use crate::cluster::gossip::broadcast::outbox::Outbox;
 use crate::cluster::gossip::broadcast::relay::{Fanout, Relay};
+use crate::cluster::gossip::broadcast::relay_selector::FirstHops;
 use crate::cluster::gossip::context::{Context, Effect, Effects};
 use crate::cluster::gossip::diagnostics::Diagnostics;
 use crate::cluster::gossip::failure::heartbeat::FailureDetector;

@@ -2,9 +2,9 @@
 
 mod dispatch;
 mod intake;
+mod joining;
 mod liveness;
 mod membership;
-mod newcomer;
 #[cfg(test)]
 mod proptests;
 mod queries;
@@ -16,8 +16,8 @@ use std::time::Duration;
 use crate::cluster::auth::SessionKeys;
 use crate::model::{Aged, Destination, Message, Record, Sender, SessionId, Timestamp, Urgency};
 
-use super::broadcast::first_hops::Peers;
 use super::broadcast::relay::Fanout;
+use super::broadcast::relay_selector::Peers;
 use super::context::Effect;
 use super::local::LocalHost;
 use super::repair::digests::{CardRequest, answer_card_hash};

@@ -8,7 +8,7 @@ use crate::model::{Aged, Destination, Dice, HostState, Known, Message, NodeId, R
 
 use super::peer_order::PeerOrder;
 use crate::cluster::gossip::Omission;
-use crate::cluster::gossip::broadcast::first_hops::Peers;
+use crate::cluster::gossip::broadcast::relay_selector::Peers;
 use crate::cluster::gossip::contacts;
 use crate::cluster::gossip::context::{Context, Effect, Effects};
 use crate::cluster::gossip::rate_limit::TokenBucket;

@@ -2,7 +2,7 @@
 
 use crate::model::{Dice, NodeId};
 
-use crate::cluster::gossip::broadcast::first_hops::Peers;
+use crate::cluster::gossip::broadcast::relay_selector::Peers;
 use crate::cluster::gossip::context::Context;
 
 /// Maximum unresponsive members skipped per selection.

@@ -8,10 +8,10 @@ use crate::model::{Aged, Destination, Dice, HostState, Known, Message, NodeId, R
 
 use super::peer_order::PeerOrder;
 use crate::cluster::gossip::Omission;
-use crate::cluster::gossip::broadcast::first_hops::Peers;
+use crate::cluster::gossip::broadcast::relay_selector::Peers;
 use crate::cluster::gossip::context::{Context, Effect, Effects};
 use crate::cluster::gossip::state::groups;
-use crate::cluster::gossip::state::news::bound_unknown;
+use crate::cluster::gossip::state::outgoing::bound_unknown;
 use crate::cluster::gossip::state::roster::Host;
 
 /// Maximum cards per request: the number of reports that fit the largest datagram.
@@ -237,7 +237,7 @@ fn newer_than(cx: &Context, known: Known) -> Vec<Aged<Record>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::gossip::broadcast::first_hops::fixture::PeerFixture;
+    use crate::cluster::gossip::broadcast::relay_selector::fixture::PeerFixture;
     use crate::cluster::gossip::context::fixture::Fixture;
 
     /// The effects of a first scan.

@@ -4,5 +4,5 @@ pub(super) mod expiry;
 pub(super) mod groups;
 pub(super) mod incarnation;
 pub(super) mod live_set;
-pub(super) mod news;
+pub(super) mod outgoing;
 pub(super) mod roster;

@@ -18,7 +18,7 @@ use super::takeover::Ticket;
 use crate::client::{Candidate, Client, Daemon, Place};
 use crate::config::Environment;
 use crate::config::client::read_files;
-use crate::config::machines::Machine;
+use crate::config::seeds::Machine;
 use crate::model::reservation::{Hold, HoldAnswer};
 use crate::os::clock;
 

@@ -15,13 +15,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::client::Place;
 use crate::config::client::Daemon;
 use crate::model::HostName;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 use crate::scheduler::placement::Policy;
 use options::AliasOptions;
 
@@ -135,7 +135,7 @@ fn remove_include(directory: &SshDirectory) -> Result<(), Failure> {
     let backup = directory.backup();
     let is_as_before = fs::read(&backup).is_ok_and(|before| before == new);
     let was_made = new.is_empty() && !backup.exists() && !config.is_symlink();
-    let done = if was_made { fs::remove_file(&config) } else { new_file::replace(&config, &new) };
+    let done = if was_made { fs::remove_file(&config) } else { atomic_file::replace(&config, &new) };
     done.map_err(|error| not_changed(&config, &error))?;
     if is_as_before {
         // The backup is kept if the user has edited the file since.
@@ -161,9 +161,9 @@ fn replace_private(path: &Path, text: &[u8]) -> io::Result<()> {
     match fs::exists(path) {
         Ok(true) => {}
         Ok(false) | Err(_) if path.is_symlink() => {}
-        Ok(false) | Err(_) => new_file::pass(path, "")?,
+        Ok(false) | Err(_) => atomic_file::pass(path, "")?,
     }
-    new_file::replace(path, text)
+    atomic_file::replace(path, text)
 }
 
 fn not_changed(path: &Path, error: &io::Error) -> Failure {

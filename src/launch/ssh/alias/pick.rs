@@ -11,9 +11,9 @@ use std::time::Duration;
 use super::directory::{READ, SshDirectory, for_ssh};
 use super::not_changed;
 use super::options::AliasOptions;
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::launch::ssh::banner;
 use crate::launch::ssh::candidates::{ProbeResults, probes, report_retry};
 use crate::launch::ssh::effective::Effective;
@@ -21,7 +21,7 @@ use crate::launch::ssh::handover::Handover;
 use crate::launch::ssh::route::address_of;
 use crate::launch::ssh::sticky::{Chooser, lease};
 use crate::model::HostView;
-use crate::os::fs::new_file;
+use crate::os::fs::atomic_file;
 use crate::os::net::probe::{self, ProbeTarget};
 use crate::os::process::parent::{self, Parent};
 use crate::scheduler::placement::Policy;
@@ -84,7 +84,7 @@ fn pick(args: &AliasOptions, directory: &SshDirectory, console: &Console) -> Res
     })?;
     directory.make_for_picks()?;
     let text = text(args, &picked, &parent.mark, &path)?;
-    new_file::pass(&path, &text).map_err(|error| not_changed(&path, &error))?;
+    atomic_file::pass(&path, &text).map_err(|error| not_changed(&path, &error))?;
     remove_expired_picks(directory, &realm, &path);
     // If the ControlPath does not depend on the host, ssh ignores the pick and stays on the master's host.
     let is_ignored = picked.has_master && effective(&ssh, &parent, None).has_master;

@@ -3,9 +3,9 @@
 use std::net::{IpAddr, SocketAddr, TcpStream};
 
 use super::{GatewayOptions, relay};
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::launch::ssh::banner;
 use crate::launch::ssh::candidates::ProbeResults;
 use crate::launch::ssh::effective::Effective;

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::GatewayOptions;
 use super::known_hosts::{self, Entry, Role};
-use crate::cli::ask::Question;
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::Question;
 use crate::cli::render::fold::fold;
 use crate::client::HostTable;
 use crate::launch::ssh::effective::{Effective, SSH_PORT};

@@ -9,7 +9,7 @@ use super::GatewayOptions;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::Port;
-use crate::launch::ssh::{alias, choose_words};
+use crate::launch::ssh::{alias, canonical_args};
 use crate::model::HostName;
 use crate::os::shell;
 
@@ -71,7 +71,7 @@ pub(crate) fn print(
     // Finds a wrong port or a misspelt label now instead of at each login.
     question.ask(console).map_err(|failure| options.explain_port(failure))?;
     options.explain_gpu(console);
-    let mut words = choose_words::of(&options.choose, &question.daemon);
+    let mut words = canonical_args::of(&options.choose, &question.daemon);
     words.extend(options.ssh_port.map(|port| format!("--ssh-port={port}")));
     let arguments: String = words.iter().map(|word| format!(" {}", shell::word(word))).collect();
     let program = shell::path(&executable()?);

@@ -9,11 +9,11 @@ use std::time::Duration;
 use std::{fs, io};
 
 use super::candidates::{keep_trusted_names, to_try};
-use super::choose_words;
+use super::canonical_args;
 use crate::cli::args::{ChooseArgs, ClientArgs};
-use crate::cli::ask::{Question, place};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::{Question, place};
 use crate::cli::render::names::Naming;
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
@@ -144,7 +144,7 @@ impl<'a> Chooser<'a> {
 }
 
 fn open(question: &Question, choose: &ChooseArgs) -> Result<Store, Failure> {
-    let directory = Store::directory(&question.settings.environment, &choose_words::of(choose, &question.daemon))
+    let directory = Store::directory(&question.settings.environment, &canonical_args::of(choose, &question.daemon))
         .ok_or_else(|| Failure::new(Exit::Failed, "cannot find your home directory", "set HOME to an absolute path"))?;
     Store::open(directory.clone())
         .map_err(|error| Failure::new(Exit::Failed, format_args!("cannot use {} ({error})", directory.display()), ""))

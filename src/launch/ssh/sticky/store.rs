@@ -18,8 +18,8 @@ use sha2::{Digest, Sha256};
 use super::lease::Lease;
 use crate::config::Environment;
 use crate::model::{HostName, HostView};
+use crate::os::fs::atomic_file;
 use crate::os::fs::lock::{self, Lock};
-use crate::os::fs::new_file;
 
 /// Longer than probing overloaded hosts takes. After that, the lock's holder is probably suspended.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,7 +49,7 @@ impl Store {
     /// Waits for the lock.
     pub fn open(directory: PathBuf) -> io::Result<Self> {
         let path = directory.join("lock");
-        new_file::make_folder_of(&path)?;
+        atomic_file::make_folder_of(&path)?;
         let start = Instant::now();
         while start.elapsed() < LOCK_TIMEOUT {
             if let Some(lock) = lock::take(&path)? {
@@ -90,7 +90,7 @@ impl Store {
     /// Stores `host` and registers one open connection to it.
     pub fn write(&self, host: &HostView) -> io::Result<Lease> {
         if !self.host().is_ok_and(|(name, address)| name == host.name && address == host.address) {
-            new_file::replace_secret(&self.host_file(), &format!("{} {}\n", host.name, host.address), None)?;
+            atomic_file::replace_secret(&self.host_file(), &format!("{} {}\n", host.name, host.address), None)?;
         }
         // On NFS, a shared lock needs read access.
         Lease::take(File::options().read(true).append(true).create(true).open(self.lease_file(&host.name))?)

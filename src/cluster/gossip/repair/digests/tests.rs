@@ -1,6 +1,6 @@
 use super::*;
 use crate::cluster::gossip::Settings;
-use crate::cluster::gossip::broadcast::first_hops::fixture::PeerFixture;
+use crate::cluster::gossip::broadcast::relay_selector::fixture::PeerFixture;
 use crate::cluster::gossip::context::fixture::Fixture;
 
 /// A request for all cards from host 1, which holds `known`.

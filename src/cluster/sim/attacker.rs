@@ -1,0 +1,146 @@
+//! A simulated network attacker that captures, replays and forges datagrams, with or without the cluster key.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use crate::cluster::session::{Keyring, Reject, Session};
+use crate::model::{Aged, Destination, Member, Message, NetworkList, NodeId, Record, SessionId};
+
+use super::byzantine::Manner;
+use super::fleet::Fleet;
+use super::world::Happening;
+
+/// The delay of an attacker's datagrams, which are never lost.
+const DELAY: Duration = Duration::from_micros(200);
+
+/// One datagram and the addresses on it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Datagram {
+    /// The claimed source address.
+    pub from: SocketAddr,
+    /// The destination.
+    pub to: SocketAddr,
+    /// The UDP payload.
+    pub bytes: Vec<u8>,
+}
+
+impl Fleet {
+    /// Sets the keys of new hosts. The default is an open network.
+    #[must_use]
+    pub fn keys(mut self, keys: Keyring) -> Self {
+        self.plan.keys = Some(keys);
+        self
+    }
+
+    /// Reloads the key file of a running host.
+    pub fn reload_keys(&mut self, host: usize, keys: Keyring) -> &mut Self {
+        self.hosts[host].plan.keys = Some(keys);
+        self.hosts[host].reload(&mut self.world);
+        self
+    }
+
+    /// Starts capturing all datagrams, including those that no machine would receive.
+    pub fn capture(&mut self) -> &mut Self {
+        self.world.captured.get_or_insert_default();
+        self
+    }
+
+    /// Returns the datagrams captured since the last call.
+    pub fn take_captured(&mut self) -> Vec<Datagram> {
+        self.world.captured.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
+    /// Injects a datagram that appears to come from `datagram.from`. It is not counted as any host's traffic.
+    pub fn inject(&mut self, datagram: Datagram) -> &mut Self {
+        let Datagram { from, to, bytes } = datagram;
+        if let Some(host) = self.world.addresses.get(&to.ip()).and_then(|there| there.first()).copied() {
+            let at = self.world.now.after(DELAY);
+            self.world.schedule(at, host, Happening::Arrival { from, to, bytes });
+        }
+        self
+    }
+
+    /// Makes a malicious member send `message` to all others, from its own session and address.
+    pub fn speak(&mut self, host: usize, message: &Message) -> &mut Self {
+        let others = self.living().filter(|other| *other != host).filter_map(|other| self.member(other));
+        let others: Vec<NodeId> = others.map(|member| member.id).collect();
+        for id in others {
+            self.hosts[host].speak(&mut self.world, Destination::Member(id), message.clone());
+        }
+        self
+    }
+
+    /// A host's current card and report.
+    #[must_use]
+    pub fn introduction(&self, host: usize) -> Vec<Aged<Record>> {
+        let machine = &self.hosts[host];
+        let now = machine.clock(self.world.now);
+        machine.daemon.as_ref().map(|daemon| daemon.node().introduction(now)).unwrap_or_default()
+    }
+
+    /// A false suspicion of `about`, correctly signed by `liar`.
+    #[must_use]
+    pub fn accusation(&self, liar: usize, about: usize) -> Option<Record> {
+        Some(self.hosts[liar].daemon.as_ref()?.node().accusation(self.member(about)?.id))
+    }
+
+    /// Makes this host claim that all others are alive and idle.
+    pub fn lie_about_others(&mut self, liar: usize) -> &mut Self {
+        self.hosts[liar].plan.manner = Manner::SaysThatAllAreIdle;
+        self
+    }
+
+    /// Makes this host accept handovers without forwarding them.
+    pub fn keep_news_to_itself(&mut self, mute: usize) -> &mut Self {
+        self.hosts[mute].plan.manner = Manner::TellsNothing;
+        self
+    }
+
+    /// A session with this network's name and the keys for new hosts, as an attacker who stole the key would have. It
+    /// knows no host yet.
+    #[must_use]
+    pub fn forger(&mut self) -> Session {
+        let id = SessionId::from_entropy(self.world.dice.number());
+        let plan = &self.plan;
+        Session::new(self.world.now, &plan.network, plan.keyring(), NetworkList::default(), plan.max_datagram, id)
+    }
+
+    /// What the session layer needs to reach a host, which an attacker with the key learns from cards. `None` if the
+    /// host is not running.
+    #[must_use]
+    pub fn member(&self, host: usize) -> Option<Member> {
+        let machine = &self.hosts[host];
+        let daemon = machine.daemon.as_ref()?;
+        let key_ids = machine.plan.keyring().key_ids();
+        let (session, key) = (daemon.session().id(), daemon.session().public_key());
+        Some(Member { id: daemon.node().id(), address: machine.address, session, key_ids, key })
+    }
+
+    /// Moves a host's counter close to the end of its session.
+    pub fn skip_to_counter(&mut self, host: usize, counter: u32) -> &mut Self {
+        if let Some(daemon) = &mut self.hosts[host].daemon {
+            daemon.skip_to_counter(counter);
+        }
+        self
+    }
+
+    /// The number of forged records that a host has counted, and the source of the last one.
+    #[must_use]
+    pub fn forgeries(&self, host: usize) -> Option<(u64, IpAddr)> {
+        let rejects = self.hosts[host].daemon.as_ref()?.session().rejects();
+        let forged = rejects.into_iter().find(|reject| reject.reason == Reject::Forged.as_str())?;
+        Some((forged.count, forged.last_sender?))
+    }
+
+    /// How many entries the table of a host has, those without a card too.
+    #[must_use]
+    pub fn table_size(&self, host: usize) -> usize {
+        self.hosts[host].daemon.as_ref().map_or(0, |daemon| daemon.node().table_size())
+    }
+
+    /// The id of a host that listens at `address`.
+    #[must_use]
+    pub fn id_at(address: SocketAddr) -> NodeId {
+        NodeId::derive(address.ip(), address.port(), 0)
+    }
+}

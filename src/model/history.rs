@@ -1,0 +1,118 @@
+//! History queries and their results.
+
+use serde::{Deserialize, Serialize};
+
+use super::node::HostName;
+use super::serde_adapters;
+
+/// A history query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PastQuestion {
+    /// The full history of one host.
+    Host(HostName),
+    /// All hosts as they were this many seconds ago.
+    Then(u32),
+    /// The state changes of all hosts.
+    Events,
+}
+
+/// An encoded backfill message, with which a daemon fills a gap in its history from a peer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PastTalk {
+    /// A request for the missing period.
+    Asked(Box<[u8]>),
+    /// One part of the reply.
+    Told(Box<[u8]>),
+}
+
+impl PastTalk {
+    /// Returns the payload.
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8] {
+        match self {
+            Self::Asked(bytes) | Self::Told(bytes) => bytes,
+        }
+    }
+}
+
+/// The result of a history query.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LabPast {
+    /// How far back the history reaches, in seconds.
+    pub since_seconds: u64,
+    /// The number of hosts not recorded because of the memory limit.
+    pub without: u32,
+    /// The history of the requested hosts.
+    pub hosts: Vec<HostPast>,
+    /// The matching events, oldest first.
+    pub events: Vec<LabEvent>,
+    /// The periods that were backfilled from peers.
+    #[serde(default)]
+    pub heard_from: Vec<PastHearsay>,
+}
+
+/// A period of history that was backfilled from a peer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PastHearsay {
+    /// The peer that supplied it.
+    #[serde(with = "told::text")]
+    pub name: HostName,
+    /// The start of the period, in seconds before now.
+    pub from_seconds: u64,
+    /// The end of the period, in seconds before now.
+    pub until_seconds: u64,
+}
+
+/// The history of one host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostPast {
+    /// The host name.
+    #[serde(with = "told::text")]
+    pub name: HostName,
+    /// The state at the end of the period: `up`, `drained`, `suspected`, `left` or `dead`.
+    #[serde(deserialize_with = "told::plain")]
+    pub state: String,
+    /// The last ten minutes at full resolution, or the requested point in time.
+    pub recent: PastSpan,
+    /// The whole retention period, downsampled to means and maxima.
+    pub day: PastSpan,
+}
+
+/// A set of evenly spaced time series.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PastSpan {
+    /// The time between samples.
+    pub step_seconds: u32,
+    /// The age of the last sample.
+    pub ended_seconds: u64,
+    /// One series for each metric.
+    pub figures: Vec<PastSeries>,
+}
+
+/// The samples of one metric, oldest first. `None` marks a gap.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PastSeries {
+    /// The metric: `load_percent` (load relative to cores), `memory_used_percent`, `gpus_busy_percent` or `users`.
+    #[serde(deserialize_with = "told::plain")]
+    pub figure: String,
+    /// The mean of each step.
+    pub mean: Vec<Option<u16>>,
+    /// The maximum of each step. Empty if each step is a single sample.
+    pub max: Vec<Option<u16>>,
+}
+
+/// A change in a host's state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LabEvent {
+    /// The age of the event.
+    pub ago_seconds: u64,
+    /// The host name.
+    #[serde(with = "told::text")]
+    pub name: HostName,
+    /// `joined`, `back`, `suspected`, `left`, `dead`, `drained` or `undrained`.
+    #[serde(deserialize_with = "told::plain")]
+    pub what: String,
+    /// The reason, or an empty string if none was given.
+    #[serde(deserialize_with = "told::printable")]
+    pub reason: String,
+}

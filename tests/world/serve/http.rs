@@ -1,0 +1,248 @@
+//! Protocol, options and privacy of `peermon serve`.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixStream;
+
+use peermon::model::{HostState, HostView};
+use serde_json::json;
+
+use super::server::Server;
+use super::{SOON, free_port};
+use crate::command::ask;
+use crate::dashboard::example;
+use crate::fake_daemon::FakeDaemon;
+use crate::rows::{busy, host};
+
+fn exchange(port: u16, request: &str) -> Vec<u8> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.set_read_timeout(Some(SOON)).unwrap();
+    stream.write_all(request.as_bytes()).unwrap();
+    let mut response = Vec::new();
+    // A server that refuses a request without reading all of it resets the connection.
+    if let Err(error) = stream.read_to_end(&mut response) {
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
+    }
+    response
+}
+
+fn request(server: &Server, line: &str, headers: &str) -> (String, Vec<u8>) {
+    let mut head = exchange(server.port, &format!("{line} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n"));
+    let body = head.split_off(head.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap() + 4);
+    (String::from_utf8(head).unwrap(), body)
+}
+
+fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
+    head.lines()
+        .filter_map(|line| line.split_once(": "))
+        .find(|(key, _)| key.eq_ignore_ascii_case(name))
+        .map(|(_, value)| value)
+}
+
+#[test]
+fn headers_follow_the_rfcs() {
+    let daemon = FakeDaemon::knowing(vec![host("node1")]);
+    let server = Server::start(&daemon, "");
+    let (get, zipped) = request(&server, "GET /assets/main.js", "Accept-Encoding: br, gzip\r\n");
+    assert_eq!(io::read_to_string(flate2::read::GzDecoder::new(&zipped[..])).unwrap(), server.get("/assets/main.js"));
+    assert!(header(&get, "date").unwrap().ends_with("GMT"));
+    assert_eq!(header(&get, "vary"), Some("Accept, Accept-Encoding"));
+
+    let (head, body) = request(&server, "HEAD /assets/main.js", "Accept-Encoding: gzip\r\n");
+    assert_eq!((header(&head, "content-length"), body.len()), (Some(&*zipped.len().to_string()), 0));
+    let (head, _) = request(&server, "GET /assets/main.js", "Accept-Encoding: gzip;q=0\r\n");
+    assert_eq!(header(&head, "content-encoding"), None);
+    let condition = format!("If-None-Match: {}\r\n", header(&get, "etag").unwrap());
+    let (head, body) = request(&server, "GET /assets/main.js", &condition);
+    assert!(head.contains(" 304 ") && header(&head, "content-length").is_none() && body.is_empty(), "{head}");
+    assert_eq!(header(&request(&server, "POST /", "").0, "allow"), Some("GET, HEAD"));
+}
+
+#[test]
+fn status_codes_and_limits() {
+    let daemon = FakeDaemon::knowing(vec![host("node1")]);
+    let server = Server::start(&daemon, "");
+    let (long, many) = (format!("X: {}\r\n", "y".repeat(20_000)), "X: y\r\n".repeat(70));
+    for (line, headers, status) in [
+        ("GET /?utm_source=x", "", "200"),
+        ("GET /api/v1/hosts/node%31", "", "200"),
+        ("GET http://localhost/healthz", "", "200"),
+        ("GET http://other.example/healthz", "", "421"),
+        ("GET /api/v1/hosts?al=1", "", "400"),
+        ("GET /assets/missing.js", "", "404"),
+        ("GET /", "Host: localhost\r\n", "400"),
+        ("GET /", long.as_str(), "431"),
+        ("GET /", many.as_str(), "431"),
+    ] {
+        assert_eq!(request(&server, line, headers).0.split(' ').nth(1), Some(status), "{line}");
+    }
+    assert!(exchange(server.port, "GET / HTTP/1.1\r\n\r\n").starts_with(b"HTTP/1.1 400 "));
+    assert!(exchange(server.port, "GET /healthz HTTP/1.0\r\n\r\n").ends_with(b"ok\n"));
+    assert!(exchange(server.port, "GET / HT").is_empty(), "a stalled client is disconnected");
+}
+
+#[test]
+fn assets_are_served_and_small() {
+    let daemon = FakeDaemon::knowing(vec![host("node1")]);
+    let server = Server::start(&daemon, "");
+    let mut total = 0;
+    for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/dashboard/web/assets")).unwrap() {
+        let line = format!("GET /assets/{}", file.unwrap().file_name().display()).replace("assets/index.html", "");
+        let (head, body) = request(&server, &line, "Accept-Encoding: gzip\r\n");
+        assert!(head.starts_with("HTTP/1.1 200 "), "{line}: {head}");
+        total += body.len();
+    }
+    eprintln!("assets: {total} bytes gzipped");
+    assert!(total < 100_000);
+}
+
+#[test]
+fn feeds_survive_clean_shutdowns() {
+    let mut hosts = vec![busy("a", 1.0, 4, 8), HostView { not_offered: true, ..host("b") }];
+    hosts.extend(["c", "d", "e"].map(|name| HostView { state: HostState::Left, ..host(name) }));
+    let (daemon, agent) = (FakeDaemon::knowing(hosts), free_port());
+    let server = Server::start(&daemon, &format!("--haproxy-agent {agent}"));
+    assert!(server.get("/sd").contains("a:9100"));
+    let replies = ["a\n", "b\n", "c\n", "x\n"].map(|name| String::from_utf8(exchange(agent, name)).unwrap());
+    assert_eq!(replies, ["up 75%\n", "up 0% #not accepting work\n", "down #left\n", ""]);
+}
+
+#[test]
+fn names_match_without_domain_or_case() {
+    let hosts = ["gpu7.a.edu", "n1.a.edu", "n1.b.edu"].map(|name| busy(name, 1.0, 4, 8));
+    let (daemon, agent) = (FakeDaemon::knowing(hosts.to_vec()), free_port());
+    let server = Server::start(&daemon, &format!("--haproxy-agent {agent}"));
+    assert!(server.get("/api/v1/hosts/GPU7").contains("gpu7.a.edu"));
+    assert!(ask(&daemon, "inventory --host gpu7").stdout.contains("peermon_"));
+    let replies = ["gpu7\n", "n1.b.edu\n", "n1\n"].map(|name| String::from_utf8(exchange(agent, name)).unwrap());
+    assert_eq!(replies, ["up 75%\n", "up 75%\n", ""], "an ambiguous name gets no reply");
+}
+
+#[test]
+fn invalid_options_are_refused() {
+    let daemon = FakeDaemon::knowing(vec![host("node1")]);
+    for (options, message) in [
+        ("--haproxy-agent 0.0.0.0:0", "requires --allow"),
+        ("--listen-mode 660", "Unix socket"),
+        ("--listen-mode 999", "octal"),
+        ("--seats /dev/zero", "4 MiB"),
+    ] {
+        let outcome = ask(&daemon, &format!("serve --listen 0 {options}"));
+        assert!(outcome.code == Some(2) && outcome.stderr.contains(message), "{options}: {}", outcome.stderr);
+    }
+}
+
+#[test]
+fn unix_socket_replaces_only_a_stale_socket() {
+    let daemon = FakeDaemon::knowing(vec![host("node1")]);
+    let path = daemon.socket().with_file_name("web");
+    let listen = format!("--listen unix:{}", path.display());
+    fs::write(&path, "notes").unwrap();
+    assert!(ask(&daemon, &format!("serve {listen}")).stderr.contains("not a socket"));
+    assert_eq!(fs::read_to_string(&path).unwrap(), "notes");
+    fs::remove_file(&path).unwrap();
+
+    let group = format!("--listen-group {}", nix::unistd::getgid());
+    for (option, mode) in [("--listen-mode 666", 0o666), (group.as_str(), 0o660)] {
+        let _server = Server::start(&daemon, &format!("{listen} {option}"));
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, mode);
+        assert!(ask(&daemon, &format!("serve {listen}")).stderr.contains("in use"));
+        let mut stream = UnixStream::connect(&path).unwrap();
+        stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: www.example\r\n\r\n").unwrap();
+        assert!(io::read_to_string(stream).unwrap().ends_with("ok\n"));
+    }
+}
+
+#[test]
+fn no_people_hides_presence_everywhere() {
+    let daemon = example::lab(12);
+    let (open, private) = (Server::start(&daemon, ""), Server::start(&daemon, "--no-people"));
+    for (path, secret) in [
+        ("/api/v1/hosts", "user1"),
+        ("/api/v1/gpus", "user1"),
+        ("/api/v1/hosts/gpu1/history", "\"users\""),
+        ("/metrics?all=1", "peermon_users"),
+        ("/data/overview", "user1"),
+        ("/data/overview", "\"console\":true"),
+        ("/data/overview", "\"users\":1"),
+        ("/data/host?name=gpu1", "user1"),
+        ("/data/host?name=gpu1", "\"figure\":\"users\""),
+    ] {
+        assert_eq!(
+            [&open, &private].map(|server| server.get(path).contains(secret)),
+            [true, false],
+            "{path}: {secret}"
+        );
+    }
+    for filter in ["console", "Users > 0", "cores > 1 && has(user_names)"] {
+        assert_eq!(open.overview(filter)["filter_error"], json!(null));
+        assert!(private.overview(filter)["filter_error"].to_string().contains("hidden"), "{filter}");
+    }
+}
+
+#[test]
+fn filter_takes_text_lists_and_expressions() {
+    let daemon = example::lab(12);
+    let server = Server::start(&daemon, "");
+    for (filter, expected) in [
+        ("GPU", "gpu1 gpu2 gpu3"),
+        ("rtx 4090", "gpu2"),
+        ("node[4-5]", "node4 node5"),
+        ("gpu1,node4", "gpu1 node4"),
+        ("down", "node9"),
+        ("cores>32 && name != gpu2", "gpu1 gpu3"),
+        ("missing", ""),
+    ] {
+        let overview = server.overview(filter);
+        let matching = overview["hosts"].as_array().unwrap().iter().filter(|host| host["matches"] == true);
+        let mut names: Vec<&str> = matching.map(|host| host["name"].as_str().unwrap()).collect();
+        names.sort_unstable();
+        assert_eq!(names.join(" "), expected, "{filter}");
+    }
+}
+
+#[test]
+fn seat_plan_from_a_spreadsheet() {
+    let daemon = FakeDaemon::knowing(["node1", "node2", "node3.lab"].map(host).to_vec());
+    let path = daemon.socket().with_file_name("seats");
+    for heading in ["\u{feff}# Büro".as_bytes(), b"# B\xfcro"] {
+        fs::write(&path, [heading, b"\r\nnode1\t\tnode2\r\nNODE3\r\n"].concat()).unwrap();
+        let server = Server::start(&daemon, &format!("--seats {}", path.display()));
+        assert_eq!(server.warnings, "");
+        assert_eq!(
+            server.overview("")["rooms"],
+            json!([{ "name": "Büro", "rows": [["node1", null, "node2"], ["NODE3"]] }])
+        );
+    }
+}
+
+#[test]
+fn duplicate_names_get_distinct_series() {
+    let daemon = FakeDaemon::knowing(vec![host("a"), HostView { name: host("a").name, ..host("b") }, host("c")]);
+    let metrics = Server::start(&daemon, "").get("/metrics?all=1");
+    for id in [host("a").id, host("b").id] {
+        assert!(metrics.contains(&format!("peermon_alive{{instance=\"a\",node_id=\"{id}\"}} 1")), "{metrics}");
+    }
+    assert!(metrics.contains("peermon_alive{instance=\"c\"} 1"));
+}
+
+#[test]
+fn allow_applies_to_http_and_the_agent() {
+    if crate::skip::without(&["/usr/bin/curl"]) {
+        return;
+    }
+    let Some(machine) = crate::machine::Machine::new("web") else { return };
+    let script = r#"
+        for n in 1 7 200; do ip address add 192.0.2.$n dev lo; done
+        /mnt/peermon daemon --user --name web --advertise 127.0.0.1 >/dev/null 2>&1 &
+        /mnt/peermon serve --listen 192.0.2.1:8000 --haproxy-agent 192.0.2.1:8001 --allow 192.0.2.0/25 >/dev/null 2>&1 &
+        agent() { echo web | curl -sm 20 --interface 192.0.2.$1 telnet://192.0.2.1:8001 | grep -c %; }
+        for _ in $(seq 300); do [ "$(agent 7)" = 0 ] || break; sleep 0.1; done
+        for n in 7 200; do
+            echo "$(curl -so /dev/null -w '%{http_code}' --interface 192.0.2.$n 192.0.2.1:8000) $(agent $n)"
+        done
+    "#;
+    assert_eq!(machine.said(script).trim(), "200 1\n403 0");
+}
