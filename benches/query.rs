@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use filled::{Daemon, Words, binary, fill};
+use filled::{Daemon, RecordSigning, binary, fill_table};
 
 const RUNS: usize = 60;
 
@@ -22,28 +22,39 @@ fn main() -> ExitCode {
     if let Some(baseline) = std::env::var_os("PEERMON_BASELINE") {
         return compare(baseline.into());
     }
-    let mut kept = true;
+    let mut limits_met = true;
     println!("{:<44} {:>9} {:>9} {:>9}  limit", "", "median", "p90", "ratio");
-    for (hosts, whole_max) in [(100, 5.0), (2_000, 15.0)] {
+    for (hosts, command_limit_ms) in [(100, 5.0), (2_000, 15.0)] {
         let daemon = Daemon::start("");
-        fill(hosts - 1, Words::Plain);
-        daemon.wait_for(hosts);
-        let floor = summary(|| timed(|| daemon.peermon(&["--version"])));
-        let table = summary(|| timed(|| daemon.peermon(&["query", "--output", "table"])));
-        let json = summary(|| timed(|| daemon.peermon(&["query", "--json"])));
-        let names = summary(|| timed(|| daemon.peermon(&["query", "-n", "5", "--output", "names"])));
-        let exchange = summary(|| daemon.exchange());
-        print(&format!("peermon --version (process start), N={hosts}"), floor, floor, None);
-        kept &= print(&format!("peermon query, full table, N={hosts}"), table, floor, Some(whole_max));
-        kept &= print(&format!("peermon query --json, N={hosts}"), json, floor, Some(whole_max));
-        kept &= print(&format!("peermon query -n 5, N={hosts}"), names, floor, Some(whole_max));
-        kept &=
-            print(&format!("request and reply, N={hosts}"), exchange, floor, Some(if hosts > 100 { 2.0 } else { 1.0 }));
+        fill_table(hosts - 1, RecordSigning::Plain);
+        daemon.wait_for_hosts(hosts);
+        let process_start = median_and_p90(|| time_millis(|| daemon.peermon(&["--version"])));
+        let table = median_and_p90(|| time_millis(|| daemon.peermon(&["query", "--output", "table"])));
+        let json = median_and_p90(|| time_millis(|| daemon.peermon(&["query", "--json"])));
+        let names = median_and_p90(|| time_millis(|| daemon.peermon(&["query", "-n", "5", "--output", "names"])));
+        let request_time = median_and_p90(|| daemon.time_table_request());
+        print_result(&format!("peermon --version (process start), N={hosts}"), process_start, process_start, None);
+        limits_met &= print_result(
+            &format!("peermon query, full table, N={hosts}"),
+            table,
+            process_start,
+            Some(command_limit_ms),
+        );
+        limits_met &=
+            print_result(&format!("peermon query --json, N={hosts}"), json, process_start, Some(command_limit_ms));
+        limits_met &=
+            print_result(&format!("peermon query -n 5, N={hosts}"), names, process_start, Some(command_limit_ms));
+        limits_met &= print_result(
+            &format!("request and reply, N={hosts}"),
+            request_time,
+            process_start,
+            Some(if hosts > 100 { 2.0 } else { 1.0 }),
+        );
     }
-    kept &= memory();
+    limits_met &= measure_memory();
     let size = std::fs::metadata(binary()).unwrap().len() as f64 / 1e6;
     println!("\n{:<44} {size:>6.1} MB", binary().display());
-    if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if limits_met { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Alternates between the executables and keeps each one's best median. Instruction counts do not depend on the load.
@@ -58,13 +69,13 @@ fn compare(baseline: PathBuf) -> ExitCode {
             [("baseline", baseline.clone()), ("current", binary())].into_iter().enumerate()
         {
             let daemon = Daemon::start_from(executable, "");
-            fill(HOSTS - 1, Words::Plain);
-            daemon.wait_for(HOSTS);
+            fill_table(HOSTS - 1, RecordSigning::Plain);
+            daemon.wait_for_hosts(HOSTS);
             for (command, result) in COMMANDS.iter().zip(&mut results) {
                 let arguments: Vec<&str> = command.split(' ').collect();
                 let (millis, instructions) = &mut result[side];
-                *instructions = instructions.or_else(|| daemon.instructions(label, &arguments));
-                *millis = summary(|| timed(|| daemon.peermon(&arguments))).0.min(*millis);
+                *instructions = instructions.or_else(|| daemon.count_instructions(label, &arguments));
+                *millis = median_and_p90(|| time_millis(|| daemon.peermon(&arguments))).0.min(*millis);
             }
         }
     }
@@ -80,40 +91,42 @@ fn compare(baseline: PathBuf) -> ExitCode {
 
 /// Measures the memory of a daemon with 10,000 hosts and no history, after clients have requested the full table. The
 /// limits apply to private memory; the rest is the executable and the C library, which do not grow with the table.
-fn memory() -> bool {
+fn measure_memory() -> bool {
     const HOSTS: usize = 10_000;
-    let kept = [(Words::Plain, 16.0), (Words::Signed, 18.0)].map(|(words, most)| {
+    let limits_met = [(RecordSigning::Plain, 16.0), (RecordSigning::Signed, 18.0)].map(|(signing, limit)| {
         let daemon = Daemon::start("[history]\nhours = 0\n");
-        fill(HOSTS - 1, words);
-        daemon.wait_for(HOSTS);
+        fill_table(HOSTS - 1, signing);
+        daemon.wait_for_hosts(HOSTS);
         for _ in 0..10 {
-            daemon.exchange();
+            daemon.time_table_request();
         }
-        let [all, own] = daemon.resident();
-        let verdict = if own <= most { "met" } else { "MISSED" };
-        println!("N={HOSTS}, {words:?}: {all:.1} MiB resident, {own:.1} MiB private  limit {most} MiB: {verdict}");
-        own <= most
+        let [total, private] = daemon.resident_mib();
+        let verdict = if private <= limit { "met" } else { "MISSED" };
+        println!(
+            "N={HOSTS}, {signing:?}: {total:.1} MiB resident, {private:.1} MiB private  limit {limit} MiB: {verdict}"
+        );
+        private <= limit
     });
-    kept == [true; 2]
+    limits_met == [true; 2]
 }
 
-fn print(what: &str, (median, p90): (f64, f64), (floor, _): (f64, f64), most: Option<f64>) -> bool {
-    let ratio = median / floor;
-    let promise =
-        most.map_or(String::new(), |most| format!("{most} ms: {}", if median <= most { "met" } else { "MISSED" }));
-    println!("{what:<44} {median:>6.2} ms {p90:>6.2} ms {ratio:>9.2}  {promise}");
-    most.is_none_or(|most| median <= most)
+fn print_result(label: &str, (median, p90): (f64, f64), (process_start, _): (f64, f64), limit: Option<f64>) -> bool {
+    let ratio = median / process_start;
+    let verdict =
+        limit.map_or(String::new(), |limit| format!("{limit} ms: {}", if median <= limit { "met" } else { "MISSED" }));
+    println!("{label:<44} {median:>6.2} ms {p90:>6.2} ms {ratio:>9.2}  {verdict}");
+    limit.is_none_or(|limit| median <= limit)
 }
 
 /// Returns the duration of `run` in milliseconds.
-fn timed(run: impl Fn()) -> f64 {
+fn time_millis(run: impl Fn()) -> f64 {
     let start = Instant::now();
     run();
     start.elapsed().as_secs_f64() * 1e3
 }
 
 /// Returns the median and the 90th percentile of `RUNS` runs, after one warm-up run.
-fn summary(mut run: impl FnMut() -> f64) -> (f64, f64) {
+fn median_and_p90(mut run: impl FnMut() -> f64) -> (f64, f64) {
     run();
     let mut times: Vec<f64> = (0..RUNS).map(|_| run()).collect();
     times.sort_by(f64::total_cmp);

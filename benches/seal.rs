@@ -22,70 +22,75 @@ const BATCH: u32 = 1_000;
 const BATCHES: usize = 21;
 
 /// The virtual time between datagrams, long enough to stay within the rate limits.
-const STEP: Duration = Duration::from_millis(4);
+const TIME_STEP: Duration = Duration::from_millis(4);
 
 fn main() {
-    let (mut a, mut b) = (host(1), host(2));
-    let (to, from) = (card(2, &b), card(1, &a));
+    let (mut sender, mut receiver) = (new_session(1), new_session(2));
+    let (receiver_member, sender_member) = (to_member(2, &receiver), to_member(1, &sender));
     let mut now = Timestamp::ZERO;
-    a.admit(now, to.clone());
-    b.admit(now, from.clone());
+    sender.add_member(now, receiver_member.clone());
+    receiver.add_member(now, sender_member.clone());
     // Until a peer has answered a hello, the rate limit for unknown senders applies to it.
-    let hello = b.hello(now, from.address).datagrams.remove(0);
-    let Ok(Opened::Hello { reply }) = a.open(now, to.address, &hello) else { panic!("the hello was rejected") };
-    b.open(now, from.address, &reply).unwrap();
-    let full = full_bundle();
-    let to_b = Destination::Member(to.id);
-    let datagram = seal(&mut a, now, &to_b, &full);
+    let hello = receiver.hello(now, sender_member.address).datagrams.remove(0);
+    let Ok(Opened::Hello { reply }) = sender.open(now, receiver_member.address, &hello) else {
+        panic!("the hello was rejected")
+    };
+    receiver.open(now, sender_member.address, &reply).unwrap();
+    let bundle = full_bundle();
+    let destination = Destination::Member(receiver_member.id);
+    let datagram = seal(&mut sender, now, &destination, &bundle);
     println!("{:<58} {:>6} {:>9}", "", "bytes", "time");
 
-    let line = |what: &str, bytes: usize, time: Duration| println!("{what:<58} {bytes:>6} {time:>9.2?}");
-    let plaintext = datagram::encode(&full, DATAGRAM_DEFAULT - SEAL_OVERHEAD).remove(0);
-    let encode = median(|| drop(black_box(datagram::encode(black_box(&full), DATAGRAM_DEFAULT - SEAL_OVERHEAD))));
-    let decode = median(|| drop(black_box(datagram::decode(black_box(&plaintext)))));
-    let sealing = median(|| drop(black_box(seal(&mut a, now, &to_b, &full))));
-    line("encode a full bundle", plaintext.len(), encode);
-    line("encode and encrypt it", datagram.len(), sealing);
-    line("  of which encryption", datagram.len(), sealing.saturating_sub(encode));
-    let opening = {
-        let (a, b, now) = (&mut a, &mut b, &mut now);
-        let fresh = || (0..BATCH).map(|_| seal(a, Timestamp::ZERO, &to_b, &full)).collect::<Vec<_>>();
-        median_of(fresh, |datagram| {
-            *now = now.after(STEP);
-            b.open(*now, from.address, &datagram).unwrap();
+    let print_row = |label: &str, bytes: usize, time: Duration| println!("{label:<58} {bytes:>6} {time:>9.2?}");
+    let plaintext = datagram::encode(&bundle, DATAGRAM_DEFAULT - SEAL_OVERHEAD).remove(0);
+    let encode =
+        median_time(|| drop(black_box(datagram::encode(black_box(&bundle), DATAGRAM_DEFAULT - SEAL_OVERHEAD))));
+    let decode = median_time(|| drop(black_box(datagram::decode(black_box(&plaintext)))));
+    let seal_time = median_time(|| drop(black_box(seal(&mut sender, now, &destination, &bundle))));
+    print_row("encode a full bundle", plaintext.len(), encode);
+    print_row("encode and encrypt it", datagram.len(), seal_time);
+    print_row("  of which encryption", datagram.len(), seal_time.saturating_sub(encode));
+    let open_time = {
+        let (sender, receiver, now) = (&mut sender, &mut receiver, &mut now);
+        let make_batch =
+            || (0..BATCH).map(|_| seal(sender, Timestamp::ZERO, &destination, &bundle)).collect::<Vec<_>>();
+        median_time_with_inputs(make_batch, |datagram| {
+            *now = now.after(TIME_STEP);
+            receiver.open(*now, sender_member.address, &datagram).unwrap();
         })
     };
-    line("decode a full bundle", plaintext.len(), decode);
-    line("decrypt and decode it", datagram.len(), opening);
-    line("  of which decryption", datagram.len(), opening.saturating_sub(decode));
+    print_row("decode a full bundle", plaintext.len(), decode);
+    print_row("decrypt and decode it", datagram.len(), open_time);
+    print_row("  of which decryption", datagram.len(), open_time.saturating_sub(decode));
 
-    let mut refuse = |what: &str, datagram: &[u8], reason: Reject| {
-        let time = median(|| assert_eq!(b.open(now, from.address, black_box(datagram)), Err(reason)));
-        line(&format!("reject {what}"), datagram.len(), time);
+    let mut time_rejection = |label: &str, datagram: &[u8], reason: Reject| {
+        let time =
+            median_time(|| assert_eq!(receiver.open(now, sender_member.address, black_box(datagram)), Err(reason)));
+        print_row(&format!("reject {label}"), datagram.len(), time);
     };
-    refuse("another protocol", b"GET / HTTP/1.1\r\n\r\n", Reject::NotOurs);
-    refuse("a replay", &datagram, Reject::Replay);
-    let mut damaged = seal(&mut a, now, &to_b, &full);
+    time_rejection("another protocol", b"GET / HTTP/1.1\r\n\r\n", Reject::NotOurs);
+    time_rejection("a replay", &datagram, Reject::Replay);
+    let mut damaged = seal(&mut sender, now, &destination, &bundle);
     damaged[100] ^= 1;
-    refuse("a corrupt datagram", &damaged, Reject::DoesNotOpen);
+    time_rejection("a corrupt datagram", &damaged, Reject::DoesNotOpen);
 
-    let hello = median(|| drop(black_box(a.hello(now, to.address))));
-    line("create a hello", a.hello(now, to.address).datagrams[0].len(), hello);
-    memory();
+    let hello = median_time(|| drop(black_box(sender.hello(now, receiver_member.address))));
+    print_row("create a hello", sender.hello(now, receiver_member.address).datagrams[0].len(), hello);
+    measure_memory();
 }
 
 /// Measures the resident memory of a session that has received a datagram from the maximum number of members.
-fn memory() {
+fn measure_memory() {
     let before = resident_kib();
-    let mut host = host(1);
-    let here = card(1, &host);
-    let mut guest = self::host(2);
-    guest.admit(Timestamp::ZERO, here.clone());
+    let mut host = new_session(1);
+    let local_member = to_member(1, &host);
+    let mut peer = self::new_session(2);
+    peer.add_member(Timestamp::ZERO, local_member.clone());
     let members = u32::try_from(HOSTS_MAX).unwrap();
     for number in 2..2 + members {
-        guest.begin(Timestamp::ZERO, SessionId::from_entropy(u64::from(number)));
-        host.admit(Timestamp::ZERO, card(number, &guest));
-        let datagram = seal(&mut guest, Timestamp::ZERO, &Destination::Member(here.id), &Message::Heartbeat);
+        peer.start_session(Timestamp::ZERO, SessionId::from_entropy(u64::from(number)));
+        host.add_member(Timestamp::ZERO, to_member(number, &peer));
+        let datagram = seal(&mut peer, Timestamp::ZERO, &Destination::Member(local_member.id), &Message::Heartbeat);
         assert!(host.open(Timestamp::ZERO, address(number), &datagram).is_ok());
     }
     let kib = resident_kib().saturating_sub(before);
@@ -99,8 +104,8 @@ fn resident_kib() -> usize {
 }
 
 /// A session with pairwise keys, as daemons use by default.
-fn host(number: u8) -> Session {
-    let keys = SessionKeys::draw([number; 32], true);
+fn new_session(number: u8) -> Session {
+    let keys = SessionKeys::generate([number; 32], true);
     Session::new(Timestamp::ZERO, "lab", Keyring::open("lab"), NetworkList::default(), DATAGRAM_DEFAULT, keys)
 }
 
@@ -108,7 +113,7 @@ fn address(number: u32) -> SocketAddr {
     (Ipv4Addr::from(0x0a00_0000 + number), 1288).into()
 }
 
-fn card(number: u32, session: &Session) -> Member {
+fn to_member(number: u32, session: &Session) -> Member {
     let address = address(number);
     let id = NodeId::derive(address.ip(), address.port(), 0);
     Member { id, address, session: session.id(), key_ids: Keyring::open("lab").key_ids(), key: session.public_key() }
@@ -135,12 +140,12 @@ fn full_bundle() -> Message {
 }
 
 /// Returns the time per call of `work` in the median batch.
-fn median(mut work: impl FnMut()) -> Duration {
-    median_of(|| vec![(); BATCH as usize], |()| work())
+fn median_time(mut work: impl FnMut()) -> Duration {
+    median_time_with_inputs(|| vec![(); BATCH as usize], |()| work())
 }
 
-/// Like [`median`], but `work` consumes inputs that `prepare` creates outside the timed section.
-fn median_of<T>(mut prepare: impl FnMut() -> Vec<T>, mut work: impl FnMut(T)) -> Duration {
+/// Like [`median_time`], but `work` consumes inputs that `prepare` creates outside the timed section.
+fn median_time_with_inputs<T>(mut prepare: impl FnMut() -> Vec<T>, mut work: impl FnMut(T)) -> Duration {
     let mut times: Vec<Duration> = (0..BATCHES)
         .map(|_| {
             let batch = prepare();

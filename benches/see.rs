@@ -18,7 +18,7 @@ mod rows;
 #[path = "shared/selection.rs"]
 mod selection;
 #[path = "../tests/world/serve/process.rs"]
-mod serving;
+mod serve;
 
 use std::fs;
 use std::io::{Read, Write};
@@ -34,9 +34,9 @@ use peermon::model::Timestamp;
 use peermon::wire::client::{Reply, encode_reply};
 
 use driver::Browser;
-use fake_daemon::{Answer, FakeDaemon, table};
-use rows::{busy, talkative};
-use serving::{Helper, SOON, free_port};
+use fake_daemon::{Behavior, FakeDaemon, table};
+use rows::{host_with_load, with_all_facts};
+use serve::{ChildGuard, TIMEOUT, free_port};
 
 const RUNS: usize = 30;
 
@@ -44,45 +44,48 @@ const RUNS: usize = 30;
 type Part = (&'static str, fn() -> bool);
 
 const PARTS: [Part; 4] = [
-    ("history", || remember(100, 0.4) & remember(500, 1.6)),
+    ("history", || history_memory(100, 0.4) & history_memory(500, 1.6)),
     ("serve", || serve(500)),
     ("dashboard", || dashboard(2_000)),
     ("top", || top(16_384)),
 ];
 
 fn main() -> ExitCode {
-    let selected = selection::selected(PARTS.iter().map(|(name, _)| *name));
-    let mut kept = true;
+    let selected = selection::selected_parts(PARTS.iter().map(|(name, _)| *name));
+    let mut limits_met = true;
     for (_, part) in PARTS.iter().filter(|(name, _)| selected.as_ref().is_none_or(|names| names.contains(name))) {
-        kept &= part();
+        limits_met &= part();
     }
-    if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if limits_met { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn daemon(count: u32) -> FakeDaemon {
-    let host = |number: u32| talkative(busy(&format!("node{number}"), f64::from(number % 97) / 10.0, 16, 64));
+fn fake_daemon(count: u32) -> FakeDaemon {
+    let host =
+        |number: u32| with_all_facts(host_with_load(&format!("node{number}"), f64::from(number % 97) / 10.0, 16, 64));
     // The reply is encoded in advance, so that the stand-in adds no time.
     let table = table((1..=count).map(host).collect());
-    FakeDaemon::answering(Answer::Bytes(encode_reply(&Reply::Hosts(table))))
+    FakeDaemon::with_behavior(Behavior::Bytes(encode_reply(&Reply::Hosts(table))))
 }
 
 /// Measures the memory that a day of history adds for `count` hosts with GPUs.
-fn remember(count: u32, most: f64) -> bool {
-    let begin = Timestamp::ZERO;
-    let hosts: Vec<_> = (1..=count).map(|number| talkative(busy(&format!("node{number}"), 1.0, 16, 64))).collect();
+fn history_memory(count: u32, limit: f64) -> bool {
+    let start_time = Timestamp::ZERO;
+    let hosts: Vec<_> =
+        (1..=count).map(|number| with_all_facts(host_with_load(&format!("node{number}"), 1.0, 16, 64))).collect();
     // Exclude temporary allocations from the measurement.
-    History::new(begin, 24, false).note(begin, hosts.iter().cloned());
+    History::new(start_time, 24, false).record(start_time, hosts.iter().cloned());
     let before = resident_mib("self");
-    let mut history = History::new(begin, 24, false);
+    let mut history = History::new(start_time, 24, false);
     for step in 0..=130 {
-        history.note(begin.after(STEP * step), hosts.iter().cloned());
+        history.record(start_time.after(STEP * step), hosts.iter().cloned());
     }
-    let grown = resident_mib("self") - before;
-    let each = grown * 1_024.0 / f64::from(count);
-    print(&format!("history of {count} hosts: resident"), grown, "MiB", most) & print("  per host", each, "KiB", 3.0)
+    let growth = resident_mib("self") - before;
+    let kib_per_host = growth * 1_024.0 / f64::from(count);
+    print_result(&format!("history of {count} hosts: resident"), growth, "MiB", limit)
+        & print_result("  per host", kib_per_host, "KiB", 3.0)
 }
 
-fn program() -> Command {
+fn peermon_command() -> Command {
     Command::new(std::env::var_os("PEERMON_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_peermon").into()))
 }
 
@@ -93,13 +96,13 @@ fn resident_mib(process: &str) -> f64 {
 }
 
 /// Starts `peermon serve` and returns it with its port.
-fn start_server(daemon: &FakeDaemon) -> (Helper, u16) {
-    let (port, begin) = (free_port(), Instant::now());
-    let mut command = program();
+fn start_server(daemon: &FakeDaemon) -> (ChildGuard, u16) {
+    let (port, start_time) = (free_port(), Instant::now());
+    let mut command = peermon_command();
     command.args(["serve", "--listen", &format!("127.0.0.1:{port}")]).env("PEERMON_SOCKET", daemon.socket());
-    let server = Helper(command.stderr(Stdio::null()).spawn().unwrap());
+    let server = ChildGuard(command.stderr(Stdio::null()).spawn().unwrap());
     while TcpStream::connect(("127.0.0.1", port)).is_err() {
-        assert!(begin.elapsed() < SOON, "peermon serve did not start");
+        assert!(start_time.elapsed() < TIMEOUT, "peermon serve did not start");
         thread::sleep(Duration::from_millis(10));
     }
     (server, port)
@@ -111,100 +114,117 @@ fn dashboard(count: u32) -> bool {
         return true;
     }
     let daemon = example::lab(count);
-    let ((_server, port), browser) = (start_server(&daemon), Browser::open());
+    let ((_server, port), browser) = (start_server(&daemon), Browser::launch());
     // Resolves after the first frame that contains hosts, with the time since navigation.
-    let painted = "new Promise(done => { const check = () => document.querySelector('td.name, a.tile') \
+    let wait_for_paint_script = "new Promise(done => { const check = () => document.querySelector('td.name, a.tile') \
                    ? setTimeout(() => done(performance.now())) : requestAnimationFrame(check); \
                    requestAnimationFrame(check); })";
-    let mut kept = true;
+    let mut limits_met = true;
     for view in ["grid", "hosts"] {
         let times = (0..5).map(|run| {
             browser.visit(port, &format!("?run={run}#/{view}"));
-            browser.run(painted).as_f64().unwrap()
+            browser.evaluate(wait_for_paint_script).as_f64().unwrap()
         });
-        kept &=
-            print(&format!("dashboard, {count} hosts, {view} view: load time"), median(times.collect()), "ms", 1_000.0);
+        limits_met &= print_result(
+            &format!("dashboard, {count} hosts, {view} view: load time"),
+            median_time(times.collect()),
+            "ms",
+            1_000.0,
+        );
     }
-    kept
+    limits_met
 }
 
 fn serve(count: u32) -> bool {
-    let daemon = daemon(count);
+    let daemon = fake_daemon(count);
     let (server, port) = start_server(&daemon);
     // Returns the milliseconds to the first byte and the size of the reply in kB.
-    let ask = |path: &str| {
+    let fetch = |path: &str| {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        let begin = Instant::now();
+        let start_time = Instant::now();
         let request =
             format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nAccept-Encoding: gzip\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).unwrap();
         let mut bytes = vec![0];
         stream.read_exact(&mut bytes).unwrap();
-        let first = begin.elapsed();
+        let first_byte = start_time.elapsed();
         stream.read_to_end(&mut bytes).unwrap();
         assert!(bytes.starts_with(b"HTTP/1.1 200 "), "{path}: {}", String::from_utf8_lossy(&bytes));
-        (first.as_secs_f64() * 1e3, bytes.len() as f64 / 1e3)
+        (first_byte.as_secs_f64() * 1e3, bytes.len() as f64 / 1e3)
     };
-    let mut kept = true;
+    let mut limits_met = true;
     for path in ["/data/overview", "/api/v1/hosts?all=1"] {
-        let looks: Vec<(f64, f64)> = (0..RUNS)
+        let samples: Vec<(f64, f64)> = (0..RUNS)
             .map(|_| {
                 // Wait for the cached table to expire (web::source::TABLE_AGE_MAX).
                 thread::sleep(Duration::from_millis(510));
-                ask(path)
+                fetch(path)
             })
             .collect();
-        let first = median(looks.iter().map(|(first, _)| *first).collect());
-        kept &= print(&format!("serve, {count} hosts, {path}: first byte"), first, "ms", 5.0);
-        kept &= print(&format!("serve, {count} hosts, {path}: compressed size"), looks[0].1, "kB", 60.0);
+        let first_byte = median_time(samples.iter().map(|(first_byte, _)| *first_byte).collect());
+        limits_met &= print_result(&format!("serve, {count} hosts, {path}: first byte"), first_byte, "ms", 5.0);
+        limits_met &= print_result(&format!("serve, {count} hosts, {path}: compressed size"), samples[0].1, "kB", 60.0);
     }
-    kept & print(&format!("serve, {count} hosts: resident"), resident_mib(&server.0.id().to_string()), "MiB", 12.0)
+    limits_met
+        & print_result(
+            &format!("serve, {count} hosts: resident"),
+            resident_mib(&server.0.id().to_string()),
+            "MiB",
+            12.0,
+        )
 }
 
 fn top(count: u32) -> bool {
-    let daemon = daemon(count);
+    let daemon = fake_daemon(count);
     let size = Winsize { ws_row: 50, ws_col: 160, ws_xpixel: 0, ws_ypixel: 0 };
     let terminal = openpty(&size, None).unwrap();
-    let end = || -> Stdio { terminal.slave.try_clone().unwrap().into() };
-    let mut command = program();
+    let slave_stdio = || -> Stdio { terminal.slave.try_clone().unwrap().into() };
+    let mut command = peermon_command();
     command.args(["top", "--delay", "60", "--socket"]).arg(daemon.socket()).env("TERM", "xterm-256color");
-    let screen = Helper(command.stdin(end()).stdout(end()).stderr(end()).spawn().unwrap());
-    let (mut keys, mut picture) = (fs::File::from(terminal.master.try_clone().unwrap()), shown(terminal.master));
-    picture(Duration::from_secs(30)).expect("top draws a first frame");
+    let top_process =
+        ChildGuard(command.stdin(slave_stdio()).stdout(slave_stdio()).stderr(slave_stdio()).spawn().unwrap());
+    let (mut keys, mut wait_for_output) =
+        (fs::File::from(terminal.master.try_clone().unwrap()), output_waiter(terminal.master));
+    wait_for_output(Duration::from_secs(30)).expect("top draws a first frame");
     let mut times = Vec::new();
     for key in ["j", "\x1b[6~", "C", "G", "M", "g", "N"].into_iter().cycle().take(RUNS) {
         // Discard redraws that only update the ages.
         thread::sleep(Duration::from_millis(120));
-        while picture(Duration::ZERO).is_some() {}
-        let begin = Instant::now();
+        while wait_for_output(Duration::ZERO).is_some() {}
+        let start_time = Instant::now();
         keys.write_all(key.as_bytes()).unwrap();
-        let answer = picture(Duration::from_secs(10)).expect("top redraws after a key").duration_since(begin);
-        times.push(answer.as_secs_f64() * 1e3);
+        let latency =
+            wait_for_output(Duration::from_secs(10)).expect("top redraws after a key").duration_since(start_time);
+        times.push(latency.as_secs_f64() * 1e3);
     }
-    let kept = print(&format!("top, {count} hosts: response to a key"), median(times), "ms", 50.0);
-    println!("{:<64} {:>8.1} MiB", format!("top, {count} hosts: resident"), resident_mib(&screen.0.id().to_string()));
-    kept
+    let limits_met = print_result(&format!("top, {count} hosts: response to a key"), median_time(times), "ms", 50.0);
+    println!(
+        "{:<64} {:>8.1} MiB",
+        format!("top, {count} hosts: resident"),
+        resident_mib(&top_process.0.id().to_string())
+    );
+    limits_met
 }
 
 /// Returns a function that waits for terminal output and gives its time, or `None` after a timeout.
-fn shown(master: OwnedFd) -> impl FnMut(Duration) -> Option<Instant> {
+fn output_waiter(master: OwnedFd) -> impl FnMut(Duration) -> Option<Instant> {
     let (sender, receiver) = std::sync::mpsc::channel();
     thread::spawn(move || {
         let (mut master, mut bytes) = (fs::File::from(master), [0; 65_536]);
         while master.read(&mut bytes).is_ok_and(|length| length > 0) && sender.send(Instant::now()).is_ok() {}
     });
-    move |patience| receiver.recv_timeout(patience).ok()
+    move |timeout| receiver.recv_timeout(timeout).ok()
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures[figures.len() / 2]
+fn median_time(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
 }
 
-fn print(what: &str, figure: f64, unit: &str, most: f64) -> bool {
+fn print_result(label: &str, value: f64, unit: &str, limit: f64) -> bool {
     println!(
-        "{what:<64} {figure:>8.2} {unit:<4} limit {most} {unit}: {}",
-        if figure <= most { "met" } else { "MISSED" }
+        "{label:<64} {value:>8.2} {unit:<4} limit {limit} {unit}: {}",
+        if value <= limit { "met" } else { "MISSED" }
     );
-    figure <= most
+    value <= limit
 }

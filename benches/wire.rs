@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{
-    Age, Aged, Body, Card, Endpoint, HostState, HostView, Known, Message, NodeId, Record, Report, SessionId,
-    UnknownRecord, Version,
+    Age, Aged, Body, Endpoint, HostMetadata, HostState, HostView, KnownVersion, Message, NodeId, Record, Report,
+    SessionId, UnknownRecord, Version,
 };
 use peermon::wire::client::{self, HostTable, Reply};
 use peermon::wire::datagram::{decode, encode};
@@ -22,36 +22,36 @@ const TABLE_GOAL: Duration = Duration::from_millis(2);
 
 fn main() {
     println!("{:<46} {:>8} {:>10} {:>10}", "", "bytes", "time", "goal");
-    for (what, message) in messages() {
-        let plaintext = full(&message);
-        let time = median(|| drop(black_box(encode(black_box(&decode(&plaintext).unwrap()), 1_168))));
-        line(&format!("decode and encode, {what}"), plaintext.len(), time, None);
-        let time = median(|| drop(black_box(decode(black_box(&plaintext)))));
-        line(&format!("decode, {what}"), plaintext.len(), time, Some(DECODE_GOAL));
+    for (label, message) in messages() {
+        let plaintext = first_datagram(&message);
+        let time = median_time(|| drop(black_box(encode(black_box(&decode(&plaintext).unwrap()), 1_168))));
+        print_row(&format!("decode and encode, {label}"), plaintext.len(), time, None);
+        let time = median_time(|| drop(black_box(decode(black_box(&plaintext)))));
+        print_row(&format!("decode, {label}"), plaintext.len(), time, Some(DECODE_GOAL));
     }
-    for (what, plaintext) in plaintexts::hostile() {
-        let time = median(|| drop(black_box(decode(black_box(&plaintext)))));
-        line(&format!("decode, {what}"), plaintext.len(), time, Some(DECODE_GOAL));
+    for (label, plaintext) in plaintexts::hostile() {
+        let time = median_time(|| drop(black_box(decode(black_box(&plaintext)))));
+        print_row(&format!("decode, {label}"), plaintext.len(), time, Some(DECODE_GOAL));
     }
     let reply = Reply::Hosts(table(2_000));
     let frame = client::encode_reply(&reply);
-    line(
+    print_row(
         "encode a table of 2,000 hosts",
         frame.len(),
-        median(|| drop(black_box(client::encode_reply(&reply)))),
+        median_time(|| drop(black_box(client::encode_reply(&reply)))),
         Some(TABLE_GOAL),
     );
-    line("decode it", frame.len(), median(|| drop(black_box(client::decode_reply(&frame[4..])))), None);
+    print_row("decode it", frame.len(), median_time(|| drop(black_box(client::decode_reply(&frame[4..])))), None);
     let Reply::Hosts(HostTable { hosts, .. }) = &reply else { return };
     let encode = || {
         let mut bytes = Vec::new();
-        ciborium::into_writer(&hosts.iter().map(SerdeRow::of).collect::<Vec<_>>(), &mut bytes).unwrap();
+        ciborium::into_writer(&hosts.iter().map(SerdeRow::from_view).collect::<Vec<_>>(), &mut bytes).unwrap();
         bytes
     };
     let bytes = encode();
-    line("encode its rows with serde", bytes.len(), median(|| drop(black_box(encode()))), None);
+    print_row("encode its rows with serde", bytes.len(), median_time(|| drop(black_box(encode()))), None);
     let decode = || ciborium::from_reader::<Vec<SerdeRow>, _>(black_box(&bytes[..])).unwrap();
-    line("decode them", bytes.len(), median(|| drop(black_box(decode()))), None);
+    print_row("decode them", bytes.len(), median_time(|| drop(black_box(decode()))), None);
 }
 
 /// A table row with derived serde code, for comparison. It omits validation and the additional metrics.
@@ -77,7 +77,7 @@ struct SerdeRow {
 }
 
 impl SerdeRow {
-    fn of(host: &HostView) -> Self {
+    fn from_view(host: &HostView) -> Self {
         Self {
             id: host.id.as_bytes().to_vec(),
             name: host.name.to_string(),
@@ -99,13 +99,13 @@ impl SerdeRow {
     }
 }
 
-fn line(what: &str, bytes: usize, time: Duration, goal: Option<Duration>) {
+fn print_row(label: &str, bytes: usize, time: Duration, goal: Option<Duration>) {
     let goal = goal.map(|goal| format!("{goal:?}")).unwrap_or_default();
-    println!("{what:<46} {bytes:>8} {:>10} {goal:>10}", format!("{time:.1?}"));
+    println!("{label:<46} {bytes:>8} {:>10} {goal:>10}", format!("{time:.1?}"));
 }
 
 /// Returns the median time of 501 runs, after 50 warm-up runs.
-fn median(mut work: impl FnMut()) -> Duration {
+fn median_time(mut work: impl FnMut()) -> Duration {
     (0..50).for_each(|_| work());
     let mut times: Vec<Duration> = (0..501)
         .map(|_| {
@@ -119,7 +119,7 @@ fn median(mut work: impl FnMut()) -> Duration {
 }
 
 /// Encodes `message` into datagrams of the default size and returns the first.
-fn full(message: &Message) -> Vec<u8> {
+fn first_datagram(message: &Message) -> Vec<u8> {
     encode(message, DATAGRAM_DEFAULT - SEAL_OVERHEAD).swap_remove(0)
 }
 
@@ -128,11 +128,11 @@ fn messages() -> Vec<(&'static str, Message)> {
         let records = (0..100).map(|host| Aged { age: Age::from_hundredths(700 + host), value: record(host) });
         Message::Bundle { records: records.collect() }
     };
-    let known = (0..100).map(|host| Known { id: endpoint(host).id(), version: version(host) }).collect();
+    let known = (0..100).map(|host| KnownVersion { id: endpoint(host).id(), version: version(host) }).collect();
     vec![
         ("reports", bundle(|host| Record::Report(report(host)))),
-        ("host metadata", bundle(|host| Record::Card(Box::new(card(host))))),
-        ("unknown kinds", bundle(unknown)),
+        ("host metadata", bundle(|host| Record::Card(Box::new(metadata(host))))),
+        ("unknown kinds", bundle(unknown_record)),
         ("a version list", Message::Look { known }),
         ("buckets", Message::Buckets { hashes: vec![0x1234_5678; Message::BUCKETS] }),
     ]
@@ -159,8 +159,8 @@ fn report(host: u32) -> Report {
     }
 }
 
-fn card(host: u32) -> Card {
-    Card {
+fn metadata(host: u32) -> HostMetadata {
+    HostMetadata {
         id: endpoint(host).id(),
         version: version(host),
         name: format!("node-{host}.cs.example.edu").parse().unwrap(),
@@ -171,7 +171,7 @@ fn card(host: u32) -> Card {
         interval: Age::from_hundredths(2_000),
         collector: false,
         signed: None,
-        slow: facts().slow(),
+        slow: facts().encode_metadata(),
     }
 }
 
@@ -186,7 +186,7 @@ fn facts() -> HostFacts {
     }
 }
 
-fn unknown(host: u32) -> Record {
+fn unknown_record(host: u32) -> Record {
     let body = Body([[0x18, 0x64]; 40].concat().into());
     Record::Unknown(UnknownRecord { kind: 9, id: endpoint(host).id(), version: version(host), body })
 }
@@ -194,30 +194,37 @@ fn unknown(host: u32) -> Record {
 fn table(hosts: u32) -> HostTable {
     let mut hosts: Vec<HostView> = (0..hosts)
         .map(|host| {
-            let (card, slow) = (card(host), facts());
+            let (metadata, host_facts) = (metadata(host), facts());
             HostView {
-                id: card.id,
-                name: card.name,
-                address: card.endpoint.address,
-                addresses: vec![card.endpoint.address, card.more_addresses[0]],
-                port: card.endpoint.port,
+                id: metadata.id,
+                name: metadata.name,
+                address: metadata.endpoint.address,
+                addresses: vec![metadata.endpoint.address, metadata.more_addresses[0]],
+                port: metadata.endpoint.port,
                 state: HostState::Fresh,
                 age_hundredths: 1_300,
                 load1_hundredths: Some(300),
                 pending_hundredths: 0,
-                cores: slow.cores,
+                cores: host_facts.cores,
                 memory_available_mib: Some(31_000),
-                memory_total_mib: slow.memory_total_mib,
-                uptime_seconds: slow.uptime_seconds,
+                memory_total_mib: host_facts.memory_total_mib,
+                uptime_seconds: host_facts.uptime_seconds,
                 collector: false,
-                labels: slow.labels,
-                software: slow.software,
+                labels: host_facts.labels,
+                software: host_facts.software,
                 not_offered: false,
                 further: Default::default(),
             }
         })
         .collect();
     hosts.sort_by_key(|host| host.id);
-    let own: NodeId = hosts[0].id;
-    HostTable { own, interval_hundredths: 2_000, isolated: false, up_seconds: 100, hosts, hanging: Vec::new() }
+    let local_id: NodeId = hosts[0].id;
+    HostTable {
+        own: local_id,
+        interval_hundredths: 2_000,
+        isolated: false,
+        up_seconds: 100,
+        hosts,
+        hanging: Vec::new(),
+    }
 }

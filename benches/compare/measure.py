@@ -80,12 +80,12 @@ class Fleet:
 
     def start(self) -> None:
         # Real hosts do not report in step. If these did, one wake-up could handle many reports.
-        began = time.monotonic()
+        started = time.monotonic()
         for index, host in enumerate(self.lan.servers + self.lan.hosts):
-            sleep_until(began + INTERVAL * index / self.size)
+            sleep_until(started + INTERVAL * index / self.size)
             self.system.start(host, self.lan)
         while problem := self.problem():
-            if time.monotonic() > began + TIMEOUT:
+            if time.monotonic() > started + TIMEOUT:
                 load = f"the machine's load is {os.getloadavg()[0]:.0f}"
                 raise RuntimeError(f"{self.system.name} did not converge within {TIMEOUT} s: {problem}; {load}")
             time.sleep(1)
@@ -118,7 +118,7 @@ class Fleet:
         )
 
     def probe(self, result: Result, plan: Plan) -> None:
-        """Adds the measurements that would have disturbed the CPU figures."""
+        """Adds the measurements that would have disturbed the CPU measurements."""
         if problem := self.problem():
             raise RuntimeError(f"{self.system.name} did not stay converged: {problem}")
         if isinstance(self.system, Peermon):
@@ -141,10 +141,10 @@ class Fleet:
 
     def ages(self) -> list[float]:
         survivors = {host.name for host in self.lan.hosts[:-CRASHES]}
-        began = time.monotonic()
+        started = time.monotonic()
         samples = []
         for index in range(AGE_SAMPLES):
-            sleep_until(began + 2 * INTERVAL * index / AGE_SAMPLES)
+            sleep_until(started + 2 * INTERVAL * index / AGE_SAMPLES)
             for observer in self.observers:
                 ages = self.system.ages(observer)
                 if missing := survivors - ages.keys():
@@ -158,7 +158,7 @@ class Fleet:
         victims = self.lan.hosts[-CRASHES:]
         crashed: dict[str, float] = {}
         times: list[float] = []
-        began = next_crash = polled = time.monotonic()
+        started = next_crash = polled = time.monotonic()
         while victims or crashed:
             next_poll = polled + self.system.poll_seconds
             if victims and next_crash <= next_poll:
@@ -175,7 +175,7 @@ class Fleet:
                     detected -= self.system.alive(observer)
             # The change happened between two polls. The midpoint does not penalise a system that is polled less often.
             times += [(previous + polled) / 2 - crashed.pop(name) for name in detected]
-            if polled > began + TIMEOUT:
+            if polled > started + TIMEOUT:
                 raise RuntimeError(f"{self.system.name} did not detect every crash within {TIMEOUT} s")
         return times
 

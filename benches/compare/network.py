@@ -55,8 +55,8 @@ def isolate() -> None:
     output("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run")
     HOSTS_FILE.touch()
     output("mount", "--bind", HOSTS_FILE, "/etc/hosts")
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
 
 
 def show_idle_load() -> None:
@@ -189,7 +189,7 @@ class Lan:
         return sent, received
 
     def crash(self, host: Host) -> None:
-        """Imitates a power failure: peers get no farewell, TCP reset or ICMP error."""
+        """Imitates a power failure: peers get no departure message, TCP reset or ICMP error."""
         self.switch.ip(f"link set {host.name} nomaster")
         host.kill()
 

@@ -31,8 +31,8 @@ def executable(path: Path) -> Path:
 
 
 def peermon() -> Path:
-    if given := os.environ.get("PEERMON_BINARY"):
-        return executable(Path(given))
+    if configured := os.environ.get("PEERMON_BINARY"):
+        return executable(Path(configured))
     target = Path(os.environ.get("CARGO_TARGET_DIR") or SOURCE / "target").resolve()
     build = ["cargo", "build", "--locked", "--profile", "dist", "--bin", "peermon", "--target-dir", str(target)]
     subprocess.run(build, cwd=SOURCE, check=True)

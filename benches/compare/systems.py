@@ -153,7 +153,7 @@ class Prometheus(System):
             # These hosts do not run systemd.
             host.start("prometheus-node-exporter", "--no-collector.systemd")
             return
-        targets = [{"targets": [f"{each.address}:9100"], "labels": {"instance": each.name}} for each in lan.hosts]
+        targets = [{"targets": [f"{target.address}:9100"], "labels": {"instance": target.name}} for target in lan.hosts]
         job = {"job_name": "node", "scrape_interval": f"{INTERVAL}s", "static_configs": targets}
         config = host.write("prometheus.yml", json.dumps({"scrape_configs": [job]}))
         host.start("prometheus", "--config.file", config, "--storage.tsdb.path", host.directory / "data")

@@ -41,7 +41,7 @@ def main(kind: str) -> None:
     assert client.gather(futures) == [number**2 for number in range(TASKS)]
     recovery = time.monotonic() - failed
     print(f"{kind}: started in {startup:.1f} s, finished {recovery:.1f} s after the power loss", flush=True)
-    # The namespaces take the cluster with them.
+    # The cluster is killed when the namespaces are removed.
     os._exit(0)
 
 

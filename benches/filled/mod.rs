@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use peermon::cluster::auth::{HashChain, SessionKeys, report_code, sign_card};
+use peermon::cluster::auth::{HashChain, SessionKeys, report_mac, sign_metadata};
 use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Session};
 use peermon::facts::{HostFacts, Load};
 use peermon::model::{
-    Age, Aged, Card, ChainLink, Destination, Endpoint, Message, NetworkList, Record, Report, SessionId, Signed,
-    Timestamp, Version,
+    Age, Aged, ChainLink, Destination, Endpoint, HostMetadata, Message, NetworkList, OriginProof, Record, Report,
+    SessionId, Timestamp, Version,
 };
 use peermon::wire::client::{FRAME_HEADER_LEN, Request, encode_request, reply_len};
 
@@ -28,7 +28,7 @@ pub fn binary() -> PathBuf {
 
 /// A daemon process that is killed on drop.
 pub struct Daemon {
-    pub folder: tempfile::TempDir,
+    pub dir: tempfile::TempDir,
     executable: PathBuf,
     process: Child,
 }
@@ -41,19 +41,19 @@ impl Daemon {
 
     /// Uses `executable` for the daemon and its clients.
     pub fn start_from(executable: PathBuf, settings: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::DirBuilder::new().mode(0o700).create(folder.path().join("peermon")).unwrap();
-        std::fs::write(folder.path().join("peermon/peermon.toml"), settings).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::DirBuilder::new().mode(0o700).create(dir.path().join("peermon")).unwrap();
+        std::fs::write(dir.path().join("peermon/peermon.toml"), settings).unwrap();
         let process = Command::new(&executable)
             .args(["daemon", "-u", "--no-tcp", "-n", "300", "--advertise", "127.0.0.1", "--log", "error"])
             .args(["-p", &PORT.to_string(), "-l", &CLIENT_PORT.to_string()])
-            .env("XDG_RUNTIME_DIR", folder.path())
-            .env("XDG_CONFIG_HOME", folder.path())
-            .env("XDG_STATE_HOME", folder.path())
+            .env("XDG_RUNTIME_DIR", dir.path())
+            .env("XDG_CONFIG_HOME", dir.path())
+            .env("XDG_STATE_HOME", dir.path())
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let daemon = Self { folder, executable, process };
+        let daemon = Self { dir, executable, process };
         let deadline = Instant::now() + Duration::from_secs(10);
         while !daemon.socket().exists() {
             assert!(Instant::now() < deadline, "the daemon did not start");
@@ -63,11 +63,11 @@ impl Daemon {
     }
 
     pub fn socket(&self) -> PathBuf {
-        self.folder.path().join(format!("peermon/{CLIENT_PORT}.sock"))
+        self.dir.path().join(format!("peermon/{CLIENT_PORT}.sock"))
     }
 
     /// Returns the total and the private (anonymous) resident memory, in MiB.
-    pub fn resident(&self) -> [f64; 2] {
+    pub fn resident_mib(&self) -> [f64; 2] {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
         ["VmRSS:", "RssAnon:"].map(|name| {
             let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
@@ -81,7 +81,7 @@ impl Daemon {
 
     /// Counts the instructions that a client executes, or returns `None` without valgrind. The profile is saved in
     /// `target/tmp`.
-    pub fn instructions(&self, label: &str, arguments: &[&str]) -> Option<f64> {
+    pub fn count_instructions(&self, label: &str, arguments: &[&str]) -> Option<f64> {
         Command::new("valgrind").arg("--version").output().ok()?;
         let file = format!("{}/callgrind.{label}.{}", env!("CARGO_TARGET_TMPDIR"), arguments.concat());
         let mut valgrind = Command::new("valgrind");
@@ -95,7 +95,7 @@ impl Daemon {
         let output = command
             .args(arguments)
             .env("PEERMON_SOCKET", self.socket())
-            .env("XDG_CONFIG_HOME", self.folder.path())
+            .env("XDG_CONFIG_HOME", self.dir.path())
             .stdout(Stdio::null())
             .output()
             .unwrap();
@@ -103,21 +103,21 @@ impl Daemon {
     }
 
     /// Times one uncached request for the host table, in milliseconds.
-    pub fn exchange(&self) -> f64 {
+    pub fn time_table_request(&self) -> f64 {
         // Wait for the caches to expire (TABLE_AGE_MAX and RENEWED_AFTER in daemon::clients).
         std::thread::sleep(Duration::from_millis(110));
         let start = Instant::now();
-        exchange(&self.socket());
+        request_table(&self.socket());
         start.elapsed().as_secs_f64() * 1e3
     }
 
-    pub fn wait_for(&self, hosts: usize) {
+    pub fn wait_for_hosts(&self, hosts: usize) {
         let deadline = Instant::now() + Duration::from_secs(30);
         loop {
             let output = Command::new(&self.executable)
                 .args(["query", "--count"])
                 .env("PEERMON_SOCKET", self.socket())
-                .env("XDG_CONFIG_HOME", self.folder.path())
+                .env("XDG_CONFIG_HOME", self.dir.path())
                 .output()
                 .unwrap();
             let count: usize = String::from_utf8(output.stdout).unwrap().trim().parse().unwrap_or(0);
@@ -138,7 +138,7 @@ impl Drop for Daemon {
 }
 
 /// Requests the host table and reads the complete reply without decoding it.
-fn exchange(socket: &Path) {
+fn request_table(socket: &Path) {
     let mut stream = UnixStream::connect(socket).unwrap();
     stream.write_all(&encode_request(&Request::Hosts)).unwrap();
     let mut header = [0; FRAME_HEADER_LEN];
@@ -149,29 +149,31 @@ fn exchange(socket: &Path) {
 
 /// Whether synthetic hosts authenticate their records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Words {
+pub enum RecordSigning {
     Plain,
     Signed,
 }
 
 /// The number of stand-ins that relay the other hosts' records; two of them send each record. Several are needed
 /// because a daemon limits the signature checks that one peer can cause.
-const VOICES: usize = 8;
+const RELAY_PEERS: usize = 8;
 
-/// Adds `hosts` synthetic hosts with loopback addresses to the daemon's table. The first `VOICES` have real sockets and
-/// relay the records of the rest.
-pub fn fill(hosts: usize, words: Words) {
-    let invent = |number| if words == Words::Signed { signed(number) } else { plain(card(number, &[])) };
-    let others: Vec<(Card, Report)> = (VOICES..hosts).map(invent).collect();
-    let mut voices: [StandIn; VOICES] = std::array::from_fn(StandIn::meet);
-    let sessions = voices.each_ref().map(|voice| voice.session.id());
+/// Adds `hosts` synthetic hosts with loopback addresses to the daemon's table. The first `RELAY_PEERS` have real
+/// sockets and relay the records of the rest.
+pub fn fill_table(hosts: usize, signing: RecordSigning) {
+    let make_host = |number| {
+        if signing == RecordSigning::Signed { signed_host(number) } else { unsigned_host(host_metadata(number, &[])) }
+    };
+    let others: Vec<(HostMetadata, Report)> = (RELAY_PEERS..hosts).map(make_host).collect();
+    let mut relays: [FakePeer; RELAY_PEERS] = std::array::from_fn(FakePeer::connect);
+    let sessions = relays.each_ref().map(|relay| relay.session.id());
     // The stand-ins send their own records first, so that the daemon applies a member's rate limit to them.
-    for (number, voice) in voices.iter_mut().enumerate() {
-        voice.tell(&[plain(card(number, &sessions))]);
-        voice.answer();
+    for (number, relay) in relays.iter_mut().enumerate() {
+        relay.send_records(&[unsigned_host(host_metadata(number, &sessions))]);
+        relay.answer_hello();
     }
-    for (turn, some) in others.chunks(100).enumerate() {
-        [turn, turn + 1].into_iter().for_each(|voice| voices[voice % VOICES].tell(some));
+    for (batch_index, batch) in others.chunks(100).enumerate() {
+        [batch_index, batch_index + 1].into_iter().for_each(|relay| relays[relay % RELAY_PEERS].send_records(batch));
         std::thread::sleep(Duration::from_millis(40));
     }
 }
@@ -179,62 +181,66 @@ pub fn fill(hosts: usize, words: Words) {
 const NOW: Timestamp = Timestamp::from_micros(1_000_000_000);
 
 /// A synthetic host with a socket bound to its address.
-struct StandIn {
+struct FakePeer {
     socket: UdpSocket,
     session: Session,
 }
 
-impl StandIn {
+impl FakePeer {
     /// Creates stand-in `number` and performs the handshake with the daemon.
-    fn meet(number: usize) -> Self {
+    fn connect(number: usize) -> Self {
         let socket = UdpSocket::bind(endpoint(number).socket()).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-        let own = SessionId::from_entropy(u64::from(std::process::id()) * VOICES as u64 + number as u64);
+        let session_id = SessionId::from_entropy(u64::from(std::process::id()) * RELAY_PEERS as u64 + number as u64);
         let keyring = Keyring::open("default");
         let key_ids = keyring.key_ids();
-        let mut session = Session::new(NOW, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, own);
+        let mut session = Session::new(NOW, "default", keyring, NetworkList::default(), DATAGRAM_DEFAULT, session_id);
         let address: SocketAddr = (Ipv4Addr::LOCALHOST, PORT).into();
         for datagram in session.hello(NOW, address).datagrams {
             socket.send_to(&datagram, address).unwrap();
         }
-        let mut met = Self { socket, session };
-        let Opened::Welcome { session, .. } = met.hear(|opened| matches!(opened, Opened::Welcome { .. })) else {
-            unreachable!("`hear` returns only the requested kind")
+        let mut peer = Self { socket, session };
+        let Opened::Welcome { session, .. } = peer.receive_matching(|opened| matches!(opened, Opened::Welcome { .. }))
+        else {
+            unreachable!("`receive_matching` returns only the requested kind")
         };
-        met.session.admit(NOW, peermon::model::Member { id: daemon().id(), address, session, key_ids, key: None });
-        met
+        peer.session.add_member(
+            NOW,
+            peermon::model::Member { id: daemon_endpoint().id(), address, session, key_ids, key: None },
+        );
+        peer
     }
 
-    /// Receives datagrams until one satisfies `is_wanted`, and returns it.
-    fn hear(&mut self, is_wanted: impl Fn(&Opened) -> bool) -> Opened {
+    /// Receives datagrams until one satisfies `predicate`, and returns it.
+    fn receive_matching(&mut self, predicate: impl Fn(&Opened) -> bool) -> Opened {
         let mut buffer = [0; 2048];
         loop {
             let (length, from) = self.socket.recv_from(&mut buffer).unwrap();
             match self.session.open(NOW, from, &buffer[..length]) {
-                Ok(opened) if is_wanted(&opened) => return opened,
+                Ok(opened) if predicate(&opened) => return opened,
                 Ok(_) | Err(_) => {}
             }
         }
     }
 
     /// Waits for the daemon's hello and replies to it.
-    fn answer(&mut self) {
-        let Opened::Hello { reply } = self.hear(|opened| matches!(opened, Opened::Hello { .. })) else {
-            unreachable!("`hear` returns only the requested kind")
+    fn answer_hello(&mut self) {
+        let Opened::Hello { reply } = self.receive_matching(|opened| matches!(opened, Opened::Hello { .. })) else {
+            unreachable!("`receive_matching` returns only the requested kind")
         };
-        self.socket.send_to(&reply, daemon().socket()).unwrap();
+        self.socket.send_to(&reply, daemon_endpoint().socket()).unwrap();
     }
 
-    fn tell(&mut self, hosts: &[(Card, Report)]) {
-        let records = hosts.iter().flat_map(records).collect();
-        let to = Destination::Member(daemon().id());
+    fn send_records(&mut self, hosts: &[(HostMetadata, Report)]) {
+        let records = hosts.iter().flat_map(to_records).collect();
+        let to = Destination::Member(daemon_endpoint().id());
         for datagram in self.session.seal(NOW, &to, &Message::Bundle { records }).unwrap().datagrams {
-            self.socket.send_to(&datagram, daemon().socket()).unwrap();
+            self.socket.send_to(&datagram, daemon_endpoint().socket()).unwrap();
         }
     }
 }
 
-fn daemon() -> Endpoint {
+fn daemon_endpoint() -> Endpoint {
     Endpoint { address: Ipv4Addr::LOCALHOST.into(), port: PORT, salt: 0 }
 }
 
@@ -244,10 +250,10 @@ fn endpoint(number: usize) -> Endpoint {
 }
 
 /// Returns the metadata of host `number`. `sessions` holds the session IDs of the stand-ins, which come first.
-fn card(number: usize, sessions: &[SessionId]) -> Card {
+fn host_metadata(number: usize, sessions: &[SessionId]) -> HostMetadata {
     let endpoint = endpoint(number);
     let session = sessions.get(number).copied().unwrap_or_else(|| SessionId::from_entropy(number as u64 + 7));
-    Card {
+    HostMetadata {
         id: endpoint.id(),
         version: Version { incarnation: 1_797_000_000, sequence: 1 },
         name: format!("node-{number:04}.cs.example.edu").parse().unwrap(),
@@ -266,29 +272,30 @@ fn card(number: usize, sessions: &[SessionId]) -> Card {
             software: "2.0.0".into(),
             ..HostFacts::default()
         }
-        .slow(),
+        .encode_metadata(),
     }
 }
 
-fn plain(card: Card) -> (Card, Report) {
+fn unsigned_host(metadata: HostMetadata) -> (HostMetadata, Report) {
     let load = Load { load1_hundredths: Some(37), memory_available_mib: Some(40_000) };
-    let version = Version { sequence: 9, ..card.version };
-    let report = Report { id: card.id, version, card: 1, quick: load.into(), not_offered: false, link: None };
-    (card, report)
+    let version = Version { sequence: 9, ..metadata.version };
+    let report = Report { id: metadata.id, version, card: 1, quick: load.into(), not_offered: false, link: None };
+    (metadata, report)
 }
 
-fn signed(number: usize) -> (Card, Report) {
-    let keys = SessionKeys::draw((number as u64).to_be_bytes().repeat(4).try_into().unwrap(), true);
-    let (mut card, mut report) = plain(Card { session: keys.session(), ..card(number, &[]) });
-    let chain = HashChain::new(&keys, card.version.incarnation, 0);
-    let ((base, anchor), (link, next)) = (chain.anchor(), chain.at(report.version.sequence).unwrap());
-    card.signed = Some(Box::new(Signed { key: keys.public().unwrap(), base, anchor, signature: [0; 64] }));
-    sign_card(&keys, &mut card);
-    report.link = Some(ChainLink { link, mac: report_code(&next, &report) });
-    (card, report)
+fn signed_host(number: usize) -> (HostMetadata, Report) {
+    let keys = SessionKeys::generate((number as u64).to_be_bytes().repeat(4).try_into().unwrap(), true);
+    let (mut metadata, mut report) =
+        unsigned_host(HostMetadata { session: keys.session(), ..host_metadata(number, &[]) });
+    let chain = HashChain::new(&keys, metadata.version.incarnation, 0);
+    let ((base, anchor), (link, next_link)) = (chain.anchor(), chain.links_for(report.version.sequence).unwrap());
+    metadata.signed = Some(Box::new(OriginProof { key: keys.public_key().unwrap(), base, anchor, signature: [0; 64] }));
+    sign_metadata(&keys, &mut metadata);
+    report.link = Some(ChainLink { link, mac: report_mac(&next_link, &report) });
+    (metadata, report)
 }
 
-fn records((card, report): &(Card, Report)) -> [Aged<Record>; 2] {
+fn to_records((metadata, report): &(HostMetadata, Report)) -> [Aged<Record>; 2] {
     let aged = |value| Aged { age: Age::from_hundredths(50), value };
-    [aged(Record::Card(Box::new(card.clone()))), aged(Record::Report(report.clone()))]
+    [aged(Record::Card(Box::new(metadata.clone()))), aged(Record::Report(report.clone()))]
 }

@@ -24,22 +24,22 @@ use std::process::ExitCode;
 use rows::Part;
 
 const PARTS: &[Part] = &[
-    ("compare", compare::designs),
-    ("quiet", steady_state::bytes_and_ages),
-    ("authentic", steady_state::proving),
-    ("looks", steady_state::looks),
-    ("even", steady_state::evenness),
+    ("compare", compare::compare_designs),
+    ("quiet", steady_state::traffic_and_age),
+    ("authentic", steady_state::authentication_cost),
+    ("looks", steady_state::availability_under_loss),
+    ("even", steady_state::load_balance),
     ("mixed", steady_state::mixed_intervals),
     ("job", steady_state::job_start),
     ("crash", events::crash),
-    ("tenth", events::a_tenth_crashes),
+    ("tenth", events::mass_crash),
     ("leave", events::leave),
-    ("newcomer", events::newcomer),
+    ("newcomer", events::join),
     ("cold", events::cold_start),
     ("partition", events::partition),
-    ("thousands", steady_state::ten_thousand),
-    ("cost", steady_state::cost),
-    ("wires", network_load::lookups),
+    ("thousands", steady_state::ten_thousand_hosts),
+    ("cost", steady_state::cpu_cost),
+    ("wires", network_load::arp_and_conntrack),
     ("ablation", network_load::ablation),
 ];
 

@@ -2,19 +2,19 @@
 
 use std::time::Instant;
 
-use peermon::cluster::sim::{Crowd, Fleet, Survey};
+use peermon::cluster::sim::{Fleet, HybridFleet, Survey};
 
-use crate::rows::{Effort, Report, seconds, settle, settled};
+use crate::rows::{Effort, Report, converge, converged_fleet, seconds};
 
 /// Measures traffic and data age without packet loss and with 30 % loss.
-pub fn bytes_and_ages(report: &mut Report, effort: Effort) {
+pub fn traffic_and_age(report: &mut Report, effort: Effort) {
     let cases = [(32, 5.0, (700.0, 450.0)), (100, 5.0, (1_500.0, 1_050.0)), (500, 20.0, (1_500.0, 1_050.0))];
     let cases = cases.into_iter().take(effort.pick(2, 3));
-    for ((hosts, interval, (must, goal)), loss) in cases.flat_map(|case| [(case, 0), (case, 30)]) {
-        let (survey, rate) = quiet(hosts, interval, loss, 10);
+    for ((hosts, interval, (limit, goal)), loss) in cases.flat_map(|case| [(case, 0), (case, 30)]) {
+        let (survey, rate) = measure_steady_state(hosts, interval, loss, 10);
         let case = format!("N={hosts}, T={interval} s, {loss} % loss");
-        let promised = |number| (loss == 0).then_some(number);
-        report.row(&format!("bytes per host and second, {case}"), promised(must), promised(goal), rate);
+        let if_lossless = |number| (loss == 0).then_some(number);
+        report.row(&format!("bytes per host and second, {case}"), if_lossless(limit), if_lossless(goal), rate);
         let (mean, p99) = if loss == 0 { ((0.8, 0.68), (1.6, 1.3)) } else { ((1.05, 0.85), (2.3, 1.75)) };
         report.row(&format!("mean age in T, {case}"), Some(mean.0), Some(mean.1), survey.mean_age());
         report.row(&format!("p99 age in T, {case}"), Some(p99.0), Some(p99.1), survey.age_percentile(99.0));
@@ -22,8 +22,8 @@ pub fn bytes_and_ages(report: &mut Report, effort: Effort) {
 }
 
 /// Runs a converged fleet for `rounds` intervals. Returns a survey of its tables and the bytes per host and second.
-pub fn quiet(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (Survey, f64) {
-    let mut fleet = settled(hosts as u64, hosts, interval, loss);
+pub fn measure_steady_state(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (Survey, f64) {
+    let mut fleet = converged_fleet(hosts as u64, hosts, interval, loss);
     let before = fleet.total_traffic();
     let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 4.0));
     let sent = fleet.total_traffic().since(&before).sent_bytes as f64;
@@ -31,59 +31,59 @@ pub fn quiet(hosts: usize, interval: f64, loss: u32, rounds: u32) -> (Survey, f6
 }
 
 /// Measures the traffic and CPU cost of host authentication by running the same fleet without and with it.
-pub fn proving(report: &mut Report, effort: Effort) {
+pub fn authentication_cost(report: &mut Report, effort: Effort) {
     let cases = [(32, 5.0, Some(510.0), None), (100, 5.0, Some(1_050.0), Some(0.03)), (500, 20.0, None, None)];
-    for (hosts, interval, bytes_max, cpu_max) in cases.into_iter().take(effort.pick(2, 3)) {
+    for (hosts, interval, max_bytes, max_cpu) in cases.into_iter().take(effort.pick(2, 3)) {
         let rounds = if interval < 10.0 { 40 } else { 5 };
         let costs = |fleet: Fleet| {
-            let mut fleet = settle(fleet, hosts, interval, 0);
+            let mut fleet = converge(fleet, hosts, interval, 0);
             let (before, start) = (fleet.total_traffic(), Instant::now());
             fleet.run_rounds(rounds);
             let host_seconds = hosts as f64 * interval * f64::from(rounds);
             let sent = fleet.total_traffic().since(&before).sent_bytes as f64;
             (sent / host_seconds, start.elapsed().as_secs_f64() * 100.0 / host_seconds)
         };
-        let (plain, proven) = (costs(Fleet::new(9).plain()), costs(Fleet::new(9)));
+        let (plain, authenticated) = (costs(Fleet::new(9).unsigned()), costs(Fleet::new(9)));
         let case = format!("N={hosts}, T={interval} s");
-        report.row(&format!("bytes per host and second without host authentication, {case}"), bytes_max, None, plain.0);
+        report.row(&format!("bytes per host and second without host authentication, {case}"), max_bytes, None, plain.0);
         report.row(
             &format!("bytes per host and second with host authentication, {case}"),
             Some(1_350.0),
             None,
-            proven.0,
+            authenticated.0,
         );
         report.row(&format!("CPU without host authentication, % of a core, {case}"), None, None, plain.1);
         report.row(
             &format!("extra CPU for host authentication, % of a core, {case}"),
-            cpu_max,
+            max_cpu,
             None,
-            proven.1 - plain.1,
+            authenticated.1 - plain.1,
         );
     }
 }
 
 /// Measures how often packet loss causes a live host to be unavailable or falsely suspected.
-pub fn looks(report: &mut Report, effort: Effort) {
+pub fn availability_under_loss(report: &mut Report, effort: Effort) {
     for (loss, goal) in [(10, Some(0.01)), (30, None)] {
         let (hosts, rounds) = effort.pick((100, 40), (100, 540));
         let interval = 20.0;
-        let mut fleet = settled(u64::from(loss), hosts, interval, loss);
+        let mut fleet = converged_fleet(u64::from(loss), hosts, interval, loss);
         let start = fleet.elapsed();
         let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 2.0));
-        let share = survey.missing as f64 / survey.looks as f64;
+        let missing_fraction = survey.missing as f64 / survey.samples as f64;
         let host_days = hosts as f64 * (fleet.elapsed() - start).as_secs_f64() / 86_400.0;
-        let wrong = fleet.suspicions_since(start).count() as f64 / host_days;
-        let name = format!("share of {} samples with a live host missing, {loss} % loss", survey.looks);
-        report.row(&name, Some(0.0), None, share);
+        let false_suspicions = fleet.suspicions_since(start).count() as f64 / host_days;
+        let name = format!("share of {} samples with a live host missing, {loss} % loss", survey.samples);
+        report.row(&name, Some(0.0), None, missing_fraction);
         let name = format!("false suspicions per host and day, {loss} % loss ({host_days:.0} host days)");
-        report.row(&name, Some(0.1), goal, wrong);
+        report.row(&name, Some(0.1), goal, false_suspicions);
     }
 }
 
 /// Compares the most datagrams that any host receives in one interval with the mean.
-pub fn evenness(report: &mut Report, effort: Effort) {
+pub fn load_balance(report: &mut Report, effort: Effort) {
     for hosts in effort.pick(vec![25, 100], vec![25, 100, 500]) {
-        let mut fleet = settled(3, hosts, 5.0, 0);
+        let mut fleet = converged_fleet(3, hosts, 5.0, 0);
         let mut worst: f64 = 0.0;
         for _ in 0..effort.pick(10, 30) {
             let before: Vec<u64> = (0..hosts).map(|host| fleet.traffic(host).received).collect();
@@ -115,55 +115,60 @@ pub fn mixed_intervals(report: &mut Report, effort: Effort) {
 /// Measures the increase in traffic when a job starts on every host within 2 s.
 pub fn job_start(report: &mut Report, effort: Effort) {
     let hosts = effort.pick(100, 500);
-    let mut fleet = settled(5, hosts, 20.0, 0);
+    let mut fleet = converged_fleet(5, hosts, 20.0, 0);
     let before = fleet.total_traffic().sent;
     fleet.run(seconds(20.0));
-    let quiet = fleet.total_traffic().sent - before;
+    let idle_sent = fleet.total_traffic().sent - before;
     fleet.start_job_everywhere(seconds(2.0), 1_600).run(seconds(20.0));
-    let ratio = (fleet.total_traffic().sent - before - quiet) as f64 / quiet as f64;
+    let ratio = (fleet.total_traffic().sent - before - idle_sent) as f64 / idle_sent as f64;
     report.row(&format!("job on every host: datagram rate relative to idle, N={hosts}"), Some(2.0), None, ratio);
 }
 
 /// Measures a fleet of 10,000 hosts, simulated as 100 full hosts among stand-ins.
-pub fn ten_thousand(report: &mut Report, effort: Effort) {
-    let (whole, hosts, bits, interval) = effort.pick((20, 1_000, 6, 20.0), (100, 10_000, 7, 20.0));
-    let (survey, rate) = among_standins(whole, hosts, bits, interval);
-    let case = format!("N={hosts}, T={interval} s, {whole} full hosts among stand-ins");
+pub fn ten_thousand_hosts(report: &mut Report, effort: Effort) {
+    let (full_hosts, hosts, bits, interval) = effort.pick((20, 1_000, 6, 20.0), (100, 10_000, 7, 20.0));
+    let (survey, rate) = measure_with_stand_ins(full_hosts, hosts, bits, interval);
+    let case = format!("N={hosts}, T={interval} s, {full_hosts} full hosts among stand-ins");
     report.row(&format!("bytes per host and second, {case}"), None, Some(20_000.0), rate);
     report.row(&format!("mean age in T, {case}"), None, Some(0.68), survey.mean_age());
     report.row(&format!("p99 age in T, {case}"), None, Some(1.3), survey.age_percentile(99.0));
     report.row(&format!("live hosts missing, {case}"), None, Some(0.0), survey.missing as f64);
 }
 
-/// Like [`quiet`], but only `whole` hosts are fully simulated; the rest are stand-ins that generate traffic.
-pub fn among_standins(whole: usize, hosts: usize, bits: u8, interval: f64) -> (Survey, f64) {
-    let mut crowd = Crowd::new(10, whole, hosts - whole, seconds(interval), bits);
+/// Like [`measure_steady_state`], but only `full_hosts` hosts are fully simulated; the rest are stand-ins that generate traffic.
+pub fn measure_with_stand_ins(full_hosts: usize, hosts: usize, bits: u8, interval: f64) -> (Survey, f64) {
+    let mut crowd = HybridFleet::new(10, full_hosts, hosts - full_hosts, seconds(interval), bits);
     crowd.run(seconds(2.0 * interval));
     let before = crowd.traffic();
     let mut survey = Survey::default();
     for _ in 0..8 {
         crowd.run(seconds(interval / 4.0));
-        crowd.look(&mut survey);
+        crowd.sample_ages(&mut survey);
     }
     let sent = crowd.traffic().since(&before).sent_bytes as f64;
-    (survey, sent / whole as f64 / interval / 2.0)
+    (survey, sent / full_hosts as f64 / interval / 2.0)
 }
 
 /// Measures the CPU time per host, including the codec, encryption and the simulator itself, and the time to build a
 /// client's table.
-pub fn cost(report: &mut Report, effort: Effort) {
-    let mut fleet = settled(6, 100, 5.0, 0);
+pub fn cpu_cost(report: &mut Report, effort: Effort) {
+    let mut fleet = converged_fleet(6, 100, 5.0, 0);
     let start = Instant::now();
     fleet.run(seconds(effort.pick(50.0, 200.0)));
-    let share = start.elapsed().as_secs_f64() / effort.pick(50.0, 200.0) / 100.0 * 100.0;
-    report.row("user CPU, % of a core, N=100, T=5 s", Some(0.2), Some(0.05), share);
+    let cpu_percent = start.elapsed().as_secs_f64() / effort.pick(50.0, 200.0) / 100.0 * 100.0;
+    report.row("user CPU, % of a core, N=100, T=5 s", Some(0.2), Some(0.05), cpu_percent);
     let hosts = effort.pick(500, 2_000);
-    let fleet = settled(6, hosts, 20.0, 0);
+    let fleet = converged_fleet(6, hosts, 20.0, 0);
     // Query the same host repeatedly, as the clients of a busy daemon do. The first query is a warm-up.
     let mut rows = fleet.table(0).len();
     let start = Instant::now();
     rows += (1..10).map(|_| fleet.table(0).len()).sum::<usize>();
-    let each = start.elapsed().as_secs_f64() * 1e3 / 9.0;
+    let ms_per_table = start.elapsed().as_secs_f64() * 1e3 / 9.0;
     assert_eq!(rows, 10 * hosts);
-    report.row(&format!("building a client's table, without encoding, ms, N={hosts}"), Some(5.0), Some(2.0), each);
+    report.row(
+        &format!("building a client's table, without encoding, ms, N={hosts}"),
+        Some(5.0),
+        Some(2.0),
+        ms_per_table,
+    );
 }

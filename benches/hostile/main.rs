@@ -30,21 +30,21 @@ use std::process::ExitCode;
 use rows::Part;
 
 const PARTS: &[Part] = &[
-    ("garbage", daemons::garbage),
-    ("clients", daemons::clients),
-    ("invented", daemons::invented),
+    ("garbage", daemons::garbage_flood),
+    ("clients", daemons::stalled_clients),
+    ("invented", daemons::forged_hosts),
     ("restarts", daemons::restarts),
     ("decode", fleets::decode),
     ("job", fleets::job_start),
-    ("tenth", fleets::a_tenth_crashes),
+    ("tenth", fleets::mass_crash),
     ("watcher", fleets::lossy_watcher),
     ("churn", fleets::churn),
-    ("day", fleets::a_day_of_churn),
+    ("day", fleets::day_long_churn),
 ];
 
 /// Parts that run only if `--rows` selects them. `day` takes an hour.
-const ONLY_BY_NAME: &[&str] = &["day"];
+const OPT_IN_PARTS: &[&str] = &["day"];
 
 fn main() -> ExitCode {
-    rows::run(PARTS, ONLY_BY_NAME)
+    rows::run(PARTS, OPT_IN_PARTS)
 }

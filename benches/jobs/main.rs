@@ -27,7 +27,7 @@ const JOB_SECONDS: f64 = 2.0;
 const BUSY_PERCENT_MIN: f64 = 70.0;
 
 /// The first job waits out the daemons' start-up grace period and is not timed.
-const SWEEP: &str = r#"
+const SWEEP_SCRIPT: &str = r#"
 start_lab 4 4
 available
 if $shared; then
@@ -45,12 +45,15 @@ fn main() -> ExitCode {
     let count = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
     let jobs: u32 = count.map_or(500, |count| count.parse().expect("the number of jobs"));
     let shared = std::env::args().any(|argument| argument == "--shared");
-    let Some(output) = lab::run(&format!("jobs={jobs} shared={shared} seconds={JOB_SECONDS}{SWEEP}")) else {
+    let Some(output) = lab::run(&format!("jobs={jobs} shared={shared} seconds={JOB_SECONDS}{SWEEP_SCRIPT}")) else {
         return ExitCode::FAILURE;
     };
     let numbers: Vec<f64> = output.split_whitespace().map(|number| number.parse().unwrap()).collect();
     let [start, end, completed, collisions] = numbers[..] else { panic!("unexpected output: {output}") };
-    let busy = 100.0 * completed * JOB_SECONDS / (GPUS * (end - start));
-    println!("{completed} of {jobs} jobs in {:.1} s, {collisions} collisions, GPUs {busy:.1} % busy", end - start);
-    ExitCode::from(u8::from(completed < f64::from(jobs) || collisions > 0.0 || busy < BUSY_PERCENT_MIN))
+    let busy_percent = 100.0 * completed * JOB_SECONDS / (GPUS * (end - start));
+    println!(
+        "{completed} of {jobs} jobs in {:.1} s, {collisions} collisions, GPUs {busy_percent:.1} % busy",
+        end - start
+    );
+    ExitCode::from(u8::from(completed < f64::from(jobs) || collisions > 0.0 || busy_percent < BUSY_PERCENT_MIN))
 }

@@ -15,60 +15,72 @@ use rand::{Rng, RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
 /// The simulation time step, in seconds.
-const STEP: f64 = 0.1;
+const TIME_STEP: f64 = 0.1;
 
 /// The simulated duration of one run.
-const SECONDS: f64 = 3_600.0;
+const RUN_SECONDS: f64 = 3_600.0;
 
 /// Core counts, assigned to the hosts in rotation.
 const CORES: [u32; 6] = [4, 4, 8, 8, 16, 32];
 const HOSTS: usize = 30;
 
 /// The fleet's mean utilization, and the share of that work that peermon does not place.
-const BUSY: f64 = 0.7;
-const UNPLACED: f64 = 0.3;
+const UTILIZATION: f64 = 0.7;
+const UNPLACED_SHARE: f64 = 0.3;
 
 /// The number of daemons that place jobs. Each knows only its own placements.
 const DAEMONS: usize = 6;
 
 /// The metric or rule that selects a host.
 #[derive(Clone, Copy, PartialEq)]
-enum Figure {
+enum PlacementMetric {
     Load1,
-    Recent,
+    RunQueue,
     Pressure,
     Random,
-    InTurn,
+    RoundRobin,
     /// A central scheduler that knows the current number of jobs on every host.
-    Present,
+    CentralScheduler,
 }
 
 /// A placement strategy.
-struct Way {
+struct Strategy {
     name: &'static str,
-    figure: Figure,
+    metric: PlacementMetric,
     /// The decay time constant of a pending job's weight, in seconds. `None` ignores pending jobs.
-    pending: Option<f64>,
+    pending_decay: Option<f64>,
 }
 
-const WAYS: [Way; 11] = [
-    Way { name: "central scheduler", figure: Figure::Present, pending: None },
-    Way { name: "run queue, 10 s, pending for 20 s", figure: Figure::Recent, pending: Some(20.0) },
-    Way { name: "run queue, 10 s, pending for 10 s", figure: Figure::Recent, pending: Some(10.0) },
-    Way { name: "run queue, 10 s, pending for 60 s", figure: Figure::Recent, pending: Some(60.0) },
-    Way { name: "run queue, 10 s", figure: Figure::Recent, pending: None },
-    Way { name: "1-minute load, pending for 60 s", figure: Figure::Load1, pending: Some(60.0) },
-    Way { name: "1-minute load", figure: Figure::Load1, pending: None },
-    Way { name: "pressure, pending for 20 s", figure: Figure::Pressure, pending: Some(20.0) },
-    Way { name: "pressure", figure: Figure::Pressure, pending: None },
-    Way { name: "round robin", figure: Figure::InTurn, pending: None },
-    Way { name: "random", figure: Figure::Random, pending: None },
+const STRATEGIES: [Strategy; 11] = [
+    Strategy { name: "central scheduler", metric: PlacementMetric::CentralScheduler, pending_decay: None },
+    Strategy {
+        name: "run queue, 10 s, pending for 20 s",
+        metric: PlacementMetric::RunQueue,
+        pending_decay: Some(20.0),
+    },
+    Strategy {
+        name: "run queue, 10 s, pending for 10 s",
+        metric: PlacementMetric::RunQueue,
+        pending_decay: Some(10.0),
+    },
+    Strategy {
+        name: "run queue, 10 s, pending for 60 s",
+        metric: PlacementMetric::RunQueue,
+        pending_decay: Some(60.0),
+    },
+    Strategy { name: "run queue, 10 s", metric: PlacementMetric::RunQueue, pending_decay: None },
+    Strategy { name: "1-minute load, pending for 60 s", metric: PlacementMetric::Load1, pending_decay: Some(60.0) },
+    Strategy { name: "1-minute load", metric: PlacementMetric::Load1, pending_decay: None },
+    Strategy { name: "pressure, pending for 20 s", metric: PlacementMetric::Pressure, pending_decay: Some(20.0) },
+    Strategy { name: "pressure", metric: PlacementMetric::Pressure, pending_decay: None },
+    Strategy { name: "round robin", metric: PlacementMetric::RoundRobin, pending_decay: None },
+    Strategy { name: "random", metric: PlacementMetric::Random, pending_decay: None },
 ];
 
 struct Job {
-    left: f64,
+    remaining_work: f64,
     work: f64,
-    began: f64,
+    started_at: f64,
     is_placed: bool,
 }
 
@@ -77,64 +89,65 @@ struct Host {
     jobs: Vec<Job>,
     load1: f64,
     pressure: f64,
-    queue: VecDeque<f64>,
+    run_queue_samples: VecDeque<f64>,
     /// The last reported load, run queue and pressure.
-    told: [f64; 3],
-    report_due: f64,
+    reported: [f64; 3],
+    next_report_at: f64,
     /// The daemon and time of each recent placement on this host.
-    sent: Vec<(usize, f64)>,
+    placements: Vec<(usize, f64)>,
 }
 
 impl Host {
     /// Returns the current 1-minute load, mean run queue and pressure.
-    fn figures(&self) -> [f64; 3] {
-        let recent = self.queue.iter().sum::<f64>() / self.queue.len().max(1) as f64;
-        [self.load1, recent, self.pressure]
+    fn metrics(&self) -> [f64; 3] {
+        let mean_run_queue = self.run_queue_samples.iter().sum::<f64>() / self.run_queue_samples.len().max(1) as f64;
+        [self.load1, mean_run_queue, self.pressure]
     }
 
-    fn pass(&mut self, now: f64, step: u64, interval: f64, slowdowns: &mut Vec<f64>) {
+    fn advance(&mut self, now: f64, step: u64, interval: f64, slowdowns: &mut Vec<f64>) {
         let running = self.jobs.len() as f64;
         let speed = (self.cores / running.max(1.0)).min(1.0);
-        self.jobs.iter_mut().for_each(|job| job.left -= speed * STEP);
+        self.jobs.iter_mut().for_each(|job| job.remaining_work -= speed * TIME_STEP);
         self.jobs.retain(|job| {
-            if job.left <= 0.0 && job.is_placed {
-                slowdowns.push(((now - job.began) / job.work).max(1.0));
+            if job.remaining_work <= 0.0 && job.is_placed {
+                slowdowns.push(((now - job.started_at) / job.work).max(1.0));
             }
-            job.left > 0.0
+            job.remaining_work > 0.0
         });
         if step.is_multiple_of(10) {
-            self.queue.push_back(running);
-            self.queue.drain(..self.queue.len().saturating_sub(10));
+            self.run_queue_samples.push_back(running);
+            self.run_queue_samples.drain(..self.run_queue_samples.len().saturating_sub(10));
         }
         if step.is_multiple_of(50) {
-            let kept = (-5.0_f64 / 60.0).exp();
-            self.load1 = self.load1 * kept + running * (1.0 - kept);
+            let decay = (-5.0_f64 / 60.0).exp();
+            self.load1 = self.load1 * decay + running * (1.0 - decay);
         }
         if step.is_multiple_of(20) {
-            let kept = (-2.0_f64 / 10.0).exp();
-            let waits = if running > self.cores { 100.0 } else { 0.0 };
-            self.pressure = self.pressure * kept + waits * (1.0 - kept);
+            let decay = (-2.0_f64 / 10.0).exp();
+            let stall_percent = if running > self.cores { 100.0 } else { 0.0 };
+            self.pressure = self.pressure * decay + stall_percent * (1.0 - decay);
         }
-        let (figures, least) = (self.figures(), (self.cores / 4.0).max(1.0));
-        let is_news = step.is_multiple_of(20) && (0..2).any(|place| (figures[place] - self.told[place]).abs() >= least);
-        if now >= self.report_due || is_news {
-            self.told = figures;
-            self.report_due = now + interval;
+        let (metrics, threshold) = (self.metrics(), (self.cores / 4.0).max(1.0));
+        let is_large_change =
+            step.is_multiple_of(20) && (0..2).any(|index| (metrics[index] - self.reported[index]).abs() >= threshold);
+        if now >= self.next_report_at || is_large_change {
+            self.reported = metrics;
+            self.next_report_at = now + interval;
         }
     }
 
-    fn view(&self, id: usize, now: f64, way: &Way, daemon: usize) -> HostView {
-        let load = match way.figure {
-            Figure::Load1 => self.told[0],
-            Figure::Recent => self.told[1],
+    fn view(&self, id: usize, now: f64, strategy: &Strategy, daemon: usize) -> HostView {
+        let load = match strategy.metric {
+            PlacementMetric::Load1 => self.reported[0],
+            PlacementMetric::RunQueue => self.reported[1],
             // The cost is per core, so treat 100 % pressure as two jobs per core.
-            Figure::Pressure => self.told[2] / 100.0 * self.cores * 2.0,
-            Figure::Present => self.jobs.len() as f64,
-            Figure::Random | Figure::InTurn => 0.0,
+            PlacementMetric::Pressure => self.reported[2] / 100.0 * self.cores * 2.0,
+            PlacementMetric::CentralScheduler => self.jobs.len() as f64,
+            PlacementMetric::Random | PlacementMetric::RoundRobin => 0.0,
         };
-        let pending = way.pending.map_or(0.0, |span| {
-            let own = self.sent.iter().filter(|(by, _)| *by == daemon);
-            own.map(|(_, at)| (-(now - at) / span).exp()).sum::<f64>()
+        let pending = strategy.pending_decay.map_or(0.0, |decay_seconds| {
+            let local_placements = self.placements.iter().filter(|(placed_by, _)| *placed_by == daemon);
+            local_placements.map(|(_, placed_at)| (-(now - placed_at) / decay_seconds).exp()).sum::<f64>()
         });
         let address = [10, 0, 0, id as u8 + 1].into();
         HostView {
@@ -162,67 +175,68 @@ impl Host {
 
 /// A workload: the mean CPU time of a job in seconds, and the number of jobs that arrive together.
 #[derive(Clone, Copy)]
-struct Load {
+struct Workload {
     work: f64,
     burst: usize,
 }
 
 /// Returns the slowdown of each completed job that was placed, relative to an idle host.
-fn run(way: &Way, interval: f64, load: Load, seed: u64) -> Vec<f64> {
-    let Load { work: usual, burst } = load;
-    let mut dice = Pcg64::seed_from_u64(seed);
+fn run(strategy: &Strategy, interval: f64, workload: Workload, seed: u64) -> Vec<f64> {
+    let Workload { work: mean_work, burst } = workload;
+    let mut rng = Pcg64::seed_from_u64(seed);
     // Placement uses a separate random generator, so that every strategy gets the same arrivals.
-    let mut choice = Pcg64::seed_from_u64(seed ^ 0xffff);
-    let unit = |dice: &mut Pcg64| dice.random_range(1e-9..1.0_f64);
+    let mut placement_rng = Pcg64::seed_from_u64(seed ^ 0xffff);
+    let uniform = |rng: &mut Pcg64| rng.random_range(1e-9..1.0_f64);
     let mut hosts: Vec<Host> = (0..HOSTS)
-        .map(|place| Host {
-            cores: CORES[place % CORES.len()].into(),
+        .map(|index| Host {
+            cores: CORES[index % CORES.len()].into(),
             jobs: Vec::new(),
             load1: 0.0,
             pressure: 0.0,
-            queue: VecDeque::new(),
-            told: [0.0; 3],
-            report_due: unit(&mut dice) * interval,
-            sent: Vec::new(),
+            run_queue_samples: VecDeque::new(),
+            reported: [0.0; 3],
+            next_report_at: uniform(&mut rng) * interval,
+            placements: Vec::new(),
         })
         .collect();
-    let all: f64 = hosts.iter().map(|host| host.cores).sum();
-    let rate = |part: f64| all * BUSY * part / usual;
-    let (mut next_placed, mut next_other, mut turn) = (0.0, 0.0, 0);
+    let total_cores: f64 = hosts.iter().map(|host| host.cores).sum();
+    let rate = |share: f64| total_cores * UTILIZATION * share / mean_work;
+    let (mut next_placed, mut next_unplaced, mut round_robin_index) = (0.0, 0.0, 0);
     let mut slowdowns = Vec::new();
-    for step in 0..(SECONDS / STEP) as u64 {
-        let now = step as f64 * STEP;
-        while next_other <= now {
-            next_other += -unit(&mut dice).ln() / rate(UNPLACED);
+    for step in 0..(RUN_SECONDS / TIME_STEP) as u64 {
+        let now = step as f64 * TIME_STEP;
+        while next_unplaced <= now {
+            next_unplaced += -uniform(&mut rng).ln() / rate(UNPLACED_SHARE);
             // Jobs that bypass peermon land on a random host, regardless of its load.
-            let place = dice.random_range(0..HOSTS);
-            let work = -unit(&mut dice).ln() * usual;
-            hosts[place].jobs.push(Job { left: work, work, began: now, is_placed: false });
+            let index = rng.random_range(0..HOSTS);
+            let work = -uniform(&mut rng).ln() * mean_work;
+            hosts[index].jobs.push(Job { remaining_work: work, work, started_at: now, is_placed: false });
         }
         while next_placed <= now {
-            next_placed += -unit(&mut dice).ln() / rate(1.0 - UNPLACED) * burst as f64;
+            next_placed += -uniform(&mut rng).ln() / rate(1.0 - UNPLACED_SHARE) * burst as f64;
             for _ in 0..burst {
-                let (work, daemon) = (-unit(&mut dice).ln() * usual, dice.random_range(0..DAEMONS));
-                turn += 1;
-                let place = match way.figure {
-                    Figure::InTurn => turn % HOSTS,
-                    Figure::Random => choice.random_range(0..HOSTS),
+                let (work, daemon) = (-uniform(&mut rng).ln() * mean_work, rng.random_range(0..DAEMONS));
+                round_robin_index += 1;
+                let index = match strategy.metric {
+                    PlacementMetric::RoundRobin => round_robin_index % HOSTS,
+                    PlacementMetric::Random => placement_rng.random_range(0..HOSTS),
                     _ => {
                         let views: Vec<HostView> =
-                            hosts.iter().enumerate().map(|(id, host)| host.view(id, now, way, daemon)).collect();
-                        let delta = if way.figure == Figure::Present { 0.0 } else { Policy::CPU_DELTA };
-                        let criteria = Criteria::all(Policy::Balanced { delta });
-                        let best = pick(&views, &criteria, 1, choice.next_u64())[0].id;
+                            hosts.iter().enumerate().map(|(id, host)| host.view(id, now, strategy, daemon)).collect();
+                        let delta =
+                            if strategy.metric == PlacementMetric::CentralScheduler { 0.0 } else { Policy::CPU_DELTA };
+                        let criteria = Criteria::any_host(Policy::Balanced { delta });
+                        let best = pick(&views, &criteria, 1, placement_rng.next_u64())[0].id;
                         views.iter().position(|view| view.id == best).expect("the chosen host is a candidate")
                     }
                 };
-                hosts[place].jobs.push(Job { left: work, work, began: now, is_placed: true });
-                hosts[place].sent.push((daemon, now));
+                hosts[index].jobs.push(Job { remaining_work: work, work, started_at: now, is_placed: true });
+                hosts[index].placements.push((daemon, now));
             }
         }
         for host in &mut hosts {
-            host.pass(now, step, interval, &mut slowdowns);
-            host.sent.retain(|(_, at)| now - at < 300.0);
+            host.advance(now, step, interval, &mut slowdowns);
+            host.placements.retain(|(_, placed_at)| now - placed_at < 300.0);
         }
     }
     slowdowns
@@ -231,16 +245,17 @@ fn run(way: &Way, interval: f64, load: Load, seed: u64) -> Vec<f64> {
 fn main() {
     let seeds = if env::args().any(|argument| argument == "--quick") { 1 } else { 5 };
     println!("slowdown relative to an idle host: mean, p95");
-    let runs = [(5.0, 1), (5.0, 20), (20.0, 1), (20.0, 20)];
+    let cases = [(5.0, 1), (5.0, 20), (20.0, 1), (20.0, 20)];
     print!("{:36}", "");
-    runs.iter().for_each(|(interval, burst)| print!("  T {interval:2} s, {burst:2} at once"));
+    cases.iter().for_each(|(interval, burst)| print!("  T {interval:2} s, {burst:2} at once"));
     for work in [10.0, 60.0, 600.0] {
         println!("\n\njobs of {work} s");
-        for way in &WAYS {
-            print!("{:36}", way.name);
-            for (interval, burst) in runs {
-                let load = Load { work, burst };
-                let mut slowdowns: Vec<f64> = (1..=seeds).flat_map(|seed| run(way, interval, load, seed)).collect();
+        for strategy in &STRATEGIES {
+            print!("{:36}", strategy.name);
+            for (interval, burst) in cases {
+                let workload = Workload { work, burst };
+                let mut slowdowns: Vec<f64> =
+                    (1..=seeds).flat_map(|seed| run(strategy, interval, workload, seed)).collect();
                 slowdowns.sort_by(f64::total_cmp);
                 let mean = slowdowns.iter().sum::<f64>() / slowdowns.len() as f64;
                 print!("      {mean:6.2} {:6.2} ", slowdowns[slowdowns.len() * 95 / 100]);

@@ -44,21 +44,21 @@ mod ssh_lab;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use fleet::{Outcome, Rule, choose};
+use fleet::{Outcome, Strategy, simulate};
 use peermon::model::HostView;
 use peermon::scheduler::placement::Filter;
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=20;
 
-const RULES: [(Rule, &str); 8] = [
-    (Rule::Greedy, "central scheduler"),
-    (Rule::OneDaemon, "one daemon"),
-    (Rule::BesideALiar, "  with false jobs"),
-    (Rule::ToldOfOthers, "fifty daemons"),
-    (Rule::ToldOfLies, "  with false jobs"),
-    (Rule::OwnDaemons, "  pending not gossiped"),
-    (Rule::Classic, "PeerMon 1.1's rule"),
-    (Rule::Uniform, "random"),
+const RULES: [(Strategy, &str); 8] = [
+    (Strategy::Greedy, "central scheduler"),
+    (Strategy::OneDaemon, "one daemon"),
+    (Strategy::WithDishonestUser, "  with false jobs"),
+    (Strategy::GossipingDaemons, "fifty daemons"),
+    (Strategy::WithDishonestPeer, "  with false jobs"),
+    (Strategy::IsolatedDaemons, "  pending not gossiped"),
+    (Strategy::Classic, "PeerMon 1.1's rule"),
+    (Strategy::Uniform, "random"),
 ];
 
 /// A name, and a measurement that returns whether its limits were met.
@@ -66,32 +66,32 @@ type Part = (&'static str, fn() -> bool);
 
 fn main() -> ExitCode {
     let parts: [Part; 5] = [
-        ("rush", rush),
-        ("filter", filter),
-        ("real", real::fifty_at_once),
-        ("speed", speed::processes),
-        ("net", net::up_of_twenty),
+        ("rush", concurrent_logins),
+        ("filter", time_filter),
+        ("real", real::measure_login_spread),
+        ("speed", speed::time_commands),
+        ("net", net::time_net_commands),
     ];
-    let selected = selection::selected(parts.iter().map(|(name, _)| *name));
-    let wanted = |name: &str| selected.as_ref().is_none_or(|names| names.contains(&name));
-    let mut kept = true;
-    for (_, part) in parts.iter().filter(|(name, _)| wanted(name)) {
-        kept &= part();
+    let selected = selection::selected_parts(parts.iter().map(|(name, _)| *name));
+    let is_selected = |name: &str| selected.as_ref().is_none_or(|names| names.contains(&name));
+    let mut limits_met = true;
+    for (_, part) in parts.iter().filter(|(name, _)| is_selected(name)) {
+        limits_met &= part();
     }
-    if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if limits_met { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Times a `--where` filter on the largest possible table.
-fn filter() -> bool {
+fn time_filter() -> bool {
     const HOSTS: usize = 16_384;
-    let few: Vec<HostView> = (1..=20).flat_map(fleet::fleet).map(rows::talkative).collect();
-    let hosts: Vec<HostView> = few.iter().cycle().take(HOSTS).cloned().collect();
+    let sample_hosts: Vec<HostView> = (1..=20).flat_map(fleet::random_fleet).map(rows::with_all_facts).collect();
+    let hosts: Vec<HostView> = sample_hosts.iter().cycle().take(HOSTS).cloned().collect();
     let filter: Filter = "gpus_free >= 1 && (load < 3 || room == B12) && mem > 8G".parse().unwrap();
     let mut times: Vec<f64> = (0..50)
         .map(|_| {
-            let begin = Instant::now();
-            assert!(hosts.iter().filter(|host| filter.accepts(host) == Some(true)).count() > 0);
-            begin.elapsed().as_secs_f64() * 1e3
+            let start = Instant::now();
+            assert!(hosts.iter().filter(|host| filter.evaluate(host) == Some(true)).count() > 0);
+            start.elapsed().as_secs_f64() * 1e3
         })
         .collect();
     times.sort_by(f64::total_cmp);
@@ -100,35 +100,43 @@ fn filter() -> bool {
 }
 
 /// Compares each placement rule with the central scheduler over all seeds.
-fn rush() -> bool {
+fn concurrent_logins() -> bool {
     println!("50 users, 100 hosts, 20 fleets: cost relative to a central scheduler, and users on the busiest host");
     println!("{:<22} {:>10} {:>10} {:>10} {:>10}   limits", "", "mean cost", "worst cost", "max users", "relative");
-    let greedy: Vec<Outcome> = SEEDS.map(|seed| choose(Rule::Greedy, seed)).collect();
-    let mut kept = true;
+    let greedy: Vec<Outcome> = SEEDS.map(|seed| simulate(Strategy::Greedy, seed)).collect();
+    let mut limits_met = true;
     for (rule, name) in RULES {
-        let outcomes: Vec<Outcome> = SEEDS.map(|seed| choose(rule, seed)).collect();
+        let outcomes: Vec<Outcome> = SEEDS.map(|seed| simulate(rule, seed)).collect();
         let ratios: Vec<f64> =
-            outcomes.iter().zip(&greedy).map(|(ours, best)| ours.mean_cost / best.mean_cost).collect();
-        let piles = outcomes.iter().zip(&greedy).map(|(ours, best)| f64::from(ours.most) / f64::from(best.most));
+            outcomes.iter().zip(&greedy).map(|(outcome, best)| outcome.mean_cost / best.mean_cost).collect();
+        let peak_ratios = outcomes
+            .iter()
+            .zip(&greedy)
+            .map(|(outcome, best)| f64::from(outcome.max_users_per_host) / f64::from(best.max_users_per_host));
         let (mean, worst) =
             (ratios.iter().sum::<f64>() / ratios.len() as f64, ratios.iter().copied().fold(0.0, f64::max));
-        let (most, pile) = (outcomes.iter().map(|ours| ours.most).max().unwrap(), piles.fold(0.0, f64::max));
-        let promise = match rule {
-            Rule::OneDaemon => {
-                let is_kept = worst <= 1.15 && pile <= 2.0;
-                kept &= is_kept;
-                if is_kept { "1.15, 2: met" } else { "1.15, 2: MISSED" }
+        let (max_users, worst_peak_ratio) =
+            (outcomes.iter().map(|outcome| outcome.max_users_per_host).max().unwrap(), peak_ratios.fold(0.0, f64::max));
+        let verdict = match rule {
+            Strategy::OneDaemon => {
+                let is_met = worst <= 1.15 && worst_peak_ratio <= 2.0;
+                limits_met &= is_met;
+                if is_met { "1.15, 2: met" } else { "1.15, 2: MISSED" }
             }
-            Rule::BesideALiar => "1.20, 2 in a test",
-            Rule::ToldOfOthers => {
-                let is_kept = mean <= 1.20 && pile <= 1.3;
-                kept &= is_kept;
-                if is_kept { "1.20, 1.3: met" } else { "1.20, 1.3: MISSED" }
+            Strategy::WithDishonestUser => "1.20, 2 in a test",
+            Strategy::GossipingDaemons => {
+                let is_met = mean <= 1.20 && worst_peak_ratio <= 1.3;
+                limits_met &= is_met;
+                if is_met { "1.20, 1.3: met" } else { "1.20, 1.3: MISSED" }
             }
-            Rule::ToldOfLies | Rule::OwnDaemons | Rule::Greedy | Rule::Classic | Rule::Uniform => "",
+            Strategy::WithDishonestPeer
+            | Strategy::IsolatedDaemons
+            | Strategy::Greedy
+            | Strategy::Classic
+            | Strategy::Uniform => "",
         };
-        println!("{name:<22} {mean:>10.3} {worst:>10.3} {most:>10} {pile:>10.2}   {promise}");
+        println!("{name:<22} {mean:>10.3} {worst:>10.3} {max_users:>10} {worst_peak_ratio:>10.2}   {verdict}");
     }
     println!();
-    kept
+    limits_met
 }

@@ -2,29 +2,34 @@
 
 use std::time::Instant;
 
-use super::ssh_lab::{Homes, Village};
+use super::ssh_lab::{Homes, SshLab};
 
 const HOSTS: usize = 20;
 
 /// The goal for `peermon net up`, including the time to copy the executable.
 const GOAL_SECONDS: f64 = 15.0;
 
-pub fn up_of_twenty() -> bool {
+pub fn time_net_commands() -> bool {
     println!("peermon net over {HOSTS} hosts with an sshd each, all on this machine: seconds");
     println!("{:<52} {:>9} {:>9}", "home directories", "separate", "shared");
     let mut columns = Vec::new();
     for homes in [Homes::Separate, Homes::Shared] {
-        let Some(village) = Village::new(HOSTS, homes) else {
+        let Some(lab) = SshLab::new(HOSTS, homes) else {
             println!("skipped: requires root, namespaces, ssh and sshd\n");
             return true;
         };
-        let timed = |line: &str| {
-            let begin = Instant::now();
-            village.does("ada", line);
-            begin.elapsed().as_secs_f64()
+        let time_command = |line: &str| {
+            let start = Instant::now();
+            lab.stdout_as("ada", line);
+            start.elapsed().as_secs_f64()
         };
-        let up = format!("peermon net up {}", village.names());
-        columns.push([timed(&up), timed(&up), timed("peermon net status"), timed("peermon net down")]);
+        let up_command = format!("peermon net up {}", lab.host_names());
+        columns.push([
+            time_command(&up_command),
+            time_command(&up_command),
+            time_command("peermon net status"),
+            time_command("peermon net down"),
+        ]);
     }
     let rows = ["up, including the copy and convergence", "up again: nothing to do", "status", "down"];
     for (row, name) in rows.iter().enumerate() {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use peermon::client::{Client, Daemon, HostTable, Place};
+use peermon::client::{Client, DaemonLocation, DaemonSelector, HostTable};
 use peermon::config::Environment;
 use peermon::scheduler::placement::{Criteria, Policy, rank};
 
@@ -16,7 +16,7 @@ const HOSTS: usize = 16;
 const USERS: u32 = 50;
 
 /// The time between process starts.
-const PAUSE: Duration = Duration::from_millis(35);
+const START_INTERVAL: Duration = Duration::from_millis(35);
 
 struct Demo {
     child: Child,
@@ -42,7 +42,7 @@ impl Demo {
     }
 
     fn table(&self) -> HostTable {
-        let daemon = Daemon::At(Place::Socket(self.socket.clone()));
+        let daemon = DaemonSelector::At(DaemonLocation::Socket(self.socket.clone()));
         Client::connect(&daemon, &Environment::default()).unwrap().hosts().unwrap()
     }
 }
@@ -57,41 +57,44 @@ impl Drop for Demo {
 }
 
 /// The number of users on the busiest host with a central scheduler.
-fn best_possible(table: &HostTable) -> u32 {
+fn optimal_peak_users(table: &HostTable) -> u32 {
     let mut hosts = table.hosts.clone();
     for _ in 0..USERS {
-        let best = rank(&hosts, &Criteria::all(Policy::Balanced { delta: 0.0 }), 1).eligible[0].host.id;
+        let best = rank(&hosts, &Criteria::any_host(Policy::Balanced { delta: 0.0 }), 1).eligible[0].host.id;
         hosts.iter_mut().find(|host| host.id == best).unwrap().pending_hundredths += 100;
     }
     hosts.iter().map(|host| host.pending_hundredths / 100).max().unwrap()
 }
 
-pub fn fifty_at_once() -> bool {
+pub fn measure_login_spread() -> bool {
     let demo = Demo::start();
-    let begin = Instant::now();
+    let start = Instant::now();
     while demo.table().hosts.iter().filter(|host| !host.collector && host.cores.is_some()).count() < HOSTS {
-        assert!(begin.elapsed() < Duration::from_secs(30), "the demo did not converge");
+        assert!(start.elapsed() < Duration::from_secs(30), "the demo did not converge");
         std::thread::sleep(Duration::from_millis(50));
     }
-    let optimum = best_possible(&demo.table());
-    let begin = Instant::now();
-    let running: Vec<Child> = (0..USERS)
+    let optimum = optimal_peak_users(&demo.table());
+    let start = Instant::now();
+    let children: Vec<Child> = (0..USERS)
         .map(|user| {
-            std::thread::sleep((begin + PAUSE * user).saturating_duration_since(Instant::now()));
+            std::thread::sleep((start + START_INTERVAL * user).saturating_duration_since(Instant::now()));
             let mut command = Command::new(binary());
             command.args(["ssh", "--no-probe", "--", "x"]).env("PEERMON_SOCKET", &demo.socket);
             command.env("PEERMON_SSH", "/bin/echo").stdout(Stdio::piped()).spawn().unwrap()
         })
         .collect();
-    let mut taken: BTreeMap<String, u32> = BTreeMap::new();
-    for child in running {
+    let mut users_per_host: BTreeMap<String, u32> = BTreeMap::new();
+    for child in children {
         let output = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
         let host = output.rsplit(' ').nth(1).unwrap().to_owned();
-        *taken.entry(host).or_default() += 1;
+        *users_per_host.entry(host).or_default() += 1;
     }
-    let (span, most) = (begin.elapsed().as_secs_f64(), taken.values().max().unwrap());
-    let spread: Vec<String> = taken.iter().map(|(host, count)| format!("{host} {count}")).collect();
-    println!("fifty smarterSSH in {span:.1} s, sixteen real daemons with changing loads:");
-    println!("  users on the busiest host: {most}; with a central scheduler: {optimum}\n  {}\n", spread.join(", "));
+    let (elapsed, max_users) = (start.elapsed().as_secs_f64(), users_per_host.values().max().unwrap());
+    let spread: Vec<String> = users_per_host.iter().map(|(host, count)| format!("{host} {count}")).collect();
+    println!("fifty smarterSSH in {elapsed:.1} s, sixteen real daemons with changing loads:");
+    println!(
+        "  users on the busiest host: {max_users}; with a central scheduler: {optimum}\n  {}\n",
+        spread.join(", ")
+    );
     true
 }

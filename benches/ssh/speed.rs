@@ -13,7 +13,7 @@ use std::time::Instant;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
-use super::filled::{Daemon, Words, binary, fill};
+use super::filled::{Daemon, RecordSigning, binary, fill_table};
 
 const RUNS: usize = 60;
 
@@ -24,7 +24,7 @@ const STALLED_RUNS: usize = 10;
 const TMPFS: &str = "/dev/shm";
 
 /// Starts a server that sends an SSH banner and disconnects, and returns its port. It serves every loopback address.
-fn open_port() -> u16 {
+fn start_banner_server() -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
     thread::spawn(move || {
@@ -34,11 +34,11 @@ fn open_port() -> u16 {
 }
 
 /// A stand-in for ssh that exits immediately. It passes `-G` (print the configuration) to the real ssh.
-const ENDS: &str = "#!/bin/sh\n[ \"$1\" != -G ] || exec ssh \"$@\"\n";
+const SSH_STUB_SCRIPT: &str = "#!/bin/sh\n[ \"$1\" != -G ] || exec ssh \"$@\"\n";
 
 /// A command to time, and its goal in milliseconds.
 struct Row<'a> {
-    what: &'a str,
+    label: &'a str,
     program: &'a Path,
     arguments: Vec<&'a str>,
     goal: Option<f64>,
@@ -59,31 +59,31 @@ fn isolate() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-pub fn processes() -> bool {
+pub fn time_commands() -> bool {
     let isolated = thread::spawn(|| match isolate() {
-        Ok(()) => all_sizes(),
+        Ok(()) => time_all_table_sizes(),
         Err(error) => println!("skipped: command times require root, namespaces and iproute2: {error}\n"),
     });
     isolated.join().is_ok()
 }
 
-fn all_sizes() {
+fn time_all_table_sizes() {
     println!(
         "{:<58} {:>9} {:>9} {:>9} {:>6}  goal",
         "command, including process start", "minimum", "median", "p90", "ratio"
     );
-    let port = open_port();
+    let port = start_banner_server();
     for (hosts, goal) in [(100, 10.0), (2_000, 20.0)] {
         let daemon = Daemon::start("");
-        fill(hosts - 1, Words::Plain);
-        daemon.wait_for(hosts);
+        fill_table(hosts - 1, RecordSigning::Plain);
+        daemon.wait_for_hosts(hosts);
         println!("N={hosts}");
-        with_a_table(&daemon, port, goal);
+        time_with_daemon(&daemon, port, goal);
     }
     println!();
 }
 
-fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
+fn time_with_daemon(daemon: &Daemon, port: u16, goal: f64) {
     let home = tempfile::tempdir_in(TMPFS).unwrap();
     let mut install = Command::new(binary());
     install.args(["ssh-config", "install", "--exclude-self"]).env("HOME", home.path());
@@ -94,25 +94,25 @@ fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
 
     let (ssh, peermon, file) = (Path::new("ssh"), binary(), home.path().join("hosts"));
     let (config, file) = (config.to_str().unwrap(), file.to_str().unwrap());
-    let (number, option) = (port.to_string(), format!("Port={port}"));
-    let through = |host| vec!["-F", config, "-p", &number, host];
-    let ends = home.path().join("ends");
-    fs::write(&ends, ENDS).unwrap();
-    fs::set_permissions(&ends, Permissions::from_mode(0o755)).unwrap();
+    let (port_arg, port_option) = (port.to_string(), format!("Port={port}"));
+    let ssh_args_for = |host| vec!["-F", config, "-p", &port_arg, host];
+    let ssh_stub = home.path().join("ends");
+    fs::write(&ssh_stub, SSH_STUB_SCRIPT).unwrap();
+    fs::set_permissions(&ssh_stub, Permissions::from_mode(0o755)).unwrap();
     // This command queries the daemon, reads ssh's settings, waits for a host's banner and hands over the connection.
-    let to_exec = vec!["ssh", "--exclude-self", "-F", "none", "-o", &option];
-    let by_address = [&to_exec[..], &["-I"]].concat();
+    let by_name = vec!["ssh", "--exclude-self", "-F", "none", "-o", &port_option];
+    let by_address = [&by_name[..], &["-I"]].concat();
     let mpigen = vec!["mpigen", "-n", "100", "-q", file];
-    let row = |what, program, arguments, goal| Row { what, program, arguments, goal };
+    let row = |label, program, arguments, goal| Row { label, program, arguments, goal };
     let rows = [
         row("ssh -V (reference)", ssh, vec!["-V"], None),
         row("ssh -G node1", ssh, vec!["-F", "none", "-G", "node1"], None),
-        row("stand-in for ssh (a shell script)", &ends, vec!["x"], None),
+        row("stand-in for ssh (a shell script)", &ssh_stub, vec!["x"], None),
         row("smarterSSH -I, with the stand-in", &peermon, by_address, None),
-        row("smarterSSH, with the stand-in and a failed name lookup", &peermon, to_exec, None),
+        row("smarterSSH, with the stand-in and a failed name lookup", &peermon, by_name, None),
         row("mpigen -n 100 onto a tmpfs", &peermon, mpigen, Some(10.0)),
-        row("ssh 127.7.0.1, until the server's banner", ssh, through("127.7.0.1"), None),
-        row("ssh lab, until the server's banner", ssh, through("lab"), None),
+        row("ssh 127.7.0.1, until the server's banner", ssh, ssh_args_for("127.7.0.1"), None),
+        row("ssh lab, until the server's banner", ssh, ssh_args_for("lab"), None),
     ];
     let run = |row: &Row<'_>| {
         let mut command = Command::new(row.program);
@@ -120,7 +120,7 @@ fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
             .args(&row.arguments)
             .env("PEERMON_SOCKET", daemon.socket())
             .env("HOME", home.path())
-            .env("PEERMON_SSH", &ends);
+            .env("PEERMON_SSH", &ssh_stub);
         command.stdin(Stdio::null()).stdout(Stdio::null());
         let start = Instant::now();
         let output = command.output().unwrap();
@@ -130,35 +130,35 @@ fn with_a_table(daemon: &Daemon, port: u16, goal: f64) {
         let disconnected =
             ["Connection closed", "Connection reset", "Broken pipe"].iter().any(|text| stderr.contains(text))
                 && !stderr.contains("exchange");
-        assert!(output.status.success() || row.program == ssh && disconnected, "{}: {stderr}", row.what);
+        assert!(output.status.success() || row.program == ssh && disconnected, "{}: {stderr}", row.label);
         elapsed.as_secs_f64() * 1e3
     };
     // Interleave the commands so that background noise affects them equally.
     let rounds: Vec<Vec<f64>> = (0..RUNS).map(|_| rows.iter().map(run).collect()).collect();
-    let times = |of: &dyn Fn(&[f64]) -> f64| {
-        let mut times: Vec<f64> = rounds.iter().map(|round| of(round)).collect();
+    let sorted_times = |select: &dyn Fn(&[f64]) -> f64| {
+        let mut times: Vec<f64> = rounds.iter().map(|round| select(round)).collect();
         times.sort_by(f64::total_cmp);
         times
     };
-    let floor = times(&|round| round[0])[RUNS / 2];
-    for (place, row) in rows.iter().enumerate() {
-        print(row.what, &times(&|round| round[place]), floor, row.goal);
+    let baseline = sorted_times(&|round| round[0])[RUNS / 2];
+    for (index, row) in rows.iter().enumerate() {
+        print_row(row.label, &sorted_times(&|round| round[index]), baseline, row.goal);
     }
     // Subtract two runs of the stand-in script: one for `ssh -G` and one for the final exec.
-    let exec = times(&|round| round[3] - 2.0 * round[2]);
-    print("smarterSSH -I, until it executes ssh", &exec, floor, Some(goal));
-    let longer = times(&|round| round[7] - round[6]);
-    print("overhead of ssh lab", &longer, floor, Some(20.0));
+    let exec = sorted_times(&|round| round[3] - 2.0 * round[2]);
+    print_row("smarterSSH -I, until it executes ssh", &exec, baseline, Some(goal));
+    let alias_overhead = sorted_times(&|round| round[7] - round[6]);
+    print_row("overhead of ssh lab", &alias_overhead, baseline, Some(20.0));
 
     let _silent_name_server = UdpSocket::bind((Ipv4Addr::LOCALHOST, 53)).unwrap();
     let mut stalled: Vec<f64> = (0..STALLED_RUNS).map(|_| run(&rows[5])).collect();
     stalled.sort_by(f64::total_cmp);
-    print("mpigen -n 100 with unresponsive DNS", &stalled, floor, None);
+    print_row("mpigen -n 100 with unresponsive DNS", &stalled, baseline, None);
 }
 
-fn print(what: &str, times: &[f64], floor: f64, goal: Option<f64>) {
-    let (least, median, p90) = (times[0], times[times.len() / 2], times[times.len() * 9 / 10]);
+fn print_row(label: &str, times: &[f64], baseline: f64, goal: Option<f64>) {
+    let (min, median, p90) = (times[0], times[times.len() / 2], times[times.len() * 9 / 10]);
     let goal =
         goal.map_or(String::new(), |goal| format!("{goal} ms: {}", if median <= goal { "met" } else { "MISSED" }));
-    println!("{what:<58} {least:>6.2} ms {median:>6.2} ms {p90:>6.2} ms {:>6.1}  {goal}", median / floor);
+    println!("{label:<58} {min:>6.2} ms {median:>6.2} ms {p90:>6.2} ms {:>6.1}  {goal}", median / baseline);
 }

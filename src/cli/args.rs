@@ -3,10 +3,10 @@
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser, ValueParser};
 
-use crate::client::{Place, Port};
+use crate::client::{DaemonLocation, Port};
 use crate::config::policy_name::PolicyName;
-use crate::config::values::{Count, Delta, MemorySize, Seconds, Seed};
-use crate::facts::GpuWish;
+use crate::config::values::{CostDelta, Count, MemorySize, RandomSeed, Seconds};
+use crate::facts::GpuRequest;
 use crate::model::parse::hostlist::HostList;
 use crate::scheduler::placement::{Filter, HostPattern};
 
@@ -19,7 +19,7 @@ pub struct ClientArgs {
     pub port: Option<Port>,
     /// Connect to the daemon at this Unix socket or TCP address
     #[arg(long, value_name = "PATH|HOST:PORT", conflicts_with = "port", hide_short_help = true)]
-    pub socket: Option<Place>,
+    pub socket: Option<DaemonLocation>,
 }
 
 /// Choosing hosts: the same on every command.
@@ -40,7 +40,7 @@ pub struct ChooseArgs {
     pub policy: Option<PolicyName>,
     /// Treat costs that differ by at most COST as tied [default: 0.1]
     #[arg(long, value_name = "COST", allow_hyphen_values = true, hide_short_help = true)]
-    pub cpu_delta: Option<Delta>,
+    pub cpu_delta: Option<CostDelta>,
     /// Treat memory sizes that differ by at most SIZE as tied, with -m [default: 1G]
     #[arg(long, value_name = "SIZE", allow_hyphen_values = true, hide_short_help = true)]
     pub mem_delta: Option<MemorySize>,
@@ -55,7 +55,7 @@ pub struct ChooseArgs {
     pub pool: Option<String>,
     /// Require free GPUs: 2, 24G, 2x24G or a100:2
     #[arg(long, value_name = "[Nx]KIND")]
-    pub gpu: Option<GpuWish>,
+    pub gpu: Option<GpuRequest>,
     /// Require SIZE of available memory, such as 32G
     #[arg(long, value_name = "SIZE", allow_hyphen_values = true)]
     pub mem_free: Option<MemorySize>,
@@ -76,7 +76,7 @@ pub struct ChooseArgs {
     pub strict: bool,
     /// Seed the random tie-breaking to make the order reproducible
     #[arg(long, value_name = "N", allow_hyphen_values = true, hide_short_help = true)]
-    pub seed: Option<Seed>,
+    pub seed: Option<RandomSeed>,
     /// Show each host's cost, or why it is excluded
     #[arg(long)]
     pub explain: bool,
@@ -84,7 +84,7 @@ pub struct ChooseArgs {
 
 impl ChooseArgs {
     /// The ids of all these options, for declaring conflicts.
-    pub(crate) const OPTIONS: [&str; 18] = [
+    pub(crate) const OPTION_IDS: [&str; 18] = [
         "cpu",
         "mem",
         "random",

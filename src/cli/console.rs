@@ -31,9 +31,9 @@ impl Console {
     /// Uses colour on a capable terminal unless `NO_COLOR` is set.
     #[must_use]
     pub fn style(&self) -> Style {
-        let set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
-        let dumb = env::var_os("TERM").is_none_or(|term| term == "dumb");
-        if self.is_terminal() && !dumb && !set("NO_COLOR") { Style::Colour } else { Style::Plain }
+        let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
+        let is_dumb_terminal = env::var_os("TERM").is_none_or(|term| term == "dumb");
+        if self.is_terminal() && !is_dumb_terminal && !is_set("NO_COLOR") { Style::Colour } else { Style::Plain }
     }
 
     /// Writes to stdout. Exits quietly with status 0 if the reader has closed the pipe.
@@ -41,7 +41,7 @@ impl Console {
         let mut stdout = io::stdout().lock();
         match stdout.write_all(data.as_bytes()).and_then(|()| stdout.flush()) {
             Ok(()) => Ok(()),
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => process::exit(i32::from(Exit::Done as u8)),
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => process::exit(i32::from(Exit::Success as u8)),
             Err(error) => Err(Failure::new(
                 Exit::Failed,
                 format_args!("cannot write the output ({error})"),
@@ -52,67 +52,68 @@ impl Console {
 
     /// Whether stderr is a terminal.
     #[must_use]
-    pub fn is_watched(&self) -> bool {
+    pub fn is_stderr_terminal(&self) -> bool {
         io::stderr().is_terminal()
     }
 
     /// Prints an informational message to stderr.
-    pub fn say(&self, what: impl fmt::Display) {
-        complain(Priority::Info, &format!("{}: {what}", self.program), None);
+    pub fn info(&self, message: impl fmt::Display) {
+        write_diagnostic(Priority::Info, &format!("{}: {message}", self.program), None);
     }
 
     /// Replaces the progress line on the terminal.
-    pub fn progress(&self, what: &str) {
-        let _ = io::stderr().write_all(format!("\r\x1b[K{what}").as_bytes());
+    pub fn progress(&self, message: &str) {
+        let _ = io::stderr().write_all(format!("\r\x1b[K{message}").as_bytes());
     }
 
     /// Prints multi-line text to stderr, without a prefix.
-    pub fn explain(&self, help: &str) {
-        let _ = io::stderr().write_all(help.as_bytes());
+    pub fn print_stderr(&self, text: &str) {
+        let _ = io::stderr().write_all(text.as_bytes());
     }
 
     /// Prints a warning to stderr.
-    pub fn warn(&self, what: impl fmt::Display) {
-        complain(Priority::Warning, &format!("{}: warning: {what}", self.program), None);
+    pub fn warn(&self, message: impl fmt::Display) {
+        write_diagnostic(Priority::Warning, &format!("{}: warning: {message}", self.program), None);
     }
 
     /// Prints an error to stderr, followed by its hint if it has one.
-    pub fn fail(&self, failure: &Failure) {
-        complain(Priority::Error, &format!("{}: {}", self.program, failure.what), Some(&failure.hint));
+    pub fn print_failure(&self, failure: &Failure) {
+        write_diagnostic(Priority::Error, &format!("{}: {}", self.program, failure.message), Some(&failure.hint));
     }
 }
 
 /// Installs a hook that reports a panic in any thread as an ordinary error and exits with status 1.
-pub fn explain_panics() {
+pub fn install_panic_hook() {
     panic::set_hook(Box::new(|panic| {
-        let place = panic.location().map_or(String::new(), |place| format!(" ({}:{})", place.file(), place.line()));
+        let location =
+            panic.location().map_or(String::new(), |location| format!(" ({}:{})", location.file(), location.line()));
         let payload = panic.payload();
         let text = payload.downcast_ref::<&str>().copied();
         let message = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
-        complain(
+        write_diagnostic(
             Priority::Error,
-            &format!("peermon: internal error: {message}{place}"),
+            &format!("peermon: internal error: {message}{location}"),
             Some("this is a bug; please report this line and the command that you ran"),
         );
         process::exit(i32::from(Exit::Failed as u8));
     }));
 }
 
-/// Writes a message and its hint in one call, so that concurrent processes do not interleave. Text after [`BELOW`] is
+/// Writes a message and its hint in one call, so that concurrent processes do not interleave. Text after [`CONTINUATION`] is
 /// indented on its own line. Write errors are ignored because they cannot be reported.
-fn complain(priority: Priority, what: &str, hint: Option<&str>) {
+fn write_diagnostic(priority: Priority, message: &str, hint: Option<&str>) {
     let is_journal = journal::is_stderr(env::var_os("JOURNAL_STREAM").as_deref());
     let priority = if is_journal { format!("<{}>", priority as u8) } else { String::new() };
     let hint = hint
         .filter(|hint| !hint.is_empty())
         .map_or(String::new(), |hint| format!("{priority}hint: {}\n", one_line(hint)));
-    let lines: Vec<String> = what.split(BELOW).map(one_line).collect();
-    let what = lines.join(&format!("{}{priority}{}", &BELOW[..1], &BELOW[1..]));
-    let _ = io::stderr().write_all(format!("{priority}{what}\n{hint}").as_bytes());
+    let lines: Vec<String> = message.split(CONTINUATION).map(one_line).collect();
+    let text = lines.join(&format!("{}{priority}{}", &CONTINUATION[..1], &CONTINUATION[1..]));
+    let _ = io::stderr().write_all(format!("{priority}{text}\n{hint}").as_bytes());
 }
 
 /// Starts a continuation line, such as a quoted expression and its error marker.
-const BELOW: &str = "\n    ";
+const CONTINUATION: &str = "\n    ";
 
 /// A syslog(3) priority, which the systemd journal reads from the start of each line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

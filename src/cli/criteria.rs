@@ -1,9 +1,9 @@
 //! Builds the [`Criteria`] of a command from its flags, the environment and the settings files.
 
 use super::args::ChooseArgs;
-use crate::config::client::{VariableError, variable};
+use crate::config::client::{VariableError, parse_variable};
 use crate::config::policy_name::PolicyName;
-use crate::config::values::{Count, Delta, MemorySize, Seconds};
+use crate::config::values::{CostDelta, Count, MemorySize, Seconds};
 use crate::config::{Environment, file};
 use crate::model::parse::hostlist::HostList;
 use crate::model::parse::size;
@@ -11,10 +11,10 @@ use crate::scheduler::placement::{ClassicKey, Criteria, Filter, Policy};
 
 /// The options do not select a policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ChooseError {
+pub(crate) enum CriteriaError {
     /// `-c`, `-m` or `-r` was combined with a policy other than `classic`.
     #[error("--policy {0} cannot be used with -c, -m or -r")]
-    TwoPolicies(PolicyName),
+    ConflictingPolicies(PolicyName),
     /// The environment.
     #[error(transparent)]
     Variable(#[from] VariableError),
@@ -25,26 +25,26 @@ pub(crate) enum ChooseError {
 ///
 /// `-c`, `-m` and `-r` override a configured policy, except that under `classic` they select its sort key.
 /// `classic_memory_step_kib` differs between mpigen and the other commands, as it did in PeerMon 1.1.
-pub(crate) fn criteria(
+pub(crate) fn build_criteria(
     flags: &ChooseArgs,
     environment: &Environment,
     files: &file::Choose,
     classic_memory_step_kib: u64,
-) -> Result<Criteria, ChooseError> {
-    let by_letters = by_letters(flags);
-    if let (Some(policy), Some(_)) = (flags.policy.filter(|policy| *policy != PolicyName::Classic), by_letters) {
-        return Err(ChooseError::TwoPolicies(policy));
+) -> Result<Criteria, CriteriaError> {
+    let short_flag_policy = policy_from_short_flags(flags);
+    if let (Some(policy), Some(_)) = (flags.policy.filter(|policy| *policy != PolicyName::Classic), short_flag_policy) {
+        return Err(CriteriaError::ConflictingPolicies(policy));
     }
-    let named = match flags.policy {
-        None => variable("PEERMON_POLICY", environment.policy.as_deref())?.or(files.policy),
+    let configured = match flags.policy {
+        None => parse_variable("PEERMON_POLICY", environment.policy.as_deref())?.or(files.policy),
         Some(_) => flags.policy,
     };
-    let name = match (named, by_letters) {
+    let name = match (configured, short_flag_policy) {
         (Some(PolicyName::Classic), _) => PolicyName::Classic,
-        (_, Some(by_letters)) => by_letters,
-        (named, None) => named.unwrap_or_default(),
+        (_, Some(short_flag_policy)) => short_flag_policy,
+        (configured, None) => configured.unwrap_or_default(),
     };
-    let delta = flags.cpu_delta.or(files.cpu_delta).map_or(Policy::CPU_DELTA, |Delta(delta)| delta);
+    let delta = flags.cpu_delta.or(files.cpu_delta).map_or(Policy::CPU_DELTA, |CostDelta(delta)| delta);
     let delta_bytes = flags.mem_delta.or(files.mem_delta).map_or(Policy::MEM_DELTA_BYTES, |MemorySize(bytes)| bytes);
     let policy = match name {
         PolicyName::Balanced => Policy::Balanced { delta },
@@ -57,26 +57,26 @@ pub(crate) fn criteria(
     let exclude =
         if flags.exclude.is_empty() { files.exclude.clone() } else { Some(HostList::flatten(&flags.exclude)) };
     Ok(Criteria {
-        filters: filters(flags),
+        filters: build_filters(flags),
         exclude: exclude.unwrap_or_default(),
-        max_age: flags.max_age.or(files.max_age).map(|Seconds(span)| span),
-        ..Criteria::all(policy)
+        max_age: flags.max_age.or(files.max_age).map(|Seconds(duration)| duration),
+        ..Criteria::any_host(policy)
     })
 }
 
 /// The filters of `--where`, `--gpu`, `--mem-free` and `--cores`.
-fn filters(flags: &ChooseArgs) -> Vec<Filter> {
-    let least = |field: &str, least: String| {
-        format!("{field} >= {least}").parse().expect("a comparison of a field with a number is valid")
+fn build_filters(flags: &ChooseArgs) -> Vec<Filter> {
+    let at_least = |field: &str, min: String| {
+        format!("{field} >= {min}").parse().expect("a comparison of a field with a number is valid")
     };
-    let memory = flags.mem_free.map(|MemorySize(bytes)| least("mem", size::exact(bytes)));
-    let cores = flags.cores.map(|Count(cores)| least("cores", cores.to_string()));
-    let gpus = flags.gpu.clone().map(Filter::of_gpus);
+    let memory = flags.mem_free.map(|MemorySize(bytes)| at_least("mem", size::format_exact(bytes)));
+    let cores = flags.cores.map(|Count(cores)| at_least("cores", cores.to_string()));
+    let gpus = flags.gpu.clone().map(Filter::for_gpus);
     flags.filters.iter().cloned().chain(gpus).chain(memory).chain(cores).collect()
 }
 
 /// The policy that `-c`, `-m` and `-r` select, if any is given.
-fn by_letters(flags: &ChooseArgs) -> Option<PolicyName> {
+fn policy_from_short_flags(flags: &ChooseArgs) -> Option<PolicyName> {
     match (flags.random, flags.cpu, flags.mem) {
         (true, _, _) => Some(PolicyName::Random),
         (false, true, false) => Some(PolicyName::Cpu),
@@ -102,39 +102,39 @@ mod tests {
 
     use super::*;
 
-    const STEP: u64 = Policy::CLASSIC_MEMORY_STEP_KIB;
+    const STEP_KIB: u64 = Policy::CLASSIC_MEMORY_STEP_KIB;
     const BALANCED: Policy = Policy::Balanced { delta: Policy::CPU_DELTA };
     const CPU: Policy = Policy::Cpu { delta: Policy::CPU_DELTA };
     const MEMORY: Policy = Policy::Memory { delta_bytes: Policy::MEM_DELTA_BYTES };
 
-    fn letters(text: &str) -> ChooseArgs {
+    fn short_flags(text: &str) -> ChooseArgs {
         let [cpu, mem, random] = ['c', 'm', 'r'].map(|letter| text.contains(letter));
         ChooseArgs { cpu, mem, random, ..ChooseArgs::default() }
     }
 
     /// The short flags, `--policy`, `PEERMON_POLICY` and the file. An empty string means unset.
     #[track_caller]
-    fn settle(given: [&str; 4]) -> Result<Policy, ChooseError> {
-        let [typed, flag, environment, file] = given;
+    fn resolve_policy(sources: [&str; 4]) -> Result<Policy, CriteriaError> {
+        let [letters, flag, environment, file] = sources;
         let name = |text: &str| (!text.is_empty()).then(|| text.parse().unwrap());
-        let flags = ChooseArgs { policy: name(flag), ..letters(typed) };
+        let flags = ChooseArgs { policy: name(flag), ..short_flags(letters) };
         let variable = (!environment.is_empty()).then(|| environment.into());
         let environment = Environment { policy: variable, ..Environment::default() };
         let file = file::Choose { policy: name(file), ..file::Choose::default() };
-        criteria(&flags, &environment, &file, STEP).map(|criteria| criteria.policy)
+        build_criteria(&flags, &environment, &file, STEP_KIB).map(|criteria| criteria.policy)
     }
 
     #[track_caller]
-    fn check(given: [&str; 4], expected: Policy) {
-        assert_eq!(settle(given), Ok(expected), "{given:?}");
+    fn check(sources: [&str; 4], expected: Policy) {
+        assert_eq!(resolve_policy(sources), Ok(expected), "{sources:?}");
     }
 
     fn classic(key: ClassicKey) -> Policy {
-        Policy::Classic { key, memory_step_kib: STEP }
+        Policy::Classic { key, memory_step_kib: STEP_KIB }
     }
 
     #[test]
-    fn letters_and_names_choose_the_policy_and_the_first_source_counts() {
+    fn policy_follows_source_precedence() {
         check(["", "", "", ""], BALANCED);
         check(["c", "", "", ""], CPU);
         check(["m", "", "", ""], MEMORY);
@@ -148,9 +148,9 @@ mod tests {
     }
 
     #[test]
-    fn classic_wherever_it_was_said_stays_so_under_letters() {
-        for given in [["classic", "", ""], ["", "classic", ""], ["", "", "classic"]] {
-            let [flag, environment, file] = given;
+    fn short_flags_select_classic_sort_key() {
+        for sources in [["classic", "", ""], ["", "classic", ""], ["", "", "classic"]] {
+            let [flag, environment, file] = sources;
             check(["", flag, environment, file], classic(ClassicKey::Both));
             check(["cm", flag, environment, file], classic(ClassicKey::Both));
             check(["c", flag, environment, file], classic(ClassicKey::Cpu));
@@ -160,28 +160,28 @@ mod tests {
     }
 
     #[test]
-    fn letters_beside_another_policy_are_two_policies() {
+    fn conflicting_or_unknown_policy_is_rejected() {
         for policy in ["balanced", "cpu", "mem", "random"] {
-            let error = settle(["c", policy, "", ""]).expect_err("two policies");
+            let error = resolve_policy(["c", policy, "", ""]).expect_err("two policies");
             assert_eq!(error.to_string(), format!("--policy {policy} cannot be used with -c, -m or -r"));
         }
-        let error = settle(["", "", "best", ""]).expect_err("no policy");
+        let error = resolve_policy(["", "", "best", ""]).expect_err("no policy");
         assert_eq!(error.to_string(), "'best' is not a policy (balanced, cpu, mem, random, classic) (PEERMON_POLICY)");
     }
 
     #[test]
-    fn differences_ages_and_hosts_to_leave_out_come_from_the_flags_or_else_from_the_files() {
+    fn flags_override_file_settings() {
         let files = file::Choose {
             policy: None,
-            cpu_delta: Some(Delta(0.5)),
+            cpu_delta: Some(CostDelta(0.5)),
             mem_delta: Some(MemorySize(7)),
             max_age: Some("60".parse().unwrap()),
             exclude: Some(vec!["file".parse().unwrap()]),
         };
         let environment = Environment::default();
-        let by_file = criteria(&ChooseArgs::default(), &environment, &files, STEP).unwrap();
+        let from_file = build_criteria(&ChooseArgs::default(), &environment, &files, STEP_KIB).unwrap();
         assert_eq!(
-            by_file,
+            from_file,
             Criteria {
                 policy: Policy::Balanced { delta: 0.5 },
                 exclude: vec!["file".parse().unwrap()],
@@ -194,11 +194,11 @@ mod tests {
             mem_delta: Some(MemorySize(9)),
             exclude: vec!["flag".parse().unwrap()],
             max_age: Some("5".parse().unwrap()),
-            ..letters("m")
+            ..short_flags("m")
         };
-        let by_flag = criteria(&flags, &environment, &files, STEP).unwrap();
-        assert_eq!(by_flag.policy, Policy::Memory { delta_bytes: 9 });
-        assert_eq!(by_flag.exclude, ["flag".parse().unwrap()]);
-        assert_eq!(by_flag.max_age, Some(Duration::from_secs(5)));
+        let from_flags = build_criteria(&flags, &environment, &files, STEP_KIB).unwrap();
+        assert_eq!(from_flags.policy, Policy::Memory { delta_bytes: 9 });
+        assert_eq!(from_flags.exclude, ["flag".parse().unwrap()]);
+        assert_eq!(from_flags.max_age, Some(Duration::from_secs(5)));
     }
 }

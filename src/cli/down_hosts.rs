@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::Ipv4Addr;
 
-use super::host_query::Question;
+use super::host_query::HostQuery;
 use super::settings::LoadedSettings;
-use crate::client::{Daemon, HostTable};
-use crate::model::{Further, HostName, HostPast, HostState, HostView, NodeId, PastQuestion};
+use crate::client::{DaemonSelector, HostTable};
+use crate::model::{HistoryQuery, HostHistory, HostName, HostState, HostView, NodeId, OptionalFacts};
 
 /// Appends the expired hosts to `table`.
-pub(crate) fn add(question: &Question, table: &mut HostTable) {
-    merge(table, &fetch(&question.settings, &question.daemon).unwrap_or_default());
+pub(crate) fn add(query: &HostQuery, table: &mut HostTable) {
+    merge(table, &fetch(&query.settings, &query.daemon).unwrap_or_default());
 }
 
 /// Appends the hosts in `down` whose names are not in `table`.
@@ -23,15 +23,16 @@ pub(crate) fn merge(table: &mut HostTable, down: &[HostView]) {
 }
 
 /// A row without metrics for each host that the history records as down. `None` if the daemon keeps no history.
-pub(crate) fn fetch(settings: &LoadedSettings, daemon: &Daemon) -> Option<Vec<HostView>> {
-    let (mut client, mut past, _) = settings.ask(daemon, |client| client.past(&PastQuestion::Then(0))).ok()?;
-    past.hosts.retain(|host| matches!(&*host.state, "dead" | "left" | "suspected"));
-    if past.hosts.is_empty() {
+pub(crate) fn fetch(settings: &LoadedSettings, daemon: &DaemonSelector) -> Option<Vec<HostView>> {
+    let (mut client, mut history, _) =
+        settings.request(daemon, |client| client.history(&HistoryQuery::Then(0))).ok()?;
+    history.hosts.retain(|host| matches!(&*host.state, "dead" | "left" | "suspected"));
+    if history.hosts.is_empty() {
         return Some(Vec::new());
     }
-    let events = client.past(&PastQuestion::Events).ok()?.events;
-    let row = |host: &HostPast| {
-        let went_down = events.iter().rfind(|event| event.name == host.name);
+    let events = client.history(&HistoryQuery::Events).ok()?.events;
+    let to_host_view = |host: &HostHistory| {
+        let last_event = events.iter().rfind(|event| event.name == host.name);
         HostView {
             // History replies have no ids, but a selection needs one that is stable.
             id: NodeId::from_u64(BuildHasherDefault::<DefaultHasher>::default().hash_one(host.name.as_str())),
@@ -40,7 +41,7 @@ pub(crate) fn fetch(settings: &LoadedSettings, daemon: &Daemon) -> Option<Vec<Ho
             addresses: Vec::new(),
             port: 0,
             state: if host.state == "left" { HostState::Left } else { HostState::Dead },
-            age_hundredths: went_down.map_or(past.since_seconds, |event| event.ago_seconds).saturating_mul(100),
+            age_hundredths: last_event.map_or(history.since_seconds, |event| event.ago_seconds).saturating_mul(100),
             load1_hundredths: None,
             pending_hundredths: 0,
             cores: None,
@@ -51,8 +52,8 @@ pub(crate) fn fetch(settings: &LoadedSettings, daemon: &Daemon) -> Option<Vec<Ho
             labels: Vec::new(),
             software: "".into(),
             not_offered: true,
-            further: Further::default(),
+            further: OptionalFacts::default(),
         }
     };
-    Some(past.hosts.iter().map(row).collect())
+    Some(history.hosts.iter().map(to_host_view).collect())
 }

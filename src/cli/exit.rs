@@ -8,7 +8,7 @@ use std::process::ExitCode;
 #[repr(u8)]
 pub enum Exit {
     /// Success, including when there was nothing to change.
-    Done = 0,
+    Success = 0,
     /// Any failure that has no code of its own.
     Failed = 1,
     /// Invalid usage or configuration.
@@ -16,17 +16,17 @@ pub enum Exit {
     /// No daemon answers.
     NoDaemon = 3,
     /// No eligible host, or fewer than `--min`.
-    NobodyEligible = 4,
+    NoEligibleHost = 4,
     /// Partial success.
-    NotAll = 5,
+    Partial = 5,
     /// Refused, or not authorised.
     Refused = 6,
     /// A network failure or a timeout.
     Network = 7,
     /// peermon failed before it could start the remote command. ssh reports its own failures as 255.
-    InPlaceOfSsh = 125,
+    WrapperFailed = 125,
     /// `ssh` only: ssh cannot be run.
-    SshNotRun = 126,
+    SshNotExecutable = 126,
     /// `ssh` only: ssh was not found.
     SshNotFound = 127,
 }
@@ -43,29 +43,29 @@ pub struct Failure {
     /// The exit code of the process.
     pub exit: Exit,
     /// What failed (what was tried), without the program's name.
-    pub what: String,
+    pub message: String,
     /// The next step, or empty if there is none to suggest.
     pub hint: String,
 }
 
 impl Failure {
     /// Creates an error with the given exit code.
-    pub fn new(exit: Exit, what: impl fmt::Display, hint: impl fmt::Display) -> Self {
-        Self { exit, what: what.to_string(), hint: hint.to_string() }
+    pub fn new(exit: Exit, message: impl fmt::Display, hint: impl fmt::Display) -> Self {
+        Self { exit, message: message.to_string(), hint: hint.to_string() }
     }
 
     /// Uses exit code 1, on which `parallel --limit` starts no more jobs. On 2 it would kill a running job.
     #[must_use]
-    pub fn for_a_limit(self) -> Self {
+    pub fn with_limit_exit_code(self) -> Self {
         Self { exit: Exit::Failed, ..self }
     }
 
     /// Uses exit code 125, so that the error is not mistaken for the remote command's status.
     #[must_use]
-    pub fn in_place_of_ssh(self) -> Self {
+    pub fn with_wrapper_exit_code(self) -> Self {
         let exit = match self.exit {
-            Exit::SshNotRun | Exit::SshNotFound => self.exit,
-            _ => Exit::InPlaceOfSsh,
+            Exit::SshNotExecutable | Exit::SshNotFound => self.exit,
+            _ => Exit::WrapperFailed,
         };
         Self { exit, ..self }
     }

@@ -1,40 +1,40 @@
-//! The steps shared by commands that choose hosts: build a [`Question`] from options and settings, fetch the [`TableAnswer`]
-//! from the daemon, and rank its hosts.
+//! The steps shared by commands that choose hosts: build a [`HostQuery`] from options and settings, fetch the
+//! [`TableReply`] from the daemon, and rank its hosts.
 //!
 //! ```text
-//! let question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-//! let answer = question.ask(console)?;
-//! let ranking = question.rank(&answer.table);
-//! console.explain(&question.explanation(&ranking, naming));
-//! question.has_enough(&ranking, &answer.table, wanted)?;
+//! let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+//! let reply = query.fetch_and_warn(console)?;
+//! let ranking = query.rank(&reply.table);
+//! console.print_stderr(&query.explanation(&ranking, naming));
+//! query.check_enough_hosts(&ranking, &reply.table, requested)?;
 //! ```
 
 use std::fmt;
 
 use super::args::{ChooseArgs, ClientArgs};
 use super::console::Console;
-use super::criteria::{self, ChooseError};
+use super::criteria::{self, CriteriaError};
 use super::exit::{Exit, Failure};
 use super::settings::LoadedSettings;
 use crate::cli::render::names::Naming;
 use crate::cli::render::{self, Style};
-use crate::client::{Client, Daemon, HostTable, Placement};
-use crate::config::nearest;
-use crate::config::values::{Count, Seed};
+use crate::client::{Client, DaemonSelector, HostTable, Placement};
+use crate::config::closest_match;
+use crate::config::values::{Count, RandomSeed};
 use crate::facts::FIELDS;
-use crate::model::{HostView, LabPast, NodeId, PastQuestion};
+use crate::model::{HistoryQuery, HistoryReply, HostView, NodeId};
 use crate::os::entropy;
-use crate::scheduler::placement::{Criteria, Filter, FilterError, HostPattern, LeftOut, Policy, Ranking, rank};
+use crate::scheduler::placement::{Criteria, Exclusion, Filter, FilterError, HostPattern, Policy, Ranking, rank};
 
 const EXPLAIN_HINT: &str = "add --explain to see why each host is excluded";
 
 /// A validated request: the daemon to query and the criteria for choosing hosts.
 #[derive(Clone, Debug)]
-pub(crate) struct Question {
+pub(crate) struct HostQuery {
     /// The environment and the settings files.
     pub settings: LoadedSettings,
     /// The daemon to query.
-    pub daemon: Daemon,
+    pub daemon: DaemonSelector,
     /// `--min`
     pub min: Option<Count>,
     flags: ChooseArgs,
@@ -43,12 +43,12 @@ pub(crate) struct Question {
     /// `--seed`, or a random number.
     seed: u64,
     /// If set, the hosts that were reserved for this request.
-    only: Option<Vec<NodeId>>,
+    reserved_hosts: Option<Vec<NodeId>>,
 }
 
 /// The daemon's reply.
 #[derive(Debug)]
-pub(crate) struct TableAnswer {
+pub(crate) struct TableReply {
     /// The open connection, for reporting placements.
     pub client: Client,
     /// All its hosts.
@@ -57,80 +57,83 @@ pub(crate) struct TableAnswer {
     pub warnings: Vec<String>,
 }
 
-impl Question {
+impl HostQuery {
     /// Validates the options and reads the settings. `classic_memory_step_kib` is [`Policy::CLASSIC_MEMORY_STEP_KIB`], or
     /// [`Policy::CLASSIC_MPIGEN_STEP_KIB`] for mpigen.
-    pub fn read(
+    pub fn from_args(
         flags: &ChooseArgs,
         client: &ClientArgs,
         classic_memory_step_kib: u64,
         console: &Console,
     ) -> Result<Self, Failure> {
-        let settings = LoadedSettings::read(console)?;
+        let settings = LoadedSettings::load(console)?;
         let criteria =
-            criteria::criteria(flags, &settings.environment, &settings.files.choose, classic_memory_step_kib);
+            criteria::build_criteria(flags, &settings.environment, &settings.files.choose, classic_memory_step_kib);
         let criteria = criteria.map_err(|error| {
             let hint = match &error {
-                ChooseError::TwoPolicies(_) => {
+                CriteriaError::ConflictingPolicies(_) => {
                     "remove one of them; only --policy classic can be combined with these flags".to_owned()
                 }
-                ChooseError::Variable(error) => format!("correct or unset {}", error.variable),
+                CriteriaError::Variable(error) => format!("correct or unset {}", error.variable),
             };
             Failure::new(Exit::Usage, error, hint)
         })?;
         let mut criteria = criteria;
         if let Some(name) = &flags.pool {
             let pools = &settings.files.pool.0;
-            let in_other_case =
-                || pools.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, filter)| filter);
-            let Some(filter) = pools.get(name).or_else(in_other_case) else { return Err(no_pool(name, pools.keys())) };
+            let find_ignoring_case =
+                || pools.iter().find(|(pool_name, _)| pool_name.eq_ignore_ascii_case(name)).map(|(_, filter)| filter);
+            let Some(filter) = pools.get(name).or_else(find_ignoring_case) else {
+                return Err(unknown_pool_error(name, pools.keys()));
+            };
             criteria.filters.push(filter.clone());
         }
         Ok(Self {
             daemon: settings.daemon(client)?,
             settings,
             min: flags.min,
-            seed: flags.seed.map_or_else(entropy::draw, |Seed(seed)| seed),
+            seed: flags.seed.map_or_else(entropy::random_u64, |RandomSeed(seed)| seed),
             flags: flags.clone(),
             criteria,
-            only: None,
+            reserved_hosts: None,
         })
     }
 
     /// A request with the default criteria.
-    pub fn of_all(client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
-        Self::read(&ChooseArgs::default(), client, Policy::CLASSIC_MEMORY_STEP_KIB, console)
+    pub fn with_defaults(client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
+        Self::from_args(&ChooseArgs::default(), client, Policy::CLASSIC_MEMORY_STEP_KIB, console)
     }
 
     /// Fetches history.
-    pub fn past(&self, question: &PastQuestion) -> Result<LabPast, Failure> {
-        Ok(self.settings.ask(&self.daemon, |client| client.past(question))?.1)
+    pub fn fetch_history(&self, query: &HistoryQuery) -> Result<HistoryReply, Failure> {
+        Ok(self.settings.request(&self.daemon, |client| client.history(query))?.1)
     }
 
     /// Fetches the host table and prints its warnings.
-    pub fn ask(&self, console: &Console) -> Result<TableAnswer, Failure> {
-        let answer = self.look()?;
-        answer.warnings.iter().for_each(|warning| console.warn(warning));
-        Ok(answer)
+    pub fn fetch_and_warn(&self, console: &Console) -> Result<TableReply, Failure> {
+        let reply = self.fetch()?;
+        reply.warnings.iter().for_each(|warning| console.warn(warning));
+        Ok(reply)
     }
 
     /// Fetches the host table without printing, for commands that poll.
-    pub fn look(&self) -> Result<TableAnswer, Failure> {
-        let (client, table, mut warnings) = self.settings.ask(&self.daemon, Client::hosts)?;
-        know_names(&self.criteria.filters, &table)?;
-        warnings.extend(self.idle(&table));
-        Ok(TableAnswer { client, table, warnings })
+    pub fn fetch(&self) -> Result<TableReply, Failure> {
+        let (client, table, mut warnings) = self.settings.request(&self.daemon, Client::hosts)?;
+        check_filter_names(&self.criteria.filters, &table)?;
+        warnings.extend(self.unused_option_warnings(&table));
+        Ok(TableReply { client, table, warnings })
     }
 
     /// Also accepts hosts whose matching GPUs are busy, so that the request can queue there.
-    pub fn even_busy(mut self) -> Self {
-        if let Some(wish) = &self.flags.gpu {
-            let (now, some_day) = (Filter::of_gpus(wish.clone()), Filter::of_gpus(wish.clone().even_busy()));
+    pub fn including_busy_gpus(mut self) -> Self {
+        if let Some(request) = &self.flags.gpu {
+            let (free_gpus, any_gpus) =
+                (Filter::for_gpus(request.clone()), Filter::for_gpus(request.clone().including_busy()));
             self.criteria
                 .filters
                 .iter_mut()
-                .filter(|filter| **filter == now)
-                .for_each(|filter| *filter = some_day.clone());
+                .filter(|filter| **filter == free_gpus)
+                .for_each(|filter| *filter = any_gpus.clone());
         }
         self
     }
@@ -146,24 +149,24 @@ impl Question {
     }
 
     /// Whether a filter or `--min` was given.
-    pub fn is_narrowed(&self) -> bool {
+    pub fn has_constraints(&self) -> bool {
         !self.criteria.filters.is_empty() || self.min.is_some()
     }
 
     /// Ranks the hosts of `table`.
     pub fn rank<'a>(&self, table: &'a HostTable) -> Ranking<'a> {
-        let mut ranking = rank(&table.hosts, &self.criteria_at(table), self.seed);
-        if let Some(only) = &self.only {
-            ranking.leave_out(&LeftOut::OthersTurn, |host| !only.contains(&host.id));
+        let mut ranking = rank(&table.hosts, &self.criteria_for(table), self.seed);
+        if let Some(reserved_hosts) = &self.reserved_hosts {
+            ranking.exclude(&Exclusion::QueuedBehindOthers, |host| !reserved_hosts.contains(&host.id));
         }
         ranking
     }
 
     /// The unavailable hosts that match the filters, for `--all`.
-    pub fn not_offered<'a>(&self, ranking: &Ranking<'a>, table: &HostTable) -> Vec<&'a HostView> {
-        let criteria = self.criteria_at(table);
-        let left_out = ranking.left_out.iter().map(|(host, _)| *host);
-        left_out.filter(|host| criteria.passes_over(host).is_none()).collect()
+    pub fn unavailable_hosts<'a>(&self, ranking: &Ranking<'a>, table: &HostTable) -> Vec<&'a HostView> {
+        let criteria = self.criteria_for(table);
+        let excluded = ranking.excluded.iter().map(|(host, _)| *host);
+        excluded.filter(|host| criteria.filter_exclusion(host).is_none()).collect()
     }
 
     /// Whether `host` could become eligible. State, load and GPUs can change, so they are ignored.
@@ -174,12 +177,12 @@ impl Question {
         !is_excluded && filters.iter().all(|filter| filter.could_match(host))
     }
 
-    fn criteria_at(&self, table: &HostTable) -> Criteria {
+    fn criteria_for(&self, table: &HostTable) -> Criteria {
         Criteria { exclude_self: self.flags.exclude_self.then_some(table.own), ..self.criteria.clone() }
     }
 
     /// Adds a built-in condition. Panics if `expression` is invalid.
-    pub fn want(&mut self, expression: &str) {
+    pub fn add_filter(&mut self, expression: &str) {
         self.criteria.filters.push(expression.parse().expect("built-in expressions are valid"));
     }
 
@@ -190,7 +193,7 @@ impl Question {
 
     /// Excludes all other hosts from later rankings.
     pub fn limit_to(&mut self, hosts: Vec<NodeId>) {
-        self.only = Some(hosts);
+        self.reserved_hosts = Some(hosts);
     }
 
     /// The output of `--explain`, or an empty string without that option.
@@ -202,51 +205,67 @@ impl Question {
     }
 
     /// A continuation line for each filter condition that excludes available hosts.
-    fn missed(&self, table: &HostTable) -> String {
-        let others = Criteria { filters: Vec::new(), ..self.criteria.clone() };
-        let offered: Vec<&HostView> = table.hosts.iter().filter(|host| others.leaves_out(host).is_none()).collect();
-        let parts = self.criteria.filters.iter().flat_map(|filter| filter.counts(&offered));
-        parts.map(|sentence| format!("\n    {sentence}")).collect()
+    fn explain_filters(&self, table: &HostTable) -> String {
+        let unfiltered = Criteria { filters: Vec::new(), ..self.criteria.clone() };
+        let available: Vec<&HostView> =
+            table.hosts.iter().filter(|host| unfiltered.exclusion_reason(host).is_none()).collect();
+        let summaries = self.criteria.filters.iter().flat_map(|filter| filter.mismatch_summaries(&available));
+        summaries.map(|summary| format!("\n    {summary}")).collect()
     }
 
     /// Warnings about options that have no effect.
-    fn idle(&self, table: &HostTable) -> Vec<String> {
-        let fits_none = |pattern: &&HostPattern| !table.hosts.iter().any(|host| pattern.matches(host));
-        let stray: Vec<String> =
-            self.flags.exclude.iter().flat_map(|list| &list.0).filter(fits_none).map(ToString::to_string).collect();
-        let mut idle = Vec::new();
-        if !stray.is_empty() {
-            let names = render::fold::fold(stray.iter().map(String::as_str));
-            idle.push(format!("--exclude: unknown host {names}; run 'peermon query --all' to list the hosts"));
+    fn unused_option_warnings(&self, table: &HostTable) -> Vec<String> {
+        let matches_no_host = |pattern: &&HostPattern| !table.hosts.iter().any(|host| pattern.matches(host));
+        let unknown_hosts: Vec<String> = self
+            .flags
+            .exclude
+            .iter()
+            .flat_map(|list| &list.0)
+            .filter(matches_no_host)
+            .map(ToString::to_string)
+            .collect();
+        let mut warnings = Vec::new();
+        if !unknown_hosts.is_empty() {
+            let names = render::fold::fold(unknown_hosts.iter().map(String::as_str));
+            warnings.push(format!("--exclude: unknown host {names}; run 'peermon query --all' to list the hosts"));
         }
         if self.flags.mem_delta.is_some() && !matches!(self.policy(), Policy::Memory { .. }) {
-            let what = "--mem-delta has no effect unless hosts are ranked by memory alone (-m); use --cpu-delta";
-            idle.push(what.to_owned());
+            let message = "--mem-delta has no effect unless hosts are ranked by memory alone (-m); use --cpu-delta";
+            warnings.push(message.to_owned());
         }
-        idle
+        warnings
     }
 
     /// Fails if no host is eligible, or fewer than `--min` or `--strict` require.
-    pub fn has_enough(&self, ranking: &Ranking<'_>, table: &HostTable, wanted: Option<usize>) -> Result<(), Failure> {
+    pub fn check_enough_hosts(
+        &self,
+        ranking: &Ranking<'_>,
+        table: &HostTable,
+        requested: Option<usize>,
+    ) -> Result<(), Failure> {
         let eligible = ranking.eligible.len();
-        let found = HostCounts { eligible, rows: eligible, least: 1, wanted };
-        self.shortfall(&found, ranking, table).map_or(Ok(()), Err)
+        let counts = HostCounts { eligible, rows: eligible, min_hosts: 1, requested };
+        self.shortfall_error(&counts, ranking, table).map_or(Ok(()), Err)
     }
 
-    /// Like [`Self::has_enough`], but always requires `wanted` hosts.
-    pub fn has_all(&self, ranking: &Ranking<'_>, table: &HostTable, wanted: usize) -> Result<(), Failure> {
-        self.has_enough(ranking, table, None)?;
+    /// Like [`Self::check_enough_hosts`], but always requires `requested` hosts.
+    pub fn check_all_hosts(&self, ranking: &Ranking<'_>, table: &HostTable, requested: usize) -> Result<(), Failure> {
+        self.check_enough_hosts(ranking, table, None)?;
         let eligible = ranking.eligible.len();
-        if eligible >= wanted {
+        if eligible >= requested {
             return Ok(());
         }
-        let what = format!("{eligible} of {wanted} hosts are eligible ({}){}", counted(ranking), self.missed(table));
-        Err(self.too_few(what, table))
+        let message = format!(
+            "{eligible} of {requested} hosts are eligible ({}){}",
+            summarize_exclusions(ranking),
+            self.explain_filters(table)
+        );
+        Err(self.too_few_hosts_error(message, table))
     }
 
-    /// Like [`nobody`], but does not suggest `--explain` if it was given.
-    fn too_few(&self, what: String, table: &HostTable) -> Failure {
-        let mut failure = nobody(what, table);
+    /// Like [`no_eligible_host_error`], but does not suggest `--explain` if it was given.
+    fn too_few_hosts_error(&self, message: String, table: &HostTable) -> Failure {
+        let mut failure = no_eligible_host_error(message, table);
         if self.flags.explain && failure.hint == EXPLAIN_HINT {
             failure.hint.clear();
         }
@@ -254,40 +273,43 @@ impl Question {
     }
 
     /// The error to report if too few hosts were found.
-    pub fn shortfall(&self, found: &HostCounts, ranking: &Ranking<'_>, table: &HostTable) -> Option<Failure> {
-        let HostCounts { eligible, rows, least, wanted } = *found;
-        let least = self.min.map_or(least, |Count(min)| min as usize);
-        let left_out = || counted(ranking);
-        if eligible == 0 && least > 0 {
-            let what = format!("no host is eligible ({}){}", left_out(), self.missed(table));
-            return Some(self.too_few(what, table));
+    pub fn shortfall_error(&self, counts: &HostCounts, ranking: &Ranking<'_>, table: &HostTable) -> Option<Failure> {
+        let HostCounts { eligible, rows, min_hosts, requested } = *counts;
+        let min_hosts = self.min.map_or(min_hosts, |Count(min)| min as usize);
+        let exclusions = || summarize_exclusions(ranking);
+        if eligible == 0 && min_hosts > 0 {
+            let message = format!("no host is eligible ({}){}", exclusions(), self.explain_filters(table));
+            return Some(self.too_few_hosts_error(message, table));
         }
-        if eligible < least {
-            let (have, are) = if eligible == 1 { ("1 host", "is") } else { (&*format!("{eligible} hosts"), "are") };
-            let what = format!("{have} {are} eligible, fewer than --min {least} ({})", left_out());
-            return Some(self.too_few(what, table));
+        if eligible < min_hosts {
+            let (subject, verb) = if eligible == 1 { ("1 host", "is") } else { (&*format!("{eligible} hosts"), "are") };
+            let message = format!("{subject} {verb} eligible, fewer than --min {min_hosts} ({})", exclusions());
+            return Some(self.too_few_hosts_error(message, table));
         }
-        let wanted = wanted.filter(|_| self.is_strict()).unwrap_or(0);
-        if rows < wanted {
-            let what = format!("{rows} {}, fewer than -n {wanted}", if rows == 1 { "host" } else { "hosts" });
-            return Some(Failure::new(Exit::NotAll, what, "omit --strict to accept fewer hosts"));
+        let requested = requested.filter(|_| self.is_strict()).unwrap_or(0);
+        if rows < requested {
+            let message = format!("{rows} {}, fewer than -n {requested}", if rows == 1 { "host" } else { "hosts" });
+            return Some(Failure::new(Exit::Partial, message, "omit --strict to accept fewer hosts"));
         }
-        (rows == 0).then(|| nobody(if table.hosts.is_empty() { "no host is known" } else { "no host matches" }, table))
+        (rows == 0).then(|| {
+            no_eligible_host_error(if table.hosts.is_empty() { "no host is known" } else { "no host matches" }, table)
+        })
     }
 }
 
 /// Fails if a filter uses a name that is neither a field nor any host's label.
-pub(crate) fn know_names(filters: &[Filter], table: &HostTable) -> Result<(), Failure> {
-    let mut strangers = filters.iter().filter_map(|filter| Some((filter, filter.stranger(&table.hosts)?)));
-    let Some((filter, (name, place))) = strangers.next() else { return Ok(()) };
+pub(crate) fn check_filter_names(filters: &[Filter], table: &HostTable) -> Result<(), Failure> {
+    let mut unknown_names =
+        filters.iter().filter_map(|filter| Some((filter, filter.first_unknown_name(&table.hosts)?)));
+    let Some((filter, (name, position))) = unknown_names.next() else { return Ok(()) };
     let labels = table.hosts.iter().flat_map(|host| &host.labels).map(|label| label.key());
     let names: Vec<&str> = FIELDS.iter().flat_map(|field| [field.name, field.short_name()]).chain(labels).collect();
-    let hint = nearest(name, &names).map_or_else(
+    let hint = closest_match(name, &names).map_or_else(
         || format!("run 'peermon query --fields help' to list the fields; write label.{name} for a label that no host has yet"),
-        |meant| format!("did you mean '{meant}'?"),
+        |suggestion| format!("did you mean '{suggestion}'?"),
     );
-    let what = FilterError::at(filter.text(), place, format!("--where: unknown field or label '{name}'"));
-    Err(Failure::new(Exit::Usage, what, hint))
+    let message = FilterError::new(filter.text(), position, format!("--where: unknown field or label '{name}'"));
+    Err(Failure::new(Exit::Usage, message, hint))
 }
 
 /// The hint for a host name that is not in `table`.
@@ -295,27 +317,27 @@ pub(crate) fn unknown_host_hint(name: &str, table: &HostTable) -> String {
     let names: Vec<&str> = table.hosts.iter().flat_map(|host| [host.name.short(), host.name.as_str()]).collect();
     // node9 is not a misspelling of node1.
     let digits = |name: &str| name.replace(|char: char| !char.is_ascii_digit(), "").trim_start_matches('0').to_owned();
-    let names: Vec<&str> = names.into_iter().filter(|known| digits(known) == digits(name)).collect();
-    nearest(name, &names).map_or_else(
+    let names: Vec<&str> = names.into_iter().filter(|known_name| digits(known_name) == digits(name)).collect();
+    closest_match(name, &names).map_or_else(
         || "run 'peermon query --all' to list the hosts".to_owned(),
-        |meant| format!("did you mean '{meant}'?"),
+        |suggestion| format!("did you mean '{suggestion}'?"),
     )
 }
 
-fn no_pool<'a>(name: &str, pools: impl Iterator<Item = &'a String>) -> Failure {
-    let known: Vec<&str> = pools.map(String::as_str).collect();
-    let hint = match nearest(name, &known) {
-        Some(meant) => format!("did you mean '{meant}'?"),
-        None if known.is_empty() => {
+fn unknown_pool_error<'a>(name: &str, pools: impl Iterator<Item = &'a String>) -> Failure {
+    let pool_names: Vec<&str> = pools.map(String::as_str).collect();
+    let hint = match closest_match(name, &pool_names) {
+        Some(suggestion) => format!("did you mean '{suggestion}'?"),
+        None if pool_names.is_empty() => {
             format!("no pools are defined; add [pool.{name}] with where = \"EXPR\" to peermon.toml")
         }
-        None => format!("defined pools: {}", known.join(", ")),
+        None => format!("defined pools: {}", pool_names.join(", ")),
     };
     Failure::new(Exit::Usage, format_args!("unknown pool '{}'", name.escape_debug()), hint)
 }
 
 /// Reports how many jobs were sent to each host, so that later rankings account for them.
-pub(crate) fn place<'a>(client: &mut Client, jobs: impl IntoIterator<Item = (&'a HostView, u32)>) {
+pub(crate) fn report_placements<'a>(client: &mut Client, jobs: impl IntoIterator<Item = (&'a HostView, u32)>) {
     let placements: Vec<Placement> = jobs.into_iter().map(|(host, count)| Placement { id: host.id, count }).collect();
     // The daemon may refuse because of its rate limit. The choice is still valid.
     let _ = client.place(&placements);
@@ -329,36 +351,36 @@ pub(crate) struct HostCounts {
     /// Hosts that are listed or chosen.
     pub rows: usize,
     /// The default for `--min`.
-    pub least: usize,
+    pub min_hosts: usize,
     /// `-n`
-    pub wanted: Option<usize>,
+    pub requested: Option<usize>,
 }
 
 /// The error for too few eligible hosts, with a hint that suits the daemon's state.
-pub(crate) fn nobody(what: impl fmt::Display, table: &HostTable) -> Failure {
+pub(crate) fn no_eligible_host_error(message: impl fmt::Display, table: &HostTable) -> Failure {
     let hint = if table.hosts.is_empty() && table.isolated {
         "this host has no address to advertise yet; run 'peermon status' for details".to_owned()
-    } else if is_new(table) {
+    } else if is_daemon_starting(table) {
         format!("the daemon started {} s ago and has not found any peers yet; try again in a moment", table.up_seconds)
     } else {
         EXPLAIN_HINT.to_owned()
     };
-    Failure::new(Exit::NobodyEligible, what, hint)
+    Failure::new(Exit::NoEligibleHost, message, hint)
 }
 
 /// Whether the daemon started too recently to have found its peers.
-fn is_new(table: &HostTable) -> bool {
+fn is_daemon_starting(table: &HostTable) -> bool {
     table.hosts.len() <= 1 && table.up_seconds * 100 < u64::from(table.interval_hundredths) * 2
 }
 
 /// Counts excluded hosts by reason: `excluded: 2 dead, 1 collector`.
-fn counted(ranking: &Ranking<'_>) -> String {
-    if ranking.left_out.is_empty() {
+fn summarize_exclusions(ranking: &Ranking<'_>) -> String {
+    if ranking.excluded.is_empty() {
         return (if ranking.eligible.is_empty() { "no hosts are known" } else { "none excluded" }).to_owned();
     }
-    let mut reasons: Vec<&LeftOut> = ranking.left_out.iter().map(|(_, why)| why).collect();
+    let mut reasons: Vec<&Exclusion> = ranking.excluded.iter().map(|(_, reason)| reason).collect();
     reasons.sort_unstable();
-    let alike = reasons.chunk_by(|a, b| a.short() == b.short());
-    let counts: Vec<String> = alike.map(|alike| format!("{} {}", alike.len(), alike[0].short())).collect();
+    let groups = reasons.chunk_by(|a, b| a.short_label() == b.short_label());
+    let counts: Vec<String> = groups.map(|group| format!("{} {}", group.len(), group[0].short_label())).collect();
     format!("excluded: {}", counts.join(", "))
 }

@@ -6,23 +6,25 @@ use std::path::Path;
 
 use crate::client::Client;
 use crate::config::Environment;
-use crate::facts::{Gpus, Traits};
+use crate::facts::{Gpus, HostFlags};
 use crate::model::HostView;
 use crate::os::clock;
 use crate::os::fs::atomic_file;
 use crate::os::process::privileges;
 
-const DAY: u64 = 24 * 60 * 60;
+const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
 /// Warns once a day that the network has no key. Stays silent if the time of the warning cannot be saved.
-pub(crate) fn of_an_open_network(client: &mut Client, environment: &Environment) -> Option<String> {
-    let told = environment.state_folder.as_ref()?.join("peermon/told-open");
+pub(crate) fn open_network_warning(client: &mut Client, environment: &Environment) -> Option<String> {
+    let stamp_file = environment.state_folder.as_ref()?.join("peermon/told-open");
     let now = clock::wall_seconds();
-    if !is_due(&told, now) {
+    if !is_due(&stamp_file, now) {
         return None;
     }
     let status = client.status().ok().filter(|status| !status.keyed)?;
-    fs::create_dir_all(told.parent()?).and_then(|()| atomic_file::pass(&told, now.to_string())).ok()?;
+    fs::create_dir_all(stamp_file.parent()?)
+        .and_then(|()| atomic_file::write_unsynced(&stamp_file, now.to_string()))
+        .ok()?;
     Some(format!(
         "this network is open: anyone who can reach UDP port {} can join it and send false metrics; \
          run 'peermon query --status' to see how to add a key (shown once a day)",
@@ -31,27 +33,29 @@ pub(crate) fn of_an_open_network(client: &mut Client, environment: &Environment)
 }
 
 /// Warns once that some hosts run an older version that reports fewer metrics.
-pub(crate) fn of_silent_hosts(hosts: &[HostView], environment: &Environment) -> Option<String> {
-    let living: Vec<&HostView> = hosts.iter().filter(|host| host.state.is_offered()).collect();
-    let silent = living.iter().filter(|host| !Traits::are_told_by(host) && Gpus::of(host).is_none()).count();
-    if silent == 0 || silent == living.len() {
+pub(crate) fn older_hosts_warning(hosts: &[HostView], environment: &Environment) -> Option<String> {
+    let available: Vec<&HostView> = hosts.iter().filter(|host| host.state.is_available()).collect();
+    let older_count =
+        available.iter().filter(|host| !HostFlags::are_reported_by(host) && Gpus::from_host(host).is_none()).count();
+    if older_count == 0 || older_count == available.len() {
         return None;
     }
-    let told = environment.state_folder.as_ref()?.join("peermon/told-silent");
-    if told.exists() || !is_due(&told, clock::wall_seconds()) {
+    let stamp_file = environment.state_folder.as_ref()?.join("peermon/told-silent");
+    if stamp_file.exists() || !is_due(&stamp_file, clock::wall_seconds()) {
         return None;
     }
-    fs::create_dir_all(told.parent()?).and_then(|()| atomic_file::pass(&told, "")).ok()?;
+    fs::create_dir_all(stamp_file.parent()?).and_then(|()| atomic_file::write_unsynced(&stamp_file, "")).ok()?;
     Some(format!(
-        "{silent} of {} hosts run an older peermon and do not report GPUs, users or free disk space (shown once)",
-        living.len()
+        "{older_count} of {} hosts run an older peermon and do not report GPUs, users or free disk space (shown once)",
+        available.len()
     ))
 }
 
 /// Whether a day has passed and this user owns the directory. Under sudo it may belong to another user.
-fn is_due(told: &Path, now: u64) -> bool {
-    let owner = told.ancestors().skip(1).find_map(|folder| fs::metadata(folder).ok()).map(|folder| folder.uid());
-    let last: Option<u64> = fs::read_to_string(told).ok().and_then(|last| last.parse().ok());
+fn is_due(stamp_file: &Path, now: u64) -> bool {
+    let owner = stamp_file.ancestors().skip(1).find_map(|dir| fs::metadata(dir).ok()).map(|dir| dir.uid());
+    let last_warned: Option<u64> = fs::read_to_string(stamp_file).ok().and_then(|last_warned| last_warned.parse().ok());
     // Setting the clock back must not suppress the warning.
-    owner == Some(privileges::own_uid()) && last.is_none_or(|last| now.abs_diff(last) >= DAY)
+    owner == Some(privileges::current_uid())
+        && last_warned.is_none_or(|last_warned| now.abs_diff(last_warned) >= SECONDS_PER_DAY)
 }

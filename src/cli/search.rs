@@ -1,6 +1,6 @@
 //! The filter of the dashboard and `top`, which takes search text, a host list, a pattern or a `--where` expression.
 
-use super::host_query::know_names;
+use super::host_query::check_filter_names;
 use crate::client::HostTable;
 use crate::facts::{Gpus, Presence, drain_of};
 use crate::model::parse::pattern::Pattern;
@@ -8,28 +8,28 @@ use crate::model::{HostState, HostView};
 use crate::scheduler::placement::Filter;
 
 /// Bounds the work that one request can cause.
-const LENGTH_MAX: usize = 500;
+const MAX_FILTER_LENGTH: usize = 500;
 
 /// Text with one of these is always an expression.
 const OPERATORS: [char; 7] = ['<', '>', '=', '!', '&', '|', '('];
 
 /// Whether each host of `table` matches `text`, or a one-line error.
-pub(crate) fn matches(text: &str, table: &HostTable, shows_people: bool) -> Result<Vec<bool>, String> {
+pub(crate) fn match_hosts(text: &str, table: &HostTable, show_users: bool) -> Result<Vec<bool>, String> {
     let text = text.trim();
-    if text.chars().count() > LENGTH_MAX {
-        return Err(format!("the filter is longer than {LENGTH_MAX} characters"));
+    if text.chars().count() > MAX_FILTER_LENGTH {
+        return Err(format!("the filter is longer than {MAX_FILTER_LENGTH} characters"));
     }
     if text.contains(OPERATORS) {
-        return evaluate(&expression(text, table)?, table, shows_people);
+        return evaluate(&parse_expression(text, table)?, table, show_users);
     }
-    let found = search(&text.to_lowercase(), &table.hosts);
-    if found.contains(&true) {
-        return Ok(found);
+    let text_matches = search(&text.to_lowercase(), &table.hosts);
+    if text_matches.contains(&true) {
+        return Ok(text_matches);
     }
     // Expressions such as `failing` and `gpus and not drained` need no operator, and neither does a host list.
-    match expression(text, table).or_else(|_| expression(&format!("name == \"{text}\""), table)) {
-        Ok(filter) => evaluate(&filter, table, shows_people),
-        Err(_) => Ok(found),
+    match parse_expression(text, table).or_else(|_| parse_expression(&format!("name == \"{text}\""), table)) {
+        Ok(filter) => evaluate(&filter, table, show_users),
+        Err(_) => Ok(text_matches),
     }
 }
 
@@ -54,25 +54,25 @@ fn search(text: &str, hosts: &[HostView]) -> Vec<bool> {
                 .is_some_and(|pattern| pattern.matches(host.name.as_str()) || pattern.matches(host.name.short()))
             || [status(host), host.state.as_str()].contains(&text)
             || host.labels.iter().any(|label| has_text(label.value()))
-            || Gpus::of(host).is_some_and(|gpus| gpus.list.iter().any(|gpu| has_text(&gpu.model)))
+            || Gpus::from_host(host).is_some_and(|gpus| gpus.list.iter().any(|gpu| has_text(&gpu.model)))
     };
     hosts.iter().map(is_match).collect()
 }
 
-fn expression(text: &str, table: &HostTable) -> Result<Filter, String> {
+fn parse_expression(text: &str, table: &HostTable) -> Result<Filter, String> {
     let filter = text.parse::<Filter>().map_err(|error| error.message().to_owned())?;
-    if let Some((name, _)) = filter.stranger(&table.hosts)
-        && let Err(failure) = know_names(std::slice::from_ref(&filter), table)
+    if let Some((name, _)) = filter.first_unknown_name(&table.hosts)
+        && let Err(failure) = check_filter_names(std::slice::from_ref(&filter), table)
     {
         return Err(format!("unknown field or label '{name}'; {}", failure.hint));
     }
     Ok(filter)
 }
 
-fn evaluate(filter: &Filter, table: &HostTable, shows_people: bool) -> Result<Vec<bool>, String> {
+fn evaluate(filter: &Filter, table: &HostTable, show_users: bool) -> Result<Vec<bool>, String> {
     // The result of a filter would reveal the hidden value.
-    if !shows_people && let Some(field) = Presence::FIELDS.iter().find(|field| filter.uses_field(field)) {
+    if !show_users && let Some(field) = Presence::FIELDS.iter().find(|field| filter.uses_field(field)) {
         return Err(format!("'{field}' is hidden on this server"));
     }
-    Ok(table.hosts.iter().map(|host| filter.accepts(host) == Some(true)).collect())
+    Ok(table.hosts.iter().map(|host| filter.evaluate(host) == Some(true)).collect())
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use super::exit::Failure;
-use super::host_query::Question;
-use crate::model::{HostName, HostPast, PastQuestion};
+use super::host_query::HostQuery;
+use crate::model::{HistoryQuery, HostHistory, HostName};
 
 /// A sparkline covers ten minutes.
 pub(crate) const TREND_POINTS: usize = 20;
@@ -30,17 +30,17 @@ impl TrendCache {
     }
 
     /// The recent load of each host, oldest first. Only steps that are not cached are fetched.
-    pub fn fetch(&mut self, question: &Question) -> Result<Trends, Failure> {
+    pub fn fetch(&mut self, query: &HostQuery) -> Result<Trends, Failure> {
         let elapsed = self.started.elapsed().as_secs();
-        let first = elapsed / TREND_STEP_SECONDS;
-        let last = first + TREND_POINTS as u64 - 1;
-        self.loads.retain(|step, _| *step >= first);
-        let missing: Vec<u64> = (first..=last).filter(|step| !self.loads.contains_key(step)).collect();
+        let first_step = elapsed / TREND_STEP_SECONDS;
+        let last_step = first_step + TREND_POINTS as u64 - 1;
+        self.loads.retain(|step, _| *step >= first_step);
+        let missing: Vec<u64> = (first_step..=last_step).filter(|step| !self.loads.contains_key(step)).collect();
         for step in missing {
-            let ago = (last - step) * TREND_STEP_SECONDS + elapsed % TREND_STEP_SECONDS;
-            let past = question.past(&PastQuestion::Then(ago as u32))?;
-            let hosts = past.hosts.iter().filter(|_| ago <= past.since_seconds);
-            self.loads.insert(step, hosts.filter_map(|host| Some((host.name.clone(), load(host)?))).collect());
+            let seconds_ago = (last_step - step) * TREND_STEP_SECONDS + elapsed % TREND_STEP_SECONDS;
+            let history = query.fetch_history(&HistoryQuery::Then(seconds_ago as u32))?;
+            let hosts = history.hosts.iter().filter(|_| seconds_ago <= history.since_seconds);
+            self.loads.insert(step, hosts.filter_map(|host| Some((host.name.clone(), load_percent(host)?))).collect());
         }
         let mut trends = BTreeMap::new();
         for (point, loads) in self.loads.values().enumerate() {
@@ -52,6 +52,6 @@ impl TrendCache {
     }
 }
 
-fn load(host: &HostPast) -> Option<u16> {
+fn load_percent(host: &HostHistory) -> Option<u16> {
     *host.recent.figures.iter().find(|series| series.figure == "load_percent")?.mean.first()?
 }

@@ -4,34 +4,34 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command, Error};
 
 use super::exit::{Exit, Failure};
-use crate::config::nearest;
+use crate::config::closest_match;
 
 /// The result of a command line that names no command to run.
 #[derive(Debug)]
 pub enum ParseOutcome {
     /// The user asked for help or the version.
-    Asked(Error),
+    HelpRequested(Error),
     /// No arguments were given, so help goes to stderr.
-    Nothing(Error),
+    NoArguments(Error),
     /// A usage error.
-    Mistake(Failure),
+    UsageError(Failure),
 }
 
 /// Classifies `error`. `command` is the innermost subcommand on the command line, and `path` is its full name.
 #[must_use]
-pub fn read(error: Error, command: &Command, path: &str) -> ParseOutcome {
+pub fn classify(error: Error, command: &Command, path: &str) -> ParseOutcome {
     match error.kind() {
-        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => ParseOutcome::Asked(error),
-        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => ParseOutcome::Nothing(error),
-        _ => ParseOutcome::Mistake(mistake(&error, command, path)),
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => ParseOutcome::HelpRequested(error),
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => ParseOutcome::NoArguments(error),
+        _ => ParseOutcome::UsageError(usage_failure(&error, command, path)),
     }
 }
 
-fn mistake(error: &Error, command: &Command, path: &str) -> Failure {
-    let context = |kind| error.get(kind).map(text).filter(|text| !text.is_empty());
+fn usage_failure(error: &Error, command: &Command, path: &str) -> Failure {
+    let context = |kind| error.get(kind).map(format_context_value).filter(|text| !text.is_empty());
     let argument = context(ContextKind::InvalidArg).unwrap_or_default();
     let value = context(ContextKind::InvalidValue).unwrap_or_default();
-    let what = match error.kind() {
+    let message = match error.kind() {
         ErrorKind::UnknownArgument => format!("unknown option or argument '{argument}'"),
         ErrorKind::InvalidSubcommand => {
             format!("unknown command '{}'", context(ContextKind::InvalidSubcommand).unwrap_or_default())
@@ -39,16 +39,16 @@ fn mistake(error: &Error, command: &Command, path: &str) -> Failure {
         ErrorKind::InvalidValue if value.is_empty() => format!("a value is missing after {argument}"),
         ErrorKind::InvalidValue => format!("invalid value '{value}' for {argument}"),
         ErrorKind::ValueValidation => {
-            let why = std::error::Error::source(error).map_or(String::new(), ToString::to_string);
+            let reason = std::error::Error::source(error).map_or(String::new(), ToString::to_string);
             // A positional argument has only a placeholder, such as [HOST]..., which the user did not type.
             let option = if argument.starts_with('-') { format!(" ({argument})") } else { String::new() };
             // A multi-line error already quotes the value, with a marker under the error.
-            if let Some((first, picture)) = why.split_once('\n') {
-                format!("{argument}: {first}\n{picture}")
-            } else if why.contains(&value) || why.starts_with('\'') {
-                format!("{why}{option}")
+            if let Some((first_line, quoted_value)) = reason.split_once('\n') {
+                format!("{argument}: {first_line}\n{quoted_value}")
+            } else if reason.contains(&value) || reason.starts_with('\'') {
+                format!("{reason}{option}")
             } else {
-                format!("'{}': {why}{option}", crate::model::parse::excerpt(&value))
+                format!("'{}': {reason}{option}", crate::model::parse::excerpt(&value))
             }
         }
         ErrorKind::ArgumentConflict => match context(ContextKind::PriorArg) {
@@ -61,20 +61,20 @@ fn mistake(error: &Error, command: &Command, path: &str) -> Failure {
         // Use the first line of clap's message for the rare kinds.
         _ => {
             let rendered = error.to_string();
-            let first = rendered.lines().next().unwrap_or("invalid usage");
-            first.strip_prefix("error: ").unwrap_or(first).to_owned()
+            let first_line = rendered.lines().next().unwrap_or("invalid usage");
+            first_line.strip_prefix("error: ").unwrap_or(first_line).to_owned()
         }
     };
     let suggestion = match error.kind() {
         ErrorKind::InvalidSubcommand => {
-            let visible = command.get_subcommands().filter(|found| !found.is_hide_set());
+            let visible = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
             let names = visible.flat_map(Command::get_name_and_visible_aliases).collect();
             suggest(&context(ContextKind::InvalidSubcommand).unwrap_or_default(), names).map(str::to_owned)
         }
-        ErrorKind::UnknownArgument => argument.strip_prefix("--").and_then(|typed| {
-            let visible = command.get_arguments().filter(|found| !found.is_hide_set());
+        ErrorKind::UnknownArgument => argument.strip_prefix("--").and_then(|input| {
+            let visible = command.get_arguments().filter(|option| !option.is_hide_set());
             let names = visible.filter_map(Arg::get_long).chain(["help"]).collect();
-            suggest(typed, names).map(|name| format!("--{name}"))
+            suggest(input, names).map(|name| format!("--{name}"))
         }),
         _ => context(ContextKind::SuggestedValue),
     };
@@ -83,26 +83,26 @@ fn mistake(error: &Error, command: &Command, path: &str) -> Failure {
         (None, Some(valid)) => format!("use one of: {valid}"),
         (None, None) => format!("see '{path} --help'"),
     };
-    Failure::new(Exit::Usage, what, hint)
+    Failure::new(Exit::Usage, message, hint)
 }
 
 /// The name that `typed` abbreviates or misspells. Stricter than clap, which suggests `--port` for `--sort`.
-fn suggest<'a>(typed: &str, mut names: Vec<&'a str>) -> Option<&'a str> {
-    let typed = typed.to_lowercase();
-    names.retain(|name| name.chars().next() == typed.chars().next());
-    if let [only] = names.iter().filter(|name| name.starts_with(&typed)).collect::<Vec<_>>()[..] {
-        return Some(only);
+fn suggest<'a>(input: &str, mut names: Vec<&'a str>) -> Option<&'a str> {
+    let input = input.to_lowercase();
+    names.retain(|name| name.chars().next() == input.chars().next());
+    if let [only_match] = names.iter().filter(|name| name.starts_with(&input)).collect::<Vec<_>>()[..] {
+        return Some(only_match);
     }
     // Two edits turn a short word into an unrelated one: `stop` into `show`.
-    nearest(&typed, &names).filter(|name| typed.len() > 5 || strsim::osa_distance(&typed, name) <= 1)
+    closest_match(&input, &names).filter(|name| input.len() > 5 || strsim::osa_distance(&input, name) <= 1)
 }
 
 /// Joins the values with commas, dropping the value name from `--flag <VALUE>`.
-fn text(value: &ContextValue) -> String {
-    let flag = |text: &String| text.replace(" [<", " <").split(" <").next().unwrap_or(text).to_owned();
+fn format_context_value(value: &ContextValue) -> String {
+    let strip_value_name = |text: &String| text.replace(" [<", " <").split(" <").next().unwrap_or(text).to_owned();
     match value {
-        ContextValue::String(text) => flag(text),
-        ContextValue::Strings(texts) => texts.iter().map(flag).collect::<Vec<_>>().join(", "),
+        ContextValue::String(text) => strip_value_name(text),
+        ContextValue::Strings(texts) => texts.iter().map(strip_value_name).collect::<Vec<_>>().join(", "),
         ContextValue::StyledStr(text) => text.to_string(),
         other => other.to_string(),
     }

@@ -13,7 +13,7 @@ use crate::os::fs::atomic_file;
 
 /// The rendered result of one query.
 #[derive(Clone, Debug, Default)]
-pub struct Picture {
+pub struct RenderedOutput {
     /// For stdout.
     pub text: String,
     /// The output of `--explain`, for stderr.
@@ -25,65 +25,65 @@ pub struct Picture {
 }
 
 /// The assumed height of a terminal whose size is unknown.
-const HEIGHT_DEFAULT: usize = 24;
+const DEFAULT_HEIGHT: usize = 24;
 
 /// Prints one result.
-pub fn once(look: impl Fn() -> Result<Picture, Failure>, console: &Console) -> Result<Exit, Failure> {
-    let picture = look()?;
-    picture.warnings.iter().for_each(|warning| console.warn(warning));
-    console.explain(&picture.explanation);
-    console.print(&picture.text)?;
-    picture.shortfall.map_or(Ok(Exit::Done), Err)
+pub fn print_once(render: impl Fn() -> Result<RenderedOutput, Failure>, console: &Console) -> Result<Exit, Failure> {
+    let output = render()?;
+    output.warnings.iter().for_each(|warning| console.warn(warning));
+    console.print_stderr(&output.explanation);
+    console.print(&output.text)?;
+    output.shortfall.map_or(Ok(Exit::Success), Err)
 }
 
-/// Prints a result every `pause` until interrupted. Only a failure of the first query is fatal.
-pub fn for_ever(
-    look: impl Fn() -> Result<Picture, Failure>,
-    pause: Duration,
+/// Prints a result every `interval` until interrupted. Only a failure of the first query is fatal.
+pub fn print_repeatedly(
+    render: impl Fn() -> Result<RenderedOutput, Failure>,
+    interval: Duration,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    let mut screen = Screen::of(console);
-    screen.show(look()?, console)?;
+    let mut screen = Screen::new(console);
+    screen.show(render()?, console)?;
     loop {
-        thread::sleep(pause);
-        match look() {
-            Ok(picture) => screen.show(picture, console)?,
-            Err(failure) => screen.fail(failure, console)?,
+        thread::sleep(interval);
+        match render() {
+            Ok(output) => screen.show(output, console)?,
+            Err(failure) => screen.show_failure(failure, console)?,
         }
     }
 }
 
 /// Replaces the file at `path` atomically whenever the result changes. An empty result leaves it as it is.
-pub fn into_file(
-    look: impl Fn() -> Result<Picture, Failure>,
-    pause: Option<Duration>,
+pub fn write_to_file(
+    render: impl Fn() -> Result<RenderedOutput, Failure>,
+    interval: Option<Duration>,
     path: &Path,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    let (mut written, mut screen) = (String::new(), Screen { is_terminal: false, ..Screen::of(console) });
-    let mut was_answered = false;
+    let (mut last_written, mut screen) = (String::new(), Screen { is_terminal: false, ..Screen::new(console) });
+    let mut has_succeeded = false;
     loop {
-        let picture = look().or_else(|failure| match pause {
+        let output = render().or_else(|failure| match interval {
             // After the first result, wait for the daemon to return.
-            Some(_) if was_answered => Ok(Picture { shortfall: Some(failure), ..Picture::default() }),
+            Some(_) if has_succeeded => Ok(RenderedOutput { shortfall: Some(failure), ..RenderedOutput::default() }),
             _ => Err(failure),
         })?;
-        was_answered = true;
-        if !picture.text.is_empty() && picture.text != written {
-            atomic_file::replace(path, &picture.text).map_err(|error| {
-                let what = format!("cannot write {} ({error})", path.display());
-                Failure::new(Exit::Failed, what, "check that the directory exists, is writable and has free space")
+        has_succeeded = true;
+        if !output.text.is_empty() && output.text != last_written {
+            atomic_file::replace(path, &output.text).map_err(|error| {
+                let message = format!("cannot write {} ({error})", path.display());
+                Failure::new(Exit::Failed, message, "check that the directory exists, is writable and has free space")
             })?;
-            written = picture.text;
+            last_written = output.text;
         }
-        match pause {
-            Some(pause) => {
-                screen.say(picture.warnings, picture.shortfall, console);
-                thread::sleep(pause);
+        match interval {
+            Some(interval) => {
+                screen.print_diagnostics(output.warnings, output.shortfall, console);
+                thread::sleep(interval);
             }
             None => {
-                picture.warnings.iter().for_each(|warning| console.warn(warning));
-                return picture.shortfall.map_or(Ok(Exit::Done), Err);
+                output.warnings.iter().for_each(|warning| console.warn(warning));
+                return output.shortfall.map_or(Ok(Exit::Success), Err);
             }
         }
     }
@@ -94,71 +94,72 @@ pub fn into_file(
 pub(crate) struct Screen {
     is_terminal: bool,
     /// The last diagnostics written to stderr, so that a refresh does not repeat them.
-    said: Vec<String>,
-    is_first: bool,
+    last_diagnostics: Vec<String>,
+    is_first_frame: bool,
 }
 
 impl Screen {
     /// Creates an empty display.
-    pub fn of(console: &Console) -> Self {
-        Self { is_terminal: console.is_terminal(), said: Vec::new(), is_first: true }
+    pub fn new(console: &Console) -> Self {
+        Self { is_terminal: console.is_terminal(), last_diagnostics: Vec::new(), is_first_frame: true }
     }
 
-    fn show(&mut self, picture: Picture, console: &Console) -> Result<(), Failure> {
-        let Picture { text, explanation, warnings, shortfall } = picture;
+    fn show(&mut self, output: RenderedOutput, console: &Console) -> Result<(), Failure> {
+        let RenderedOutput { text, explanation, warnings, shortfall } = output;
         if self.is_terminal {
             let mut notes = warnings;
-            notes.extend(shortfall.map(|failure| failure.what));
+            notes.extend(shortfall.map(|failure| failure.message));
             self.draw(&(explanation + &text), &notes, console)
         } else {
-            self.say(warnings, shortfall, console);
-            console.explain(&explanation);
+            self.print_diagnostics(warnings, shortfall, console);
+            console.print_stderr(&explanation);
             console.print(&text)
         }
     }
 
-    fn fail(&mut self, failure: Failure, console: &Console) -> Result<(), Failure> {
+    fn show_failure(&mut self, failure: Failure, console: &Console) -> Result<(), Failure> {
         if self.is_terminal {
-            self.draw("", &[failure.what, failure.hint], console)
+            self.draw("", &[failure.message, failure.hint], console)
         } else {
-            self.say(Vec::new(), Some(failure), console);
+            self.print_diagnostics(Vec::new(), Some(failure), console);
             Ok(())
         }
     }
 
-    fn say(&mut self, warnings: Vec<String>, failure: Option<Failure>, console: &Console) {
-        let mut words = warnings.clone();
-        words.extend(failure.iter().map(|failure| failure.what.clone()));
-        if words != self.said {
+    fn print_diagnostics(&mut self, warnings: Vec<String>, failure: Option<Failure>, console: &Console) {
+        let mut diagnostics = warnings.clone();
+        diagnostics.extend(failure.iter().map(|failure| failure.message.clone()));
+        if diagnostics != self.last_diagnostics {
             warnings.iter().for_each(|warning| console.warn(warning));
-            failure.iter().for_each(|failure| console.fail(failure));
-            self.said = words;
+            failure.iter().for_each(|failure| console.print_failure(failure));
+            self.last_diagnostics = diagnostics;
         }
     }
 
     /// Redraws the terminal without flicker. The text is cut to fit; `notes` are always visible.
     pub fn draw(&mut self, text: &str, notes: &[String], console: &Console) -> Result<(), Failure> {
-        let height = terminal_size().map_or(HEIGHT_DEFAULT, |(_, Height(rows))| rows.into());
-        let frame = frame(text, notes, height);
-        let clear = if std::mem::replace(&mut self.is_first, false) { "\x1b[2J" } else { "" };
+        let height = terminal_size().map_or(DEFAULT_HEIGHT, |(_, Height(rows))| rows.into());
+        let frame = render_frame(text, notes, height);
+        let clear = if std::mem::replace(&mut self.is_first_frame, false) { "\x1b[2J" } else { "" };
         console.print(&format!("{clear}{frame}"))
     }
 }
 
 /// Renders one frame for a terminal of `height` lines.
-fn frame(text: &str, notes: &[String], height: usize) -> String {
+fn render_frame(text: &str, notes: &[String], height: usize) -> String {
     let lines: Vec<&str> = text.lines().collect();
     // The last line stays free for the cursor.
-    let room = height.saturating_sub(1 + notes.len()).max(1);
-    let shown = if lines.len() > room { room - 1 } else { lines.len() };
-    let hidden = lines.len() - shown;
+    let available_lines = height.saturating_sub(1 + notes.len()).max(1);
+    let visible_lines = if lines.len() > available_lines { available_lines - 1 } else { lines.len() };
+    let hidden_lines = lines.len() - visible_lines;
     let mut frame = "\x1b[H\x1b[?7l".to_owned();
-    let mut line = |line: &str| write!(frame, "{line}\x1b[K\r\n").expect("writing to a String cannot fail");
-    lines[..shown].iter().for_each(|text| line(text));
-    if hidden > 0 {
-        line(&format!("({hidden} more)"));
+    let mut push_line =
+        |push_line: &str| write!(frame, "{push_line}\x1b[K\r\n").expect("writing to a String cannot fail");
+    lines[..visible_lines].iter().for_each(|text| push_line(text));
+    if hidden_lines > 0 {
+        push_line(&format!("({hidden_lines} more)"));
     }
-    notes.iter().for_each(|note| line(note));
+    notes.iter().for_each(|note| push_line(note));
     frame + "\x1b[J\x1b[?7h"
 }
 
@@ -169,15 +170,15 @@ mod tests {
     #[track_caller]
     fn check_frame(text: &str, notes: &[&str], height: usize, expected: &[&str]) {
         let notes: Vec<String> = notes.iter().map(ToString::to_string).collect();
-        let drawn = frame(text, &notes, height);
-        let inside = drawn.strip_prefix("\x1b[H\x1b[?7l").unwrap().strip_suffix("\x1b[J\x1b[?7h").unwrap();
-        let lines: Vec<&str> = inside.split_terminator("\x1b[K\r\n").collect();
+        let rendered = render_frame(text, &notes, height);
+        let body = rendered.strip_prefix("\x1b[H\x1b[?7l").unwrap().strip_suffix("\x1b[J\x1b[?7h").unwrap();
+        let lines: Vec<&str> = body.split_terminator("\x1b[K\r\n").collect();
         assert_eq!(lines, expected);
         assert!(lines.len() < height.max(3 + notes.len()), "the cursor has a line of its own");
     }
 
     #[test]
-    fn a_picture_never_is_higher_than_the_terminal_and_says_what_is_hidden() {
+    fn frame_is_truncated_to_terminal_height() {
         check_frame("a\nb\nc\n", &[], 24, &["a", "b", "c"]);
         check_frame("a\nb\nc\n", &[], 4, &["a", "b", "c"]);
         check_frame("a\nb\nc\nd\n", &[], 4, &["a", "b", "(2 more)"]);

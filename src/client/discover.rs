@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use super::{Client, ClientError};
 use crate::config::Environment;
-use crate::config::client::{Daemon, Place};
-use crate::config::paths::{Candidate, candidates};
-use crate::config::seeds::Machine;
+use crate::config::client::{DaemonLocation, DaemonSelector};
+use crate::config::paths::{DaemonEndpoint, candidate_endpoints};
+use crate::config::seeds::HostAddress;
 use crate::os::net::peer::PeerConnection;
 use crate::os::process::privileges;
 
@@ -22,14 +22,14 @@ use crate::os::process::privileges;
 #[derive(Debug)]
 pub struct Attempt {
     /// The address that was tried.
-    pub at: Candidate,
+    pub at: DaemonEndpoint,
     /// The reason for the failure.
-    pub why: PassedOver,
+    pub why: SkipReason,
 }
 
 /// The reason why discovery skipped an address.
 #[derive(Debug)]
-pub enum PassedOver {
+pub enum SkipReason {
     /// The connection failed.
     Io(io::Error),
     /// The listener belongs to an untrusted user.
@@ -41,7 +41,7 @@ pub enum PassedOver {
     Unknown,
 }
 
-impl PassedOver {
+impl SkipReason {
     /// Returns whether a listener was found but failed the trust check.
     #[must_use]
     pub fn is_untrusted(&self) -> bool {
@@ -57,48 +57,54 @@ impl fmt::Display for Attempt {
         self.at.fmt(f)?;
         match &self.why {
             // These errors only mean that no daemon is running.
-            PassedOver::Io(error)
+            SkipReason::Io(error)
                 if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) =>
             {
                 Ok(())
             }
-            PassedOver::Io(error) => write!(f, ": {error}"),
-            PassedOver::Stranger { uid } => write!(f, " which belongs to user {uid}"),
-            PassedOver::Unknown => write!(f, " whose owner is unknown"),
+            SkipReason::Io(error) => write!(f, ": {error}"),
+            SkipReason::Stranger { uid } => write!(f, " which belongs to user {uid}"),
+            SkipReason::Unknown => write!(f, " whose owner is unknown"),
         }
     }
 }
 
 /// Formats the attempts as a comma-separated list.
-pub(super) fn listed(attempts: &[Attempt]) -> String {
+pub(super) fn format_attempts(attempts: &[Attempt]) -> String {
     let texts: Vec<String> = attempts.iter().map(ToString::to_string).collect();
     texts.join(", ")
 }
 
-/// Connects to `daemon`, with a timeout of `patience` for each address.
-pub(super) fn connect(daemon: &Daemon, environment: &Environment, patience: Duration) -> Result<Client, ClientError> {
+/// Connects to `daemon`, waiting up to `timeout` for each address.
+pub(super) fn connect(
+    daemon: &DaemonSelector,
+    environment: &Environment,
+    timeout: Duration,
+) -> Result<Client, ClientError> {
     match daemon {
-        Daemon::OfPort(port) => search(candidates(environment, privileges::own_uid(), *port), patience),
-        Daemon::At(place) => take(place, patience),
+        DaemonSelector::OfPort(port) => {
+            connect_first_trusted(candidate_endpoints(environment, privileges::current_uid(), *port), timeout)
+        }
+        DaemonSelector::At(location) => connect_unchecked(location, timeout),
     }
 }
 
 /// Connects to the first trusted candidate.
-fn search(candidates: Vec<Candidate>, patience: Duration) -> Result<Client, ClientError> {
+fn connect_first_trusted(candidates: Vec<DaemonEndpoint>, timeout: Duration) -> Result<Client, ClientError> {
     let mut attempts = Vec::new();
-    for at in candidates {
+    for candidate in candidates {
         // Check before connecting: an untrusted listener could stall the client by never accepting.
-        if let Some(why) = stranger_in_folder_of(&at) {
-            attempts.push(Attempt { at, why });
+        if let Some(reason) = untrusted_dir_owner(&candidate) {
+            attempts.push(Attempt { at: candidate, why: reason });
             continue;
         }
-        match dial(&at, patience).and_then(|peer| Ok((judge(&peer.uids()?), peer))) {
+        match dial(&candidate, timeout).and_then(|peer| Ok((check_trusted(&peer.uids()?), peer))) {
             Ok((Ok(()), peer)) => {
                 attempts.retain(|attempt: &Attempt| attempt.why.is_untrusted());
-                return Ok(Client { peer, daemon: at, passed_over: attempts });
+                return Ok(Client { peer, daemon: candidate, skipped_listeners: attempts });
             }
-            Ok((Err(why), _)) => attempts.push(Attempt { at, why }),
-            Err(error) => attempts.push(Attempt { at, why: PassedOver::Io(error) }),
+            Ok((Err(reason), _)) => attempts.push(Attempt { at: candidate, why: reason }),
+            Err(error) => attempts.push(Attempt { at: candidate, why: SkipReason::Io(error) }),
         }
     }
     if attempts.iter().any(|attempt| attempt.why.is_untrusted()) {
@@ -108,49 +114,52 @@ fn search(candidates: Vec<Candidate>, patience: Duration) -> Result<Client, Clie
     }
 }
 
-/// Returns a reason to skip the socket `at` if an untrusted user owns its directory.
-fn stranger_in_folder_of(at: &Candidate) -> Option<PassedOver> {
-    let Candidate::Unix(socket) = at else { return None };
-    let is_there = fs::symlink_metadata(socket).is_ok();
-    let folder = fs::symlink_metadata(socket.parent()?).ok().filter(|_| is_there)?;
-    judge(&[folder.uid()]).err()
+/// Returns a reason to skip the socket `candidate` if an untrusted user owns its directory.
+fn untrusted_dir_owner(candidate: &DaemonEndpoint) -> Option<SkipReason> {
+    let DaemonEndpoint::Unix(socket) = candidate else { return None };
+    let exists = fs::symlink_metadata(socket).is_ok();
+    let dir = fs::symlink_metadata(socket.parent()?).ok().filter(|_| exists)?;
+    check_trusted(&[dir.uid()]).err()
 }
 
-/// Connects to `place` without a trust check.
-fn take(place: &Place, patience: Duration) -> Result<Client, ClientError> {
-    let candidates = match place {
-        Place::Socket(path) => vec![Candidate::Unix(path.clone())],
-        Place::Tcp(Machine::Address(address)) => vec![Candidate::Tcp(*address)],
-        Place::Tcp(Machine::Name(name, port)) => {
+/// Connects to `location` without a trust check.
+fn connect_unchecked(location: &DaemonLocation, timeout: Duration) -> Result<Client, ClientError> {
+    let candidates = match location {
+        DaemonLocation::Socket(path) => vec![DaemonEndpoint::Unix(path.clone())],
+        DaemonLocation::Tcp(HostAddress::Address(address)) => vec![DaemonEndpoint::Tcp(*address)],
+        DaemonLocation::Tcp(HostAddress::Name(name, port)) => {
             let resolved = (name.as_str(), *port).to_socket_addrs();
-            resolved.map_err(|error| ClientError::Settings(format!("{name}: {error}")))?.map(Candidate::Tcp).collect()
+            resolved
+                .map_err(|error| ClientError::Settings(format!("{name}: {error}")))?
+                .map(DaemonEndpoint::Tcp)
+                .collect()
         }
     };
     let mut attempts = Vec::new();
-    for at in candidates {
-        match dial(&at, patience) {
-            Ok(peer) => return Ok(Client { peer, daemon: at, passed_over: Vec::new() }),
-            Err(error) => attempts.push(Attempt { at, why: PassedOver::Io(error) }),
+    for candidate in candidates {
+        match dial(&candidate, timeout) {
+            Ok(peer) => return Ok(Client { peer, daemon: candidate, skipped_listeners: Vec::new() }),
+            Err(error) => attempts.push(Attempt { at: candidate, why: SkipReason::Io(error) }),
         }
     }
     Err(ClientError::NoDaemon(attempts))
 }
 
-fn dial(at: &Candidate, patience: Duration) -> io::Result<PeerConnection> {
-    match at {
-        Candidate::Unix(path) => PeerConnection::at_path(path, patience),
-        Candidate::Tcp(address) => PeerConnection::at_address(*address, patience),
+fn dial(candidate: &DaemonEndpoint, timeout: Duration) -> io::Result<PeerConnection> {
+    match candidate {
+        DaemonEndpoint::Unix(path) => PeerConnection::connect_unix(path, timeout),
+        DaemonEndpoint::Tcp(address) => PeerConnection::connect_tcp(*address, timeout),
     }
 }
 
 /// Checks that `uids` is not empty and holds only trusted users. User `peermon` is looked up last, because the name
 /// service can be slow.
-pub(super) fn judge(uids: &[u32]) -> Result<(), PassedOver> {
-    let known = |uid: &u32| *uid == 0 || *uid == privileges::own_uid();
-    let peermon = |uid: u32| privileges::account().is_some_and(|account| account.uid == uid);
-    match uids.iter().copied().find(|uid| !known(uid) && !peermon(*uid)) {
-        Some(uid) => Err(PassedOver::Stranger { uid }),
-        None if uids.is_empty() => Err(PassedOver::Unknown),
+pub(super) fn check_trusted(uids: &[u32]) -> Result<(), SkipReason> {
+    let is_root_or_current = |uid: &u32| *uid == 0 || *uid == privileges::current_uid();
+    let is_service_user = |uid: u32| privileges::daemon_account().is_some_and(|account| account.uid == uid);
+    match uids.iter().copied().find(|uid| !is_root_or_current(uid) && !is_service_user(*uid)) {
+        Some(uid) => Err(SkipReason::Stranger { uid }),
+        None if uids.is_empty() => Err(SkipReason::Unknown),
         None => Ok(()),
     }
 }

@@ -13,15 +13,15 @@ impl Client {
     pub(crate) fn hold(&mut self, hold: Hold) -> Result<HoldAnswer, ClientError> {
         match self.exchange(&Request::Hold(hold))? {
             Reply::Held(answer) => Ok(answer),
-            other => Err(self.unexpected(other)),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 
     /// Ends a reservation that this user holds.
     pub(crate) fn release(&mut self, request: u64) -> Result<(), ClientError> {
         match self.exchange(&Request::Release(request))? {
-            Reply::Told => Ok(()),
-            other => Err(self.unexpected(other)),
+            Reply::Ack => Ok(()),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 }
@@ -29,6 +29,6 @@ impl Client {
 impl ClientError {
     /// Whether an older daemon refused a request because it does not know that request type.
     pub(crate) fn is_from_older_daemon(&self) -> bool {
-        matches!(self, Self::Refused(why) if UNKNOWN_REQUEST_PREFIXES.iter().any(|prefix| why.starts_with(prefix)))
+        matches!(self, Self::Refused(reason) if UNKNOWN_REQUEST_PREFIXES.iter().any(|prefix| reason.starts_with(prefix)))
     }
 }

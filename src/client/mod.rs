@@ -5,7 +5,7 @@
 //!
 //! fn idle_hosts() -> Result<Vec<String>, ClientError> {
 //!     let table = Client::find()?.hosts()?;
-//!     let idle = table.hosts.iter().filter(|host| host.is_offered() && host.load1_hundredths < Some(50));
+//!     let idle = table.hosts.iter().filter(|host| host.is_available() && host.load1_hundredths < Some(50));
 //!     Ok(idle.map(|host| host.name.to_string()).collect())
 //! }
 //! ```
@@ -15,6 +15,7 @@
 //! Call [`Client::place`] before you start a job, so that other clients do not all choose the same host.
 #![allow(clippy::disallowed_methods, reason = "I/O layer: uses clocks and sockets")]
 
+mod aliases;
 mod discover;
 mod holding;
 pub(crate) mod notifications;
@@ -25,32 +26,34 @@ use std::time::Duration;
 use crate::config::Environment;
 use crate::config::client::{ClientLayer, read_files};
 use crate::model::{
-    Checkup, Claim, ClaimAnswer, DaemonStatus, Further, LabPast, NodeId, PastQuestion, Timestamp, can_be_told,
+    Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, NodeId, OptionalFacts, Timestamp,
+    is_advertisable,
 };
 use crate::os::clock;
 use crate::os::net::peer::PeerConnection;
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, Request, decode_reply, encode_request, reply_len};
 
 #[doc(inline)]
-pub use crate::config::client::{Daemon, Place};
+pub use crate::config::client::{DaemonLocation, DaemonSelector};
 #[doc(inline)]
-pub use crate::config::paths::Candidate;
+pub use crate::config::paths::DaemonEndpoint;
 #[doc(inline)]
 pub use crate::config::values::Port;
 #[doc(inline)]
 pub use crate::wire::client::{DrainOrder, HostTable, NOT_REMEMBERED, Placement};
-pub use discover::{Attempt, PassedOver};
+pub use aliases::*;
+pub use discover::{Attempt, SkipReason};
 
 /// Timeout for one request and its reply. A daemon normally replies within milliseconds, but can take a second on a
 /// host that is out of memory or has just resumed.
-pub const EXCHANGE_PATIENCE: Duration = Duration::from_secs(2);
+pub const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection to a daemon.
 #[derive(Debug)]
 pub struct Client {
     peer: PeerConnection,
-    daemon: Candidate,
-    passed_over: Vec<Attempt>,
+    daemon: DaemonEndpoint,
+    skipped_listeners: Vec<Attempt>,
 }
 
 /// An error while connecting to a daemon or making a request. Reconnect before you try again.
@@ -60,19 +63,19 @@ pub enum ClientError {
     #[error("{0}")]
     Settings(String),
     /// No daemon is listening at any of the locations tried.
-    #[error("no daemon answers (tried {})", discover::listed(.0))]
+    #[error("no daemon answers (tried {})", discover::format_attempts(.0))]
     NoDaemon(Vec<Attempt>),
     /// Something is listening, but it does not run as root, as user `peermon` or as the current user.
-    #[error("no trusted daemon answers (tried {})", discover::listed(.0))]
+    #[error("no trusted daemon answers (tried {})", discover::format_attempts(.0))]
     Untrusted(Vec<Attempt>),
-    /// No reply arrived within [`EXCHANGE_PATIENCE`].
-    #[error("the daemon at {0} did not answer within {time} s", time = EXCHANGE_PATIENCE.as_secs())]
-    Timeout(Candidate),
+    /// No reply arrived within [`EXCHANGE_TIMEOUT`].
+    #[error("the daemon at {0} did not answer within {time} s", time = EXCHANGE_TIMEOUT.as_secs())]
+    Timeout(DaemonEndpoint),
     /// The connection failed.
     #[error("lost the connection to the daemon at {daemon}: {error}")]
     Io {
         /// The daemon's address.
-        daemon: Candidate,
+        daemon: DaemonEndpoint,
         /// The underlying error.
         error: io::Error,
     },
@@ -80,13 +83,13 @@ pub enum ClientError {
     #[error("invalid reply from {daemon}: {error}")]
     Protocol {
         /// The daemon's address.
-        daemon: Candidate,
+        daemon: DaemonEndpoint,
         /// The decoding error.
         error: FrameError,
     },
     /// The type of the reply does not match the request.
     #[error("the daemon at {0} sent the wrong type of reply")]
-    OtherReply(Candidate),
+    OtherReply(DaemonEndpoint),
     /// The daemon refused the request, for the given reason.
     #[error("the daemon refused the request: {0}")]
     Refused(String),
@@ -98,22 +101,22 @@ impl Client {
     pub fn find() -> Result<Self, ClientError> {
         let environment = Environment::of_process();
         let (settings, _) = read_files(&environment).map_err(|error| ClientError::Settings(error.to_string()))?;
-        let daemon = Daemon::settle(ClientLayer::default(), &environment, &settings.client)
+        let daemon = DaemonSelector::resolve(ClientLayer::default(), &environment, &settings.client)
             .map_err(|error| ClientError::Settings(error.to_string()))?;
         Self::connect(&daemon, &environment)
     }
 
     /// Connects to `daemon`. `environment` determines which directories are searched for its socket.
-    pub fn connect(daemon: &Daemon, environment: &Environment) -> Result<Self, ClientError> {
-        discover::connect(daemon, environment, EXCHANGE_PATIENCE)
+    pub fn connect(daemon: &DaemonSelector, environment: &Environment) -> Result<Self, ClientError> {
+        discover::connect(daemon, environment, EXCHANGE_TIMEOUT)
     }
 
     /// Returns all known hosts, including unavailable ones. Filter them with
-    /// [`is_offered`](crate::model::HostView::is_offered).
+    /// [`is_available`](crate::model::HostView::is_available).
     pub fn hosts(&mut self) -> Result<HostTable, ClientError> {
         match self.exchange(&Request::Hosts)? {
-            Reply::Hosts(table) => Ok(without_idle_addresses(table)),
-            other => Err(self.unexpected(other)),
+            Reply::Hosts(table) => Ok(without_unreachable_addresses(table)),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 
@@ -121,7 +124,7 @@ impl Client {
     pub fn status(&mut self) -> Result<DaemonStatus, ClientError> {
         match self.exchange(&Request::Status)? {
             Reply::Status(status) => Ok(*status),
-            other => Err(self.unexpected(other)),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 
@@ -130,7 +133,7 @@ impl Client {
     pub fn place(&mut self, placements: &[Placement]) -> Result<(), ClientError> {
         match self.exchange(&Request::Place(placements.to_vec()))? {
             Reply::Placed => Ok(()),
-            other => Err(self.unexpected(other)),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 
@@ -140,23 +143,23 @@ impl Client {
     pub fn checkup(&mut self) -> Result<Checkup, ClientError> {
         match self.exchange(&Request::Checkup)? {
             Reply::Checkup(checkup) => Ok(*checkup),
-            other => Err(self.unexpected(other)),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 
     /// Submits metrics that the daemon cannot read itself.
-    pub(crate) fn tell(&mut self, facts: &Further) -> Result<(), ClientError> {
-        match self.exchange(&Request::Tell(facts.clone()))? {
-            Reply::Told => Ok(()),
-            other => Err(self.unexpected(other)),
+    pub(crate) fn submit_facts(&mut self, facts: &OptionalFacts) -> Result<(), ClientError> {
+        match self.exchange(&Request::SubmitFacts(facts.clone()))? {
+            Reply::Ack => Ok(()),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 
     /// Queries the daemon's history, which covers the last day by default.
-    pub fn past(&mut self, question: &PastQuestion) -> Result<LabPast, ClientError> {
-        match self.exchange(&Request::Past(question.clone()))? {
-            Reply::Past(past) => Ok(*past),
-            other => Err(self.unexpected(other)),
+    pub fn history(&mut self, query: &HistoryQuery) -> Result<HistoryReply, ClientError> {
+        match self.exchange(&Request::History(query.clone()))? {
+            Reply::History(history) => Ok(*history),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 
@@ -164,76 +167,76 @@ impl Client {
     pub(crate) fn claim(&mut self, host: NodeId, claim: Claim) -> Result<Option<ClaimAnswer>, ClientError> {
         match self.exchange(&Request::Claim(host, claim))? {
             Reply::Claimed(answer) => Ok(answer),
-            other => Err(self.unexpected(other)),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 
     /// Drains the daemon's host, or lifts the drain if `order` is `None`. Requires root or the daemon's user.
     pub fn drain(&mut self, order: Option<DrainOrder>) -> Result<(), ClientError> {
         match self.exchange(&Request::Drain(order))? {
-            Reply::Told => Ok(()),
-            other => Err(self.unexpected(other)),
+            Reply::Ack => Ok(()),
+            other => Err(self.unexpected_reply(other)),
         }
     }
 
     /// The daemon's admin socket, through which authorised users other than root can drain the host.
-    pub(crate) fn admins(&self) -> Option<Daemon> {
-        let Candidate::Unix(path) = &self.daemon else { return None };
-        Some(Daemon::At(Place::Socket(path.with_extension("admin.sock"))))
+    pub(crate) fn admin_socket(&self) -> Option<DaemonSelector> {
+        let DaemonEndpoint::Unix(path) = &self.daemon else { return None };
+        Some(DaemonSelector::At(DaemonLocation::Socket(path.with_extension("admin.sock"))))
     }
 
     /// Returns the address of the connected daemon.
     #[must_use]
-    pub fn daemon(&self) -> &Candidate {
+    pub fn daemon(&self) -> &DaemonEndpoint {
         &self.daemon
     }
 
     /// Returns the daemon's process id as reported by the kernel, or `None` over TCP or across a container boundary.
     #[must_use]
-    pub fn process(&self) -> Option<i32> {
-        self.peer.process()
+    pub fn daemon_pid(&self) -> Option<i32> {
+        self.peer.pid()
     }
 
     /// Returns whether the daemon runs as root, as user `peermon` or as the current user. Connecting with
     /// [`Daemon::At`] does not check this.
     #[must_use]
     pub fn is_trusted(&self) -> bool {
-        self.peer.uids().is_ok_and(|uids| discover::judge(&uids).is_ok())
+        self.peer.uids().is_ok_and(|uids| discover::check_trusted(&uids).is_ok())
     }
 
     /// Returns the untrusted listeners that were skipped during discovery. They may be impersonating the daemon.
     #[must_use]
-    pub fn passed_over(&self) -> &[Attempt] {
-        &self.passed_over
+    pub fn skipped_listeners(&self) -> &[Attempt] {
+        &self.skipped_listeners
     }
 
     fn exchange(&mut self, request: &Request) -> Result<Reply, ClientError> {
-        let deadline = clock::now().after(EXCHANGE_PATIENCE);
-        self.peer.write(&encode_request(request), EXCHANGE_PATIENCE).map_err(|error| self.broken(error))?;
+        let deadline = clock::now().after(EXCHANGE_TIMEOUT);
+        self.peer.write(&encode_request(request), EXCHANGE_TIMEOUT).map_err(|error| self.io_error(error))?;
         let mut header = [0; FRAME_HEADER_LEN];
-        self.fill(&mut header, deadline)?;
-        let len = reply_len(header).map_err(|error| self.misunderstood(error))?;
+        self.read_exact(&mut header, deadline)?;
+        let len = reply_len(header).map_err(|error| self.protocol_error(error))?;
         let mut body = vec![0; len];
-        self.fill(&mut body, deadline)?;
-        decode_reply(&body).map_err(|error| self.misunderstood(error))
+        self.read_exact(&mut body, deadline)?;
+        decode_reply(&body).map_err(|error| self.protocol_error(error))
     }
 
-    fn fill(&mut self, mut buffer: &mut [u8], deadline: Timestamp) -> Result<(), ClientError> {
+    fn read_exact(&mut self, mut buffer: &mut [u8], deadline: Timestamp) -> Result<(), ClientError> {
         while !buffer.is_empty() {
-            let left = deadline.since(clock::now());
-            if left.is_zero() {
+            let remaining = deadline.since(clock::now());
+            if remaining.is_zero() {
                 return Err(ClientError::Timeout(self.daemon.clone()));
             }
-            match self.peer.read(buffer, left) {
-                Ok(0) => return Err(self.broken(io::ErrorKind::UnexpectedEof.into())),
+            match self.peer.read(buffer, remaining) {
+                Ok(0) => return Err(self.io_error(io::ErrorKind::UnexpectedEof.into())),
                 Ok(read) => buffer = &mut buffer[read..],
-                Err(error) => return Err(self.broken(error)),
+                Err(error) => return Err(self.io_error(error)),
             }
         }
         Ok(())
     }
 
-    fn broken(&self, error: io::Error) -> ClientError {
+    fn io_error(&self, error: io::Error) -> ClientError {
         let daemon = self.daemon.clone();
         match error.kind() {
             io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => ClientError::Timeout(daemon),
@@ -241,30 +244,30 @@ impl Client {
         }
     }
 
-    fn misunderstood(&self, error: FrameError) -> ClientError {
+    fn protocol_error(&self, error: FrameError) -> ClientError {
         ClientError::Protocol { daemon: self.daemon.clone(), error }
     }
 
-    fn unexpected(&self, reply: Reply) -> ClientError {
+    fn unexpected_reply(&self, reply: Reply) -> ClientError {
         match reply {
-            Reply::Refused(why) => ClientError::Refused(why),
+            Reply::Refused(reason) => ClientError::Refused(reason),
             Reply::Hosts(_)
             | Reply::Status(_)
             | Reply::Placed
             | Reply::Checkup(_)
-            | Reply::Told
+            | Reply::Ack
             | Reply::Claimed(_)
             | Reply::Held(_)
-            | Reply::Past(_) => ClientError::OtherReply(self.daemon.clone()),
+            | Reply::History(_) => ClientError::OtherReply(self.daemon.clone()),
         }
     }
 }
 
 /// Removes secondary addresses, such as 127.0.1.1, at which other machines cannot reach the host.
-fn without_idle_addresses(mut table: HostTable) -> HostTable {
+fn without_unreachable_addresses(mut table: HostTable) -> HostTable {
     for host in &mut table.hosts {
-        let first = host.address;
-        host.addresses.retain(|address| *address == first || can_be_told(*address));
+        let advertised = host.address;
+        host.addresses.retain(|address| *address == advertised || is_advertisable(*address));
     }
     table
 }

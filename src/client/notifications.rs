@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use super::{Client, ClientError, Daemon};
+use super::{Client, ClientError, DaemonSelector};
 use crate::config::Environment;
 use crate::model::reservation::Topic;
 use crate::os::clock;
@@ -13,13 +13,17 @@ use crate::wire::client::{Reply, Request, encode_reply};
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// Minimum time between two connection attempts.
-const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Calls `wake` on a new thread whenever the daemon needs a fresh GPU sample.
-pub(crate) fn on_sample_request(daemon: Daemon, environment: Environment, mut wake: impl FnMut() + Send + 'static) {
+pub(crate) fn on_sample_request(
+    daemon: DaemonSelector,
+    environment: Environment,
+    mut wake: impl FnMut() + Send + 'static,
+) {
     thread::spawn(move || {
         loop {
-            let next_attempt = clock::now().after(RECONNECT_PAUSE);
+            let next_attempt = clock::now().after(RECONNECT_INTERVAL);
             if let Ok(mut subscription) = Subscription::open(&daemon, &environment, Topic::Sample) {
                 while subscription.wait(SILENCE_MAX).is_ok_and(|has_event| has_event) {
                     wake();
@@ -35,18 +39,18 @@ pub(crate) fn on_sample_request(daemon: Daemon, environment: Environment, mut wa
 pub(crate) struct Subscription(Client);
 
 impl Subscription {
-    pub fn open(daemon: &Daemon, environment: &Environment, topic: Topic) -> Result<Self, ClientError> {
+    pub fn open(daemon: &DaemonSelector, environment: &Environment, topic: Topic) -> Result<Self, ClientError> {
         let mut client = Client::connect(daemon, environment)?;
         match client.exchange(&Request::Subscribe(topic))? {
-            Reply::Told => Ok(Self(client)),
-            other => Err(client.unexpected(other)),
+            Reply::Ack => Ok(Self(client)),
+            other => Err(client.unexpected_reply(other)),
         }
     }
 
     /// Returns whether an event arrived within `timeout`. After an error, subscribe again.
     pub fn wait(&mut self, timeout: Duration) -> Result<bool, ClientError> {
-        let mut frame = encode_reply(&Reply::Told);
-        match self.0.fill(&mut frame, clock::now().after(timeout)) {
+        let mut frame = encode_reply(&Reply::Ack);
+        match self.0.read_exact(&mut frame, clock::now().after(timeout)) {
             Ok(()) => Ok(true),
             Err(ClientError::Timeout(_)) => Ok(false),
             Err(error) => Err(error),

@@ -127,14 +127,14 @@ mod tests {
     use crate::cli::args::ChooseArgs;
 
     #[test]
-    fn the_definitions_agree_with_each_other() {
+    fn clap_definitions_are_consistent() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn every_choosing_option_is_among_those_that_go_with_no_status() {
+    fn option_ids_list_every_choose_argument() {
         let command = ChooseArgs::augment_args(clap::Command::new("choose"));
         let ids: Vec<&str> = command.get_arguments().map(|argument| argument.get_id().as_str()).collect();
-        assert_eq!(ids, ChooseArgs::OPTIONS);
+        assert_eq!(ids, ChooseArgs::OPTION_IDS);
     }
 }

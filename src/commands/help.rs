@@ -14,17 +14,17 @@ const GROUPS: [(&str, &[&str]); 3] = [
 const ADMINISTRATION: &str = "Administration";
 
 /// Replaces clap's flat list of subcommands with the grouped one.
-pub(super) fn grouped(command: Command) -> Command {
+pub(super) fn with_grouped_help(command: Command) -> Command {
     let (heading, literal) = (command.get_styles().get_header(), command.get_styles().get_literal());
-    let visible = || command.get_subcommands().filter(|found| !found.is_hide_set()).map(Command::get_name);
+    let visible = || command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set()).map(Command::get_name);
     let width = visible().map(str::len).max().unwrap_or(0);
-    let others: Vec<&str> = visible().filter(|name| GROUPS.iter().all(|(_, names)| !names.contains(name))).collect();
+    let ungrouped: Vec<&str> = visible().filter(|name| GROUPS.iter().all(|(_, names)| !names.contains(name))).collect();
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
-    for (title, names) in GROUPS.into_iter().chain([(ADMINISTRATION, &others[..])]) {
+    for (title, names) in GROUPS.into_iter().chain([(ADMINISTRATION, &ungrouped[..])]) {
         template += &format!("\n{heading}{title}:{heading:#}\n");
-        for found in names.iter().filter_map(|name| command.find_subcommand(name)) {
-            let about = found.get_about().unwrap_or_default();
-            template += &format!("  {literal}{:width$}{literal:#}  {about}\n", found.get_name());
+        for subcommand in names.iter().filter_map(|name| command.find_subcommand(name)) {
+            let about = subcommand.get_about().unwrap_or_default();
+            template += &format!("  {literal}{:width$}{literal:#}  {about}\n", subcommand.get_name());
         }
     }
     template += &format!("\n{heading}Options:{heading:#}\n{{options}}{{after-help}}");

@@ -23,10 +23,10 @@ pub enum Program {
 
 /// Options that apply to `peermon` itself when given alone. Any other leading option starts the daemon, as in PeerMon
 /// 1.1.
-const LONE_OPTIONS: [&str; 5] = ["-h", "--help", "-v", "-V", "--version"];
+const STANDALONE_OPTIONS: [&str; 5] = ["-h", "--help", "-v", "-V", "--version"];
 
 /// The name of the link that Ansible runs as an inventory script.
-const INVENTORY: &str = "peermon-inventory";
+const INVENTORY_LINK_NAME: &str = "peermon-inventory";
 
 impl Program {
     /// All program names.
@@ -43,37 +43,37 @@ impl Program {
     }
 
     /// Matches `name` in any letter case, with or without PeerMon 1.1's `.py` suffix.
-    fn of_name(name: &OsStr) -> Option<Self> {
-        let is = |program: &Self| {
-            let ours = program.name();
-            name.eq_ignore_ascii_case(ours) || name.eq_ignore_ascii_case(format!("{ours}.py"))
+    fn from_name(name: &OsStr) -> Option<Self> {
+        let matches_name = |program: &Self| {
+            let canonical = program.name();
+            name.eq_ignore_ascii_case(canonical) || name.eq_ignore_ascii_case(format!("{canonical}.py"))
         };
-        Self::ALL.into_iter().find(is)
+        Self::ALL.into_iter().find(matches_name)
     }
 
     /// The program that the executable at `path` runs as. Unknown names run as `peermon`.
     #[must_use]
-    pub fn called(path: &OsStr) -> Self {
-        Path::new(path).file_name().and_then(Self::of_name).unwrap_or(Self::Peermon)
+    pub fn from_path(path: &OsStr) -> Self {
+        Path::new(path).file_name().and_then(Self::from_name).unwrap_or(Self::Peermon)
     }
 
     /// The program's command-line definition.
     #[must_use]
     pub fn command(self) -> clap::Command {
-        let all = with_version(ignoring_case(Cli::command()), Self::Peermon.name());
+        let root = with_version(with_case_insensitive_values(Cli::command()), Self::Peermon.name());
         let subcommand = match self {
-            Self::Peermon => return super::help::grouped(all),
+            Self::Peermon => return super::help::with_grouped_help(root),
             Self::SmarterSsh => "ssh",
             Self::AutoMpigen => "mpigen",
         };
-        let found = all.find_subcommand(subcommand).expect("the subcommand is defined in args::Command");
-        found.clone().name(self.name()).bin_name(self.name()).display_name(self.name())
+        let definition = root.find_subcommand(subcommand).expect("the subcommand is defined in args::Command");
+        definition.clone().name(self.name()).bin_name(self.name()).display_name(self.name())
     }
 }
 
 /// Makes every option with a fixed set of values accept them in any letter case.
-fn ignoring_case(command: clap::Command) -> clap::Command {
-    command.mut_subcommands(ignoring_case).mut_args(|argument| {
+fn with_case_insensitive_values(command: clap::Command) -> clap::Command {
+    command.mut_subcommands(with_case_insensitive_values).mut_args(|argument| {
         let has_choices = argument.get_action().takes_values() && !argument.get_possible_values().is_empty();
         argument.ignore_case(has_choices)
     })
@@ -81,12 +81,12 @@ fn ignoring_case(command: clap::Command) -> clap::Command {
 
 /// Adds `--version` to `command` and all its subcommands.
 fn with_version(command: clap::Command, program: &'static str) -> clap::Command {
-    let has_one = command.get_arguments().any(|argument| argument.get_id() == "version");
+    let has_version = command.get_arguments().any(|argument| argument.get_id() == "version");
     let command = command.version(env!("CARGO_PKG_VERSION")).display_name(program).disable_version_flag(true);
     let command = command.mut_subcommands(|subcommand| with_version(subcommand, program));
     let version =
         Arg::new("version").long("version").action(ArgAction::Version).help("Print the version").help_heading(None);
-    if has_one { command } else { command.arg(version) }
+    if has_version { command } else { command.arg(version) }
 }
 
 /// The first word of `peermon help COMMAND`.
@@ -106,41 +106,41 @@ pub struct Invocation {
 impl Invocation {
     /// Builds the command line from the complete `argv`.
     #[must_use]
-    pub fn of(argv: impl IntoIterator<Item = OsString>) -> Self {
+    pub fn from_argv(argv: impl IntoIterator<Item = OsString>) -> Self {
         let mut argv = argv.into_iter();
-        let called = argv.next().unwrap_or_default();
-        let name = Path::new(&called).file_name().unwrap_or_default();
-        let program = Program::of_name(name);
+        let argv0 = argv.next().unwrap_or_default();
+        let name = Path::new(&argv0).file_name().unwrap_or_default();
+        let program = Program::from_name(name);
         let mut arguments: Vec<OsString> = argv.collect();
         let is_option = arguments.first().is_some_and(|first| first.as_encoded_bytes().starts_with(b"-"));
-        let is_lone = arguments.len() == 1 && LONE_OPTIONS.iter().any(|option| arguments[0] == *option);
-        if program == Some(Program::Peermon) && is_option && !is_lone {
+        let is_standalone = arguments.len() == 1 && STANDALONE_OPTIONS.iter().any(|option| arguments[0] == *option);
+        if program == Some(Program::Peermon) && is_option && !is_standalone {
             arguments.insert(0, "daemon".into());
         }
         // Ansible runs the inventory script with options but no subcommand.
-        if name == INVENTORY {
+        if name == INVENTORY_LINK_NAME {
             arguments.insert(0, "inventory".into());
             return Self { program: Program::Peermon, arguments, unknown_name: None };
         }
         // Never start a daemon implicitly under an unknown name.
-        let unknown_name = (program.is_none() && is_option && !is_lone).then(|| name.to_owned());
+        let unknown_name = (program.is_none() && is_option && !is_standalone).then(|| name.to_owned());
         let mut invocation = Self { program: program.unwrap_or(Program::Peermon), arguments, unknown_name };
-        invocation.spell_out_help();
-        if invocation.places_work() {
-            invocation.spell_out_ips();
+        invocation.expand_help_command();
+        if invocation.is_placement_command() {
+            invocation.expand_ips_option();
         }
         invocation
     }
 
     /// `peermon help ssh` means `peermon ssh --help`, and so does `peermon help smarterSSH`.
-    fn spell_out_help(&mut self) {
-        let asks = self.arguments.first().is_some_and(|first| first == HELP);
+    fn expand_help_command(&mut self) {
+        let is_help = self.arguments.first().is_some_and(|first| first == HELP);
         // `help` may be the name of a host file.
-        if !asks || self.program != Program::Peermon && self.arguments.len() > 1 {
+        if !is_help || self.program != Program::Peermon && self.arguments.len() > 1 {
             return;
         }
         self.arguments.remove(0);
-        if let Some(program) = self.arguments.first().and_then(|first| Program::of_name(first)) {
+        if let Some(program) = self.arguments.first().and_then(|first| Program::from_name(first)) {
             self.arguments.remove(0);
             self.program = program;
         }
@@ -149,44 +149,45 @@ impl Invocation {
     }
 
     /// Whether the command is `ssh` or `mpigen`, under any program name.
-    fn places_work(&self) -> bool {
-        let typed = self.arguments.first().and_then(|first| first.to_str());
-        self.program != Program::Peermon || matches!(typed, Some("ssh" | "mpigen"))
+    fn is_placement_command(&self) -> bool {
+        let subcommand = self.arguments.first().and_then(|first| first.to_str());
+        self.program != Program::Peermon || matches!(subcommand, Some("ssh" | "mpigen"))
     }
 
     /// Whether a valid command line would have started ssh.
     #[must_use]
-    pub fn would_become_ssh(&self) -> bool {
-        let typed = self.arguments.first().and_then(|first| first.to_str());
+    pub fn would_exec_ssh(&self) -> bool {
+        let subcommand = self.arguments.first().and_then(|first| first.to_str());
         let is_ssh = match self.program {
             Program::SmarterSsh => true,
-            Program::Peermon if matches!(typed, Some("run" | "workers")) => return true,
-            Program::Peermon => typed == Some("ssh"),
+            Program::Peermon if matches!(subcommand, Some("run" | "workers")) => return true,
+            Program::Peermon => subcommand == Some("ssh"),
             Program::AutoMpigen => false,
         };
-        const OTHERS: [&str; 3] = ["-i", "--info", "--print"];
-        let own = self.arguments.iter().take_while(|argument| *argument != "--");
-        is_ssh && !own.into_iter().any(|argument| OTHERS.iter().any(|other| argument == other))
+        const LISTING_OPTIONS: [&str; 3] = ["-i", "--info", "--print"];
+        let own_options = self.arguments.iter().take_while(|argument| *argument != "--");
+        is_ssh && !own_options.into_iter().any(|argument| LISTING_OPTIONS.iter().any(|option| argument == option))
     }
 
     /// `-ips`, from PeerMon 1.1's DNS recipe, means `-i -I`.
-    fn spell_out_ips(&mut self) {
+    fn expand_ips_option(&mut self) {
         let end = self.arguments.iter().position(|argument| argument == "--").unwrap_or(self.arguments.len());
-        if let Some(place) = self.arguments[..end].iter().position(|argument| argument == "-ips" || argument == "--ips")
+        if let Some(index) = self.arguments[..end].iter().position(|argument| argument == "-ips" || argument == "--ips")
         {
-            self.arguments.splice(place..=place, ["-i".into(), "-I".into()]);
+            self.arguments.splice(index..=index, ["-i".into(), "-I".into()]);
         }
     }
 
     /// The prefix of messages: the program and its subcommand, if any.
     #[must_use]
-    pub fn title(&self) -> String {
+    pub fn message_prefix(&self) -> String {
         let name = self.program.name();
-        let typed =
+        let subcommand =
             self.arguments.first().and_then(|first| first.to_str()).filter(|_| self.program == Program::Peermon);
-        let known =
-            typed.filter(|typed| Command::has_subcommand(typed) || Cli::command().find_subcommand(typed).is_some());
-        match known {
+        let known_subcommand = subcommand.filter(|subcommand| {
+            Command::has_subcommand(subcommand) || Cli::command().find_subcommand(subcommand).is_some()
+        });
+        match known_subcommand {
             // Only the installer runs `setup`.
             Some("setup") => "install.sh".to_owned(),
             Some(command) => format!("{name} {command}"),
@@ -196,15 +197,15 @@ impl Invocation {
 
     /// The innermost subcommand on the command line, and its full name.
     #[must_use]
-    pub fn innermost(&self) -> (clap::Command, String) {
+    pub fn innermost_command(&self) -> (clap::Command, String) {
         let mut command = self.program.command();
-        let mut title = self.program.name().to_owned();
-        for typed in &self.arguments {
-            let Some(next) = typed.to_str().and_then(|typed| command.find_subcommand(typed)) else { break };
-            title = format!("{title} {}", next.get_name());
+        let mut full_name = self.program.name().to_owned();
+        for argument in &self.arguments {
+            let Some(next) = argument.to_str().and_then(|name| command.find_subcommand(name)) else { break };
+            full_name = format!("{full_name} {}", next.get_name());
             command = next.clone();
         }
-        (command, title)
+        (command, full_name)
     }
 
     /// Parses a valid `peermon daemon` command line without defining the other commands, whose heap, stack and code
@@ -213,7 +214,7 @@ impl Invocation {
         if self.program != Program::Peermon || self.arguments.first()? != "daemon" {
             return None;
         }
-        let command = ignoring_case(DaemonArgs::augment_args(clap::Command::new("daemon")));
+        let command = with_case_insensitive_values(DaemonArgs::augment_args(clap::Command::new("daemon")));
         DaemonArgs::from_arg_matches(&command.try_get_matches_from(&self.arguments).ok()?).ok()
     }
 
@@ -237,15 +238,15 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(typed: &str, program: Program, arguments: &str) {
-        let words = |text: &str| text.split_whitespace().map(OsString::from).collect::<Vec<_>>();
-        let invocation = Invocation::of(words(typed));
-        assert_eq!((invocation.program, invocation.arguments), (program, words(arguments)), "{typed}");
-        assert_eq!(invocation.unknown_name, None, "{typed}");
+    fn check(command_line: &str, program: Program, arguments: &str) {
+        let split_args = |text: &str| text.split_whitespace().map(OsString::from).collect::<Vec<_>>();
+        let invocation = Invocation::from_argv(split_args(command_line));
+        assert_eq!((invocation.program, invocation.arguments), (program, split_args(arguments)), "{command_line}");
+        assert_eq!(invocation.unknown_name, None, "{command_line}");
     }
 
     #[test]
-    fn the_name_in_any_letter_case_chooses_the_command() {
+    fn program_name_selects_command_ignoring_case() {
         check("peermon query -n 1", Program::Peermon, "query -n 1");
         check("/usr/bin/smarterSSH -v", Program::SmarterSsh, "-v");
         check("smarterssh", Program::SmarterSsh, "");
@@ -260,17 +261,17 @@ mod tests {
     }
 
     #[test]
-    fn by_a_name_that_is_not_ours_it_is_no_daemon() {
+    fn unknown_program_name_does_not_start_daemon() {
         for name in ["peermon-old", "smarterssh2", "foo", "peermon.bak", "smarterSSH.pyc", ""] {
-            for typed in ["-p", "-c", "-ips", "--detach"] {
-                let invocation = Invocation::of([name, typed, "1"].map(OsString::from));
-                assert_eq!(invocation.unknown_name, Some(name.into()), "{name:?} {typed}");
+            for option in ["-p", "-c", "-ips", "--detach"] {
+                let invocation = Invocation::from_argv([name, option, "1"].map(OsString::from));
+                assert_eq!(invocation.unknown_name, Some(name.into()), "{name:?} {option}");
             }
         }
     }
 
     #[test]
-    fn help_can_be_asked_for_in_a_word() {
+    fn help_subcommand_expands_to_help_flag() {
         check("peermon help", Program::Peermon, "--help");
         check("peermon help ssh", Program::Peermon, "ssh --help");
         check("peermon help net up", Program::Peermon, "net up --help");
@@ -284,19 +285,19 @@ mod tests {
     }
 
     #[test]
-    fn the_ips_of_the_old_dns_recipe_mean_listing_addresses() {
+    fn legacy_ips_option_lists_addresses() {
         check("smarterSSH -ips -n 5", Program::SmarterSsh, "-i -I -n 5");
         check("peermon mpigen --ips", Program::Peermon, "mpigen -i -I");
         check("peermon ssh -- echo -ips", Program::Peermon, "ssh -- echo -ips");
     }
 
     #[test]
-    fn options_without_a_command_are_the_daemons_but_for_a_lone_question() {
+    fn options_without_subcommand_start_daemon() {
         check("peermon -p 1288 -c", Program::Peermon, "daemon -p 1288 -c");
         check("peermon --detach", Program::Peermon, "daemon --detach");
         check("peermon -v -c", Program::Peermon, "daemon -v -c");
-        for lone in LONE_OPTIONS {
-            check(&format!("peermon {lone}"), Program::Peermon, lone);
+        for option in STANDALONE_OPTIONS {
+            check(&format!("peermon {option}"), Program::Peermon, option);
         }
     }
 }

@@ -35,9 +35,10 @@ pub fn page(name: &str) -> Option<&'static Page> {
 pub fn examples(name: &str) -> String {
     let sections = page(name).map_or(&[][..], |page| page.sections);
     let mut text = "Examples:".to_owned();
-    for (command, about) in sections.iter().filter(|section| section.title == "EXAMPLES").flat_map(|found| found.items)
+    for (command, description) in
+        sections.iter().filter(|section| section.title == "EXAMPLES").flat_map(|section| section.items)
     {
-        write!(text, "\n  {command}\n          {about}").expect("writing to a String cannot fail");
+        write!(text, "\n  {command}\n          {description}").expect("writing to a String cannot fail");
     }
     text
 }

@@ -48,7 +48,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::thread;
 
-pub use crate::cli::console::{Console, explain_panics};
+pub use crate::cli::console::{Console, install_panic_hook};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::usage;
 use crate::commands::invocation::Invocation;
@@ -58,23 +58,23 @@ use query::monitoring;
 /// The program's entry point.
 #[must_use]
 pub fn main() -> ExitCode {
-    explain_panics();
-    let invocation = Invocation::of(env::args_os());
-    let console = Console::new(invocation.title());
-    let mut starts = None;
+    install_panic_hook();
+    let invocation = Invocation::from_argv(env::args_os());
+    let console = Console::new(invocation.message_prefix());
+    let mut failed_starts = None;
     let result = match invocation.parse() {
-        _ if invocation.unknown_name.is_some() => Err(unknown_name(&invocation)),
+        _ if invocation.unknown_name.is_some() => Err(unknown_name_error(&invocation)),
         Ok(command) => {
-            starts = daemon::failed_starts(&command);
+            failed_starts = daemon::failed_starts(&command);
             run(command, &console)
         }
-        Err(error) => explain(error, &invocation, &console),
+        Err(error) => handle_parse_error(error, &invocation, &console),
     };
     result
         .unwrap_or_else(|failure| {
-            console.fail(&failure);
-            if let Some(starts) = starts {
-                thread::sleep(starts.pause_after(&failure.what));
+            console.print_failure(&failure);
+            if let Some(failed_starts) = failed_starts {
+                thread::sleep(failed_starts.record_failure(&failure.message));
             }
             failure.exit
         })
@@ -89,7 +89,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::Top(args) => top::run(&args, console),
         Command::Inventory(args) => inventory::run(&args, console),
         Command::History(args) => history::run(&args, console),
-        Command::Events(args) => history::events(&args, console),
+        Command::Events(args) => history::run_events(&args, console),
         Command::Serve(args) => serve::run(&args, console),
         Command::Gpus(args) => gpus::run(&args, console),
         Command::Show(args) => show::run(&args, console),
@@ -102,7 +102,7 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
         Command::Mpigen(args) => mpigen::run(&args, console),
         Command::DnsUpdate(args) => dns_update::run(*args, console),
         Command::Drain(args) => drain::run(&args, console),
-        Command::Undrain(args) => drain::undo(&args, console),
+        Command::Undrain(args) => drain::run_undrain(&args, console),
         Command::Net(args) => net::run(&args.action, console),
         Command::Settings(args) => settings::run(&args.action, console),
         Command::Sense(args) => sense::run(&args, console),
@@ -119,43 +119,48 @@ fn run(command: Command, console: &Console) -> Result<Exit, Failure> {
 }
 
 /// The error for options without a subcommand under an unknown program name.
-fn unknown_name(invocation: &Invocation) -> Failure {
+fn unknown_name_error(invocation: &Invocation) -> Failure {
     let name = invocation.unknown_name.clone().unwrap_or_default();
-    let typed: Vec<_> = invocation.arguments.iter().take(1).map(|typed| typed.to_string_lossy()).collect();
-    let what =
-        format!("unknown program name '{}': a command is required before {}", name.to_string_lossy(), typed.concat());
+    let first_arg: Vec<_> = invocation.arguments.iter().take(1).map(|first_arg| first_arg.to_string_lossy()).collect();
+    let message = format!(
+        "unknown program name '{}': a command is required before {}",
+        name.to_string_lossy(),
+        first_arg.concat()
+    );
     let hint = "give the command first, as in 'daemon -p 1288', or name the program peermon, smarterSSH or autoMPIgen";
-    Failure::new(Exit::Usage, what, hint)
+    Failure::new(Exit::Usage, message, hint)
 }
 
 /// `--check-limit EXPR`, or with `=`.
-fn is_for_a_limit(word: &OsString) -> bool {
-    word.as_encoded_bytes().starts_with(b"--check-limit")
+fn is_check_limit_option(arg: &OsString) -> bool {
+    arg.as_encoded_bytes().starts_with(b"--check-limit")
 }
 
 /// Prints help or the version, or returns the usage error.
-fn explain(error: clap::Error, invocation: &Invocation, console: &Console) -> Result<Exit, Failure> {
-    let (command, path) = invocation.innermost();
-    match usage::read(error, &command, &path) {
-        usage::ParseOutcome::Asked(help) => {
+fn handle_parse_error(error: clap::Error, invocation: &Invocation, console: &Console) -> Result<Exit, Failure> {
+    let (command, path) = invocation.innermost_command();
+    match usage::classify(error, &command, &path) {
+        usage::ParseOutcome::HelpRequested(help) => {
             let help = match console.style() {
                 crate::cli::render::Style::Colour => help.render().ansi().to_string(),
                 crate::cli::render::Style::Plain => help.render().to_string(),
             };
             console.print(&help)?;
-            Ok(Exit::Done)
+            Ok(Exit::Success)
         }
-        usage::ParseOutcome::Nothing(help) => {
-            console.explain(&help.render().to_string());
+        usage::ParseOutcome::NoArguments(help) => {
+            console.print_stderr(&help.render().to_string());
             Ok(Exit::Usage)
         }
-        usage::ParseOutcome::Mistake(failure) if invocation.would_become_ssh() => Err(failure.in_place_of_ssh()),
-        usage::ParseOutcome::Mistake(failure) if invocation.arguments.iter().any(|word| word == "nagios") => {
-            monitoring::mistaken(&failure, console)
+        usage::ParseOutcome::UsageError(failure) if invocation.would_exec_ssh() => {
+            Err(failure.with_wrapper_exit_code())
         }
-        usage::ParseOutcome::Mistake(failure) if invocation.arguments.iter().any(is_for_a_limit) => {
-            Err(failure.for_a_limit())
+        usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(|arg| arg == "nagios") => {
+            monitoring::report_usage_error(&failure, console)
         }
-        usage::ParseOutcome::Mistake(failure) => Err(failure),
+        usage::ParseOutcome::UsageError(failure) if invocation.arguments.iter().any(is_check_limit_option) => {
+            Err(failure.with_limit_exit_code())
+        }
+        usage::ParseOutcome::UsageError(failure) => Err(failure),
     }
 }

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::file::{FileError, FileSettings};
+use super::file::{FileSettings, SettingsFileError};
 use super::lines::FileWarning;
-use super::paths::{DaemonPaths, Environment, Realm};
-use super::sense::{CheckWishes, ConsoleWish, HistoryHours};
+use super::paths::{DaemonPaths, DaemonScope, Environment};
+use super::sense::{ConsoleSetting, EnabledChecks, HistoryHours};
 use super::values::{Count, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Port, ValueError};
 use crate::facts::ConsolePolicy;
 use crate::model::{HostName, Label};
@@ -17,21 +17,21 @@ use crate::model::{HostName, Label};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FileSource {
     /// The default path. The file may be missing.
-    Usual(PathBuf),
+    Default(PathBuf),
     /// A configured path. The file must exist.
-    Named(PathBuf),
+    Explicit(PathBuf),
 }
 
 impl FileSource {
-    fn of(named: Option<PathBuf>, usual: PathBuf) -> Self {
-        named.map_or(Self::Usual(usual), Self::Named)
+    fn new(explicit: Option<PathBuf>, default: PathBuf) -> Self {
+        explicit.map_or(Self::Default(default), Self::Explicit)
     }
 
     /// The path.
     #[must_use]
     pub fn path(&self) -> &Path {
         match self {
-            Self::Usual(path) | Self::Named(path) => path,
+            Self::Default(path) | Self::Explicit(path) => path,
         }
     }
 }
@@ -40,7 +40,7 @@ impl FileSource {
 #[derive(Clone, Debug, PartialEq)]
 pub struct DaemonSettings {
     /// Whether it is the system daemon or a private one.
-    pub realm: Realm,
+    pub realm: DaemonScope,
     /// The gossip port. The next port is used too.
     pub port: Port,
     /// The client port, which identifies the network on this host.
@@ -54,7 +54,7 @@ pub struct DaemonSettings {
     /// Whether the host only collects metrics and accepts no work.
     pub collector: bool,
     /// The list of seed hosts.
-    pub machines: FileSource,
+    pub seeds: FileSource,
     /// Accepted address prefixes.
     pub valid_ips: FileSource,
     /// The cluster key file.
@@ -77,7 +77,7 @@ pub struct DaemonSettings {
     pub interface: Option<String>,
     /// Whether the address or interface was given on the command line, where an error is seen immediately. One from a
     /// file may simply come up after the daemon.
-    pub address_is_typed: bool,
+    pub is_address_from_flags: bool,
     /// Overrides the detected number of CPUs.
     pub cores: Option<u32>,
     /// Overrides the detected total memory, in MiB.
@@ -85,13 +85,13 @@ pub struct DaemonSettings {
     /// The host's labels, sorted.
     pub labels: Vec<Label>,
     /// What is published about logged-in users.
-    pub people: PeopleSettings,
+    pub users: UserSharingSettings,
     /// The directories whose free space is published, by name.
-    pub folders: Vec<(Arc<str>, PathBuf)>,
+    pub monitored_dirs: Vec<(Arc<str>, PathBuf)>,
     /// The history retention in hours.
     pub history_hours: u8,
     /// Whether the history records user counts.
-    pub history_has_people: bool,
+    pub history_records_users: bool,
     /// Whether any built-in health check is enabled.
     pub has_checks: bool,
     /// The log level.
@@ -102,11 +102,11 @@ pub struct DaemonSettings {
 
 /// The `[host]` settings for logged-in users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PeopleSettings {
+pub struct UserSharingSettings {
     /// Whether their number is published.
-    pub are_shared: bool,
+    pub share_count: bool,
     /// Whether their names are published.
-    pub are_named: bool,
+    pub share_names: bool,
     /// How the host is treated while its console is in use.
     pub console: ConsolePolicy,
 }
@@ -116,10 +116,10 @@ pub struct PeopleSettings {
 pub enum DaemonSettingsError {
     /// `-u` was given, but the user has no home directory.
     #[error("cannot find the user configuration directory (neither XDG_CONFIG_HOME nor HOME is set)")]
-    NoConfigFolder,
+    NoConfigDir,
     /// The settings file cannot be used.
     #[error(transparent)]
-    File(#[from] FileError),
+    File(#[from] SettingsFileError),
     /// The file has unknown keys, which a daemon rejects.
     #[error("{}", .0.first().map(ToString::to_string).unwrap_or_default())]
     UnknownKeys(Vec<FileWarning>),
@@ -138,37 +138,37 @@ pub enum DaemonSettingsError {
 
 /// The sources of a daemon's settings, kept for reloading on SIGHUP.
 #[derive(Clone, Debug, PartialEq)]
-pub struct DaemonSource {
+pub struct DaemonConfigSources {
     /// The command-line options.
     pub flags: FileSettings,
     /// Whether `-u` was given.
-    pub realm: Realm,
+    pub realm: DaemonScope,
     /// The process environment.
     pub environment: Environment,
 }
 
-impl DaemonSource {
+impl DaemonConfigSources {
     /// Loads the current settings. The precedence is command line, environment, file, defaults.
     pub fn read(&self) -> Result<DaemonSettings, DaemonSettingsError> {
         let paths = self.paths()?;
-        let (file, unknown) = FileSettings::read(&paths.settings)?;
-        self.settle(paths, file, unknown)
+        let (file, unknown_keys) = FileSettings::read(&paths.settings)?;
+        self.merge(paths, file, unknown_keys)
     }
 
     /// The default paths of the daemon's files.
     pub fn paths(&self) -> Result<DaemonPaths, DaemonSettingsError> {
-        DaemonPaths::of(self.realm, &self.environment).ok_or(DaemonSettingsError::NoConfigFolder)
+        DaemonPaths::for_scope(self.realm, &self.environment).ok_or(DaemonSettingsError::NoConfigDir)
     }
 
     /// Merges the settings, given the file's contents and its unknown keys.
-    pub fn settle(
+    pub fn merge(
         &self,
         paths: DaemonPaths,
         file: FileSettings,
-        unknown: Vec<FileWarning>,
+        unknown_keys: Vec<FileWarning>,
     ) -> Result<DaemonSettings, DaemonSettingsError> {
-        if !unknown.is_empty() {
-            return Err(DaemonSettingsError::UnknownKeys(unknown));
+        if !unknown_keys.is_empty() {
+            return Err(DaemonSettingsError::UnknownKeys(unknown_keys));
         }
         let environment = self.environment_layer()?;
         let FileSettings { gossip, host, client, sense, history, log, warnings, .. } =
@@ -194,9 +194,9 @@ impl DaemonSource {
             legacy_port: client.legacy_port,
             interval: gossip.interval.unwrap_or(Interval::DEFAULT),
             collector: host.collector.unwrap_or(false),
-            machines: FileSource::of(gossip.machines, paths.machines),
-            valid_ips: FileSource::of(gossip.valid_ips, paths.valid_ips),
-            key: FileSource::of(gossip.key_file, paths.key),
+            seeds: FileSource::new(gossip.machines, paths.seeds),
+            valid_ips: FileSource::new(gossip.valid_ips, paths.valid_ips),
+            key: FileSource::new(gossip.key_file, paths.key),
             require_key: gossip.require_key.unwrap_or(false),
             authentic: gossip.authentic.unwrap_or(true),
             discovery: gossip.discovery.unwrap_or(true),
@@ -205,19 +205,25 @@ impl DaemonSource {
             name: host.name,
             advertise,
             interface,
-            address_is_typed: flags.advertise.is_some() || flags.interface.is_some(),
+            is_address_from_flags: flags.advertise.is_some() || flags.interface.is_some(),
             cores: host.cores.map(|Count(cores)| cores),
             memory: host.memory.and_then(|MemorySize(bytes)| u32::try_from(bytes >> 20).ok()).filter(|mib| *mib > 0),
             labels,
-            people: PeopleSettings {
-                are_shared: host.share_presence.unwrap_or(true),
-                are_named: host.share_users.unwrap_or(false),
-                console: host.console.map(|ConsoleWish(policy)| policy).unwrap_or_default(),
+            users: UserSharingSettings {
+                share_count: host.share_presence.unwrap_or(true),
+                share_names: host.share_users.unwrap_or(false),
+                console: host.console.map(|ConsoleSetting(policy)| policy).unwrap_or_default(),
             },
             history_hours: history.hours.map_or(HistoryHours::MAX, |HistoryHours(hours)| hours),
-            history_has_people: history.people.unwrap_or(false),
-            has_checks: sense.checks.as_ref().is_some_and(CheckWishes::are_some),
-            folders: sense.paths.unwrap_or_default().0.into_iter().map(|(name, path)| (name.into(), path)).collect(),
+            history_records_users: history.people.unwrap_or(false),
+            has_checks: sense.checks.as_ref().is_some_and(EnabledChecks::is_any_enabled),
+            monitored_dirs: sense
+                .paths
+                .unwrap_or_default()
+                .0
+                .into_iter()
+                .map(|(name, path)| (name.into(), path))
+                .collect(),
             log: log.unwrap_or_default(),
             warnings,
         })
@@ -225,8 +231,8 @@ impl DaemonSource {
 
     fn environment_layer(&self) -> Result<FileSettings, DaemonSettingsError> {
         let log = self.environment.log.as_deref().map(OsStr::to_string_lossy);
-        let wrong = |error| DaemonSettingsError::Variable { name: "PEERMON_LOG", error };
-        let log = log.map(|text| text.parse()).transpose().map_err(wrong)?;
+        let variable_error = |error| DaemonSettingsError::Variable { name: "PEERMON_LOG", error };
+        let log = log.map(|text| text.parse()).transpose().map_err(variable_error)?;
         Ok(FileSettings { log, ..FileSettings::default() })
     }
 }
@@ -237,31 +243,31 @@ mod tests {
 
     use super::*;
 
-    fn source(file: &str, flags: FileSettings) -> (tempfile::TempDir, DaemonSource) {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("peermon")).unwrap();
-        fs::write(folder.path().join("peermon/peermon.toml"), file).unwrap();
-        let environment = Environment { config_folder: Some(folder.path().into()), ..Environment::default() };
-        (folder, DaemonSource { flags, realm: Realm::User, environment })
+    fn source(file: &str, flags: FileSettings) -> (tempfile::TempDir, DaemonConfigSources) {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("peermon")).unwrap();
+        fs::write(dir.path().join("peermon/peermon.toml"), file).unwrap();
+        let environment = Environment { config_folder: Some(dir.path().into()), ..Environment::default() };
+        (dir, DaemonConfigSources { flags, realm: DaemonScope::User, environment })
     }
 
     #[test]
-    fn a_flag_wins_over_the_file_and_the_file_over_the_default() {
+    fn flag_overrides_file_overrides_default() {
         let mut flags = FileSettings::default();
         flags.gossip.port = Some("1300".parse().unwrap());
-        let (folder, source) = source("[gossip]\nport = 1400\ninterval = 5\nmachines = \"m\"\n", flags);
+        let (dir, source) = source("[gossip]\nport = 1400\ninterval = 5\nmachines = \"m\"\n", flags);
         let settings = source.read().unwrap();
         assert_eq!(settings.port.get(), 1300);
         assert_eq!(settings.interval.get().as_secs(), 5);
-        assert_eq!(settings.machines, FileSource::Named(folder.path().join("peermon/m")));
-        assert_eq!(settings.valid_ips, FileSource::Usual(folder.path().join("peermon/valid_ips.txt")));
+        assert_eq!(settings.seeds, FileSource::Explicit(dir.path().join("peermon/m")));
+        assert_eq!(settings.valid_ips, FileSource::Default(dir.path().join("peermon/valid_ips.txt")));
         assert_eq!(settings.client_port, Port::CLIENT);
         assert!(settings.tcp && !settings.collector && !settings.require_key);
     }
 
     #[test]
-    fn the_environment_says_how_much_to_log_unless_a_flag_does() {
-        let (_folder, mut source) = source("log = \"error\"\n", FileSettings::default());
+    fn log_level_prefers_flag_then_environment() {
+        let (_dir, mut source) = source("log = \"error\"\n", FileSettings::default());
         assert_eq!(source.read().unwrap().log, LogLevel::Error);
         source.environment.log = Some("debug".into());
         assert_eq!(source.read().unwrap().log, LogLevel::Debug);
@@ -272,17 +278,20 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_refused() {
-        let (_folder, source) = source("[gossip]\nprot = 1\n", FileSettings::default());
-        let said = source.read().unwrap_err().to_string();
-        assert!(said.ends_with("peermon.toml:2: unknown key 'prot' in [gossip] (did you mean 'port'?)"), "{said}");
+    fn unknown_key_is_rejected() {
+        let (_dir, source) = source("[gossip]\nprot = 1\n", FileSettings::default());
+        let message = source.read().unwrap_err().to_string();
+        assert!(
+            message.ends_with("peermon.toml:2: unknown key 'prot' in [gossip] (did you mean 'port'?)"),
+            "{message}"
+        );
     }
 
     #[test]
-    fn an_interface_that_is_typed_replaces_an_address_in_the_file() {
+    fn interface_flag_overrides_address_in_file() {
         let mut flags = FileSettings::default();
         flags.host.interface = Some("eth1".into());
-        let (_folder, source) = source("[host]\nadvertise = \"192.0.2.1\"\n", flags);
+        let (_dir, source) = source("[host]\nadvertise = \"192.0.2.1\"\n", flags);
         let settings = source.read().unwrap();
         assert_eq!((settings.advertise, settings.interface.as_deref()), (None, Some("eth1")));
     }

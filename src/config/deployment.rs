@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::paths::{Environment, RuntimeFolders};
+use super::paths::{Environment, RuntimeDirs};
 use super::values::Port;
 use crate::os::process::privileges;
 
@@ -17,7 +17,7 @@ pub const NETWORK_FILE: &str = "network.json";
 pub const RECORD_FILE: &str = "net";
 
 /// The position of the client port among the words of [`RECORD_FILE`].
-const RECORD_CLIENT_PORT: usize = 5;
+const CLIENT_PORT_FIELD: usize = 5;
 
 /// The deployment's directory, which may not exist.
 #[must_use]
@@ -29,9 +29,9 @@ pub fn directory(environment: &Environment) -> Option<PathBuf> {
 #[must_use]
 pub fn client_port(environment: &Environment) -> Option<Port> {
     let directory = directory(environment).filter(|directory| directory.exists())?;
-    let runtime = RuntimeFolders::of(environment, privileges::own_uid()).detached;
-    let recorded = runtime.iter().filter(|runtime| privileges::owns(runtime)).find_map(|runtime| {
-        fs::read_to_string(runtime.join(RECORD_FILE)).ok()?.split_whitespace().nth(RECORD_CLIENT_PORT)?.parse().ok()
+    let runtime = RuntimeDirs::for_user(environment, privileges::current_uid()).detached;
+    let recorded = runtime.iter().filter(|runtime| privileges::is_owned_by_current_user(runtime)).find_map(|runtime| {
+        fs::read_to_string(runtime.join(RECORD_FILE)).ok()?.split_whitespace().nth(CLIENT_PORT_FIELD)?.parse().ok()
     });
     recorded.or_else(|| {
         let mut saved: serde_json::Value =

@@ -6,9 +6,9 @@ use std::str::FromStr;
 
 use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
+use super::closest_match;
 use super::file::FileSettings;
 use super::lines::{FileWarning, toml_error};
-use super::nearest;
 
 /// The name of an existing setting, such as `gossip.interval`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,37 +36,37 @@ impl fmt::Display for SettingName {
 
 /// No setting has that name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("unknown setting '{typed}'{note}")]
+#[error("unknown setting '{input}'{note}")]
 pub struct NoSuchSetting {
-    typed: String,
+    input: String,
     /// A suggestion, in parentheses.
     note: String,
 }
 
 /// Tables whose keys the user chooses.
-const OWN_NAMES: [&str; 3] = ["pool", "sense.checks", "sense.paths"];
+const USER_KEYED_TABLES: [&str; 3] = ["pool", "sense.checks", "sense.paths"];
 
 impl FromStr for SettingName {
     type Err = NoSuchSetting;
 
-    fn from_str(typed: &str) -> Result<Self, NoSuchSetting> {
-        if let Some(found) = Self::all().find(|name| name.to_string().eq_ignore_ascii_case(typed)) {
+    fn from_str(input: &str) -> Result<Self, NoSuchSetting> {
+        if let Some(found) = Self::all().find(|name| name.to_string().eq_ignore_ascii_case(input)) {
             return Ok(found);
         }
         let names: Vec<String> = Self::all().map(|name| name.to_string()).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         // If the table is omitted, suggest a key of that name.
-        let without_table = || Self::all().find(|name| name.key == typed).map(|name| name.to_string());
-        let meant = nearest(typed, &names).map(str::to_owned).or_else(without_table);
-        let is_own = |table: &&&str| typed.strip_prefix(**table).is_some_and(|rest| rest.starts_with('.'));
-        let note = match (OWN_NAMES.iter().find(is_own), meant) {
+        let without_table = || Self::all().find(|name| name.key == input).map(|name| name.to_string());
+        let suggestion = closest_match(input, &names).map(str::to_owned).or_else(without_table);
+        let is_in_table = |table: &&&str| input.strip_prefix(**table).is_some_and(|rest| rest.starts_with('.'));
+        let note = match (USER_KEYED_TABLES.iter().find(is_in_table), suggestion) {
             (Some(table), _) => {
                 format!(": entries of [{table}] can only be changed by editing the file")
             }
             (None, Some(name)) => format!(" (did you mean '{name}'?)"),
             (None, None) => String::new(),
         };
-        Err(NoSuchSetting { typed: typed.escape_debug().to_string(), note })
+        Err(NoSuchSetting { input: input.escape_debug().to_string(), note })
     }
 }
 
@@ -81,28 +81,28 @@ pub fn get(path: &Path, text: &str, name: SettingName) -> Result<Vec<String>, Fi
     let value = table.and_then(|table| table.get(name.key)).and_then(Item::as_value);
     Ok(match value {
         None => Vec::new(),
-        Some(Value::Array(list)) => list.iter().map(plain).collect(),
-        Some(value) => vec![plain(value)],
+        Some(Value::Array(list)) => list.iter().map(format_plain).collect(),
+        Some(value) => vec![format_plain(value)],
     })
 }
 
 /// Returns `text` with setting `name` replaced or added to its table. Fails if a daemon would reject the result.
 pub fn set(path: &Path, text: &str, name: SettingName, values: &[String]) -> Result<String, FileWarning> {
     let document = parse(path, text)?;
-    let mut refused = None;
-    for value in ways_to_write(values) {
-        let text = with(document.clone(), name, value);
+    let mut first_error = None;
+    for value in candidate_values(values) {
+        let text = render_with_value(document.clone(), name, value);
         match FileSettings::parse(path, &text) {
-            Ok((settings, unknown)) => {
+            Ok((settings, unknown_keys)) => {
                 // A doubtful value is tolerated in an existing file, but is never written to one.
-                let doubtful =
-                    settings.warnings.into_iter().filter(|found| found.what.starts_with(&format!("{name}:")));
-                return unknown.into_iter().chain(doubtful).next().map_or(Ok(text), Err);
+                let value_warnings =
+                    settings.warnings.into_iter().filter(|warning| warning.message.starts_with(&format!("{name}:")));
+                return unknown_keys.into_iter().chain(value_warnings).next().map_or(Ok(text), Err);
             }
-            Err(finding) => refused = refused.or(Some(finding)),
+            Err(warning) => first_error = first_error.or(Some(warning)),
         }
     }
-    Err(refused.expect("there is at least one candidate value"))
+    Err(first_error.expect("there is at least one candidate value"))
 }
 
 fn parse(path: &Path, text: &str) -> Result<DocumentMut, FileWarning> {
@@ -110,13 +110,13 @@ fn parse(path: &Path, text: &str) -> Result<DocumentMut, FileWarning> {
 }
 
 /// Formats a value as a user would type it, without quotes.
-fn plain(value: &Value) -> String {
+fn format_plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.clone().decorated("", "").to_string(), str::to_owned)
 }
 
 /// The possible readings of the input: a TOML number, boolean or list, then a string, then a one-element list. The
 /// first that the setting accepts is used.
-fn ways_to_write(values: &[String]) -> Vec<Value> {
+fn candidate_values(values: &[String]) -> Vec<Value> {
     let list = Value::Array(values.iter().collect::<Array>());
     match values {
         [value] => value.parse().ok().into_iter().chain([value.into(), list]).collect(),
@@ -124,7 +124,7 @@ fn ways_to_write(values: &[String]) -> Vec<Value> {
     }
 }
 
-fn with(mut document: DocumentMut, name: SettingName, mut value: Value) -> String {
+fn render_with_value(mut document: DocumentMut, name: SettingName, mut value: Value) -> String {
     let table: &mut dyn toml_edit::TableLike = match name.table {
         "" => document.as_table_mut(),
         table => {
@@ -155,15 +155,15 @@ mod tests {
     fn check_set(before: &str, name: &str, values: &[&str], after: &str) {
         let values: Vec<String> = values.iter().map(|value| (*value).to_owned()).collect();
         let path = Path::new("peermon.toml");
-        let text = set(path, before, name.parse().unwrap(), &values).map_err(|finding| finding.to_string());
-        assert_eq!(text.as_deref().unwrap_or_else(|said| said), after, "{before:?} with {name} {values:?}");
+        let text = set(path, before, name.parse().unwrap(), &values).map_err(|warning| warning.to_string());
+        assert_eq!(text.as_deref().unwrap_or_else(|message| message), after, "{before:?} with {name} {values:?}");
         if text.is_ok() {
             assert_eq!(get(path, after, name.parse().unwrap()).unwrap(), values);
         }
     }
 
     #[test]
-    fn a_value_takes_the_place_of_the_old_one_and_all_else_stays() {
+    fn set_preserves_comments_and_layout() {
         let text = "# ours\nlog = 'warn'\n\n[ gossip ] # all\n# port = 1288\ninterval=5 # slow\n\n[host]\n";
         check_set(text, "gossip.interval", &["7"], &text.replace("=5 #", "=7 #"));
         check_set(text, "log", &["info"], &text.replace("'warn'", "\"info\""));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_written_as_the_setting_wants_it() {
+    fn set_uses_the_toml_type_of_the_setting() {
         check_set("", "host.name", &["7"], "[host]\nname = 7\n");
         check_set("", "host.interface", &["7"], "[host]\ninterface = \"7\"\n");
         check_set("", "host.labels", &["rack=7"], "[host]\nlabels = [\"rack=7\"]\n");
@@ -183,12 +183,12 @@ mod tests {
     }
 
     #[test]
-    fn what_a_daemon_would_refuse_is_refused_with_its_line() {
+    fn set_rejects_invalid_result_with_line_number() {
         check_set("\n[gossip]\n", "gossip.port", &["70000"], "peermon.toml:3: '70000' is not a port (1 to 65534)");
-        let two = "peermon.toml:2: invalid type: sequence, expected a number or a string";
-        check_set("[gossip]\n", "gossip.port", &["1", "2"], two);
-        let prot = "peermon.toml:2: unknown key 'prot' in [gossip] (did you mean 'port'?)";
-        check_set("[gossip]\nprot = 1\n", "gossip.port", &["1288"], prot);
+        let sequence_error = "peermon.toml:2: invalid type: sequence, expected a number or a string";
+        check_set("[gossip]\n", "gossip.port", &["1", "2"], sequence_error);
+        let unknown_key_error = "peermon.toml:2: unknown key 'prot' in [gossip] (did you mean 'port'?)";
+        check_set("[gossip]\nprot = 1\n", "gossip.port", &["1288"], unknown_key_error);
         check_set(
             "gossip = 1\n",
             "gossip.port",
@@ -200,13 +200,13 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_no_setting_has_is_answered_with_the_nearest_one() {
-        for (typed, said) in [
+    fn unknown_setting_suggests_nearest_name() {
+        for (input, expected) in [
             ("gossip.intervall", "unknown setting 'gossip.intervall' (did you mean 'gossip.interval'?)"),
             ("interval", "unknown setting 'interval' (did you mean 'gossip.interval'?)"),
             ("x", "unknown setting 'x'"),
         ] {
-            assert_eq!(typed.parse::<SettingName>().unwrap_err().to_string(), said);
+            assert_eq!(input.parse::<SettingName>().unwrap_err().to_string(), expected);
         }
     }
 }

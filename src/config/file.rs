@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use toml::de::DeTable;
 
-use super::client::Place;
-use super::lines::{FileWarning, TextSource, WARNINGS_MAX, line_of, read_text, toml_error};
+use super::client::DaemonLocation;
+use super::closest_match;
+use super::lines::{AllowedFiles, FileWarning, WARNINGS_MAX, line_number, read_text, toml_error};
 use super::name_pattern::NamePattern;
-use super::nearest;
 use super::policy_name::PolicyName;
 use super::pools::Pools;
-use super::sense::{ConsoleWish, HistorySettings, Sense};
+use super::sense::{ConsoleSetting, HistorySettings, Sense};
 use super::values::{
-    Count, Delta, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Percent, Port, Seconds, Ttl, WaitTime,
-    host_lists, lenient_size, parsed, parsed_list,
+    CostDelta, Count, Interval, LogLevel, MaxDatagram, MemorySize, NetworkName, Percent, Port, Seconds, Ttl, WaitTime,
+    deserialize_host_lists, deserialize_lenient_size, deserialize_parsed, deserialize_parsed_list,
 };
 use crate::model::parse::{excerpt, size};
 use crate::model::{HostName, Label};
@@ -24,11 +24,11 @@ use crate::scheduler::placement::{Filter, HostPattern};
 
 /// Defines one table of the file. Every key is optional and is named only once, here.
 macro_rules! table {
-    ($(#[$about:meta])* $table:ident { $($(#[$about_key:meta])* $key:ident: $type:ty,)* }) => {
-        $(#[$about])*
+    ($(#[$attribute:meta])* $table:ident { $($(#[$key_attribute:meta])* $key:ident: $type:ty,)* }) => {
+        $(#[$attribute])*
         #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
         #[serde(default)]
-        pub struct $table { $($(#[$about_key])* pub $key: Option<$type>,)* }
+        pub struct $table { $($(#[$key_attribute])* pub $key: Option<$type>,)* }
 
         impl $table {
             pub(super) const KEYS: &[&str] = &[$(stringify!($key)),*];
@@ -46,10 +46,10 @@ table! {
     /// `[gossip]`: communication between daemons.
     Gossip {
         /// The UDP port. The next port is used too.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         port: Port,
         /// The report interval T.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         interval: Interval,
         /// The list of seed hosts.
         machines: PathBuf,
@@ -58,10 +58,10 @@ table! {
         /// The cluster key file.
         key_file: PathBuf,
         /// The network's name.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         network: NetworkName,
         /// Largest UDP payload.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         max_datagram: MaxDatagram,
         /// Whether to refuse to start without a key.
         require_key: bool,
@@ -78,25 +78,25 @@ table! {
         /// Whether the host only collects metrics and accepts no work.
         collector: bool,
         /// The name to advertise instead of the host name.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         name: HostName,
         /// The address to advertise.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         advertise: IpAddr,
         /// The interface whose address is advertised.
         interface: String,
         /// Overrides the detected number of CPUs.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         cores: Count,
         /// Overrides the detected total memory.
-        #[serde(deserialize_with = "lenient_size")]
+        #[serde(deserialize_with = "deserialize_lenient_size")]
         memory: MemorySize,
         /// Labels of the form `KEY=VALUE`.
-        #[serde(deserialize_with = "parsed_list")]
+        #[serde(deserialize_with = "deserialize_parsed_list")]
         labels: Vec<Label>,
         /// How the host is treated while its console is in use.
-        #[serde(deserialize_with = "parsed")]
-        console: ConsoleWish,
+        #[serde(deserialize_with = "deserialize_parsed")]
+        console: ConsoleSetting,
         /// Whether user presence is published.
         share_presence: bool,
         /// Whether user names are published.
@@ -108,16 +108,16 @@ table! {
     /// `[client]`: how local clients reach the daemon.
     Client {
         /// The client port, which identifies the network on this host.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         port: Port,
         /// Whether the daemon listens on loopback TCP too.
         tcp: bool,
         /// The port for PeerMon 1.1 clients.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         legacy_port: Port,
         /// An explicit daemon address: a socket path or `HOST:PORT`.
-        #[serde(deserialize_with = "parsed")]
-        socket: Place,
+        #[serde(deserialize_with = "deserialize_parsed")]
+        socket: DaemonLocation,
     }
 }
 
@@ -125,19 +125,19 @@ table! {
     /// `[choose]`: how hosts are ranked.
     Choose {
         /// The policy's name.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         policy: PolicyName,
         /// Costs within this difference are tied.
-        #[serde(deserialize_with = "parsed")]
-        cpu_delta: Delta,
+        #[serde(deserialize_with = "deserialize_parsed")]
+        cpu_delta: CostDelta,
         /// Memory sizes within this difference are tied.
-        #[serde(deserialize_with = "lenient_size")]
+        #[serde(deserialize_with = "deserialize_lenient_size")]
         mem_delta: MemorySize,
         /// Hosts with older metrics are excluded.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         max_age: Seconds,
         /// Hosts to exclude.
-        #[serde(deserialize_with = "host_lists")]
+        #[serde(deserialize_with = "deserialize_host_lists")]
         exclude: Vec<HostPattern>,
     }
 }
@@ -150,15 +150,15 @@ table! {
         /// Whether to probe a candidate's ssh port first.
         probe: bool,
         /// The number of hosts to try.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         tries: Count,
         /// The trusted host names. Other hosts are skipped.
-        #[serde(deserialize_with = "parsed_list")]
+        #[serde(deserialize_with = "deserialize_parsed_list")]
         names: Vec<NamePattern>,
         /// Whether to prefer the user's usual host.
         sticky: bool,
         /// Releases the GPU reservation of a login or of background processes after the GPUs have been idle this long.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         gpu_idle_timeout: WaitTime,
     }
 }
@@ -179,20 +179,20 @@ table! {
         /// The name in it.
         name: String,
         /// The number of hosts.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         count: Count,
         /// Time to live, in seconds.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         ttl: Ttl,
         /// The server that receives updates.
         server: String,
         /// The TSIG key file.
         key_file: PathBuf,
         /// How much better a host must be to replace a published one.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         hysteresis: Percent,
         /// The minimum number of eligible hosts for an update.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         min: Count,
     }
 }
@@ -222,7 +222,7 @@ pub struct FileSettings {
     /// The `[pool.NAME]` tables.
     pub pool: Pools,
     /// The daemon's log level.
-    #[serde(deserialize_with = "parsed")]
+    #[serde(deserialize_with = "deserialize_parsed")]
     pub log: Option<LogLevel>,
     /// Values that are almost certainly mistakes. They are not errors, because earlier releases accepted them.
     #[serde(skip)]
@@ -243,14 +243,14 @@ const TABLES: &[(&str, &[&str])] = &[
 ];
 
 /// Its sub-tables have user-defined names. Their keys are validated during parsing.
-const POOLS: &str = "pool";
+const POOL_TABLE: &str = "pool";
 
 /// The top-level keys.
 const ROOT_KEYS: &[&str] = &["log"];
 
 /// Why a settings file cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub enum SettingsFileError {
     /// The file exists but cannot be read.
     #[error("cannot read {}: {error}", .path.display())]
     Unreadable {
@@ -261,33 +261,35 @@ pub enum FileError {
     },
     /// The file is not valid TOML, or a value is out of range.
     #[error("{0}")]
-    Wrong(FileWarning),
+    Invalid(FileWarning),
 }
 
 impl FileSettings {
     /// Reads the settings at `path` and returns them with the unknown keys, which are errors for a daemon and warnings
     /// for a client. A missing file counts as empty. Relative paths are resolved against the file's directory.
-    pub fn read(path: &Path) -> Result<(Self, Vec<FileWarning>), FileError> {
-        match read_text(path, TextSource::Anything) {
+    pub fn read(path: &Path) -> Result<(Self, Vec<FileWarning>), SettingsFileError> {
+        match read_text(path, AllowedFiles::Any) {
             Ok(text) => {
-                let (mut settings, findings) = Self::parse(path, &text).map_err(FileError::Wrong)?;
+                let (mut settings, unknown) = Self::parse(path, &text).map_err(SettingsFileError::Invalid)?;
                 settings.resolve_paths(path.parent().unwrap_or(Path::new("/")));
-                Ok((settings, findings))
+                Ok((settings, unknown))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok((Self::default(), Vec::new())),
-            Err(error) => Err(FileError::Unreadable { path: path.into(), error }),
+            Err(error) => Err(SettingsFileError::Unreadable { path: path.into(), error }),
         }
     }
 
     /// Parses `text`, the contents of the file at `path`, and returns the settings and the unknown keys.
     pub fn parse(path: &Path, text: &str) -> Result<(Self, Vec<FileWarning>), FileWarning> {
-        let finding = |offset, what: String| FileWarning { file: path.into(), line: line_of(text, offset), what };
-        let wrong = |error: toml::de::Error| toml_error(path, text, error.span(), error.message());
-        let mut settings: Self = toml::from_str(text).map_err(wrong)?;
-        let root = DeTable::parse(text).map_err(wrong)?.into_inner();
-        let locate =
-            |found: Vec<(usize, String)>| found.into_iter().map(|(offset, what)| finding(offset, what)).collect();
-        settings.warnings = locate(doubtful_values(&root, &settings));
+        let warning_at =
+            |offset, message: String| FileWarning { file: path.into(), line: line_number(text, offset), message };
+        let to_warning = |error: toml::de::Error| toml_error(path, text, error.span(), error.message());
+        let mut settings: Self = toml::from_str(text).map_err(to_warning)?;
+        let root = DeTable::parse(text).map_err(to_warning)?.into_inner();
+        let locate = |problems: Vec<(usize, String)>| {
+            problems.into_iter().map(|(offset, message)| warning_at(offset, message)).collect()
+        };
+        settings.warnings = locate(suspicious_values(&root, &settings));
         Ok((settings, locate(unknown_keys(&root))))
     }
 
@@ -316,19 +318,19 @@ impl FileSettings {
         in_tables.chain(ROOT_KEYS.iter().map(|key| ("", *key)))
     }
 
-    fn resolve_paths(&mut self, folder: &Path) {
+    fn resolve_paths(&mut self, dir: &Path) {
         let Self { gossip, dns, client, .. } = self;
-        if let Some(Place::Socket(path)) = &mut client.socket {
-            *path = folder.join(&path);
+        if let Some(DaemonLocation::Socket(path)) = &mut client.socket {
+            *path = dir.join(&path);
         }
         for path in [&mut gossip.machines, &mut gossip.valid_ips, &mut gossip.key_file, &mut dns.key_file] {
-            *path = path.take().map(|path| folder.join(path));
+            *path = path.take().map(|path| dir.join(path));
         }
     }
 }
 
 /// Sizes without a unit and pools with invalid values, as byte offsets and messages.
-fn doubtful_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(usize, String)> {
+fn suspicious_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(usize, String)> {
     let entry = |table: &str, key: &str| root.get(table)?.get_ref().get(key);
     let sizes = [("host", "memory", settings.host.memory), ("choose", "mem_delta", settings.choose.mem_delta)];
     let sizes = sizes.into_iter().filter_map(|(table, key, parsed)| {
@@ -343,7 +345,7 @@ fn doubtful_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(usize, S
     });
     let pools = settings.pool.0.iter().filter_map(|(name, filter)| {
         let error = filter.text().parse::<Filter>().err()?;
-        let offset = entry(POOLS, name)?.get_ref().get("where")?.span().start;
+        let offset = entry(POOL_TABLE, name)?.get_ref().get("where")?.span().start;
         Some((offset, format!("pool {}: {}", excerpt(name), error.message())))
     });
     sizes.chain(pools).take(WARNINGS_MAX).collect()
@@ -352,35 +354,36 @@ fn doubtful_values(root: &DeTable<'_>, settings: &FileSettings) -> Vec<(usize, S
 /// Unknown tables and keys, as byte offsets and messages.
 fn unknown_keys(root: &DeTable<'_>) -> Vec<(usize, String)> {
     let mut unknown = Vec::new();
-    let mut find = |offset: usize, what: String, known: &[&str], key: &str| {
+    let mut report = |offset: usize, message: String, known_keys: &[&str], key: &str| {
         if unknown.len() == WARNINGS_MAX {
             return;
         }
-        let meant = nearest(&excerpt(key), known).map_or(String::new(), |name| format!(" (did you mean '{name}'?)"));
-        unknown.push((offset, format!("{what}{meant}")));
+        let suggestion =
+            closest_match(&excerpt(key), known_keys).map_or(String::new(), |name| format!(" (did you mean '{name}'?)"));
+        unknown.push((offset, format!("{message}{suggestion}")));
     };
     let table_names: Vec<&str> = TABLES.iter().map(|(name, _)| *name).collect();
     for (key, value) in root {
         let name = key.get_ref().as_ref();
-        if name == POOLS {
+        if name == POOL_TABLE {
             continue;
         }
-        let known = TABLES.iter().find(|(table, _)| *table == name).map(|(_, keys)| *keys);
-        match (known, value.get_ref().as_table()) {
-            (Some(known), Some(table)) => {
+        let known_keys = TABLES.iter().find(|(table, _)| *table == name).map(|(_, keys)| *keys);
+        match (known_keys, value.get_ref().as_table()) {
+            (Some(known_keys), Some(table)) => {
                 for key in table.keys() {
-                    let inner = key.get_ref().as_ref();
-                    if !known.contains(&inner) {
-                        let what = format!("unknown key '{}' in [{name}]", excerpt(inner));
-                        find(key.span().start, what, known, inner);
+                    let key_name = key.get_ref().as_ref();
+                    if !known_keys.contains(&key_name) {
+                        let message = format!("unknown key '{}' in [{name}]", excerpt(key_name));
+                        report(key.span().start, message, known_keys, key_name);
                     }
                 }
             }
             (None, Some(_)) => {
-                find(key.span().start, format!("unknown table [{}]", excerpt(name)), &table_names, name);
+                report(key.span().start, format!("unknown table [{}]", excerpt(name)), &table_names, name);
             }
             (_, None) if !ROOT_KEYS.contains(&name) => {
-                find(key.span().start, format!("unknown key '{}'", excerpt(name)), ROOT_KEYS, name);
+                report(key.span().start, format!("unknown key '{}'", excerpt(name)), ROOT_KEYS, name);
             }
             (_, None) => {}
         }
@@ -400,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_of_the_settings_table_is_taken() {
+    fn parses_every_known_key() {
         let text = r#"
             log = "debug"
             [gossip]
@@ -464,8 +467,8 @@ mod tests {
             hysteresis = 15
             min = 1
         "#;
-        let (settings, findings) = parse(text).unwrap();
-        assert_eq!(findings, []);
+        let (settings, unknown) = parse(text).unwrap();
+        assert_eq!(unknown, []);
         assert_eq!(settings.gossip.interval.unwrap().get(), Duration::from_millis(500));
         assert_eq!(settings.host.labels, Some(vec!["rack=7".parse().unwrap()]));
         assert_eq!((settings.host.cores, settings.host.memory), (Some(Count(4)), Some(MemorySize(16 << 30))));
@@ -476,12 +479,12 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_found_with_its_line_and_the_nearest_name() {
-        let (settings, findings) = parse("[gossip]\nport = 1300\nintervall = 5\n\n[hots]\n[zzz]\n").unwrap();
+    fn unknown_key_is_reported_with_line_and_suggestion() {
+        let (settings, unknown) = parse("[gossip]\nport = 1300\nintervall = 5\n\n[hots]\n[zzz]\n").unwrap();
         assert_eq!(settings.gossip.port.unwrap().get(), 1300);
-        let said: Vec<String> = findings.iter().map(ToString::to_string).collect();
+        let messages: Vec<String> = unknown.iter().map(ToString::to_string).collect();
         assert_eq!(
-            said,
+            messages,
             [
                 "peermon.toml:3: unknown key 'intervall' in [gossip] (did you mean 'interval'?)",
                 "peermon.toml:5: unknown table [hots] (did you mean 'host'?)",
@@ -491,8 +494,8 @@ mod tests {
     }
 
     #[test]
-    fn a_value_out_of_range_is_refused_with_its_line_in_the_words_of_the_flag() {
-        for (text, said) in [
+    fn invalid_value_is_rejected_with_line_number() {
+        for (text, expected) in [
             ("[gossip]\nport = 70000\n", "peermon.toml:2: '70000' is not a port (1 to 65534)"),
             ("[gossip]\n\ninterval = \"x\"\n", "peermon.toml:3: 'x' is not an interval"),
             ("log = 7", "peermon.toml:1: '7' is not a log level"),
@@ -502,26 +505,26 @@ mod tests {
             ("[host]\ncollector = 1\n", "peermon.toml:2: invalid type"),
             ("[gossip\n", "peermon.toml:1: "),
         ] {
-            let finding = parse(text).expect_err(text).to_string();
-            assert!(finding.starts_with(said) && !finding.contains('\n'), "{finding}");
+            let message = parse(text).expect_err(text).to_string();
+            assert!(message.starts_with(expected) && !message.contains('\n'), "{message}");
         }
     }
 
     #[test]
-    fn relative_paths_begin_at_the_folder_of_the_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("peermon.toml");
+    fn relative_paths_resolve_against_file_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("peermon.toml");
         std::fs::write(&path, "[gossip]\nmachines = \"m.txt\"\nkey_file = \"/k\"\n[client]\nsocket = \"s\"\n").unwrap();
         let (settings, _) = FileSettings::read(&path).unwrap();
-        assert_eq!(settings.gossip.machines, Some(folder.path().join("m.txt")));
+        assert_eq!(settings.gossip.machines, Some(dir.path().join("m.txt")));
         assert_eq!(settings.gossip.key_file, Some("/k".into()));
-        assert_eq!(settings.client.socket, Some(Place::Socket(folder.path().join("s"))));
+        assert_eq!(settings.client.socket, Some(DaemonLocation::Socket(dir.path().join("s"))));
     }
 
     #[test]
-    fn a_missing_file_says_nothing_and_an_unreadable_one_is_an_error() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(FileSettings::read(&folder.path().join("none.toml")).unwrap(), Default::default());
-        assert!(matches!(FileSettings::read(folder.path()), Err(FileError::Unreadable { .. })));
+    fn missing_file_is_empty_and_unreadable_file_fails() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(FileSettings::read(&dir.path().join("none.toml")).unwrap(), Default::default());
+        assert!(matches!(FileSettings::read(dir.path()), Err(SettingsFileError::Unreadable { .. })));
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 pub(super) use crate::model::parse::text::content_lines;
-pub(super) use crate::os::fs::text_file::{TextSource, read_text};
+pub(super) use crate::os::fs::text_file::{AllowedFiles, read_text};
 
 /// The most problems reported for one file. With more than this, it is probably the wrong file.
 pub(super) const WARNINGS_MAX: usize = 50;
@@ -18,12 +18,12 @@ pub struct FileWarning {
     /// The line number, from 1.
     pub line: usize,
     /// The problem and its consequence.
-    pub what: String,
+    pub message: String,
 }
 
 impl fmt::Display for FileWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: {}", self.file.display(), self.line, self.what)
+        write!(f, "{}:{}: {}", self.file.display(), self.line, self.message)
     }
 }
 
@@ -38,17 +38,17 @@ const LOOKALIKES: [(&str, &str); 2] = [
 
 /// Locates an error of the TOML parser, and points out a character that is likely to have caused it.
 pub(super) fn toml_error(path: &Path, text: &str, span: Option<Range<usize>>, message: &str) -> FileWarning {
-    let line = line_of(text, span.map_or(0, |span| span.start));
-    let mut what: String = message.replace('\n', ", ").chars().take(MESSAGE_MAX).collect();
+    let line = line_number(text, span.map_or(0, |span| span.start));
+    let mut description: String = message.replace('\n', ", ").chars().take(MESSAGE_MAX).collect();
     let mut code = text.lines().nth(line - 1).unwrap_or("").chars().take_while(|char| *char != '#');
-    what.extend(code.find_map(|char| {
+    description.extend(code.find_map(|char| {
         let (_, name) = LOOKALIKES.iter().find(|(chars, _)| chars.contains(char))?;
         Some(format!(" (the line contains {name}, U+{:04X})", u32::from(char)))
     }));
-    FileWarning { file: path.into(), line, what }
+    FileWarning { file: path.into(), line, message: description }
 }
 
 /// The number, from 1, of the line that contains byte `offset`.
-pub(super) fn line_of(text: &str, offset: usize) -> usize {
+pub(super) fn line_number(text: &str, offset: usize) -> usize {
     1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
 }

@@ -24,9 +24,9 @@ pub mod ssh_hosts;
 pub mod valid_ips;
 pub mod values;
 
-pub use crate::os::fs::text_file::{NoFile, TEXT_FILE_MAX, TextSource};
-pub use daemon::{DaemonSettings, DaemonSource, FileSource};
+pub use crate::os::fs::text_file::{AllowedFiles, NotRegularFile, TEXT_FILE_MAX};
+pub use daemon::{DaemonConfigSources, DaemonSettings, FileSource};
 pub use file::FileSettings;
 pub use lines::FileWarning;
-pub use nearest::nearest;
+pub use nearest::closest_match;
 pub use paths::Environment;

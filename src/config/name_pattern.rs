@@ -16,7 +16,7 @@ pub struct NamePattern(Pattern);
 impl NamePattern {
     /// Whether `name` matches.
     #[must_use]
-    pub fn fits(&self, name: &HostName) -> bool {
+    pub fn matches(&self, name: &HostName) -> bool {
         self.0.matches(name.as_str())
     }
 }
@@ -26,10 +26,10 @@ impl FromStr for NamePattern {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         // Commas and negation are only meaningful inside brackets.
-        let mut outside = text.split(['[', ']']).step_by(2).flat_map(str::bytes);
-        let is_valid = outside.all(|byte| byte.is_ascii_alphanumeric() || b"-_.*?".contains(&byte));
+        let mut outside_brackets = text.split(['[', ']']).step_by(2).flat_map(str::bytes);
+        let is_valid = outside_brackets.all(|byte| byte.is_ascii_alphanumeric() || b"-_.*?".contains(&byte));
         if text.is_empty() || text.len() > LENGTH_MAX || !is_valid {
-            return Err(ValueError::of(text, "a host name pattern (such as node* or gpu[1-8])"));
+            return Err(ValueError::expected(text, "a host name pattern (such as node* or gpu[1-8])"));
         }
         text.parse().map(Self)
     }
@@ -40,8 +40,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_fits_whole_names_as_ssh_config_has_it() {
-        for (pattern, name, fits) in [
+    fn matches_whole_names_like_ssh_config() {
+        for (pattern, name, expected) in [
             ("node*", "node1", true),
             ("node*", "NODE1.lab.test", true),
             ("node*", "node", true),
@@ -57,12 +57,12 @@ mod tests {
             ("gpu[1-12]", "gpu10", true),
         ] {
             let pattern: NamePattern = pattern.parse().unwrap();
-            assert_eq!(pattern.fits(&name.parse().unwrap()), fits, "{pattern:?} {name}");
+            assert_eq!(pattern.matches(&name.parse().unwrap()), expected, "{pattern:?} {name}");
         }
     }
 
     #[test]
-    fn what_no_name_can_fit_is_no_pattern() {
+    fn rejects_patterns_that_cannot_match_a_name() {
         for text in ["", "a b", "!node1", "node[1-9", "n\u{f6}de", "a,b", &"a".repeat(254)] {
             assert!(text.parse::<NamePattern>().is_err(), "{text}");
         }

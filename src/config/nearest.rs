@@ -1,20 +1,20 @@
 //! Suggests the closest match for a misspelt name.
 
 /// The maximum edit distance of a suggestion. Beyond two edits it is a different word.
-const SLIPS_MAX: usize = 2;
+const EDIT_DISTANCE_MAX: usize = 2;
 
-/// The entry of `names` that `typed` most likely misspells. Letter case and `-` for `_` do not count as edits, and a
+/// The entry of `names` that `input` most likely misspells. Letter case and `-` for `_` do not count as edits, and a
 /// short word must keep more than half of its letters.
 #[must_use]
-pub fn nearest<'a>(typed: &str, names: &[&'a str]) -> Option<&'a str> {
-    let plain = |text: &str| text.to_lowercase().replace('-', "_");
-    let typed = plain(typed);
-    let slips_max = SLIPS_MAX.min(typed.chars().count() / 2);
+pub fn closest_match<'a>(input: &str, names: &[&'a str]) -> Option<&'a str> {
+    let normalize = |text: &str| text.to_lowercase().replace('-', "_");
+    let input = normalize(input);
+    let distance_max = EDIT_DISTANCE_MAX.min(input.chars().count() / 2);
     names
         .iter()
-        .map(|name| (strsim::osa_distance(&typed, &plain(name)), *name))
-        .filter(|(slips, _)| *slips <= slips_max)
-        .min_by_key(|(slips, _)| *slips)
+        .map(|name| (strsim::osa_distance(&input, &normalize(name)), *name))
+        .filter(|(distance, _)| *distance <= distance_max)
+        .min_by_key(|(distance, _)| *distance)
         .map(|(_, name)| name)
 }
 
@@ -23,9 +23,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misspelt_name_is_recognised_and_another_word_is_not() {
+    fn suggests_only_close_matches() {
         let names = ["interval", "machines", "max_datagram", "port"];
-        for (typed, meant) in [
+        for (input, expected) in [
             ("intervall", Some("interval")),
             ("Interval", Some("interval")),
             ("max-datagram", Some("max_datagram")),
@@ -33,7 +33,7 @@ mod tests {
             ("x", None),
             ("seeds", None),
         ] {
-            assert_eq!(nearest(typed, &names), meant, "{typed}");
+            assert_eq!(closest_match(input, &names), expected, "{input}");
         }
     }
 }

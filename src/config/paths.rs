@@ -12,13 +12,13 @@ use super::values::Port;
 use crate::model::HostName;
 
 /// The system configuration directory, unless `PEERMON_CONFIG_DIR` overrides it.
-pub const SYSTEM_CONFIG_FOLDER: &str = "/etc/peermon";
+pub const SYSTEM_CONFIG_DIR: &str = "/etc/peermon";
 
 /// The directory of the system daemon's sockets.
-pub const SYSTEM_RUNTIME_FOLDER: &str = "/run/peermon";
+pub const SYSTEM_RUNTIME_DIR: &str = "/run/peermon";
 
 /// Shell words for the places where another host may have peermon: PATH, the installers' and that of `peermon net up`.
-pub const PROGRAM_LOCATIONS: &str = concat!(
+pub const EXECUTABLE_LOCATIONS: &str = concat!(
     r#"peermon /usr/local/bin/peermon /usr/bin/peermon "$HOME/.local/bin/peermon" "$HOME/.cargo/bin/peermon" "#,
     r#""${XDG_DATA_HOME:-$HOME/.local/share}/peermon/net/bin/peermon""#,
 );
@@ -66,7 +66,7 @@ impl Environment {
             runtime_folder: dirs::runtime_dir(),
             host_state_folder: dirs::state_dir()
                 .zip(host_name())
-                .map(|(folder, host)| folder.join("peermon").join(host.as_str())),
+                .map(|(dir, host)| dir.join("peermon").join(host.as_str())),
             system_config_folder: variable("PEERMON_CONFIG_DIR").map(PathBuf::from).filter(|path| path.is_absolute()),
             client_port: variable("PEERMON_CLIENT_PORT"),
             socket: variable("PEERMON_SOCKET"),
@@ -77,20 +77,20 @@ impl Environment {
     }
 
     /// The user's `peermon` configuration directory.
-    fn user_config_folder(&self) -> Option<PathBuf> {
-        self.config_folder.as_ref().map(|folder| folder.join("peermon"))
+    fn user_config_dir(&self) -> Option<PathBuf> {
+        self.config_folder.as_ref().map(|dir| dir.join("peermon"))
     }
 
     /// Returns whether `path` is directly inside the user's configuration directory.
     #[must_use]
     pub fn is_in_own_folder(&self, path: &Path) -> bool {
-        self.user_config_folder().is_some_and(|folder| path.parent() == Some(&folder))
+        self.user_config_dir().is_some_and(|dir| path.parent() == Some(&dir))
     }
 
     /// Returns the system configuration directory.
     #[must_use]
     pub fn system_config_folder(&self) -> PathBuf {
-        self.system_config_folder.clone().unwrap_or_else(|| SYSTEM_CONFIG_FOLDER.into())
+        self.system_config_folder.clone().unwrap_or_else(|| SYSTEM_CONFIG_DIR.into())
     }
 }
 
@@ -101,7 +101,7 @@ fn host_name() -> Option<HostName> {
 
 /// Whether a daemon is system-wide or private.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Realm {
+pub enum DaemonScope {
     /// The system daemon: started by root or systemd, and configured in `/etc/peermon`.
     System,
     /// A private daemon (`-u`): configured in the user's directory, never in `/etc`.
@@ -114,7 +114,7 @@ pub struct DaemonPaths {
     /// `peermon.toml`
     pub settings: PathBuf,
     /// The list of seed hosts.
-    pub machines: PathBuf,
+    pub seeds: PathBuf,
     /// Accepted address prefixes.
     pub valid_ips: PathBuf,
     /// The cluster key file.
@@ -122,32 +122,32 @@ pub struct DaemonPaths {
 }
 
 impl DaemonPaths {
-    /// The default paths for `realm`, or `None` for a user without a home directory.
+    /// The default paths for `scope`, or `None` for a user without a home directory.
     #[must_use]
-    pub fn of(realm: Realm, environment: &Environment) -> Option<Self> {
-        let folder = match realm {
-            Realm::System => environment.system_config_folder(),
-            Realm::User => environment.user_config_folder()?,
+    pub fn for_scope(scope: DaemonScope, environment: &Environment) -> Option<Self> {
+        let dir = match scope {
+            DaemonScope::System => environment.system_config_folder(),
+            DaemonScope::User => environment.user_config_dir()?,
         };
         Some(Self {
-            settings: folder.join("peermon.toml"),
-            machines: folder.join("machines.txt"),
-            valid_ips: folder.join("valid_ips.txt"),
-            key: folder.join("gossip.key"),
+            settings: dir.join("peermon.toml"),
+            seeds: dir.join("machines.txt"),
+            valid_ips: dir.join("valid_ips.txt"),
+            key: dir.join("gossip.key"),
         })
     }
 }
 
 /// The settings files that a client reads, in order of precedence.
 #[must_use]
-pub fn client_settings(environment: &Environment) -> Vec<PathBuf> {
-    let user = environment.user_config_folder();
-    user.into_iter().chain([environment.system_config_folder()]).map(|folder| folder.join("peermon.toml")).collect()
+pub fn client_settings_paths(environment: &Environment) -> Vec<PathBuf> {
+    let user = environment.user_config_dir();
+    user.into_iter().chain([environment.system_config_folder()]).map(|dir| dir.join("peermon.toml")).collect()
 }
 
 /// The socket directories, one for each way to run a daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RuntimeFolders {
+pub struct RuntimeDirs {
     /// A user's daemon that runs in the foreground or under `systemd --user`.
     pub session: Option<PathBuf>,
     /// A user's detached daemon, which outlives the session and takes the first usable directory. Any user could create
@@ -157,39 +157,39 @@ pub struct RuntimeFolders {
     pub system: PathBuf,
 }
 
-impl RuntimeFolders {
+impl RuntimeDirs {
     /// The directories for user `uid`.
     #[must_use]
-    pub fn of(environment: &Environment, uid: u32) -> Self {
+    pub fn for_user(environment: &Environment, uid: u32) -> Self {
         Self {
-            session: environment.runtime_folder.as_ref().map(|folder| folder.join("peermon")),
+            session: environment.runtime_folder.as_ref().map(|dir| dir.join("peermon")),
             detached: environment
                 .host_state_folder
                 .iter()
                 .cloned()
                 .chain([format!("/tmp/peermon-{uid}").into()])
                 .collect(),
-            system: SYSTEM_RUNTIME_FOLDER.into(),
+            system: SYSTEM_RUNTIME_DIR.into(),
         }
     }
 }
 
 /// The socket's file name.
 #[must_use]
-pub fn socket_in(folder: &Path, client_port: Port) -> PathBuf {
-    folder.join(format!("{client_port}.sock"))
+pub fn socket_path(dir: &Path, client_port: Port) -> PathBuf {
+    dir.join(format!("{client_port}.sock"))
 }
 
 /// An address at which a daemon may be listening.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Candidate {
+pub enum DaemonEndpoint {
     /// A Unix socket.
     Unix(PathBuf),
     /// A TCP address.
     Tcp(SocketAddr),
 }
 
-impl fmt::Display for Candidate {
+impl fmt::Display for DaemonEndpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unix(path) => path.display().fmt(f),
@@ -200,11 +200,13 @@ impl fmt::Display for Candidate {
 
 /// The addresses at which clients of user `uid` look for the daemon with `client_port`, in search order.
 #[must_use]
-pub fn candidates(environment: &Environment, uid: u32, client_port: Port) -> Vec<Candidate> {
-    let RuntimeFolders { session, detached, system } = RuntimeFolders::of(environment, uid);
-    let folders = session.into_iter().chain(detached).chain([system]);
+pub fn candidate_endpoints(environment: &Environment, uid: u32, client_port: Port) -> Vec<DaemonEndpoint> {
+    let RuntimeDirs { session, detached, system } = RuntimeDirs::for_user(environment, uid);
+    let dirs = session.into_iter().chain(detached).chain([system]);
     let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, client_port.get()));
-    folders.map(|folder| Candidate::Unix(socket_in(&folder, client_port))).chain([Candidate::Tcp(loopback)]).collect()
+    dirs.map(|dir| DaemonEndpoint::Unix(socket_path(&dir, client_port)))
+        .chain([DaemonEndpoint::Tcp(loopback)])
+        .collect()
 }
 
 #[cfg(test)]
@@ -220,11 +222,11 @@ mod tests {
     }
 
     #[test]
-    fn a_client_looks_for_its_own_daemon_before_the_hosts_and_for_sockets_before_tcp() {
-        let unix = |path: &str| Candidate::Unix(path.into());
-        let tcp = Candidate::Tcp("127.0.0.1:1981".parse().unwrap());
+    fn client_tries_user_socket_then_system_then_tcp() {
+        let unix = |path: &str| DaemonEndpoint::Unix(path.into());
+        let tcp = DaemonEndpoint::Tcp("127.0.0.1:1981".parse().unwrap());
         assert_eq!(
-            candidates(&environment(), 7, Port::CLIENT),
+            candidate_endpoints(&environment(), 7, Port::CLIENT),
             [
                 unix("/run/user/7/peermon/1981.sock"),
                 unix("/tmp/peermon-7/1981.sock"),
@@ -233,42 +235,42 @@ mod tests {
             ]
         );
         assert_eq!(
-            candidates(&Environment::default(), 0, Port::CLIENT),
+            candidate_endpoints(&Environment::default(), 0, Port::CLIENT),
             [unix("/tmp/peermon-0/1981.sock"), unix("/run/peermon/1981.sock"), tcp]
         );
         let host_state_folder = Some("/home/ada/.local/state/peermon/node1".into());
         assert_eq!(
-            candidates(&Environment { host_state_folder, ..environment() }, 7, Port::CLIENT)[1..3],
+            candidate_endpoints(&Environment { host_state_folder, ..environment() }, 7, Port::CLIENT)[1..3],
             [unix("/home/ada/.local/state/peermon/node1/1981.sock"), unix("/tmp/peermon-7/1981.sock")]
         );
     }
 
     #[test]
-    fn a_private_network_never_takes_its_files_from_etc() {
-        let paths = DaemonPaths::of(Realm::User, &environment()).unwrap();
-        assert_eq!(paths.machines, Path::new("/home/ada/.config/peermon/machines.txt"));
+    fn private_daemon_never_reads_etc() {
+        let paths = DaemonPaths::for_scope(DaemonScope::User, &environment()).unwrap();
+        assert_eq!(paths.seeds, Path::new("/home/ada/.config/peermon/machines.txt"));
         assert_eq!(paths.key, Path::new("/home/ada/.config/peermon/gossip.key"));
-        assert_eq!(DaemonPaths::of(Realm::User, &Environment::default()), None);
-        let paths = DaemonPaths::of(Realm::System, &environment()).unwrap();
+        assert_eq!(DaemonPaths::for_scope(DaemonScope::User, &Environment::default()), None);
+        let paths = DaemonPaths::for_scope(DaemonScope::System, &environment()).unwrap();
         assert_eq!(paths.settings, Path::new("/etc/peermon/peermon.toml"));
     }
 
     #[test]
-    fn the_hosts_files_can_lie_elsewhere() {
+    fn system_config_directory_can_be_overridden() {
         let environment = Environment { system_config_folder: Some("/opt/etc/peermon".into()), ..environment() };
-        let paths = DaemonPaths::of(Realm::System, &environment).unwrap();
+        let paths = DaemonPaths::for_scope(DaemonScope::System, &environment).unwrap();
         assert_eq!(paths.key, Path::new("/opt/etc/peermon/gossip.key"));
-        assert_eq!(client_settings(&environment)[1], Path::new("/opt/etc/peermon/peermon.toml"));
+        assert_eq!(client_settings_paths(&environment)[1], Path::new("/opt/etc/peermon/peermon.toml"));
         // The system daemon never uses a private network's files.
         assert_eq!(
-            DaemonPaths::of(Realm::User, &environment).unwrap().key,
+            DaemonPaths::for_scope(DaemonScope::User, &environment).unwrap().key,
             Path::new("/home/ada/.config/peermon/gossip.key")
         );
     }
 
     #[test]
-    fn a_client_reads_the_users_settings_before_the_hosts() {
-        let files = client_settings(&environment());
+    fn client_reads_user_settings_before_system() {
+        let files = client_settings_paths(&environment());
         assert_eq!(files, ["/home/ada/.config/peermon/peermon.toml", "/etc/peermon/peermon.toml"].map(PathBuf::from));
     }
 }

@@ -49,6 +49,6 @@ impl FromStr for PolicyName {
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
         let found = Self::ALL.into_iter().find(|policy| policy.as_str().eq_ignore_ascii_case(text.trim()));
-        found.ok_or_else(|| ValueError::of(text, "a policy (balanced, cpu, mem, random, classic)"))
+        found.ok_or_else(|| ValueError::expected(text, "a policy (balanced, cpu, mem, random, classic)"))
     }
 }

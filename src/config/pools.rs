@@ -18,13 +18,13 @@ impl<'de> Deserialize<'de> for Pools {
             r#where: String,
         }
         let pools = BTreeMap::<String, Pool>::deserialize(deserializer)?;
-        let read = |(name, pool): (String, Pool)| {
-            let (filter, _) = Filter::parse_lenient(&pool.r#where).map_err(|why| {
-                de::Error::custom(format_args!("pool {}: {}", crate::model::parse::excerpt(&name), why.message()))
+        let parse_pool = |(name, pool): (String, Pool)| {
+            let (filter, _) = Filter::parse_lenient(&pool.r#where).map_err(|error| {
+                de::Error::custom(format_args!("pool {}: {}", crate::model::parse::excerpt(&name), error.message()))
             })?;
             Ok((name, filter))
         };
-        pools.into_iter().map(read).collect::<Result<_, _>>().map(Self)
+        pools.into_iter().map(parse_pool).collect::<Result<_, _>>().map(Self)
     }
 }
 

@@ -7,15 +7,15 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, de};
 
 use super::file::table;
-use super::values::{ValueError, parsed};
-use crate::facts::{ConsolePolicy, FOLDER_NAME_MAX, FOLDERS_MAX, is_folder_name};
+use super::values::{ValueError, deserialize_parsed};
+use crate::facts::{ConsolePolicy, DIR_NAME_MAX, DIRS_MAX, is_valid_dir_name};
 use crate::model::parse;
 
 /// How a host is treated while its console is in use: `avoid`, `exclude` or `ignore`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConsoleWish(pub ConsolePolicy);
+pub struct ConsoleSetting(pub ConsolePolicy);
 
-impl FromStr for ConsoleWish {
+impl FromStr for ConsoleSetting {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
@@ -23,7 +23,7 @@ impl FromStr for ConsoleWish {
             "avoid" => Ok(Self(ConsolePolicy::Avoid)),
             "exclude" => Ok(Self(ConsolePolicy::Exclude)),
             "ignore" => Ok(Self(ConsolePolicy::Ignore)),
-            _ => Err(ValueError::of(text, "a console policy (avoid, exclude or ignore)")),
+            _ => Err(ValueError::expected(text, "a console policy (avoid, exclude or ignore)")),
         }
     }
 }
@@ -31,21 +31,21 @@ impl FromStr for ConsoleWish {
 /// The action taken when a check fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub enum CheckWish {
+pub enum CheckAction {
     /// Show a warning.
     Warn,
     /// Also drain the host.
     Drain,
 }
 
-impl TryFrom<String> for CheckWish {
+impl TryFrom<String> for CheckAction {
     type Error = ValueError;
 
     fn try_from(text: String) -> Result<Self, ValueError> {
         match text.trim().to_ascii_lowercase().as_str() {
             "warn" => Ok(Self::Warn),
             "drain" => Ok(Self::Drain),
-            _ => Err(ValueError::of(&text, "a check action (warn or drain)")),
+            _ => Err(ValueError::expected(&text, "a check action (warn or drain)")),
         }
     }
 }
@@ -53,53 +53,53 @@ impl TryFrom<String> for CheckWish {
 /// `[sense.checks]`: the built-in checks that are enabled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct CheckWishes {
+pub struct EnabledChecks {
     /// sshd accepts connections.
-    pub sshd: Option<CheckWish>,
+    pub sshd: Option<CheckAction>,
     /// `/` and `/tmp` have free space.
-    pub disk: Option<CheckWish>,
+    pub disk: Option<CheckAction>,
     /// `/` can be written.
-    pub readonly: Option<CheckWish>,
+    pub readonly: Option<CheckAction>,
     /// The GPU driver responds.
-    pub gpu: Option<CheckWish>,
+    pub gpu: Option<CheckAction>,
     /// The host is not thrashing.
-    pub swap: Option<CheckWish>,
+    pub swap: Option<CheckAction>,
     /// The clock is synchronised.
-    pub clock: Option<CheckWish>,
+    pub clock: Option<CheckAction>,
     /// No reboot is pending.
-    pub reboot: Option<CheckWish>,
+    pub reboot: Option<CheckAction>,
 }
 
-impl CheckWishes {
+impl EnabledChecks {
     /// Whether any check is enabled.
     #[must_use]
-    pub fn are_some(&self) -> bool {
+    pub fn is_any_enabled(&self) -> bool {
         *self != Self::default()
     }
 }
 
 /// The directories whose free space is published, by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Folders(pub BTreeMap<String, PathBuf>);
+pub struct MonitoredDirs(pub BTreeMap<String, PathBuf>);
 
-impl<'de> Deserialize<'de> for Folders {
+impl<'de> Deserialize<'de> for MonitoredDirs {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let folders = BTreeMap::<String, PathBuf>::deserialize(deserializer)?;
-        if folders.len() > FOLDERS_MAX {
-            return Err(de::Error::custom(format_args!("too many paths (maximum {FOLDERS_MAX})")));
+        let dirs = BTreeMap::<String, PathBuf>::deserialize(deserializer)?;
+        if dirs.len() > DIRS_MAX {
+            return Err(de::Error::custom(format_args!("too many paths (maximum {DIRS_MAX})")));
         }
-        for (name, path) in &folders {
-            if !is_folder_name(name) {
+        for (name, path) in &dirs {
+            if !is_valid_dir_name(name) {
                 let name = name.escape_debug();
                 return Err(de::Error::custom(format_args!(
-                    "'{name}' is not a valid name for a path (up to {FOLDER_NAME_MAX} characters from a-z, 0-9 and _; tmp is reserved)"
+                    "'{name}' is not a valid name for a path (up to {DIR_NAME_MAX} characters from a-z, 0-9 and _; tmp is reserved)"
                 )));
             }
             if !path.is_absolute() {
                 return Err(de::Error::custom(format_args!("the path of '{name}' must be absolute")));
             }
         }
-        Ok(Self(folders))
+        Ok(Self(dirs))
     }
 }
 
@@ -107,7 +107,7 @@ table! {
     /// `[sense]`: what this host measures.
     Sense {
         /// `NAME = DIRECTORY` entries whose free space is published.
-        paths: Folders,
+        paths: MonitoredDirs,
         /// The percentage of memory in use up to which a GPU is free.
         gpu_idle_memory: u8,
         /// The number of compute processes up to which a GPU is free.
@@ -115,7 +115,7 @@ table! {
         /// Whether integrated AMD graphics counts as a GPU.
         gpu_integrated: bool,
         /// The enabled checks and their actions.
-        checks: CheckWishes,
+        checks: EnabledChecks,
     }
 }
 
@@ -123,7 +123,7 @@ table! {
     /// `[history]`: what the daemon records.
     HistorySettings {
         /// The retention period.
-        #[serde(deserialize_with = "parsed")]
+        #[serde(deserialize_with = "deserialize_parsed")]
         hours: HistoryHours,
         /// Whether user counts are recorded too.
         people: bool,
@@ -148,7 +148,7 @@ impl FromStr for HistoryHours {
             Some(hours) if hours.fract() == 0.0 && (0.0..=f64::from(Self::MAX)).contains(&hours) => {
                 Ok(Self(hours as u8))
             }
-            Some(_) | None => Err(ValueError::of(text, "a whole number of hours (0 to 24)")),
+            Some(_) | None => Err(ValueError::expected(text, "a whole number of hours (0 to 24)")),
         }
     }
 }

@@ -6,12 +6,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use super::lines::{TextSource, content_lines, read_text};
+use super::lines::{AllowedFiles, content_lines, read_text};
 use crate::model::HostName;
 use crate::model::parse::{ValueError, excerpt, hostlist};
 
 /// Maximum hosts in one list, the same as in the seed list.
-pub const SSH_HOSTS_MAX: usize = super::seeds::MACHINES_MAX;
+pub const SSH_HOSTS_MAX: usize = super::seeds::SEEDS_MAX;
 
 /// An ssh destination: a host and an optional user. It is safe to pass to `ssh`, because it cannot look like an option
 /// or contain shell metacharacters.
@@ -70,7 +70,7 @@ pub enum SshHostsError {
 impl SshHost {
     /// Sets the user to `user` unless one was given.
     #[must_use]
-    pub fn or_as(self, user: Option<&str>) -> Self {
+    pub fn with_default_user(self, user: Option<&str>) -> Self {
         Self { user: self.user.or_else(|| user.map(str::to_owned)), ..self }
     }
 
@@ -87,10 +87,10 @@ impl SshHost {
 /// Validates the user name before the last `@`: letters, digits and `. _ + -`, not starting with `-`, with an optional
 /// domain after an `@` or before a `\`. The check is strict because a `ProxyCommand` may pass the name to a shell.
 pub fn parse_user(text: &str) -> Result<String, SshHostError> {
-    let plain = |letter: char| letter.is_alphanumeric() || "._+-".contains(letter);
-    let is_plain = |part: &str| !part.is_empty() && !part.starts_with('-') && part.chars().all(plain);
+    let is_allowed = |character: char| character.is_alphanumeric() || "._+-".contains(character);
+    let is_valid_part = |part: &str| !part.is_empty() && !part.starts_with('-') && part.chars().all(is_allowed);
     let (user, domain) = text.split_once('@').or(text.split_once('\\')).map_or((text, None), |(a, b)| (a, Some(b)));
-    if !is_plain(user) || !domain.is_none_or(is_plain) {
+    if !is_valid_part(user) || !domain.is_none_or(is_valid_part) {
         return Err(SshHostError::User(excerpt(text)));
     }
     Ok(text.to_owned())
@@ -110,13 +110,13 @@ impl FromStr for SshHost {
         if let Ok(address) = host.parse() {
             return Ok(Self { user, host: HostPart::Address(address) });
         }
-        let wrong = || SshHostError::Host(excerpt(host));
+        let invalid_host = || SshHostError::Host(excerpt(host));
         // Text whose last label is a number is a mistyped address (RFC 3696, 2).
-        let last = host.rsplit_once('.').map(|(_, last)| last);
-        if last.is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit())) {
-            return Err(wrong());
+        let last_label = host.rsplit_once('.').map(|(_, last_label)| last_label);
+        if last_label.is_some_and(|last_label| last_label.bytes().all(|byte| byte.is_ascii_digit())) {
+            return Err(invalid_host());
         }
-        let name = host.parse().map_err(|_| wrong())?;
+        let name = host.parse().map_err(|_| invalid_host())?;
         Ok(Self { user, host: HostPart::Name(name) })
     }
 }
@@ -132,8 +132,8 @@ impl fmt::Display for SshHost {
 
 /// Reads a file with a host, a range or a comma-separated list on each line. `#` starts a comment.
 pub fn read(path: &Path) -> Result<Vec<SshHost>, SshHostsError> {
-    let text = read_text(path, TextSource::Anything)
-        .map_err(|error| SshHostsError::Unreadable { path: path.into(), error })?;
+    let text =
+        read_text(path, AllowedFiles::Any).map_err(|error| SshHostsError::Unreadable { path: path.into(), error })?;
     let mut hosts = Vec::new();
     for (line, content) in content_lines(&text) {
         let invalid = |error| SshHostsError::Line { path: path.into(), line, error };
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_are_names_or_addresses_with_or_without_a_user() {
+    fn parses_names_and_addresses_with_optional_user() {
         for text in
             ["node1", "ada@node1.cs.example.edu", "10.0.0.1", "ada@10.0.0.1", "2001:db8::1", "my_alias", "a.b+c@n"]
         {
@@ -164,8 +164,8 @@ mod tests {
     }
 
     #[test]
-    fn a_user_of_a_domain_and_a_dot_at_the_end_of_a_name_are_taken() {
-        for (text, shown) in [
+    fn accepts_domain_users_and_trailing_dot() {
+        for (text, expected) in [
             ("ada@ad.example.com@node1", "ada@ad.example.com@node1"),
             ("ada@AD@10.0.0.1", "ada@AD@10.0.0.1"),
             ("node1.", "node1"),
@@ -175,13 +175,13 @@ mod tests {
             ("ada@ad@2001:db8::1", "ada@ad@2001:db8::1"),
             ("J\u{f6}rg@node1", "J\u{f6}rg@node1"),
         ] {
-            assert_eq!(text.parse::<SshHost>().unwrap().to_string(), shown);
+            assert_eq!(text.parse::<SshHost>().unwrap().to_string(), expected);
         }
         assert_eq!(parse_user("ada@ad.example.com").as_deref(), Ok("ada@ad.example.com"));
     }
 
     #[test]
-    fn what_a_shell_or_ssh_would_act_on_is_no_host() {
+    fn rejects_options_and_shell_metacharacters() {
         for text in [
             "",
             "-oProxyCommand=x",
@@ -210,23 +210,23 @@ mod tests {
     }
 
     #[test]
-    fn a_user_for_all_is_none_for_those_who_have_one() {
+    fn default_user_does_not_override_explicit_user() {
         let host = |text: &str| text.parse::<SshHost>().unwrap();
-        assert_eq!(host("node1").or_as(Some("ada")), host("ada@node1"));
-        assert_eq!(host("bob@node1").or_as(Some("ada")), host("bob@node1"));
-        assert_eq!(host("node1").or_as(None), host("node1"));
+        assert_eq!(host("node1").with_default_user(Some("ada")), host("ada@node1"));
+        assert_eq!(host("bob@node1").with_default_user(Some("ada")), host("bob@node1"));
+        assert_eq!(host("node1").with_default_user(None), host("node1"));
     }
 
     #[test]
-    fn a_file_has_one_host_a_line_and_a_wrong_line_is_named() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("hosts");
+    fn reads_host_file_and_reports_invalid_line() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("hosts");
         fs::write(&path, "# the lab\nnode1\n\nada@node[2-3] # her own\n").unwrap();
         let names: Vec<String> = read(&path).unwrap().iter().map(ToString::to_string).collect();
         assert_eq!(names, ["node1", "ada@node2", "ada@node3"]);
         fs::write(&path, "node1\n-x\n").unwrap();
         let error = read(&path).unwrap_err().to_string();
         assert!(error.ends_with("hosts:2: '-x' is neither a host name nor an address"), "{error}");
-        assert!(matches!(read(folder.path()), Err(SshHostsError::Unreadable { .. })));
+        assert!(matches!(read(dir.path()), Err(SshHostsError::Unreadable { .. })));
     }
 }

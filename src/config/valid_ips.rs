@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::lines::{FileWarning, TextSource, WARNINGS_MAX, content_lines, read_text};
+use super::lines::{AllowedFiles, FileWarning, WARNINGS_MAX, content_lines, read_text};
 use crate::model::{INTERFACES, NetworkList};
 
 /// Maximum number of prefixes, since every datagram is checked against each.
@@ -26,7 +26,7 @@ pub enum ValidIpsError {
         /// The file.
         path: PathBuf,
         /// What is wrong with its lines.
-        findings: Vec<FileWarning>,
+        warnings: Vec<FileWarning>,
     },
     /// There are too many prefixes. Using only some of them would lock out hosts.
     #[error("{} has more than {PREFIXES_MAX} prefixes", .0.display())]
@@ -34,8 +34,8 @@ pub enum ValidIpsError {
 }
 
 /// Reads the prefixes at `path`, with a warning for each invalid line. A missing file allows all addresses.
-pub fn read(path: &Path, source: TextSource) -> Result<(NetworkList, Vec<FileWarning>), ValidIpsError> {
-    match read_text(path, source) {
+pub fn read(path: &Path, allowed: AllowedFiles) -> Result<(NetworkList, Vec<FileWarning>), ValidIpsError> {
+    match read_text(path, allowed) {
         Ok(text) => parse(path, &text),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Default::default()),
         Err(error) => Err(ValidIpsError::Unreadable { path: path.into(), error }),
@@ -46,27 +46,27 @@ pub fn read(path: &Path, source: TextSource) -> Result<(NetworkList, Vec<FileWar
 /// keyword `interfaces` ([`NetworkList::follows_interfaces`]).
 pub fn parse(path: &Path, text: &str) -> Result<(NetworkList, Vec<FileWarning>), ValidIpsError> {
     let mut prefixes = Vec::new();
-    let mut findings = Vec::new();
-    let mut names_interfaces = false;
+    let mut warnings = Vec::new();
+    let mut has_interfaces_keyword = false;
     for (line, content) in content_lines(text) {
         if content.eq_ignore_ascii_case(INTERFACES) {
-            names_interfaces = true;
+            has_interfaces_keyword = true;
             continue;
         }
         match NetworkList::parse_line(content) {
             Ok(_) if prefixes.len() == PREFIXES_MAX => return Err(ValidIpsError::TooMany(path.into())),
             Ok(prefix) => prefixes.push(prefix),
-            Err(_) if findings.len() == WARNINGS_MAX => {}
+            Err(_) if warnings.len() == WARNINGS_MAX => {}
             Err(error) => {
-                findings.push(FileWarning { file: path.into(), line, what: format!("{error}; line ignored") });
+                warnings.push(FileWarning { file: path.into(), line, message: format!("{error}; line ignored") });
             }
         }
     }
-    if prefixes.is_empty() && !names_interfaces && !findings.is_empty() {
-        return Err(ValidIpsError::NoneValid { path: path.into(), findings });
+    if prefixes.is_empty() && !has_interfaces_keyword && !warnings.is_empty() {
+        return Err(ValidIpsError::NoneValid { path: path.into(), warnings });
     }
     let list = NetworkList::new(prefixes);
-    Ok((if names_interfaces { list.with_interfaces([]) } else { list }, findings))
+    Ok((if has_interfaces_keyword { list.with_interfaces([]) } else { list }, warnings))
 }
 
 #[cfg(test)]
@@ -84,20 +84,20 @@ mod tests {
     }
 
     #[test]
-    fn the_old_manuals_impossible_prefix_is_found_and_the_other_line_is_used() {
-        let (list, findings) = parse(Path::new("v.txt"), "130.58.68\n256.256.256\n").unwrap();
+    fn invalid_prefix_is_reported_and_skipped() {
+        let (list, warnings) = parse(Path::new("v.txt"), "130.58.68\n256.256.256\n").unwrap();
         assert!(list.accepts("130.58.68.1".parse().unwrap()));
         assert!(!list.accepts("130.58.69.1".parse().unwrap()));
-        assert_eq!(findings.len(), 1);
-        assert!(findings[0].to_string().starts_with("v.txt:2: '256.256.256' is neither"), "{}", findings[0]);
+        assert_eq!(warnings.len(), 1);
+        assert!(warnings[0].to_string().starts_with("v.txt:2: '256.256.256' is neither"), "{}", warnings[0]);
     }
 
     #[test]
-    fn a_file_without_one_valid_line_is_refused_and_an_empty_one_accepts_everybody() {
+    fn rejects_all_invalid_file_but_accepts_empty_file() {
         assert!(matches!(parse(Path::new("v"), "lab\n"), Err(ValidIpsError::NoneValid { .. })));
         assert!(parse(Path::new("v"), "# nothing yet\n\n").unwrap().0.is_empty());
-        assert!(read(Path::new("/nonexistent/v"), TextSource::Anything).unwrap().0.is_empty());
-        let (list, findings) = parse(Path::new("v"), "interfaces # ours\n").unwrap();
-        assert!(list.follows_interfaces() && !list.is_empty() && findings.is_empty());
+        assert!(read(Path::new("/nonexistent/v"), AllowedFiles::Any).unwrap().0.is_empty());
+        let (list, warnings) = parse(Path::new("v"), "interfaces # ours\n").unwrap();
+        assert!(list.follows_interfaces() && !list.is_empty() && warnings.is_empty());
     }
 }

@@ -13,12 +13,12 @@ pub use crate::model::parse::ValueError;
 use crate::model::parse::hostlist::{HOSTS_MAX, HostList};
 use crate::model::parse::{self, duration, size};
 
-fn refuse<T>(text: &str, wanted: &str) -> Result<T, ValueError> {
-    Err(ValueError::of(text, wanted))
+fn invalid_value<T>(text: &str, expected: &str) -> Result<T, ValueError> {
+    Err(ValueError::expected(text, expected))
 }
 
-fn seconds(text: &str) -> Result<f64, ValueError> {
-    duration::parse(text).map(|span| span.as_secs_f64())
+fn parse_seconds(text: &str) -> Result<f64, ValueError> {
+    duration::parse(text).map(|duration| duration.as_secs_f64())
 }
 
 /// A port from 1 to 65534. 65535 is excluded because the daemon also uses the port after its gossip port.
@@ -42,7 +42,7 @@ impl Port {
 
     /// The next port, which is the source port of unsolicited datagrams.
     #[must_use]
-    pub const fn above(self) -> u16 {
+    pub const fn next_port(self) -> u16 {
         self.0 + 1
     }
 }
@@ -67,7 +67,7 @@ impl FromStr for Port {
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match text.trim().parse() {
             Ok(number @ 1..=65534) => Ok(Self(number)),
-            Ok(_) | Err(_) => refuse(text, "a port (1 to 65534)"),
+            Ok(_) | Err(_) => invalid_value(text, "a port (1 to 65534)"),
         }
     }
 }
@@ -97,10 +97,10 @@ impl FromStr for Interval {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match parse::number(text).map_or_else(|| seconds(text), Ok) {
+        match parse::number(text).map_or_else(|| parse_seconds(text), Ok) {
             Ok(seconds) if seconds <= 0.0 => Ok(Self::DEFAULT),
             Ok(seconds) if (0.2..=300.0).contains(&seconds) => Ok(Self(Duration::from_secs_f64(seconds))),
-            Ok(_) | Err(_) => refuse(text, "an interval between 0.2 and 300 seconds"),
+            Ok(_) | Err(_) => invalid_value(text, "an interval between 0.2 and 300 seconds"),
         }
     }
 }
@@ -126,7 +126,9 @@ impl FromStr for MaxDatagram {
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match size::bytes(text).map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)) {
             Ok(bytes @ DATAGRAM_MIN..=DATAGRAM_MAX) => Ok(Self(bytes)),
-            Ok(_) | Err(_) => refuse(text, &format!("a datagram size in bytes ({DATAGRAM_MIN} to {DATAGRAM_MAX})")),
+            Ok(_) | Err(_) => {
+                invalid_value(text, &format!("a datagram size in bytes ({DATAGRAM_MIN} to {DATAGRAM_MAX})"))
+            }
         }
     }
 }
@@ -159,7 +161,7 @@ impl FromStr for NetworkName {
         if (1..=NETWORK_NAME_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic()) {
             Ok(Self(text.into()))
         } else {
-            refuse(text, "a network name (1 to 64 printable ASCII characters, no spaces)")
+            invalid_value(text, "a network name (1 to 64 printable ASCII characters, no spaces)")
         }
     }
 }
@@ -187,7 +189,7 @@ impl FromStr for LogLevel {
             "warn" | "warning" => Ok(Self::Warn),
             "info" => Ok(Self::Info),
             "debug" => Ok(Self::Debug),
-            _ => refuse(text, "a log level (error, warn, info, debug)"),
+            _ => invalid_value(text, "a log level (error, warn, info, debug)"),
         }
     }
 }
@@ -218,15 +220,15 @@ impl FromStr for WaitTime {
 
 /// A difference of cost, zero or more.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
-pub struct Delta(pub f64);
+pub struct CostDelta(pub f64);
 
-impl FromStr for Delta {
+impl FromStr for CostDelta {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match text.trim().parse::<f64>() {
             Ok(number) if number.is_finite() && number >= 0.0 => Ok(Self(number)),
-            Ok(_) | Err(_) => refuse(text, "a non-negative number"),
+            Ok(_) | Err(_) => invalid_value(text, "a non-negative number"),
         }
     }
 }
@@ -253,40 +255,40 @@ impl FromStr for Count {
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match text.trim().parse() {
             Ok(number @ 1..) => Ok(Self(number)),
-            Ok(_) | Err(_) => refuse(text, "a positive integer"),
+            Ok(_) | Err(_) => invalid_value(text, "a positive integer"),
         }
     }
 }
 
 /// The number of daemons in a demo: 1 to [`Daemons::MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Daemons(pub usize);
+pub struct DaemonCount(pub usize);
 
-impl Daemons {
+impl DaemonCount {
     /// A laptop runs this many easily, and more would not fit in a terminal.
     pub const MAX: usize = 60;
 }
 
-impl FromStr for Daemons {
+impl FromStr for DaemonCount {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match text.trim().parse() {
             Ok(number @ 1..=Self::MAX) => Ok(Self(number)),
-            Ok(_) | Err(_) => refuse(text, &format!("a number of daemons (1 to {})", Self::MAX)),
+            Ok(_) | Err(_) => invalid_value(text, &format!("a number of daemons (1 to {})", Self::MAX)),
         }
     }
 }
 
 /// The seed of a reproducible random choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seed(pub u64);
+pub struct RandomSeed(pub u64);
 
-impl FromStr for Seed {
+impl FromStr for RandomSeed {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        text.parse().map_or_else(|_| refuse(text, "a seed (a non-negative integer)"), |number| Ok(Self(number)))
+        text.parse().map_or_else(|_| invalid_value(text, "a seed (a non-negative integer)"), |number| Ok(Self(number)))
     }
 }
 
@@ -300,7 +302,7 @@ impl FromStr for Percent {
     fn from_str(text: &str) -> Result<Self, ValueError> {
         match text.strip_suffix('%').unwrap_or(text).trim_end().parse::<f64>() {
             Ok(number) if (0.0..=1000.0).contains(&number) => Ok(Self(number)),
-            Ok(_) | Err(_) => refuse(text, "a percentage"),
+            Ok(_) | Err(_) => invalid_value(text, "a percentage"),
         }
     }
 }
@@ -320,9 +322,9 @@ impl FromStr for Ttl {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match seconds(text) {
+        match parse_seconds(text) {
             Ok(seconds) if seconds.fract() == 0.0 && seconds <= f64::from(Self::MAX) => Ok(Self(seconds as u32)),
-            Ok(_) | Err(_) => refuse(text, &format!("a time to live in seconds (0 to {})", Self::MAX)),
+            Ok(_) | Err(_) => invalid_value(text, &format!("a time to live in seconds (0 to {})", Self::MAX)),
         }
     }
 }
@@ -340,25 +342,25 @@ impl FromStr for Timeout {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        match seconds(text) {
+        match parse_seconds(text) {
             // A run must finish before the next one starts a minute later.
             Ok(seconds) if (0.1..=60.0).contains(&seconds) => Ok(Self(Duration::from_secs_f64(seconds))),
-            Ok(_) | Err(_) => refuse(text, "a timeout between 0.1 and 60 seconds"),
+            Ok(_) | Err(_) => invalid_value(text, "a timeout between 0.1 and 60 seconds"),
         }
     }
 }
 
 /// For serde: a string or a number, parsed by `T`'s `FromStr`.
-pub(super) fn parsed<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
+pub(super) fn deserialize_parsed<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     D: Deserializer<'de>,
     T: FromStr<Err: fmt::Display>,
 {
-    deserializer.deserialize_any(ParsedVisitor(PhantomData)).map(Some)
+    deserializer.deserialize_any(FromStrVisitor(PhantomData)).map(Some)
 }
 
 /// For serde: a list of strings, each parsed by `T`'s `FromStr`.
-pub(super) fn parsed_list<'de, D, T>(deserializer: D) -> Result<Option<Vec<T>>, D::Error>
+pub(super) fn deserialize_parsed_list<'de, D, T>(deserializer: D) -> Result<Option<Vec<T>>, D::Error>
 where
     D: Deserializer<'de>,
     T: FromStr<Err: fmt::Display>,
@@ -368,13 +370,15 @@ where
 }
 
 /// For serde: a size that may lack its unit. Earlier releases accepted that, so it is only a warning in a file.
-pub(super) fn lenient_size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<MemorySize>, D::Error> {
-    let text: Option<String> = parsed(deserializer)?;
+pub(super) fn deserialize_lenient_size<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<MemorySize>, D::Error> {
+    let text: Option<String> = deserialize_parsed(deserializer)?;
     text.map(|text| size::bytes(&text).map(MemorySize).map_err(de::Error::custom)).transpose()
 }
 
 /// For serde: an array of host lists, expanded.
-pub(super) fn host_lists<'de, D, T>(deserializer: D) -> Result<Option<Vec<T>>, D::Error>
+pub(super) fn deserialize_host_lists<'de, D, T>(deserializer: D) -> Result<Option<Vec<T>>, D::Error>
 where
     D: Deserializer<'de>,
     T: FromStr<Err: fmt::Display>,
@@ -389,9 +393,9 @@ where
     Ok(Some(hosts))
 }
 
-struct ParsedVisitor<T>(PhantomData<T>);
+struct FromStrVisitor<T>(PhantomData<T>);
 
-impl<T: FromStr<Err: fmt::Display>> Visitor<'_> for ParsedVisitor<T> {
+impl<T: FromStr<Err: fmt::Display>> Visitor<'_> for FromStrVisitor<T> {
     type Value = T;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -420,7 +424,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check_refused<T: FromStr<Err = ValueError> + fmt::Debug>(texts: &[&str]) {
+    fn check_rejected<T: FromStr<Err = ValueError> + fmt::Debug>(texts: &[&str]) {
         for text in texts {
             let error = text.parse::<T>().expect_err(text);
             assert!(error.to_string().contains(text), "{error}");
@@ -428,49 +432,49 @@ mod tests {
     }
 
     #[test]
-    fn a_port_leaves_room_for_the_one_above() {
-        assert_eq!("65534".parse::<Port>().unwrap().above(), 65535);
-        check_refused::<Port>(&["0", "65535", "70000", "x", "", "-1", "1.5"]);
+    fn port_range_leaves_room_for_next_port() {
+        assert_eq!("65534".parse::<Port>().unwrap().next_port(), 65535);
+        check_rejected::<Port>(&["0", "65535", "70000", "x", "", "-1", "1.5"]);
     }
 
     #[test]
-    fn an_interval_of_zero_or_less_is_the_default_as_of_old() {
+    fn non_positive_interval_selects_default() {
         for text in ["0", "-5", "-0.1"] {
             assert_eq!(text.parse(), Ok(Interval::DEFAULT), "{text}");
         }
         assert_eq!("0.2".parse::<Interval>().unwrap().get(), Duration::from_millis(200));
         assert_eq!("300".parse::<Interval>().unwrap().get(), Duration::from_secs(300));
-        check_refused::<Interval>(&["abc", "86400", "0.1", "300.5", "nan", "inf", ""]);
+        check_rejected::<Interval>(&["abc", "86400", "0.1", "300.5", "nan", "inf", ""]);
     }
 
     #[test]
-    fn a_datagram_is_no_smaller_and_no_larger_than_networks_carry() {
+    fn max_datagram_must_be_in_range() {
         for (text, bytes) in [("1000", 1000), ("1400", 1400)] {
             assert_eq!(text.parse::<MaxDatagram>().unwrap().get(), bytes);
         }
-        check_refused::<MaxDatagram>(&["999", "1401", "100", "-1", "big"]);
+        check_rejected::<MaxDatagram>(&["999", "1401", "100", "-1", "big"]);
     }
 
     #[test]
-    fn sizes_are_read_with_and_without_units() {
+    fn parses_memory_sizes() {
         for (text, bytes) in
             [("0", 0), ("1000B", 1000), ("512M", 512 << 20), ("2G", 2 << 30), ("1.5KiB", 1536), ("1tb", 1 << 40)]
         {
             assert_eq!(text.parse(), Ok(MemorySize(bytes)), "{text}");
         }
-        check_refused::<MemorySize>(&["", "32", "G", "-1G", "2X", "nan", "1e30T"]);
+        check_rejected::<MemorySize>(&["", "32", "G", "-1G", "2X", "nan", "1e30T"]);
     }
 
     #[test]
-    fn other_values_are_refused_in_words_that_show_them() {
-        check_refused::<NetworkName>(&["", "two words", "ä"]);
-        check_refused::<LogLevel>(&["loud", ""]);
-        check_refused::<Seconds>(&["-1", "nan", "soon"]);
-        check_refused::<Delta>(&["-0.1", "inf"]);
-        check_refused::<Count>(&["0", "-1", "1.5", "many"]);
-        check_refused::<Seed>(&["-1", "x", ""]);
-        check_refused::<Percent>(&["-1", "a%"]);
-        check_refused::<Ttl>(&["-1", "86401", "25h", "1.5", ""]);
-        check_refused::<Timeout>(&["0", "-1", "61", "5m", "nan", "s"]);
+    fn errors_quote_the_invalid_value() {
+        check_rejected::<NetworkName>(&["", "two words", "ä"]);
+        check_rejected::<LogLevel>(&["loud", ""]);
+        check_rejected::<Seconds>(&["-1", "nan", "soon"]);
+        check_rejected::<CostDelta>(&["-0.1", "inf"]);
+        check_rejected::<Count>(&["0", "-1", "1.5", "many"]);
+        check_rejected::<RandomSeed>(&["-1", "x", ""]);
+        check_rejected::<Percent>(&["-1", "a%"]);
+        check_rejected::<Ttl>(&["-1", "86401", "25h", "1.5", ""]);
+        check_rejected::<Timeout>(&["0", "-1", "61", "5m", "nan", "s"]);
     }
 }

@@ -13,28 +13,28 @@ use nix::poll::PollTimeout;
 use tracing::{debug, error, info, warn};
 
 use super::clients::snapshot::{ProbeResults, Snapshot, SnapshotRequest};
-use super::files::Files;
+use super::files::ConfigFiles;
 use super::log::{self, RejectSummary};
 use super::net::address::{AddressTracker, ResolvedSeeds};
 use super::net::seeds::ResolverRequest;
 use super::net::transport::Transport;
 use super::notify;
 use super::placements::RecentPlacements;
-use super::reload::{FilesRead, Reload};
+use super::reload::{ReloadState, ReloadedConfig};
 use super::reservations::{Call, ReservationService};
 use super::sensors::Sensors;
 use super::sensors::external::ExternalFacts;
 use super::sensors::health::HealthState;
-use super::shared::Shared;
+use super::shared::SharedState;
 use super::startup;
-use super::store::drain::Drained;
+use super::store::drain::DrainRecord;
 use super::store::history_feed::{HistoryFeed, HistorySample};
 use super::waker::{Waker, WakingSender};
 use crate::cluster::gossip::Input;
-use crate::config::{DaemonSettings, DaemonSource};
-use crate::facts::{self, HostFacts, Presence, Teller};
-use crate::model::{Destination, Further, Message, NodeId, PastTalk, Row, Timestamp};
-use crate::os::clock::{self, JumpWatch};
+use crate::config::{DaemonConfigSources, DaemonSettings};
+use crate::facts::{self, FactSource, HostFacts, Presence};
+use crate::model::{BackfillMessage, Destination, Message, NodeId, OptionalFacts, Row, Timestamp};
+use crate::os::clock::{self, ClockJumpDetector};
 use crate::os::net::sockets::ReceiveBuffer;
 use crate::os::poller::Poller;
 
@@ -42,30 +42,30 @@ use crate::os::poller::Poller;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Bounds on the time between address checks. There are two per gossip interval, because two scans must agree.
-const ADDRESSES_PAUSE_MIN: Duration = Duration::from_secs(1);
-const ADDRESSES_PAUSE_MAX: Duration = Duration::from_secs(5);
+const ADDRESS_SCAN_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const ADDRESS_SCAN_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// How often rejected datagrams are summarised in the log.
-const SUMMARY_PAUSE: Duration = Duration::from_secs(60);
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Minimum time between reloads, however often SIGHUP arrives.
-const RELOAD_PAUSE: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// A message from another thread to the core.
 #[derive(Debug)]
 pub(super) enum CoreCommand {
     /// The result of a reload.
-    FilesRead(Result<Box<FilesRead>, String>),
+    ReloadFinished(Result<Box<ReloadedConfig>, String>),
     /// Facts from a helper process.
-    Sensed(Teller, Further),
+    ExternalFacts(FactSource, OptionalFacts),
     /// A client's reservation request.
     Reservation(Call),
     /// The host was drained or undrained.
-    Drained(Option<Drained>),
+    Drained(Option<DrainRecord>),
     /// Local clients placed this many jobs on these hosts.
     Placed(Vec<(NodeId, u8)>),
     /// History backfill messages to send.
-    Past(Vec<(NodeId, PastTalk)>),
+    Backfill(Vec<(NodeId, BackfillMessage)>),
     /// The lines of machines.txt, resolved.
     Seeds(ResolvedSeeds),
     /// Announce the departure and stop (SIGTERM, SIGINT).
@@ -76,105 +76,109 @@ pub(super) enum CoreCommand {
 #[derive(Debug)]
 pub(super) struct Core {
     pub transport: Transport,
-    pub shared: Arc<Shared>,
+    pub shared: Arc<SharedState>,
     pub waker: Arc<Waker>,
     pub commands: Receiver<CoreCommand>,
-    /// Snapshot requests from the client thread; `shown` carries the replies.
-    pub questions: Receiver<SnapshotRequest>,
-    pub shown: Sender<Snapshot>,
+    /// Snapshot requests from the client thread; `snapshot_replies` carries the replies.
+    pub snapshot_requests: Receiver<SnapshotRequest>,
+    pub snapshot_replies: Sender<Snapshot>,
     /// The rows of the last snapshot, reused if unchanged.
     pub rows: Vec<Arc<Row>>,
     /// `None` if history is disabled.
     pub history: Option<HistoryFeed>,
     /// Set when a reload is requested.
-    pub wanted: Arc<AtomicBool>,
+    pub reload_requested: Arc<AtomicBool>,
     /// Requests to the seed resolver.
     pub resolver: Sender<ResolverRequest>,
     /// Where the settings are reloaded from.
-    pub source: DaemonSource,
+    pub source: DaemonConfigSources,
     pub settings: DaemonSettings,
-    pub files: Arc<Files>,
-    pub place: AddressTracker,
+    pub files: Arc<ConfigFiles>,
+    pub address_tracker: AddressTracker,
     pub sensors: Sensors,
     pub reservations: ReservationService,
     /// Facts from helper processes.
-    pub sensed: ExternalFacts,
+    pub external_facts: ExternalFacts,
     /// The manual drain, if any.
-    pub drained: Option<Drained>,
+    pub drained: Option<DrainRecord>,
     /// The drain state caused by health checks.
-    pub checked: HealthState,
+    pub health: HealthState,
     /// Jobs that local clients placed recently.
-    pub on_the_way: RecentPlacements,
+    pub recent_placements: RecentPlacements,
     /// Number of facts that do not fit in the host metadata.
-    pub left_out: usize,
+    pub omitted_facts: usize,
     /// Lets worker threads report back to the core.
-    pub to_self: WakingSender<CoreCommand>,
+    pub command_sender: WakingSender<CoreCommand>,
     /// Set by the client thread on every iteration, for the watchdog.
-    pub clients_moved: Arc<AtomicBool>,
+    pub client_progress: Arc<AtomicBool>,
 }
 
 impl Core {
-    /// Runs until [`CoreCommand::Stop`]. `files` is the limit on open files.
-    pub fn run(mut self, files: u64) {
+    /// Runs until [`CoreCommand::Stop`]. `file_limit` is the limit on open files.
+    pub fn run(mut self, file_limit: u64) {
         let mut buffer = ReceiveBuffer::default();
         let mut periodic = Periodic::new(clock::now(), self.settings.interval.get());
         let (sockets, waker) = (Arc::clone(&self.transport.sockets), Arc::clone(&self.waker));
         let descriptors: Vec<BorrowedFd<'_>> = sockets.descriptors().chain([waker.as_fd()]).collect();
-        let mut poller = poller(&descriptors, files);
+        let mut poller = create_poller(&descriptors, file_limit);
         loop {
             let ready = poller.wait(self.timeout(&periodic));
             let (is_woken, has_errors) = (ready.has_input(descriptors.len() - 1), ready.has_errors);
             if is_woken {
                 waker.clear();
             }
-            self.shared.note_move(self.is_cut_off());
+            self.shared.record_iteration(self.is_cut_off());
             if has_errors {
                 self.transport.receive_errors(&mut buffer);
             }
             // An error that is not in the error queue is cleared only by a read.
-            self.transport.go_on(&mut buffer, |index| has_errors || ready.has_input(index));
+            self.transport.receive_and_tick(&mut buffer, |index| has_errors || ready.has_input(index));
             while is_woken && let Ok(command) = self.commands.try_recv() {
                 match command {
-                    CoreCommand::FilesRead(read) => self.end_reload(&mut periodic, read),
-                    CoreCommand::Sensed(teller, facts) => self.record_sample(teller, &facts),
+                    CoreCommand::ReloadFinished(result) => self.finish_reload(&mut periodic, result),
+                    CoreCommand::ExternalFacts(source, facts) => self.record_sample(source, &facts),
                     CoreCommand::Reservation(call) => {
-                        let people = &self.settings.people;
-                        self.reservations.answer(&mut self.transport, call, people.are_shared && people.are_named);
+                        let user_settings = &self.settings.users;
+                        self.reservations.handle_call(
+                            &mut self.transport,
+                            call,
+                            user_settings.share_count && user_settings.share_names,
+                        );
                     }
                     CoreCommand::Drained(drained) => {
                         self.drained = drained;
-                        self.transport.act(Input::Restate);
+                        self.transport.handle_input(Input::LocalStateChanged);
                     }
-                    CoreCommand::Placed(sent) => {
-                        let (now, mut is_news) = (clock::now(), false);
-                        for (to, jobs) in sent {
-                            is_news |= self.on_the_way.note(now, to, jobs);
+                    CoreCommand::Placed(placements) => {
+                        let (now, mut should_report) = (clock::now(), false);
+                        for (target, jobs) in placements {
+                            should_report |= self.recent_placements.record(now, target, jobs);
                         }
-                        if is_news {
-                            self.transport.act(Input::Restate);
+                        if should_report {
+                            self.transport.handle_input(Input::LocalStateChanged);
                         }
                     }
-                    CoreCommand::Past(said) => {
-                        for (to, talk) in said {
-                            self.transport.member.speak(Destination::Member(to), Message::Past(talk));
+                    CoreCommand::Backfill(messages) => {
+                        for (target, message) in messages {
+                            self.transport.membership.send(Destination::Member(target), Message::Past(message));
                         }
-                        self.transport.carry_out();
+                        self.transport.run_actions();
                     }
                     CoreCommand::Seeds(seeds) => {
-                        self.place.set_seeds(seeds);
-                        if self.place.waits().is_none() {
-                            self.transport.act(Input::Seeds(self.place.seeds().addresses.clone()));
+                        self.address_tracker.set_seeds(seeds);
+                        if self.address_tracker.no_address_reason().is_none() {
+                            self.transport.handle_input(Input::Seeds(self.address_tracker.seeds().addresses.clone()));
                         }
-                        self.transport.wants_look = true;
+                        self.transport.is_scan_due = true;
                     }
-                    CoreCommand::Stop => return self.transport.act(Input::Leave),
+                    CoreCommand::Stop => return self.transport.handle_input(Input::Leave),
                 }
             }
             self.run_periodic(&mut periodic);
             self.reservations.run(&mut self.transport);
-            self.measure();
-            while is_woken && let Ok(question) = self.questions.try_recv() {
-                self.show(question);
+            self.poll_sensors();
+            while is_woken && let Ok(request) = self.snapshot_requests.try_recv() {
+                self.send_snapshot(request);
             }
         }
     }
@@ -182,192 +186,197 @@ impl Core {
     /// The time until the next timer that needs a wake-up of its own.
     fn timeout(&self, periodic: &Periodic) -> PollTimeout {
         let now = clock::now();
-        let is_reload_wanted = self.wanted.load(Ordering::Relaxed);
+        let is_reload_requested = self.reload_requested.load(Ordering::Relaxed);
         let deadlines = [
-            Some(periodic.addresses_due),
+            Some(periodic.address_scan_due),
             self.reservations.deadline(&self.transport),
             self.history.as_ref().map(HistoryFeed::deadline),
-            is_reload_wanted.then_some(periodic.reload_due),
+            is_reload_requested.then_some(periodic.reload_due),
             // An overdue notification is waiting for the client thread.
-            Some(periodic.alive_due).filter(|due| *due > now),
+            Some(periodic.watchdog_due).filter(|due| *due > now),
         ];
-        let waits = deadlines.into_iter().flatten().map(|deadline| deadline.since(now));
-        let most = waits.chain(self.sensors.patience(now)).fold(WAIT_MAX, Duration::min);
+        let no_address_reason = deadlines.into_iter().flatten().map(|deadline| deadline.since(now));
+        let max_wait = no_address_reason.chain(self.sensors.next_timeout(now)).fold(WAIT_MAX, Duration::min);
         // Round up, or the poll returns just before the deadline.
-        let millis = self.transport.patience(now, most).as_micros().div_ceil(1_000);
+        let millis = self.transport.next_timeout(now, max_wait).as_micros().div_ceil(1_000);
         PollTimeout::from(u16::try_from(millis).unwrap_or(u16::MAX))
     }
 
     /// Starts a sample if one is due, and publishes a finished one.
-    fn measure(&mut self) {
-        while std::mem::take(&mut self.transport.wants_figures) {
-            match self.sensors.first() {
-                Some(read) => {
-                    let read = self.with_overrides(read);
-                    self.transport.publish(&read);
+    fn poll_sensors(&mut self) {
+        while std::mem::take(&mut self.transport.is_sample_due) {
+            match self.sensors.take_initial_sample() {
+                Some(sample) => {
+                    let sample = self.with_overrides(sample);
+                    self.transport.publish(&sample);
                 }
-                None => self.sensors.measure(),
+                None => self.sensors.request_sample(),
             }
         }
-        if let Some(read) = self.sensors.take(clock::now()) {
-            let read = self.with_overrides(read);
-            self.transport.publish(&read);
+        if let Some(sample) = self.sensors.take_sample(clock::now()) {
+            let sample = self.with_overrides(sample);
+            self.transport.publish(&sample);
         }
     }
 
     /// Stores an external sensor's facts. The ledger sees a GPU sample at once, without waiting for the next report.
-    fn record_sample(&mut self, teller: Teller, facts: &Further) {
+    fn record_sample(&mut self, source: FactSource, facts: &OptionalFacts) {
         let now = clock::now();
-        self.sensed.take(now, teller, facts);
-        if teller == Teller::Sensor {
-            let mut sample = HostFacts::default();
-            self.sensed.add_to(now, &mut sample);
-            self.transport.member.observe_gpus(now, &sample);
+        self.external_facts.replace(now, source, facts);
+        if source == FactSource::Sensor {
+            let mut gpu_sample = HostFacts::default();
+            self.external_facts.add_to(now, &mut gpu_sample);
+            self.transport.membership.observe_gpus(now, &gpu_sample);
         }
     }
 
-    fn show(&mut self, question: SnapshotRequest) {
-        if question == SnapshotRequest::Examine {
-            self.transport.act(Input::Examine);
+    fn send_snapshot(&mut self, request: SnapshotRequest) {
+        if request == SnapshotRequest::Probe {
+            self.transport.handle_input(Input::StartConnectivityTest);
         }
-        let snapshot = self.snapshot(question);
+        let snapshot = self.snapshot(request);
         // The requester may have timed out.
-        let _ = self.shown.try_send(snapshot);
+        let _ = self.snapshot_replies.try_send(snapshot);
     }
 
     /// The rows of all hosts that have an address.
     fn current_rows(&mut self, now: Timestamp) -> Vec<Arc<Row>> {
-        self.rows = self.transport.member.node().rows(now, &self.rows);
+        self.rows = self.transport.membership.node().rows(now, &self.rows);
         self.rows.retain(|row| !row.card.endpoint.address.is_unspecified());
         self.rows.clone()
     }
 
     /// Copies the state that clients can see.
-    pub fn snapshot(&mut self, question: SnapshotRequest) -> Snapshot {
+    pub fn snapshot(&mut self, request: SnapshotRequest) -> Snapshot {
         let now = clock::now();
         let rows = self.current_rows(now);
-        let (node, session) = (self.transport.member.node(), self.transport.member.session());
-        let found =
-            || ProbeResults { examination: node.examination(now).unwrap_or_default(), intervals: node.intervals() };
+        let (node, session) = (self.transport.membership.node(), self.transport.membership.session());
+        let probe_results = || ProbeResults {
+            connectivity_test: node.connectivity_test_results(now).unwrap_or_default(),
+            intervals: node.intervals(),
+        };
         Snapshot {
-            made: now,
-            question,
-            own: node.id(),
+            taken_at: now,
+            request,
+            local_id: node.id(),
             rows,
             summary: node.summary(now),
             keyed: session.is_keyed(),
             rejects: session.rejects(),
-            waits_for: self.place.waits().map(ToString::to_string),
-            silent: self.place.silent(),
+            no_address_reason: self.address_tracker.no_address_reason().map(ToString::to_string),
+            silent_family: self.address_tracker.silent_family(),
             traffic: self.transport.traffic,
             kernel_drops: self.transport.sockets.kernel_drops(),
             files: Arc::clone(&self.files),
-            found: (question == SnapshotRequest::Examine).then(found),
+            probe_results: (request == SnapshotRequest::Probe).then(probe_results),
         }
     }
 
     fn run_periodic(&mut self, periodic: &mut Periodic) {
         let now = clock::now();
-        if periodic.reload_due <= now && self.wanted.swap(false, Ordering::Relaxed) {
-            periodic.reload_due = now.after(RELOAD_PAUSE);
+        if periodic.reload_due <= now && self.reload_requested.swap(false, Ordering::Relaxed) {
+            periodic.reload_due = now.after(RELOAD_INTERVAL_MIN);
             notify::reloading();
-            if !periodic.reload.begin(now, &self.source, &self.settings, &self.shared.board, &self.to_self) {
+            if !periodic.reload.start(now, &self.source, &self.settings, &self.shared.stalls, &self.command_sender) {
                 // Retry when the running reload has finished.
-                self.wanted.store(true, Ordering::Relaxed);
+                self.reload_requested.store(true, Ordering::Relaxed);
             }
         }
-        if periodic.reload.is_late(now) {
+        if periodic.reload.check_overdue(now) {
             error!("reload is blocked reading a file; peermon query --status shows which");
             notify::ready();
         }
-        if periodic.jumps.has_jumped() {
+        if periodic.clock_jumps.has_jumped() {
             info!("the wall clock jumped, possibly after a suspend or restore; rejoining the network");
-            self.transport.act(Input::ClockJumped { wall_seconds: clock::wall_seconds() });
+            self.transport.handle_input(Input::ClockJumped { wall_seconds: clock::wall_seconds() });
         }
-        if std::mem::take(&mut self.transport.wants_look) || periodic.addresses_ready <= now {
-            self.follow_name();
+        if std::mem::take(&mut self.transport.is_scan_due) || periodic.address_scan_earliest <= now {
+            self.track_host_name();
             self.track_address(now, periodic);
-            let pause = self.place.pause(now, periodic.addresses_pause);
-            (periodic.addresses_ready, periodic.addresses_due) = (now.after(pause - pause / 4), now.after(pause));
+            let interval = self.address_tracker.scan_interval(now, periodic.address_scan_interval);
+            (periodic.address_scan_earliest, periodic.address_scan_due) =
+                (now.after(interval - interval / 4), now.after(interval));
         }
         if let Some(mut feed) = self.history.take_if(|feed| feed.due <= now) {
             feed.send(HistorySample {
-                taken: now,
-                own: self.transport.member.node().id(),
+                taken_at: now,
+                local_id: self.transport.membership.node().id(),
                 rows: self.current_rows(now),
             });
             self.history = Some(feed);
         }
         if periodic.summary_due <= now {
-            periodic.summary_due = now.after(SUMMARY_PAUSE);
-            let rejects = self.transport.member.session().rejects();
-            periodic.summary.tell(rejects);
-            let left_out = self.transport.line_limit.count();
-            log::tell_left_out(left_out);
+            periodic.summary_due = now.after(SUMMARY_INTERVAL);
+            let rejects = self.transport.membership.session().rejects();
+            periodic.summary.log_increase(rejects);
+            let suppressed = self.transport.line_limit.reset();
+            log::log_suppressed(suppressed);
         }
-        if let Some(pause) = periodic.watchdog
-            && periodic.alive_due <= now
-            && self.clients_moved.swap(false, Ordering::Relaxed)
+        if let Some(interval) = periodic.watchdog
+            && periodic.watchdog_due <= now
+            && self.client_progress.swap(false, Ordering::Relaxed)
         {
-            periodic.alive_due = now.after(pause);
-            notify::alive();
+            periodic.watchdog_due = now.after(interval);
+            notify::ping_watchdog();
         }
     }
 
     /// Whether the seed names should be resolved frequently, because this host cannot reach its peers.
     fn is_cut_off(&self) -> bool {
-        self.transport.is_alone() || self.place.is_lost()
+        self.transport.is_alone() || self.address_tracker.is_lost()
     }
 
     /// Wakes the resolver. The shared flag is updated first: the resolver reads it to decide whether to retry within a
     /// second or after five minutes.
     fn resolve_seeds(&self) {
-        self.shared.note_move(self.is_cut_off());
-        let _ = self.resolver.send(ResolverRequest::Again);
+        self.shared.record_iteration(self.is_cut_off());
+        let _ = self.resolver.send(ResolverRequest::ResolveNow);
     }
 
     /// Starts advertising an address once a usable one exists, and follows address changes.
     fn track_address(&mut self, now: Timestamp, periodic: &mut Periodic) {
-        let was_waiting = self.place.waits().is_some();
-        let (was_lost, before) = (self.place.is_lost(), self.place.identity().endpoint.address);
-        let moved = self.place.look(now, now.since(periodic.began), &self.transport.heard());
-        let waits = self.place.waits();
-        if let Some(identity) = moved {
+        let was_waiting = self.address_tracker.no_address_reason().is_some();
+        let (was_lost, previous_address) =
+            (self.address_tracker.is_lost(), self.address_tracker.identity().endpoint.address);
+        let new_identity =
+            self.address_tracker.scan(now, now.since(periodic.started_at), &self.transport.peer_activity());
+        let no_address_reason = self.address_tracker.no_address_reason();
+        if let Some(identity) = new_identity {
             let address = identity.endpoint.address;
-            let is_elsewhere = address != before;
-            if is_elsewhere {
-                self.transport.note_arrival();
+            let address_changed = address != previous_address;
+            if address_changed {
+                self.transport.record_address_change();
             }
-            self.transport.act(Input::Moved(identity));
-            if waits.is_none() && (is_elsewhere || was_waiting) {
-                match self.place.silent() {
+            self.transport.handle_input(Input::AddressChanged(identity));
+            if no_address_reason.is_none() && (address_changed || was_waiting) {
+                match self.address_tracker.silent_family() {
                     Some(family) => info!("this host's address is now {address}: no replies over {family}"),
                     None => info!("this host's address is now {address}"),
                 }
-                if !self.place.follows_interfaces() {
-                    self.place.warn_of_refusal(&self.settings.valid_ips);
+                if !self.address_tracker.follows_interfaces() {
+                    self.address_tracker.warn_if_not_allowed(&self.settings.valid_ips);
                 }
             }
-            if self.place.follows_interfaces() {
+            if self.address_tracker.follows_interfaces() {
                 // The `interfaces` entry of valid_ips now means other subnets.
-                self.wanted.store(true, Ordering::Relaxed);
+                self.reload_requested.store(true, Ordering::Relaxed);
             }
-            if is_elsewhere {
+            if address_changed {
                 // The peers may have been renumbered too.
                 self.resolve_seeds();
             }
         }
-        if self.place.is_lost() && !was_lost {
+        if self.address_tracker.is_lost() && !was_lost {
             // The seed names may resolve to new addresses.
-            self.transport.note_arrival();
+            self.transport.record_address_change();
             self.resolve_seeds();
         }
-        self.transport.member.set_mute(waits.is_some());
-        self.transport.member.avoid(now, self.place.silent());
-        if was_waiting && waits.is_none() {
-            self.transport.act(Input::Seeds(self.place.seeds().addresses.clone()));
+        self.transport.membership.set_mute(no_address_reason.is_some());
+        self.transport.membership.avoid_family(now, self.address_tracker.silent_family());
+        if was_waiting && no_address_reason.is_none() {
+            self.transport.handle_input(Input::Seeds(self.address_tracker.seeds().addresses.clone()));
         }
-        let is_alone = waits.is_none() && self.transport.is_alone();
+        let is_alone = no_address_reason.is_none() && self.transport.is_alone();
         if is_alone && !periodic.was_alone {
             self.resolve_seeds();
         }
@@ -375,36 +384,41 @@ impl Core {
     }
 
     /// Applies configured overrides to a sample and adds external facts, drains and placements.
-    fn with_overrides(&mut self, mut read: HostFacts) -> HostFacts {
-        let DaemonSettings { cores, memory, people, .. } = &self.settings;
-        Presence::as_wished(&mut read, people.are_shared, people.are_named, people.console);
-        read.cores = cores.or(read.cores);
+    fn with_overrides(&mut self, mut sample: HostFacts) -> HostFacts {
+        let DaemonSettings { cores, memory, users: user_settings, .. } = &self.settings;
+        Presence::apply_settings(
+            &mut sample,
+            user_settings.share_count,
+            user_settings.share_names,
+            user_settings.console,
+        );
+        sample.cores = cores.or(sample.cores);
         if let Some(total) = memory {
-            read.memory_total_mib = Some(*total);
-            read.load.memory_available_mib = read.load.memory_available_mib.map(|available| available.min(*total));
+            sample.memory_total_mib = Some(*total);
+            sample.load.memory_available_mib = sample.load.memory_available_mib.map(|available| available.min(*total));
         }
-        self.sensed.add_to(clock::now(), &mut read);
-        facts::Gpus::apply_privacy(&mut read, people.are_shared, people.are_named);
-        self.drained.iter().for_each(|drained| drained.add_to(&mut read));
-        let (now, member) = (clock::now(), &self.transport.member);
-        self.checked.judge(now, self.settings.interval.get(), &mut read, || {
+        self.external_facts.add_to(clock::now(), &mut sample);
+        facts::Gpus::apply_privacy(&mut sample, user_settings.share_count, user_settings.share_names);
+        self.drained.iter().for_each(|drained| drained.add_to(&mut sample));
+        let (now, member) = (clock::now(), &self.transport.membership);
+        self.health.evaluate(now, self.settings.interval.get(), &mut sample, || {
             facts::may_drain(member.node().id(), &member.hosts(now))
         });
-        self.on_the_way.add_to(now, &mut read);
-        let left_out = read.fit_card(self.place.room_on_card());
-        if std::mem::replace(&mut self.left_out, left_out) < left_out {
-            warn!("host metadata is too large, so {left_out} facts are omitted; use fewer or shorter labels");
+        self.recent_placements.add_to(now, &mut sample);
+        let omitted_facts = sample.trim_metadata(self.address_tracker.metadata_capacity());
+        if std::mem::replace(&mut self.omitted_facts, omitted_facts) < omitted_facts {
+            warn!("host metadata is too large, so {omitted_facts} facts are omitted; use fewer or shorter labels");
         }
-        read
+        sample
     }
 
     /// Follows changes of the host name, which DHCP may set after startup. A configured name takes precedence.
-    fn follow_name(&mut self) {
+    fn track_host_name(&mut self) {
         match startup::host_name(&self.settings) {
             Ok(name) => {
-                if let Some(identity) = self.place.renamed(name) {
+                if let Some(identity) = self.address_tracker.set_name(name) {
                     info!("this host's name is now {}", identity.name);
-                    self.transport.act(Input::Moved(identity));
+                    self.transport.handle_input(Input::AddressChanged(identity));
                 }
             }
             // Keep the current name.
@@ -413,49 +427,51 @@ impl Core {
     }
 
     /// Applies a finished reload. After an error, the configuration stays unchanged.
-    fn end_reload(&mut self, periodic: &mut Periodic, read: Result<Box<FilesRead>, String>) {
-        periodic.reload = Reload::Idle;
-        match read.and_then(|read| self.use_files(*read)) {
+    fn finish_reload(&mut self, periodic: &mut Periodic, result: Result<Box<ReloadedConfig>, String>) {
+        periodic.reload = ReloadState::Idle;
+        match result.and_then(|config| self.apply_config(*config)) {
             Ok(()) => info!("reloaded: seed hosts, allowed addresses, key, labels and name"),
-            Err(why) => error!("reload failed, keeping the current configuration: {why}"),
+            Err(error) => error!("reload failed, keeping the current configuration: {error}"),
         }
         notify::ready();
     }
 
-    fn use_files(&mut self, read: FilesRead) -> Result<(), String> {
-        let FilesRead { settings, machines, valid, keyring } = read;
-        if !keyring.is_keyed() && self.transport.member.session().is_keyed() {
+    fn apply_config(&mut self, config: ReloadedConfig) -> Result<(), String> {
+        let ReloadedConfig { settings, seeds, allowed_networks, keyring } = config;
+        if !keyring.is_keyed() && self.transport.membership.session().is_keyed() {
             let key = settings.key.path().display();
             return Err(format!("the key file {key} is missing; to run without a key, restart the daemon"));
         }
-        self.place.set_labels(settings.labels.clone(), keyring.key_ids()).map_err(|error| error.to_string())?;
-        self.place.set_valid(valid.clone());
-        self.place.warn_of_refusal(&settings.valid_ips);
-        let slow = self.place.identity().slow.clone();
-        self.transport.member.reload(clock::now(), keyring, valid, slow);
-        self.transport.carry_out();
+        self.address_tracker
+            .set_labels(settings.labels.clone(), keyring.key_ids())
+            .map_err(|error| error.to_string())?;
+        self.address_tracker.set_allowed_networks(allowed_networks.clone());
+        self.address_tracker.warn_if_not_allowed(&settings.valid_ips);
+        let metadata_facts = self.address_tracker.identity().metadata_facts.clone();
+        self.transport.membership.reload(clock::now(), keyring, allowed_networks, metadata_facts);
+        self.transport.run_actions();
         // The send fails only if the process is exiting.
-        let _ = self.resolver.send(ResolverRequest::Machines(machines));
-        self.files = Arc::new(Files::of(&self.source, &settings));
-        let lacking = self.transport.member.node().summary(clock::now()).lacking_first_key;
-        if lacking > 0 {
-            info!("{lacking} hosts do not have this host's first key yet");
+        let _ = self.resolver.send(ResolverRequest::SetSeeds(seeds));
+        self.files = Arc::new(ConfigFiles::from_settings(&self.source, &settings));
+        let hosts_lacking_key = self.transport.membership.node().summary(clock::now()).members_without_preferred_key;
+        if hosts_lacking_key > 0 {
+            info!("{hosts_lacking_key} hosts do not have this host's first key yet");
         }
         self.settings = settings;
-        self.follow_name();
+        self.track_host_name();
         Ok(())
     }
 }
 
 /// Uses epoll if a descriptor can be spared for it.
-fn poller<'a>(descriptors: &[BorrowedFd<'a>], files: u64) -> Poller<'a> {
-    let epoll = if files < startup::FILES_TO_SPARE {
-        Err(format!("the limit of {files} open files leaves none for epoll"))
+fn create_poller<'a>(descriptors: &[BorrowedFd<'a>], file_limit: u64) -> Poller<'a> {
+    let epoll = if file_limit < startup::SPARE_FDS_THRESHOLD {
+        Err(format!("the limit of {file_limit} open files leaves none for epoll"))
     } else {
         Poller::epoll(descriptors).map_err(|error| format!("cannot use epoll: {error}"))
     };
-    epoll.unwrap_or_else(|why| {
-        info!("waiting with poll, which uses more CPU: {why}");
+    epoll.unwrap_or_else(|error| {
+        info!("waiting with poll, which uses more CPU: {error}");
         Poller::poll(descriptors)
     })
 }
@@ -463,38 +479,38 @@ fn poller<'a>(descriptors: &[BorrowedFd<'a>], files: u64) -> Poller<'a> {
 /// Deadlines and state of the housekeeping tasks.
 #[derive(Debug)]
 struct Periodic {
-    jumps: JumpWatch,
+    clock_jumps: ClockJumpDetector,
     summary: RejectSummary,
     watchdog: Option<Duration>,
-    began: Timestamp,
+    started_at: Timestamp,
     was_alone: bool,
-    addresses_pause: Duration,
+    address_scan_interval: Duration,
     /// From this time, the address check runs early if the thread is awake anyway.
-    addresses_ready: Timestamp,
-    addresses_due: Timestamp,
+    address_scan_earliest: Timestamp,
+    address_scan_due: Timestamp,
     summary_due: Timestamp,
-    reload: Reload,
+    reload: ReloadState,
     reload_due: Timestamp,
-    alive_due: Timestamp,
+    watchdog_due: Timestamp,
 }
 
 impl Periodic {
     fn new(now: Timestamp, interval: Duration) -> Self {
-        let addresses_pause = (interval / 2).clamp(ADDRESSES_PAUSE_MIN, ADDRESSES_PAUSE_MAX);
+        let address_scan_interval = (interval / 2).clamp(ADDRESS_SCAN_INTERVAL_MIN, ADDRESS_SCAN_INTERVAL_MAX);
         Self {
-            jumps: JumpWatch::start(),
+            clock_jumps: ClockJumpDetector::start(),
             summary: RejectSummary::default(),
             // Notify twice per watchdog timeout.
-            watchdog: notify::watchdog().map(|limit| limit / 2),
-            began: now,
+            watchdog: notify::watchdog_timeout().map(|limit| limit / 2),
+            started_at: now,
             was_alone: true,
-            addresses_pause,
-            addresses_ready: now,
-            addresses_due: now,
-            summary_due: now.after(SUMMARY_PAUSE),
-            reload: Reload::default(),
+            address_scan_interval,
+            address_scan_earliest: now,
+            address_scan_due: now,
+            summary_due: now.after(SUMMARY_INTERVAL),
+            reload: ReloadState::default(),
             reload_due: now,
-            alive_due: now,
+            watchdog_due: now,
         }
     }
 }

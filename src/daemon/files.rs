@@ -7,22 +7,22 @@ use std::path::{Path, PathBuf};
 use tracing::warn;
 
 use crate::cluster::session::{KeyError, Keyring};
-use crate::config::paths::{DaemonPaths, Realm};
-use crate::config::seeds::{self, Machine};
+use crate::config::paths::{DaemonPaths, DaemonScope};
+use crate::config::seeds::{self, HostAddress};
 use crate::config::valid_ips::{self, ValidIpsError};
 use crate::config::values::Port;
-use crate::config::{DaemonSettings, DaemonSource, FileSource, FileWarning, TextSource};
-use crate::model::{FileInUse, Given, NetworkList};
-use crate::os::fs::secret::{self, SecretError, Trusted};
+use crate::config::{AllowedFiles, DaemonConfigSources, DaemonSettings, FileSource, FileWarning};
+use crate::model::{ConfiguredProperties, FileInUse, NetworkList};
+use crate::os::fs::secret::{self, SecretError, TrustedOwners};
 use crate::os::net::addresses;
 use crate::os::process::privileges;
 
 /// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
-    /// The machines file is unreadable.
+    /// The seed list is unreadable.
     #[error("cannot read {}: {error}", .path.display())]
-    Machines {
+    SeedFile {
         /// The file.
         path: PathBuf,
         /// The cause.
@@ -52,37 +52,38 @@ pub enum FilesError {
 
 /// The paths of the configuration files in use.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Files {
+pub(super) struct ConfigFiles {
     pub private: bool,
     pub settings: FileInUse,
-    pub machines: FileInUse,
+    pub seed_file: FileInUse,
     pub valid_ips: FileInUse,
     pub key: FileInUse,
     /// Which values are configured rather than detected.
-    pub given: Given,
+    pub configured: ConfiguredProperties,
 }
 
-impl Files {
-    pub fn of(source: &DaemonSource, settings: &DaemonSettings) -> Self {
-        let bytes = |path: &Path| path.as_os_str().as_bytes().into();
-        let in_use = |source: &FileSource| FileInUse {
-            path: bytes(source.path()),
+impl ConfigFiles {
+    pub fn from_settings(source: &DaemonConfigSources, settings: &DaemonSettings) -> Self {
+        let path_bytes = |path: &Path| path.as_os_str().as_bytes().into();
+        let to_file_in_use = |source: &FileSource| FileInUse {
+            path: path_bytes(source.path()),
             named: match source {
-                FileSource::Usual(_) => false,
-                FileSource::Named(_) => true,
+                FileSource::Default(_) => false,
+                FileSource::Explicit(_) => true,
             },
         };
-        let usual = DaemonPaths::of(source.realm, &source.environment).map(|paths| bytes(&paths.settings));
+        let default_settings_path =
+            DaemonPaths::for_scope(source.realm, &source.environment).map(|paths| path_bytes(&paths.settings));
         Self {
             private: match source.realm {
-                Realm::System => false,
-                Realm::User => true,
+                DaemonScope::System => false,
+                DaemonScope::User => true,
             },
-            settings: FileInUse { path: usual.unwrap_or_default(), named: false },
-            machines: in_use(&settings.machines),
-            valid_ips: in_use(&settings.valid_ips),
-            key: in_use(&settings.key),
-            given: Given {
+            settings: FileInUse { path: default_settings_path.unwrap_or_default(), named: false },
+            seed_file: to_file_in_use(&settings.seeds),
+            valid_ips: to_file_in_use(&settings.valid_ips),
+            key: to_file_in_use(&settings.key),
+            configured: ConfiguredProperties {
                 name: settings.name.is_some(),
                 cores: settings.cores.is_some(),
                 memory: settings.memory.is_some(),
@@ -92,14 +93,14 @@ impl Files {
 }
 
 /// Reads the seed hosts and logs any warnings.
-pub(super) fn read_machines(settings: &DaemonSettings) -> Result<Vec<Machine>, FilesError> {
-    tell(&settings.warnings);
-    let (machines, findings) = machines_in(&settings.machines, TextSource::Anything, settings.port)?;
-    tell(&findings);
-    match machines {
-        Some(machines) => Ok(machines),
+pub(super) fn read_seeds(settings: &DaemonSettings) -> Result<Vec<HostAddress>, FilesError> {
+    log_warnings(&settings.warnings);
+    let (seeds, warnings) = load_seeds(&settings.seeds, AllowedFiles::Any, settings.port)?;
+    log_warnings(&warnings);
+    match seeds {
+        Some(seeds) => Ok(seeds),
         None => {
-            let path = settings.machines.path();
+            let path = settings.seeds.path();
             warn!("no seed hosts: {} does not exist; waiting for a peer to contact this host", path.display());
             Ok(Vec::new())
         }
@@ -108,18 +109,18 @@ pub(super) fn read_machines(settings: &DaemonSettings) -> Result<Vec<Machine>, F
 
 /// Reads the allowed addresses and logs any warnings.
 pub(super) fn read_valid_ips(settings: &DaemonSettings) -> Result<NetworkList, FilesError> {
-    let read = valid_ips_in(&settings.valid_ips, TextSource::Anything);
-    if let Err(FilesError::ValidIps(ValidIpsError::NoneValid { findings, .. })) = &read {
-        tell(findings);
+    let result = load_valid_ips(&settings.valid_ips, AllowedFiles::Any);
+    if let Err(FilesError::ValidIps(ValidIpsError::NoneValid { warnings, .. })) = &result {
+        log_warnings(warnings);
     }
-    let (list, findings) = read?;
-    tell(&findings);
+    let (list, warnings) = result?;
+    log_warnings(&warnings);
     Ok(list)
 }
 
 /// Reads the keys. Without a key file, returns the keyring of an open network.
 pub(super) fn read_keyring(settings: &DaemonSettings) -> Result<Keyring, FilesError> {
-    let keyring = keyring_in(&settings.key, trusted(settings.realm, privileges::own_uid()))?;
+    let keyring = load_keyring(&settings.key, trusted_owners(settings.realm, privileges::current_uid()))?;
     match keyring {
         Some(keyring) => Ok(keyring),
         None if settings.require_key => Err(FilesError::KeyRequired(settings.key.path().into())),
@@ -129,59 +130,59 @@ pub(super) fn read_keyring(settings: &DaemonSettings) -> Result<Keyring, FilesEr
 
 /// The owner and group that a daemon running as `uid` accepts for its key file.
 #[must_use]
-pub fn trusted(realm: Realm, uid: u32) -> Trusted {
+pub fn trusted_owners(realm: DaemonScope, uid: u32) -> TrustedOwners {
     let gid = match realm {
-        Realm::System => privileges::group(),
+        DaemonScope::System => privileges::daemon_gid(),
         // A private key is never shared with a group, and a group lookup would load the name service.
-        Realm::User => None,
+        DaemonScope::User => None,
     };
-    Trusted { uid, gid }
+    TrustedOwners { uid, gid }
 }
 
 /// The seed hosts in `file` (`None` if the default file is absent), and warnings about invalid lines.
-pub fn machines_in(
+pub fn load_seeds(
     file: &FileSource,
-    source: TextSource,
+    source: AllowedFiles,
     port: Port,
-) -> Result<(Option<Vec<Machine>>, Vec<FileWarning>), FilesError> {
+) -> Result<(Option<Vec<HostAddress>>, Vec<FileWarning>), FilesError> {
     match (seeds::read(file.path(), source, port), file) {
-        (Ok((machines, findings)), _) => Ok((Some(machines), findings)),
-        (Err(error), FileSource::Usual(_)) if error.kind() == io::ErrorKind::NotFound => Ok((None, Vec::new())),
-        (Err(error), source) => Err(FilesError::Machines { path: source.path().into(), error }),
+        (Ok((seeds, warnings)), _) => Ok((Some(seeds), warnings)),
+        (Err(error), FileSource::Default(_)) if error.kind() == io::ErrorKind::NotFound => Ok((None, Vec::new())),
+        (Err(error), source) => Err(FilesError::SeedFile { path: source.path().into(), error }),
     }
 }
 
 /// The allowed networks in `file`, with `interfaces` expanded, and warnings about invalid lines.
-pub fn valid_ips_in(file: &FileSource, source: TextSource) -> Result<(NetworkList, Vec<FileWarning>), FilesError> {
-    let (mut list, findings) = valid_ips::read(file.path(), source)?;
+pub fn load_valid_ips(file: &FileSource, source: AllowedFiles) -> Result<(NetworkList, Vec<FileWarning>), FilesError> {
+    let (mut list, warnings) = valid_ips::read(file.path(), source)?;
     if list.follows_interfaces() {
         list = list.with_interfaces(addresses::networks());
     }
     match file {
         // A mistyped path must not allow all addresses.
-        FileSource::Named(path) if !path.exists() => {
+        FileSource::Explicit(path) if !path.exists() => {
             let error = io::Error::from(io::ErrorKind::NotFound);
             Err(ValidIpsError::Unreadable { path: path.clone(), error }.into())
         }
-        FileSource::Named(_) | FileSource::Usual(_) => Ok((list, findings)),
+        FileSource::Explicit(_) | FileSource::Default(_) => Ok((list, warnings)),
     }
 }
 
 /// The keys in `file`, or `None` if the default file is absent.
-pub fn keyring_in(file: &FileSource, trusted: Trusted) -> Result<Option<Keyring>, FilesError> {
+pub fn load_keyring(file: &FileSource, trusted: TrustedOwners) -> Result<Option<Keyring>, FilesError> {
     let path = file.path();
     match (secret::read(path, trusted, |text| Keyring::parse(text).is_ok())?, file) {
         (Some(text), _) => {
             let keyring = Keyring::parse(&text).map_err(|error| FilesError::Key { path: path.into(), error })?;
             Ok(Some(keyring))
         }
-        (None, FileSource::Named(path)) => Err(FilesError::NoKeyFile(path.clone())),
-        (None, FileSource::Usual(_)) => Ok(None),
+        (None, FileSource::Explicit(path)) => Err(FilesError::NoKeyFile(path.clone())),
+        (None, FileSource::Default(_)) => Ok(None),
     }
 }
 
-fn tell(findings: &[FileWarning]) {
-    for finding in findings {
-        warn!("{finding}");
+fn log_warnings(warnings: &[FileWarning]) {
+    for warning in warnings {
+        warn!("{warning}");
     }
 }

@@ -4,22 +4,22 @@ use std::io::ErrorKind;
 
 use super::FilesError;
 use crate::config::daemon::DaemonSettingsError;
-use crate::config::file::FileError;
+use crate::config::file::SettingsFileError;
 use crate::os::shell;
 
 /// The next step for invalid settings.
 pub(crate) fn settings_hint(error: &DaemonSettingsError) -> String {
     match error {
-        DaemonSettingsError::NoConfigFolder => "HOME=/home/you peermon daemon -u".to_owned(),
-        DaemonSettingsError::File(FileError::Unreadable { error, .. })
+        DaemonSettingsError::NoConfigDir => "HOME=/home/you peermon daemon -u".to_owned(),
+        DaemonSettingsError::File(SettingsFileError::Unreadable { error, .. })
             if matches!(error.kind(), ErrorKind::FileTooLarge | ErrorKind::NotFound) =>
         {
             "check that this is the right path".to_owned()
         }
-        DaemonSettingsError::File(FileError::Unreadable { path, .. }) => {
-            format!("check its permissions (ls -l {0}) and its file system (df {0})", shell::path(path))
+        DaemonSettingsError::File(SettingsFileError::Unreadable { path, .. }) => {
+            format!("check its permissions (ls -l {0}) and its file system (df {0})", shell::quote_path(path))
         }
-        DaemonSettingsError::File(FileError::Wrong(_)) | DaemonSettingsError::UnknownKeys(_) => {
+        DaemonSettingsError::File(SettingsFileError::Invalid(_)) | DaemonSettingsError::UnknownKeys(_) => {
             "fix that line; man peermon-daemon lists the keys".to_owned()
         }
         DaemonSettingsError::Variable { name, .. } => format!("unset {name}, or give it another value"),
@@ -30,14 +30,16 @@ pub(crate) fn settings_hint(error: &DaemonSettingsError) -> String {
 /// The next step for an unusable file.
 pub(crate) fn files_hint(error: &FilesError) -> String {
     match error {
-        FilesError::Machines { .. } => {
+        FilesError::SeedFile { .. } => {
             "create the file with one name or IP:PORT per line, or choose another with -f FILE".to_owned()
         }
         FilesError::ValidIps(_) => "write one prefix (130.58.68) or CIDR block (10.0.0.0/8) per line".to_owned(),
         FilesError::Secret(secret) => {
             secret.hint().unwrap_or_else(|| "choose another file with --key-file FILE".to_owned())
         }
-        FilesError::NoKeyFile(path) | FilesError::KeyRequired(path) => format!("peermon keygen {}", shell::path(path)),
+        FilesError::NoKeyFile(path) | FilesError::KeyRequired(path) => {
+            format!("peermon keygen {}", shell::quote_path(path))
+        }
         FilesError::Key { error, .. } => error.hint().to_owned(),
     }
 }

@@ -34,17 +34,17 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use tracing::{error, info, warn};
 
-use crate::config::paths::{Realm, RuntimeFolders};
-use crate::config::{DaemonSettings, DaemonSource};
+use crate::config::paths::{DaemonScope, RuntimeDirs};
+use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::os::process::privileges;
 use crate::os::process::restarts::FailedStarts;
 use crate::os::shell;
 
-pub use files::{FilesError, keyring_in, machines_in, trusted, valid_ips_in};
+pub use files::{FilesError, load_keyring, load_seeds, load_valid_ips, trusted_owners};
 pub(crate) use hints::{files_hint, settings_hint};
-pub use net::address::{IdentityError, wish};
-pub use net::seeds::look_up_within;
-pub use sensors::helper::{CHECKS_FOLDER, ENDS_WITH_STDIN};
+pub use net::address::{IdentityError, address_preference};
+pub use net::seeds::resolve_with_timeout;
+pub use sensors::helper::{CHECKS_DIR, EXIT_ON_STDIN_EOF_VAR};
 pub use startup::StartError;
 
 use log::{Log, LogStyle};
@@ -54,9 +54,9 @@ use threads::Threads;
 
 /// How a daemon is started.
 #[derive(Debug)]
-pub struct Start {
+pub struct StartOptions {
     /// The sources of the settings, for reloading on SIGHUP.
-    pub source: DaemonSource,
+    pub source: DaemonConfigSources,
     /// The initial settings.
     pub settings: DaemonSettings,
     /// Where metrics are read, usually `/proc`.
@@ -69,54 +69,54 @@ pub struct Start {
 
 /// Candidate directories for the client socket, in order of preference.
 #[must_use]
-pub fn runtime_folders(source: &DaemonSource, detached: bool) -> Vec<PathBuf> {
-    let folders = RuntimeFolders::of(&source.environment, privileges::own_uid());
-    match (source.realm, folders.session) {
-        (Realm::System, _) => vec![folders.system],
-        (Realm::User, Some(session)) if !detached => vec![session],
-        (Realm::User, _) => folders.detached,
+pub fn runtime_dirs(source: &DaemonConfigSources, detached: bool) -> Vec<PathBuf> {
+    let dirs = RuntimeDirs::for_user(&source.environment, privileges::current_uid());
+    match (source.realm, dirs.session) {
+        (DaemonScope::System, _) => vec![dirs.system],
+        (DaemonScope::User, Some(session)) if !detached => vec![session],
+        (DaemonScope::User, _) => dirs.detached,
     }
 }
 
 /// Runs a daemon until TERM or INT.
-pub fn run(start: Start) -> Result<(), StartError> {
-    let style = if start.journal { LogStyle::Journal } else { LogStyle::Stamped };
-    let board = StallTracker::default();
-    let log = Log::start(start.settings.log, style, &board).map_err(system("start a thread"))?;
-    let ran = run_with(start, &log, board);
-    log.finish();
-    ran
+pub fn run(options: StartOptions) -> Result<(), StartError> {
+    let style = if options.journal { LogStyle::Journal } else { LogStyle::Timestamped };
+    let stalls = StallTracker::default();
+    let log = Log::start(options.settings.log, style, &stalls).map_err(system_error("start a thread"))?;
+    let result = run_until_stopped(options, &log, stalls);
+    log.flush();
+    result
 }
 
-fn run_with(start: Start, log: &Log, board: StallTracker) -> Result<(), StartError> {
-    let resources = Resources::take(&start, log)?;
+fn run_until_stopped(options: StartOptions, log: &Log, stalls: StallTracker) -> Result<(), StartError> {
+    let resources = Resources::acquire(&options, log)?;
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP])
-        .map_err(|error| StartError::System { what: "wait for signals", error })?;
-    end_the_process_on_panic(log.clone());
-    let (network, keyed) = (start.settings.network.clone(), resources.keyring.is_keyed());
-    let (interval, key) = (start.settings.interval.get(), start.settings.key.path().to_owned());
+        .map_err(|error| StartError::System { action: "wait for signals", error })?;
+    install_abort_hook(log.clone());
+    let (network, keyed) = (options.settings.network.clone(), resources.keyring.is_keyed());
+    let (interval, key) = (options.settings.interval.get(), options.settings.key.path().to_owned());
     let name = resources.name.clone();
-    let place = match resources.place.waits() {
-        Some(why) => format!("waiting for an address ({why})"),
-        None => format!("at {}", resources.place.identity().endpoint.socket()),
+    let address_status = match resources.address_tracker.no_address_reason() {
+        Some(reason) => format!("waiting for an address ({reason})"),
+        None => format!("at {}", resources.address_tracker.identity().endpoint.socket()),
     };
-    resources.place.warn_of_refusal(&start.settings.valid_ips);
-    resources.place.warn_of_no_address();
-    let threads = Threads::start(start, resources, board, log.clone())?;
+    resources.address_tracker.warn_if_not_allowed(&options.settings.valid_ips);
+    resources.address_tracker.warn_if_no_address();
+    let threads = Threads::start(options, resources, stalls, log.clone())?;
     info!(
-        "started: {name} {place}, network {}, interval {} s, {}",
+        "started: {name} {address_status}, network {}, interval {} s, {}",
         network.as_str(),
         interval.as_secs_f64(),
         if keyed { "encrypted" } else { "open" },
     );
     if !keyed {
-        warn_of_an_open_network(&key);
+        warn_open_network(&key);
     }
     notify::ready();
-    if let Some(starts) = FailedStarts::of_this_service() {
-        starts.forget();
+    if let Some(failed_starts) = FailedStarts::from_env() {
+        failed_starts.reset();
     }
-    wait_for_the_end(&mut signals, &threads);
+    wait_for_shutdown(&mut signals, &threads);
     notify::stopping();
     info!("stopping");
     threads.stop();
@@ -125,13 +125,14 @@ fn run_with(start: Start, log: &Log, board: StallTracker) -> Result<(), StartErr
 
 /// Validates the configuration as the daemon's user and logs any warnings, without starting a daemon.
 pub fn check(settings: &DaemonSettings) -> Result<(), StartError> {
-    let log = Log::start(settings.log, LogStyle::Bare, &StallTracker::default()).map_err(system("start a thread"))?;
-    let checked = startup::check(settings);
-    log.finish();
-    checked
+    let log =
+        Log::start(settings.log, LogStyle::Bare, &StallTracker::default()).map_err(system_error("start a thread"))?;
+    let result = startup::check(settings);
+    log.flush();
+    result
 }
 
-fn wait_for_the_end(signals: &mut Signals, threads: &Threads) {
+fn wait_for_shutdown(signals: &mut Signals, threads: &Threads) {
     for signal in signals.forever() {
         match signal {
             SIGHUP => threads.reload(),
@@ -141,8 +142,8 @@ fn wait_for_the_end(signals: &mut Signals, threads: &Threads) {
 }
 
 /// Warns that gossip is unauthenticated.
-fn warn_of_an_open_network(key: &Path) {
-    let key = shell::path(key);
+fn warn_open_network(key: &Path) {
+    let key = shell::quote_path(key);
     warn!(
         "this network is open: anyone who can reach its UDP port can join and send false data. \
          To secure it, run peermon keygen {key}, copy that file to every host, and reload each daemon"
@@ -150,17 +151,17 @@ fn warn_of_an_open_network(key: &Path) {
 }
 
 /// A daemon that lost a thread would appear healthy without working.
-fn end_the_process_on_panic(log: Log) {
+fn install_abort_hook(log: Log) {
     panic::set_hook(Box::new(move |panic| {
         error!("internal error: {panic}");
-        log.finish();
+        log.flush();
         process::abort();
     }));
 }
 
 /// Wraps the failure of a basic system call.
-fn system(what: &'static str) -> impl FnOnce(io::Error) -> StartError {
-    move |error| StartError::System { what, error }
+fn system_error(action: &'static str) -> impl FnOnce(io::Error) -> StartError {
+    move |error| StartError::System { action, error }
 }
 
 #[cfg(test)]
@@ -175,23 +176,27 @@ mod tests {
     use crate::config::values::LogLevel;
 
     /// Set in the inner run of the test below, in which a thread panics.
-    const PROBE: &str = "PEERMON_TESTS_PROBE_PANIC";
-    const NAME: &str = "daemon::tests::a_panic_in_any_thread_ends_the_whole_process";
+    const PANIC_ENV_VAR: &str = "PEERMON_TESTS_PROBE_PANIC";
+    const TEST_NAME: &str = "daemon::tests::panic_in_any_thread_aborts_process";
 
     /// `SIGABRT`
-    const ABORTED: i32 = 6;
+    const ABORT_SIGNAL: i32 = 6;
 
     #[test]
-    fn a_panic_in_any_thread_ends_the_whole_process() {
-        if env::var_os(PROBE).is_some() {
+    fn panic_in_any_thread_aborts_process() {
+        if env::var_os(PANIC_ENV_VAR).is_some() {
             let log = Log::start(LogLevel::Error, LogStyle::Bare, &StallTracker::default()).unwrap();
-            end_the_process_on_panic(log);
+            install_abort_hook(log);
             // Without the hook this process would succeed, because the thread's result is ignored.
             let _ = thread::spawn(|| panic!("a thread of a daemon")).join();
             thread::sleep(Duration::from_secs(1));
             return;
         }
-        let inner = Command::new(env::current_exe().unwrap()).args(["--exact", NAME]).env(PROBE, "1").output().unwrap();
-        assert_eq!(inner.status.signal(), Some(ABORTED), "{inner:?}");
+        let inner = Command::new(env::current_exe().unwrap())
+            .args(["--exact", TEST_NAME])
+            .env(PANIC_ENV_VAR, "1")
+            .output()
+            .unwrap();
+        assert_eq!(inner.status.signal(), Some(ABORT_SIGNAL), "{inner:?}");
     }
 }

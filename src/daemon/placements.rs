@@ -3,54 +3,59 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::facts::{HostFacts, SENT_MAX, SentJobs};
+use crate::facts::{HostFacts, PLACEMENT_TARGETS_MAX, PlacedJobs};
 use crate::model::{NodeId, Timestamp};
 
 /// After this long, the target's own load average shows the job.
-const TOLD_FOR: Duration = Duration::from_secs(60);
+const ADVERTISE_DURATION: Duration = Duration::from_secs(60);
 
 /// Token bucket for the extra reports that placements trigger. Each report goes to all peers.
 const BURST: u32 = 8;
-const PAUSE: Duration = Duration::from_secs(2);
+const REFILL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The most recent placements.
 #[derive(Debug, Default)]
 pub(super) struct RecentPlacements {
-    sent: VecDeque<(Timestamp, NodeId, u8)>,
-    /// Tokens in use; `since` is the time of the last refill.
-    made: u32,
-    since: Timestamp,
+    entries: VecDeque<(Timestamp, NodeId, u8)>,
+    /// Tokens in use; `last_refill` is the time of the last refill.
+    tokens_used: u32,
+    last_refill: Timestamp,
 }
 
 impl RecentPlacements {
     /// Records a placement. Returns whether to send a report immediately.
-    pub fn note(&mut self, now: Timestamp, to: NodeId, jobs: u8) -> bool {
-        self.sent.retain(|(at, ..)| now.since(*at) < TOLD_FOR);
-        match self.sent.iter_mut().find(|(at, id, _)| *id == to && now.since(*at) < PAUSE) {
-            Some((_, _, sent)) => *sent = sent.saturating_add(jobs),
-            None => self.sent.push_back((now, to, jobs)),
+    pub fn record(&mut self, now: Timestamp, target: NodeId, jobs: u8) -> bool {
+        self.entries.retain(|(placed_at, ..)| now.since(*placed_at) < ADVERTISE_DURATION);
+        match self
+            .entries
+            .iter_mut()
+            .find(|(placed_at, id, _)| *id == target && now.since(*placed_at) < REFILL_INTERVAL)
+        {
+            Some((_, _, total_jobs)) => *total_jobs = total_jobs.saturating_add(jobs),
+            None => self.entries.push_back((now, target, jobs)),
         }
-        if self.sent.len() > SENT_MAX {
-            self.sent.pop_front();
+        if self.entries.len() > PLACEMENT_TARGETS_MAX {
+            self.entries.pop_front();
         }
-        let earned = u32::try_from(now.since(self.since).as_micros() / PAUSE.as_micros()).unwrap_or(u32::MAX);
-        if earned > 0 {
-            (self.made, self.since) = (self.made.saturating_sub(earned), now);
+        let refilled_tokens =
+            u32::try_from(now.since(self.last_refill).as_micros() / REFILL_INTERVAL.as_micros()).unwrap_or(u32::MAX);
+        if refilled_tokens > 0 {
+            (self.tokens_used, self.last_refill) = (self.tokens_used.saturating_sub(refilled_tokens), now);
         }
-        let may = self.made < BURST;
-        self.made += u32::from(may);
-        may
+        let has_token = self.tokens_used < BURST;
+        self.tokens_used += u32::from(has_token);
+        has_token
     }
 
     /// Adds the recent placements to this host's facts.
     pub fn add_to(&self, now: Timestamp, facts: &mut HostFacts) {
-        let lately = self.sent.iter().filter(|(at, ..)| now.since(*at) < TOLD_FOR);
-        let sent = lately.map(|(at, to, jobs)| SentJobs {
-            to: *to,
+        let recent = self.entries.iter().filter(|(placed_at, ..)| now.since(*placed_at) < ADVERTISE_DURATION);
+        let placements = recent.map(|(placed_at, target, jobs)| PlacedJobs {
+            target: *target,
             jobs: *jobs,
-            seconds: u8::try_from(now.since(*at).as_secs()).unwrap_or(u8::MAX),
+            age_seconds: u8::try_from(now.since(*placed_at).as_secs()).unwrap_or(u8::MAX),
         });
-        SentJobs::tell(&sent.collect::<Vec<_>>(), facts);
+        PlacedJobs::add_to(&placements.collect::<Vec<_>>(), facts);
     }
 }
 
@@ -59,18 +64,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_hear_of_a_crowd_no_more_often_than_eight_times_at_once_and_once_in_two_seconds() {
-        let mut way = RecentPlacements::default();
+    fn placement_reports_are_rate_limited() {
+        let mut placements = RecentPlacements::default();
         let at = |millis: u64| Timestamp::from_micros(1).after(Duration::from_millis(millis));
         let host = |number: u64| NodeId::from_bytes([number as u8 % 5; 6]);
-        let told = (0..1_000).filter(|number| way.note(at(number * 20), host(*number), 1)).count();
-        assert!((16..=19).contains(&told), "{told}");
+        let reports = (0..1_000).filter(|number| placements.record(at(number * 20), host(*number), 1)).count();
+        assert!((16..=19).contains(&reports), "{reports}");
         let mut facts = HostFacts::default();
-        way.add_to(at(20_000), &mut facts);
-        let heard = SentJobs::heard(&facts.quick());
-        assert!(heard.iter().map(|sent| u32::from(sent.jobs)).sum::<u32>() == 16 && heard.len() <= SENT_MAX);
+        placements.add_to(at(20_000), &mut facts);
+        let decoded = PlacedJobs::from_report(&facts.encode_report());
+        assert!(
+            decoded.iter().map(|placement| u32::from(placement.jobs)).sum::<u32>() == 16
+                && decoded.len() <= PLACEMENT_TARGETS_MAX
+        );
         let mut later = HostFacts::default();
-        way.add_to(at(90_000), &mut later);
+        placements.add_to(at(90_000), &mut later);
         assert_eq!(later, HostFacts::default());
     }
 }

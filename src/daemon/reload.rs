@@ -9,71 +9,73 @@ use std::time::Duration;
 use tracing::warn;
 
 use super::core::CoreCommand;
-use super::files::{read_keyring, read_machines, read_valid_ips};
+use super::files::{read_keyring, read_seeds, read_valid_ips};
 use super::stalls::StallTracker;
 use super::waker::WakingSender;
 use crate::cluster::session::Keyring;
 use crate::config::paths::DaemonPaths;
-use crate::config::seeds::Machine;
-use crate::config::{DaemonSettings, DaemonSource};
+use crate::config::seeds::HostAddress;
+use crate::config::{DaemonConfigSources, DaemonSettings};
 use crate::model::{NetworkList, Timestamp};
 use crate::os::fs::fuse;
 
 /// After this long, the reload is logged as blocked and systemd is notified that the daemon is ready.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reloaded configuration.
 #[derive(Debug)]
-pub(super) struct FilesRead {
+pub(super) struct ReloadedConfig {
     pub settings: DaemonSettings,
-    pub machines: Vec<Machine>,
-    pub valid: NetworkList,
+    pub seeds: Vec<HostAddress>,
+    pub allowed_networks: NetworkList,
     pub keyring: Keyring,
 }
 
 /// Whether the files are being read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Reload {
+pub(super) enum ReloadState {
     #[default]
     Idle,
-    Begun(Timestamp),
+    Running(Timestamp),
     /// Still running, and already logged as blocked.
-    Late,
+    Overdue,
 }
 
-impl Reload {
+impl ReloadState {
     /// Starts a reload unless one is running. Returns whether it started.
-    pub fn begin(
+    pub fn start(
         &mut self,
         now: Timestamp,
-        source: &DaemonSource,
+        source: &DaemonConfigSources,
         running: &DaemonSettings,
-        board: &StallTracker,
-        done: &WakingSender<CoreCommand>,
+        stalls: &StallTracker,
+        result_sender: &WakingSender<CoreCommand>,
     ) -> bool {
         if *self != Self::Idle {
             return false;
         }
-        let (source, running, board, done) = (source.clone(), running.clone(), board.clone(), done.clone());
-        let read = move || {
+        let (source, running, stalls, result_sender) =
+            (source.clone(), running.clone(), stalls.clone(), result_sender.clone());
+        let task = move || {
             // Fails only during shutdown.
-            let _ = done.send(CoreCommand::FilesRead(read_again(&source, &running, &board).map(Box::new)));
+            let _ =
+                result_sender.send(CoreCommand::ReloadFinished(read_config(&source, &running, &stalls).map(Box::new)));
         };
-        let begun = thread::Builder::new().name("files".to_owned()).spawn(read).is_ok();
-        if begun {
-            *self = Self::Begun(now);
+        let is_started = thread::Builder::new().name("files".to_owned()).spawn(task).is_ok();
+        if is_started {
+            *self = Self::Running(now);
         }
-        begun
+        is_started
     }
 
     /// Returns true once when the reload becomes overdue.
-    pub fn is_late(&mut self, now: Timestamp) -> bool {
+    pub fn check_overdue(&mut self, now: Timestamp) -> bool {
         match self {
-            Self::Begun(since) if now.since(*since) >= PATIENCE => {
-                *self = Self::Late;
+            Self::Running(since) if now.since(*since) >= RELOAD_TIMEOUT => {
+                *self = Self::Overdue;
                 true
             }
-            Self::Begun(_) | Self::Idle | Self::Late => false,
+            Self::Running(_) | Self::Idle | Self::Overdue => false,
         }
     }
 }
@@ -99,34 +101,39 @@ fn keep_startup_settings(running: &DaemonSettings, mut new: DaemonSettings) -> D
     keep("[client] port", &running.client_port, &mut new.client_port);
     keep("[client] tcp", &running.tcp, &mut new.tcp);
     keep("[client] legacy_port", &running.legacy_port, &mut new.legacy_port);
-    keep("[sense] paths", &running.folders, &mut new.folders);
+    keep("[sense] paths", &running.monitored_dirs, &mut new.monitored_dirs);
     keep("[history] hours", &running.history_hours, &mut new.history_hours);
-    keep("[history] people", &running.history_has_people, &mut new.history_has_people);
+    keep("[history] people", &running.history_records_users, &mut new.history_records_users);
     new
 }
 
-fn read_again(source: &DaemonSource, running: &DaemonSettings, board: &StallTracker) -> Result<FilesRead, String> {
-    let reading = |path: &Path| {
-        let reading = board.begin(&Arc::from(format!("reading {}", path.display())));
-        fuse::go_first(path);
-        reading
+fn read_config(
+    source: &DaemonConfigSources,
+    running: &DaemonSettings,
+    stalls: &StallTracker,
+) -> Result<ReloadedConfig, String> {
+    let track_read = |path: &Path| {
+        let guard = stalls.begin(&Arc::from(format!("reading {}", path.display())));
+        fuse::trial_read(path);
+        guard
     };
-    let usual = DaemonPaths::of(source.realm, &source.environment).map(|paths| paths.settings).unwrap_or_default();
+    let settings_path =
+        DaemonPaths::for_scope(source.realm, &source.environment).map(|paths| paths.settings).unwrap_or_default();
     let settings = {
-        let _reading = reading(&usual);
+        let _guard = track_read(&settings_path);
         keep_startup_settings(running, source.read().map_err(|error| error.to_string())?)
     };
-    let machines = {
-        let _reading = reading(settings.machines.path());
-        read_machines(&settings).map_err(|error| error.to_string())?
+    let seeds = {
+        let _guard = track_read(settings.seeds.path());
+        read_seeds(&settings).map_err(|error| error.to_string())?
     };
-    let valid = {
-        let _reading = reading(settings.valid_ips.path());
+    let allowed_networks = {
+        let _guard = track_read(settings.valid_ips.path());
         read_valid_ips(&settings).map_err(|error| error.to_string())?
     };
     let keyring = {
-        let _reading = reading(settings.key.path());
+        let _guard = track_read(settings.key.path());
         read_keyring(&settings).map_err(|error| error.to_string())?
     };
-    Ok(FilesRead { settings, machines, valid, keyring })
+    Ok(ReloadedConfig { settings, seeds, allowed_networks, keyring })
 }

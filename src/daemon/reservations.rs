@@ -16,7 +16,7 @@ use crate::model::reservation::{Hold, HoldAnswer, Topic};
 use crate::model::{Claim, NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::process::processes;
-use crate::scheduler::placement::pending::{ClientProcess, User};
+use crate::scheduler::placement::pending::{ClientProcess, UserId};
 use crate::scheduler::reservation::ledger::Owner;
 use crate::wire::client::Reply;
 
@@ -50,7 +50,7 @@ pub(super) struct Call {
 }
 
 /// Creates the two ends.
-pub(super) fn link(core: WakingSender<CoreCommand>) -> io::Result<(ReservationService, ReservationLink)> {
+pub(super) fn create_link(core: WakingSender<CoreCommand>) -> io::Result<(ReservationService, ReservationLink)> {
     let ((sender, events), waker) = (channel::unbounded(), Arc::new(Waker::new()?));
     let service = ReservationService {
         events: WakingSender { sender, waker: Arc::clone(&waker) },
@@ -76,7 +76,7 @@ pub(crate) struct ReservationLink {
 
 impl ReservationLink {
     pub(super) fn call(&mut self, client: ClientProcess, operation: Operation) -> Reply {
-        if self.unanswered.as_ref().is_none_or(|earlier| !earlier.is_empty()) {
+        if self.unanswered.as_ref().is_none_or(|pending_reply| !pending_reply.is_empty()) {
             let (reply, replies) = channel::bounded(1);
             // The core thread ends only with the process.
             let _ = self.core.send(CoreCommand::Reservation(Call { operation, client, reply }));
@@ -108,26 +108,28 @@ pub(super) struct ReservationService {
 
 impl ReservationService {
     /// Answers a client.
-    pub fn answer(&mut self, transport: &mut Transport, call: Call, shares_names: bool) {
-        let (now, own, User(uid)) = (clock::now(), transport.member.node().id(), call.client.user);
-        let pid = u32::try_from(call.client.process).ok().filter(|_| call.client.is_seen());
-        let reply = transport.member.reserve(now, |endpoint| match call.operation {
-            Operation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, own, host, claim, pid)),
+    pub fn handle_call(&mut self, transport: &mut Transport, call: Call, shares_names: bool) {
+        let (now, local_id, UserId(uid)) = (clock::now(), transport.membership.node().id(), call.client.user);
+        let pid = u32::try_from(call.client.process).ok().filter(|_| call.client.is_identified());
+        let reply = transport.membership.update_reservations(now, |endpoint| match call.operation {
+            Operation::Claim(host, claim) => Reply::Claimed(endpoint.claim(now, local_id, host, claim, pid)),
             // A running job is not checked, because the host's id changes with its address.
-            Operation::Hold(hold) if hold.host != own && hold.running_on == 0 => Reply::Held(HoldAnswer::WrongDaemon),
+            Operation::Hold(hold) if hold.host != local_id && hold.running_on == 0 => {
+                Reply::Held(HoldAnswer::WrongDaemon)
+            }
             Operation::Hold(hold) => {
-                let name = shares_names.then(|| self.name(uid)).flatten();
+                let name = shares_names.then(|| self.user_name(uid)).flatten();
                 Reply::Held(endpoint.ledger.hold(now, hold, Owner { uid, pid, name }))
             }
             Operation::Release(request) => {
                 endpoint.ledger.release(now, request, uid);
-                Reply::Told
+                Reply::Ack
             }
             Operation::Subscribe(topic) => {
                 if topic == Topic::Sample && !endpoint.ledger.has_sample() {
                     let _ = self.events.send(topic);
                 }
-                Reply::Told
+                Reply::Ack
             }
         });
         // The client thread may have stopped waiting.
@@ -141,33 +143,35 @@ impl ReservationService {
         let is_due = !is_idle || self.next_idle_tick <= now;
         if is_due {
             self.next_idle_tick = now.after(IDLE_TICK);
-            transport.member.reserve(now, |endpoint| endpoint.tick(now, processes::is_alive));
+            transport.membership.update_reservations(now, |endpoint| endpoint.tick(now, processes::is_alive));
         }
-        transport.carry_out();
-        if transport.member.reservations().has_events() {
-            for topic in transport.member.take_reservation_events() {
+        transport.run_actions();
+        if transport.membership.reservations().has_events() {
+            for topic in transport.membership.take_reservation_events() {
                 let _ = self.events.send(topic);
             }
         }
         if !is_due {
             return;
         }
-        let state =
-            transport.member.reservations().ledger.reserved().fold((0, 0), |(all, named), (devices, _, user)| {
-                (all | devices, if user.is_some() { named | devices } else { named })
-            });
-        let state = (state, transport.member.reservations().ledger.waiting());
+        let state = transport.membership.reservations().ledger.reservations().fold(
+            (0, 0),
+            |(all_devices, named_devices), (devices, _, user)| {
+                (all_devices | devices, if user.is_some() { named_devices | devices } else { named_devices })
+            },
+        );
+        let state = (state, transport.membership.reservations().ledger.waiting_count());
         self.is_report_due |= std::mem::replace(&mut self.reported, state) != state;
         if self.is_report_due && self.next_report <= now {
             (self.is_report_due, self.next_report) = (false, now.after(REPORT_GAP));
-            transport.act(Input::Restate);
+            transport.handle_input(Input::LocalStateChanged);
         }
     }
 
     /// When [`ReservationService::run`] is next due.
     pub fn deadline(&self, transport: &Transport) -> Option<Timestamp> {
         transport
-            .member
+            .membership
             .reservations()
             .deadline()
             .into_iter()
@@ -176,7 +180,7 @@ impl ReservationService {
     }
 
     /// Looks the name up on another thread, because a name service can hang. The holder's next renewal finds the result.
-    fn name(&mut self, uid: u32) -> Option<String> {
+    fn user_name(&mut self, uid: u32) -> Option<String> {
         if self.names.len() >= NAMES_MAX {
             self.names.pop_first();
         }

@@ -12,20 +12,20 @@ use crate::os::clock;
 
 /// The core uses only the atomics, so it never blocks here. The resolver and the client thread share the lock.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct SharedState {
     seeds: Mutex<Vec<SeedLine>>,
     /// Calls in progress that may block.
-    pub board: StallTracker,
+    pub stalls: StallTracker,
     pub log: Log,
     /// Time of the core's last iteration, in microseconds.
-    moved: AtomicI64,
+    last_iteration: AtomicI64,
     is_alone: AtomicBool,
 }
 
-impl Shared {
-    pub fn new(board: StallTracker, log: Log) -> Self {
-        let moved = AtomicI64::new(clock::now().as_micros());
-        Self { seeds: Mutex::default(), board, log, moved, is_alone: AtomicBool::new(true) }
+impl SharedState {
+    pub fn new(stalls: StallTracker, log: Log) -> Self {
+        let last_iteration = AtomicI64::new(clock::now().as_micros());
+        Self { seeds: Mutex::default(), stalls, log, last_iteration, is_alone: AtomicBool::new(true) }
     }
 
     /// The lines of machines.txt with their addresses.
@@ -34,8 +34,8 @@ impl Shared {
     }
 
     /// Records an iteration of the core.
-    pub fn note_move(&self, is_alone: bool) {
-        self.moved.store(clock::now().as_micros(), Ordering::Relaxed);
+    pub fn record_iteration(&self, is_alone: bool) {
+        self.last_iteration.store(clock::now().as_micros(), Ordering::Relaxed);
         self.is_alone.store(is_alone, Ordering::Relaxed);
     }
 
@@ -45,7 +45,7 @@ impl Shared {
     }
 
     /// Time since the core's last iteration, normally at most a second.
-    pub fn still_for(&self, now: Timestamp) -> Duration {
-        now.since(Timestamp::from_micros(self.moved.load(Ordering::Relaxed)))
+    pub fn time_since_iteration(&self, now: Timestamp) -> Duration {
+        now.since(Timestamp::from_micros(self.last_iteration.load(Ordering::Relaxed)))
     }
 }

@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use crate::model::{Hanging, Timestamp};
+use crate::model::{BlockedOperation, Timestamp};
 use crate::os::clock;
 
 /// A call counts as stalled after this long. It normally takes milliseconds, even on a busy host.
-pub(super) const HANGS_AFTER: Duration = Duration::from_secs(1);
+pub(super) const STALL_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// The calls in progress.
 #[derive(Clone, Debug, Default)]
@@ -15,37 +15,37 @@ pub(super) struct StallTracker(Arc<Mutex<Vec<Entry>>>);
 
 #[derive(Debug)]
 struct Entry {
-    number: u64,
-    what: Arc<str>,
-    since: Timestamp,
+    id: u64,
+    description: Arc<str>,
+    started_at: Timestamp,
 }
 
 /// One read or write, until the value is dropped.
 #[derive(Debug)]
 pub(super) struct OngoingCall {
-    board: StallTracker,
-    number: u64,
+    tracker: StallTracker,
+    id: u64,
 }
 
 impl StallTracker {
     /// Registers a call, described as in `reading /proc/loadavg`.
-    pub fn begin(&self, what: &Arc<str>) -> OngoingCall {
+    pub fn begin(&self, description: &Arc<str>) -> OngoingCall {
         let mut entries = self.entries();
-        // Entries are ordered by number, and therefore by start time.
-        let number = entries.last().map_or(0, |last| last.number + 1);
-        entries.push(Entry { number, what: Arc::clone(what), since: clock::now() });
-        OngoingCall { board: self.clone(), number }
+        // Entries are ordered by id, and therefore by start time.
+        let id = entries.last().map_or(0, |last| last.id + 1);
+        entries.push(Entry { id, description: Arc::clone(description), started_at: clock::now() });
+        OngoingCall { tracker: self.clone(), id }
     }
 
-    /// Calls that have lasted at least [`HANGS_AFTER`], oldest first.
-    pub fn hanging(&self, now: Timestamp) -> Vec<Hanging> {
+    /// Calls that have lasted at least [`STALL_THRESHOLD`], oldest first.
+    pub fn stalled_calls(&self, now: Timestamp) -> Vec<BlockedOperation> {
         let entries = self.entries();
-        let hangs = entries.iter().filter(|entry| now.since(entry.since) >= HANGS_AFTER);
-        let told = |entry: &Entry| Hanging {
-            what: entry.what.to_string(),
-            since_hundredths: u64::try_from(now.since(entry.since).as_millis() / 10).unwrap_or(u64::MAX),
+        let stalled = entries.iter().filter(|entry| now.since(entry.started_at) >= STALL_THRESHOLD);
+        let to_report = |entry: &Entry| BlockedOperation {
+            what: entry.description.to_string(),
+            since_hundredths: u64::try_from(now.since(entry.started_at).as_millis() / 10).unwrap_or(u64::MAX),
         };
-        hangs.map(told).collect()
+        stalled.map(to_report).collect()
     }
 
     fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
@@ -55,7 +55,7 @@ impl StallTracker {
 
 impl Drop for OngoingCall {
     fn drop(&mut self) {
-        self.board.entries().retain(|entry| entry.number != self.number);
+        self.tracker.entries().retain(|entry| entry.id != self.id);
     }
 }
 
@@ -64,18 +64,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_lasts_is_told_the_oldest_first_until_it_is_over() {
-        let board = StallTracker::default();
-        let (first, second) = (board.begin(&"one".into()), board.begin(&"two".into()));
-        let told = |later: Duration| -> Vec<String> {
-            board.hanging(clock::now().after(later)).into_iter().map(|hanging| hanging.what).collect()
+    fn lists_stalled_calls_oldest_first_until_dropped() {
+        let tracker = StallTracker::default();
+        let (first, second) = (tracker.begin(&"one".into()), tracker.begin(&"two".into()));
+        let stalled_after = |delay: Duration| -> Vec<String> {
+            tracker.stalled_calls(clock::now().after(delay)).into_iter().map(|call| call.what).collect()
         };
-        assert_eq!(told(Duration::ZERO), [""; 0]);
-        assert_eq!(told(HANGS_AFTER), ["one", "two"]);
+        assert_eq!(stalled_after(Duration::ZERO), [""; 0]);
+        assert_eq!(stalled_after(STALL_THRESHOLD), ["one", "two"]);
         drop(first);
-        let third = board.begin(&"three".into());
-        assert_eq!(told(HANGS_AFTER), ["two", "three"]);
+        let third = tracker.begin(&"three".into());
+        assert_eq!(stalled_after(STALL_THRESHOLD), ["two", "three"]);
         drop((second, third));
-        assert_eq!(told(HANGS_AFTER), [""; 0]);
+        assert_eq!(stalled_after(STALL_THRESHOLD), [""; 0]);
     }
 }

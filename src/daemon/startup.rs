@@ -9,27 +9,27 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::gethostname;
 use tracing::{info, warn};
 
-use super::files::{FilesError, read_keyring, read_machines, read_valid_ips};
+use super::files::{FilesError, read_keyring, read_seeds, read_valid_ips};
 use super::log::Log;
 use super::net::address::{self, AddressTracker, IdentityError};
 use super::net::seeds;
-use super::{Start, runtime_folders};
+use super::{StartOptions, runtime_dirs};
 use crate::cluster::session::Keyring;
 use crate::config::DaemonSettings;
-use crate::config::paths::Realm;
-use crate::config::seeds::Machine;
+use crate::config::paths::DaemonScope;
+use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::model::{HostName, HostNameError, NetworkList};
 use crate::os::clock;
 use crate::os::fs::runtime::{self, Access, ClaimError, ClientSocket, PidFile};
 use crate::os::net::sockets::{BindError, GossipSockets};
-use crate::os::process::privileges::{self, Account, DropError, KeptFrom};
+use crate::os::process::privileges::{self, Account, DropError, MemoryProtection};
 
 /// File descriptors needed for the maximum number of clients.
-const FILES_WANTED: u64 = 2_048;
+const FILE_LIMIT_TARGET: u64 = 2_048;
 
 /// Below this limit, descriptors that only save CPU time are left for sampling and clients.
-pub(super) const FILES_TO_SPARE: u64 = 64;
+pub(super) const SPARE_FDS_THRESHOLD: u64 = 64;
 
 /// Why a daemon did not start.
 #[derive(Debug, thiserror::Error)]
@@ -42,10 +42,10 @@ pub enum StartError {
     NotRoot,
     /// Root's privileges could not be given up.
     #[error(transparent)]
-    Drop(#[from] DropError),
+    DropPrivileges(#[from] DropError),
     /// The host name is invalid.
     #[error("this host's name '{name}' cannot be used: {error}")]
-    Name {
+    HostName {
         /// The name, escaped.
         name: String,
         /// What is wrong with it.
@@ -64,18 +64,18 @@ pub enum StartError {
     },
     /// The client socket cannot be created.
     #[error(transparent)]
-    Claim(#[from] ClaimError),
+    ClientSocket(#[from] ClaimError),
     /// This host's address or metadata cannot be advertised.
     #[error(transparent)]
-    Place(#[from] IdentityError),
+    Identity(#[from] IdentityError),
     /// A file cannot be used.
     #[error(transparent)]
     Files(#[from] FilesError),
     /// A basic system call failed.
-    #[error("cannot {what}: {error}")]
+    #[error("cannot {action}: {error}")]
     System {
         /// What was tried.
-        what: &'static str,
+        action: &'static str,
         /// The cause.
         error: io::Error,
     },
@@ -87,12 +87,12 @@ pub(super) struct Resources {
     pub name: HostName,
     pub sockets: GossipSockets,
     pub listeners: Listeners,
-    pub machines: Vec<Machine>,
-    pub valid: NetworkList,
+    pub seed_hosts: Vec<HostAddress>,
+    pub allowed_networks: NetworkList,
     pub keyring: Keyring,
-    pub place: AddressTracker,
+    pub address_tracker: AddressTracker,
     /// How many files this process may have open.
-    pub files: u64,
+    pub file_limit: u64,
 }
 
 /// The client listeners, closed on drop.
@@ -100,130 +100,140 @@ pub(super) struct Resources {
 pub(super) struct Listeners {
     pub unix: Option<ClientSocket>,
     /// The socket for group `peermon-admin`, which may drain this host.
-    pub admins: Option<ClientSocket>,
+    pub admin: Option<ClientSocket>,
     pub tcp: Option<TcpListener>,
     pub legacy: Option<TcpListener>,
     _pid: Option<PidFile>,
 }
 
 impl Resources {
-    pub fn take(start: &Start, log: &Log) -> Result<Self, StartError> {
-        let settings = &start.settings;
-        let files = raise_file_limit();
-        let becomes = whom_to_become(settings.realm)?;
+    pub fn acquire(options: &StartOptions, log: &Log) -> Result<Self, StartError> {
+        let settings = &options.settings;
+        let file_limit = raise_file_limit();
+        let target_account = account_to_switch_to(settings.realm)?;
         let name = host_name(settings)?;
-        let sockets = GossipSockets::bind(address::listen(settings), settings.port.get())?;
-        let refused = sockets.refused_options();
-        if !refused.is_empty() {
+        let sockets = GossipSockets::bind(address::listen_mode(settings), settings.port.get())?;
+        let unsupported_options = sockets.unsupported_options();
+        if !unsupported_options.is_empty() {
             info!(
                 "this kernel does not support {}; report ages and detection of closed ports are less precise",
-                refused.join(", ")
+                unsupported_options.join(", ")
             );
         }
         let tcp = if settings.tcp { Some(listen_tcp(settings.client_port)?) } else { None };
         let legacy = settings.legacy_port.map(listen_tcp).transpose()?;
-        let folders = runtime_folders(&start.source, start.detached);
+        let dirs = runtime_dirs(&options.source, options.detached);
         // Create a sole candidate now: the system directory needs root.
-        let only = if let [only] = &folders[..] { Some(only) } else { None };
-        let made = only.map(|only| runtime::make_folder(only, access(settings.realm), becomes).map(|()| only));
-        settle(settings.realm, becomes)?;
+        let sole_dir = if let [sole_dir] = &dirs[..] { Some(sole_dir) } else { None };
+        let created_dir = sole_dir.map(|sole_dir| {
+            runtime::ensure_dir(sole_dir, socket_access(settings.realm), target_account).map(|()| sole_dir)
+        });
+        drop_privileges(settings.realm, target_account)?;
 
-        let StartFiles { machines, valid, keyring, place } = StartFiles::read(settings, name.clone())?;
-        let claimed = match made {
-            Some(made) => made.and_then(|only| claim(settings, only)),
-            None => runtime::in_first(&folders, |folder| claim(settings, folder)),
+        let InitialConfig { seed_hosts, allowed_networks, keyring, address_tracker } =
+            InitialConfig::read(settings, name.clone())?;
+        let socket_result = match created_dir {
+            Some(created_dir) => created_dir.and_then(|sole_dir| create_client_socket(settings, sole_dir)),
+            None => runtime::in_first_usable_dir(&dirs, |dir| create_client_socket(settings, dir)),
         };
-        let listeners = Listeners { legacy, ..Listeners::open(start, log, claimed, tcp)? };
-        Ok(Self { name, sockets, listeners, machines, valid, keyring, place, files })
+        let listeners = Listeners { legacy, ..Listeners::open(options, log, socket_result, tcp)? };
+        Ok(Self { name, sockets, listeners, seed_hosts, allowed_networks, keyring, address_tracker, file_limit })
     }
 }
 
 /// The initial configuration files and the address derived from them.
-struct StartFiles {
-    machines: Vec<Machine>,
-    valid: NetworkList,
+struct InitialConfig {
+    seed_hosts: Vec<HostAddress>,
+    allowed_networks: NetworkList,
     keyring: Keyring,
-    place: AddressTracker,
+    address_tracker: AddressTracker,
 }
 
-impl StartFiles {
+impl InitialConfig {
     fn read(settings: &DaemonSettings, name: HostName) -> Result<Self, StartError> {
-        let machines = read_machines(settings)?;
-        let valid = read_valid_ips(settings)?;
+        let seed_hosts = read_seeds(settings)?;
+        let allowed_networks = read_valid_ips(settings)?;
         let keyring = read_keyring(settings)?;
-        let seeds = seeds::at_first(&machines);
-        let place = AddressTracker::find(clock::now(), settings, seeds, valid.clone(), name, keyring.key_ids())?;
-        Ok(Self { machines, valid, keyring, place })
+        let seeds = seeds::literal_seeds(&seed_hosts);
+        let address_tracker =
+            AddressTracker::new(clock::now(), settings, seeds, allowed_networks.clone(), name, keyring.key_ids())?;
+        Ok(Self { seed_hosts, allowed_networks, keyring, address_tracker })
     }
 }
 
 /// Reads the configuration as the daemon's user. Ports and directories are not tried, because a daemon may be running.
 pub(super) fn check(settings: &DaemonSettings) -> Result<(), StartError> {
-    let becomes = whom_to_become(settings.realm)?;
+    let target_account = account_to_switch_to(settings.realm)?;
     let name = host_name(settings)?;
-    settle(settings.realm, becomes)?;
-    StartFiles::read(settings, name).map(|files| files.place.warn_of_no_address())
+    drop_privileges(settings.realm, target_account)?;
+    InitialConfig::read(settings, name).map(|files| files.address_tracker.warn_if_no_address())
 }
 
 impl Listeners {
     /// A failure to create the Unix socket is not fatal if clients can use TCP.
     fn open(
-        start: &Start,
+        options: &StartOptions,
         log: &Log,
-        claimed: Result<ClientSocket, ClaimError>,
+        socket_result: Result<ClientSocket, ClaimError>,
         tcp: Option<TcpListener>,
     ) -> Result<Self, StartError> {
-        let unix = match claimed {
+        let unix = match socket_result {
             Ok(socket) => Some(socket),
             Err(ClaimError::Io { path, error }) if tcp.is_some() => {
-                let port = start.settings.client_port;
+                let port = options.settings.client_port;
                 warn!("no client socket (cannot create {}: {error}): clients use 127.0.0.1:{port}", path.display());
                 None
             }
             Err(error) => return Err(error.into()),
         };
-        let admins = unix.as_ref().filter(|_| start.settings.realm == Realm::System).and_then(for_admins);
+        let admin =
+            unix.as_ref().filter(|_| options.settings.realm == DaemonScope::System).and_then(create_admin_socket);
         let mut pid = None;
-        if let (true, Some(socket)) = (start.detached, &unix) {
-            runtime::keep_fresh(socket.path());
-            pid = PidFile::beside(socket).inspect_err(|error| warn!("cannot write the pid file: {error}")).ok();
+        if let (true, Some(socket)) = (options.detached, &unix) {
+            runtime::spawn_touch_thread(socket.path());
+            pid = PidFile::create(socket).inspect_err(|error| warn!("cannot write the pid file: {error}")).ok();
             let path = socket.path().with_extension("log");
-            if let Err(error) = log.turn_to(&path) {
+            if let Err(error) = log.redirect_to(&path) {
                 warn!("cannot open the log file {}: {error}", path.display());
             }
         }
-        Ok(Self { unix, admins, tcp, legacy: None, _pid: pid })
+        Ok(Self { unix, admin, tcp, legacy: None, _pid: pid })
     }
 }
 
 /// The account to switch to, if any.
-fn whom_to_become(realm: Realm) -> Result<Option<Account>, StartError> {
-    let own = privileges::own_uid();
-    match (realm, own) {
-        (Realm::User, _) => Ok(None),
-        (Realm::System, 0) => privileges::account().ok_or(StartError::NoUser).map(Some),
-        (Realm::System, uid) if privileges::account().is_some_and(|account| account.uid == uid) => Ok(None),
-        (Realm::System, _) => Err(StartError::NotRoot),
+fn account_to_switch_to(realm: DaemonScope) -> Result<Option<Account>, StartError> {
+    let current_uid = privileges::current_uid();
+    match (realm, current_uid) {
+        (DaemonScope::User, _) => Ok(None),
+        (DaemonScope::System, 0) => privileges::daemon_account().ok_or(StartError::NoUser).map(Some),
+        (DaemonScope::System, uid) if privileges::daemon_account().is_some_and(|account| account.uid == uid) => {
+            Ok(None)
+        }
+        (DaemonScope::System, _) => Err(StartError::NotRoot),
     }
 }
 
 /// Drops privileges and protects the process memory. Must precede reading the key.
-fn settle(realm: Realm, becomes: Option<Account>) -> Result<(), DropError> {
-    becomes.map_or(Ok(()), privileges::drop_to)?;
-    privileges::close_memory(match realm {
-        Realm::System => KeptFrom::Everybody,
-        Realm::User => KeptFrom::Dumps,
+fn drop_privileges(realm: DaemonScope, target_account: Option<Account>) -> Result<(), DropError> {
+    target_account.map_or(Ok(()), privileges::drop_to)?;
+    privileges::protect_memory(match realm {
+        DaemonScope::System => MemoryProtection::Full,
+        DaemonScope::User => MemoryProtection::NoCoreDumps,
     });
     Ok(())
 }
 
 pub(super) fn host_name(settings: &DaemonSettings) -> Result<HostName, StartError> {
     if let Some(name) = &settings.name {
-        return HostName::typed(name.as_str()).map_err(|error| StartError::Name { name: name.to_string(), error });
+        return HostName::parse_user_input(name.as_str())
+            .map_err(|error| StartError::HostName { name: name.to_string(), error });
     }
-    let name = gethostname().map_err(|errno| StartError::System { what: "read the host name", error: errno.into() })?;
+    let name =
+        gethostname().map_err(|errno| StartError::System { action: "read the host name", error: errno.into() })?;
     let name = name.to_string_lossy().into_owned();
-    HostName::typed(&name).map_err(|error| StartError::Name { name: name.escape_debug().to_string(), error })
+    HostName::parse_user_input(&name)
+        .map_err(|error| StartError::HostName { name: name.escape_debug().to_string(), error })
 }
 
 fn listen_tcp(port: Port) -> Result<TcpListener, StartError> {
@@ -231,33 +241,33 @@ fn listen_tcp(port: Port) -> Result<TcpListener, StartError> {
     runtime::listen_tcp(address).map_err(|error| StartError::ClientPort { port, error })
 }
 
-fn access(realm: Realm) -> Access {
+fn socket_access(realm: DaemonScope) -> Access {
     match realm {
-        Realm::System => Access::Everybody,
-        Realm::User => Access::Private,
+        DaemonScope::System => Access::AllUsers,
+        DaemonScope::User => Access::Private,
     }
 }
 
-fn claim(settings: &DaemonSettings, folder: &Path) -> Result<ClientSocket, ClaimError> {
-    ClientSocket::claim(folder, &settings.client_port.to_string(), access(settings.realm))
+fn create_client_socket(settings: &DaemonSettings, dir: &Path) -> Result<ClientSocket, ClaimError> {
+    ClientSocket::claim(dir, &settings.client_port.to_string(), socket_access(settings.realm))
 }
 
 /// Creates the administrators' socket next to `socket`, if their group exists.
-fn for_admins(socket: &ClientSocket) -> Option<ClientSocket> {
-    let group = privileges::admins()?;
-    let (folder, name) = (socket.path().parent()?, socket.path().with_extension("admin"));
-    let claimed = ClientSocket::claim(folder, name.file_name()?.to_str()?, Access::Group(group));
-    claimed
+fn create_admin_socket(socket: &ClientSocket) -> Option<ClientSocket> {
+    let group = privileges::admin_gid()?;
+    let (dir, name) = (socket.path().parent()?, socket.path().with_extension("admin"));
+    let socket_result = ClientSocket::claim(dir, name.file_name()?.to_str()?, Access::Group(group));
+    socket_result
         .inspect_err(|error| warn!("only root can drain this host: {error} (is user peermon in group peermon-admin?)"))
         .ok()
 }
 
-/// Raises the descriptor limit towards [`FILES_WANTED`] and returns the result.
+/// Raises the descriptor limit towards [`FILE_LIMIT_TARGET`] and returns the result.
 fn raise_file_limit() -> u64 {
-    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return FILES_WANTED };
-    let wanted = FILES_WANTED.min(hard);
-    if soft >= wanted {
+    let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return FILE_LIMIT_TARGET };
+    let target = FILE_LIMIT_TARGET.min(hard);
+    if soft >= target {
         return soft;
     }
-    if setrlimit(Resource::RLIMIT_NOFILE, wanted, hard).is_ok() { wanted } else { soft }
+    if setrlimit(Resource::RLIMIT_NOFILE, target, hard).is_ok() { target } else { soft }
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use crossbeam::channel::{self, Receiver};
 
 use super::clients::requests::{DaemonInfo, RequestHandler};
-use super::clients::snapshot::{QUESTIONS_MAX, SnapshotReader, SnapshotRequest};
+use super::clients::snapshot::{REQUEST_QUEUE_CAPACITY, SnapshotReader, SnapshotRequest};
 use super::clients::{self, ClientListener};
 use super::core::{Core, CoreCommand};
-use super::files::Files;
+use super::files::ConfigFiles;
 use super::log::Log;
 use super::net::transport::Transport;
 use super::net::{address, seeds};
@@ -20,192 +20,221 @@ use super::placements::RecentPlacements;
 use super::sensors::Sensors;
 use super::sensors::external::ExternalFacts;
 use super::sensors::health::HealthState;
-use super::sensors::helper::{self, CHECKS_FOLDER, Helper, PROGRAMS_FOLDER};
-use super::shared::Shared;
+use super::sensors::helper::{self, CHECKS_DIR, FACTS_DIR, Helper};
+use super::shared::SharedState;
 use super::stalls::StallTracker;
 use super::startup::{Listeners, Resources, StartError};
 use super::store::history::HistoryStore;
 use super::store::history_feed::HistoryFeed;
 use super::store::{drain, rename};
 use super::waker::{Waker, WakingSender};
-use super::{Start, reservations, system};
+use super::{StartOptions, reservations, system_error};
 use crate::cluster::auth::SessionKeys;
 use crate::cluster::gossip::{HOSTS_MAX, Settings};
-use crate::cluster::membership::{Life, Membership};
-use crate::config::paths::{Realm, RuntimeFolders};
-use crate::config::{DaemonSettings, DaemonSource};
+use crate::cluster::membership::{Membership, StartParams};
+use crate::config::paths::{DaemonScope, RuntimeDirs};
+use crate::config::{DaemonConfigSources, DaemonSettings};
 
 use crate::os::clock;
 use crate::os::entropy;
 use crate::os::process::privileges;
-use crate::scheduler::placement::pending::User;
-use crate::sensors::{Figure, Slice, ThisMachine};
+use crate::scheduler::placement::pending::UserId;
+use crate::sensors::{LocalMachine, Metric, Slice};
 use crate::sensors::{gpu, programs};
 
 /// Backfill messages queued between two history samples: one peer's pieces plus some requests.
-const PAST_TALKS_MAX: usize = 32;
+const BACKFILL_QUEUE_CAPACITY: usize = 32;
 
 /// Time allowed for announcing the departure. If that fails, peers detect the missed heartbeats.
-const GOODBYE_MAX: Duration = Duration::from_millis(500);
+const DEPARTURE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time allowed for saving history and removing runtime files.
-const TIDYING_MAX: Duration = Duration::from_millis(300);
+const CLEANUP_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The threads of a daemon.
 #[derive(Debug)]
 pub(super) struct Threads {
     commands: WakingSender<CoreCommand>,
     /// Set while a reload is pending.
-    reload: Arc<AtomicBool>,
+    reload_requested: Arc<AtomicBool>,
     /// Disconnects when the core has announced the departure.
-    goodbye: Receiver<()>,
+    core_done: Receiver<()>,
     /// Disconnects when the client thread has cleaned up.
-    tidied: Receiver<()>,
+    clients_done: Receiver<()>,
     /// Stops the client thread at its next wake-up.
     stop: Arc<AtomicBool>,
     clients_waker: Arc<Waker>,
 }
 
 impl Threads {
-    pub fn start(start: Start, resources: Resources, board: StallTracker, log: Log) -> Result<Self, StartError> {
-        let Resources { name, sockets, listeners, machines, valid, keyring, mut place, files: most_files } = resources;
-        place.watch_changes(most_files);
-        let Start { source, settings, proc_root, .. } = start;
+    pub fn start(
+        options: StartOptions,
+        resources: Resources,
+        stalls: StallTracker,
+        log: Log,
+    ) -> Result<Self, StartError> {
+        let Resources {
+            name,
+            sockets,
+            listeners,
+            seed_hosts,
+            allowed_networks,
+            keyring,
+            mut address_tracker,
+            file_limit,
+        } = resources;
+        address_tracker.watch_changes(file_limit);
+        let StartOptions { source, settings, proc_root, .. } = options;
         let now = clock::now();
         let (interval, max_datagram) = (settings.interval.get(), settings.max_datagram.get());
-        let life = Life {
-            keys: SessionKeys::draw(entropy::draw_bytes(), settings.authentic),
+        let start_params = StartParams {
+            keys: SessionKeys::generate(entropy::random_bytes(), settings.authentic),
             wall_seconds: clock::wall_seconds(),
-            seed: entropy::draw(),
+            seed: entropy::random_u64(),
         };
         let collector = settings.collector;
-        let behaviour = Settings { interval, collector, valid, hosts_max: HOSTS_MAX, max_datagram, without: None };
-        let identity = place.identity().clone();
-        let discovers = settings.discovery && keyring.is_keyed();
-        let member = Membership::new(now, behaviour, identity, settings.network.as_str(), keyring, life);
-        let (past_heard, past) = channel::bounded(PAST_TALKS_MAX);
-        let mut transport = Transport::new(now, member, sockets, past_heard);
-        transport.member.set_mute(place.waits().is_some());
-        let waker = Arc::new(Waker::new().map_err(system("create an eventfd"))?);
-        let (sender, to_do) = channel::unbounded();
+        let gossip_settings = Settings {
+            interval,
+            collector,
+            allowed_networks,
+            hosts_max: HOSTS_MAX,
+            max_datagram,
+            disabled_mechanism: None,
+        };
+        let identity = address_tracker.identity().clone();
+        let use_discovery = settings.discovery && keyring.is_keyed();
+        let membership =
+            Membership::new(now, gossip_settings, identity, settings.network.as_str(), keyring, start_params);
+        let (backfill_sender, backfill_receiver) = channel::bounded(BACKFILL_QUEUE_CAPACITY);
+        let mut transport = Transport::new(now, membership, sockets, backfill_sender);
+        transport.membership.set_mute(address_tracker.no_address_reason().is_some());
+        let waker = Arc::new(Waker::new().map_err(system_error("create an eventfd"))?);
+        let (sender, command_receiver) = channel::unbounded();
         let commands = WakingSender { sender, waker: Arc::clone(&waker) };
-        let shared = Arc::new(Shared::new(board.clone(), log));
+        let shared = Arc::new(SharedState::new(stalls.clone(), log));
 
         let slice = match settings.realm {
-            Realm::System => Slice::Host,
-            Realm::User => Slice::User,
+            DaemonScope::System => Slice::Host,
+            DaemonScope::User => Slice::User,
         };
         // Only a private daemon starts its own helpers. The system daemon's helpers are services.
         let paths = source.paths().ok();
-        let helped = listeners.unix.as_ref().filter(|_| settings.realm == Realm::User);
-        let helped = helped.map(|socket| socket.path().to_owned());
-        let machine = ThisMachine::at(&proc_root, slice);
-        let figures = Figure::all(&machine, settings.folders.clone());
-        let drained = drained_at(&source, &settings);
-        if let (Realm::User, Some(folder)) = (settings.realm, &source.environment.host_state_folder) {
-            rename::adopt_previous_state(folder, settings.client_port.get());
+        let helper_socket = listeners.unix.as_ref().filter(|_| settings.realm == DaemonScope::User);
+        let helper_socket = helper_socket.map(|socket| socket.path().to_owned());
+        let machine = LocalMachine::new(&proc_root, slice);
+        let metrics = Metric::all(&machine, settings.monitored_dirs.clone());
+        let drain_path = drain_file_path(&source, &settings);
+        if let (DaemonScope::User, Some(dir)) = (settings.realm, &source.environment.host_state_folder) {
+            rename::adopt_previous_state(dir, settings.client_port.get());
         }
-        let sensors =
-            Sensors::start(machine.clone(), figures, board, Arc::clone(&waker)).map_err(system("start a thread"))?;
-        let (resolver, lists) = channel::unbounded();
-        let (asked, questions) = channel::bounded(QUESTIONS_MAX);
-        let (shown, views) = channel::bounded(QUESTIONS_MAX);
-        let (clients_moved, reload) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
-        let (reservations, link) = reservations::link(commands.clone()).map_err(system("create an eventfd"))?;
+        let sensors = Sensors::start(machine.clone(), metrics, stalls, Arc::clone(&waker))
+            .map_err(system_error("start a thread"))?;
+        let (resolver, resolver_requests) = channel::unbounded();
+        let (request_sender, snapshot_requests) = channel::bounded(REQUEST_QUEUE_CAPACITY);
+        let (snapshot_replies, reply_receiver) = channel::bounded(REQUEST_QUEUE_CAPACITY);
+        let (client_progress, reload_requested) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicBool::new(false)));
+        let (reservations, link) =
+            reservations::create_link(commands.clone()).map_err(system_error("create an eventfd"))?;
         let (sender, samples) = channel::bounded(1);
-        let (hours, path) = (settings.history_hours, drained.with_extension("history"));
-        let past =
-            (hours > 0).then(|| HistoryStore::begin(now, path, hours, settings.history_has_people, past, samples));
+        let (hours, path) = (settings.history_hours, drain_path.with_extension("history"));
+        let history = (hours > 0)
+            .then(|| HistoryStore::open(now, path, hours, settings.history_records_users, backfill_receiver, samples));
         let samples = WakingSender { sender, waker: Arc::clone(&link.waker) };
         let mut core = Core {
-            history: past.as_ref().map(|past| HistoryFeed { due: past.due(), samples }),
+            history: history.as_ref().map(|history| HistoryFeed { due: history.next_due(), samples }),
             reservations,
             transport,
             shared: Arc::clone(&shared),
             waker: Arc::clone(&waker),
-            commands: to_do,
-            questions,
-            shown,
+            commands: command_receiver,
+            snapshot_requests,
+            snapshot_replies,
             rows: Vec::new(),
-            wanted: Arc::clone(&reload),
+            reload_requested: Arc::clone(&reload_requested),
             resolver: resolver.clone(),
-            files: Arc::new(Files::of(&source, &settings)),
+            files: Arc::new(ConfigFiles::from_settings(&source, &settings)),
             source,
             settings: settings.clone(),
-            place,
+            address_tracker,
             sensors,
-            left_out: 0,
-            checked: HealthState::default(),
-            on_the_way: RecentPlacements::default(),
-            drained: drain::read(&drained),
-            sensed: ExternalFacts::default(),
-            to_self: commands.clone(),
-            clients_moved: Arc::clone(&clients_moved),
+            omitted_facts: 0,
+            health: HealthState::default(),
+            recent_placements: RecentPlacements::default(),
+            drained: drain::read(&drain_path),
+            external_facts: ExternalFacts::default(),
+            command_sender: commands.clone(),
+            client_progress: Arc::clone(&client_progress),
         };
-        let window =
-            SnapshotReader::new(WakingSender { sender: asked, waker }, views, core.snapshot(SnapshotRequest::Look));
+        let snapshots = SnapshotReader::new(
+            WakingSender { sender: request_sender, waker },
+            reply_receiver,
+            core.snapshot(SnapshotRequest::Refresh),
+        );
         let (stop, clients_waker) = (Arc::new(AtomicBool::new(false)), Arc::clone(&link.waker));
-        let tidied = {
+        let clients_done = {
             let port = settings.port.get();
-            let facts = DaemonInfo {
+            let info = DaemonInfo {
                 name,
                 network: settings.network.as_str().to_owned(),
                 interval,
                 port,
-                started: now,
+                started_at: now,
                 proc_root: proc_root.clone(),
-                bound: address::bound(&settings),
-                own: User(privileges::own_uid()),
-                drained,
+                bound_address: address::bound_address(&settings),
+                daemon_user: UserId(privileges::current_uid()),
+                drain_path,
                 // A private daemon serves no other user, and the lookup would load the name service modules.
-                programs: (settings.realm == Realm::System).then(privileges::runner_of_programs).flatten().map(User),
-                private_to: (settings.realm == Realm::User).then(|| User(privileges::own_uid())),
+                facts_user: (settings.realm == DaemonScope::System)
+                    .then(privileges::fact_scripts_uid)
+                    .flatten()
+                    .map(UserId),
+                private_owner: (settings.realm == DaemonScope::User).then(|| UserId(privileges::current_uid())),
             };
-            let answers = RequestHandler::new(Arc::clone(&shared), window, facts, commands.clone(), past, link);
-            let most = clients::clients_max(most_files);
-            let (held, tidied) = channel::bounded::<()>(0);
+            let handler = RequestHandler::new(Arc::clone(&shared), snapshots, info, commands.clone(), history, link);
+            let max_clients = clients::clients_max(file_limit);
+            let (done_guard, clients_done) = channel::bounded::<()>(0);
             let stop = Arc::clone(&stop);
             spawn("clients", move || {
-                serve(&listeners, &stop, answers, most, &clients_moved);
+                serve(&listeners, &stop, handler, max_clients, &client_progress);
                 drop(listeners);
-                drop(held);
+                drop(done_guard);
             })?;
-            tidied
+            clients_done
         };
         {
             let commands = commands.clone();
-            let own = seeds::LocalEndpoint { listen: address::listen(&settings), port: settings.port.get() };
+            let local = seeds::LocalEndpoint { listen: address::listen_mode(&settings), port: settings.port.get() };
             let shared = Arc::clone(&shared);
             spawn("seeds", move || {
-                let tell = |lines| *shared.seeds() = lines;
-                seeds::resolve(&lists, &commands, own, discovers, || shared.is_alone(), tell);
+                let store_lines = |lines| *shared.seeds() = lines;
+                seeds::resolve(&resolver_requests, &commands, local, use_discovery, || shared.is_alone(), store_lines);
             })?;
         }
-        if let Some(socket) = helped {
-            let gpus = gpu::is_any_there(&machine).then(|| Helper::Gpus(proc_root.clone()));
-            let folder = paths.map(|paths| paths.settings.with_file_name(PROGRAMS_FOLDER));
-            let is_needed = |folder: &PathBuf| {
-                let has_some = |folder: &Path| !programs::list(folder).is_empty();
-                has_some(folder) || has_some(&folder.with_file_name(CHECKS_FOLDER)) || settings.has_checks
+        if let Some(socket) = helper_socket {
+            let gpus = gpu::has_any_gpu(&machine).then(|| Helper::Gpus(proc_root.clone()));
+            let dir = paths.map(|paths| paths.settings.with_file_name(FACTS_DIR));
+            let is_needed = |dir: &PathBuf| {
+                let has_programs = |dir: &Path| !programs::list(dir).is_empty();
+                has_programs(dir) || has_programs(&dir.with_file_name(CHECKS_DIR)) || settings.has_checks
             };
-            let programs = folder.filter(is_needed).map(Helper::Programs);
+            let programs = dir.filter(is_needed).map(Helper::Programs);
             for helper in gpus.into_iter().chain(programs) {
-                helper::start(&socket, helper).map_err(system("start peermon sense"))?;
+                helper::start(&socket, helper).map_err(system_error("start peermon sense"))?;
             }
         }
         // Answered by the resolver with the first seeds.
-        let _ = resolver.send(seeds::ResolverRequest::Machines(machines));
-        let (held, goodbye) = channel::bounded::<()>(0);
+        let _ = resolver.send(seeds::ResolverRequest::SetSeeds(seed_hosts));
+        let (done_guard, core_done) = channel::bounded::<()>(0);
         spawn("core", move || {
-            core.run(most_files);
-            drop(held);
+            core.run(file_limit);
+            drop(done_guard);
         })?;
-        Ok(Self { commands, reload, goodbye, tidied, stop, clients_waker })
+        Ok(Self { commands, reload_requested, core_done, clients_done, stop, clients_waker })
     }
 
     /// Requests a reload. Repeated requests are coalesced.
     pub fn reload(&self) {
-        if !self.reload.swap(true, Ordering::Relaxed) {
+        if !self.reload_requested.swap(true, Ordering::Relaxed) {
             self.commands.waker.wake();
         }
     }
@@ -214,36 +243,42 @@ impl Threads {
     pub fn stop(self) {
         let _ = self.commands.send(CoreCommand::Stop);
         // Nothing is sent; this waits for the sender to be dropped.
-        let _ = self.goodbye.recv_timeout(GOODBYE_MAX);
+        let _ = self.core_done.recv_timeout(DEPARTURE_TIMEOUT);
         self.stop.store(true, Ordering::Release);
         self.clients_waker.wake();
-        let _ = self.tidied.recv_timeout(TIDYING_MAX);
+        let _ = self.clients_done.recv_timeout(CLEANUP_TIMEOUT);
     }
 }
 
 /// The path of the drain file. Hosts that share a home directory each have their own.
-fn drained_at(source: &DaemonSource, settings: &DaemonSettings) -> PathBuf {
+fn drain_file_path(source: &DaemonConfigSources, settings: &DaemonSettings) -> PathBuf {
     let environment = &source.environment;
-    let RuntimeFolders { session, system, .. } = RuntimeFolders::of(environment, privileges::own_uid());
-    let folder = match settings.realm {
-        Realm::User => environment.host_state_folder.clone().or(session),
-        Realm::System => environment.service_state_folder.clone(),
+    let RuntimeDirs { session, system, .. } = RuntimeDirs::for_user(environment, privileges::current_uid());
+    let dir = match settings.realm {
+        DaemonScope::User => environment.host_state_folder.clone().or(session),
+        DaemonScope::System => environment.service_state_folder.clone(),
     };
-    let folder = folder.unwrap_or(system);
-    folder.join(format!("{}.drained", settings.client_port))
+    let dir = dir.unwrap_or(system);
+    dir.join(format!("{}.drained", settings.client_port))
 }
 
-fn serve(listeners: &Listeners, stop: &AtomicBool, answers: RequestHandler, most: usize, moved: &AtomicBool) {
+fn serve(
+    listeners: &Listeners,
+    stop: &AtomicBool,
+    handler: RequestHandler,
+    max_clients: usize,
+    progress_flag: &AtomicBool,
+) {
     let unix = listeners.unix.iter().map(|socket| ClientListener::Unix(socket.listener()));
-    let admins = listeners.admins.iter().map(|socket| ClientListener::Admins(socket.listener()));
-    let open: Vec<ClientListener<'_>> = unix
-        .chain(admins)
+    let admin = listeners.admin.iter().map(|socket| ClientListener::Admin(socket.listener()));
+    let all_listeners: Vec<ClientListener<'_>> = unix
+        .chain(admin)
         .chain(listeners.tcp.iter().map(ClientListener::Tcp))
         .chain(listeners.legacy.iter().map(ClientListener::Legacy))
         .collect();
-    clients::serve(&open, stop, answers, most, moved);
+    clients::serve(&all_listeners, stop, handler, max_clients, progress_flag);
 }
 
 fn spawn(name: &'static str, run: impl FnOnce() + Send + 'static) -> Result<(), StartError> {
-    thread::Builder::new().name(name.to_owned()).spawn(run).map(drop).map_err(system("start a thread"))
+    thread::Builder::new().name(name.to_owned()).spawn(run).map(drop).map_err(system_error("start a thread"))
 }

@@ -58,8 +58,8 @@ impl<T> Clone for WakingSender<T> {
 
 impl<T> WakingSender<T> {
     /// Fails if the receiving thread has exited.
-    pub fn send(&self, told: T) -> Result<(), SendError<T>> {
-        self.sender.send(told)?;
+    pub fn send(&self, message: T) -> Result<(), SendError<T>> {
+        self.sender.send(message)?;
         self.waker.wake();
         Ok(())
     }
@@ -75,25 +75,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_is_told_is_found_however_many_tell_at_once() {
-        const EACH: usize = 2_000;
-        let (sender, told) = channel::unbounded();
-        let waking = WakingSender { sender, waker: Arc::new(Waker::new().unwrap()) };
+    fn concurrent_senders_lose_no_wakeups() {
+        const MESSAGES_PER_THREAD: usize = 2_000;
+        let (sender, receiver) = channel::unbounded();
+        let waking_sender = WakingSender { sender, waker: Arc::new(Waker::new().unwrap()) };
         thread::scope(|scope| {
             for _ in 0..4 {
-                let waking = waking.clone();
-                scope.spawn(move || (0..EACH).for_each(|number| waking.send(number).unwrap()));
+                let waking_sender = waking_sender.clone();
+                scope.spawn(move || (0..MESSAGES_PER_THREAD).for_each(|number| waking_sender.send(number).unwrap()));
             }
-            let mut found = 0;
-            while found < 4 * EACH {
-                let mut waiting = [PollFd::new(waking.waker.as_fd(), PollFlags::POLLIN)];
+            let mut received = 0;
+            while received < 4 * MESSAGES_PER_THREAD {
+                let mut poll_fds = [PollFd::new(waking_sender.waker.as_fd(), PollFlags::POLLIN)];
                 assert_eq!(
-                    poll(&mut waiting, PollTimeout::from(30_000u16)).unwrap(),
+                    poll(&mut poll_fds, PollTimeout::from(30_000u16)).unwrap(),
                     1,
-                    "{found} found, and nobody woke it"
+                    "{received} received, then a wake-up was lost"
                 );
-                waking.waker.clear();
-                found += told.try_iter().count();
+                waking_sender.waker.clear();
+                received += receiver.try_iter().count();
             }
         });
     }

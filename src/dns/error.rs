@@ -6,28 +6,28 @@ use std::net::SocketAddr;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DnsError {
     /// The server's name does not resolve.
-    #[error("the server's name '{name}' does not resolve ({why})")]
+    #[error("the server's name '{name}' does not resolve ({reason})")]
     NoSuchServer {
         /// The name as given.
         name: String,
         /// The resolver's error.
-        why: String,
+        reason: String,
     },
     /// No response arrived.
-    #[error("no answer from {server} ({why})")]
+    #[error("no answer from {server} ({reason})")]
     NoAnswer {
         /// The last server tried.
         server: SocketAddr,
         /// How it failed.
-        why: String,
+        reason: String,
     },
     /// Responses arrived, but none could be verified.
-    #[error("cannot verify the reply from {server}: {why}")]
+    #[error("cannot verify the reply from {server}: {reason}")]
     Forged {
         /// Their source address.
         server: SocketAddr,
         /// What is wrong with it.
-        why: String,
+        reason: String,
     },
     /// The response is an unsigned error: either the server cannot sign it, or it is forged.
     #[error("{server} returned {code} without a signature; it may not have the key")]
@@ -38,22 +38,22 @@ pub enum DnsError {
         code: String,
     },
     /// The response was truncated, and the retry over TCP failed.
-    #[error("{server} truncated its reply, and the retry over TCP failed ({why})")]
+    #[error("{server} truncated its reply, and the retry over TCP failed ({reason})")]
     Truncated {
         /// The server.
         server: SocketAddr,
         /// How TCP failed.
-        why: String,
+        reason: String,
     },
     /// The request is too large for UDP, and TCP failed.
-    #[error("cannot send a message of {bytes} bytes to {server} over TCP ({why})")]
-    NoTcp {
+    #[error("cannot send a message of {bytes} bytes to {server} over TCP ({reason})")]
+    TcpFailed {
         /// The server.
         server: SocketAddr,
         /// The size of the request.
         bytes: usize,
         /// How TCP failed.
-        why: String,
+        reason: String,
     },
     /// REFUSED or NOTIMP.
     #[error("{server} rejected the request ({code})")]
@@ -132,12 +132,12 @@ pub enum DnsError {
         target: String,
     },
     /// An ancestor of the name has a DNAME record, which redirects its whole subtree.
-    #[error("{name} is under {above}, which is an alias (DNAME) for {target}")]
-    Renamed {
+    #[error("{name} is under {ancestor}, which is an alias (DNAME) for {target}")]
+    BelowDname {
         /// The name.
         name: String,
         /// The owner of the DNAME record.
-        above: String,
+        ancestor: String,
         /// Its target.
         target: String,
     },

@@ -10,18 +10,18 @@ use domain::base::{Message, Rtype};
 
 use super::error::DnsError;
 use super::key::TsigKey;
-use super::message::{self, AddressSets, Change, DATAGRAM_MAX, DnsReply, DnsRequest, Extension, TYPES};
-use super::name::Owner;
-use crate::model::Dice;
+use super::message::{self, ADDRESS_TYPES, AddressChange, AddressSets, DATAGRAM_MAX, DnsReply, DnsRequest, EdnsMode};
+use super::name::OwnerName;
+use crate::model::SeededRng;
 
 /// The first retransmission timeout, which then doubles. A server writes an update to disk before it responds.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
+const INITIAL_RETRY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long to wait for a signed response after an unsigned error, so that a forger cannot win by answering first.
-const SIGNED_WAIT: Duration = Duration::from_millis(200);
+const SIGNED_RESPONSE_WAIT: Duration = Duration::from_millis(200);
 
 /// The largest response that is read. A longer datagram is truncated here and rejected.
-const ANSWER_MAX: usize = 65_535;
+const RESPONSE_SIZE_MAX: usize = 65_535;
 
 /// The server that receives updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,39 +37,39 @@ pub enum Server {
 pub struct DnsClient {
     addresses: Vec<SocketAddr>,
     /// The address to try next: the one that responded last.
-    next: usize,
+    address_index: usize,
     key: Option<TsigKey>,
-    extension: Extension,
-    dice: Dice,
+    edns: EdnsMode,
+    rng: SeededRng,
     deadline: Instant,
 }
 
 impl DnsClient {
-    /// Creates a client of `server` that signs with `key`. `patience` limits the whole exchange, and `entropy` supplies
+    /// Creates a client of `server` that signs with `key`. `timeout` limits the whole exchange, and `entropy` supplies
     /// the message ids.
-    pub fn new(server: &Server, key: Option<TsigKey>, patience: Duration, entropy: u64) -> Result<Self, DnsError> {
-        let deadline = Instant::now() + patience;
+    pub fn new(server: &Server, key: Option<TsigKey>, timeout: Duration, entropy: u64) -> Result<Self, DnsError> {
+        let deadline = Instant::now() + timeout;
         let addresses = match server {
             Server::Address(address) => vec![*address],
-            Server::Name(name, port) => resolve(name, *port, patience)?,
+            Server::Name(name, port) => resolve(name, *port, timeout)?,
         };
-        Ok(Self { addresses, next: 0, key, extension: Extension::Edns, dice: Dice::new(entropy), deadline })
+        Ok(Self { addresses, address_index: 0, key, edns: EdnsMode::Enabled, rng: SeededRng::new(entropy), deadline })
     }
 
     /// The server address in use.
     #[must_use]
     pub fn server(&self) -> SocketAddr {
-        self.addresses[self.next]
+        self.addresses[self.address_index]
     }
 
     /// The addresses that `owner` has in its zone.
-    pub fn read(&mut self, owner: &Owner) -> Result<AddressSets, DnsError> {
+    pub fn read_addresses(&mut self, owner: &OwnerName) -> Result<AddressSets, DnsError> {
         let mut sets = AddressSets::default();
-        for rtype in TYPES {
-            let answer = self.look_up(owner, rtype)?;
-            match message::read_set(&answer, owner, self.server(), &mut sets) {
-                Err(DnsError::Alias { target, .. }) if self.is_of_a_wildcard(owner)? => sets.alias = Some(target),
-                read => read?,
+        for rtype in ADDRESS_TYPES {
+            let response = self.look_up(owner, rtype)?;
+            match message::read_address_records(&response, owner, self.server(), &mut sets) {
+                Err(DnsError::Alias { target, .. }) if self.is_wildcard_alias(owner)? => sets.alias = Some(target),
+                result => result?,
             }
         }
         Ok(sets)
@@ -77,66 +77,66 @@ impl DnsClient {
 
     /// Whether the CNAME returned for `owner` comes from a wildcard. In that case a nonexistent name below it returns a
     /// CNAME too (RFC 4592, 3.3.1), which it would not below an existing name.
-    fn is_of_a_wildcard(&mut self, owner: &Owner) -> Result<bool, DnsError> {
-        let Some(below) = owner.below() else { return Ok(false) };
-        let answer = self.look_up(&below, Rtype::A)?;
-        let read = message::read_set(&answer, &below, self.server(), &mut AddressSets::default());
-        Ok(matches!(read, Err(DnsError::Alias { .. })))
+    fn is_wildcard_alias(&mut self, owner: &OwnerName) -> Result<bool, DnsError> {
+        let Some(child) = owner.nonexistent_child() else { return Ok(false) };
+        let response = self.look_up(&child, Rtype::A)?;
+        let result = message::read_address_records(&response, &child, self.server(), &mut AddressSets::default());
+        Ok(matches!(result, Err(DnsError::Alias { .. })))
     }
 
-    fn look_up(&mut self, owner: &Owner, rtype: Rtype) -> Result<Message<Vec<u8>>, DnsError> {
-        let ask = |talk: &mut Self| {
-            let (number, now) = (talk.number(), wall_seconds());
-            let request = message::query(number, (owner, rtype), talk.extension, talk.key.as_ref(), now)?;
-            talk.ask(&request)
+    fn look_up(&mut self, owner: &OwnerName, rtype: Rtype) -> Result<Message<Vec<u8>>, DnsError> {
+        let send_query = |client: &mut Self| {
+            let (id, now) = (client.next_message_id(), wall_seconds());
+            let request = message::build_query(id, (owner, rtype), client.edns, client.key.as_ref(), now)?;
+            client.send(&request)
         };
-        let answer = ask(self);
-        if self.extension == Extension::Edns && message::is_not_understood(&answer) {
-            self.extension = Extension::None;
-            return ask(self);
+        let response = send_query(self);
+        if self.edns == EdnsMode::Enabled && message::is_unsupported(&response) {
+            self.edns = EdnsMode::Disabled;
+            return send_query(self);
         }
-        answer
+        response
     }
 
     /// Applies `change`. Returns `false`, with nothing changed, if the records differ from the prerequisites.
-    pub fn update(&mut self, change: &Change) -> Result<bool, DnsError> {
-        let request = message::update(self.number(), change, self.key.as_ref(), wall_seconds())?;
-        let answer = self.ask(&request)?;
-        message::read_update(&answer, change.owner.zone(), self.server())
+    pub fn update(&mut self, change: &AddressChange) -> Result<bool, DnsError> {
+        let request = message::build_update(self.next_message_id(), change, self.key.as_ref(), wall_seconds())?;
+        let response = self.send(&request)?;
+        message::is_update_applied(&response, change.owner.zone(), self.server())
     }
 
-    fn number(&mut self) -> u16 {
-        self.dice.number() as u16
+    fn next_message_id(&mut self) -> u16 {
+        self.rng.next_u64() as u16
     }
 
-    fn ask(&mut self, request: &DnsRequest) -> Result<Message<Vec<u8>>, DnsError> {
+    fn send(&mut self, request: &DnsRequest) -> Result<Message<Vec<u8>>, DnsError> {
         if request.bytes.len() > DATAGRAM_MAX {
             let (server, bytes) = (self.server(), request.bytes.len());
-            return self.ask_by_tcp(request).map_err(|failed| match failed {
-                TcpFailure::Error(error) => error,
-                TcpFailure::Why(why) => DnsError::NoTcp { server, bytes, why },
+            return self.send_tcp(request).map_err(|failure| match failure {
+                TcpFailure::Server(error) => error,
+                TcpFailure::Io(reason) => DnsError::TcpFailed { server, bytes, reason },
             });
         }
-        let mut pause = FIRST_PAUSE;
+        let mut retry_timeout = INITIAL_RETRY_TIMEOUT;
         let mut refusals = 0;
         let mut forged = None;
         // Keep the sockets, so that a response still counts after the request has been retransmitted.
         let mut sockets: Vec<Option<UdpSocket>> = self.addresses.iter().map(|_| None).collect();
         loop {
-            let until = self.deadline.min(Instant::now() + pause);
-            let why = match ask_by_udp(&mut sockets[self.next], request, self.server(), until) {
-                Ok(DnsReply::Answer(answer)) => return Ok(answer),
+            let deadline = self.deadline.min(Instant::now() + retry_timeout);
+            let reason = match send_udp(&mut sockets[self.address_index], request, self.server(), deadline) {
+                Ok(DnsReply::Response(response)) => return Ok(response),
                 Ok(DnsReply::Error(error) | DnsReply::Unsigned(error)) => return Err(error),
                 Ok(DnsReply::Truncated) => {
                     let server = self.server();
-                    return self.ask_by_tcp(request).map_err(|why| match why {
-                        TcpFailure::Error(error) => error,
-                        TcpFailure::Why(why) => DnsError::Truncated { server, why },
+                    return self.send_tcp(request).map_err(|failure| match failure {
+                        TcpFailure::Server(error) => error,
+                        TcpFailure::Io(reason) => DnsError::Truncated { server, reason },
                     });
                 }
-                Ok(DnsReply::Foreign(why)) => {
+                Ok(DnsReply::Invalid(reason)) => {
                     refusals = 0;
-                    forged = Some((self.server(), why));
+                    forged = Some((self.server(), reason));
                     "timed out".to_owned()
                 }
                 Err(error) if is_timeout(&error) => {
@@ -150,97 +150,97 @@ impl DnsClient {
                 }
             };
             // If the port is closed, one retry is enough for a server that is restarting.
-            let is_over = Instant::now() >= self.deadline || refusals > self.addresses.len();
-            match (is_over, forged.take()) {
-                (true, Some((server, why))) => return Err(DnsError::Forged { server, why }),
-                (true, None) => return Err(DnsError::NoAnswer { server: self.server(), why }),
-                (false, found) => forged = found,
+            let should_give_up = Instant::now() >= self.deadline || refusals > self.addresses.len();
+            match (should_give_up, forged.take()) {
+                (true, Some((server, reason))) => return Err(DnsError::Forged { server, reason }),
+                (true, None) => return Err(DnsError::NoAnswer { server: self.server(), reason }),
+                (false, previous) => forged = previous,
             }
-            self.next = (self.next + 1) % self.addresses.len();
-            if self.next == 0 {
-                thread::sleep(until.saturating_duration_since(Instant::now()));
-                pause *= 2;
+            self.address_index = (self.address_index + 1) % self.addresses.len();
+            if self.address_index == 0 {
+                thread::sleep(deadline.saturating_duration_since(Instant::now()));
+                retry_timeout *= 2;
             }
         }
     }
 
-    fn ask_by_tcp(&self, request: &DnsRequest) -> Result<Message<Vec<u8>>, TcpFailure> {
+    fn send_tcp(&self, request: &DnsRequest) -> Result<Message<Vec<u8>>, TcpFailure> {
         let server = self.server();
-        let left = || match self.deadline.saturating_duration_since(Instant::now()) {
+        let time_left = || match self.deadline.saturating_duration_since(Instant::now()) {
             Duration::ZERO => Err(io::Error::from(io::ErrorKind::TimedOut)),
-            left => Ok(left),
+            remaining => Ok(remaining),
         };
-        let mut stream = TcpStream::connect_timeout(&server, left()?)?;
+        let mut stream = TcpStream::connect_timeout(&server, time_left()?)?;
         let mut framed = u16::try_from(request.bytes.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
         framed.extend_from_slice(&request.bytes);
-        stream.set_write_timeout(Some(left()?))?;
+        stream.set_write_timeout(Some(time_left()?))?;
         stream.write_all(&framed)?;
-        let mut fill = |buffer: &mut [u8]| {
+        let mut read_exact = |buffer: &mut [u8]| {
             let mut filled = 0;
             while filled < buffer.len() {
-                stream.set_read_timeout(Some(left()?))?;
+                stream.set_read_timeout(Some(time_left()?))?;
                 match stream.read(&mut buffer[filled..])? {
                     0 => return Err(io::Error::from(io::ErrorKind::UnexpectedEof)),
-                    read => filled += read,
+                    count => filled += count,
                 }
             }
             Ok(())
         };
         let mut len = [0; 2];
-        fill(&mut len)?;
+        read_exact(&mut len)?;
         let mut bytes = vec![0; u16::from_be_bytes(len).into()];
-        fill(&mut bytes)?;
-        match request.judge(&bytes, server, wall_seconds()) {
-            DnsReply::Answer(answer) => Ok(answer),
-            DnsReply::Error(error) | DnsReply::Unsigned(error) => Err(TcpFailure::Error(error)),
-            DnsReply::Truncated => Err(TcpFailure::Why("the TCP reply was truncated too".to_owned())),
-            DnsReply::Foreign(why) => Err(TcpFailure::Error(DnsError::Forged { server, why })),
+        read_exact(&mut bytes)?;
+        match request.classify(&bytes, server, wall_seconds()) {
+            DnsReply::Response(response) => Ok(response),
+            DnsReply::Error(error) | DnsReply::Unsigned(error) => Err(TcpFailure::Server(error)),
+            DnsReply::Truncated => Err(TcpFailure::Io("the TCP reply was truncated too".to_owned())),
+            DnsReply::Invalid(reason) => Err(TcpFailure::Server(DnsError::Forged { server, reason })),
         }
     }
 }
 
-/// Sends the request to `server` and waits until `until`. Unrelated responses are ignored, so that a forger cannot end
+/// Sends the request to `server` and waits until `deadline`. Unrelated responses are ignored, so that a forger cannot end
 /// the wait by guessing.
-fn ask_by_udp(
+fn send_udp(
     socket: &mut Option<UdpSocket>,
     request: &DnsRequest,
     server: SocketAddr,
-    mut until: Instant,
+    mut deadline: Instant,
 ) -> io::Result<DnsReply> {
     let socket = match socket {
         Some(socket) => socket,
         None => {
-            let any: IpAddr =
+            let wildcard: IpAddr =
                 if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-            let fresh = UdpSocket::bind((any, 0))?;
-            fresh.connect(server)?;
-            socket.insert(fresh)
+            let new_socket = UdpSocket::bind((wildcard, 0))?;
+            new_socket.connect(server)?;
+            socket.insert(new_socket)
         }
     };
     socket.send(&request.bytes)?;
-    let mut buffer = vec![0; ANSWER_MAX];
+    let mut buffer = vec![0; RESPONSE_SIZE_MAX];
     // The error to report if no better response arrives.
-    let mut worse = None;
+    let mut fallback = None;
     loop {
-        let left = until.saturating_duration_since(Instant::now());
-        let received = if left.is_zero() {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let received = if remaining.is_zero() {
             Err(io::ErrorKind::TimedOut.into())
         } else {
-            socket.set_read_timeout(Some(left))?;
+            socket.set_read_timeout(Some(remaining))?;
             socket.recv(&mut buffer)
         };
-        match (received, worse) {
-            (Ok(len), found) => match (request.judge(&buffer[..len], server, wall_seconds()), found) {
+        match (received, fallback) {
+            (Ok(len), previous) => match (request.classify(&buffer[..len], server, wall_seconds()), previous) {
                 (DnsReply::Unsigned(error), _) => {
-                    until = until.min(Instant::now() + SIGNED_WAIT);
-                    worse = Some(DnsReply::Unsigned(error));
+                    deadline = deadline.min(Instant::now() + SIGNED_RESPONSE_WAIT);
+                    fallback = Some(DnsReply::Unsigned(error));
                 }
-                (DnsReply::Foreign(_), Some(DnsReply::Unsigned(error))) => worse = Some(DnsReply::Unsigned(error)),
-                (DnsReply::Foreign(why), _) => worse = Some(DnsReply::Foreign(why)),
+                (DnsReply::Invalid(_), Some(DnsReply::Unsigned(error))) => fallback = Some(DnsReply::Unsigned(error)),
+                (DnsReply::Invalid(reason), _) => fallback = Some(DnsReply::Invalid(reason)),
                 (other, _) => return Ok(other),
             },
-            (Err(error), Some(found)) if is_timeout(&error) => return Ok(found),
-            (Err(error), found) if error.kind() == io::ErrorKind::Interrupted => worse = found,
+            (Err(error), Some(previous)) if is_timeout(&error) => return Ok(previous),
+            (Err(error), previous) if error.kind() == io::ErrorKind::Interrupted => fallback = previous,
             (Err(error), _) => return Err(error),
         }
     }
@@ -249,14 +249,14 @@ fn ask_by_udp(
 /// Why the TCP exchange failed.
 enum TcpFailure {
     /// An error from the server.
-    Error(DnsError),
+    Server(DnsError),
     /// An I/O error.
-    Why(String),
+    Io(String),
 }
 
 impl From<io::Error> for TcpFailure {
     fn from(error: io::Error) -> Self {
-        Self::Why(if is_timeout(&error) { "timed out".to_owned() } else { error.to_string() })
+        Self::Io(if is_timeout(&error) { "timed out".to_owned() } else { error.to_string() })
     }
 }
 
@@ -266,20 +266,20 @@ fn is_timeout(error: &io::Error) -> bool {
 
 /// Resolves `name`. The resolver has no configurable timeout, so it runs on a thread that is abandoned if it takes too
 /// long.
-fn resolve(name: &str, port: u16, patience: Duration) -> Result<Vec<SocketAddr>, DnsError> {
-    let failed = |why: String| DnsError::NoSuchServer { name: name.to_owned(), why };
-    let (sender, found) = mpsc::channel();
+fn resolve(name: &str, port: u16, timeout: Duration) -> Result<Vec<SocketAddr>, DnsError> {
+    let resolve_error = |reason: String| DnsError::NoSuchServer { name: name.to_owned(), reason };
+    let (sender, receiver) = mpsc::channel();
     let host = name.to_owned();
     thread::spawn(move || {
         let addresses = (host.as_str(), port).to_socket_addrs().map(Vec::from_iter);
         // The caller may have stopped waiting.
         let _ = sender.send(addresses);
     });
-    let addresses = found.recv_timeout(patience).map_err(|_| failed("the resolver timed out".to_owned()))?;
+    let addresses = receiver.recv_timeout(timeout).map_err(|_| resolve_error("the resolver timed out".to_owned()))?;
     match addresses {
-        Ok(addresses) if addresses.is_empty() => Err(failed("it has no address".to_owned())),
+        Ok(addresses) if addresses.is_empty() => Err(resolve_error("it has no address".to_owned())),
         Ok(addresses) => Ok(addresses),
-        Err(error) => Err(failed(error.to_string())),
+        Err(error) => Err(resolve_error(error.to_string())),
     }
 }
 

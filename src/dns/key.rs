@@ -6,39 +6,39 @@ use domain::base::Name;
 use domain::tsig::{Algorithm, Key, KeyName};
 use domain::utils::base64;
 
-use super::key_file::{self, Written};
+use super::key_file::{self, RawKey};
 
 /// Minimum secret length in bytes: half an hmac-sha256 digest. RFC 2104, 3, recommends a full digest, which is what
 /// tsig-keygen and keymgr generate.
-const SECRET_MIN: usize = 16;
+const SECRET_BYTES_MIN: usize = 16;
 
 /// Why a text contains no usable key. The error never reveals the secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TsigKeyError {
     /// The format is not recognised.
     #[error("contains neither a key block nor ALGORITHM:NAME:SECRET")]
-    Form,
+    UnknownFormat,
     /// There are several keys, with these names.
     #[error("contains more than one key ({0})")]
-    Several(String),
+    MultipleKeys(String),
     /// It is the `.private` file of a pair.
     #[error("is a .private file, which lacks the key's name")]
-    Nameless,
+    MissingName,
     /// It is not a TSIG key.
     #[error("contains a DNSSEC key, not a TSIG key")]
     Dnssec,
     /// The algorithm is too weak.
     #[error("uses {0}, which is too weak")]
-    Weak(&'static str),
+    WeakAlgorithm(&'static str),
     /// The algorithm is unknown.
     #[error("uses the unknown algorithm '{0}'")]
-    Algorithm(String),
+    UnknownAlgorithm(String),
     /// The key name is invalid.
     #[error("has a key name that is not a valid DNS name")]
-    Name,
+    InvalidName,
     /// The secret is not base64, or is too short.
-    #[error("has an invalid secret (expected at least {SECRET_MIN} bytes in base64)")]
-    Secret,
+    #[error("has an invalid secret (expected at least {SECRET_BYTES_MIN} bytes in base64)")]
+    InvalidSecret,
 }
 
 /// A key and its name. Formatting shows only the name and the algorithm.
@@ -48,18 +48,22 @@ pub struct TsigKey(Key);
 impl TsigKey {
     /// Parses the contents of a key file.
     pub fn parse(text: &str) -> Result<Self, TsigKeyError> {
-        let found = key_file::keys(text)?;
-        let [Written { algorithm, name, secret }] = found.as_slice() else {
-            let names: Vec<String> = found.iter().map(|key| format!("'{}'", shown(&key.name))).collect();
-            return Err(if names.is_empty() { TsigKeyError::Form } else { TsigKeyError::Several(names.join(", ")) });
+        let keys = key_file::parse_keys(text)?;
+        let [RawKey { algorithm, name, secret }] = keys.as_slice() else {
+            let names: Vec<String> = keys.iter().map(|key| format!("'{}'", excerpt(&key.name))).collect();
+            return Err(if names.is_empty() {
+                TsigKeyError::UnknownFormat
+            } else {
+                TsigKeyError::MultipleKeys(names.join(", "))
+            });
         };
-        let algorithm = strong(algorithm)?;
-        let name: KeyName = name.parse().map_err(|_| TsigKeyError::Name)?;
-        let secret: Vec<u8> = base64::decode(secret).map_err(|_| TsigKeyError::Secret)?;
-        if secret.len() < SECRET_MIN {
-            return Err(TsigKeyError::Secret);
+        let algorithm = parse_strong_algorithm(algorithm)?;
+        let name: KeyName = name.parse().map_err(|_| TsigKeyError::InvalidName)?;
+        let secret: Vec<u8> = base64::decode(secret).map_err(|_| TsigKeyError::InvalidSecret)?;
+        if secret.len() < SECRET_BYTES_MIN {
+            return Err(TsigKeyError::InvalidSecret);
         }
-        Key::new(algorithm, &secret, name, None, None).map(Self).map_err(|_| TsigKeyError::Secret)
+        Key::new(algorithm, &secret, name, None, None).map(Self).map_err(|_| TsigKeyError::InvalidSecret)
     }
 
     /// Its name.
@@ -81,23 +85,23 @@ impl fmt::Debug for TsigKey {
     }
 }
 
-fn strong(algorithm: &str) -> Result<Algorithm, TsigKeyError> {
+fn parse_strong_algorithm(algorithm: &str) -> Result<Algorithm, TsigKeyError> {
     match algorithm.trim_end_matches('.').to_ascii_lowercase().as_str() {
         "hmac-sha256" => Ok(Algorithm::Sha256),
         "hmac-sha384" => Ok(Algorithm::Sha384),
         "hmac-sha512" => Ok(Algorithm::Sha512),
-        "hmac-sha1" => Err(TsigKeyError::Weak("hmac-sha1")),
-        "hmac-md5" | "hmac-md5.sig-alg.reg.int" => Err(TsigKeyError::Weak("hmac-md5")),
+        "hmac-sha1" => Err(TsigKeyError::WeakAlgorithm("hmac-sha1")),
+        "hmac-md5" | "hmac-md5.sig-alg.reg.int" => Err(TsigKeyError::WeakAlgorithm("hmac-md5")),
         // An unknown word may be a secret in the wrong place.
-        other if other.starts_with("hmac-") => Err(TsigKeyError::Algorithm(shown(other))),
-        _ => Err(TsigKeyError::Form),
+        other if other.starts_with("hmac-") => Err(TsigKeyError::UnknownAlgorithm(excerpt(other))),
+        _ => Err(TsigKeyError::UnknownFormat),
     }
 }
 
 /// Truncates a word for an error message.
-fn shown(word: &str) -> String {
-    const SHOWN: usize = 40;
-    word.escape_debug().take(SHOWN).collect()
+fn excerpt(word: &str) -> String {
+    const EXCERPT_LENGTH: usize = 40;
+    word.escape_debug().take(EXCERPT_LENGTH).collect()
 }
 
 #[cfg(test)]
@@ -107,28 +111,28 @@ mod tests {
     const SECRET: &str = "MTIzNDU2Nzg5MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTI=";
 
     #[track_caller]
-    fn check(text: &str, shown: &str) {
-        let found = TsigKey::parse(text).map(|key| format!("{key:?}"));
-        assert_eq!(found.as_deref(), Ok(shown), "{text}");
+    fn check(text: &str, expected: &str) {
+        let parsed = TsigKey::parse(text).map(|key| format!("{key:?}"));
+        assert_eq!(parsed.as_deref(), Ok(expected), "{text}");
     }
 
     #[test]
-    fn a_key_is_read_in_both_forms_with_comments_in_any_style() {
-        let shown = "TsigKey(hmac-sha256 peermon-key)";
-        check(&format!("key \"peermon-key\" {{\n\talgorithm hmac-sha256;\n\tsecret \"{SECRET}\";\n}};\n"), shown);
-        check(&format!("key peermon-key{{secret {SECRET};algorithm HMAC-SHA256;}}"), shown);
+    fn parses_block_and_colon_formats_with_comments() {
+        let expected = "TsigKey(hmac-sha256 peermon-key)";
+        check(&format!("key \"peermon-key\" {{\n\talgorithm hmac-sha256;\n\tsecret \"{SECRET}\";\n}};\n"), expected);
+        check(&format!("key peermon-key{{secret {SECRET};algorithm HMAC-SHA256;}}"), expected);
         check(
             &format!("# one\n// two\n/* three {{ */ key peermon-key {{ algorithm hmac-sha256; secret {SECRET}; }};"),
-            shown,
+            expected,
         );
-        check(&format!("hmac-sha256:peermon-key:{SECRET}\n"), shown);
-        check(&format!("# ours\nhmac-sha256:peermon-key.:{SECRET}\n"), shown);
+        check(&format!("hmac-sha256:peermon-key:{SECRET}\n"), expected);
+        check(&format!("# ours\nhmac-sha256:peermon-key.:{SECRET}\n"), expected);
         check(&format!("hmac-sha384:k:{SECRET}"), "TsigKey(hmac-sha384 k)");
         check(&format!("key k {{ algorithm hmac-sha512; secret \"{SECRET}\"; }};"), "TsigKey(hmac-sha512 k)");
     }
 
     #[test]
-    fn a_key_is_found_in_all_that_programs_print_around_it() {
+    fn finds_key_in_output_of_key_generators() {
         let block = format!("key \"k\" {{\n\talgorithm hmac-sha256;\n\tsecret \"{SECRET}\";\n}};\n");
         let yaml = format!("key:\n  - id: k\n    algorithm: hmac-sha256\n    secret: {SECRET}\n");
         for text in [
@@ -159,38 +163,38 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_strong_key_is_refused_in_words_that_never_show_the_secret() {
+    fn rejects_invalid_keys_without_leaking_secret() {
         let block = |algorithm: &str, secret: &str| format!("key k {{ algorithm {algorithm}; secret \"{secret}\"; }};");
         for (text, error) in [
-            (block("hmac-sha1", SECRET), TsigKeyError::Weak("hmac-sha1")),
-            (block("hmac-md5", SECRET), TsigKeyError::Weak("hmac-md5")),
-            (format!("HMAC-MD5.SIG-ALG.REG.INT:k:{SECRET}"), TsigKeyError::Weak("hmac-md5")),
-            (block("hmac-sha3", SECRET), TsigKeyError::Algorithm("hmac-sha3".to_owned())),
-            (block("hmac-sha256", "MTIzNDU2"), TsigKeyError::Secret),
-            (block("hmac-sha256", &SECRET[1..]), TsigKeyError::Secret),
+            (block("hmac-sha1", SECRET), TsigKeyError::WeakAlgorithm("hmac-sha1")),
+            (block("hmac-md5", SECRET), TsigKeyError::WeakAlgorithm("hmac-md5")),
+            (format!("HMAC-MD5.SIG-ALG.REG.INT:k:{SECRET}"), TsigKeyError::WeakAlgorithm("hmac-md5")),
+            (block("hmac-sha3", SECRET), TsigKeyError::UnknownAlgorithm("hmac-sha3".to_owned())),
+            (block("hmac-sha256", "MTIzNDU2"), TsigKeyError::InvalidSecret),
+            (block("hmac-sha256", &SECRET[1..]), TsigKeyError::InvalidSecret),
             (
                 block("hmac-sha256", SECRET) + &format!("key other {{ algorithm hmac-sha256; secret {SECRET}; }};"),
-                TsigKeyError::Several("'k', 'other'".to_owned()),
+                TsigKeyError::MultipleKeys("'k', 'other'".to_owned()),
             ),
-            ("key k { algorithm hmac-sha256; };".to_owned(), TsigKeyError::Form),
-            (format!("key k {{ algorithm hmac-sha256; secret {SECRET};"), TsigKeyError::Form),
+            ("key k { algorithm hmac-sha256; };".to_owned(), TsigKeyError::UnknownFormat),
+            (format!("key k {{ algorithm hmac-sha256; secret {SECRET};"), TsigKeyError::UnknownFormat),
             (format!("lab.test. 30 IN DNSKEY 257 3 13 {SECRET}"), TsigKeyError::Dnssec),
             (format!("lab.test. IN KEY 512 3 8 {SECRET}"), TsigKeyError::Dnssec),
-            (format!("k. IN KEY 512 3 157 {SECRET}"), TsigKeyError::Weak("hmac-md5")),
+            (format!("k. IN KEY 512 3 157 {SECRET}"), TsigKeyError::WeakAlgorithm("hmac-md5")),
             (
                 format!("Private-key-format: v1.3\nAlgorithm: 163 (HMAC_SHA256)\nKey: {SECRET}\n"),
-                TsigKeyError::Nameless,
+                TsigKeyError::MissingName,
             ),
-            ("include \"/etc/bind/peermon.key\";".to_owned(), TsigKeyError::Form),
-            (format!("k:{SECRET}"), TsigKeyError::Form),
-            (format!("{SECRET}:k:hmac-sha256"), TsigKeyError::Form),
-            (format!("hmac-sha256:a..b:{SECRET}"), TsigKeyError::Name),
-            (SECRET.to_owned(), TsigKeyError::Form),
-            (String::new(), TsigKeyError::Form),
+            ("include \"/etc/bind/peermon.key\";".to_owned(), TsigKeyError::UnknownFormat),
+            (format!("k:{SECRET}"), TsigKeyError::UnknownFormat),
+            (format!("{SECRET}:k:hmac-sha256"), TsigKeyError::UnknownFormat),
+            (format!("hmac-sha256:a..b:{SECRET}"), TsigKeyError::InvalidName),
+            (SECRET.to_owned(), TsigKeyError::UnknownFormat),
+            (String::new(), TsigKeyError::UnknownFormat),
         ] {
-            let found = TsigKey::parse(&text).expect_err(&text);
-            assert_eq!(found, error, "{text}");
-            assert!(!found.to_string().contains(&SECRET[1..9]), "{found}");
+            let actual = TsigKey::parse(&text).expect_err(&text);
+            assert_eq!(actual, error, "{text}");
+            assert!(!actual.to_string().contains(&SECRET[1..9]), "{actual}");
         }
     }
 }

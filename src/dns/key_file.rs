@@ -4,32 +4,33 @@ use super::key::TsigKeyError;
 
 /// A key as written in a file, not yet validated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Written {
+pub(super) struct RawKey {
     pub algorithm: String,
     pub name: String,
     pub secret: String,
 }
 
-/// A parser for one format: returns the key at the start of these words and the number of words consumed.
-type KeyParser = fn(&[&str]) -> Result<Option<(Written, usize)>, TsigKeyError>;
+/// A parser for one format: returns the key at the start of these tokens and the number of tokens consumed.
+type KeyParser = fn(&[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyError>;
 
-const FORMS: [KeyParser; 5] = [block, settings, record, line, colons];
+const PARSERS: [KeyParser; 5] =
+    [parse_bind_block, parse_knot_settings, parse_key_record, parse_pdns_line, parse_colon_format];
 
 /// The distinct keys in `text`.
-pub(super) fn keys(text: &str) -> Result<Vec<Written>, TsigKeyError> {
+pub(super) fn parse_keys(text: &str) -> Result<Vec<RawKey>, TsigKeyError> {
     // Some editors write a byte order mark.
-    let words = words(text.trim_start_matches('\u{feff}'));
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let tokens = tokenize(text.trim_start_matches('\u{feff}'));
+    let tokens: Vec<&str> = tokens.iter().map(String::as_str).collect();
     let mut found = Vec::new();
-    let mut rest = words.as_slice();
+    let mut rest = tokens.as_slice();
     while !rest.is_empty() {
         let mut length = 1;
-        for form in FORMS {
-            if let Some((key, taken)) = form(rest)? {
+        for parser in PARSERS {
+            if let Some((key, consumed)) = parser(rest)? {
                 if !found.contains(&key) {
                     found.push(key);
                 }
-                length = taken;
+                length = consumed;
                 break;
             }
         }
@@ -38,45 +39,44 @@ pub(super) fn keys(text: &str) -> Result<Vec<Written>, TsigKeyError> {
     Ok(found)
 }
 
-fn written(algorithm: &str, name: &str, secret: &str) -> Written {
-    Written { algorithm: algorithm.to_owned(), name: name.to_owned(), secret: secret.to_owned() }
+fn raw_key(algorithm: &str, name: &str, secret: &str) -> RawKey {
+    RawKey { algorithm: algorithm.to_owned(), name: name.to_owned(), secret: secret.to_owned() }
 }
 
 /// BIND's format, from tsig-keygen, ddns-confgen and rndc-confgen: `key NAME { algorithm A; secret S; };`
-fn block(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
-    let ["key", name, "{", body @ ..] = words else { return Ok(None) };
-    let end = body.iter().position(|word| *word == "}").ok_or(TsigKeyError::Form)?;
+fn parse_bind_block(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyError> {
+    let ["key", name, "{", body @ ..] = tokens else { return Ok(None) };
+    let end = body.iter().position(|token| *token == "}").ok_or(TsigKeyError::UnknownFormat)?;
     let value = |key: &str| {
-        let place = body[..end].iter().position(|word| *word == key)?;
-        body[..end].get(place + 1).copied()
+        let index = body[..end].iter().position(|token| *token == key)?;
+        body[..end].get(index + 1).copied()
     };
     match (value("algorithm"), value("secret")) {
-        (Some(algorithm), Some(secret)) => Ok(Some((written(algorithm, name, secret), end + 4))),
-        _ => Err(TsigKeyError::Form),
+        (Some(algorithm), Some(secret)) => Ok(Some((raw_key(algorithm, name, secret), end + 4))),
+        _ => Err(TsigKeyError::UnknownFormat),
     }
 }
 
 /// The format of Knot (`keymgr -t`) and NSD: `id: NAME`, `algorithm: A`, `secret: S`.
-fn settings(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
-    let [a, a_value, b, b_value, c, c_value, ..] = words else { return Ok(None) };
-    let pairs = [(a, a_value), (b, b_value), (c, c_value)];
+fn parse_knot_settings(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyError> {
+    let [key1, value1, key2, value2, key3, value3, ..] = tokens else { return Ok(None) };
+    let pairs = [(key1, value1), (key2, value2), (key3, value3)];
     let value = |keys: &[&str]| pairs.iter().find(|(key, _)| keys.contains(key)).map(|(_, value)| **value);
     let parts = (value(&["algorithm:"]), value(&["id:", "name:"]), value(&["secret:"]));
     let (Some(algorithm), Some(name), Some(secret)) = parts else { return Ok(None) };
-    Ok(Some((written(algorithm, name, secret), 6)))
+    Ok(Some((raw_key(algorithm, name, secret), 6)))
 }
 
 /// The `NAME.key` file from dnssec-keygen in BIND up to 9.12: `NAME IN KEY 512 3 163 S`.
-fn record(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
-    let (name, number, secret) = match words {
-        ["Private-key-format:", ..] => return Err(TsigKeyError::Nameless),
+fn parse_key_record(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyError> {
+    let (name, algorithm_number, secret) = match tokens {
+        ["Private-key-format:", ..] => return Err(TsigKeyError::MissingName),
         [_, "IN", "DNSKEY", ..] | [_, _, "IN", "DNSKEY", ..] => return Err(TsigKeyError::Dnssec),
-        [name, "IN", "KEY", _, _, number, secret @ ..] | [name, _, "IN", "KEY", _, _, number, secret @ ..] => {
-            (name, number, secret)
-        }
+        [name, "IN", "KEY", _, _, algorithm_number, secret @ ..]
+        | [name, _, "IN", "KEY", _, _, algorithm_number, secret @ ..] => (name, algorithm_number, secret),
         _ => return Ok(None),
     };
-    let algorithm = match *number {
+    let algorithm = match *algorithm_number {
         "157" => "hmac-md5",
         "161" => "hmac-sha1",
         "163" => "hmac-sha256",
@@ -85,72 +85,74 @@ fn record(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
         _ => return Err(TsigKeyError::Dnssec),
     };
     // A long secret is written in several parts.
-    Ok(Some((written(algorithm, name, &secret.concat()), words.len())))
+    Ok(Some((raw_key(algorithm, name, &secret.concat()), tokens.len())))
 }
 
 /// PowerDNS's format, from pdnsutil: `NAME A S`.
-fn line(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
-    match words {
+fn parse_pdns_line(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyError> {
+    match tokens {
         [name, algorithm, secret, ..] if is_algorithm(algorithm) && !name.ends_with(':') && *secret != ";" => {
-            Ok(Some((written(algorithm, name, secret), 3)))
+            Ok(Some((raw_key(algorithm, name, secret), 3)))
         }
         _ => Ok(None),
     }
 }
 
 /// The format of `dig -y` and `nsupdate -y`: `A:NAME:S`.
-fn colons(words: &[&str]) -> Result<Option<(Written, usize)>, TsigKeyError> {
-    let mut parts = words[0].splitn(3, ':');
+fn parse_colon_format(tokens: &[&str]) -> Result<Option<(RawKey, usize)>, TsigKeyError> {
+    let mut parts = tokens[0].splitn(3, ':');
     match (parts.next(), parts.next(), parts.next()) {
         (Some(algorithm), Some(name), Some(secret)) if is_algorithm(algorithm) => {
-            Ok(Some((written(algorithm, name, secret), 1)))
+            Ok(Some((raw_key(algorithm, name, secret), 1)))
         }
         _ => Ok(None),
     }
 }
 
-fn is_algorithm(word: &str) -> bool {
-    word.get(..5).is_some_and(|front| front.eq_ignore_ascii_case("hmac-")) && !word.contains(':')
+fn is_algorithm(token: &str) -> bool {
+    token.get(..5).is_some_and(|prefix| prefix.eq_ignore_ascii_case("hmac-")) && !token.contains(':')
 }
 
 /// Splits named.conf syntax into words, `{`, `}` and `;`, dropping quotes and all three styles of comment.
-fn words(text: &str) -> Vec<String> {
-    let mut words = Vec::new();
-    let mut word = String::new();
+fn tokenize(text: &str) -> Vec<String> {
+    let mut tokens = Vec::new();
+    let mut token = String::new();
     let mut rest = text.chars().peekable();
-    while let Some(letter) = rest.next() {
-        match (letter, rest.peek()) {
-            ('#', _) | ('/', Some('/')) if word.is_empty() => while rest.next_if(|letter| *letter != '\n').is_some() {},
+    while let Some(character) = rest.next() {
+        match (character, rest.peek()) {
+            ('#', _) | ('/', Some('/')) if token.is_empty() => {
+                while rest.next_if(|character| *character != '\n').is_some() {}
+            }
             ('/', Some('*')) => {
-                end(&mut word, &mut words);
-                let mut before = ' ';
-                for letter in rest.by_ref().skip(1) {
-                    if (before, letter) == ('*', '/') {
+                finish_token(&mut token, &mut tokens);
+                let mut previous = ' ';
+                for character in rest.by_ref().skip(1) {
+                    if (previous, character) == ('*', '/') {
                         break;
                     }
-                    before = letter;
+                    previous = character;
                 }
             }
             ('"', _) => {
-                while let Some(letter) = rest.next_if(|letter| *letter != '"') {
-                    word.push(letter);
+                while let Some(character) = rest.next_if(|character| *character != '"') {
+                    token.push(character);
                 }
                 rest.next();
             }
             ('{' | '}' | ';', _) => {
-                end(&mut word, &mut words);
-                words.push(letter.to_string());
+                finish_token(&mut token, &mut tokens);
+                tokens.push(character.to_string());
             }
-            (letter, _) if letter.is_whitespace() => end(&mut word, &mut words),
-            (letter, _) => word.push(letter),
+            (character, _) if character.is_whitespace() => finish_token(&mut token, &mut tokens),
+            (character, _) => token.push(character),
         }
     }
-    end(&mut word, &mut words);
-    words
+    finish_token(&mut token, &mut tokens);
+    tokens
 }
 
-fn end(word: &mut String, words: &mut Vec<String>) {
-    if !word.is_empty() {
-        words.push(std::mem::take(word));
+fn finish_token(token: &mut String, tokens: &mut Vec<String>) {
+    if !token.is_empty() {
+        tokens.push(std::mem::take(token));
     }
 }

@@ -50,7 +50,7 @@ pub struct Zone(String);
 
 /// A name below a zone's apex, in lower case and without the trailing dot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Owner {
+pub struct OwnerName {
     zone: Zone,
     name: String,
 }
@@ -76,22 +76,22 @@ impl fmt::Display for Zone {
     }
 }
 
-impl Owner {
+impl OwnerName {
     /// Resolves `text` in `zone`. It is either one label or a full name that ends in the zone.
     pub fn parse(text: &str, zone: &Zone) -> Result<Self, NameError> {
-        let apex = || NameError::Apex { name: shown(text), zone: zone.clone() };
+        let apex = || NameError::Apex { name: excerpt(text), zone: zone.clone() };
         if text == "@" {
             return Err(apex());
         }
-        let typed = parse(text)?;
-        if typed == zone.0 {
+        let normalized = parse(text)?;
+        if normalized == zone.0 {
             return Err(apex());
         }
-        let is_inside = typed.strip_suffix(&zone.0).is_some_and(|front| front.ends_with('.'));
-        let name = match (is_inside, typed.contains('.') || text.ends_with('.')) {
-            (true, _) => typed,
-            (false, true) => return Err(NameError::Outside { name: shown(text), zone: zone.clone() }),
-            (false, false) => parse(&format!("{typed}.{zone}"))?,
+        let is_inside = normalized.strip_suffix(&zone.0).is_some_and(|prefix| prefix.ends_with('.'));
+        let name = match (is_inside, normalized.contains('.') || text.ends_with('.')) {
+            (true, _) => normalized,
+            (false, true) => return Err(NameError::Outside { name: excerpt(text), zone: zone.clone() }),
+            (false, false) => parse(&format!("{normalized}.{zone}"))?,
         };
         Ok(Self { zone: zone.clone(), name })
     }
@@ -109,7 +109,7 @@ impl Owner {
     }
 
     /// A nonexistent name below this one, or `None` if that would be too long.
-    pub(super) fn below(&self) -> Option<Self> {
+    pub(super) fn nonexistent_child(&self) -> Option<Self> {
         Self::parse(&format!("_peermon.{}", self.name), &self.zone).ok()
     }
 
@@ -119,7 +119,7 @@ impl Owner {
     }
 }
 
-impl fmt::Display for Owner {
+impl fmt::Display for OwnerName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.name)
     }
@@ -130,25 +130,25 @@ fn parse(text: &str) -> Result<String, NameError> {
     let name = text.strip_suffix('.').unwrap_or(text);
     for label in name.split('.') {
         if label.is_empty() {
-            return Err(NameError::Empty(shown(text)));
+            return Err(NameError::Empty(excerpt(text)));
         }
         if !label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')) {
-            return Err(NameError::Character(shown(text)));
+            return Err(NameError::Character(excerpt(text)));
         }
         if label.len() > LABEL_MAX {
-            return Err(NameError::LabelTooLong(shown(label)));
+            return Err(NameError::LabelTooLong(excerpt(label)));
         }
     }
     if name.len() > NAME_MAX {
-        return Err(NameError::TooLong(shown(name)));
+        return Err(NameError::TooLong(excerpt(name)));
     }
     Ok(name.to_ascii_lowercase())
 }
 
 /// Truncates the input for an error message.
-fn shown(text: &str) -> String {
-    const SHOWN: usize = 40;
-    text.chars().take(SHOWN).flat_map(char::escape_debug).collect()
+fn excerpt(text: &str) -> String {
+    const EXCERPT_LENGTH: usize = 40;
+    text.chars().take(EXCERPT_LENGTH).flat_map(char::escape_debug).collect()
 }
 
 fn to_wire(name: &str) -> Name<Vec<u8>> {
@@ -162,16 +162,16 @@ mod tests {
     use super::*;
 
     fn owner(name: &str, zone: &str) -> Result<String, NameError> {
-        Owner::parse(name, &zone.parse()?).map(|owner| owner.to_string())
+        OwnerName::parse(name, &zone.parse()?).map(|owner| owner.to_string())
     }
 
     #[track_caller]
-    fn check(name: &str, zone: &str, full: &str) {
-        assert_eq!(owner(name, zone).as_deref(), Ok(full), "{name} in {zone}");
+    fn check(name: &str, zone: &str, expected: &str) {
+        assert_eq!(owner(name, zone).as_deref(), Ok(expected), "{name} in {zone}");
     }
 
     #[test]
-    fn a_label_and_a_full_name_mean_the_same_in_any_letter_case() {
+    fn accepts_label_or_full_name_in_any_case() {
         check("peermon", "cs.example.edu", "peermon.cs.example.edu");
         check("peermon.cs.example.edu", "cs.example.edu", "peermon.cs.example.edu");
         check("PeerMon.CS.example.edu.", "cs.EXAMPLE.edu.", "peermon.cs.example.edu");
@@ -180,21 +180,21 @@ mod tests {
     }
 
     #[test]
-    fn the_zone_itself_and_what_is_outside_of_it_are_refused() {
+    fn rejects_apex_and_names_outside_zone() {
         for apex in ["@", "lab.test", "LAB.test."] {
             assert!(matches!(owner(apex, "lab.test"), Err(NameError::Apex { .. })), "{apex}");
         }
         for outside in ["www.example.org", "peermon.", "xlab.test", "a.xlab.test", "lab.test.org"] {
-            let found = owner(outside, "lab.test");
-            assert!(matches!(found, Err(NameError::Outside { .. })), "{outside}: {found:?}");
+            let result = owner(outside, "lab.test");
+            assert!(matches!(result, Err(NameError::Outside { .. })), "{outside}: {result:?}");
         }
     }
 
     #[test]
-    fn what_is_no_name_is_refused_with_the_reason() {
+    fn invalid_name_is_rejected_with_reason() {
         let label = "a".repeat(64);
         let long = ["a".repeat(63).as_str(); 4].join(".");
-        for (text, said) in [
+        for (text, expected) in [
             ("", "'' is not a DNS name: empty label"),
             (".", "'.' is not a DNS name: empty label"),
             ("a..b", "'a..b' is not a DNS name: empty label"),
@@ -206,21 +206,21 @@ mod tests {
             (&long, "a DNS name has at most 253 characters"),
         ] {
             let error = text.parse::<Zone>().expect_err(text).to_string();
-            assert!(error.starts_with(said), "{error}");
+            assert!(error.starts_with(expected), "{error}");
         }
         let zone: Zone = ["b".repeat(63).as_str(); 3].join(".").parse().unwrap();
-        assert!(matches!(Owner::parse(&"a".repeat(63), &zone), Err(NameError::TooLong(_))));
+        assert!(matches!(OwnerName::parse(&"a".repeat(63), &zone), Err(NameError::TooLong(_))));
     }
 
     proptest! {
         #[test]
-        fn every_name_that_is_taken_has_a_form_in_messages(name in "[a-zA-Z0-9_.*@ -]{0,80}", zone in "[a-z0-9.-]{0,80}") {
+        fn every_valid_name_has_a_wire_form(name in "[a-zA-Z0-9_.*@ -]{0,80}", zone in "[a-z0-9.-]{0,80}") {
             if let Ok(zone) = zone.parse::<Zone>() {
                 prop_assert!(zone.to_wire().to_string().eq_ignore_ascii_case(&zone.to_string()));
-                if let Ok(owner) = Owner::parse(&name, &zone) {
+                if let Ok(owner) = OwnerName::parse(&name, &zone) {
                     prop_assert_eq!(owner.to_wire().to_string(), owner.to_string());
-                    let end = format!(".{zone}");
-                    prop_assert!(owner.as_str().ends_with(&end), "{} in {}", owner, zone);
+                    let suffix = format!(".{zone}");
+                    prop_assert!(owner.as_str().ends_with(&suffix), "{} in {}", owner, zone);
                 }
             }
         }

@@ -4,16 +4,16 @@
 //! number and a byte string, in ascending order. Absent facts take no space.
 
 use super::FACTS;
-use super::fact::{Bytes, Kind};
+use super::fact::{Encoding, Kind};
 use crate::model::cbor::limits::REPORT_MAX;
-use crate::model::cbor::{Fault, Reader, Writer};
-use crate::model::{Body, Further, Label, Statement};
+use crate::model::cbor::{CborError, Reader, Writer};
+use crate::model::{Body, Label, LocalSample, OptionalFacts};
 
 /// Upper bound on the encoded size of a fact's number and length.
-const FURTHER_HEAD_MAX: usize = 5;
+const FACT_HEADER_MAX: usize = 5;
 
 /// Upper bound on the size of a report without its body: host id, hash-chain link, sequence number and flags.
-const REPORT_HEAD_MAX: usize = 64;
+const REPORT_HEADER_MAX: usize = 64;
 
 /// A host's reported load. `None` means unreadable, which is distinct from zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -41,84 +41,85 @@ pub struct HostFacts {
     /// The host's peermon version.
     pub software: Box<str>,
     /// Whether the host refuses new work regardless of its metrics. This is sent in the report's header, not its body.
-    pub not_offered: bool,
+    pub refuses_work: bool,
     /// The optional facts in its reports, including those unknown to this version.
-    pub more_quick: Further,
+    pub report_facts: OptionalFacts,
     /// The optional facts in its metadata, including those unknown to this version.
-    pub more_slow: Further,
+    pub metadata_facts: OptionalFacts,
 }
 
 impl HostFacts {
     /// Decodes a host's metadata body and, if there is one from the same incarnation, its report body. Also returns the
     /// number of undecodable facts, which are treated as unknown.
     #[must_use]
-    pub fn heard(quick: Option<&Body>, slow: &Body) -> (Self, u32) {
+    pub fn decode(report: Option<&Body>, metadata: &Body) -> (Self, u32) {
         let mut facts = Self::default();
         let mut unreadable = 0;
-        if let Some(quick) = quick {
-            (facts.more_quick, unreadable) = facts.read(Kind::Quick, quick);
+        if let Some(report) = report {
+            (facts.report_facts, unreadable) = facts.read(Kind::Report, report);
         }
-        let (more_slow, more) = facts.read(Kind::Slow, slow);
-        facts.more_slow = more_slow;
-        (facts, unreadable + more)
+        let (metadata_facts, unreadable_metadata) = facts.read(Kind::Metadata, metadata);
+        facts.metadata_facts = metadata_facts;
+        (facts, unreadable + unreadable_metadata)
     }
 
     /// Encodes the report body.
     #[must_use]
-    pub fn quick(&self) -> Body {
-        let body = self.write(Kind::Quick, &self.more_quick);
-        if REPORT_HEAD_MAX + body.0.len() <= REPORT_MAX {
+    pub fn encode_report(&self) -> Body {
+        let body = self.write(Kind::Report, &self.report_facts);
+        if REPORT_HEADER_MAX + body.0.len() <= REPORT_MAX {
             return body;
         }
         // An oversized report would not be sent at all. The spelling of custom numbers is expendable.
-        let mut essential = self.more_quick.clone();
+        let mut essential = self.report_facts.clone();
         essential.remove(super::custom::PRINTED.number);
-        self.write(Kind::Quick, &essential)
+        self.write(Kind::Report, &essential)
     }
 
     /// Encodes the metadata body.
     #[must_use]
-    pub fn slow(&self) -> Body {
-        self.write(Kind::Slow, &self.more_slow)
+    pub fn encode_metadata(&self) -> Body {
+        self.write(Kind::Metadata, &self.metadata_facts)
     }
 
-    /// Builds the sample to publish, marking what has changed since `told`.
+    /// Builds the sample to publish, marking what has changed since `published`.
     #[must_use]
-    pub fn statement(&self, told: &Self) -> Statement {
-        let has_news = |kind| FACTS.iter().any(|fact| fact.kind == kind && (fact.is_news)(told, self));
-        Statement {
-            quick: self.quick(),
-            slow: self.slow(),
-            not_offered: self.not_offered,
-            is_urgent: self.not_offered != told.not_offered || has_news(Kind::Quick),
-            outdates_card: has_news(Kind::Slow),
+    pub fn to_sample(&self, published: &Self) -> LocalSample {
+        let has_urgent_change =
+            |kind| FACTS.iter().any(|fact| fact.kind == kind && (fact.is_urgent_change)(published, self));
+        LocalSample {
+            quick: self.encode_report(),
+            slow: self.encode_metadata(),
+            not_offered: self.refuses_work,
+            is_urgent: self.refuses_work != published.refuses_work || has_urgent_change(Kind::Report),
+            outdates_card: has_urgent_change(Kind::Metadata),
         }
     }
 
-    /// Drops optional metadata facts, last first, until they fit in `room` bytes. Returns the number dropped.
-    pub fn fit_card(&mut self, room: usize) -> usize {
-        let mut left_out = 0;
+    /// Drops optional metadata facts, last first, until they fit in `max_len` bytes. Returns the number dropped.
+    pub fn trim_metadata(&mut self, max_len: usize) -> usize {
+        let mut dropped = 0;
         loop {
             let (mut len, mut last) = (0, None);
-            for (number, bytes) in self.more_slow.iter() {
-                (len, last) = (len + FURTHER_HEAD_MAX + bytes.len(), Some(number));
+            for (number, bytes) in self.metadata_facts.iter() {
+                (len, last) = (len + FACT_HEADER_MAX + bytes.len(), Some(number));
             }
-            match last.filter(|_| len > room) {
-                Some(last) => self.more_slow.remove(last),
-                None => return left_out,
+            match last.filter(|_| len > max_len) {
+                Some(last) => self.metadata_facts.remove(last),
+                None => return dropped,
             }
-            left_out += 1;
+            dropped += 1;
         }
     }
 
-    fn write(&self, kind: Kind, further: &Further) -> Body {
+    fn write(&self, kind: Kind, optional: &OptionalFacts) -> Body {
         let mut out = Writer::default();
         for fact in FACTS.iter().filter(|fact| fact.kind == kind) {
-            if let Bytes::Item { write, .. } = fact.bytes {
+            if let Encoding::Item { write, .. } = fact.encoding {
                 write(&mut out, self);
             }
         }
-        for (number, bytes) in further.iter() {
+        for (number, bytes) in optional.iter() {
             out.uint(number);
             out.bytes(bytes);
         }
@@ -126,47 +127,47 @@ impl HostFacts {
     }
 
     /// Decodes a body. Returns the optional facts and the number of undecodable ones.
-    fn read(&mut self, kind: Kind, body: &Body) -> (Further, u32) {
-        let mut rest = Reader::new(&body.0);
+    fn read(&mut self, kind: Kind, body: &Body) -> (OptionalFacts, u32) {
+        let mut reader = Reader::new(&body.0);
         let mut unreadable = 0;
         for fact in FACTS.iter().filter(|fact| fact.kind == kind) {
-            let Bytes::Item { read, .. } = fact.bytes else { continue };
-            if rest.is_empty() {
+            let Encoding::Item { read, .. } = fact.encoding else { continue };
+            if reader.is_empty() {
                 break;
             }
-            let mut item = rest.clone();
-            if rest.skip().is_err() {
-                return (Further::default(), unreadable + 1);
+            let mut item = reader.clone();
+            if reader.skip().is_err() {
+                return (OptionalFacts::default(), unreadable + 1);
             }
             unreadable += u32::from(read(&mut item, self).is_err());
         }
-        let mut further = Further::default();
-        while !rest.is_empty() {
-            let is_readable = read_further(kind, &mut rest, &mut further);
+        let mut optional = OptionalFacts::default();
+        while !reader.is_empty() {
+            let is_readable = read_optional_fact(kind, &mut reader, &mut optional);
             unreadable += u32::from(is_readable != Ok(true));
             if is_readable.is_err() {
                 break;
             }
         }
-        (further, unreadable)
+        (optional, unreadable)
     }
 }
 
 /// Reads the next optional fact. Returns false if it is a known fact that cannot be decoded, and fails if the rest of
 /// the body is unreadable.
-fn read_further(kind: Kind, rest: &mut Reader<'_>, further: &mut Further) -> Result<bool, Fault> {
-    let (number, bytes) = (rest.uint()?, rest.bytes()?);
-    if further.iter().last().is_some_and(|(last, _)| last >= number) {
-        return Err(Fault::OutOfRange);
+fn read_optional_fact(kind: Kind, reader: &mut Reader<'_>, optional: &mut OptionalFacts) -> Result<bool, CborError> {
+    let (number, bytes) = (reader.uint()?, reader.bytes()?);
+    if optional.iter().last().is_some_and(|(last, _)| last >= number) {
+        return Err(CborError::OutOfRange);
     }
     let known = FACTS.iter().find(|fact| fact.kind == kind && fact.number == number);
-    let is_readable = match known.map(|fact| fact.bytes) {
-        Some(Bytes::Further { is_readable }) => is_readable(bytes),
-        Some(Bytes::Item { .. }) => return Err(Fault::OutOfRange),
-        Some(Bytes::None) | None => true,
+    let is_readable = match known.map(|fact| fact.encoding) {
+        Some(Encoding::Optional { is_valid: is_readable }) => is_readable(bytes),
+        Some(Encoding::Item { .. }) => return Err(CborError::OutOfRange),
+        Some(Encoding::None) | None => true,
     };
     if is_readable {
-        further.put(number, bytes);
+        optional.put(number, bytes);
     }
     Ok(is_readable)
 }
@@ -174,6 +175,6 @@ fn read_further(kind: Kind, rest: &mut Reader<'_>, further: &mut Further) -> Res
 impl From<Load> for Body {
     /// A report body that contains only these metrics.
     fn from(load: Load) -> Self {
-        HostFacts { load, ..HostFacts::default() }.quick()
+        HostFacts { load, ..HostFacts::default() }.encode_report()
     }
 }

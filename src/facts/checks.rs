@@ -14,12 +14,12 @@ const REASON_MAX: usize = 64;
 /// Checks may drain one in this many hosts, and always at least one.
 const HOSTS_PER_DRAIN: usize = 5;
 
-pub(super) const FACT: Fact = Fact::further(
+pub(super) const FACT: Fact = Fact::optional(
     NUMBER,
-    Kind::Slow,
+    Kind::Metadata,
     &[
         Field::new("check", "CHECK", "message of the worst health check; empty if all pass", Unit::Text, |host| {
-            text(CheckResult::of(host).map(|found| found.reason).unwrap_or_default())
+            text(CheckResult::from_host(host).map(|result| result.reason).unwrap_or_default())
         })
         .shown_in(Section::Health, "Check"),
         Field::new(
@@ -27,12 +27,12 @@ pub(super) const FACT: Fact = Fact::further(
             "FAILING",
             "whether a health check is failing (warnings do not count)",
             Unit::Flag,
-            |host| Value::Flag(CheckResult::of(host).is_some_and(|found| found.level != CheckLevel::Warning)),
+            |host| Value::Flag(CheckResult::from_host(host).is_some_and(|result| result.level != CheckLevel::Warning)),
         )
         .shown_in(Section::Health, "Check failing"),
     ],
     |bytes| read(bytes).is_some(),
-    |told, now| told.more_slow.get(NUMBER) != now.more_slow.get(NUMBER),
+    |published, current| published.metadata_facts.get(NUMBER) != current.metadata_facts.get(NUMBER),
 );
 
 /// The severity of a problem.
@@ -58,26 +58,26 @@ pub struct CheckResult {
 impl CheckResult {
     /// Creates the result of `check`.
     #[must_use]
-    pub fn new(level: CheckLevel, check: &str, said: &str) -> Self {
-        let reason = format!("{check}: {said}");
+    pub fn new(level: CheckLevel, check: &str, message: &str) -> Self {
+        let reason = format!("{check}: {message}");
         let plain = reason.chars().filter(|char| *char == ' ' || char.is_ascii_graphic());
         Self { level, reason: plain.take(REASON_MAX).collect::<String>().trim().to_owned() }
     }
 
     /// Adds the result to this host's facts.
-    pub fn tell(&self, facts: &mut HostFacts) {
-        facts.more_slow.put(NUMBER, &[&[self.level as u8], self.reason.as_bytes()].concat());
+    pub fn add_to(&self, facts: &mut HostFacts) {
+        facts.metadata_facts.put(NUMBER, &[&[self.level as u8], self.reason.as_bytes()].concat());
     }
 
     /// The result in this host's facts.
     #[must_use]
-    pub fn said(facts: &HostFacts) -> Option<Self> {
-        facts.more_slow.get(NUMBER).and_then(read)
+    pub fn from_facts(facts: &HostFacts) -> Option<Self> {
+        facts.metadata_facts.get(NUMBER).and_then(read)
     }
 
     /// The result that `host` reports.
     #[must_use]
-    pub fn of(host: &HostView) -> Option<Self> {
+    pub fn from_host(host: &HostView) -> Option<Self> {
         host.further.get(NUMBER).and_then(read)
     }
 }
@@ -95,23 +95,23 @@ fn read(bytes: &[u8]) -> Option<CheckResult> {
     is_plain.then(|| CheckResult { level, reason: reason.to_owned() })
 }
 
-/// Whether the failing host `own` may drain itself, given all known `hosts`. Checks may drain a fifth of the live
+/// Whether the failing host `local_id` may drain itself, given all known `hosts`. Checks may drain a fifth of the live
 /// hosts, and at least one. Hosts that are already drained come first, then those with the lowest ids, so all hosts
 /// agree.
 #[must_use]
-pub fn may_drain(own: NodeId, hosts: &[HostView]) -> bool {
-    let living = hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
-    let (mut count, mut before) = (0, 0);
-    for host in living {
+pub fn may_drain(local_id: NodeId, hosts: &[HostView]) -> bool {
+    let live_hosts = hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
+    let (mut count, mut ahead) = (0, 0);
+    for host in live_hosts {
         count += 1;
-        before += match CheckResult::of(host).map(|found| found.level) {
-            _ if host.id == own => 0,
+        ahead += match CheckResult::from_host(host).map(|result| result.level) {
+            _ if host.id == local_id => 0,
             Some(CheckLevel::Drained) => 1,
-            Some(CheckLevel::Failing) => usize::from(host.id < own),
+            Some(CheckLevel::Failing) => usize::from(host.id < local_id),
             Some(CheckLevel::Warning) | None => 0,
         };
     }
-    before < (count / HOSTS_PER_DRAIN).max(1)
+    ahead < (count / HOSTS_PER_DRAIN).max(1)
 }
 
 #[cfg(test)]
@@ -119,12 +119,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_check_says_is_heard_without_what_a_terminal_would_obey() {
-        let found = CheckResult::new(CheckLevel::Failing, "sshd", "refuses\u{1b}[31m port 22\u{202e}");
-        assert_eq!(found.reason, "sshd: refuses[31m port 22");
+    fn check_result_round_trips_without_control_characters() {
+        let result = CheckResult::new(CheckLevel::Failing, "sshd", "refuses\u{1b}[31m port 22\u{202e}");
+        assert_eq!(result.reason, "sshd: refuses[31m port 22");
         let mut facts = HostFacts::default();
-        found.tell(&mut facts);
-        assert_eq!(CheckResult::said(&facts), Some(found));
+        result.add_to(&mut facts);
+        assert_eq!(CheckResult::from_facts(&facts), Some(result));
         assert_eq!((read(&[]), read(b"\x04a"), read(b"\x01a\x1b")), (None, None, None));
         assert_eq!(CheckResult::new(CheckLevel::Warning, "x", &"y".repeat(99)).reason.len(), REASON_MAX);
     }

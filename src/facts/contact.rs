@@ -4,25 +4,25 @@ use super::fact::Fact;
 use super::fields::{Field, Section, Unit, Value, text};
 
 /// The fields that precede all others.
-pub(super) const FACT: Fact = Fact::head(FIELDS);
+pub(super) const FACT: Fact = Fact::header(FIELDS);
 
 const FIELDS: &[Field] = &[
     Field::NAME,
     Field::ADDRESS,
-    Field::new("addresses", "ADDRESSES", "all IP addresses, the advertised one first", Unit::Texts, |host| {
-        Value::Texts(host.addresses.iter().map(ToString::to_string).collect())
+    Field::new("addresses", "ADDRESSES", "all IP addresses, the advertised one first", Unit::TextList, |host| {
+        Value::TextList(host.addresses.iter().map(ToString::to_string).collect())
     })
     .shown_in(Section::System, "Addresses"),
     Field::new("port", "PORT", "UDP port for gossip", Unit::Count, |host| Value::Number(host.port.into()))
         .shown_in(Section::System, "Gossip port"),
     Field::new("state", "STATE", "fresh, late, suspect, left or dead", Unit::State, |host| text(host.state.as_str()))
-        .usual(),
+        .default_column(),
     Field::new("age_seconds", "AGE", "age of the latest metrics", Unit::Age, |host| Value::Number(host.age_hundredths))
-        .usual(),
+        .default_column(),
 ];
 
 /// The fields between the metrics and the labels.
-pub(super) const COLLECTOR: Fact = Fact::head(COLLECTOR_FIELD);
+pub(super) const COLLECTOR: Fact = Fact::header(COLLECTOR_FIELD);
 
 const COLLECTOR_FIELD: &[Field] = &[Field::new(
     "collector",

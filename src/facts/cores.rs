@@ -1,26 +1,26 @@
 //! The number of usable logical CPUs.
 
-use super::fact::{Bytes, Fact, Kind};
+use super::fact::{Encoding, Fact, Kind};
 use super::fields::{Field, Section, Unit, number};
 
 pub(super) const FACT: Fact = Fact {
     number: 0,
-    kind: Kind::Slow,
+    kind: Kind::Metadata,
     fields: &[
         Field::new("cores", "CORES", "usable CPUs, counting hardware threads", Unit::Count, |host| number(host.cores))
             .shown_in(Section::Cpu, "Logical CPUs")
             .may_be_unknown()
-            .usual(),
+            .default_column(),
         Field::new("load_per_core", "LOAD/CORE", "load1 / cores", Unit::JobsPerCore, |host| {
             number(host.load1_hundredths.zip(host.cores).and_then(|(load, cores)| per_core(load, cores)))
         })
         .may_be_unknown(),
     ],
-    bytes: Bytes::Item {
+    encoding: Encoding::Item {
         write: |out, facts| out.cores(facts.cores),
         read: |body, facts| body.cores().map(|cores| facts.cores = cores),
     },
-    is_news: |told, now| told.cores != now.cores,
+    is_urgent_change: |published, current| published.cores != current.cores,
 };
 
 /// In ten-thousandths: the load has two decimal places, and dividing by 64 cores needs nearly two more.

@@ -11,7 +11,7 @@ use super::fields::{Field, Section, Unit, Value};
 use crate::model::HostView;
 
 const NUMBER: u32 = 20;
-const NAMES: u32 = 25;
+const KEYS_NUMBER: u32 = 25;
 const PRINTED_NUMBER: u32 = 42;
 const ERROR_NUMBER: u32 = 43;
 
@@ -19,73 +19,73 @@ const ERROR_NUMBER: u32 = 43;
 const ERROR_MAX: usize = 80;
 
 /// Maximum number of custom facts per host.
-pub const OWN_FACTS_MAX: usize = 8;
+pub const CUSTOM_FACTS_MAX: usize = 8;
 
 /// Maximum lengths of a key and of a text value.
 const KEY_MAX: usize = 16;
 const TEXT_MAX: usize = 24;
 
 /// Byte limits in the host metadata and in a report. Facts that do not fit are dropped, last first.
-const CARD_BYTES_MAX: usize = 128;
+const METADATA_BYTES_MAX: usize = 128;
 
 /// A number is a double truncated to at most this many bytes, which keeps seven digits.
 const NUMBER_BYTES_MAX: usize = 5;
 
 /// In place of a text length, marks a number, whose value is in the report.
-const IS_NUMBER: u8 = 0xff;
+const NUMBER_MARKER: u8 = 0xff;
 
 /// In place of a number's length, marks an unknown value.
 const UNKNOWN: u8 = 0xff;
 
-pub(super) const FACT: Fact = Fact::further(
+pub(super) const FACT: Fact = Fact::optional(
     NUMBER,
-    Kind::Quick,
+    Kind::Report,
     &[Field::new("facts", "FACTS", "custom values from the programs in facts.d", Unit::Facts, |host| {
-        Value::Facts(of(host))
+        Value::Facts(from_host(host))
     })
     .shown_in(Section::CustomFacts, "Values")],
     |bytes| read_numbers(bytes).is_some(),
     |_, _| false,
 );
 
-pub(super) const CARD: Fact = Fact::further(
-    NAMES,
-    Kind::Slow,
+pub(super) const KEYS: Fact = Fact::optional(
+    KEYS_NUMBER,
+    Kind::Metadata,
     &[],
     |bytes| read_names(bytes).is_some(),
-    |told, now| told.more_slow.get(NAMES) != now.more_slow.get(NAMES),
+    |published, current| published.metadata_facts.get(KEYS_NUMBER) != current.metadata_facts.get(KEYS_NUMBER),
 );
 
 /// The original spelling of each number (`12.10`, `20G`), one per line. A line is empty if the number prints the same.
-pub(super) const PRINTED: Fact = Fact::further(
+pub(super) const PRINTED: Fact = Fact::optional(
     PRINTED_NUMBER,
-    Kind::Quick,
+    Kind::Report,
     &[Field::new("facts_text", "FACTS", "the values of facts as text, exactly as printed", Unit::Facts, |host| {
-        Value::Facts(text_of(host))
+        Value::Facts(text_from_host(host))
     })],
     |bytes| read_printed(bytes).is_some(),
     |_, _| false,
 );
 
-pub(super) const ERROR: Fact = Fact::further(
+pub(super) const ERROR: Fact = Fact::optional(
     ERROR_NUMBER,
-    Kind::Slow,
+    Kind::Metadata,
     &[Field::new(
         "facts_error",
         "FACTS-ERROR",
         "first problem with a program in facts.d, or empty",
         Unit::Text,
-        |host| Value::Text(error_of(host).unwrap_or_default()),
+        |host| Value::Text(error_from_host(host).unwrap_or_default()),
     )
     .shown_in(Section::CustomFacts, "Error")],
     |bytes| read_error(bytes).is_some(),
-    |before, now| before.more_slow.get(ERROR_NUMBER) != now.more_slow.get(ERROR_NUMBER),
+    |published, current| published.metadata_facts.get(ERROR_NUMBER) != current.metadata_facts.get(ERROR_NUMBER),
 );
 
 /// The value of a custom fact.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum OwnValue {
+pub enum CustomValue {
     /// A number, which is compared numerically.
     Number(f64),
     /// A string.
@@ -94,18 +94,18 @@ pub enum OwnValue {
 
 /// A `KEY=VALUE` line printed by a program.
 #[derive(Clone, Debug, PartialEq)]
-pub struct OwnFact {
+pub struct CustomFact {
     /// Lowercase letters, digits and `_`.
     pub key: String,
     /// `None` if the value is no longer known.
-    pub value: Option<OwnValue>,
+    pub value: Option<CustomValue>,
     /// The value as the program printed it.
     pub printed: String,
 }
 
 /// Why a line is not a valid fact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum OwnFactError {
+pub enum CustomFactError {
     /// The `=` is missing or the key is invalid.
     #[error("expected KEY=VALUE with a key of 1-{KEY_MAX} characters [a-z0-9_]")]
     Key,
@@ -114,29 +114,29 @@ pub enum OwnFactError {
     Value,
 }
 
-impl FromStr for OwnFact {
-    type Err = OwnFactError;
+impl FromStr for CustomFact {
+    type Err = CustomFactError;
 
-    fn from_str(line: &str) -> Result<Self, OwnFactError> {
-        let (key, value) = line.split_once('=').ok_or(OwnFactError::Key)?;
+    fn from_str(line: &str) -> Result<Self, CustomFactError> {
+        let (key, value) = line.split_once('=').ok_or(CustomFactError::Key)?;
         let (key, value) = (key.trim(), value.trim());
         if !is_key(key) {
-            return Err(OwnFactError::Key);
+            return Err(CustomFactError::Key);
         }
         // Quotes mark a value as text even if it looks like a number.
         let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
         let printed = unquoted.unwrap_or(value).to_owned();
         if !is_text(&printed) {
-            return Err(OwnFactError::Value);
+            return Err(CustomFactError::Value);
         }
-        let value = quantity(value).map_or_else(|| OwnValue::Text(printed.clone()), OwnValue::Number);
+        let value = parse_quantity(value).map_or_else(|| CustomValue::Text(printed.clone()), CustomValue::Number);
         Ok(Self { key: key.to_owned(), value: Some(value), printed })
     }
 }
 
 fn is_key(key: &str) -> bool {
-    let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
-    (1..=KEY_MAX).contains(&key.len()) && key.bytes().all(is_letter)
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+    (1..=KEY_MAX).contains(&key.len()) && key.bytes().all(is_allowed)
 }
 
 fn is_text(text: &str) -> bool {
@@ -149,10 +149,10 @@ fn is_printable(byte: u8) -> bool {
 
 /// Parses a number with a unit: K, M, G and T are sizes, % is ignored, and s, m, h and d convert to seconds.
 #[must_use]
-pub fn quantity(text: &str) -> Option<f64> {
+pub fn parse_quantity(text: &str) -> Option<f64> {
     let end = text.find(|char: char| !char.is_ascii_digit() && !['.', '-', '+'].contains(&char)).unwrap_or(text.len());
     let (digits, unit) = text.split_at(end);
-    let times: u64 = match unit.trim_start() {
+    let multiplier: u64 = match unit.trim_start() {
         "" | "%" | "s" => 1,
         "K" | "KiB" | "kB" => 1 << 10,
         "M" | "MiB" | "MB" => 1 << 20,
@@ -163,19 +163,19 @@ pub fn quantity(text: &str) -> Option<f64> {
         "d" => 86_400,
         _ => return None,
     };
-    digits.parse::<f64>().ok().map(|number| number * times as f64).filter(|number| number.is_finite())
+    digits.parse::<f64>().ok().map(|number| number * multiplier as f64).filter(|number| number.is_finite())
 }
 
-/// Adds as many of `own` as fit to this host's facts, in order, and returns how many that is.
-pub fn tell_own(own: &[OwnFact], facts: &mut HostFacts) -> usize {
+/// Adds as many of `custom` as fit to this host's facts, in order, and returns how many that is.
+pub fn add_custom_facts(custom: &[CustomFact], facts: &mut HostFacts) -> usize {
     let (mut names, mut numbers, mut spellings, mut count) = (Vec::new(), Vec::new(), Vec::new(), 0);
-    for OwnFact { key, value, printed } in own.iter().take(OWN_FACTS_MAX) {
+    for CustomFact { key, value, printed } in custom.iter().take(CUSTOM_FACTS_MAX) {
         let (len, text, number) = match value {
-            Some(OwnValue::Text(text)) => (text.len() as u8, text.as_str(), None),
-            Some(OwnValue::Number(number)) => (IS_NUMBER, "", Some(short(*number))),
-            None => (IS_NUMBER, "", Some(vec![UNKNOWN])),
+            Some(CustomValue::Text(text)) => (text.len() as u8, text.as_str(), None),
+            Some(CustomValue::Number(number)) => (NUMBER_MARKER, "", Some(encode_number(*number))),
+            None => (NUMBER_MARKER, "", Some(vec![UNKNOWN])),
         };
-        if names.len() + 2 + key.len() + text.len() > CARD_BYTES_MAX {
+        if names.len() + 2 + key.len() + text.len() > METADATA_BYTES_MAX {
             break;
         }
         names.push(key.len() as u8);
@@ -191,26 +191,26 @@ pub fn tell_own(own: &[OwnFact], facts: &mut HostFacts) -> usize {
         count += 1;
     }
     if !names.is_empty() {
-        facts.more_slow.put(NAMES, &names);
+        facts.metadata_facts.put(KEYS_NUMBER, &names);
     }
     if !numbers.is_empty() {
-        facts.more_quick.put(NUMBER, &numbers);
+        facts.report_facts.put(NUMBER, &numbers);
     }
     if spellings.iter().any(|spelling| !spelling.is_empty()) {
-        facts.more_quick.put(PRINTED_NUMBER, spellings.join("\n").trim_end().as_bytes());
+        facts.report_facts.put(PRINTED_NUMBER, spellings.join("\n").trim_end().as_bytes());
     }
     count
 }
 
 /// Publishes a problem with `facts.d`. An empty text means that there is none.
-pub fn tell_own_error(error: &str, facts: &mut HostFacts) {
+pub fn add_custom_error(error: &str, facts: &mut HostFacts) {
     let bytes: Vec<u8> = error.bytes().filter(|byte| is_printable(*byte)).take(ERROR_MAX).collect();
-    facts.more_slow.put(ERROR_NUMBER, &bytes);
+    facts.metadata_facts.put(ERROR_NUMBER, &bytes);
 }
 
 /// The first problem with the programs in `facts.d` on `host`.
 #[must_use]
-pub fn error_of(host: &HostView) -> Option<String> {
+pub fn error_from_host(host: &HostView) -> Option<String> {
     host.further.get(ERROR_NUMBER).and_then(read_error).filter(|error| !error.is_empty()).map(str::to_owned)
 }
 
@@ -230,13 +230,13 @@ fn shortest_decimal(number: f64) -> f64 {
         return number;
     }
     let mut rounded = (0..DIGITS_MAX).filter_map(|digits| format!("{number:.digits$e}").parse::<f64>().ok());
-    rounded.find(|rounded| short(*rounded) == short(number)).unwrap_or(number)
+    rounded.find(|rounded| encode_number(*rounded) == encode_number(number)).unwrap_or(number)
 }
 
 /// Encodes a length followed by the leading bytes of a double.
-fn short(number: f64) -> Vec<u8> {
-    let half = 1_u64 << (63 - 8 * NUMBER_BYTES_MAX);
-    let bits = number.to_bits().saturating_add(half) & !(2 * half - 1);
+fn encode_number(number: f64) -> Vec<u8> {
+    let rounding_bias = 1_u64 << (63 - 8 * NUMBER_BYTES_MAX);
+    let bits = number.to_bits().saturating_add(rounding_bias) & !(2 * rounding_bias - 1);
     let bytes = bits.to_be_bytes();
     let len = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     [&[len as u8], &bytes[..len]].concat()
@@ -244,22 +244,22 @@ fn short(number: f64) -> Vec<u8> {
 
 /// The custom facts of `host`, with units converted to bytes or seconds.
 #[must_use]
-pub fn of(host: &HostView) -> Vec<(String, Option<OwnValue>)> {
-    values(host, |number, printed| OwnValue::Number(printed.and_then(quantity).unwrap_or(number)))
+pub fn from_host(host: &HostView) -> Vec<(String, Option<CustomValue>)> {
+    values(host, |number, printed| CustomValue::Number(printed.and_then(parse_quantity).unwrap_or(number)))
 }
 
 /// The custom facts of `host`, each as the text that its program printed.
 #[must_use]
-pub fn text_of(host: &HostView) -> Vec<(String, Option<OwnValue>)> {
-    values(host, |number, printed| OwnValue::Text(printed.map_or_else(|| number.to_string(), str::to_owned)))
+pub fn text_from_host(host: &HostView) -> Vec<(String, Option<CustomValue>)> {
+    values(host, |number, printed| CustomValue::Text(printed.map_or_else(|| number.to_string(), str::to_owned)))
 }
 
-fn values(host: &HostView, convert: fn(f64, Option<&str>) -> OwnValue) -> Vec<(String, Option<OwnValue>)> {
-    let names = host.further.get(NAMES).and_then(read_names).unwrap_or_default();
+fn values(host: &HostView, convert: fn(f64, Option<&str>) -> CustomValue) -> Vec<(String, Option<CustomValue>)> {
+    let names = host.further.get(KEYS_NUMBER).and_then(read_names).unwrap_or_default();
     let mut numbers = host.further.get(NUMBER).and_then(read_numbers).unwrap_or_default().into_iter();
     let mut spellings = host.further.get(PRINTED_NUMBER).and_then(read_printed).unwrap_or_default().split('\n');
     let mut value = |text: Option<&str>| match text {
-        Some(text) => Some(OwnValue::Text(text.to_owned())),
+        Some(text) => Some(CustomValue::Text(text.to_owned())),
         None => {
             let printed = spellings.next().filter(|printed| !printed.is_empty());
             numbers.next().flatten().map(|number| convert(number, printed))
@@ -271,58 +271,58 @@ fn values(host: &HostView, convert: fn(f64, Option<&str>) -> OwnValue) -> Vec<(S
 /// Each key, with its value if that is text.
 fn read_names(mut rest: &[u8]) -> Option<Vec<(&str, Option<&str>)>> {
     let mut names = Vec::new();
-    while let Some((len, after)) = rest.split_first() {
-        let (key, after) = after.split_at_checked(usize::from(*len))?;
+    while let Some((len, remainder)) = rest.split_first() {
+        let (key, remainder) = remainder.split_at_checked(usize::from(*len))?;
         let key = str::from_utf8(key).ok().filter(|key| is_key(key))?;
-        let (len, after) = after.split_first()?;
-        let (text, next) = if *len == IS_NUMBER {
-            (None, after)
+        let (len, remainder) = remainder.split_first()?;
+        let (text, next) = if *len == NUMBER_MARKER {
+            (None, remainder)
         } else {
-            let (text, next) = after.split_at_checked(usize::from(*len))?;
+            let (text, next) = remainder.split_at_checked(usize::from(*len))?;
             (Some(str::from_utf8(text).ok().filter(|text| is_text(text))?), next)
         };
         names.push((key, text));
         rest = next;
     }
-    (names.len() <= OWN_FACTS_MAX).then_some(names)
+    (names.len() <= CUSTOM_FACTS_MAX).then_some(names)
 }
 
 fn read_numbers(mut rest: &[u8]) -> Option<Vec<Option<f64>>> {
     let mut numbers = Vec::new();
-    while let Some((len, after)) = rest.split_first() {
+    while let Some((len, remainder)) = rest.split_first() {
         if *len == UNKNOWN {
             numbers.push(None);
-            rest = after;
+            rest = remainder;
             continue;
         }
-        let (bytes, next) = after.split_at_checked(usize::from(*len))?;
-        let mut whole = [0; 8];
-        whole.get_mut(..bytes.len())?.copy_from_slice(bytes);
-        numbers.push(Some(f64::from_be_bytes(whole)).filter(|number| number.is_finite()).map(shortest_decimal));
+        let (bytes, next) = remainder.split_at_checked(usize::from(*len))?;
+        let mut padded = [0; 8];
+        padded.get_mut(..bytes.len())?.copy_from_slice(bytes);
+        numbers.push(Some(f64::from_be_bytes(padded)).filter(|number| number.is_finite()).map(shortest_decimal));
         rest = next;
     }
-    (numbers.len() <= OWN_FACTS_MAX).then_some(numbers)
+    (numbers.len() <= CUSTOM_FACTS_MAX).then_some(numbers)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn fact(line: &str) -> OwnFact {
+    fn fact(line: &str) -> CustomFact {
         line.parse().unwrap_or_else(|error| panic!("{line}: {error}"))
     }
 
     #[test]
     fn long_spellings_never_overflow_a_report() {
-        let own: Vec<OwnFact> = (0..8).map(|key| fact(&format!("a{key}=0.1234567890123456789012"))).collect();
+        let custom: Vec<CustomFact> = (0..8).map(|key| fact(&format!("a{key}=0.1234567890123456789012"))).collect();
         let mut facts = HostFacts::default();
-        assert_eq!(tell_own(&own, &mut facts), 8);
-        let (received, _) = HostFacts::heard(Some(&facts.quick()), &facts.slow());
-        assert_eq!(received.more_quick.iter().map(|(number, _)| number).collect::<Vec<_>>(), [NUMBER]);
+        assert_eq!(add_custom_facts(&custom, &mut facts), 8);
+        let (received, _) = HostFacts::decode(Some(&facts.encode_report()), &facts.encode_metadata());
+        assert_eq!(received.report_facts.iter().map(|(number, _)| number).collect::<Vec<_>>(), [NUMBER]);
     }
 
     #[test]
-    fn numbers_with_units_are_numbers_and_all_else_is_text() {
+    fn parses_numbers_with_units_and_text() {
         for (line, expected) in [
             ("licenses=12", 12.0),
             ("temperature = 36.5", 36.5),
@@ -331,35 +331,39 @@ mod tests {
             ("backup_age=2h", 7_200.0),
             ("delta=-1", -1.0),
         ] {
-            assert_eq!(fact(line).value, Some(OwnValue::Number(expected)), "{line}");
+            assert_eq!(fact(line).value, Some(CustomValue::Number(expected)), "{line}");
         }
         for text in ["Building 7", "", "12 monkeys", "1.2.3", "nan"] {
-            assert_eq!(fact(&format!("where={text}")).value, Some(OwnValue::Text(text.to_owned())));
+            assert_eq!(fact(&format!("where={text}")).value, Some(CustomValue::Text(text.to_owned())));
         }
         for line in ["", "x", "=1", "Upper=1", "a b=1", "a_very_long_name_x=1"] {
-            assert_eq!(line.parse::<OwnFact>(), Err(OwnFactError::Key), "{line}");
+            assert_eq!(line.parse::<CustomFact>(), Err(CustomFactError::Key), "{line}");
         }
-        assert_eq!("a=\u{1b}[31m".parse::<OwnFact>(), Err(OwnFactError::Value));
-        assert_eq!(format!("a={}", "x".repeat(25)).parse::<OwnFact>(), Err(OwnFactError::Value));
+        assert_eq!("a=\u{1b}[31m".parse::<CustomFact>(), Err(CustomFactError::Value));
+        assert_eq!(format!("a={}", "x".repeat(25)).parse::<CustomFact>(), Err(CustomFactError::Value));
     }
 
     #[test]
-    fn what_is_told_is_heard_and_eight_numbers_take_64_bytes_of_a_report_at_most() {
-        let mut own = vec![fact("licenses=12"), fact("where=B12"), fact("exact=1234567")];
-        own.push(OwnFact { value: None, ..fact("gone=1") });
+    fn custom_facts_round_trip_within_size_limits() {
+        let mut custom = vec![fact("licenses=12"), fact("where=B12"), fact("exact=1234567")];
+        custom.push(CustomFact { value: None, ..fact("gone=1") });
         let mut facts = HostFacts::default();
-        tell_own(&own, &mut facts);
+        add_custom_facts(&custom, &mut facts);
         assert_eq!(
-            read_names(facts.more_slow.get(NAMES).unwrap()).unwrap(),
+            read_names(facts.metadata_facts.get(KEYS_NUMBER).unwrap()).unwrap(),
             [("licenses", None), ("where", Some("B12")), ("exact", None), ("gone", None)]
         );
-        assert_eq!(read_numbers(facts.more_quick.get(NUMBER).unwrap()).unwrap(), [Some(12.0), Some(1_234_567.0), None]);
-        let many: Vec<OwnFact> =
+        assert_eq!(
+            read_numbers(facts.report_facts.get(NUMBER).unwrap()).unwrap(),
+            [Some(12.0), Some(1_234_567.0), None]
+        );
+        let many: Vec<CustomFact> =
             (0..20).map(|number| fact(&format!("a{number}={}", 1.0 / f64::from(number + 3)))).collect();
         let mut facts = HostFacts::default();
-        tell_own(&many, &mut facts);
-        let (numbers, names) = (facts.more_quick.get(NUMBER).unwrap(), facts.more_slow.get(NAMES).unwrap());
-        assert!(numbers.len() + 2 <= 64 && names.len() <= CARD_BYTES_MAX, "{} {}", numbers.len(), names.len());
+        add_custom_facts(&many, &mut facts);
+        let (numbers, names) =
+            (facts.report_facts.get(NUMBER).unwrap(), facts.metadata_facts.get(KEYS_NUMBER).unwrap());
+        assert!(numbers.len() + 2 <= 64 && names.len() <= METADATA_BYTES_MAX, "{} {}", numbers.len(), names.len());
         let third = read_numbers(numbers).unwrap()[0].unwrap();
         assert!((third * 3.0 - 1.0).abs() < 1e-7, "{third}");
     }

@@ -6,7 +6,7 @@
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Section, Unit, Value, number, text};
-use crate::model::{Further, HostView, is_unprintable};
+use crate::model::{HostView, OptionalFacts, is_unprintable};
 
 /// The name of the only text field that may be non-ASCII.
 pub const DRAIN_REASON: &str = "drain_reason";
@@ -29,57 +29,57 @@ const REASON_BYTES_MAX: usize = 128;
 /// Longer user names are truncated.
 pub const AUTHOR_MAX: usize = 16;
 
-pub(super) const FACT: Fact = Fact::further(
+pub(super) const FACT: Fact = Fact::optional(
     NUMBER,
-    Kind::Slow,
+    Kind::Metadata,
     &[
         Field::new("drained", "DRAINED", "whether the host is drained and gets no new work", Unit::Flag, |host| {
-            Value::Flag(of(host).is_some())
+            Value::Flag(from_host(host).is_some())
         }),
         Field::new(DRAIN_REASON, "REASON", "why the host was drained", Unit::Text, |host| {
-            text(of(host).map(|drain| drain.reason).unwrap_or_default())
+            text(from_host(host).map(|drain| drain.reason).unwrap_or_default())
         })
         .shown_in(Section::Drain, "Reason"),
         Field::new("drained_by", "USER", "user, file or check that drained the host", Unit::Text, |host| {
-            text(of(host).map(|drain| drain.by).unwrap_or_default())
+            text(from_host(host).map(|drain| drain.author).unwrap_or_default())
         })
         .shown_in(Section::Drain, "Drained by"),
-        Field::new("drained_seconds", "SINCE", "time since the host was drained", Unit::Span, |host| {
-            number(of(host).and_then(|drain| drain.lasts(host)))
+        Field::new("drained_seconds", "SINCE", "time since the host was drained", Unit::Seconds, |host| {
+            number(from_host(host).and_then(|drain| drain.elapsed_seconds(host)))
         })
         .shown_in(Section::Drain, "Drained for")
         .may_be_unknown(),
     ],
     |bytes| read(bytes).is_some(),
-    |before, now| without_start(before, NUMBER) != without_start(now, NUMBER),
+    |published, current| without_start(published, NUMBER) != without_start(current, NUMBER),
 );
 
-pub(super) const DETAILS: Fact = Fact::further(
+pub(super) const DETAILS: Fact = Fact::optional(
     DETAILS_NUMBER,
-    Kind::Slow,
+    Kind::Metadata,
     &[Field::new(DRAINED_UNTIL, "UNTIL", "when the drain expires, in Unix seconds", Unit::Count, |host| {
-        number(of(host).and_then(|drain| drain.until))
+        number(from_host(host).and_then(|drain| drain.until))
     })
     .shown_in(Section::Drain, "Until")
     .may_be_unknown()],
     |bytes| read_details(bytes).is_some(),
-    |before, now| without_start(before, DETAILS_NUMBER) != without_start(now, DETAILS_NUMBER),
+    |published, current| without_start(published, DETAILS_NUMBER) != without_start(current, DETAILS_NUMBER),
 );
 
 /// The start is derived from two clocks and can jitter by a second, which must not trigger a broadcast.
 fn without_start(facts: &HostFacts, number: u32) -> Option<&[u8]> {
-    facts.more_slow.get(number)?.get(4..)
+    facts.metadata_facts.get(number)?.get(4..)
 }
 
 /// A drain as peers see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drain {
     /// A login name, or the file that causes the drain.
-    pub by: String,
+    pub author: String,
     /// Why the host is drained.
     pub reason: String,
     /// Start in seconds after the host's boot; negative if the host has rebooted since.
-    pub began: i64,
+    pub started_after_boot: i64,
     /// Expiry in Unix seconds.
     pub until: Option<u64>,
 }
@@ -96,57 +96,65 @@ pub fn clean_reason(reason: &str) -> String {
 }
 
 /// At most `max` printable ASCII characters of `text`.
-fn plain(text: &str, max: usize) -> String {
+fn printable_ascii(text: &str, max: usize) -> String {
     text.chars().filter(|char| *char == ' ' || char.is_ascii_graphic()).take(max).collect::<String>().trim().to_owned()
 }
 
-fn clamped(seconds: impl Into<i128>) -> u32 {
+fn clamp_to_u32(seconds: impl Into<i128>) -> u32 {
     u32::try_from(seconds.into().max(0)).unwrap_or(u32::MAX)
 }
 
 impl Drain {
     /// A drain without expiry that began `seconds` ago on a host that has been up for `uptime`.
     #[must_use]
-    pub fn new(by: &str, reason: &str, seconds: u64, uptime: Option<u64>) -> Self {
-        let began = uptime.map_or(0, |uptime| i64::from(clamped(uptime)) - i64::from(clamped(seconds)));
-        Self { by: plain(by, AUTHOR_MAX), reason: clean_reason(reason), began, until: None }
+    pub fn new(author: &str, reason: &str, seconds: u64, uptime: Option<u64>) -> Self {
+        let started_after_boot =
+            uptime.map_or(0, |uptime| i64::from(clamp_to_u32(uptime)) - i64::from(clamp_to_u32(seconds)));
+        Self {
+            author: printable_ascii(author, AUTHOR_MAX),
+            reason: clean_reason(reason),
+            started_after_boot,
+            until: None,
+        }
     }
 
     /// Adds the drain to this host's facts, replacing any other, and marks the host unavailable.
-    pub fn tell(&self, facts: &mut HostFacts) {
+    pub fn add_to(&self, facts: &mut HostFacts) {
         let ascii = self.reason.replace(|char: char| !char.is_ascii(), "?");
-        let len = [self.by.len() as u8];
-        let bytes = [&clamped(self.began).to_be_bytes()[..], &len, self.by.as_bytes(), ascii.as_bytes()].concat();
-        facts.more_slow.put(NUMBER, &bytes);
-        facts.not_offered = true;
+        let len = [self.author.len() as u8];
+        let bytes =
+            [&clamp_to_u32(self.started_after_boot).to_be_bytes()[..], &len, self.author.as_bytes(), ascii.as_bytes()]
+                .concat();
+        facts.metadata_facts.put(NUMBER, &bytes);
+        facts.refuses_work = true;
 
         let original = if self.reason.is_ascii() { "" } else { &self.reason };
-        let (before_boot, until) = (clamped(-self.began), clamped(self.until.unwrap_or(0)));
+        let (before_boot, until) = (clamp_to_u32(-self.started_after_boot), clamp_to_u32(self.until.unwrap_or(0)));
         let details = [&before_boot.to_be_bytes()[..], &until.to_be_bytes(), original.as_bytes()].concat();
         if details.iter().all(|byte| *byte == 0) {
-            facts.more_slow.remove(DETAILS_NUMBER);
+            facts.metadata_facts.remove(DETAILS_NUMBER);
         } else {
-            facts.more_slow.put(DETAILS_NUMBER, &details);
+            facts.metadata_facts.put(DETAILS_NUMBER, &details);
         }
     }
 
     /// Seconds since `host` was drained.
     #[must_use]
-    pub fn lasts(&self, host: &HostView) -> Option<u64> {
-        host.uptime_seconds?.checked_add_signed(-self.began)
+    pub fn elapsed_seconds(&self, host: &HostView) -> Option<u64> {
+        host.uptime_seconds?.checked_add_signed(-self.started_after_boot)
     }
 }
 
 /// The drain of `host`, if it is drained.
 #[must_use]
-pub fn of(host: &HostView) -> Option<Drain> {
+pub fn from_host(host: &HostView) -> Option<Drain> {
     read_with_details(&host.further)
 }
 
-fn read_with_details(facts: &Further) -> Option<Drain> {
+fn read_with_details(facts: &OptionalFacts) -> Option<Drain> {
     let mut drain = read(facts.get(NUMBER)?)?;
     if let Some((before_boot, until, reason)) = facts.get(DETAILS_NUMBER).and_then(read_details) {
-        drain.began -= i64::from(before_boot);
+        drain.started_after_boot -= i64::from(before_boot);
         drain.until = (until > 0).then_some(until.into());
         if !reason.is_empty() {
             reason.clone_into(&mut drain.reason);
@@ -164,13 +172,18 @@ fn read_details(bytes: &[u8]) -> Option<(u32, u32, &str)> {
 
 fn read(bytes: &[u8]) -> Option<Drain> {
     let ([a, b, c, d, len], rest) = bytes.split_first_chunk::<5>()?;
-    let (by, reason) = rest.split_at_checked(usize::from(*len))?;
+    let (author, reason) = rest.split_at_checked(usize::from(*len))?;
     let text = |bytes: &[u8], max: usize| {
         let text = str::from_utf8(bytes).ok()?;
-        (plain(text, max) == text).then(|| text.to_owned())
+        (printable_ascii(text, max) == text).then(|| text.to_owned())
     };
-    let began = u32::from_be_bytes([*a, *b, *c, *d]).into();
-    Some(Drain { by: text(by, AUTHOR_MAX)?, reason: text(reason, REASON_MAX)?, began, until: None })
+    let started_after_boot = u32::from_be_bytes([*a, *b, *c, *d]).into();
+    Some(Drain {
+        author: text(author, AUTHOR_MAX)?,
+        reason: text(reason, REASON_MAX)?,
+        started_after_boot,
+        until: None,
+    })
 }
 
 #[cfg(test)]
@@ -180,28 +193,28 @@ mod tests {
     #[test]
     fn details_round_trip_and_old_peers_read_ascii() {
         let drain = Drain { until: Some(1_800_000_000), ..Drain::new("ada", "Lüfter 故障", 500, Some(20)) };
-        assert_eq!((drain.reason.as_str(), drain.began), ("Lüfter 故障", -480));
+        assert_eq!((drain.reason.as_str(), drain.started_after_boot), ("Lüfter 故障", -480));
         let mut facts = HostFacts::default();
-        drain.tell(&mut facts);
-        assert_eq!(read_with_details(&facts.more_slow), Some(drain));
-        assert_eq!(facts.more_slow.get(NUMBER).unwrap(), b"\0\0\0\0\x03adaL?fter ??");
+        drain.add_to(&mut facts);
+        assert_eq!(read_with_details(&facts.metadata_facts), Some(drain));
+        assert_eq!(facts.metadata_facts.get(NUMBER).unwrap(), b"\0\0\0\0\x03adaL?fter ??");
         let next = Drain::new("bob", "disk", 0, Some(20));
-        next.tell(&mut facts);
-        assert_eq!(read_with_details(&facts.more_slow), Some(next));
+        next.add_to(&mut facts);
+        assert_eq!(read_with_details(&facts.metadata_facts), Some(next));
         assert_eq!(clean_reason(&"故".repeat(99)), "故".repeat(42));
         assert_eq!(read_details(b"\0\0\0\0\0\0\0\0a\x1b"), None);
     }
 
     #[test]
-    fn what_is_said_is_heard_without_what_a_terminal_would_obey() {
+    fn drain_round_trips_without_control_characters() {
         let drain = Drain::new("ada", "new \u{1b}[31mdisk\u{202e}\n on Monday", 60, Some(3_660));
-        assert_eq!((drain.reason.as_str(), drain.began), ("new [31mdisk on Monday", 3_600));
+        assert_eq!((drain.reason.as_str(), drain.started_after_boot), ("new [31mdisk on Monday", 3_600));
         let mut facts = HostFacts::default();
-        drain.tell(&mut facts);
-        assert!(facts.not_offered);
-        assert_eq!(read(facts.more_slow.get(NUMBER).unwrap()), Some(drain));
+        drain.add_to(&mut facts);
+        assert!(facts.refuses_work);
+        assert_eq!(read(facts.metadata_facts.get(NUMBER).unwrap()), Some(drain));
         let long = Drain::new(&"a".repeat(99), &"b".repeat(99), 0, None);
-        assert_eq!((long.by.len(), long.reason.len()), (AUTHOR_MAX, REASON_MAX));
+        assert_eq!((long.author.len(), long.reason.len()), (AUTHOR_MAX, REASON_MAX));
         assert_eq!(read(b"\0\0\0\0\x01a\x1b"), None);
     }
 }

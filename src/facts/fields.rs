@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::{FACTS, Gpu, OwnValue};
+use super::{CustomValue, FACTS, Gpu};
 use crate::model::{HostView, Label};
 
 /// One column, or one member of a JSON object.
@@ -14,19 +14,19 @@ pub struct Field {
     /// The column heading.
     pub heading: &'static str,
     /// The description in `--fields help`.
-    pub about: &'static str,
+    pub description: &'static str,
     /// The type of the value, which determines its format.
     pub unit: Unit,
     /// Whether the value can be unknown.
     pub may_be_unknown: bool,
     /// Whether it is a default column. The default columns fit an 80-column terminal.
-    pub is_usual: bool,
+    pub is_default_column: bool,
     /// Whether it is a default column if any host has a value for it.
-    pub is_occasional: bool,
+    pub is_conditional_column: bool,
     /// A short alias.
-    is_called: Option<&'static str>,
+    alias: Option<&'static str>,
     /// The section and label of its row in `peermon show`, if it has one.
-    pub detail: Option<(Section, &'static str)>,
+    pub detail_row: Option<(Section, &'static str)>,
     get: for<'a> fn(&'a HostView) -> Value<'a>,
 }
 
@@ -38,7 +38,7 @@ pub enum Unit {
     /// A host's liveness state.
     State,
     /// A list of strings.
-    Texts,
+    TextList,
     /// Keys and values.
     Labels,
     /// A boolean.
@@ -60,25 +60,25 @@ pub enum Unit {
     /// An age in hundredths of a second.
     Age,
     /// Whole seconds.
-    Span,
+    Seconds,
 }
 
 impl Unit {
     /// Whether it is compared as a number.
     #[must_use]
     pub fn is_number(self) -> bool {
-        !matches!(self, Self::Text | Self::State | Self::Texts | Self::Labels | Self::Flag)
+        !matches!(self, Self::Text | Self::State | Self::TextList | Self::Labels | Self::Flag)
     }
 
     /// The number of stored units per displayed unit. For example, load is stored in hundredths.
     #[must_use]
-    pub fn steps(self) -> u32 {
+    pub fn scale(self) -> u32 {
         match self {
             Self::Jobs | Self::Age => 100,
             Self::JobsPerCore => 10_000,
             Self::Text
             | Self::State
-            | Self::Texts
+            | Self::TextList
             | Self::Labels
             | Self::Flag
             | Self::Count
@@ -86,7 +86,7 @@ impl Unit {
             | Self::Amounts
             | Self::Devices
             | Self::Facts
-            | Self::Span => 1,
+            | Self::Seconds => 1,
         }
     }
 }
@@ -99,7 +99,7 @@ pub enum Value<'a> {
     /// A string.
     Text(String),
     /// A list of strings without spaces.
-    Texts(Vec<String>),
+    TextList(Vec<String>),
     /// Keys and values, without spaces.
     Labels(&'a [Label]),
     /// A map from names to amounts.
@@ -107,7 +107,7 @@ pub enum Value<'a> {
     /// A list of GPUs.
     Devices(Vec<Gpu>),
     /// A map from names to custom values.
-    Facts(Vec<(String, Option<OwnValue>)>),
+    Facts(Vec<(String, Option<CustomValue>)>),
     /// A boolean.
     Flag(bool),
     /// A number in the field's unit.
@@ -115,10 +115,10 @@ pub enum Value<'a> {
 }
 
 /// The unit suffixes of field names.
-const UNITS: [&str; 3] = ["_bytes", "_percent", "_seconds"];
+const UNIT_SUFFIXES: [&str; 3] = ["_bytes", "_percent", "_seconds"];
 
 /// The total number of fields.
-const COUNT: usize = {
+const FIELD_COUNT: usize = {
     let (mut count, mut fact) = (0, 0);
     while fact < FACTS.len() {
         count += FACTS[fact].fields.len();
@@ -128,14 +128,14 @@ const COUNT: usize = {
 };
 
 /// The fields of all facts, in JSON and CSV order.
-pub const FIELDS: [Field; COUNT] = {
-    let mut fields = [Field::NAME; COUNT];
-    let (mut place, mut fact) = (0, 0);
+pub const FIELDS: [Field; FIELD_COUNT] = {
+    let mut fields = [Field::NAME; FIELD_COUNT];
+    let (mut index, mut fact) = (0, 0);
     while fact < FACTS.len() {
         let mut field = 0;
         while field < FACTS[fact].fields.len() {
-            fields[place] = FACTS[fact].fields[field];
-            place += 1;
+            fields[index] = FACTS[fact].fields[field];
+            index += 1;
             field += 1;
         }
         fact += 1;
@@ -151,13 +151,13 @@ pub(super) fn number(number: Option<impl Into<u64>>) -> Value<'static> {
     number.map_or(Value::Unknown, |number| Value::Number(number.into()))
 }
 
-pub(super) fn bytes(mib: u32) -> u64 {
+pub(super) fn mib_to_bytes(mib: u32) -> u64 {
     u64::from(mib) << 20
 }
 
 impl Field {
     /// The first field.
-    pub const NAME: Self = Self::new("name", "NAME", "host name", Unit::Text, |host| text(&host.name)).usual();
+    pub const NAME: Self = Self::new("name", "NAME", "host name", Unit::Text, |host| text(&host.name)).default_column();
 
     /// The field that replaces the name if addresses are requested.
     pub const ADDRESS: Self = Self::new("address", "ADDRESS", "advertised IP address", Unit::Text, |host| {
@@ -168,38 +168,38 @@ impl Field {
     pub(super) const fn new(
         name: &'static str,
         heading: &'static str,
-        about: &'static str,
+        description: &'static str,
         unit: Unit,
         get: for<'a> fn(&'a HostView) -> Value<'a>,
     ) -> Self {
         Self {
             name,
             heading,
-            about,
+            description,
             unit,
             may_be_unknown: false,
-            is_usual: false,
-            is_occasional: false,
-            is_called: None,
-            detail: None,
+            is_default_column: false,
+            is_conditional_column: false,
+            alias: None,
+            detail_row: None,
             get,
         }
     }
 
-    pub(super) const fn usual(self) -> Self {
-        Self { is_usual: true, ..self }
+    pub(super) const fn default_column(self) -> Self {
+        Self { is_default_column: true, ..self }
     }
 
-    pub(super) const fn called(self, name: &'static str) -> Self {
-        Self { is_called: Some(name), ..self }
+    pub(super) const fn with_alias(self, name: &'static str) -> Self {
+        Self { alias: Some(name), ..self }
     }
 
     pub(super) const fn shown_in(self, section: Section, label: &'static str) -> Self {
-        Self { detail: Some((section, label)), ..self }
+        Self { detail_row: Some((section, label)), ..self }
     }
 
-    pub(super) const fn occasional(self) -> Self {
-        Self { is_occasional: true, ..self }
+    pub(super) const fn conditional_column(self) -> Self {
+        Self { is_conditional_column: true, ..self }
     }
 
     pub(super) const fn may_be_unknown(self) -> Self {
@@ -209,12 +209,12 @@ impl Field {
     /// The name without its unit suffix, which users may type instead.
     #[must_use]
     pub fn short_name(&self) -> &'static str {
-        self.is_called.or_else(|| UNITS.iter().find_map(|unit| self.name.strip_suffix(unit))).unwrap_or(self.name)
+        self.alias.or_else(|| UNIT_SUFFIXES.iter().find_map(|unit| self.name.strip_suffix(unit))).unwrap_or(self.name)
     }
 
     /// The field's value on `host`.
     #[must_use]
-    pub fn of<'a>(&self, host: &'a HostView) -> Value<'a> {
+    pub fn value<'a>(&self, host: &'a HostView) -> Value<'a> {
         (self.get)(host)
     }
 }
@@ -235,7 +235,7 @@ pub enum Section {
 /// The list that `--fields help` prints.
 #[must_use]
 pub fn help() -> String {
-    FIELDS.iter().map(|field| format!("{field:24}{}\n", field.about)).collect()
+    FIELDS.iter().map(|field| format!("{field:24}{}\n", field.description)).collect()
 }
 
 /// No field has this name.
@@ -247,9 +247,9 @@ impl FromStr for Field {
     type Err = UnknownField;
 
     fn from_str(text: &str) -> Result<Self, UnknownField> {
-        let without_unit = |field: &Self| UNITS.iter().any(|unit| field.name.strip_suffix(unit) == Some(text));
-        let is_it = |field: &Self| field.name == text || field.is_called == Some(text) || without_unit(field);
-        let found = FIELDS.into_iter().find(is_it);
+        let without_unit = |field: &Self| UNIT_SUFFIXES.iter().any(|unit| field.name.strip_suffix(unit) == Some(text));
+        let is_match = |field: &Self| field.name == text || field.alias == Some(text) || without_unit(field);
+        let found = FIELDS.into_iter().find(is_match);
         found.ok_or_else(|| UnknownField(text.escape_debug().to_string()))
     }
 }

@@ -1,7 +1,7 @@
 //! The kernel's 1-minute load average, in hundredths.
 
 use super::body::HostFacts;
-use super::fact::{Bytes, Fact, Kind};
+use super::fact::{Encoding, Fact, Kind};
 use super::fields::{Field, Section, Unit, Value, number};
 use super::recent_load;
 
@@ -11,38 +11,38 @@ const URGENT_CORES_PERCENT: u32 = 25;
 
 pub(super) const FACT: Fact = Fact {
     number: 0,
-    kind: Kind::Quick,
+    kind: Kind::Report,
     fields: &[
         Field::new("load1", "LOAD", "1-minute load average", Unit::Jobs, |host| number(host.load1_hundredths))
             .shown_in(Section::Cpu, "Load (1 min)")
             .may_be_unknown()
-            .called("load")
-            .usual(),
+            .with_alias("load")
+            .default_column(),
         Field::new("pending", "PENDING", "recently placed jobs that the load does not show yet", Unit::Jobs, |host| {
             Value::Number(host.pending_hundredths.into())
         })
         .shown_in(Section::Cpu, "Pending jobs")
-        .usual(),
+        .default_column(),
     ],
-    bytes: Bytes::Item {
+    encoding: Encoding::Item {
         write: |out, facts| out.optional(facts.load.load1_hundredths),
         read: |body, facts| body.optional().map(|load| facts.load.load1_hundredths = load),
     },
-    is_news,
+    is_urgent_change,
 };
 
 /// A job started or ended. If the run queue is known, it shows this first, and one early report is enough.
-fn is_news(told: &HostFacts, now: &HostFacts) -> bool {
-    if recent_load::said(told).is_some() && recent_load::said(now).is_some() {
+fn is_urgent_change(published: &HostFacts, current: &HostFacts) -> bool {
+    if recent_load::from_facts(published).is_some() && recent_load::from_facts(current).is_some() {
         return false;
     }
-    let (Some(before), Some(read)) = (told.load.load1_hundredths, now.load.load1_hundredths) else {
-        return told.load.load1_hundredths != now.load.load1_hundredths;
+    let (Some(previous), Some(current_load)) = (published.load.load1_hundredths, current.load.load1_hundredths) else {
+        return published.load.load1_hundredths != current.load.load1_hundredths;
     };
-    is_another_job(before, read, now.cores)
+    is_significant_change(previous, current_load, current.cores)
 }
 
 /// Whether the change is significant for this number of cores.
-pub(super) fn is_another_job(before: u32, now: u32, cores: Option<u32>) -> bool {
-    before.abs_diff(now) >= URGENT_HUNDREDTHS.max(cores.unwrap_or(1).saturating_mul(URGENT_CORES_PERCENT))
+pub(super) fn is_significant_change(previous: u32, current: u32, cores: Option<u32>) -> bool {
+    previous.abs_diff(current) >= URGENT_HUNDREDTHS.max(cores.unwrap_or(1).saturating_mul(URGENT_CORES_PERCENT))
 }

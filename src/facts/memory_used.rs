@@ -7,7 +7,7 @@ use super::fields::{Field, Unit, number};
 /// Real facts are numbered from the other end of the range.
 const NUMBER: u32 = u32::MAX;
 
-pub(super) const FACT: Fact = Fact::further(NUMBER, Kind::Quick, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
+pub(super) const FACT: Fact = Fact::optional(NUMBER, Kind::Report, FIELDS, |bytes| read(bytes).is_some(), |_, _| false);
 
 const FIELDS: &[Field] = &[Field::new("memory_used_percent", "USED", "share of memory in use", Unit::Count, |host| {
     number(host.further.get(NUMBER).and_then(read))
@@ -21,10 +21,10 @@ fn read(bytes: &[u8]) -> Option<u32> {
 
 /// Adds the fact, derived from the sampled metrics.
 #[must_use]
-pub fn measured(mut facts: HostFacts) -> HostFacts {
+pub fn with_memory_used(mut facts: HostFacts) -> HostFacts {
     if let (Some(total), Some(available)) = (facts.memory_total_mib, facts.load.memory_available_mib) {
         let used = 100 * u64::from(total.saturating_sub(available)) / u64::from(total.max(1));
-        facts.more_quick.put(NUMBER, &[used.try_into().unwrap_or(100)]);
+        facts.report_facts.put(NUMBER, &[used.try_into().unwrap_or(100)]);
     }
     facts
 }

@@ -1,9 +1,9 @@
 //! The facts (metrics and metadata) that a host can report. This module does no I/O.
 //!
 //! Each fact has a file that defines its number, encoding, fields and units, and which changes are urgent; [`FACTS`]
-//! lists them. Quick facts are sent in every report, and slow ones in the host metadata. Columns, `--fields`, CSV,
-//! JSON, completions, the man page's list and the names in `peermonlib` are generated from [`FIELDS`], which is derived
-//! from the facts.
+//! lists them. Report facts are sent in every report, and metadata facts in the host metadata. Columns, `--fields`,
+//! CSV, JSON, completions, the man page's list and the names in `peermonlib` are generated from [`FIELDS`], which is
+//! derived from the facts.
 
 mod body;
 mod checks;
@@ -37,22 +37,22 @@ mod view;
 pub use body::{HostFacts, Load};
 pub use checks::{CheckLevel, CheckResult, may_drain};
 pub use custom::{
-    OwnFact, OwnFactError, OwnValue, error_of as own_error_of, of as own_of, quantity, tell_own, tell_own_error,
-    text_of as own_text_of,
+    CustomFact, CustomFactError, CustomValue, add_custom_error, add_custom_facts, error_from_host as custom_error_of,
+    from_host as custom_facts_of, parse_quantity, text_from_host as custom_text_of,
 };
-pub use drain::{AUTHOR_MAX, DRAIN_REASON, DRAINED_UNTIL, Drain, REASON_MAX, clean_reason, of as drain_of};
-pub use fact::{FURTHER, Fact, Kind};
+pub use drain::{AUTHOR_MAX, DRAIN_REASON, DRAINED_UNTIL, Drain, REASON_MAX, clean_reason, from_host as drain_of};
+pub use fact::{FIRST_OPTIONAL_NUMBER, Fact, Kind};
 pub use fields::{FIELDS, Field, Section, Unit, UnknownField, Value, help};
-pub use flags::Traits;
+pub use flags::HostFlags;
 pub use gpus::{
-    GPUS_MAX, Gpu, GpuPublisher, GpuReservation, GpuState, GpuTrouble, GpuUnusable, GpuVendor, GpuWish, GpuWishError,
-    Gpus, gpu_inventory,
+    DriverFault, GPUS_MAX, Gpu, GpuPublisher, GpuRequest, GpuRequestError, GpuReservation, GpuState, GpuUnusable,
+    GpuVendor, Gpus, gpu_inventory,
 };
-pub use placements::{SENT_JOBS_MAX, SENT_MAX, SentJobs};
+pub use placements::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, PlacedJobs};
 pub use pressure::Pressure;
-pub use space::{FOLDER_NAME_MAX, FOLDERS_MAX, Space, TMP, free_in, is_folder_name};
+pub use space::{DIR_NAME_MAX, DIRS_MAX, DiskSpace, TMP, free_in, is_valid_dir_name};
 pub use users::{ConsolePolicy, Presence};
-pub use view::{unreadable, view};
+pub use view::{unreadable_fact_count, view};
 
 /// All facts, in the order of their fields in JSON and CSV. Facts of one kind are sorted by number.
 pub const FACTS: &[Fact] = &[
@@ -73,8 +73,8 @@ pub const FACTS: &[Fact] = &[
     flags::FACT,
     space::FACT,
     gpus::MODELS,
-    users::WHO,
-    custom::CARD,
+    users::USER_NAMES,
+    custom::KEYS,
     drain::FACT,
     placements::FACT,
     checks::FACT,
@@ -94,19 +94,19 @@ pub const FACTS: &[Fact] = &[
 
 /// A helper that may submit facts that the daemon cannot read itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Teller {
+pub enum FactSource {
     /// This host's GPU sensor.
     Sensor,
     /// The process that runs the programs in `facts.d`.
     Programs,
 }
 
-/// How the fact is transmitted, or `None` if `teller` may not submit such a fact.
+/// How the fact is transmitted, or `None` if `source` may not submit such a fact.
 #[must_use]
-pub fn kind_of_told(teller: Teller, number: u32) -> Option<Kind> {
-    let theirs: &[Fact] = match teller {
-        Teller::Sensor => gpus::SENSED,
-        Teller::Programs => &[custom::FACT, custom::CARD, custom::PRINTED, custom::ERROR, checks::FACT],
+pub fn submitted_fact_kind(source: FactSource, number: u32) -> Option<Kind> {
+    let allowed: &[Fact] = match source {
+        FactSource::Sensor => gpus::SENSOR_FACTS,
+        FactSource::Programs => &[custom::FACT, custom::KEYS, custom::PRINTED, custom::ERROR, checks::FACT],
     };
-    theirs.iter().find(|fact| fact.number == number).map(|fact| fact.kind)
+    allowed.iter().find(|fact| fact.number == number).map(|fact| fact.kind)
 }

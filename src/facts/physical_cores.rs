@@ -8,29 +8,29 @@ use crate::model::HostView;
 
 const NUMBER: u32 = 40;
 
-pub(super) const FACT: Fact = Fact::further(
+pub(super) const FACT: Fact = Fact::optional(
     NUMBER,
-    Kind::Slow,
+    Kind::Metadata,
     &[Field::new(
         "physical_cores",
         "PHYSICAL",
         "usable CPU cores, not counting extra hardware threads",
         Unit::Count,
-        |host| number(of(host)),
+        |host| number(from_host(host)),
     )
     .shown_in(Section::Cpu, "Physical cores")
     .may_be_unknown()],
     |bytes| varint::read(bytes).is_some_and(|cores| cores > 0),
-    |before, now| before.more_slow.get(NUMBER) != now.more_slow.get(NUMBER),
+    |published, current| published.metadata_facts.get(NUMBER) != current.metadata_facts.get(NUMBER),
 );
 
 /// The physical cores of `host`, capped by its usable CPUs. `None` if it does not report its topology.
 #[must_use]
-pub fn of(host: &HostView) -> Option<u32> {
+pub fn from_host(host: &HostView) -> Option<u32> {
     Some(host.further.get(NUMBER).and_then(varint::read)?.min(host.cores?))
 }
 
 /// Adds the count to this host's facts.
-pub fn tell(facts: &mut HostFacts, cores: u32) {
-    varint::write(cores, |bytes| facts.more_slow.put(NUMBER, bytes));
+pub fn add_to(facts: &mut HostFacts, cores: u32) {
+    varint::write(cores, |bytes| facts.metadata_facts.put(NUMBER, bytes));
 }

@@ -8,51 +8,56 @@ use crate::model::{Body, NodeId};
 const NUMBER: u32 = 27;
 
 /// Maximum number of target hosts reported. The most recent are kept.
-pub const SENT_MAX: usize = 6;
+pub const PLACEMENT_TARGETS_MAX: usize = 6;
 
 /// Maximum jobs accepted from one host across all targets, about the logins of a busy quarter of an hour. This limits
 /// the effect of false reports.
-pub const SENT_JOBS_MAX: u32 = 16;
+pub const PLACED_JOBS_MAX: u32 = 16;
 
 /// An entry holds an id, a job count and an age in seconds.
-const LEN: usize = 8;
+const ENTRY_LEN: usize = 8;
 
 pub(super) const FACT: Fact =
-    Fact::further(NUMBER, Kind::Quick, &[], |bytes| bytes.len().is_multiple_of(LEN), |_, _| false);
+    Fact::optional(NUMBER, Kind::Report, &[], |bytes| bytes.len().is_multiple_of(ENTRY_LEN), |_, _| false);
 
 /// Jobs that were sent to one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SentJobs {
+pub struct PlacedJobs {
     /// The target host.
-    pub to: NodeId,
+    pub target: NodeId,
     /// The number of jobs.
     pub jobs: u8,
     /// The age of the placement when the report was made.
-    pub seconds: u8,
+    pub age_seconds: u8,
 }
 
-impl SentJobs {
+impl PlacedJobs {
     /// Adds the placements to this host's facts.
-    pub fn tell(sent: &[Self], facts: &mut HostFacts) {
-        let bytes = |sent: &Self| [&sent.to.as_bytes()[..], &[sent.jobs, sent.seconds]].concat();
-        let bytes: Vec<u8> = sent.iter().rev().take(SENT_MAX).flat_map(bytes).collect();
+    pub fn add_to(placements: &[Self], facts: &mut HostFacts) {
+        let encode =
+            |placement: &Self| [&placement.target.as_bytes()[..], &[placement.jobs, placement.age_seconds]].concat();
+        let bytes: Vec<u8> = placements.iter().rev().take(PLACEMENT_TARGETS_MAX).flat_map(encode).collect();
         if !bytes.is_empty() {
-            facts.more_quick.put(NUMBER, &bytes);
+            facts.report_facts.put(NUMBER, &bytes);
         }
     }
 
     /// The placements in a report, within the limits.
     #[must_use]
-    pub fn heard(report: &Body) -> Vec<Self> {
-        let (facts, _) = HostFacts::heard(Some(report), &Body::default());
-        let (sent, _) = facts.more_quick.get(NUMBER).unwrap_or_default().as_chunks::<LEN>();
-        let mut left = SENT_JOBS_MAX;
-        let read = |[a, b, c, d, e, f, jobs, seconds]: &[u8; LEN]| {
-            let believed = u32::from(*jobs).min(left);
-            left -= believed;
-            Self { to: NodeId::from_bytes([*a, *b, *c, *d, *e, *f]), jobs: believed as u8, seconds: *seconds }
+    pub fn from_report(report: &Body) -> Vec<Self> {
+        let (facts, _) = HostFacts::decode(Some(report), &Body::default());
+        let (entries, _) = facts.report_facts.get(NUMBER).unwrap_or_default().as_chunks::<ENTRY_LEN>();
+        let mut remaining = PLACED_JOBS_MAX;
+        let read = |[a, b, c, d, e, f, jobs, age_seconds]: &[u8; ENTRY_LEN]| {
+            let accepted = u32::from(*jobs).min(remaining);
+            remaining -= accepted;
+            Self {
+                target: NodeId::from_bytes([*a, *b, *c, *d, *e, *f]),
+                jobs: accepted as u8,
+                age_seconds: *age_seconds,
+            }
         };
-        sent.iter().take(SENT_MAX).map(read).collect()
+        entries.iter().take(PLACEMENT_TARGETS_MAX).map(read).collect()
     }
 }
 
@@ -61,15 +66,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_ones_are_told_and_no_host_is_believed_more_than_16_jobs() {
-        let sent = |host: u8| SentJobs { to: NodeId::from_bytes([host; 6]), jobs: 5, seconds: host };
+    fn keeps_latest_placements_and_caps_jobs_at_16() {
+        let placement = |host: u8| PlacedJobs { target: NodeId::from_bytes([host; 6]), jobs: 5, age_seconds: host };
         let mut facts = HostFacts::default();
-        SentJobs::tell(&[], &mut facts);
+        PlacedJobs::add_to(&[], &mut facts);
         assert_eq!(facts, HostFacts::default());
-        SentJobs::tell(&(0..9).map(sent).collect::<Vec<_>>(), &mut facts);
-        assert_eq!(facts.more_quick.get(NUMBER).map(<[u8]>::len), Some(48));
-        let heard = SentJobs::heard(&facts.quick());
-        assert_eq!(heard[0], sent(8));
-        assert_eq!(heard.iter().map(|sent| sent.jobs).collect::<Vec<_>>(), [5, 5, 5, 1, 0, 0]);
+        PlacedJobs::add_to(&(0..9).map(placement).collect::<Vec<_>>(), &mut facts);
+        assert_eq!(facts.report_facts.get(NUMBER).map(<[u8]>::len), Some(48));
+        let decoded = PlacedJobs::from_report(&facts.encode_report());
+        assert_eq!(decoded[0], placement(8));
+        assert_eq!(decoded.iter().map(|entry| entry.jobs).collect::<Vec<_>>(), [5, 5, 5, 1, 0, 0]);
     }
 }

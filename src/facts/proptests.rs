@@ -5,55 +5,60 @@ use std::collections::BTreeSet;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
-use super::fact::Bytes;
+use super::fact::Encoding;
 use super::*;
 use crate::model::cbor::hex;
-use crate::model::{Body, Further, Label};
+use crate::model::{Body, Label, OptionalFacts};
 
-fn further(facts: &std::collections::BTreeMap<u32, Vec<u8>>) -> Further {
-    let mut further = Further::default();
-    facts.iter().for_each(|(number, bytes)| further.put(*number, bytes));
-    further
+fn optional_facts(facts: &std::collections::BTreeMap<u32, Vec<u8>>) -> OptionalFacts {
+    let mut optional = OptionalFacts::default();
+    facts.iter().for_each(|(number, bytes)| optional.put(*number, bytes));
+    optional
 }
 
-fn heard_slow(facts: &HostFacts) -> (HostFacts, u32) {
-    HostFacts::heard(None, &facts.slow())
+fn metadata_round_trip(facts: &HostFacts) -> (HostFacts, u32) {
+    HostFacts::decode(None, &facts.encode_metadata())
 }
 
 #[test]
-fn every_fact_has_a_number_of_its_own_and_each_kind_is_in_order() {
-    for kind in [Kind::Quick, Kind::Slow] {
+fn fact_numbers_are_unique_and_sorted() {
+    for kind in [Kind::Report, Kind::Metadata] {
         let numbers: Vec<u32> = FACTS.iter().filter(|fact| fact.kind == kind).map(|fact| fact.number).collect();
-        assert!(numbers.is_sorted_by(|one, next| one < next), "{kind:?}: {numbers:?}");
-        let items = FACTS.iter().filter(|fact| fact.kind == kind && matches!(fact.bytes, Bytes::Item { .. }));
-        assert!(items.map(|fact| fact.number).eq(0..numbers.iter().filter(|number| **number < FURTHER).count() as u32));
+        assert!(numbers.is_sorted_by(|previous, next| previous < next), "{kind:?}: {numbers:?}");
+        let items = FACTS.iter().filter(|fact| fact.kind == kind && matches!(fact.encoding, Encoding::Item { .. }));
+        assert!(
+            items
+                .map(|fact| fact.number)
+                .eq(0..numbers.iter().filter(|number| **number < FIRST_OPTIONAL_NUMBER).count() as u32)
+        );
     }
-    // Clients see quick and slow facts together.
-    let further: Vec<u32> = FACTS.iter().map(|fact| fact.number).filter(|number| *number >= FURTHER).collect();
-    assert_eq!(further.iter().collect::<BTreeSet<_>>().len(), further.len());
+    // Clients see report and metadata facts together.
+    let optional_numbers: Vec<u32> =
+        FACTS.iter().map(|fact| fact.number).filter(|number| *number >= FIRST_OPTIONAL_NUMBER).collect();
+    assert_eq!(optional_numbers.iter().collect::<BTreeSet<_>>().len(), optional_numbers.len());
     let names: BTreeSet<&str> = FIELDS.iter().map(|field| field.name).collect();
     assert_eq!(names.len(), FIELDS.len());
 }
 
 #[test]
-fn what_cannot_be_read_is_unknown_and_counted_and_the_rest_is_known() {
-    let quick = |text: &str| {
-        let (facts, unreadable) = HostFacts::heard(Some(&Body(hex(text).into())), &Body::default());
-        let numbers: Vec<u32> = facts.more_quick.iter().map(|(number, _)| number).collect();
+fn undecodable_facts_are_skipped_and_counted() {
+    let decode_report = |text: &str| {
+        let (facts, unreadable) = HostFacts::decode(Some(&Body(hex(text).into())), &Body::default());
+        let numbers: Vec<u32> = facts.report_facts.iter().map(|(number, _)| number).collect();
         (facts.load.load1_hundredths, facts.load.memory_available_mib, numbers, unreadable)
     };
-    assert_eq!(quick(""), (None, None, vec![], 0));
-    assert_eq!(quick("05 f6"), (Some(5), None, vec![], 0));
-    assert_eq!(quick("05 07 18 64 41 00 18 65 40"), (Some(5), Some(7), vec![100, 101], 0));
-    assert_eq!(quick("61 61 07 18 64 40"), (None, Some(7), vec![100], 1), "a load that is a text");
-    assert_eq!(quick("1b 0000000100000000 07"), (None, Some(7), vec![], 1), "a load of 33 bits");
-    assert_eq!(quick("05 07 18 64 f6"), (Some(5), Some(7), vec![], 1), "no byte string");
-    assert_eq!(quick("05 07 18 65 40 18 64 40"), (Some(5), Some(7), vec![101], 1), "in no order");
-    assert_eq!(quick("05 07 00 40"), (Some(5), Some(7), vec![], 1), "a fact that has a place");
+    assert_eq!(decode_report(""), (None, None, vec![], 0));
+    assert_eq!(decode_report("05 f6"), (Some(5), None, vec![], 0));
+    assert_eq!(decode_report("05 07 18 64 41 00 18 65 40"), (Some(5), Some(7), vec![100, 101], 0));
+    assert_eq!(decode_report("61 61 07 18 64 40"), (None, Some(7), vec![100], 1), "the load is a string");
+    assert_eq!(decode_report("1b 0000000100000000 07"), (None, Some(7), vec![], 1), "a load of 33 bits");
+    assert_eq!(decode_report("05 07 18 64 f6"), (Some(5), Some(7), vec![], 1), "not a byte string");
+    assert_eq!(decode_report("05 07 18 65 40 18 64 40"), (Some(5), Some(7), vec![101], 1), "out of order");
+    assert_eq!(decode_report("05 07 00 40"), (Some(5), Some(7), vec![], 1), "a mandatory fact's number");
 }
 
 #[test]
-fn what_a_terminal_would_obey_or_nobody_can_mean_is_not_taken_from_a_card() {
+fn invalid_version_or_labels_are_rejected() {
     let label = |number: u32| format!("{number}=").parse::<Label>().unwrap();
     let bad = [
         HostFacts { software: "2\x1b[31m".into(), ..HostFacts::default() },
@@ -62,18 +67,18 @@ fn what_a_terminal_would_obey_or_nobody_can_mean_is_not_taken_from_a_card() {
         HostFacts { labels: (1..10).map(label).collect(), ..HostFacts::default() },
     ];
     for facts in bad {
-        assert_eq!(heard_slow(&facts), (HostFacts::default(), 1), "{facts:?}");
+        assert_eq!(metadata_round_trip(&facts), (HostFacts::default(), 1), "{facts:?}");
     }
 }
 
 #[test]
-fn an_uptime_behind_which_counting_ends_is_not_taken_and_not_said() {
+fn uptime_above_32_bits_is_dropped() {
     let uptime = |seconds| HostFacts { uptime_seconds: Some(seconds), ..HostFacts::default() };
-    let (most, above) = (u64::from(u32::MAX), u64::from(u32::MAX) + 1);
-    assert_eq!(heard_slow(&uptime(most)), (uptime(most), 0));
-    assert_eq!(heard_slow(&uptime(above)), (uptime(above).without_uptime(), 0));
+    let (max, too_large) = (u64::from(u32::MAX), u64::from(u32::MAX) + 1);
+    assert_eq!(metadata_round_trip(&uptime(max)), (uptime(max), 0));
+    assert_eq!(metadata_round_trip(&uptime(too_large)), (uptime(too_large).without_uptime(), 0));
     let forged = Body(hex("f6 f6 1b 0000000100000000 80 60").into());
-    assert_eq!(HostFacts::heard(None, &forged), (HostFacts::default(), 1));
+    assert_eq!(HostFacts::decode(None, &forged), (HostFacts::default(), 1));
 }
 
 impl HostFacts {
@@ -83,56 +88,56 @@ impl HostFacts {
 }
 
 #[test]
-fn a_job_that_begins_or_ends_is_urgent_and_a_card_is_outdated_by_what_stands_on_it() {
+fn sample_flags_urgent_and_metadata_changes() {
     let facts = |load, cores| HostFacts {
         load: Load { load1_hundredths: load, ..Load::default() },
         cores: Some(cores),
         ..HostFacts::default()
     };
-    let news = |told: &HostFacts, now: &HostFacts| {
-        let statement = now.statement(told);
-        (statement.is_urgent, statement.outdates_card)
+    let change_flags = |published: &HostFacts, current: &HostFacts| {
+        let sample = current.to_sample(published);
+        (sample.is_urgent, sample.outdates_card)
     };
-    assert_eq!(news(&facts(Some(0), 4), &facts(Some(99), 4)), (false, false));
-    assert_eq!(news(&facts(Some(0), 4), &facts(Some(100), 4)), (true, false));
-    assert_eq!(news(&facts(Some(900), 16), &facts(Some(501), 16)), (false, false), "a quarter of the cores");
-    assert_eq!(news(&facts(Some(900), 16), &facts(Some(500), 16)), (true, false));
-    assert_eq!(news(&facts(None, 4), &facts(Some(0), 4)), (true, false));
-    assert_eq!(news(&facts(Some(0), 4), &facts(Some(0), 8)), (false, true));
+    assert_eq!(change_flags(&facts(Some(0), 4), &facts(Some(99), 4)), (false, false));
+    assert_eq!(change_flags(&facts(Some(0), 4), &facts(Some(100), 4)), (true, false));
+    assert_eq!(change_flags(&facts(Some(900), 16), &facts(Some(501), 16)), (false, false), "a quarter of the cores");
+    assert_eq!(change_flags(&facts(Some(900), 16), &facts(Some(500), 16)), (true, false));
+    assert_eq!(change_flags(&facts(None, 4), &facts(Some(0), 4)), (true, false));
+    assert_eq!(change_flags(&facts(Some(0), 4), &facts(Some(0), 8)), (false, true));
     let later = HostFacts { uptime_seconds: Some(9), ..facts(Some(0), 4) };
-    assert_eq!(news(&facts(Some(0), 4), &later), (false, false), "it goes on by itself");
-    let busy = HostFacts { not_offered: true, ..facts(Some(0), 4) };
-    assert_eq!(news(&facts(Some(0), 4), &busy), (true, false));
+    assert_eq!(change_flags(&facts(Some(0), 4), &later), (false, false), "peers extrapolate the uptime");
+    let busy = HostFacts { refuses_work: true, ..facts(Some(0), 4) };
+    assert_eq!(change_flags(&facts(Some(0), 4), &busy), (true, false));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1_000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn facts_that_this_version_does_not_know_come_out_as_they_came_in(
+    fn unknown_facts_round_trip(
         load in any::<(Option<u32>, Option<u32>)>(),
         cores in prop::option::of(0u32..=65_536),
-        quick in btree_map(1_000u32.., vec(any::<u8>(), 0..40), 0..6),
-        slow in btree_map(1_000u32.., vec(any::<u8>(), 0..40), 0..6),
+        report in btree_map(1_000u32.., vec(any::<u8>(), 0..40), 0..6),
+        metadata in btree_map(1_000u32.., vec(any::<u8>(), 0..40), 0..6),
     ) {
         let facts = HostFacts {
             load: Load { load1_hundredths: load.0, memory_available_mib: load.1 },
             cores,
-            more_quick: further(&quick),
-            more_slow: further(&slow),
+            report_facts: optional_facts(&report),
+            metadata_facts: optional_facts(&metadata),
             ..HostFacts::default()
         };
-        let (quick, slow) = (facts.quick(), facts.slow());
-        let (heard, unreadable) = HostFacts::heard(Some(&quick), &slow);
-        prop_assert_eq!((&heard, unreadable), (&facts, 0));
-        prop_assert_eq!((heard.quick(), heard.slow()), (quick, slow));
+        let (report, metadata) = (facts.encode_report(), facts.encode_metadata());
+        let (decoded, unreadable) = HostFacts::decode(Some(&report), &metadata);
+        prop_assert_eq!((&decoded, unreadable), (&facts, 0));
+        prop_assert_eq!((decoded.encode_report(), decoded.encode_metadata()), (report, metadata));
     }
 
     #[test]
-    fn no_body_makes_a_reader_panic(quick in vec(any::<u8>(), 0..60), slow in vec(any::<u8>(), 0..60)) {
-        let (quick, slow) = (Body(quick.into()), Body(slow.into()));
-        let (heard, _) = HostFacts::heard(Some(&quick), &slow);
-        let again = HostFacts::heard(Some(&heard.quick()), &heard.slow());
-        prop_assert_eq!(again, (heard, 0));
+    fn decoding_arbitrary_bodies_never_panics(report in vec(any::<u8>(), 0..60), metadata in vec(any::<u8>(), 0..60)) {
+        let (report, metadata) = (Body(report.into()), Body(metadata.into()));
+        let (decoded, _) = HostFacts::decode(Some(&report), &metadata);
+        let redecoded = HostFacts::decode(Some(&decoded.encode_report()), &decoded.encode_metadata());
+        prop_assert_eq!(redecoded, (decoded, 0));
     }
 }

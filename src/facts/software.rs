@@ -1,16 +1,16 @@
 //! The version of peermon that runs on a host.
 
-use super::fact::{Bytes, Fact, Kind};
+use super::fact::{Encoding, Fact, Kind};
 use super::fields::{Field, Section, Unit, text};
 
 pub(super) const FACT: Fact = Fact {
     number: 4,
-    kind: Kind::Slow,
+    kind: Kind::Metadata,
     fields: &[Field::new("version", "VERSION", "peermon version", Unit::Text, |host| text(&host.software))
         .shown_in(Section::System, "Version")],
-    bytes: Bytes::Item {
+    encoding: Encoding::Item {
         write: |out, facts| out.text(&facts.software),
         read: |body, facts| body.software().map(|software| facts.software = software),
     },
-    is_news: |told, now| told.software != now.software,
+    is_urgent_change: |published, current| published.software != current.software,
 };

@@ -1,20 +1,20 @@
 //! A host's uptime in seconds when its metadata was created. Readers add the metadata's age.
 
-use super::fact::{Bytes, Fact, Kind};
+use super::fact::{Encoding, Fact, Kind};
 use super::fields::{Field, Section, Unit, number};
 
 pub(super) const FACT: Fact = Fact {
     number: 2,
-    kind: Kind::Slow,
-    fields: &[Field::new("uptime_seconds", "UP", "time since boot", Unit::Span, |host| number(host.uptime_seconds))
+    kind: Kind::Metadata,
+    fields: &[Field::new("uptime_seconds", "UP", "time since boot", Unit::Seconds, |host| number(host.uptime_seconds))
         .shown_in(Section::System, "Uptime")
         .may_be_unknown()
-        .usual()],
-    bytes: Bytes::Item {
+        .default_column()],
+    encoding: Encoding::Item {
         // The limit is 136 years. A higher value is implausible and could overflow when the age is added.
         write: |out, facts| out.optional(facts.uptime_seconds.and_then(|seconds| u32::try_from(seconds).ok())),
         read: |body, facts| body.optional::<u32>().map(|seconds| facts.uptime_seconds = seconds.map(u64::from)),
     },
     // Readers extrapolate the value, so a change is never urgent.
-    is_news: |_, _| false,
+    is_urgent_change: |_, _| false,
 };

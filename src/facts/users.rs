@@ -4,11 +4,11 @@
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Section, Unit, Value, number};
-use super::flags::Traits;
+use super::flags::HostFlags;
 use crate::model::HostView;
 
 const NUMBER: u32 = 18;
-const NAMES: u32 = 24;
+const NAMES_NUMBER: u32 = 24;
 
 /// Flag bits of the byte. The lower bits hold the number of users.
 const CONSOLE: u8 = 0x80;
@@ -18,48 +18,51 @@ const AVOIDED: u8 = 0x40;
 const NAMES_MAX: usize = 8;
 const NAMES_BYTES_MAX: usize = 64;
 
-pub(super) const FACT: Fact = Fact::further(
+pub(super) const FACT: Fact = Fact::optional(
     NUMBER,
-    Kind::Quick,
+    Kind::Report,
     &[
         Field::new("users", "USERS", "number of logged-in users", Unit::Count, |host| {
-            number(Presence::of(host).map(|there| there.users))
+            number(Presence::from_host(host).map(|presence| presence.users))
         })
         .shown_in(Section::Users, "Logged in")
         .may_be_unknown()
-        .occasional(),
+        .conditional_column(),
         Field::new("console", "CONSOLE", "whether a user is at the console", Unit::Flag, |host| {
-            Presence::of(host).map_or(Value::Unknown, |there| Value::Flag(there.console))
+            Presence::from_host(host).map_or(Value::Unknown, |presence| Value::Flag(presence.console))
         })
         .shown_in(Section::Users, "Console in use")
         .may_be_unknown(),
     ],
     |bytes| matches!(bytes, [byte] if *byte != 0),
     // A user who logs in at the console needs the machine immediately.
-    |told, now| told.more_quick.get(NUMBER).is_some_and(sits) != now.more_quick.get(NUMBER).is_some_and(sits),
+    |published, current| {
+        published.report_facts.get(NUMBER).is_some_and(is_console_in_use)
+            != current.report_facts.get(NUMBER).is_some_and(is_console_in_use)
+    },
 );
 
-pub(super) const WHO: Fact = Fact::further(
-    NAMES,
-    Kind::Slow,
-    &[Field::new("user_names", "WHO", "names of logged-in users, if the host shares them", Unit::Texts, |host| {
-        Value::Texts(host.further.get(NAMES).and_then(names).unwrap_or_default())
+pub(super) const USER_NAMES: Fact = Fact::optional(
+    NAMES_NUMBER,
+    Kind::Metadata,
+    &[Field::new("user_names", "WHO", "names of logged-in users, if the host shares them", Unit::TextList, |host| {
+        Value::TextList(host.further.get(NAMES_NUMBER).and_then(read_names).unwrap_or_default())
     })
     .shown_in(Section::Users, "Names")],
-    |bytes| names(bytes).is_some(),
-    |told, now| told.more_slow.get(NAMES) != now.more_slow.get(NAMES),
+    |bytes| read_names(bytes).is_some(),
+    |published, current| published.metadata_facts.get(NAMES_NUMBER) != current.metadata_facts.get(NAMES_NUMBER),
 );
 
-fn sits(bytes: &[u8]) -> bool {
+fn is_console_in_use(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|byte| byte & CONSOLE != 0)
 }
 
 /// Names that are safe on a terminal.
-fn names(bytes: &[u8]) -> Option<Vec<String>> {
+fn read_names(bytes: &[u8]) -> Option<Vec<String>> {
     let text = str::from_utf8(bytes).ok().filter(|text| text.len() <= NAMES_BYTES_MAX)?;
-    let is_right = |name: &&str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
+    let is_valid = |name: &&str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
     let names: Vec<&str> = text.split(' ').collect();
-    (names.len() <= NAMES_MAX && names.iter().all(is_right)).then(|| names.into_iter().map(str::to_owned).collect())
+    (names.len() <= NAMES_MAX && names.iter().all(is_valid)).then(|| names.into_iter().map(str::to_owned).collect())
 }
 
 /// The users of one host.
@@ -91,14 +94,14 @@ impl Presence {
 
     /// The value that `host` reports, or `None` if it is unknown or not shared.
     #[must_use]
-    pub fn of(host: &HostView) -> Option<Self> {
+    pub fn from_host(host: &HostView) -> Option<Self> {
         match host.further.get(NUMBER) {
             Some([byte]) => Some(Self {
                 users: u32::from(byte & (AVOIDED - 1)),
                 console: byte & CONSOLE != 0,
                 is_avoided: byte & AVOIDED != 0,
             }),
-            Some(_) | None => Traits::of(host).tells_people.then(Self::default),
+            Some(_) | None => HostFlags::from_host(host).reports_users.then(Self::default),
         }
     }
 
@@ -109,39 +112,39 @@ impl Presence {
     }
 
     /// Adds the value to this host's facts if any user is present.
-    pub fn tell(self, facts: &mut HostFacts, who: &[String]) {
+    pub fn add_to(self, facts: &mut HostFacts, user_names: &[String]) {
         let users = u8::try_from(self.users).unwrap_or(u8::MAX).min(AVOIDED - 1);
-        let sits = if self.console { CONSOLE | if self.is_avoided { AVOIDED } else { 0 } } else { 0 };
-        if users | sits > 0 {
-            facts.more_quick.put(NUMBER, &[users | sits]);
+        let console_flags = if self.console { CONSOLE | if self.is_avoided { AVOIDED } else { 0 } } else { 0 };
+        if users | console_flags > 0 {
+            facts.report_facts.put(NUMBER, &[users | console_flags]);
         }
         let mut text = String::new();
-        for name in who.iter().filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic())).take(NAMES_MAX) {
+        for name in user_names.iter().filter(|name| name.bytes().all(|byte| byte.is_ascii_graphic())).take(NAMES_MAX) {
             if text.len() + 1 + name.len() <= NAMES_BYTES_MAX {
                 text += if text.is_empty() { "" } else { " " };
                 text += name;
             }
         }
         if !text.is_empty() {
-            facts.more_slow.put(NAMES, text.as_bytes());
+            facts.metadata_facts.put(NAMES_NUMBER, text.as_bytes());
         }
     }
 
-    /// Applies the privacy settings: `shares` publishes user presence, and `names` also publishes the names.
-    pub fn as_wished(facts: &mut HostFacts, shares: bool, names: bool, policy: ConsolePolicy) {
-        let byte = facts.more_quick.get(NUMBER).and_then(|bytes| bytes.first()).copied().unwrap_or(0);
+    /// Applies the privacy settings: `share_presence` publishes user presence, and `share_names` also the names.
+    pub fn apply_settings(facts: &mut HostFacts, share_presence: bool, share_names: bool, policy: ConsolePolicy) {
+        let byte = facts.report_facts.get(NUMBER).and_then(|bytes| bytes.first()).copied().unwrap_or(0);
         if policy == ConsolePolicy::Exclude && byte & CONSOLE != 0 {
-            facts.not_offered = true;
+            facts.refuses_work = true;
         }
         if policy != ConsolePolicy::Avoid && byte & AVOIDED != 0 {
-            facts.more_quick.put(NUMBER, &[byte & !AVOIDED]);
+            facts.report_facts.put(NUMBER, &[byte & !AVOIDED]);
         }
-        if !shares {
-            facts.more_quick.remove(NUMBER);
-            Traits::hide_people(facts);
+        if !share_presence {
+            facts.report_facts.remove(NUMBER);
+            HostFlags::hide_users(facts);
         }
-        if !(shares && names) {
-            facts.more_slow.remove(NAMES);
+        if !(share_presence && share_names) {
+            facts.metadata_facts.remove(NAMES_NUMBER);
         }
     }
 }
@@ -150,28 +153,32 @@ impl Presence {
 mod tests {
     use super::*;
 
-    fn told(shares: bool, names: bool, policy: ConsolePolicy) -> HostFacts {
+    fn published_facts(share_presence: bool, share_names: bool, policy: ConsolePolicy) -> HostFacts {
         let mut facts = HostFacts::default();
         Presence { users: 2, console: true, is_avoided: true }
-            .tell(&mut facts, &["ada".to_owned(), "b\u{1b}b".to_owned()]);
-        Traits { tells_people: true, ..Traits::default() }.tell(&mut facts);
-        Presence::as_wished(&mut facts, shares, names, policy);
+            .add_to(&mut facts, &["ada".to_owned(), "b\u{1b}b".to_owned()]);
+        HostFlags { reports_users: true, ..HostFlags::default() }.add_to(&mut facts);
+        Presence::apply_settings(&mut facts, share_presence, share_names, policy);
         facts
     }
 
     #[test]
-    fn a_host_tells_of_people_what_its_settings_want() {
-        let facts = told(true, false, ConsolePolicy::Avoid);
+    fn presence_respects_privacy_and_console_settings() {
+        let facts = published_facts(true, false, ConsolePolicy::Avoid);
         assert_eq!(
-            (facts.more_quick.get(NUMBER), facts.more_slow.get(NAMES)),
+            (facts.report_facts.get(NUMBER), facts.metadata_facts.get(NAMES_NUMBER)),
             (Some(&[CONSOLE | AVOIDED | 2][..]), None)
         );
-        assert!(!facts.not_offered);
-        let facts = told(true, true, ConsolePolicy::Ignore);
-        assert_eq!(facts.more_quick.get(NUMBER), Some(&[CONSOLE | 2][..]));
-        assert_eq!(facts.more_slow.get(NAMES), Some(&b"ada"[..]), "a name that a terminal would obey is no name");
-        let facts = told(false, true, ConsolePolicy::Exclude);
-        assert!(facts.not_offered, "though nobody is told why");
-        assert_eq!((facts.more_quick.iter().len(), facts.more_slow.iter().len()), (0, 0));
+        assert!(!facts.refuses_work);
+        let facts = published_facts(true, true, ConsolePolicy::Ignore);
+        assert_eq!(facts.report_facts.get(NUMBER), Some(&[CONSOLE | 2][..]));
+        assert_eq!(
+            facts.metadata_facts.get(NAMES_NUMBER),
+            Some(&b"ada"[..]),
+            "names with control characters are dropped"
+        );
+        let facts = published_facts(false, true, ConsolePolicy::Exclude);
+        assert!(facts.refuses_work, "excluded even though presence is not shared");
+        assert_eq!((facts.report_facts.iter().len(), facts.metadata_facts.iter().len()), (0, 0));
     }
 }

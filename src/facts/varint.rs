@@ -1,8 +1,8 @@
 //! Variable-length integers. Zero takes no bytes.
 
 /// Writes the bytes, most significant first.
-pub(super) fn write<R>(number: u32, take: impl FnOnce(&[u8]) -> R) -> R {
-    take(&number.to_be_bytes()[number.leading_zeros() as usize / 8..])
+pub(super) fn write<R>(number: u32, consume: impl FnOnce(&[u8]) -> R) -> R {
+    consume(&number.to_be_bytes()[number.leading_zeros() as usize / 8..])
 }
 
 /// Returns `None` if the encoding is longer than necessary.
@@ -23,24 +23,24 @@ pub(super) mod amount {
     const STEPS: [u64; 4] = [1 << 20, 1_246_974, 1_482_910, 1_763_488];
 
     /// The code of the largest size, 4 EiB, which exceeds any disk.
-    const MOST: u8 = 4 * 42;
+    const CODE_MAX: u8 = 4 * 42;
 
     pub fn write(bytes: Option<u64>) -> u8 {
-        bytes.map_or(UNKNOWN, |bytes| (0..=MOST).rev().find(|step| value(*step) <= bytes).unwrap_or(0))
+        bytes.map_or(UNKNOWN, |bytes| (0..=CODE_MAX).rev().find(|code| value(*code) <= bytes).unwrap_or(0))
     }
 
-    pub fn read(step: u8) -> Option<u64> {
-        (step != UNKNOWN).then(|| value(step.min(MOST)))
+    pub fn read(code: u8) -> Option<u64> {
+        (code != UNKNOWN).then(|| value(code.min(CODE_MAX)))
     }
 
-    fn value(step: u8) -> u64 {
-        let Some(step) = step.checked_sub(1) else { return 0 };
-        STEPS[usize::from(step % 4)] << (step / 4)
+    fn value(code: u8) -> u64 {
+        let Some(code) = code.checked_sub(1) else { return 0 };
+        STEPS[usize::from(code % 4)] << (code / 4)
     }
 
-    /// Whether the size differs enough from `told` to be published again.
-    pub fn is_news(told: u8, now: u8) -> bool {
-        (told == UNKNOWN) != (now == UNKNOWN) || told.abs_diff(now) >= 4
+    /// Whether the size differs enough from `published` to be published again.
+    pub fn is_significant_change(published: u8, current: u8) -> bool {
+        (published == UNKNOWN) != (current == UNKNOWN) || published.abs_diff(current) >= 4
     }
 }
 
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_takes_no_byte_more_than_it_needs() {
+    fn varint_uses_minimal_length() {
         for (number, bytes) in
             [(0, &[][..]), (1, &[1]), (255, &[255]), (256, &[1, 0]), (u32::MAX, &[255, 255, 255, 255])]
         {
@@ -60,12 +60,12 @@ mod tests {
     }
 
     #[test]
-    fn an_amount_is_rounded_down_by_no_more_than_a_sixth() {
+    fn size_rounds_down_by_at_most_one_sixth() {
         assert_eq!(amount::read(amount::write(None)), None);
         assert_eq!(amount::read(amount::write(Some(1_000_000))), Some(0));
         for bytes in (20..62).flat_map(|shift| [1 << shift, (1 << shift) + 12_345, (3 << shift) / 2]) {
-            let told = amount::read(amount::write(Some(bytes))).unwrap();
-            assert!(told <= bytes && told as f64 >= bytes as f64 * 0.84, "{bytes}: {told}");
+            let decoded = amount::read(amount::write(Some(bytes))).unwrap();
+            assert!(decoded <= bytes && decoded as f64 >= bytes as f64 * 0.84, "{bytes}: {decoded}");
         }
         assert!(amount::read(amount::write(Some(u64::MAX))) >= Some(1 << 61));
     }

@@ -8,14 +8,14 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
-use crate::facts::{Gpu, GpuVendor, GpuWish, Gpus};
+use crate::facts::{Gpu, GpuRequest, GpuVendor, Gpus};
 use crate::model::HostView;
 
 /// Prints the UUIDs of the devices in `$keys`, and fails unless it finds `$count` of them.
 ///
 /// A key is `cN` for card N, `cNiM` for its M-th MIG instance, or a position in the list of all devices. The script is
 /// one line without `'` or `!`, so that every login shell passes it on unchanged.
-const FIND_UUIDS: &str = concat!(
+const FIND_UUIDS_SCRIPT: &str = concat!(
     r#"nvidia-smi -L | { n=0 last= ids=; "#,
     r#"take() { case ",$keys," in (*",$n,"*|*",$2,"*) ids=$ids,$1 count=$((count - 1));; esac; n=$((n + 1)); }; "#,
     r#"while IFS= read -r line; do id=${line##*UUID: }; id=${id%?}; case $line in "#,
@@ -30,25 +30,25 @@ const UUIDS_NOT_FOUND: &str = "cannot find the reserved GPUs in the output of nv
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Devices {
     /// Their indices among that vendor's GPUs.
-    numbers: Vec<usize>,
+    indices: Vec<usize>,
     vendor: GpuVendor,
     model: String,
-    /// Their keys for [`FIND_UUIDS`], if they are selected by UUID.
+    /// Their keys for [`FIND_UUIDS_SCRIPT`], if they are selected by UUID.
     uuid_keys: Option<Vec<String>>,
 }
 
 impl Devices {
     /// The GPUs of `host` in the slot mask `granted`, or `None` if there are none.
     pub fn new(host: &HostView, granted: u32, by_uuid: bool) -> Option<Self> {
-        Self::among(&Gpus::slots(host)?.list, granted, by_uuid)
+        Self::from_slots(&Gpus::all_slots(host)?.list, granted, by_uuid)
     }
 
-    fn among(slots: &[Gpu], granted: u32, by_uuid: bool) -> Option<Self> {
+    fn from_slots(slots: &[Gpu], granted: u32, by_uuid: bool) -> Option<Self> {
         let is_granted = |gpu: &&Gpu| granted & (1 << gpu.slot) != 0;
         let first = slots.iter().find(is_granted)?;
-        let of_vendor = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
+        let same_vendor = || slots.iter().filter(|gpu| gpu.vendor == first.vendor);
         // CUDA has no numbers for MIG instances, and may skip cards that it cannot use.
-        let is_irregular = of_vendor().any(|gpu| gpu.mig || gpu.unusable.is_some() || gpu.free.is_none());
+        let needs_uuids = same_vendor().any(|gpu| gpu.mig || gpu.unusable.is_some() || gpu.free.is_none());
         let key = |gpu: &Gpu| match gpu.driver_index {
             Some(card) if gpu.mig => {
                 let instance = slots[..gpu.slot].iter().filter(|other| other.driver_index == Some(card)).count();
@@ -57,71 +57,72 @@ impl Devices {
             Some(card) => format!("c{card}"),
             None => gpu.index.to_string(),
         };
-        let by_uuid = first.vendor == GpuVendor::Nvidia && (by_uuid || is_irregular);
+        let by_uuid = first.vendor == GpuVendor::Nvidia && (by_uuid || needs_uuids);
         Some(Self {
-            numbers: of_vendor().filter(is_granted).map(|gpu| gpu.index).collect(),
+            indices: same_vendor().filter(is_granted).map(|gpu| gpu.index).collect(),
             vendor: first.vendor,
             model: first.model.clone(),
-            uuid_keys: by_uuid.then(|| of_vendor().filter(is_granted).map(key).collect()),
+            uuid_keys: by_uuid.then(|| same_vendor().filter(is_granted).map(key).collect()),
         })
     }
 
-    /// The first GPUs of `host` that satisfy `wish`, without reserving them.
-    pub fn free_at(host: &HostView, wish: &GpuWish) -> Option<Self> {
-        let free = wish.places(host);
+    /// The first GPUs of `host` that satisfy `request`, without reserving them.
+    pub fn first_free(host: &HostView, request: &GpuRequest) -> Option<Self> {
+        let free = request.slot_mask(host);
         let bits = (0..u32::BITS).map(|slot| free & (1 << slot)).filter(|bit| *bit != 0);
-        Self::new(host, bits.take(wish.count).sum(), false)
+        Self::new(host, bits.take(request.count).sum(), false)
     }
 
-    fn list(&self) -> String {
-        let numbers: Vec<String> = self.numbers.iter().map(usize::to_string).collect();
-        numbers.join(",")
+    fn index_list(&self) -> String {
+        let indices: Vec<String> = self.indices.iter().map(usize::to_string).collect();
+        indices.join(",")
     }
 
     fn uuid_script(&self) -> Option<String> {
-        self.uuid_keys.as_ref().map(|keys| format!("keys={} count={}; {FIND_UUIDS}", keys.join(","), keys.len()))
+        self.uuid_keys.as_ref().map(|keys| format!("keys={} count={}; {FIND_UUIDS_SCRIPT}", keys.join(","), keys.len()))
     }
 
-    fn variables_by_number(&self) -> Vec<(&'static str, String)> {
+    fn variables_by_index(&self) -> Vec<(&'static str, String)> {
         let mut variables = match self.vendor {
             GpuVendor::Nvidia => {
-                vec![("CUDA_DEVICE_ORDER", "PCI_BUS_ID".to_owned()), ("CUDA_VISIBLE_DEVICES", self.list())]
+                vec![("CUDA_DEVICE_ORDER", "PCI_BUS_ID".to_owned()), ("CUDA_VISIBLE_DEVICES", self.index_list())]
             }
             // HIP would apply CUDA_VISIBLE_DEVICES on top of this, so that one is not set.
-            GpuVendor::Amd => vec![("ROCR_VISIBLE_DEVICES", self.list())],
-            GpuVendor::Intel => vec![("ZE_AFFINITY_MASK", self.list())],
+            GpuVendor::Amd => vec![("ROCR_VISIBLE_DEVICES", self.index_list())],
+            GpuVendor::Intel => vec![("ZE_AFFINITY_MASK", self.index_list())],
         };
-        variables.push(("PEERMON_GPUS", self.list()));
+        variables.push(("PEERMON_GPUS", self.index_list()));
         variables
     }
 
     /// The environment variables for the job. Call this on the GPUs' own host: it may run `nvidia-smi`.
     pub fn environment(&self) -> io::Result<Vec<(&'static str, String)>> {
-        let Some(script) = self.uuid_script() else { return Ok(self.variables_by_number()) };
+        let Some(script) = self.uuid_script() else { return Ok(self.variables_by_index()) };
         let output = Command::new("/bin/sh").args(["-c", &script]).output()?;
         if !output.status.success() {
             return Err(io::Error::other(UUIDS_NOT_FOUND));
         }
         let uuids = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        Ok(vec![("CUDA_VISIBLE_DEVICES", uuids), ("PEERMON_GPUS", self.list())])
+        Ok(vec![("CUDA_VISIBLE_DEVICES", uuids), ("PEERMON_GPUS", self.index_list())])
     }
 
-    /// A remote command, valid in any login shell, that runs `typed` on these GPUs, or a login shell if it is empty.
-    pub fn command(&self, typed: &[OsString]) -> String {
-        let typed: Vec<u8> = typed.iter().map(|word| word.as_bytes()).collect::<Vec<_>>().join(&b' ');
-        let escaped = escaped(&typed);
+    /// A remote command, valid in any login shell, that runs `user_command` on these GPUs, or a login shell if it is empty.
+    pub fn remote_command(&self, user_command: &[OsString]) -> String {
+        let user_command: Vec<u8> = user_command.iter().map(|arg| arg.as_bytes()).collect::<Vec<_>>().join(&b' ');
+        let escaped = escape_for_printf(&user_command);
         if let Some(script) = self.uuid_script() {
             let find = format!(r#"uuids=$({script}) || {{ echo "peermon: {UUIDS_NOT_FOUND}" >&2; exit 125; }}"#);
             let export = r#"export CUDA_VISIBLE_DEVICES="$uuids" PEERMON_GPUS="$0""#;
-            let run = if typed.is_empty() { r#"exec "$SHELL" -l"# } else { r#"exec "$SHELL" -c "$(printf %b "$1")""# };
-            return format!("exec /bin/sh -c '{find}; {export}; {run}' {} '{escaped}'", self.list());
+            let run =
+                if user_command.is_empty() { r#"exec "$SHELL" -l"# } else { r#"exec "$SHELL" -c "$(printf %b "$1")""# };
+            return format!("exec /bin/sh -c '{find}; {export}; {run}' {} '{escaped}'", self.index_list());
         }
         let variables: Vec<String> =
-            self.variables_by_number().iter().map(|(name, value)| format!("{name}={value}")).collect();
+            self.variables_by_index().iter().map(|(name, value)| format!("{name}={value}")).collect();
         let env = format!("exec env {}", variables.join(" "));
-        if typed.is_empty() {
+        if user_command.is_empty() {
             format!(r#"{env} "$SHELL" -l"#)
-        } else if escaped.as_bytes() == typed {
+        } else if escaped.as_bytes() == user_command {
             format!(r#"{env} "$SHELL" -c '{escaped}'"#)
         } else {
             format!(r#"{env} /bin/sh -c 'exec "$SHELL" -c "$(printf %b "$0")"' '{escaped}'"#)
@@ -130,7 +131,7 @@ impl Devices {
 }
 
 /// Escapes, for `printf %b`, every byte that some shell interprets between single quotes.
-pub(crate) fn escaped(text: &[u8]) -> String {
+pub(crate) fn escape_for_printf(text: &[u8]) -> String {
     let mut escaped = String::new();
     for byte in text {
         match byte {
@@ -143,8 +144,8 @@ pub(crate) fn escaped(text: &[u8]) -> String {
 
 impl fmt::Display for Devices {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let plural = if self.numbers.len() == 1 { "" } else { "s" };
-        write!(f, "GPU{plural} {} ({})", self.list(), self.model)
+        let plural = if self.indices.len() == 1 { "" } else { "s" };
+        write!(f, "GPU{plural} {} ({})", self.index_list(), self.model)
     }
 }
 
@@ -158,7 +159,7 @@ mod tests {
     /// Slots 0 and 3 of a host that reports no driver indices, like an older version.
     fn devices(vendor: GpuVendor, by_uuid: bool) -> Devices {
         let slots = [0, 1, 2, 3].map(|slot| Gpu { vendor, ..gpu(slot) });
-        Devices::among(&slots, 0b1001, by_uuid).unwrap()
+        Devices::from_slots(&slots, 0b1001, by_uuid).unwrap()
     }
 
     fn gpu(slot: usize) -> Gpu {
@@ -166,48 +167,48 @@ mod tests {
     }
 
     #[track_caller]
-    fn run(devices: &Devices, typed: &[&str]) -> String {
-        let output = output(devices, typed);
+    fn run(devices: &Devices, user_command: &[&str]) -> String {
+        let output = run_in_shell(devices, user_command);
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
     /// Runs the command with /bin/sh as the login shell.
-    fn output(devices: &Devices, typed: &[&str]) -> Output {
-        let typed: Vec<OsString> = typed.iter().map(OsString::from).collect();
-        let folder = tempfile::tempdir().unwrap();
-        let smi = "GPU 0: A100 (UUID: GPU-a)\n  MIG 1g.5gb Device 0: (UUID: MIG-b)\n  MIG 1g.5gb Device 1: (UUID: MIG-c)\n\
+    fn run_in_shell(devices: &Devices, user_command: &[&str]) -> Output {
+        let user_command: Vec<OsString> = user_command.iter().map(OsString::from).collect();
+        let dir = tempfile::tempdir().unwrap();
+        let smi_output = "GPU 0: A100 (UUID: GPU-a)\n  MIG 1g.5gb Device 0: (UUID: MIG-b)\n  MIG 1g.5gb Device 1: (UUID: MIG-c)\n\
                    GPU 1: A100 (UUID: GPU-d)\nUnable to determine the device handle\nGPU 3: A100 (UUID: GPU-e)";
-        let script = format!("#!/bin/sh\ncat <<'END'\n{smi}\nEND\n");
-        crate::os::fs::atomic_file::create(&folder.path().join("nvidia-smi"), &script, None).unwrap();
-        let path = folder.path().join("nvidia-smi");
+        let script = format!("#!/bin/sh\ncat <<'END'\n{smi_output}\nEND\n");
+        crate::os::fs::atomic_file::create(&dir.path().join("nvidia-smi"), &script, None).unwrap();
+        let path = dir.path().join("nvidia-smi");
         std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
         Command::new("sh")
-            .args(["-c", &devices.command(&typed)])
+            .args(["-c", &devices.remote_command(&user_command)])
             .env("SHELL", "/bin/sh")
-            .env("PATH", format!("{}:/usr/bin:/bin", folder.path().display()))
+            .env("PATH", format!("{}:/usr/bin:/bin", dir.path().display()))
             .output()
             .unwrap()
     }
 
     #[test]
-    fn command_keeps_arguments_and_gets_gpus() {
+    fn remote_command_keeps_arguments_and_sets_gpus() {
         let nvidia = devices(GpuVendor::Nvidia, false);
         assert_eq!(nvidia.to_string(), "GPUs 0,3 (A100)");
         assert_eq!(
-            nvidia.command(&["python".into(), "train.py".into()]),
+            nvidia.remote_command(&["python".into(), "train.py".into()]),
             r#"exec env CUDA_DEVICE_ORDER=PCI_BUS_ID CUDA_VISIBLE_DEVICES=0,3 PEERMON_GPUS=0,3 "$SHELL" -c 'python train.py'"#
         );
         assert_eq!(run(&nvidia, &["echo", "$CUDA_VISIBLE_DEVICES", "$PEERMON_GPUS"]), "0,3 0,3\n");
-        let odd = "printf '%s|' 'a!b' \"it's\" 'back\\slash' 'two\nlines' é";
-        assert_eq!(run(&nvidia, &[odd]), "a!b|it's|back\\slash|two\nlines|é|");
+        let special_characters = "printf '%s|' 'a!b' \"it's\" 'back\\slash' 'two\nlines' é";
+        assert_eq!(run(&nvidia, &[special_characters]), "a!b|it's|back\\slash|two\nlines|é|");
         assert_eq!(run(&devices(GpuVendor::Amd, false), &["echo $ROCR_VISIBLE_DEVICES$CUDA_VISIBLE_DEVICES"]), "0,3\n");
     }
 
     #[test]
-    fn instances_are_named_by_their_uuids() {
-        let parts = devices(GpuVendor::Nvidia, true);
-        assert_eq!(run(&parts, &["echo $CUDA_VISIBLE_DEVICES $PEERMON_GPUS 'it!'"]), "MIG-b,GPU-e 0,3 it!\n");
+    fn mig_instances_are_selected_by_uuid() {
+        let by_uuid = devices(GpuVendor::Nvidia, true);
+        assert_eq!(run(&by_uuid, &["echo $CUDA_VISIBLE_DEVICES $PEERMON_GPUS 'it!'"]), "MIG-b,GPU-e 0,3 it!\n");
     }
 
     #[test]
@@ -218,9 +219,9 @@ mod tests {
             ..gpu(slot)
         });
         slots[3].unusable = Some(GpuUnusable::Failed);
-        let devices = |granted| Devices::among(&slots, granted, false).unwrap();
+        let devices = |granted| Devices::from_slots(&slots, granted, false).unwrap();
         assert_eq!(run(&devices(0b10010), &["echo $CUDA_VISIBLE_DEVICES"]), "MIG-c,GPU-e\n");
-        let missing = output(&devices(0b01100), &["echo started"]);
+        let missing = run_in_shell(&devices(0b01100), &["echo started"]);
         assert_eq!((missing.status.code(), missing.stdout.len()), (Some(125), 0));
     }
 }

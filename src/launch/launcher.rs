@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::ssh::candidates::{ProbeResults, keep_trusted_names, probes, report_retry, to_try};
+use super::ssh::candidates::{ProbeResults, is_probing_enabled, keep_trusted_names, report_retry, select_candidates};
 use super::ssh::command::{Login, SshCommand};
 use super::ssh::handover::Handover;
 use super::ssh::last_host;
@@ -12,7 +12,7 @@ use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{Question, TableAnswer, place};
+use crate::cli::host_query::{HostQuery, TableReply, report_placements};
 use crate::cli::render::{self, table};
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
@@ -25,7 +25,7 @@ use crate::scheduler::placement::Ranking;
 use crate::scheduler::reservation::waiter::QUEUES_MAX;
 
 /// While waiting for other hosts, one whose sshd did not answer is left alone for this long.
-const UNREACHABLE_PAUSE: Duration = Duration::from_secs(60);
+const UNREACHABLE_BACKOFF: Duration = Duration::from_secs(60);
 
 /// How the host is chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,12 +49,12 @@ pub(crate) struct Connection {
 /// Finds hosts for one command.
 #[derive(Debug)]
 pub(crate) struct Launcher<'a> {
-    pub question: Question,
+    pub query: HostQuery,
     pub login: Login,
     pub selection: Selection,
     /// The number of hosts to try.
-    pub tries: Option<Count>,
-    pub probes: bool,
+    pub max_candidates: Option<Count>,
+    pub should_probe: bool,
     pub counts_as_pending: bool,
     pub verbose: bool,
     /// Hosts that failed, with the reason and the time of the next attempt, if any.
@@ -63,13 +63,13 @@ pub(crate) struct Launcher<'a> {
 }
 
 impl<'a> Launcher<'a> {
-    pub fn new(question: Question, login: Login, console: &'a Console) -> Self {
+    pub fn new(query: HostQuery, login: Login, console: &'a Console) -> Self {
         Self {
-            probes: probes(&question.settings),
-            question,
+            should_probe: is_probing_enabled(&query.settings),
+            query,
             login,
             selection: Selection::Best,
-            tries: None,
+            max_candidates: None,
             counts_as_pending: true,
             verbose: false,
             excluded: BTreeMap::new(),
@@ -89,85 +89,86 @@ impl<'a> Launcher<'a> {
         mut narrow: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
     ) -> Result<Connection, Failure> {
         // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
-        let question = self.question.clone().even_busy();
+        let query = self.query.clone().including_busy_gpus();
         loop {
-            let TableAnswer { mut client, table, .. } = reserver.begin_round(&question, self.console)?;
-            let mut ranking = self.rank(&question, &table, reserver.is_first_round());
+            let TableReply { mut client, table, .. } = reserver.begin_round(&query, self.console)?;
+            let mut ranking = self.rank(&query, &table, reserver.is_first_round());
             let hosts = narrow(&mut ranking).and_then(|()| self.candidates(&table, &ranking, Some(reserver)));
-            let found = hosts.and_then(|hosts| {
+            let result = hosts.and_then(|hosts| {
                 if reserver.needs_grant() {
-                    self.first_granted(&hosts, reserver, &mut client, &table)
+                    self.connect_first_granted(&hosts, reserver, &mut client, &table)
                 } else {
-                    self.first_reachable(&hosts)
+                    self.connect_first_reachable(&hosts)
                 }
             });
-            match found {
+            match result {
                 Ok(connection) => {
                     reserver.cancel(&mut client, |host| host != connection.host.id);
                     if self.counts_as_pending {
-                        place(&mut client, [(&connection.host, 1)]);
+                        report_placements(&mut client, [(&connection.host, 1)]);
                     }
                     return Ok(connection);
                 }
-                Err(why) if why.what == demo::NO_SSH => {
+                Err(failure) if failure.message == demo::NO_SSH_MESSAGE => {
                     reserver.cancel(&mut client, |_| true);
-                    return Err(why);
+                    return Err(failure);
                 }
-                Err(why) => reserver.end_round(&question, &mut client, &ranking, why, self.console)?,
+                Err(failure) => reserver.end_round(&query, &mut client, &ranking, failure, self.console)?,
             }
         }
     }
 
     /// Returns `count` hosts. It holds no grant while it waits, so competing requests cannot deadlock.
     pub fn connect_all(&mut self, reserver: &mut Reserver, count: usize) -> Result<Vec<Connection>, Failure> {
-        let question = self.question.clone().even_busy();
+        let query = self.query.clone().including_busy_gpus();
         loop {
-            let TableAnswer { mut client, table, .. } = reserver.begin_round(&question, self.console)?;
-            let mut ranking = self.rank(&question, &table, reserver.is_first_round());
-            let found = question.has_all(&ranking, &table, count);
-            match found.and_then(|()| self.all_reachable(&mut ranking, count, reserver, &mut client, &table)) {
+            let TableReply { mut client, table, .. } = reserver.begin_round(&query, self.console)?;
+            let mut ranking = self.rank(&query, &table, reserver.is_first_round());
+            let result = query.check_all_hosts(&ranking, &table, count);
+            match result.and_then(|()| self.connect_to_count(&mut ranking, count, reserver, &mut client, &table)) {
                 Ok(connections) => {
-                    place(&mut client, connections.iter().map(|connection| (&connection.host, 1)));
+                    report_placements(&mut client, connections.iter().map(|connection| (&connection.host, 1)));
                     return Ok(connections);
                 }
-                Err(why) => reserver.end_round(&question, &mut client, &ranking, why, self.console)?,
+                Err(failure) => reserver.end_round(&query, &mut client, &ranking, failure, self.console)?,
             }
         }
     }
 
     /// Returns the best host without contacting it.
     pub fn preview(&self) -> Result<Connection, Failure> {
-        let table = self.question.ask(self.console)?.table;
-        let host = self.candidates(&table, &self.rank(&self.question, &table, true), None)?[0];
-        let route = if self.probes { Route::of(&self.login, host) } else { Route::unprobed(&self.login, host) };
-        if self.probes && self.verbose {
-            let why = route.connects.as_ref().err().map_or("--print does not connect", String::as_str);
-            self.console.say(format_args!("no probe: {why}"));
+        let table = self.query.fetch_and_warn(self.console)?.table;
+        let host = self.candidates(&table, &self.rank(&self.query, &table, true), None)?[0];
+        let route =
+            if self.should_probe { Route::resolve(&self.login, host) } else { Route::unprobed(&self.login, host) };
+        if self.should_probe && self.verbose {
+            let reason = route.probe_addresses.as_ref().err().map_or("--print does not connect", String::as_str);
+            self.console.info(format_args!("no probe: {reason}"));
         }
-        Ok(self.connection(host, route))
+        Ok(self.build_connection(host, route))
     }
 
     /// Returns a grant that no job took over. If the daemon is down, the grant expires instead.
     pub fn abandon(&self, reserver: &mut Reserver) {
-        if let Ok(mut client) = Client::connect(&self.question.daemon, &self.question.settings.environment) {
+        if let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment) {
             reserver.cancel(&mut client, |_| true);
         }
     }
 
-    /// Stops choosing `host`. If no other host is eligible, [`Launcher::connect`] fails with `why`.
-    pub fn exclude(&mut self, host: NodeId, why: Failure) {
-        self.console.warn(format_args!("{}; looking for another host", why.what));
-        self.excluded.insert(host, (why, None));
+    /// Stops choosing `host`. If no other host is eligible, [`Launcher::connect`] fails with `failure`.
+    pub fn exclude(&mut self, host: NodeId, failure: Failure) {
+        self.console.warn(format_args!("{}; looking for another host", failure.message));
+        self.excluded.insert(host, (failure, None));
     }
 
-    fn rank<'t>(&self, question: &Question, table: &'t HostTable, explains: bool) -> Ranking<'t> {
-        let mut ranking = question.rank(table);
-        keep_trusted_names(question, &mut ranking, explains.then_some(self.console));
+    fn rank<'t>(&self, query: &HostQuery, table: &'t HostTable, should_explain: bool) -> Ranking<'t> {
+        let mut ranking = query.rank(table);
+        keep_trusted_names(query, &mut ranking, should_explain.then_some(self.console));
         if self.selection == Selection::Sticky {
-            ranking.stick(&privileges::own_uid().to_string());
+            ranking.prefer_usual_host(&privileges::current_uid().to_string());
         }
-        if explains {
-            self.console.explain(&question.explanation(&ranking, self.login.naming));
+        if should_explain {
+            self.console.print_stderr(&query.explanation(&ranking, self.login.naming));
         }
         ranking
     }
@@ -180,39 +181,39 @@ impl<'a> Launcher<'a> {
         reserver: Option<&Reserver>,
     ) -> Result<Vec<&'t HostView>, Failure> {
         let (mut hosts, limit) = match &self.selection {
-            Selection::Named(name) => (vec![last_host::if_up(name.as_str(), "the selected host", table)?], 1),
-            Selection::Last => (vec![last_host::find(&self.question.settings.environment, table)?], 1),
+            Selection::Named(name) => (vec![last_host::find_if_up(name.as_str(), "the selected host", table)?], 1),
+            Selection::Last => (vec![last_host::find(&self.query.settings.environment, table)?], 1),
             Selection::Best | Selection::Sticky => {
-                (ranking.best(usize::MAX), to_try(&self.question, table, ranking, self.tries)?.len())
+                (ranking.best(usize::MAX), select_candidates(&self.query, table, ranking, self.max_candidates)?.len())
             }
         };
-        let first_failure = hosts.iter().find_map(|host| self.failure(host));
-        hosts.retain(|host| self.failure(host).is_none());
-        if let Some(why) = first_failure.filter(|_| hosts.is_empty()) {
-            return Err(why.clone());
+        let first_failure = hosts.iter().find_map(|host| self.exclusion_reason(host));
+        hosts.retain(|host| self.exclusion_reason(host).is_none());
+        if let Some(failure) = first_failure.filter(|_| hosts.is_empty()) {
+            return Err(failure.clone());
         }
         match reserver.filter(|reserver| reserver.needs_grant()) {
             Some(reserver) => {
-                hosts = reserver.order(hosts);
-                hosts.truncate(if self.tries.is_some() { limit } else { limit.max(QUEUES_MAX) });
+                hosts = reserver.order_candidates(hosts);
+                hosts.truncate(if self.max_candidates.is_some() { limit } else { limit.max(QUEUES_MAX) });
             }
             None => hosts.truncate(limit),
         }
         if self.verbose && reserver.is_none_or(Reserver::is_first_round) {
             let fields = table::columns(&[], self.login.naming, &table.hosts);
-            self.console.explain(&table::hosts(&hosts, &fields, render::Style::Plain));
+            self.console.print_stderr(&table::hosts(&hosts, &fields, render::Style::Plain));
         }
         Ok(hosts)
     }
 
     /// Why `host` is excluded at present.
-    fn failure(&self, host: &HostView) -> Option<&Failure> {
-        let (why, retry) = self.excluded.get(&host.id)?;
-        retry.is_none_or(|at| clock::now() < at).then_some(why)
+    fn exclusion_reason(&self, host: &HostView) -> Option<&Failure> {
+        let (failure, retry_at) = self.excluded.get(&host.id)?;
+        retry_at.is_none_or(|time| clock::now() < time).then_some(failure)
     }
 
     /// Probes only once enough hosts have agreed, because sshd penalises connections that are not used.
-    fn all_reachable(
+    fn connect_to_count(
         &mut self,
         ranking: &mut Ranking<'_>,
         count: usize,
@@ -222,25 +223,25 @@ impl<'a> Launcher<'a> {
     ) -> Result<Vec<Connection>, Failure> {
         let mut probed = BTreeMap::new();
         loop {
-            let failure = ranking.eligible.iter().find_map(|ranked| self.failure(ranked.host));
-            ranking.eligible.retain(|ranked| self.failure(ranked.host).is_none());
-            if let Some(why) = failure.filter(|_| ranking.eligible.len() < count) {
-                return Err(why.clone());
+            let first_failure = ranking.eligible.iter().find_map(|ranked| self.exclusion_reason(ranked.host));
+            ranking.eligible.retain(|ranked| self.exclusion_reason(ranked.host).is_none());
+            if let Some(failure) = first_failure.filter(|_| ranking.eligible.len() < count) {
+                return Err(failure.clone());
             }
             let (mut hosts, mut grants) = (ranking.best(usize::MAX), BTreeMap::new());
             if reserver.needs_grant() {
-                let taken = reserver.take_all(client, ranking, |taken| taken.len() == count, self.console);
-                grants.extend(taken.ok_or_else(|| reserver.refusal(table))?);
+                let reserved = reserver.reserve_all(client, ranking, |reserved| reserved.len() == count, self.console);
+                grants.extend(reserved.ok_or_else(|| reserver.refusal_error(table))?);
                 hosts.retain(|host| grants.contains_key(&host.id));
             }
             let mut connections = Vec::new();
             for host in hosts.into_iter().take(count) {
-                match probed.remove(&host.id).map_or_else(|| self.first_reachable(&[host]), Ok) {
+                match probed.remove(&host.id).map_or_else(|| self.connect_first_reachable(&[host]), Ok) {
                     Ok(connection) => connections.push(Connection { grant: grants.remove(&host.id), ..connection }),
-                    Err(why) if why.what == demo::NO_SSH => return Err(why),
-                    Err(why) => {
-                        reserver.cancel(client, |asked| asked == host.id);
-                        self.excluded.insert(host.id, (why, Some(clock::now().after(UNREACHABLE_PAUSE))));
+                    Err(failure) if failure.message == demo::NO_SSH_MESSAGE => return Err(failure),
+                    Err(failure) => {
+                        reserver.cancel(client, |id| id == host.id);
+                        self.excluded.insert(host.id, (failure, Some(clock::now().after(UNREACHABLE_BACKOFF))));
                     }
                 }
             }
@@ -251,84 +252,87 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    fn first_granted(
+    fn connect_first_granted(
         &mut self,
         hosts: &[&HostView],
         reserver: &mut Reserver,
         client: &mut Client,
         table: &HostTable,
     ) -> Result<Connection, Failure> {
-        let mut failure = None;
+        let mut last_failure = None;
         for host in hosts {
-            let Some(grant) = reserver.ask(client, host, self.console) else { continue };
-            match self.first_reachable(&[host]) {
+            let Some(grant) = reserver.request_grant(client, host, self.console) else { continue };
+            match self.connect_first_reachable(&[host]) {
                 Ok(connection) => return Ok(Connection { grant: Some(grant), ..connection }),
-                Err(why) if why.what == demo::NO_SSH => return Err(why),
-                Err(why) => {
-                    reserver.cancel(client, |asked| asked == host.id);
-                    self.excluded.insert(host.id, (why.clone(), Some(clock::now().after(UNREACHABLE_PAUSE))));
-                    failure = Some(why);
+                Err(failure) if failure.message == demo::NO_SSH_MESSAGE => return Err(failure),
+                Err(failure) => {
+                    reserver.cancel(client, |id| id == host.id);
+                    self.excluded.insert(host.id, (failure.clone(), Some(clock::now().after(UNREACHABLE_BACKOFF))));
+                    last_failure = Some(failure);
                 }
             }
         }
-        Err(failure.filter(|_| !reserver.has_prospect()).unwrap_or_else(|| reserver.refusal(table)))
+        Err(last_failure.filter(|_| !reserver.may_be_granted_later()).unwrap_or_else(|| reserver.refusal_error(table)))
     }
 
     /// Probes the hosts in order and hands the first successful connection to ssh.
-    fn first_reachable(&self, candidates: &[&HostView]) -> Result<Connection, Failure> {
-        if !self.probes {
-            return Ok(self.connection(candidates[0], Route::unprobed(&self.login, candidates[0])));
+    fn connect_first_reachable(&self, candidates: &[&HostView]) -> Result<Connection, Failure> {
+        if !self.should_probe {
+            return Ok(self.build_connection(candidates[0], Route::unprobed(&self.login, candidates[0])));
         }
         let (handover, console) = (Handover::prepare(), self.console);
         let mut routes: Vec<Option<Route>> = vec![None; candidates.len()];
         let target = |index: usize| {
-            let mut route = Route::of(&self.login, candidates[index]);
-            if let (Ok(_), Err(why)) = (&route.connects, &handover) {
-                route.connects = Err(why.clone());
+            let mut route = Route::resolve(&self.login, candidates[index]);
+            if let (Ok(_), Err(reason)) = (&route.probe_addresses, &handover) {
+                route.probe_addresses = Err(reason.clone());
             }
-            if let Some(why) = route.connects.as_ref().err().filter(|_| self.verbose) {
-                console.say(format_args!("no probe: {why}"));
+            if let Some(reason) = route.probe_addresses.as_ref().err().filter(|_| self.verbose) {
+                console.info(format_args!("no probe: {reason}"));
             }
             routes[index].insert(route).target()
         };
-        let is_demo = demo::is_demo(&self.question.daemon);
-        let outcome = probe::first_to_greet(candidates.len(), target, |answers| {
+        let is_demo = demo::is_demo(&self.query.daemon);
+        let outcome = probe::find_first_responsive(candidates.len(), target, |probe_results| {
             if !is_demo {
-                report_retry(candidates, answers, console);
+                report_retry(candidates, probe_results, console);
             }
         });
         let ports = routes.iter().map(|route| route.as_ref().map_or(0, |route| route.port)).collect();
-        let results = ProbeResults { candidates, ports, answers: &outcome.answers };
-        if is_demo && !outcome.answers.contains(&probe::ProbeResult::Taken) {
-            return Err(Failure::new(results.failure().exit, demo::NO_SSH, ""));
+        let results = ProbeResults { candidates, ports, results: &outcome.results };
+        if is_demo && !outcome.results.contains(&probe::ProbeResult::Chosen) {
+            return Err(Failure::new(results.failure().exit, demo::NO_SSH_MESSAGE, ""));
         }
-        let taken = results.taken(console)?;
-        let route = routes[taken].take().expect("the chosen host was probed");
+        let chosen = results.chosen_index(console)?;
+        let route = routes[chosen].take().expect("the chosen host was probed");
         // If the handover fails, ssh opens its own connection.
         let handover = outcome.connection.zip(handover.ok());
-        let options = handover.and_then(|(socket, handover)| handover.give(&socket, route.keep_alive).ok());
-        let connection = self.connection(candidates[taken], route);
-        Ok(Connection { ssh: connection.ssh.with(options.as_ref().map_or(&[], |options| &options[..])), ..connection })
+        let options = handover.and_then(|(socket, handover)| handover.send_connection(&socket, route.keep_alive).ok());
+        let connection = self.build_connection(candidates[chosen], route);
+        Ok(Connection {
+            ssh: connection.ssh.with_options(options.as_ref().map_or(&[], |options| &options[..])),
+            ..connection
+        })
     }
 
     /// Disables configured agent and X11 forwarding if only the host itself vouches for its name.
-    fn connection(&self, host: &HostView, mut route: Route) -> Connection {
-        if self.question.settings.files.ssh.names.is_none() && !route.forwarded.is_empty() {
-            self.console.say(format_args!(
+    fn build_connection(&self, host: &HostView, mut route: Route) -> Connection {
+        if self.query.settings.files.ssh.names.is_none() && !route.forwardings.is_empty() {
+            self.console.info(format_args!(
                 "disabled {} because the name {} does not resolve to that host; list trusted names in [ssh] names",
-                route.forwarded.join(" and "),
+                route.forwardings.join(" and "),
                 host.name,
             ));
             route
                 .options
-                .extend(route.forwarded.iter().flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]));
+                .extend(route.forwardings.iter().flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]));
         }
         Connection { host: host.clone(), grant: None, ssh: SshCommand::new(&self.login, &route) }
     }
 }
 
 /// Adds a hint for users who took `-p` for ssh's port option.
-pub(crate) fn explain_port(failure: Failure, client: &ClientArgs) -> Failure {
+pub(crate) fn add_port_hint(failure: Failure, client: &ClientArgs) -> Failure {
     let Some(port) = client.port.filter(|_| matches!(failure.exit, Exit::NoDaemon | Exit::Refused)) else {
         return failure;
     };

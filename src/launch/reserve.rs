@@ -5,40 +5,40 @@ use std::time::Duration;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{Question, TableAnswer};
+use crate::cli::host_query::{HostQuery, TableReply};
 use crate::client::notifications::Subscription;
 use crate::client::{Client, ClientError, HostTable};
 use crate::config::values::WaitTime;
-use crate::facts::{GpuWish, Gpus, gpu_inventory};
-use crate::model::reservation::{RequestId, Topic, lowest};
+use crate::facts::{GpuRequest, Gpus, gpu_inventory};
+use crate::model::reservation::{RequestId, Topic, lowest_bits};
 use crate::model::{Claim, ClaimAnswer, HostView, NodeId, Timestamp};
 use crate::os::{clock, entropy};
 use crate::scheduler::placement::{Ranked, Ranking};
-use crate::scheduler::reservation::waiter::{Obstacle, Patience, Verdict, Waiter};
+use crate::scheduler::reservation::waiter::{Obstacle, Verdict, WaitLimit, Waiter};
 
 /// The pause between polls for a host's answer doubles from the first value to the second.
 const POLL_MIN: Duration = Duration::from_millis(1);
 const POLL_MAX: Duration = Duration::from_millis(32);
 
 /// Minimum time between two progress messages.
-const REPORT_GAP: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A daemon that has run for fewer seconds may not know all hosts yet.
-const JOINING_SECONDS: u64 = 5;
+const JOIN_GRACE_SECONDS: u64 = 5;
 
 /// How long a job waits for a daemon that does not answer at first. Without it, a restart would fail most of a sweep.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
-const RESTART_POLL: Duration = Duration::from_millis(100);
+const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A host whose GPUs are unknown is assumed to match for this long, in case its sensor is starting.
-const SENSOR_STARTUP: Duration = Duration::from_secs(15);
+const SENSOR_STARTUP_GRACE: Duration = Duration::from_secs(15);
 
 /// Converts the value of `--wait [TIME]`.
-pub(crate) fn patience(wait: Option<Option<WaitTime>>) -> Patience {
+pub(crate) fn to_wait_limit(wait: Option<Option<WaitTime>>) -> WaitLimit {
     match wait {
-        None => Patience::None,
-        Some(None) => Patience::Forever,
-        Some(Some(WaitTime(limit))) => Patience::For(limit),
+        None => WaitLimit::None,
+        Some(None) => WaitLimit::Forever,
+        Some(Some(WaitTime(limit))) => WaitLimit::For(limit),
     }
 }
 
@@ -69,68 +69,68 @@ pub(crate) struct Grant {
 pub(crate) struct Reserver {
     waiter: Waiter,
     topic: Topic,
-    gpus: Option<GpuWish>,
-    patience: Patience,
+    gpus: Option<GpuRequest>,
+    wait_limit: WaitLimit,
     purpose: Purpose,
     /// The number of hosts that a job needs.
-    hosts: usize,
+    host_count: usize,
     started: Timestamp,
     has_waited: bool,
     /// Whether a round has brought some hosts, but too few.
     is_contended: bool,
     is_feasibility_known: bool,
     /// Why this round's connection is unusable. After a timeout its next reply could belong to an earlier claim.
-    broken: Option<ClientError>,
+    connection_error: Option<ClientError>,
     subscription: Option<Subscription>,
-    reported: Option<(Timestamp, String)>,
-    /// What `wait_for` obtained.
+    last_progress: Option<(Timestamp, String)>,
+    /// The grants that `wait_for_hosts` obtained.
     grants: Vec<(NodeId, Grant)>,
 }
 
 impl Reserver {
-    pub fn new(gpus: Option<&GpuWish>, patience: Patience, purpose: Purpose) -> Self {
+    pub fn new(gpus: Option<&GpuRequest>, wait_limit: WaitLimit, purpose: Purpose) -> Self {
         let expects_holder = gpus.is_some() && purpose != Purpose::Listing;
-        let id = RequestId { expects_holder, waiter: entropy::draw() as u32, attempt: 0 };
+        let id = RequestId { expects_holder, waiter: entropy::random_u64() as u32, attempt: 0 };
         let count = gpus.map_or(1, |request| u8::try_from(request.count).unwrap_or(u8::MAX));
         let started = clock::now();
         Self {
-            waiter: Waiter::new(started, id, count, patience),
+            waiter: Waiter::new(started, id, count, wait_limit),
             topic: Topic::Waiter(id.waiter),
             gpus: gpus.cloned(),
-            patience,
+            wait_limit,
             purpose,
-            hosts: 1,
+            host_count: 1,
             started,
             has_waited: false,
             is_contended: false,
             is_feasibility_known: false,
-            broken: None,
+            connection_error: None,
             subscription: None,
-            reported: None,
+            last_progress: None,
             grants: Vec::new(),
         }
     }
 
     /// Makes the request impossible unless this many hosts could satisfy it.
-    pub fn for_hosts(self, hosts: usize) -> Self {
-        Self { hosts, ..self }
+    pub fn with_host_count(self, host_count: usize) -> Self {
+        Self { host_count, ..self }
     }
 
     /// A further request of the same kind. It repeats no warnings, and outlasts a restart of the daemon from the start.
     pub fn successor(&mut self) -> Self {
         self.subscription = None;
-        let new = Self::new(self.gpus.as_ref(), self.patience, self.purpose);
-        Self { has_waited: true, is_feasibility_known: true, reported: self.reported.take(), ..new }
+        let fresh = Self::new(self.gpus.as_ref(), self.wait_limit, self.purpose);
+        Self { has_waited: true, is_feasibility_known: true, last_progress: self.last_progress.take(), ..fresh }
     }
 
     /// Whether a host has to agree before the work starts.
     pub fn needs_grant(&self) -> bool {
-        let queues = match self.purpose {
+        let should_queue = match self.purpose {
             Purpose::Listing | Purpose::Session => true,
             Purpose::Job => self.has_waited,
             Purpose::Worker => false,
         };
-        self.gpus.is_some() || self.patience != Patience::None && queues
+        self.gpus.is_some() || self.wait_limit != WaitLimit::None && should_queue
     }
 
     /// Whether this is the first round.
@@ -139,41 +139,45 @@ impl Reserver {
     }
 
     /// Starts a round by fetching the table. Once waiting has begun, it outlasts a restart of the daemon.
-    pub fn begin_round(&mut self, question: &Question, console: &Console) -> Result<TableAnswer, Failure> {
-        self.broken = None;
+    pub fn begin_round(&mut self, query: &HostQuery, console: &Console) -> Result<TableReply, Failure> {
+        self.connection_error = None;
         loop {
-            match if self.has_waited { question.look() } else { question.ask(console) } {
-                Ok(answer) => return self.check_feasible(question, &answer.table, console).map(|()| answer),
+            match if self.has_waited { query.fetch() } else { query.fetch_and_warn(console) } {
+                Ok(reply) => return self.check_feasible(query, &reply.table, console).map(|()| reply),
                 // This includes an unknown label in `--where`: a restarted daemon knows no labels at first.
-                Err(why) if self.has_waited => self.pause(question, why, console)?,
-                Err(why) if why.exit == Exit::NoDaemon && clock::now().since(self.started) < self.restart_timeout() => {
-                    self.report(why.what, console);
-                    thread::sleep(RESTART_POLL);
+                Err(failure) if self.has_waited => self.wait_for_next_round(query, failure, console)?,
+                Err(failure)
+                    if failure.exit == Exit::NoDaemon && clock::now().since(self.started) < self.restart_timeout() =>
+                {
+                    self.report_progress(failure.message, console);
+                    thread::sleep(RESTART_POLL_INTERVAL);
                 }
-                Err(why) => return Err(why),
+                Err(failure) => return Err(failure),
             }
         }
     }
 
     fn restart_timeout(&self) -> Duration {
-        match (self.purpose, self.patience) {
-            (Purpose::Job, Patience::Forever) => RESTART_TIMEOUT,
-            (Purpose::Job, Patience::For(limit)) => limit.min(RESTART_TIMEOUT),
+        match (self.purpose, self.wait_limit) {
+            (Purpose::Job, WaitLimit::Forever) => RESTART_TIMEOUT,
+            (Purpose::Job, WaitLimit::For(limit)) => limit.min(RESTART_TIMEOUT),
             _ => Duration::ZERO,
         }
     }
 
     /// Prints why the request is waiting, if the reason has changed.
-    fn report(&mut self, why: String, console: &Console) {
+    fn report_progress(&mut self, reason: String, console: &Console) {
         let now = clock::now();
-        if self.reported.as_ref().is_none_or(|(at, what)| *what != why && now.since(*at) >= REPORT_GAP) {
-            console.say(format_args!("waiting: {why}"));
-            self.reported = Some((now, why));
+        if self.last_progress.as_ref().is_none_or(|(reported_at, last_reason)| {
+            *last_reason != reason && now.since(*reported_at) >= PROGRESS_INTERVAL
+        }) {
+            console.info(format_args!("waiting: {reason}"));
+            self.last_progress = Some((now, reason));
         }
     }
 
     /// Orders the eligible hosts for asking: all that seem to have free GPUs, then a shortlist of the busy ones.
-    pub fn order<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
+    pub fn order_candidates<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
         let seems_free = |host: &&HostView| self.gpus.as_ref().is_none_or(|request| request.fits(host) == Some(true));
         let (mut hosts, busy): (Vec<_>, Vec<_>) = ranked.into_iter().partition(seems_free);
         let shortlist = self.waiter.shortlist(busy.iter().map(|host| host.id).collect());
@@ -182,117 +186,127 @@ impl Reserver {
     }
 
     /// Asks `host` for a grant.
-    pub fn ask(&mut self, client: &mut Client, host: &HostView, console: &Console) -> Option<Grant> {
-        let fitting = self.gpus.as_ref().map_or(Claim::PLACE, |request| request.clone().even_busy().places(host));
-        let (claim, mut pause) = (self.waiter.ask(clock::now(), host.id, fitting), POLL_MIN);
+    pub fn request_grant(&mut self, client: &mut Client, host: &HostView, console: &Console) -> Option<Grant> {
+        let matching_slots =
+            self.gpus.as_ref().map_or(Claim::JOB_SLOT, |request| request.clone().including_busy().slot_mask(host));
+        let (claim, mut poll_interval) = (self.waiter.build_claim(clock::now(), host.id, matching_slots), POLL_MIN);
         loop {
             let answer = self.send(client, host.id, claim);
             match self.waiter.interpret(clock::now(), host.id, answer) {
                 Some(Verdict::Granted(devices)) => return Some(Grant { claim, devices }),
-                Some(Verdict::Unreserved) => return self.unreserved(host, claim, console),
+                Some(Verdict::Unreserved) => return self.grant_without_reservation(host, claim, console),
                 Some(Verdict::Blocked(_)) => return None,
-                None if self.broken.is_some() => return None,
-                None => thread::sleep(pause),
+                None if self.connection_error.is_some() => return None,
+                None => thread::sleep(poll_interval),
             }
-            pause = (pause * 2).min(POLL_MAX);
+            poll_interval = (poll_interval * 2).min(POLL_MAX);
         }
     }
 
     /// Returns grants and leaves the queues at the selected hosts.
-    pub fn cancel(&mut self, client: &mut Client, is_meant: impl Fn(NodeId) -> bool) {
-        for (host, claim) in self.waiter.cancel(false, is_meant) {
+    pub fn cancel(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
+        for (host, claim) in self.waiter.cancel(false, is_selected) {
             self.send(client, host, claim);
         }
     }
 
     /// Whether a host asked in this round may grant the request later.
-    pub fn has_prospect(&self) -> bool {
-        self.waiter.best_prospect().is_some()
+    pub fn may_be_granted_later(&self) -> bool {
+        self.waiter.most_promising_host().is_some()
     }
 
     /// Explains why this round brought no grant.
-    pub fn refusal(&self, table: &HostTable) -> Failure {
-        if let Some(error) = &self.broken {
-            return Failure::new(Exit::NobodyEligible, format_args!("cannot reserve: {error}"), "try again");
+    pub fn refusal_error(&self, table: &HostTable) -> Failure {
+        if let Some(error) = &self.connection_error {
+            return Failure::new(Exit::NoEligibleHost, format_args!("cannot reserve: {error}"), "try again");
         }
         let name = |id| table.hosts.iter().find(|host| host.id == id).map_or("a host", |host| host.name.as_str());
-        let (taken, hint) = match (&self.gpus, self.patience) {
+        let (reserved_message, hint) = match (&self.gpus, self.wait_limit) {
             (None, _) => ("all matching hosts are reserved", ""),
-            (Some(_), Patience::None) => {
+            (Some(_), WaitLimit::None) => {
                 ("all matching GPUs are reserved or busy", "use --wait to queue; 'peermon gpus' lists reservations")
             }
             (Some(_), _) => ("all matching GPUs are reserved or busy", "'peermon gpus' lists reservations"),
         };
-        let doctor = "run 'peermon doctor' on that host";
-        let (what, hint) = match self.waiter.best_prospect() {
-            Some((Obstacle::Settling, id)) => (format!("{} is not ready to reserve GPUs", name(id)), doctor),
-            Some((Obstacle::Silent, id)) => (format!("{} does not answer reservation requests", name(id)), doctor),
-            Some((Obstacle::Queued(ahead), id)) if self.patience != Patience::None => {
-                (format!("{taken} (queue position {} on {})", ahead + 1, name(id)), hint)
+        let doctor_hint = "run 'peermon doctor' on that host";
+        let (message, hint) = match self.waiter.most_promising_host() {
+            Some((Obstacle::Settling, id)) => (format!("{} is not ready to reserve GPUs", name(id)), doctor_hint),
+            Some((Obstacle::Silent, id)) => (format!("{} does not answer reservation requests", name(id)), doctor_hint),
+            Some((Obstacle::Queued(ahead), id)) if self.wait_limit != WaitLimit::None => {
+                (format!("{reserved_message} (queue position {} on {})", ahead + 1, name(id)), hint)
             }
-            Some((Obstacle::Queued(_), _)) | None => (taken.to_owned(), hint),
+            Some((Obstacle::Queued(_), _)) | None => (reserved_message.to_owned(), hint),
         };
-        Failure::new(Exit::NobodyEligible, what, hint)
+        Failure::new(Exit::NoEligibleHost, message, hint)
     }
 
-    /// Ends a round that failed with `why`. Sleeps until the next round, or returns the error if there will be none.
+    /// Ends a round that failed with `failure`. Sleeps until the next round, or returns the error if there will be none.
     pub fn end_round(
         &mut self,
-        question: &Question,
+        query: &HostQuery,
         client: &mut Client,
         ranking: &Ranking<'_>,
-        why: Failure,
+        failure: Failure,
         console: &Console,
     ) -> Result<(), Failure> {
-        let can_change = matches!(why.exit, Exit::NobodyEligible | Exit::NotAll);
-        if can_change && self.patience != Patience::None && self.purpose != Purpose::Worker {
-            let unfit = ranking.not_as_wanted().filter(|host| self.has_hardware(host) == Some(true));
-            for host in self.waiter.shortlist(unfit.map(|host| host.id).collect()) {
-                let claim = self.waiter.ask(clock::now(), host, 0);
+        let is_retryable = matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
+        if is_retryable && self.wait_limit != WaitLimit::None && self.purpose != Purpose::Worker {
+            let filtered_out = ranking.filtered_out().filter(|host| self.has_hardware(host) == Some(true));
+            for host in self.waiter.shortlist(filtered_out.map(|host| host.id).collect()) {
+                let claim = self.waiter.build_claim(clock::now(), host, 0);
                 // The first call may only collect the previous round's answer.
                 self.send(client, host, claim).and_then(|_| self.send(client, host, claim));
             }
         }
-        let result = if can_change { self.pause(question, why, console) } else { Err(why) };
+        let result = if is_retryable { self.wait_for_next_round(query, failure, console) } else { Err(failure) };
         result.inspect_err(|_| self.cancel(client, |_| true))
     }
 
-    /// Waits until at least `hosts` hosts with no CPUs `missing` have agreed, and limits `question` to them. The returned
-    /// table predates the grants, so it does not show them as taken.
-    pub fn wait_for(
+    /// Waits until at least `host_count` hosts have agreed and `missing_cpus` returns zero, and limits `query` to them.
+    /// The returned table predates the grants, so it does not show them as taken.
+    pub fn wait_for_hosts(
         &mut self,
-        question: &mut Question,
-        hosts: usize,
-        missing: impl Fn(&[Ranked<'_>]) -> u32,
+        query: &mut HostQuery,
+        host_count: usize,
+        missing_cpus: impl Fn(&[Ranked<'_>]) -> u32,
         console: &Console,
-    ) -> Result<TableAnswer, Failure> {
-        *question = question.clone().even_busy();
-        let least = question.min.map_or(1, |min| min.0 as usize).max(hosts);
-        let is_enough = |hosts: &[Ranked<'_>]| hosts.len() >= least && missing(hosts) == 0;
+    ) -> Result<TableReply, Failure> {
+        *query = query.clone().including_busy_gpus();
+        let min_hosts = query.min.map_or(1, |min| min.0 as usize).max(host_count);
+        let is_enough = |hosts: &[Ranked<'_>]| hosts.len() >= min_hosts && missing_cpus(hosts) == 0;
         loop {
-            let TableAnswer { mut client, table, .. } = self.begin_round(question, console)?;
-            let ranking = question.rank(&table);
-            let taken = question.has_all(&ranking, &table, hosts).and_then(|()| match missing(&ranking.eligible) {
-                0 => self.take_all(&mut client, &ranking, is_enough, console).ok_or_else(|| self.refusal(&table)),
-                short => {
-                    let wanted = missing(&[]);
-                    let what = format!("{} of {wanted} CPUs are eligible", wanted.saturating_sub(short));
-                    Err(Failure::new(Exit::NobodyEligible, what, "run with --explain and without --wait to see why"))
+            let TableReply { mut client, table, .. } = self.begin_round(query, console)?;
+            let ranking = query.rank(&table);
+            let result = query.check_all_hosts(&ranking, &table, host_count).and_then(|()| {
+                match missing_cpus(&ranking.eligible) {
+                    0 => self
+                        .reserve_all(&mut client, &ranking, is_enough, console)
+                        .ok_or_else(|| self.refusal_error(&table)),
+                    shortfall => {
+                        let requested = missing_cpus(&[]);
+                        let message =
+                            format!("{} of {requested} CPUs are eligible", requested.saturating_sub(shortfall));
+                        Err(Failure::new(
+                            Exit::NoEligibleHost,
+                            message,
+                            "run with --explain and without --wait to see why",
+                        ))
+                    }
                 }
             });
-            match taken {
+            match result {
                 Ok(hosts) => {
-                    question.limit_to(hosts.iter().map(|(host, _)| *host).collect());
+                    query.limit_to(hosts.iter().map(|(host, _)| *host).collect());
                     self.grants = hosts;
-                    return Ok(TableAnswer { client, table, warnings: Vec::new() });
+                    return Ok(TableReply { client, table, warnings: Vec::new() });
                 }
-                Err(why) => self.end_round(question, &mut client, &ranking, why, console)?,
+                Err(failure) => self.end_round(query, &mut client, &ranking, failure, console)?,
             }
         }
     }
 
-    /// The slot mask of the GPUs that [`Self::wait_for`] reserved on `host`.
-    pub fn granted(&self, host: NodeId) -> u32 {
+    /// The slot mask of the GPUs that [`Self::wait_for_hosts`] reserved on `host`.
+    pub fn granted_gpus(&self, host: NodeId) -> u32 {
         let grant = self.grants.iter().find(|(id, _)| *id == host && self.gpus.is_some());
         grant.map_or(0, |(_, grant)| grant.devices)
     }
@@ -301,40 +315,41 @@ impl Reserver {
     ///
     /// They could still take a part each in every round. Under contention they therefore ask in the same order, and stop
     /// as soon as the remaining hosts are too few.
-    pub fn take_all(
+    pub fn reserve_all(
         &mut self,
         client: &mut Client,
         ranking: &Ranking<'_>,
         is_enough: impl Fn(&[Ranked<'_>]) -> bool,
         console: &Console,
     ) -> Option<Vec<(NodeId, Grant)>> {
-        let (mut taken, mut grants) = (Vec::<Ranked<'_>>::new(), Vec::new());
+        let (mut reserved, mut grants) = (Vec::<Ranked<'_>>::new(), Vec::new());
         let ranked = |host: &HostView| ranking.eligible.iter().find(|ranked| ranked.host.id == host.id).copied();
-        let mut hosts: Vec<_> = self.order(ranking.best(usize::MAX)).into_iter().filter_map(ranked).collect();
+        let mut hosts: Vec<_> =
+            self.order_candidates(ranking.best(usize::MAX)).into_iter().filter_map(ranked).collect();
         if self.is_contended {
             hosts.sort_by_key(|ranked| ranked.host.id);
         }
-        let mut unasked = &hosts[..];
-        while let [next, rest @ ..] = unasked {
-            unasked = rest;
-            let Some(grant) = self.ask(client, next.host, console) else {
-                if self.is_contended && !is_enough(&[&taken[..], unasked].concat()) {
+        let mut remaining = &hosts[..];
+        while let [next, rest @ ..] = remaining {
+            remaining = rest;
+            let Some(grant) = self.request_grant(client, next.host, console) else {
+                if self.is_contended && !is_enough(&[&reserved[..], remaining].concat()) {
                     break;
                 }
                 continue;
             };
             grants.push((next.host.id, grant));
-            taken.push(*next);
-            if is_enough(&taken) {
+            reserved.push(*next);
+            if is_enough(&reserved) {
                 self.cancel(client, |host| grants.iter().all(|(id, _)| *id != host));
                 return Some(grants);
             }
         }
-        if !taken.is_empty() {
+        if !reserved.is_empty() {
             self.is_contended = true;
             self.waiter.wait_for_slow_hosts();
         }
-        let is_unused = |host| taken.iter().chain(unasked).any(|ranked| ranked.host.id == host);
+        let is_unused = |host| reserved.iter().chain(remaining).any(|ranked| ranked.host.id == host);
         for (host, claim) in self.waiter.cancel(true, is_unused) {
             self.send(client, host, claim);
         }
@@ -342,19 +357,19 @@ impl Reserver {
     }
 
     fn send(&mut self, client: &mut Client, host: NodeId, claim: Claim) -> Option<ClaimAnswer> {
-        match &self.broken {
+        match &self.connection_error {
             // The first release has no reservations at all.
             Some(error) => error.is_from_older_daemon().then_some(ClaimAnswer::Open),
             None => client.claim(host, claim).unwrap_or_else(|error| {
-                self.broken = Some(error);
+                self.connection_error = Some(error);
                 self.send(client, host, claim)
             }),
         }
     }
 
     /// Chooses from the host's metrics if an older daemon makes no reservation.
-    fn unreserved(&self, host: &HostView, claim: Claim, console: &Console) -> Option<Grant> {
-        let devices = self.gpus.as_ref().map(|request| lowest(request.places(host), claim.count));
+    fn grant_without_reservation(&self, host: &HostView, claim: Claim, console: &Console) -> Option<Grant> {
+        let devices = self.gpus.as_ref().map(|request| lowest_bits(request.slot_mask(host), claim.count));
         if devices.is_some_and(|devices| devices.count_ones() < u32::from(claim.count)) {
             return None;
         }
@@ -364,39 +379,39 @@ impl Reserver {
     }
 
     fn has_hardware(&self, host: &HostView) -> Option<bool> {
-        self.gpus.as_ref().map_or(Some(true), |request| request.clone().even_busy().fits(host))
+        self.gpus.as_ref().map_or(Some(true), |request| request.clone().including_busy().fits(host))
     }
 
     /// Fails or warns, once, if no known host could ever satisfy the request.
-    fn check_feasible(&mut self, question: &Question, table: &HostTable, console: &Console) -> Result<(), Failure> {
+    fn check_feasible(&mut self, query: &HostQuery, table: &HostTable, console: &Console) -> Result<(), Failure> {
         if self.is_feasibility_known || self.gpus.is_none() && !matches!(self.purpose, Purpose::Job | Purpose::Worker) {
             return Ok(());
         }
-        let allowed = || table.hosts.iter().filter(|host| !host.collector && question.could_match(host, table));
-        let capable = allowed().filter(|host| self.has_hardware(host) == Some(true)).count();
-        self.is_feasibility_known = capable >= self.hosts;
-        let waits = self.patience != Patience::None;
+        let candidate_hosts = || table.hosts.iter().filter(|host| !host.collector && query.could_match(host, table));
+        let capable_count = candidate_hosts().filter(|host| self.has_hardware(host) == Some(true)).count();
+        self.is_feasibility_known = capable_count >= self.host_count;
+        let will_wait = self.wait_limit != WaitLimit::None;
         let awaits_sensor = self.gpus.is_some()
-            && clock::now().since(self.started) < SENSOR_STARTUP
-            && allowed().any(|host| Gpus::of(host).is_none());
-        if self.is_feasibility_known || waits && (table.up_seconds < JOINING_SECONDS || awaits_sensor) {
+            && clock::now().since(self.started) < SENSOR_STARTUP_GRACE
+            && candidate_hosts().any(|host| Gpus::from_host(host).is_none());
+        if self.is_feasibility_known || will_wait && (table.up_seconds < JOIN_GRACE_SECONDS || awaits_sensor) {
             return Ok(());
         }
         self.is_feasibility_known = true;
-        let (what, hint) = match self.gpus.as_ref().filter(|_| allowed().next().is_some()) {
-            _ if capable > 0 => (
-                format!("-n {}: only {capable} of the known hosts can satisfy this request", self.hosts),
+        let (message, hint) = match self.gpus.as_ref().filter(|_| candidate_hosts().next().is_some()) {
+            _ if capable_count > 0 => (
+                format!("-n {}: only {capable_count} of the known hosts can satisfy this request", self.host_count),
                 "'peermon query --all' lists the hosts",
             ),
-            Some(request) => match gpu_inventory(allowed()) {
-                known if known.is_empty() => (
+            Some(request) => match gpu_inventory(candidate_hosts()) {
+                inventory if inventory.is_empty() => (
                     format!("no host can satisfy --gpu {request}: no matching host reports a GPU"),
                     "run 'peermon doctor' on a host that has one",
                 ),
-                known => {
-                    let together = if request.count > 1 { ": all GPUs must be on one host" } else { "" };
+                inventory => {
+                    let same_host_note = if request.count > 1 { ": all GPUs must be on one host" } else { "" };
                     (
-                        format!("no host can satisfy --gpu {request}{together} (known GPUs: {known})"),
+                        format!("no host can satisfy --gpu {request}{same_host_note} (known GPUs: {inventory})"),
                         "'peermon gpus' lists them by host",
                     )
                 }
@@ -405,36 +420,36 @@ impl Reserver {
                 let largest =
                     |size: fn(&HostView) -> Option<u32>| table.hosts.iter().filter_map(size).max().unwrap_or(0);
                 let (cores, gib) = (largest(|host| host.cores), largest(|host| host.memory_total_mib) >> 10);
-                let known =
+                let summary =
                     format!("known hosts: {}, with up to {cores} cores and {gib}G of memory", table.hosts.len());
-                (format!("no host can satisfy this request ({known})"), "'peermon query --all' lists the hosts")
+                (format!("no host can satisfy this request ({summary})"), "'peermon query --all' lists the hosts")
             }
         };
-        if !waits || self.purpose == Purpose::Job {
-            return Err(Failure::new(Exit::NobodyEligible, what, hint));
+        if !will_wait || self.purpose == Purpose::Job {
+            return Err(Failure::new(Exit::NoEligibleHost, message, hint));
         }
-        console.warn(what);
+        console.warn(message);
         Ok(())
     }
 
-    /// Sleeps until the next round or a wake-up, or fails with `why` if the time is up.
-    fn pause(&mut self, question: &Question, why: Failure, console: &Console) -> Result<(), Failure> {
+    /// Sleeps until the next round or a wake-up, or returns `failure` if the time is up.
+    fn wait_for_next_round(&mut self, query: &HostQuery, failure: Failure, console: &Console) -> Result<(), Failure> {
         let now = clock::now();
-        let is_brief = matches!(self.waiter.best_prospect(), Some((Obstacle::Settling | Obstacle::Silent, _)))
-            && now.since(self.started) < REPORT_GAP;
-        let Some(pause) = self.waiter.end_round(now) else {
-            let Patience::For(limit) = self.patience else { return Err(why) };
-            return Err(Failure { what: format!("timed out after {limit:?}: {}", why.what), ..why });
+        let is_brief = matches!(self.waiter.most_promising_host(), Some((Obstacle::Settling | Obstacle::Silent, _)))
+            && now.since(self.started) < PROGRESS_INTERVAL;
+        let Some(delay) = self.waiter.end_round(now) else {
+            let WaitLimit::For(limit) = self.wait_limit else { return Err(failure) };
+            return Err(Failure { message: format!("timed out after {limit:?}: {}", failure.message), ..failure });
         };
         self.has_waited = true;
-        if !is_brief && self.patience != Patience::None {
-            self.report(why.what, console);
+        if !is_brief && self.wait_limit != WaitLimit::None {
+            self.report_progress(failure.message, console);
         }
-        let open = || Subscription::open(&question.daemon, &question.settings.environment, self.topic).ok();
+        let open = || Subscription::open(&query.daemon, &query.settings.environment, self.topic).ok();
         let subscription = self.subscription.take().or_else(open);
-        self.subscription = subscription.and_then(|mut events| events.wait(pause).is_ok().then_some(events));
+        self.subscription = subscription.and_then(|mut events| events.wait(delay).is_ok().then_some(events));
         if self.subscription.is_none() {
-            thread::sleep(now.after(pause).since(clock::now()));
+            thread::sleep(now.after(delay).since(clock::now()));
         }
         Ok(())
     }

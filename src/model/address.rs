@@ -6,7 +6,7 @@ use std::net::IpAddr;
 /// Returns whether `address` can identify a host to other machines. Loopback, link-local, multicast, broadcast and
 /// unspecified addresses cannot.
 #[must_use]
-pub fn can_be_told(address: IpAddr) -> bool {
+pub fn is_advertisable(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(v4) => {
             !v4.is_loopback()
@@ -52,7 +52,7 @@ impl Family {
 
     /// Returns the family of `address`. An IPv4-mapped address counts as IPv4.
     #[must_use]
-    pub fn of(address: IpAddr) -> Self {
+    pub fn from_address(address: IpAddr) -> Self {
         if address.to_canonical().is_ipv4() { Self::V4 } else { Self::V6 }
     }
 }
@@ -62,9 +62,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_that_means_nobody_many_or_whoever_asks_is_no_hosts() {
-        let told = ["10.77.0.1", "172.17.0.1", "169.253.0.1", "192.0.2.1", "fd00::1", "2001:db8::1", "::ffff:10.0.0.1"];
-        let never = [
+    fn only_routable_unicast_addresses_are_advertisable() {
+        let advertisable =
+            ["10.77.0.1", "172.17.0.1", "169.253.0.1", "192.0.2.1", "fd00::1", "2001:db8::1", "::ffff:10.0.0.1"];
+        let not_advertisable = [
             "127.0.0.1",
             "127.0.1.1",
             "127.255.255.254",
@@ -84,9 +85,9 @@ mod tests {
             "febf::1",
             "ff02::1",
         ];
-        for (addresses, expected) in [(&told[..], true), (&never[..], false)] {
+        for (addresses, expected) in [(&advertisable[..], true), (&not_advertisable[..], false)] {
             for address in addresses {
-                assert_eq!(can_be_told(address.parse().unwrap()), expected, "{address}");
+                assert_eq!(is_advertisable(address.parse().unwrap()), expected, "{address}");
             }
         }
     }

@@ -24,12 +24,12 @@ pub struct Checkup {
     #[serde(with = "serde_bytes")]
     pub proc_root: Box<[u8]>,
     /// The loopback address to which the daemon is bound, or `None` if it listens on all addresses.
-    #[serde(with = "told::maybe_text")]
+    #[serde(with = "serde_adapters::maybe_text")]
     pub bound: Option<IpAddr>,
     /// The distinct report intervals of live hosts, in ascending order.
     pub intervals: Vec<IntervalInUse>,
     /// Time since the connectivity test started, in hundredths of a second.
-    #[serde(rename = "examined_seconds", with = "told::seconds")]
+    #[serde(rename = "examined_seconds", with = "serde_adapters::seconds")]
     pub examined_hundredths: u64,
     /// Whether the test has finished.
     pub is_over: bool,
@@ -38,13 +38,13 @@ pub struct Checkup {
     /// The result for each seed host.
     pub seeds: Vec<SeedFinding>,
     /// Which host properties are configured rather than detected.
-    pub given: Given,
+    pub given: ConfiguredProperties,
 }
 
 /// Which host properties are configured rather than detected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the names match the settings")]
-pub struct Given {
+pub struct ConfiguredProperties {
     pub name: bool,
     pub cores: bool,
     pub memory: bool,
@@ -64,12 +64,12 @@ pub struct FileInUse {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IntervalInUse {
     /// The interval, in hundredths of a second.
-    #[serde(rename = "seconds", with = "told::seconds")]
+    #[serde(rename = "seconds", with = "serde_adapters::seconds")]
     pub hundredths: u32,
     /// The number of hosts that use it.
     pub hosts: u32,
     /// The name of one such host.
-    #[serde(with = "told::text")]
+    #[serde(with = "serde_adapters::text")]
     pub example: HostName,
 }
 
@@ -77,19 +77,19 @@ pub struct IntervalInUse {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerFinding {
     /// The peer's name.
-    #[serde(with = "told::text")]
+    #[serde(with = "serde_adapters::text")]
     pub name: HostName,
     /// The address that was contacted.
-    #[serde(with = "told::text")]
+    #[serde(with = "serde_adapters::text")]
     pub address: IpAddr,
     /// The result.
-    pub reach: Reach,
+    pub reach: Reachability,
 }
 
 /// Whether a peer reaches this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Reach {
+pub enum Reachability {
     /// Unsolicited datagrams from the peer arrive.
     Reaches,
     /// Only replies arrive, which suggests a stateful firewall.
@@ -102,7 +102,7 @@ pub enum Reach {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeedFinding {
     /// The entry in the machines file, including the port.
-    #[serde(deserialize_with = "told::plain")]
+    #[serde(deserialize_with = "serde_adapters::plain")]
     pub machine: String,
     /// The best result among the seed's addresses.
     pub state: SeedState,
@@ -128,13 +128,13 @@ pub enum SeedState {
 
 /// The gossip layer's results of the latest connectivity test.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Examination {
+pub struct ConnectivityTest {
     /// Time since the test started, in hundredths of a second.
     pub age_hundredths: u64,
     /// Whether the test has finished.
     pub is_over: bool,
     /// The result for each peer tested.
-    pub peers: Vec<(NodeId, Reach)>,
+    pub peers: Vec<(NodeId, Reachability)>,
     /// The result for each seed contacted.
     pub seeds: Vec<(SocketAddr, SeedState)>,
 }

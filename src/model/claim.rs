@@ -5,7 +5,7 @@
 pub struct Claim {
     /// A random id chosen by the client. Retries use the same id.
     pub request: u64,
-    /// The acceptable resources: one bit for each GPU in bus order, or [`Claim::PLACE`].
+    /// The acceptable resources: one bit for each GPU in bus order, or [`Claim::JOB_SLOT`].
     pub fitting: u32,
     /// The number of resources to reserve. Zero releases the reservation or leaves the queue.
     pub count: u8,
@@ -15,14 +15,14 @@ pub struct Claim {
 
 impl Claim {
     /// A slot for one job, which gives an idle host to only one waiting client.
-    pub const PLACE: u32 = 1 << 16;
+    pub const JOB_SLOT: u32 = 1 << 16;
 
     /// The mask of all resources.
-    pub const ALL: u32 = Self::PLACE | (Self::PLACE - 1);
+    pub const ALL: u32 = Self::JOB_SLOT | (Self::JOB_SLOT - 1);
 
     /// Returns the request that cancels this one.
     #[must_use]
-    pub fn given_up(self) -> Self {
+    pub fn cancellation(self) -> Self {
         Self { count: 0, fitting: 0, waits: false, ..self }
     }
 }

@@ -7,7 +7,7 @@ use super::serde_adapters;
 
 /// A history query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PastQuestion {
+pub enum HistoryQuery {
     /// The full history of one host.
     Host(HostName),
     /// All hosts as they were this many seconds ago.
@@ -18,14 +18,14 @@ pub enum PastQuestion {
 
 /// An encoded backfill message, with which a daemon fills a gap in its history from a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PastTalk {
+pub enum BackfillMessage {
     /// A request for the missing period.
     Asked(Box<[u8]>),
     /// One part of the reply.
     Told(Box<[u8]>),
 }
 
-impl PastTalk {
+impl BackfillMessage {
     /// Returns the payload.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
@@ -37,25 +37,25 @@ impl PastTalk {
 
 /// The result of a history query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LabPast {
+pub struct HistoryReply {
     /// How far back the history reaches, in seconds.
     pub since_seconds: u64,
     /// The number of hosts not recorded because of the memory limit.
     pub without: u32,
     /// The history of the requested hosts.
-    pub hosts: Vec<HostPast>,
+    pub hosts: Vec<HostHistory>,
     /// The matching events, oldest first.
     pub events: Vec<LabEvent>,
     /// The periods that were backfilled from peers.
     #[serde(default)]
-    pub heard_from: Vec<PastHearsay>,
+    pub heard_from: Vec<BackfilledPeriod>,
 }
 
 /// A period of history that was backfilled from a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PastHearsay {
+pub struct BackfilledPeriod {
     /// The peer that supplied it.
-    #[serde(with = "told::text")]
+    #[serde(with = "serde_adapters::text")]
     pub name: HostName,
     /// The start of the period, in seconds before now.
     pub from_seconds: u64,
@@ -65,35 +65,35 @@ pub struct PastHearsay {
 
 /// The history of one host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostPast {
+pub struct HostHistory {
     /// The host name.
-    #[serde(with = "told::text")]
+    #[serde(with = "serde_adapters::text")]
     pub name: HostName,
     /// The state at the end of the period: `up`, `drained`, `suspected`, `left` or `dead`.
-    #[serde(deserialize_with = "told::plain")]
+    #[serde(deserialize_with = "serde_adapters::plain")]
     pub state: String,
     /// The last ten minutes at full resolution, or the requested point in time.
-    pub recent: PastSpan,
+    pub recent: HistorySpan,
     /// The whole retention period, downsampled to means and maxima.
-    pub day: PastSpan,
+    pub day: HistorySpan,
 }
 
 /// A set of evenly spaced time series.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PastSpan {
+pub struct HistorySpan {
     /// The time between samples.
     pub step_seconds: u32,
     /// The age of the last sample.
     pub ended_seconds: u64,
     /// One series for each metric.
-    pub figures: Vec<PastSeries>,
+    pub figures: Vec<MetricSeries>,
 }
 
 /// The samples of one metric, oldest first. `None` marks a gap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PastSeries {
+pub struct MetricSeries {
     /// The metric: `load_percent` (load relative to cores), `memory_used_percent`, `gpus_busy_percent` or `users`.
-    #[serde(deserialize_with = "told::plain")]
+    #[serde(deserialize_with = "serde_adapters::plain")]
     pub figure: String,
     /// The mean of each step.
     pub mean: Vec<Option<u16>>,
@@ -107,12 +107,12 @@ pub struct LabEvent {
     /// The age of the event.
     pub ago_seconds: u64,
     /// The host name.
-    #[serde(with = "told::text")]
+    #[serde(with = "serde_adapters::text")]
     pub name: HostName,
     /// `joined`, `back`, `suspected`, `left`, `dead`, `drained` or `undrained`.
-    #[serde(deserialize_with = "told::plain")]
+    #[serde(deserialize_with = "serde_adapters::plain")]
     pub what: String,
     /// The reason, or an empty string if none was given.
-    #[serde(deserialize_with = "told::printable")]
+    #[serde(deserialize_with = "serde_adapters::printable")]
     pub reason: String,
 }

@@ -32,8 +32,8 @@ impl<V> IdMap<V> {
         self.slots[slot as usize].as_mut()
     }
 
-    pub fn get_or_insert_with(&mut self, id: NodeId, new: impl FnOnce() -> V) -> &mut V {
-        self.slot(id).get_or_insert_with(new)
+    pub fn get_or_insert_with(&mut self, id: NodeId, make_value: impl FnOnce() -> V) -> &mut V {
+        self.slot(id).get_or_insert_with(make_value)
     }
 
     pub fn insert(&mut self, id: NodeId, value: V) {
@@ -53,8 +53,8 @@ impl<V> IdMap<V> {
 
     /// Iterates in id order, starting at `first`.
     pub fn iter_from(&self, first: NodeId) -> impl Iterator<Item = (NodeId, &V)> {
-        let (Ok(place) | Err(place)) = self.search(first);
-        self.index[place..].iter().filter_map(|(id, slot)| Some((*id, self.slots[*slot as usize].as_ref()?)))
+        let (Ok(position) | Err(position)) = self.search(first);
+        self.index[position..].iter().filter_map(|(id, slot)| Some((*id, self.slots[*slot as usize].as_ref()?)))
     }
 
     /// Iterates in unspecified order.
@@ -64,12 +64,12 @@ impl<V> IdMap<V> {
 
     /// Returns the slot of `id`. If the slot is new, the caller must fill it.
     fn slot(&mut self, id: NodeId) -> &mut Option<V> {
-        let place = self.search(id).unwrap_or_else(|place| {
+        let position = self.search(id).unwrap_or_else(|position| {
             let slot = self.vacant.pop().unwrap_or_else(|| self.add_slot());
-            self.index.insert(place, (id, slot));
-            place
+            self.index.insert(position, (id, slot));
+            position
         });
-        &mut self.slots[self.index[place].1 as usize]
+        &mut self.slots[self.index[position].1 as usize]
     }
 
     fn add_slot(&mut self) -> u32 {
@@ -84,10 +84,10 @@ impl<V> IdMap<V> {
     /// Like `binary_search`, but searches a growing window around the interpolated position of `id`.
     fn search(&self, id: NodeId) -> Result<usize, usize> {
         let len = self.index.len();
-        let share = |id: NodeId| (((id.as_u64() >> 16) * len as u64) >> 32) as usize;
-        let Some((found, _)) = self.index.get(share(id)) else { return Err(0) };
+        let interpolate = |id: NodeId| (((id.as_u64() >> 16) * len as u64) >> 32) as usize;
+        let Some((probed_id, _)) = self.index.get(interpolate(id)) else { return Err(0) };
         // Nearby ids deviate from their interpolated positions by about the same amount.
-        let guess = (2 * share(id)).saturating_sub(share(*found)).min(len - 1);
+        let guess = (2 * interpolate(id)).saturating_sub(interpolate(*probed_id)).min(len - 1);
         let (mut low, mut high, mut step) = (guess, guess + 1, 2);
         while low > 0 && self.index[low].0 > id {
             (low, high, step) = (low.saturating_sub(step), low, 2 * step);
@@ -95,8 +95,8 @@ impl<V> IdMap<V> {
         while high < len && self.index[high - 1].0 < id {
             (low, high, step) = (high, (high + step).min(len), 2 * step);
         }
-        let place = self.index[low..high].binary_search_by_key(&id, |(id, _)| *id);
-        place.map(|place| low + place).map_err(|place| low + place)
+        let position = self.index[low..high].binary_search_by_key(&id, |(id, _)| *id);
+        position.map(|position| low + position).map_err(|position| low + position)
     }
 }
 
@@ -116,29 +116,29 @@ mod tests {
 
     /// Ids that are uniform, or clustered at the ends and the middle of the ring as an attacker might choose them.
     fn id() -> impl Strategy<Value = NodeId> {
-        let spread = any::<u8>().prop_map(|first| [first, 0, 0, 0, 0, 0]);
-        let crowded =
-            (prop::sample::select(&[0, 127, 255][..]), 0..40u8).prop_map(|(at, last)| [at, at, at, at, at, last]);
-        prop_oneof![spread, crowded].prop_map(NodeId::from_bytes)
+        let uniform = any::<u8>().prop_map(|first| [first, 0, 0, 0, 0, 0]);
+        let clustered = (prop::sample::select(&[0, 127, 255][..]), 0..40u8)
+            .prop_map(|(byte, last)| [byte, byte, byte, byte, byte, last]);
+        prop_oneof![uniform, clustered].prop_map(NodeId::from_bytes)
     }
 
     proptest! {
         #[test]
-        fn it_is_an_ordered_map_that_needs_no_more_slots_than_it_ever_had_hosts(
+        fn matches_btree_map_and_reuses_slots(
             changes in prop::collection::vec((id(), any::<Option<u8>>(), id()), 0..300),
         ) {
-            let (mut map, mut model, mut most) = (IdMap::default(), BTreeMap::new(), 0);
-            for (id, value, asked) in changes {
+            let (mut map, mut model, mut peak_len) = (IdMap::default(), BTreeMap::new(), 0);
+            for (id, value, lookup_id) in changes {
                 if let Some(value) = value {
                     map.insert(id, value);
                     model.insert(id, value);
                 } else {
                     prop_assert_eq!(map.remove(id), model.remove(&id));
                 }
-                most = most.max(model.len());
-                prop_assert_eq!((map.len(), map.slots.len()), (model.len(), most));
-                prop_assert_eq!(map.get(asked), model.get(&asked));
-                prop_assert!(map.iter_from(asked).eq(model.range(asked..).map(|(id, value)| (*id, value))));
+                peak_len = peak_len.max(model.len());
+                prop_assert_eq!((map.len(), map.slots.len()), (model.len(), peak_len));
+                prop_assert_eq!(map.get(lookup_id), model.get(&lookup_id));
+                prop_assert!(map.iter_from(lookup_id).eq(model.range(lookup_id..).map(|(id, value)| (*id, value))));
             }
         }
     }

@@ -3,14 +3,14 @@
 use std::net::SocketAddr;
 
 use super::claim::{Claim, ClaimAnswer};
-use super::history::PastTalk;
+use super::history::BackfillMessage;
 use super::node::{NodeId, PublicKey, SessionId, Version};
 use super::record::Record;
 use super::time::{Age, Aged, Timestamp};
 
 /// The version of a host's record that the sender holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Known {
+pub struct KnownVersion {
     /// The host.
     pub id: NodeId,
     /// The newest version held, or [`Version::default`] if there is none.
@@ -73,7 +73,7 @@ pub enum Message {
     /// A request for newer versions of stale reports.
     Look {
         /// The versions that the sender holds.
-        known: Vec<Known>,
+        known: Vec<KnownVersion>,
     },
     /// Anti-entropy: a digest of all host metadata. The reply is [`Message::Buckets`] if the digests differ, or
     /// [`Message::Agree`] if they match and `confirm` is set.
@@ -93,14 +93,14 @@ pub enum Message {
         hashes: Vec<u32>,
     },
     /// Anti-entropy: a request for newer or missing metadata in an inclusive id range. It cannot be split across
-    /// datagrams, so it lists at most [`Message::ASKED_MAX`] hosts.
+    /// datagrams, so it lists at most [`Message::REQUESTED_HOSTS_MAX`] hosts.
     AskCards {
         /// The first id of the range.
         from: NodeId,
         /// The last id of the range.
         to: NodeId,
         /// The versions that the sender holds in the range. [`Version::MAX`] excludes a host.
-        known: Vec<Known>,
+        known: Vec<KnownVersion>,
     },
     /// A request for the metadata of specific hosts.
     WantCards {
@@ -143,7 +143,7 @@ pub enum Message {
         answer: ClaimAnswer,
     },
     /// History backfill.
-    Past(PastTalk),
+    Past(BackfillMessage),
 }
 
 impl Message {
@@ -151,17 +151,18 @@ impl Message {
     pub const BUCKETS: usize = 64;
 
     /// The maximum number of entries in [`Message::AskCards`]. At about 20 bytes each, they fit the smallest datagram.
-    pub const ASKED_MAX: usize = 40;
+    pub const REQUESTED_HOSTS_MAX: usize = 40;
 
     /// Estimates the memory that the message uses while queued, in bytes.
     #[must_use]
-    pub fn memory(&self) -> usize {
-        let of = |record: &Aged<Record>| {
-            let boxed = if matches!(record.value, Record::Card(_)) { size_of::<super::metadata::Card>() } else { 0 };
-            size_of::<Aged<Record>>() + boxed + record.value.wire_bytes()
+    pub fn memory_usage(&self) -> usize {
+        let record_size = |record: &Aged<Record>| {
+            let boxed_size =
+                if matches!(record.value, Record::Card(_)) { size_of::<super::metadata::HostMetadata>() } else { 0 };
+            size_of::<Aged<Record>>() + boxed_size + record.value.wire_bytes()
         };
-        let past = if let Self::Past(talk) = self { talk.as_bytes().len() } else { 0 };
-        size_of::<Self>() + past + self.records().iter().map(of).sum::<usize>()
+        let backfill_size = if let Self::Past(backfill) = self { backfill.as_bytes().len() } else { 0 };
+        size_of::<Self>() + backfill_size + self.records().iter().map(record_size).sum::<usize>()
     }
 
     /// Returns the records that the message carries, if any.
@@ -213,8 +214,8 @@ impl Message {
 
     /// Adds the time between `since` and `now` to the age of each record.
     #[must_use]
-    pub fn grown_older(mut self, now: Timestamp, since: Timestamp) -> Self {
-        let waited = Age::at(now, since).as_hundredths();
+    pub fn with_added_age(mut self, now: Timestamp, since: Timestamp) -> Self {
+        let waited = Age::between(now, since).as_hundredths();
         for record in self.records_mut().into_iter().flatten() {
             record.age = Age::from_hundredths(record.age.as_hundredths().saturating_add(waited));
         }
@@ -223,7 +224,7 @@ impl Message {
 
     /// Returns whether this is a reply. Replies are sent from the gossip port, other messages from the next port up.
     #[must_use]
-    pub fn is_answer(&self) -> bool {
+    pub fn is_reply(&self) -> bool {
         match self {
             Self::Found { .. }
             | Self::Agree
@@ -233,7 +234,7 @@ impl Message {
             | Self::Pong { .. }
             | Self::Answer { .. }
             | Self::Claimed { .. }
-            | Self::Past(PastTalk::Told(_)) => true,
+            | Self::Past(BackfillMessage::Told(_)) => true,
             Self::Handover { .. }
             | Self::Bundle { .. }
             | Self::Look { .. }
@@ -244,7 +245,7 @@ impl Message {
             | Self::Inquire(_)
             | Self::YourVersion { .. }
             | Self::Claim(_)
-            | Self::Past(PastTalk::Asked(_)) => false,
+            | Self::Past(BackfillMessage::Asked(_)) => false,
         }
     }
 }

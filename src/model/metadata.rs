@@ -9,10 +9,10 @@ use super::node::{HostName, NodeId, PublicKey, SessionId, Version};
 use super::record::{Body, HashLink, Signature};
 use super::time::Age;
 
-/// The maximum number of secondary addresses in a [`Card`], enough for a few dual-stack interfaces.
+/// The maximum number of secondary addresses in a [`HostMetadata`], enough for a few dual-stack interfaces.
 pub const NETWORK_ADDRESSES_MAX: usize = 8;
 
-/// The maximum number of labels in a [`Card`], which leaves room for other metadata.
+/// The maximum number of labels in a [`HostMetadata`], which leaves room for other metadata.
 pub const LABELS_MAX: usize = 8;
 
 /// The maximum length of a label's key and of its value, in bytes.
@@ -65,8 +65,8 @@ impl FromStr for Label {
         if key.len() > LABEL_PART_MAX || value.len() > LABEL_PART_MAX {
             return Err(LabelError::TooLong);
         }
-        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:+@%".contains(&byte);
-        if !key.bytes().all(allowed) || !value.bytes().all(allowed) {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:+@%".contains(&byte);
+        if !key.bytes().all(is_allowed) || !value.bytes().all(is_allowed) {
             return Err(LabelError::Character);
         }
         Ok(Self { key: key.into(), value: value.into() })
@@ -106,7 +106,7 @@ impl Endpoint {
 
 /// A host's metadata record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Card {
+pub struct HostMetadata {
     /// Equal to [`Endpoint::id`] of `endpoint`; checked on receipt.
     pub id: NodeId,
     /// The incarnation is shared with the host's reports; the sequence counts metadata changes.
@@ -126,30 +126,30 @@ pub struct Card {
     /// Whether the host only collects metrics and accepts no work.
     pub collector: bool,
     /// The proof of origin, if the host signs its records.
-    pub signed: Option<Box<Signed>>,
+    pub signed: Option<Box<OriginProof>>,
     /// Encoded metrics that rarely change.
     pub slow: Body,
 }
 
-/// The proof that a [`Card`] comes from the host it describes.
+/// The proof that a [`HostMetadata`] comes from the host it describes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Signed {
+pub struct OriginProof {
     /// The session's public key.
     pub key: PublicKey,
     /// The sequence number of the report at which the hash chain starts.
     pub base: u32,
     /// The first link of the hash chain.
     pub anchor: HashLink,
-    /// The signature over the card, excluding this field and the age.
+    /// The signature over the metadata, excluding this field and the age.
     pub signature: Signature,
 }
 
-impl Card {
+impl HostMetadata {
     /// Returns the total size of the variable-length fields.
     #[must_use]
-    pub(super) fn texts_bytes(&self) -> usize {
-        let signed = self.signed.as_ref().map_or(0, |_| size_of::<Signed>() + 2);
-        self.name.as_str().len() + signed + self.slow.0.len() + 17 * self.more_addresses.len()
+    pub(super) fn variable_fields_len(&self) -> usize {
+        let proof_len = self.signed.as_ref().map_or(0, |_| size_of::<OriginProof>() + 2);
+        self.name.as_str().len() + proof_len + self.slow.0.len() + 17 * self.more_addresses.len()
     }
 
     /// Returns the report interval.

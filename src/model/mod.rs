@@ -1,13 +1,14 @@
 //! Data types shared by the client and the daemon.
 //!
-//! Client programs mainly use [`HostView`], [`DaemonStatus`], [`Checkup`] and [`LabPast`]. Most other types belong to
+//! Client programs mainly use [`HostView`], [`DaemonStatus`], [`Checkup`] and [`HistoryReply`]. Most other types belong to
 //! the gossip protocol. This module does no I/O.
 //!
 //! Values are validated on construction: a [`HostName`], for example, is safe to pass to `ssh`. A [`Report`] or
-//! [`Card`] keeps its metrics as opaque bytes, so relays preserve fields that they do not know. [`Timestamp`]s are
+//! [`HostMetadata`] keeps its metrics as opaque bytes, so relays preserve fields that they do not know. [`Timestamp`]s are
 //! local to a host. Hosts exchange only [`Age`]s, so their clocks need not agree.
 
 mod address;
+mod aliases;
 #[doc(hidden)]
 pub mod cbor;
 mod checkup;
@@ -29,22 +30,28 @@ mod serde_adapters;
 mod time;
 mod view;
 
-pub use address::{Family, can_be_told};
-pub use checkup::{Checkup, Examination, FileInUse, Given, IntervalInUse, PeerFinding, Reach, SeedFinding, SeedState};
+pub use address::{Family, is_advertisable};
+pub use aliases::*;
+pub use checkup::{
+    Checkup, ConfiguredProperties, ConnectivityTest, FileInUse, IntervalInUse, PeerFinding, Reachability, SeedFinding,
+    SeedState,
+};
 pub use claim::{Claim, ClaimAnswer};
-pub use history::{HostPast, LabEvent, LabPast, PastHearsay, PastQuestion, PastSeries, PastSpan, PastTalk};
+pub use history::{
+    BackfillMessage, BackfilledPeriod, HistoryQuery, HistoryReply, HistorySpan, HostHistory, LabEvent, MetricSeries,
+};
 pub(crate) use id_map::IdMap;
-pub use message::{Destination, Inquiry, Known, Member, Message, Sender, Urgency, Verdict};
-pub use metadata::{Card, Endpoint, LABELS_MAX, Label, LabelError, NETWORK_ADDRESSES_MAX, Signed};
+pub use message::{Destination, Inquiry, KnownVersion, Member, Message, Sender, Urgency, Verdict};
+pub use metadata::{Endpoint, HostMetadata, LABELS_MAX, Label, LabelError, NETWORK_ADDRESSES_MAX, OriginProof};
 pub use networks::{INTERFACES, NetworkList, NetworkListError};
 pub use node::{HOST_NAME_MAX, HostName, HostNameError, NodeId, PublicKey, SessionId, Version};
 pub use record::{
-    Body, ChainLink, Departure, Further, HashLink, Record, RecordKind, Report, Signature, Statement, Suspicion,
+    Body, ChainLink, Departure, HashLink, LocalSample, OptionalFacts, Record, RecordKind, Report, Signature, Suspicion,
     UnknownRecord,
 };
-pub(crate) use rng::Dice;
+pub(crate) use rng::SeededRng;
 pub use row::Row;
 pub use time::{Age, Aged, Timestamp};
-pub use view::{DaemonStatus, Hanging, HostState, HostView, RejectCount, StateCounts};
+pub use view::{BlockedOperation, DaemonStatus, HostState, HostView, RejectCount, StateCounts};
 
 pub(crate) use serde_adapters::is_unprintable;

@@ -73,8 +73,8 @@ impl NetworkList {
         }
         let mut octets = [0u8; 4];
         for (octet, part) in octets.iter_mut().zip(&parts) {
-            let plain = !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-            *octet = part.parse().ok().filter(|_| plain).ok_or_else(error)?;
+            let is_decimal = !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+            *octet = part.parse().ok().filter(|_| is_decimal).ok_or_else(error)?;
         }
         let bits = u8::try_from(parts.len() * 8).map_err(|_| error())?;
         Ipv4Net::new(Ipv4Addr::from(octets), bits).map(IpNet::V4).map_err(|_| error())
@@ -89,7 +89,7 @@ impl NetworkList {
 
     /// Returns whether only loopback addresses are allowed.
     #[must_use]
-    pub fn is_one_machine(&self) -> bool {
+    pub fn is_loopback_only(&self) -> bool {
         !self.networks.is_empty()
             && self.networks.iter().all(|net| net.network().is_loopback() && net.broadcast().is_loopback())
     }
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn prefixes_are_whole_components_as_of_old_or_cidr() {
+    fn accepts_legacy_prefixes_and_cidr() {
         check_accepts(&["130.58.68"], &["130.58.68.1", "::ffff:130.58.68.255"], &["130.58.6.8", "130.58.69.1", "::1"]);
         check_accepts(&["10.0.0.0/8", "2001:db8::/32"], &["10.9.9.9", "2001:db8::7"], &["11.0.0.1", "2001:db9::"]);
         check_accepts(&["192.0.2.7"], &["192.0.2.7"], &["192.0.2.70"]);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_loopback_prefixes_is_one_machine_and_no_other_list_is() {
+    fn detects_loopback_only_lists() {
         for (lines, expected) in [
             (&["127"][..], true),
             (&["127.0.0.0/8", "::1"], true),
@@ -143,12 +143,12 @@ mod tests {
             (&["0.0.0.0/0"], false),
         ] {
             let list = NetworkList::new(lines.iter().map(|line| NetworkList::parse_line(line).unwrap()).collect());
-            assert_eq!(list.is_one_machine(), expected, "{lines:?}");
+            assert_eq!(list.is_loopback_only(), expected, "{lines:?}");
         }
     }
 
     #[test]
-    fn the_networks_of_interfaces_are_accepted_and_without_one_it_is_not_everybody() {
+    fn interfaces_keyword_accepts_only_local_subnets() {
         let interfaces = [("127.0.0.1", 8), ("10.9.8.7", 24), ("2001:db8::7", 64)];
         let interfaces = interfaces.map(|(address, bits)| (address.parse().unwrap(), bits));
         let list = NetworkList::new(vec![NetworkList::parse_line("192.0.2").unwrap()]).with_interfaces(interfaces);
@@ -161,12 +161,16 @@ mod tests {
         ] {
             assert_eq!(list.accepts(address.parse().unwrap()), expected, "{address}");
         }
-        let none = NetworkList::default().with_interfaces([("127.0.0.1".parse().unwrap(), 8)]);
-        assert!(!none.accepts("10.9.8.7".parse().unwrap()) && !none.is_empty() && !none.is_one_machine());
+        let without_network = NetworkList::default().with_interfaces([("127.0.0.1".parse().unwrap(), 8)]);
+        assert!(
+            !without_network.accepts("10.9.8.7".parse().unwrap())
+                && !without_network.is_empty()
+                && !without_network.is_loopback_only()
+        );
     }
 
     #[test]
-    fn what_is_no_prefix_is_refused() {
+    fn invalid_prefixes_are_rejected() {
         for line in ["256.256.256", "1.2.3.4.5", "lab", "", "1..2", "+1.2", "10.0.0.0/33", "1.2.3.0x4"] {
             assert!(NetworkList::parse_line(line).is_err(), "{line:?}");
         }

@@ -119,7 +119,7 @@ impl SessionId {
 
     /// Derives the id from a public key.
     #[must_use]
-    pub fn of_key(key: &PublicKey) -> Self {
+    pub fn from_public_key(key: &PublicKey) -> Self {
         let digest = Sha256::new().chain_update(b"peermon session 1").chain_update(key).finalize();
         let number = digest[..8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
         // The top bit is set, so the id is not zero.
@@ -164,13 +164,13 @@ impl Version {
     pub fn next(self) -> Option<Self> {
         match self.sequence.checked_add(1) {
             Some(sequence) => Some(Self { sequence, ..self }),
-            None => self.next_life(),
+            None => self.next_incarnation(),
         }
     }
 
     /// Returns the first version of the next incarnation, or `None` on overflow.
     #[must_use]
-    pub fn next_life(self) -> Option<Self> {
+    pub fn next_incarnation(self) -> Option<Self> {
         Some(Self { incarnation: self.incarnation.checked_add(1)?, sequence: 1 })
     }
 }
@@ -207,7 +207,7 @@ pub enum HostNameError {
 
 impl HostName {
     /// Parses user input, removing one trailing dot if present.
-    pub fn typed(text: &str) -> Result<Self, HostNameError> {
+    pub fn parse_user_input(text: &str) -> Result<Self, HostNameError> {
         match text.strip_suffix('.') {
             Some(name) if name.ends_with('.') => Err(HostNameError::Dots),
             Some(name) => name.parse(),
@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hostile_names_are_refused_where_they_arrive() {
+    fn unsafe_host_names_are_rejected() {
         let long = "a".repeat(254);
         for name in ["", "-oProxyCommand=x", ".x", "a b", "a\n", "a\u{202e}b", "a\x1b[31m", "ä", &long] {
             assert!(HostName::from_str(name).is_err(), "{name:?}");
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_depends_on_address_port_and_salt_and_not_on_the_form_of_the_address() {
+    fn id_depends_on_canonical_address_port_and_salt() {
         let v4 = NodeId::derive("192.0.2.1".parse().unwrap(), 1288, 0);
         assert_eq!(v4, NodeId::derive("::ffff:192.0.2.1".parse().unwrap(), 1288, 0));
         assert_ne!(v4, NodeId::derive("192.0.2.1".parse().unwrap(), 1289, 0));
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_order_by_life_then_by_sequence_and_end_somewhere() {
+    fn versions_order_by_incarnation_then_sequence() {
         let old = Version { incarnation: 1, sequence: 90 };
         assert!(Version { incarnation: 2, sequence: 1 } > old);
         assert_eq!(

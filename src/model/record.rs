@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::metadata::Card;
+use super::metadata::HostMetadata;
 use super::node::{NodeId, Version};
 
 /// A record's payload: zero or more canonical CBOR items. Relays treat it as opaque, so older hosts forward the fields
@@ -12,26 +12,26 @@ pub struct Body(pub Arc<[u8]>);
 
 /// A host's optional metrics, encoded and sorted by metric number. Numbers unknown to this version are preserved.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Further(Vec<(u32, Box<[u8]>)>);
+pub struct OptionalFacts(Vec<(u32, Box<[u8]>)>);
 
-impl Further {
+impl OptionalFacts {
     /// Returns the encoded value of a metric.
     #[must_use]
     pub fn get(&self, number: u32) -> Option<&[u8]> {
-        self.0.binary_search_by_key(&number, |(number, _)| *number).ok().map(|place| &*self.0[place].1)
+        self.0.binary_search_by_key(&number, |(number, _)| *number).ok().map(|index| &*self.0[index].1)
     }
 
     /// Inserts or replaces a metric.
     pub fn put(&mut self, number: u32, bytes: &[u8]) {
         match self.0.binary_search_by_key(&number, |(number, _)| *number) {
-            Ok(place) => self.0[place].1 = bytes.into(),
-            Err(place) => self.0.insert(place, (number, bytes.into())),
+            Ok(index) => self.0[index].1 = bytes.into(),
+            Err(index) => self.0.insert(index, (number, bytes.into())),
         }
     }
 
     /// Removes a metric.
     pub fn remove(&mut self, number: u32) {
-        self.0.retain(|(known, _)| *known != number);
+        self.0.retain(|(stored, _)| *stored != number);
     }
 
     /// Iterates in ascending order of number.
@@ -42,7 +42,7 @@ impl Further {
 
 /// A sample of the local host, ready to publish. Gossip does not interpret it, so the publisher marks what changed.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
-pub struct Statement {
+pub struct LocalSample {
     /// The payload of the [`Report`].
     pub quick: Body,
     /// The payload of the [`Card`].
@@ -65,7 +65,7 @@ pub type Signature = [u8; 64];
 /// link.
 ///
 /// A chain belongs to one incarnation, so such a report carries only its sequence number. Its incarnation is zero until
-/// the receiver fills it in from the card.
+/// the receiver fills it in from the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChainLink {
     /// The disclosed link.
@@ -139,7 +139,7 @@ pub enum Record {
     /// Current metrics.
     Report(Report),
     /// Host metadata.
-    Card(Box<Card>),
+    Card(Box<HostMetadata>),
     /// A host that left.
     Departure(Departure),
     /// A host that is believed to have crashed.
@@ -168,7 +168,7 @@ impl Record {
     pub fn id(&self) -> NodeId {
         match self {
             Self::Report(report) => report.id,
-            Self::Card(card) => card.id,
+            Self::Card(metadata) => metadata.id,
             Self::Departure(departure) => departure.id,
             Self::Suspicion(suspicion) => suspicion.id,
             Self::Unknown(unknown) => unknown.id,
@@ -180,7 +180,7 @@ impl Record {
     pub fn version(&self) -> Version {
         match self {
             Self::Report(report) => report.version,
-            Self::Card(card) => card.version,
+            Self::Card(metadata) => metadata.version,
             Self::Departure(departure) => departure.version,
             Self::Suspicion(suspicion) => suspicion.version,
             Self::Unknown(unknown) => unknown.version,
@@ -191,16 +191,16 @@ impl Record {
     #[must_use]
     pub fn wire_bytes(&self) -> usize {
         /// The size of a record's fixed-length fields.
-        const SMALL: usize = 40;
-        const CARD: usize = 80;
+        const FIXED_LEN: usize = 40;
+        const METADATA_FIXED_LEN: usize = 80;
         match self {
-            Self::Card(card) => CARD + card.texts_bytes(),
+            Self::Card(metadata) => METADATA_FIXED_LEN + metadata.variable_fields_len(),
             Self::Suspicion(Suspicion { tail, signature, .. }) => {
-                SMALL + signature.as_ref().map_or(0, |signature| signature.len()) + tail.0.len()
+                FIXED_LEN + signature.as_ref().map_or(0, |signature| signature.len()) + tail.0.len()
             }
             Self::Report(Report { quick: tail, .. })
             | Self::Departure(Departure { tail, .. })
-            | Self::Unknown(UnknownRecord { body: tail, .. }) => SMALL + tail.0.len(),
+            | Self::Unknown(UnknownRecord { body: tail, .. }) => FIXED_LEN + tail.0.len(),
         }
     }
 

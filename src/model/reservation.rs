@@ -11,7 +11,7 @@ pub const SETTLING: u32 = 1 << 31;
 pub const WAKE_UP: u32 = 1 << 30;
 
 /// The bits of a `NotNow` answer that count the requests ahead.
-pub const AHEAD: u32 = WAKE_UP - 1;
+pub const AHEAD_MASK: u32 = WAKE_UP - 1;
 
 /// The top 19 bits of a structured request number. Older clients choose all 64 bits at random.
 const TAG: u64 = 0x5_A3C7;
@@ -56,7 +56,7 @@ pub fn expects_holder(request: u64) -> bool {
 
 /// Returns the lowest `count` set bits of `bits`, or all of them if there are fewer.
 #[must_use]
-pub fn lowest(bits: u32, count: u8) -> u32 {
+pub fn lowest_bits(bits: u32, count: u8) -> u32 {
     let mut rest = bits;
     for _ in 0..count {
         rest &= rest.wrapping_sub(1);
@@ -72,7 +72,7 @@ pub struct Hold {
     /// The request number of the claim.
     pub request: u64,
     /// The acceptable GPUs, in case the grant has expired.
-    pub fitting: u32,
+    pub acceptable_gpus: u32,
     /// The number of GPUs needed.
     pub count: u8,
     /// The GPUs on which the job is running; zero before it starts.

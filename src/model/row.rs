@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::metadata::Card;
+use super::metadata::HostMetadata;
 use super::record::Body;
 use super::time::Timestamp;
 use super::view::HostState;
@@ -11,7 +11,7 @@ use super::view::HostState;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
     /// The host's metadata.
-    pub card: Arc<Card>,
+    pub card: Arc<HostMetadata>,
     /// The host's liveness.
     pub state: HostState,
     /// The metrics of the latest report, or `None` if that report is from another incarnation.

@@ -7,11 +7,11 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
 /// The longest duration, in hundredths of a second, that survives conversion to floating-point seconds: 350,000 years.
-const SPAN_MAX: f64 = (1_u64 << 50) as f64;
+const HUNDREDTHS_MAX: f64 = (1_u64 << 50) as f64;
 
 /// Serialises hundredths of a second as seconds.
 pub(super) mod seconds {
-    use super::{Deserialize, Deserializer, Error, SPAN_MAX};
+    use super::{Deserialize, Deserializer, Error, HUNDREDTHS_MAX};
     use serde::Serializer;
 
     pub fn serialize<S: Serializer>(hundredths: &(impl Copy + Into<u64>), serializer: S) -> Result<S::Ok, S::Error> {
@@ -19,7 +19,7 @@ pub(super) mod seconds {
     }
 
     pub fn deserialize<'de, T: TryFrom<u64>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
-        let hundredths = (f64::deserialize(deserializer)? * 100.0).round().clamp(0.0, SPAN_MAX);
+        let hundredths = (f64::deserialize(deserializer)? * 100.0).round().clamp(0.0, HUNDREDTHS_MAX);
         T::try_from(hundredths as u64).map_err(|_| Error::custom("the duration is out of range"))
     }
 }
@@ -30,20 +30,20 @@ pub(super) mod maybe_seconds {
     use serde::{Serialize, Serializer};
 
     #[derive(Serialize, Deserialize)]
-    struct Span(#[serde(with = "seconds")] u64);
+    struct Hundredths(#[serde(with = "seconds")] u64);
 
     pub fn serialize<S: Serializer>(hundredths: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
-        hundredths.map(Span).serialize(serializer)
+        hundredths.map(Hundredths).serialize(serializer)
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
-        Ok(Option::deserialize(deserializer)?.map(|Span(hundredths)| hundredths))
+        Ok(Option::deserialize(deserializer)?.map(|Hundredths(hundredths)| hundredths))
     }
 }
 
 /// Serialises a name or an address as a string.
 pub(super) mod text {
-    use super::{Deserializer, Display, FromStr, parsed};
+    use super::{Deserializer, Display, FromStr, deserialize_from_str};
     use serde::Serializer;
 
     pub fn serialize<S: Serializer>(value: &impl Display, serializer: S) -> Result<S::Ok, S::Error> {
@@ -51,7 +51,7 @@ pub(super) mod text {
     }
 
     pub fn deserialize<'de, T: FromStr<Err: Display>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
-        parsed(deserializer)
+        deserialize_from_str(deserializer)
     }
 }
 
@@ -75,18 +75,18 @@ pub(super) mod maybe_text {
     }
 }
 
-fn parsed<'de, T: FromStr<Err: Display>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
+fn deserialize_from_str<'de, T: FromStr<Err: Display>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
     String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
 }
 
 /// Deserialises one line of text, replacing each character that is unsafe on a terminal with a question mark.
 pub(super) fn plain<'de, T: From<String>, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
-    Ok(plainly(&String::deserialize(deserializer)?).into())
+    Ok(sanitize_ascii(&String::deserialize(deserializer)?).into())
 }
 
 /// Like `plain`, with null for `None`.
 pub(super) fn maybe_plain<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    Ok(Option::<String>::deserialize(deserializer)?.map(|text| plainly(&text)))
+    Ok(Option::<String>::deserialize(deserializer)?.map(|text| sanitize_ascii(&text)))
 }
 
 /// Like `plain`, but keeps text in any script.
@@ -100,33 +100,34 @@ pub(crate) fn is_unprintable(char: char) -> bool {
         || matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-fn plainly(text: &str) -> String {
-    text.chars().map(|letter| if matches!(letter, ' '..='~') { letter } else { '?' }).collect()
+fn sanitize_ascii(text: &str) -> String {
+    text.chars().map(|char| if matches!(char, ' '..='~') { char } else { '?' }).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Hanging, RejectCount};
+    use super::super::{BlockedOperation, RejectCount};
 
     #[test]
-    fn what_is_told_comes_back_safe_for_a_terminal() {
-        let told: Hanging = serde_json::from_str(r#"{"what":"reading \u001b[31m\n\u202e","seconds":0.29}"#).unwrap();
-        assert_eq!(told, Hanging { what: "reading ?[31m??".to_owned(), since_hundredths: 29 });
+    fn deserialized_text_is_terminal_safe() {
+        let parsed: BlockedOperation =
+            serde_json::from_str(r#"{"what":"reading \u001b[31m\n\u202e","seconds":0.29}"#).unwrap();
+        assert_eq!(parsed, BlockedOperation { what: "reading ?[31m??".to_owned(), since_hundredths: 29 });
     }
 
     #[test]
-    fn an_address_is_told_as_people_write_it() {
+    fn address_serializes_as_text() {
         let sender = Some("2001:db8::9".parse().unwrap());
-        let told = serde_json::to_string(&RejectCount { reason: "replay".to_owned(), count: 2, last_sender: sender });
-        assert_eq!(told.unwrap(), r#"{"reason":"replay","count":2,"last_sender":"2001:db8::9"}"#);
+        let json = serde_json::to_string(&RejectCount { reason: "replay".to_owned(), count: 2, last_sender: sender });
+        assert_eq!(json.unwrap(), r#"{"reason":"replay","count":2,"last_sender":"2001:db8::9"}"#);
     }
 
     #[test]
-    fn each_hundredth_comes_back_from_seconds() {
+    fn hundredths_round_trip_through_seconds() {
         for since_hundredths in (0..5_000).chain([(1 << 50) - 1, 1 << 50]) {
-            let hanging = Hanging { what: String::new(), since_hundredths };
-            let told = serde_json::to_string(&hanging).unwrap();
-            assert_eq!(serde_json::from_str::<Hanging>(&told).unwrap(), hanging, "{told}");
+            let operation = BlockedOperation { what: String::new(), since_hundredths };
+            let json = serde_json::to_string(&operation).unwrap();
+            assert_eq!(serde_json::from_str::<BlockedOperation>(&json).unwrap(), operation, "{json}");
         }
     }
 }

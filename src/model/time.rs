@@ -23,16 +23,16 @@ impl Timestamp {
         self.0
     }
 
-    /// Adds `span`, saturating on overflow.
+    /// Adds `duration`, saturating on overflow.
     #[must_use]
-    pub fn after(self, span: Duration) -> Self {
-        Self(self.0.saturating_add(micros(span)))
+    pub fn after(self, duration: Duration) -> Self {
+        Self(self.0.saturating_add(micros(duration)))
     }
 
-    /// Subtracts `span`, saturating on overflow.
+    /// Subtracts `duration`, saturating on overflow.
     #[must_use]
-    pub fn before(self, span: Duration) -> Self {
-        Self(self.0.saturating_sub(micros(span)))
+    pub fn before(self, duration: Duration) -> Self {
+        Self(self.0.saturating_sub(micros(duration)))
     }
 
     /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
@@ -42,8 +42,8 @@ impl Timestamp {
     }
 }
 
-fn micros(span: Duration) -> i64 {
-    i64::try_from(span.as_micros()).unwrap_or(i64::MAX)
+fn micros(duration: Duration) -> i64 {
+    i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
 }
 
 /// Elapsed time in hundredths of a second, as sent between hosts.
@@ -65,8 +65,8 @@ impl Age {
 
     /// Converts a duration, rounding up so that relaying never makes a record younger. Saturates at 497 days.
     #[must_use]
-    pub fn from_duration(span: Duration) -> Self {
-        Self(u32::try_from(span.as_micros().div_ceil(10_000)).unwrap_or(u32::MAX))
+    pub fn from_duration(duration: Duration) -> Self {
+        Self(u32::try_from(duration.as_micros().div_ceil(10_000)).unwrap_or(u32::MAX))
     }
 
     /// Converts the age to a duration.
@@ -75,10 +75,10 @@ impl Age {
         Duration::from_millis(u64::from(self.0) * 10)
     }
 
-    /// Returns the time between `made` and `now`.
+    /// Returns the time between `created` and `now`.
     #[must_use]
-    pub fn at(now: Timestamp, made: Timestamp) -> Self {
-        Self::from_duration(now.since(made))
+    pub fn between(now: Timestamp, created: Timestamp) -> Self {
+        Self::from_duration(now.since(created))
     }
 }
 
@@ -92,9 +92,9 @@ pub struct Aged<T> {
 }
 
 impl<T> Aged<T> {
-    /// Pairs `value`, created at `made`, with its age at `now`.
-    pub fn at(now: Timestamp, made: Timestamp, value: T) -> Self {
-        Self { age: Age::at(now, made), value }
+    /// Pairs `value`, created at `created`, with its age at `now`.
+    pub fn new(now: Timestamp, created: Timestamp, value: T) -> Self {
+        Self { age: Age::between(now, created), value }
     }
 }
 
@@ -103,14 +103,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ages_are_rounded_up_so_that_no_hop_makes_a_record_younger() {
+    fn ages_round_up() {
         assert_eq!(Age::from_duration(Duration::from_micros(1)).as_hundredths(), 1);
         assert_eq!(Age::from_duration(Duration::from_millis(10)).as_hundredths(), 1);
         assert_eq!(Age::from_duration(Duration::from_secs(u64::MAX)).as_hundredths(), u32::MAX);
     }
 
     #[test]
-    fn time_never_runs_backwards_into_a_panic() {
+    fn timestamp_arithmetic_saturates() {
         let early = Timestamp::from_micros(i64::MIN);
         assert_eq!(early.before(Duration::MAX), early);
         assert_eq!(early.since(Timestamp::from_micros(i64::MAX)), Duration::ZERO);

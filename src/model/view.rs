@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::metadata::Label;
 use super::node::{HostName, NodeId};
-use super::record::Further;
+use super::record::OptionalFacts;
 use super::serde_adapters;
 
 /// A host's liveness. T is the host's report interval or the median interval of all live hosts, whichever is longer.
@@ -39,7 +39,7 @@ impl HostState {
 
     /// Returns whether a host in this state can receive work.
     #[must_use]
-    pub fn is_offered(self) -> bool {
+    pub fn is_available(self) -> bool {
         match self {
             Self::Fresh | Self::Late => true,
             Self::Suspect | Self::Left | Self::Dead => false,
@@ -85,16 +85,16 @@ pub struct HostView {
     /// Whether the host refuses new work, for example because it is drained.
     pub not_offered: bool,
     /// Additional metrics, in encoded form.
-    pub further: Further,
+    pub further: OptionalFacts,
 }
 
 impl HostView {
     /// Returns whether the host is available: it is alive, accepts work, is not a collector, and reports its load and
     /// cores.
     #[must_use]
-    pub fn is_offered(&self) -> bool {
-        let is_willing = !self.collector && !self.not_offered;
-        self.state.is_offered() && is_willing && self.load1_hundredths.is_some() && self.cores.is_some()
+    pub fn is_available(&self) -> bool {
+        let accepts_work = !self.collector && !self.not_offered;
+        self.state.is_available() && accepts_work && self.load1_hundredths.is_some() && self.cores.is_some()
     }
 }
 
@@ -113,23 +113,23 @@ pub struct StateCounts {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RejectCount {
     /// The reason's name, as in `--status`.
-    #[serde(deserialize_with = "told::plain")]
+    #[serde(deserialize_with = "serde_adapters::plain")]
     pub reason: String,
     /// The number rejected since the daemon started.
     pub count: u64,
     /// The source of the most recent one.
-    #[serde(with = "told::maybe_text")]
+    #[serde(with = "serde_adapters::maybe_text")]
     pub last_sender: Option<IpAddr>,
 }
 
 /// A read or write in the daemon that is blocked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hanging {
+pub struct BlockedOperation {
     /// The operation, such as `reading /proc/loadavg`.
-    #[serde(deserialize_with = "told::plain")]
+    #[serde(deserialize_with = "serde_adapters::plain")]
     pub what: String,
     /// How long it has been blocked, in hundredths of a second.
-    #[serde(rename = "seconds", with = "told::seconds")]
+    #[serde(rename = "seconds", with = "serde_adapters::seconds")]
     pub since_hundredths: u64,
 }
 
@@ -139,10 +139,10 @@ pub struct Hanging {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DaemonStatus {
     /// This host's name.
-    #[serde(with = "told::text")]
+    #[serde(with = "serde_adapters::text")]
     pub name: HostName,
     /// The daemon's peermon version.
-    #[serde(rename = "version", deserialize_with = "told::plain")]
+    #[serde(rename = "version", deserialize_with = "serde_adapters::plain")]
     pub software: Box<str>,
     /// The daemon's process id.
     pub pid: u32,
@@ -150,22 +150,22 @@ pub struct DaemonStatus {
     #[serde(rename = "uptime_seconds")]
     pub up_seconds: u64,
     /// The network's name.
-    #[serde(deserialize_with = "told::plain")]
+    #[serde(deserialize_with = "serde_adapters::plain")]
     pub network: String,
     /// Whether the network uses a cluster key.
     pub keyed: bool,
     /// The report interval, in hundredths of a second.
-    #[serde(rename = "interval_seconds", with = "told::seconds")]
+    #[serde(rename = "interval_seconds", with = "serde_adapters::seconds")]
     pub interval_hundredths: u32,
     /// The advertised address, or 0.0.0.0 if there is none yet.
-    #[serde(with = "told::text")]
+    #[serde(with = "serde_adapters::text")]
     pub address: IpAddr,
     /// The gossip port.
     pub port: u16,
     /// Host counts by state, including collectors and the local host.
     pub hosts: StateCounts,
     /// Time since the last message from a peer, in hundredths of a second, or `None` if there has been none.
-    #[serde(rename = "last_heard_seconds", with = "told::maybe_seconds")]
+    #[serde(rename = "last_heard_seconds", with = "serde_adapters::maybe_seconds")]
     pub last_heard_hundredths: Option<u64>,
     /// Whether the daemon has lost contact with all peers.
     pub isolated: bool,
@@ -189,29 +189,29 @@ pub struct DaemonStatus {
     /// Rejected datagrams by reason, most frequent first.
     pub rejects: Vec<RejectCount>,
     /// Time since the gossip loop last ran, in hundredths of a second. It normally runs at least once a second.
-    #[serde(rename = "core_moved_seconds", with = "told::seconds")]
+    #[serde(rename = "core_moved_seconds", with = "serde_adapters::seconds")]
     pub core_moved_hundredths: u64,
     /// Blocked operations, oldest first.
-    pub hanging: Vec<Hanging>,
+    pub hanging: Vec<BlockedOperation>,
     /// Log lines dropped because the log output was blocked.
     pub log_lines_dropped: u64,
     /// The reason why the host has no address to advertise, if it has none.
-    #[serde(deserialize_with = "told::maybe_plain")]
+    #[serde(deserialize_with = "serde_adapters::maybe_plain")]
     pub waits_for: Option<String>,
     /// `IPv4` or `IPv6`, if no peer answers over that family and the host therefore advertises another address.
-    #[serde(deserialize_with = "told::maybe_plain")]
+    #[serde(deserialize_with = "serde_adapters::maybe_plain")]
     pub silent_family: Option<String>,
 }
 
-/// The gossip loop counts as stalled after this many intervals, but no sooner than [`STILL_MIN_HUNDREDTHS`].
-const STILL_INTERVALS: u64 = 3;
-const STILL_MIN_HUNDREDTHS: u64 = 500;
+/// The gossip loop counts as stalled after this many intervals, but no sooner than [`STALL_MIN_HUNDREDTHS`].
+const STALL_INTERVALS: u64 = 3;
+const STALL_MIN_HUNDREDTHS: u64 = 500;
 
 impl DaemonStatus {
     /// Returns whether the gossip loop has stalled. Such a daemon still answers clients, but must be restarted.
     #[must_use]
-    pub fn core_has_stopped(&self) -> bool {
-        let most = (STILL_INTERVALS * u64::from(self.interval_hundredths)).max(STILL_MIN_HUNDREDTHS);
-        self.core_moved_hundredths > most
+    pub fn is_gossip_stalled(&self) -> bool {
+        let limit = (STALL_INTERVALS * u64::from(self.interval_hundredths)).max(STALL_MIN_HUNDREDTHS);
+        self.core_moved_hundredths > limit
     }
 }

@@ -8,9 +8,9 @@ use crate::model::Timestamp;
 
 /// A larger jump of the wall clock relative to the boot clock means a resume or a snapshot restore. No time daemon
 /// slews or steps a healthy clock that far.
-const JUMP_MIN: Duration = Duration::from_secs(10);
+const JUMP_THRESHOLD: Duration = Duration::from_secs(10);
 
-fn micros(clock: ClockId) -> i64 {
+fn read_micros(clock: ClockId) -> i64 {
     let time = clock_gettime(clock).expect("every Linux since 2.6.39 has this clock");
     time.tv_sec() * 1_000_000 + time.tv_nsec() / 1000
 }
@@ -18,7 +18,7 @@ fn micros(clock: ClockId) -> i64 {
 /// The current time on the boot clock, which includes suspend.
 #[must_use]
 pub fn now() -> Timestamp {
-    Timestamp::from_micros(micros(ClockId::CLOCK_BOOTTIME))
+    Timestamp::from_micros(read_micros(ClockId::CLOCK_BOOTTIME))
 }
 
 /// The Unix time according to this machine.
@@ -29,16 +29,16 @@ pub fn wall_seconds() -> u64 {
 
 /// The wall clock, which the kernel uses for receive timestamps.
 pub(super) fn wall_micros() -> i64 {
-    micros(ClockId::CLOCK_REALTIME)
+    read_micros(ClockId::CLOCK_REALTIME)
 }
 
 /// Detects jumps of the wall clock relative to the boot clock.
 #[derive(Debug)]
-pub struct JumpWatch {
+pub struct ClockJumpDetector {
     offset_micros: i64,
 }
 
-impl JumpWatch {
+impl ClockJumpDetector {
     /// Starts from the current clock values.
     #[must_use]
     pub fn start() -> Self {
@@ -47,13 +47,13 @@ impl JumpWatch {
 
     /// Whether the wall clock has jumped since the last call.
     pub fn has_jumped(&mut self) -> bool {
-        self.moved_to(wall_micros() - now().as_micros())
+        self.update_offset(wall_micros() - now().as_micros())
     }
 
-    fn moved_to(&mut self, offset_micros: i64) -> bool {
-        let moved = Duration::from_micros(offset_micros.abs_diff(self.offset_micros));
+    fn update_offset(&mut self, offset_micros: i64) -> bool {
+        let change = Duration::from_micros(offset_micros.abs_diff(self.offset_micros));
         self.offset_micros = offset_micros;
-        moved > JUMP_MIN
+        change > JUMP_THRESHOLD
     }
 }
 
@@ -62,12 +62,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_of_the_wall_clock_is_noticed_once_and_slewing_never() {
-        let mut watch = JumpWatch { offset_micros: 0 };
-        assert!(!watch.moved_to(9_000_000));
-        assert!(!watch.moved_to(18_000_000));
-        assert!(watch.moved_to(-10 * 31_536_000_000_000));
-        assert!(!watch.moved_to(-10 * 31_536_000_000_000));
-        assert!(!JumpWatch::start().has_jumped());
+    fn detects_clock_step_once_and_ignores_slew() {
+        let mut detector = ClockJumpDetector { offset_micros: 0 };
+        assert!(!detector.update_offset(9_000_000));
+        assert!(!detector.update_offset(18_000_000));
+        assert!(detector.update_offset(-10 * 31_536_000_000_000));
+        assert!(!detector.update_offset(-10 * 31_536_000_000_000));
+        assert!(!ClockJumpDetector::start().has_jumped());
     }
 }

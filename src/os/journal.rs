@@ -10,17 +10,17 @@ use nix::sys::stat::fstat;
 /// redirects stderr still passes it on.
 #[must_use]
 pub fn is_stderr(journal_stream: Option<&OsStr>) -> bool {
-    journal_stream.is_some_and(|stream| names(stream, io::stderr()))
+    journal_stream.is_some_and(|stream| identifies_stream(stream, io::stderr()))
 }
 
 /// Whether `DEVICE:INODE` is that of `stream`.
-fn names(device_and_inode: &OsStr, stream: impl AsFd) -> bool {
-    let named = || {
+fn identifies_stream(device_and_inode: &OsStr, stream: impl AsFd) -> bool {
+    let expected = || {
         let (device, inode) = device_and_inode.to_str()?.split_once(':')?;
         Some((device.parse().ok()?, inode.parse().ok()?))
     };
-    let is = fstat(stream).ok().map(|file| (file.st_dev, file.st_ino));
-    is.is_some() && is == named()
+    let actual = fstat(stream).ok().map(|file| (file.st_dev, file.st_ino));
+    actual.is_some() && actual == expected()
 }
 
 #[cfg(test)]
@@ -30,11 +30,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stream_is_known_by_its_device_and_inode() {
+    fn stream_is_matched_by_device_and_inode() {
         let file = tempfile::tempfile().unwrap();
         let (device, inode) = (file.metadata().unwrap().dev(), file.metadata().unwrap().ino());
-        let is = |text: String| names(OsStr::new(&text), &file);
-        assert!(is(format!("{device}:{inode}")));
+        let matches_file = |text: String| identifies_stream(OsStr::new(&text), &file);
+        assert!(matches_file(format!("{device}:{inode}")));
         for other in [
             format!("{device}:{}", inode + 1),
             format!("{}:{inode}", device + 1),
@@ -42,7 +42,7 @@ mod tests {
             ":".into(),
             "x:y".into(),
         ] {
-            assert!(!is(other.clone()), "{other}");
+            assert!(!matches_file(other.clone()), "{other}");
         }
         assert!(!is_stderr(None));
     }

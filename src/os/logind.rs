@@ -7,34 +7,34 @@ use std::time::Duration;
 use super::process::{privileges, processes, tool};
 
 /// The directory in which loginctl creates a file for each lingering user.
-pub const LINGERING: &str = "/var/lib/systemd/linger";
+pub const LINGER_DIR: &str = "/var/lib/systemd/linger";
 
 /// logind responds immediately if it is running.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const BUSCTL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether a process of this login can outlive it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outliving {
+pub enum LogoutPolicy {
     /// It survives.
-    ByItself,
+    Survives,
     /// It survives if it runs under the user's service manager, which lingers.
-    UnderManager,
+    SurvivesUnderManager,
     /// It is killed at logout (`KillUserProcesses`).
-    Never,
+    Killed,
 }
 
-impl Outliving {
+impl LogoutPolicy {
     /// Checks the login of this process.
     #[must_use]
-    pub fn of_login() -> Self {
-        let user = processes::user_name(privileges::own_uid());
+    pub fn detect() -> Self {
+        let user = processes::user_name(privileges::current_uid());
         let cgroup = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        if !is_in_session(&cgroup) || !ends_with_login(&user, property) {
-            Self::ByItself
-        } else if Path::new(LINGERING).join(&user).exists() {
-            Self::UnderManager
+        if !is_in_session(&cgroup) || !is_killed_at_logout(&user, property) {
+            Self::Survives
+        } else if Path::new(LINGER_DIR).join(&user).exists() {
+            Self::SurvivesUnderManager
         } else {
-            Self::Never
+            Self::Killed
         }
     }
 }
@@ -46,16 +46,20 @@ fn is_in_session(cgroup: &str) -> bool {
 /// logind's configuration, as busctl prints it.
 fn property(name: &str) -> String {
     let object = ["org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager"];
-    let words = [&["get-property"], &object[..], &[name]].concat();
-    tool::ask("busctl", &words, ANSWER_MAX).unwrap_or_default().trim_end().to_owned()
+    let args = [&["get-property"], &object[..], &[name]].concat();
+    tool::capture_output("busctl", &args, BUSCTL_TIMEOUT).unwrap_or_default().trim_end().to_owned()
 }
 
-fn ends_with_login(user: &str, logind: impl Fn(&str) -> String) -> bool {
-    let names = |list: &str| list.contains(&format!("\"{user}\""));
-    let only = || Some(logind("KillOnlyUsers")).filter(|only| !only.is_empty() && only != "as 0");
+fn is_killed_at_logout(user: &str, get_property: impl Fn(&str) -> String) -> bool {
+    let contains_user = |list: &str| list.contains(&format!("\"{user}\""));
+    let kill_only_users = || {
+        Some(get_property("KillOnlyUsers"))
+            .filter(|kill_only_users| !kill_only_users.is_empty() && kill_only_users != "as 0")
+    };
     // Both lists override KillUserProcesses, and the exclusions come first (logind.conf(5)).
-    !names(&logind("KillExcludeUsers"))
-        && only().map_or_else(|| logind("KillUserProcesses") == "b true", |only| names(&only))
+    !contains_user(&get_property("KillExcludeUsers"))
+        && kill_only_users()
+            .map_or_else(|| get_property("KillUserProcesses") == "b true", |users| contains_user(&users))
 }
 
 #[cfg(test)]
@@ -63,8 +67,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logind_ends_what_its_administrator_says() {
-        for (kill, exclude, only, ends) in [
+    fn follows_logind_kill_settings() {
+        for (kill, exclude, only, expected) in [
             ("b true", "as 1 \"root\"", "as 0", true),
             ("b true", "", "", true),
             ("b true", "as 2 \"root\" \"ada\"", "as 0", false),
@@ -75,12 +79,12 @@ mod tests {
             ("b false", "as 1 \"ada\"", "as 1 \"ada\"", false),
             ("", "", "", false),
         ] {
-            let logind = |property: &str| match property {
+            let get_property = |property: &str| match property {
                 "KillUserProcesses" => kill.to_owned(),
                 "KillExcludeUsers" => exclude.to_owned(),
                 _ => only.to_owned(),
             };
-            assert_eq!(ends_with_login("ada", logind), ends, "{kill} {exclude} {only}");
+            assert_eq!(is_killed_at_logout("ada", get_property), expected, "{kill} {exclude} {only}");
         }
         assert!(is_in_session("0::/user.slice/user-7.slice/session-3.scope\n"));
         assert!(!is_in_session("0::/system.slice/sshd.service\n"));

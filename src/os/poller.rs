@@ -43,25 +43,25 @@ impl<'a> Poller<'a> {
     /// reported as ready.
     pub fn wait(&mut self, timeout: PollTimeout) -> Ready {
         let mut ready = Ready::default();
-        let mut note = |index: u64, has_input: bool, has_error: bool| {
+        let mut record_event = |index: u64, has_input: bool, has_error: bool| {
             ready.input |= u64::from(has_input) << index;
             ready.has_errors |= has_error;
         };
-        let waited = match self {
+        let result = match self {
             Self::Epoll(epoll, events) => epoll.wait(events, timeout).map(|count| {
                 for event in &events[..count] {
-                    let has = |flag| event.events().contains(flag);
-                    note(event.data(), has(EpollFlags::EPOLLIN), has(EpollFlags::EPOLLERR));
+                    let has_flag = |flag| event.events().contains(flag);
+                    record_event(event.data(), has_flag(EpollFlags::EPOLLIN), has_flag(EpollFlags::EPOLLERR));
                 }
             }),
             Self::Poll(descriptors) => poll(descriptors, timeout).map(|_| {
                 for (index, descriptor) in (0..).zip(descriptors.iter()) {
-                    let has = |flag| descriptor.revents().is_none_or(|events| events.contains(flag));
-                    note(index, has(PollFlags::POLLIN), has(PollFlags::POLLERR));
+                    let has_flag = |flag| descriptor.revents().is_none_or(|events| events.contains(flag));
+                    record_event(index, has_flag(PollFlags::POLLIN), has_flag(PollFlags::POLLERR));
                 }
             }),
         };
-        waited.map_or(Ready { input: u64::MAX, has_errors: true }, |()| ready)
+        result.map_or(Ready { input: u64::MAX, has_errors: true }, |()| ready)
     }
 }
 
@@ -81,16 +81,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_methods_report_input_and_errors() {
+    fn epoll_and_poll_report_input_and_errors() {
         for uses_epoll in [true, false] {
             let [idle, busy, closed] = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
             let descriptors = [idle.as_fd(), busy.as_fd()];
             let mut poller = if uses_epoll { Poller::epoll(&descriptors).unwrap() } else { Poller::poll(&descriptors) };
-            let patience = PollTimeout::from(30_000u16);
+            let timeout = PollTimeout::from(30_000u16);
             assert_eq!(poller.wait(PollTimeout::ZERO), Ready::default());
 
             closed.send_to(b"x", busy.local_addr().unwrap()).unwrap();
-            let ready = poller.wait(patience);
+            let ready = poller.wait(timeout);
             assert_eq!((ready.has_input(0), ready.has_input(1), ready.has_errors), (false, true, false));
             assert_eq!(poller.wait(PollTimeout::ZERO), ready, "input is reported until it is read");
             busy.recv(&mut [0]).unwrap();
@@ -99,7 +99,7 @@ mod tests {
             closed.connect(busy.local_addr().unwrap()).unwrap();
             idle.connect(closed.local_addr().unwrap()).unwrap();
             idle.send(b"x").unwrap();
-            assert_eq!(poller.wait(patience), Ready { input: 0, has_errors: true });
+            assert_eq!(poller.wait(timeout), Ready { input: 0, has_errors: true });
         }
     }
 }

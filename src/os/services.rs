@@ -19,24 +19,25 @@ impl ServiceManager {
     /// This machine's service manager, if it has the service `name`. systemd is assumed to have it, because units can
     /// be in many places.
     #[must_use]
-    pub fn of(name: &str) -> Option<Self> {
-        Self::under(Path::new("/"), name)
+    pub fn for_service(name: &str) -> Option<Self> {
+        Self::for_service_under(Path::new("/"), name)
     }
 
-    fn under(root: &Path, name: &str) -> Option<Self> {
-        let has = |path: &str| root.join(path).exists();
-        let script = has(&format!("etc/init.d/{name}"));
-        let run_folder = ["etc/sv", "etc/service", "var/service"].iter().any(|folder| has(&format!("{folder}/{name}")));
+    fn for_service_under(root: &Path, name: &str) -> Option<Self> {
+        let path_exists = |path: &str| root.join(path).exists();
+        let has_init_script = path_exists(&format!("etc/init.d/{name}"));
+        let has_runit_dir =
+            ["etc/sv", "etc/service", "var/service"].iter().any(|dir| path_exists(&format!("{dir}/{name}")));
         match () {
-            () if has("run/systemd/system") => Some(Self::Systemd),
-            () if has("run/openrc") && script => Some(Self::OpenRc),
-            () if has("run/runit") && run_folder && has_sv(root) => Some(Self::Runit),
-            () => script.then_some(Self::Scripts),
+            () if path_exists("run/systemd/system") => Some(Self::Systemd),
+            () if path_exists("run/openrc") && has_init_script => Some(Self::OpenRc),
+            () if path_exists("run/runit") && has_runit_dir && has_sv(root) => Some(Self::Runit),
+            () => has_init_script.then_some(Self::Scripts),
         }
     }
 
     /// The service manager of the system at `root`, whatever services it has.
-    fn running(root: &Path) -> Self {
+    fn detect(root: &Path) -> Self {
         match () {
             () if root.join("run/systemd/system").exists() => Self::Systemd,
             () if root.join("run/openrc").exists() => Self::OpenRc,
@@ -65,12 +66,12 @@ fn has_sv(root: &Path) -> bool {
 /// The command for `action` on a standard service `name`. It is also used for other hosts, which are assumed to
 /// resemble this one.
 #[must_use]
-pub fn typed(action: &str, name: &str) -> String {
-    typed_under(Path::new("/"), action, name)
+pub fn service_command(action: &str, name: &str) -> String {
+    service_command_under(Path::new("/"), action, name)
 }
 
-fn typed_under(root: &Path, action: &str, name: &str) -> String {
-    ServiceManager::under(root, name).unwrap_or_else(|| ServiceManager::running(root)).command(action, name)
+fn service_command_under(root: &Path, action: &str, name: &str) -> String {
+    ServiceManager::for_service_under(root, name).unwrap_or_else(|| ServiceManager::detect(root)).command(action, name)
 }
 
 #[cfg(test)]
@@ -83,12 +84,13 @@ mod tests {
         for path in paths {
             std::fs::create_dir_all(root.path().join(path)).unwrap();
         }
-        let typed = ServiceManager::under(root.path(), "peermon").map(|manager| manager.command("start", "peermon"));
-        assert_eq!(typed.as_deref(), expected, "{paths:?}");
+        let command = ServiceManager::for_service_under(root.path(), "peermon")
+            .map(|manager| manager.command("start", "peermon"));
+        assert_eq!(command.as_deref(), expected, "{paths:?}");
     }
 
     #[test]
-    fn what_is_typed_is_for_the_service_manager_that_is_there_and_has_the_service() {
+    fn detects_manager_that_has_the_service() {
         check(&["run/systemd/system", "etc/init.d/peermon"], Some("systemctl start peermon"));
         check(&["run/openrc", "etc/init.d/peermon"], Some("rc-service peermon start"));
         check(&["run/runit", "usr/bin/sv", "etc/sv/peermon"], Some("sv start peermon"));
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_typed_for_a_service_of_every_machine_is_for_the_service_manager_that_is_there() {
+    fn standard_service_command_uses_running_manager() {
         for (paths, expected) in [
             (&["run/systemd/system"][..], "systemctl status chrony"),
             (&["run/openrc"], "rc-service chrony status"),
@@ -113,7 +115,7 @@ mod tests {
         ] {
             let root = tempfile::tempdir().unwrap();
             paths.iter().for_each(|path| std::fs::create_dir_all(root.path().join(path)).unwrap());
-            assert_eq!(typed_under(root.path(), "status", "chrony"), expected, "{paths:?}");
+            assert_eq!(service_command_under(root.path(), "status", "chrony"), expected, "{paths:?}");
         }
     }
 }

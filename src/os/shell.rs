@@ -4,8 +4,8 @@ use std::path::Path;
 
 /// Quotes `text` as one shell word.
 #[must_use]
-pub fn word(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+:@%,=".contains(letter);
+pub fn quote(text: &str) -> String {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-+:@%,=".contains(character);
     if !text.is_empty() && text.chars().all(is_plain) {
         text.to_owned()
     } else {
@@ -15,8 +15,8 @@ pub fn word(text: &str) -> String {
 
 /// Quotes `path` as one shell word.
 #[must_use]
-pub fn path(path: &Path) -> String {
-    word(&path.to_string_lossy())
+pub fn quote_path(quote_path: &Path) -> String {
+    quote(&quote_path.to_string_lossy())
 }
 
 #[cfg(test)]
@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_quoted_where_a_shell_would_take_them_apart() {
+    fn quotes_only_words_with_special_characters() {
         for (text, expected) in [
             ("make", "make"),
             ("-j8", "-j8"),
@@ -38,7 +38,7 @@ mod tests {
             ("x >> /etc/shadow", "'x >> /etc/shadow'"),
             ("two\nlines", "'two\nlines'"),
         ] {
-            assert_eq!(word(text), expected);
+            assert_eq!(quote(text), expected);
         }
     }
 }

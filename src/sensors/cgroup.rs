@@ -10,13 +10,13 @@ use std::time::Duration;
 use procfs::process::MountInfo;
 use procfs::{FromRead, ProcessCGroups};
 
-use super::machine::{Slice, ThisMachine, ascii};
-use super::mounts::{MountTable, MountWatch};
-use super::source::{ReadContext, Source};
+use super::machine::{LocalMachine, Slice, to_ascii};
+use super::mounts::{MountTable, MountWatcher};
+use super::source::{CachedFile, ReadContext};
 use crate::model::Timestamp;
 
 /// Under a memory limit, usage is read for every sample, but the limits themselves at most this often.
-const SETTINGS_PERIOD: Duration = Duration::from_secs(5);
+const LIMITS_REFRESH_PERIOD: Duration = Duration::from_secs(5);
 
 /// Version 1 reports "no limit" as a number just below 2^63.
 const UNLIMITED_BYTES: u64 = 1 << 62;
@@ -33,17 +33,17 @@ pub struct Limits {
 }
 
 impl Limits {
-    fn and(self, other: Self) -> Self {
-        fn least<T: Ord>(a: Option<T>, b: Option<T>) -> Option<T> {
+    fn tightest(self, other: Self) -> Self {
+        fn min_option<T: Ord>(a: Option<T>, b: Option<T>) -> Option<T> {
             match (a, b) {
                 (Some(a), Some(b)) => Some(a.min(b)),
                 (a, b) => a.or(b),
             }
         }
         Self {
-            cores: least(self.cores, other.cores),
-            memory_kib: least(self.memory_kib, other.memory_kib),
-            memory_available_kib: least(self.memory_available_kib, other.memory_available_kib),
+            cores: min_option(self.cores, other.cores),
+            memory_kib: min_option(self.memory_kib, other.memory_kib),
+            memory_available_kib: min_option(self.memory_available_kib, other.memory_available_kib),
         }
     }
 }
@@ -51,9 +51,9 @@ impl Limits {
 /// The cgroups whose limits apply to users' jobs.
 #[derive(Debug)]
 pub(super) struct Cgroups {
-    membership: Source,
-    /// The `mountinfo` of a stand-in for `/proc`.
-    stand_in_mounts: Option<MountWatch>,
+    membership: CachedFile,
+    /// The `mountinfo` of a mock `/proc`.
+    mock_mounts: Option<MountWatcher>,
     /// The membership and mounts from which `controllers` was derived.
     discovered_from: (String, MountTable),
     controllers: Vec<Controller>,
@@ -62,10 +62,10 @@ pub(super) struct Cgroups {
 }
 
 impl Cgroups {
-    pub fn new(machine: &ThisMachine) -> Self {
+    pub fn new(machine: &LocalMachine) -> Self {
         Self {
-            membership: Source::optional(machine.proc.join("self/cgroup")),
-            stand_in_mounts: (!machine.is_real).then(|| MountWatch::new(machine.proc.join("self/mountinfo"))),
+            membership: CachedFile::optional(machine.proc.join("self/cgroup")),
+            mock_mounts: (!machine.is_real).then(|| MountWatcher::new(machine.proc.join("self/mountinfo"))),
             discovered_from: Default::default(),
             controllers: Vec::new(),
             configured: Limits::default(),
@@ -79,11 +79,11 @@ impl Cgroups {
     }
 
     /// The tightest of all limits.
-    pub fn read(&mut self, machine: &ThisMachine, cx: &ReadContext<'_>) -> Limits {
-        if self.configured_at.is_none_or(|then| cx.now.since(then) >= SETTINGS_PERIOD) {
+    pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> Limits {
+        if self.configured_at.is_none_or(|last_read| cx.now.since(last_read) >= LIMITS_REFRESH_PERIOD) {
             self.discover(machine, cx);
             let limits = self.controllers.iter_mut().map(|controller| controller.read_limit(cx));
-            self.configured = limits.fold(Limits::default(), Limits::and);
+            self.configured = limits.fold(Limits::default(), Limits::tightest);
             self.configured_at = Some(cx.now);
         }
         let available = self.controllers.iter_mut().filter_map(|controller| controller.available_kib(cx));
@@ -91,9 +91,9 @@ impl Cgroups {
     }
 
     /// Finds the controllers again if this process has moved or the mounts have changed.
-    fn discover(&mut self, machine: &ThisMachine, cx: &ReadContext<'_>) {
-        let Some(membership) = self.membership.text(cx) else { return };
-        let mounts = self.stand_in_mounts.as_mut().map_or_else(|| cx.mounts.clone(), |watch| watch.read(machine, cx));
+    fn discover(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) {
+        let Some(membership) = self.membership.read_text(cx) else { return };
+        let mounts = self.mock_mounts.as_mut().map_or_else(|| cx.mounts.clone(), |watch| watch.read(machine, cx));
         let current = (membership, mounts);
         if current == self.discovered_from {
             return;
@@ -101,11 +101,14 @@ impl Cgroups {
         self.discovered_from = current;
         self.controllers.clear();
         let (membership, mounts) = &self.discovered_from;
-        let Ok(own) = ProcessCGroups::from_read(membership.as_bytes()) else { return };
-        for tree in mounts.cgroup_lines().filter_map(|line| Hierarchy::of(&ascii(line.to_vec()), &own)) {
-            for group in tree.groups(machine.slice) {
-                self.controllers
-                    .extend(tree.controllers.iter().filter_map(|name| Controller::new(tree.version, name, &group)));
+        let Ok(process_groups) = ProcessCGroups::from_read(membership.as_bytes()) else { return };
+        for hierarchy in
+            mounts.cgroup_lines().filter_map(|line| Hierarchy::parse(&to_ascii(line.to_vec()), &process_groups))
+        {
+            for group in hierarchy.groups(machine.slice) {
+                self.controllers.extend(
+                    hierarchy.controllers.iter().filter_map(|name| Controller::new(hierarchy.version, name, &group)),
+                );
             }
         }
     }
@@ -113,8 +116,8 @@ impl Cgroups {
 
 #[derive(Clone, Copy)]
 enum CgroupVersion {
-    One,
-    Two,
+    V1,
+    V2,
 }
 
 /// A mounted cgroup hierarchy.
@@ -124,34 +127,36 @@ struct Hierarchy {
     /// The controllers that may be attached to it.
     controllers: Vec<&'static str>,
     /// The cgroup of this process, relative to the mount point.
-    own: String,
+    process_path: String,
 }
 
 impl Hierarchy {
     /// Parses a line of `mountinfo`. `None` unless it is a cgroup mount that contains this process.
-    fn of(line: &str, own: &ProcessCGroups) -> Option<Self> {
+    fn parse(line: &str, process_groups: &ProcessCGroups) -> Option<Self> {
         let mount = MountInfo::from_line(line).ok()?;
         let version = match mount.fs_type.as_str() {
-            "cgroup" => CgroupVersion::One,
-            "cgroup2" => CgroupVersion::Two,
+            "cgroup" => CgroupVersion::V1,
+            "cgroup2" => CgroupVersion::V2,
             _ => return None,
         };
         // A controller is attached to one hierarchy only.
         let is_attached = |name: &&str| match version {
-            CgroupVersion::One => mount.super_options.contains_key(*name),
-            CgroupVersion::Two => !own.0.iter().flat_map(|group| &group.controllers).any(|taken| taken == name),
+            CgroupVersion::V1 => mount.super_options.contains_key(*name),
+            CgroupVersion::V2 => {
+                !process_groups.0.iter().flat_map(|group| &group.controllers).any(|attached| attached == name)
+            }
         };
         let controllers = ["cpu", "cpuset", "memory"].into_iter().filter(is_attached).collect();
-        let own = own.0.iter().find(|group| match version {
-            CgroupVersion::One => group.controllers.iter().any(|name| mount.super_options.contains_key(name)),
-            CgroupVersion::Two => group.hierarchy == 0,
+        let process_group = process_groups.0.iter().find(|group| match version {
+            CgroupVersion::V1 => group.controllers.iter().any(|name| mount.super_options.contains_key(name)),
+            CgroupVersion::V2 => group.hierarchy == 0,
         })?;
-        let own = own.pathname.strip_prefix(mount.root.trim_end_matches('/'))?;
-        (own.is_empty() || own.starts_with('/')).then(|| Self {
+        let process_path = process_group.pathname.strip_prefix(mount.root.trim_end_matches('/'))?;
+        (process_path.is_empty() || process_path.starts_with('/')).then(|| Self {
             version,
             controllers,
             mount_point: mount.mount_point,
-            own: own.to_owned(),
+            process_path: process_path.to_owned(),
         })
     }
 
@@ -162,13 +167,13 @@ impl Hierarchy {
         if slice == Slice::Host {
             groups.push(self.mount_point.join("user.slice"));
         }
-        let mut parts = self.own.split('/').skip(1);
-        if let (Slice::User, Some(users @ "user.slice"), Some(user)) = (slice, parts.next(), parts.next()) {
-            let users = self.mount_point.join(users);
+        let mut parts = self.process_path.split('/').skip(1);
+        if let (Slice::User, Some(user_slice @ "user.slice"), Some(user)) = (slice, parts.next(), parts.next()) {
+            let user_slice = self.mount_point.join(user_slice);
             if user.starts_with("user-") && user.ends_with(".slice") {
-                groups.push(users.join(user));
+                groups.push(user_slice.join(user));
             }
-            groups.push(users);
+            groups.push(user_slice);
         }
         groups
     }
@@ -177,15 +182,24 @@ impl Hierarchy {
 /// The files of one controller in one cgroup.
 #[derive(Debug)]
 enum Controller {
-    CpuV1 { quota: Source, period: Source },
-    CpuV2(Source),
-    Cpuset(Source),
-    Memory { limits: Vec<Source>, limit: Option<u64>, usage: Source, stat: Source, caches: &'static [&'static str] },
+    CpuV1 {
+        quota: CachedFile,
+        period: CachedFile,
+    },
+    CpuV2(CachedFile),
+    Cpuset(CachedFile),
+    Memory {
+        limits: Vec<CachedFile>,
+        limit: Option<u64>,
+        usage: CachedFile,
+        stat: CachedFile,
+        caches: &'static [&'static str],
+    },
 }
 
 impl Controller {
     fn new(version: CgroupVersion, name: &str, group: &Path) -> Option<Self> {
-        let file = |name: &str| Source::optional(group.join(name));
+        let file = |name: &str| CachedFile::optional(group.join(name));
         let memory = |limits: &[&str], usage: &str, caches: &'static [&'static str]| Self::Memory {
             limits: limits.iter().copied().map(file).collect(),
             limit: None,
@@ -194,19 +208,19 @@ impl Controller {
             caches,
         };
         Some(match (version, name) {
-            (CgroupVersion::One, "cpu") => {
+            (CgroupVersion::V1, "cpu") => {
                 Self::CpuV1 { quota: file("cpu.cfs_quota_us"), period: file("cpu.cfs_period_us") }
             }
-            (CgroupVersion::Two, "cpu") => Self::CpuV2(file("cpu.max")),
-            (CgroupVersion::One, "cpuset") => Self::Cpuset(file("cpuset.effective_cpus")),
-            (CgroupVersion::Two, "cpuset") => Self::Cpuset(file("cpuset.cpus.effective")),
-            (CgroupVersion::One, "memory") => memory(
+            (CgroupVersion::V2, "cpu") => Self::CpuV2(file("cpu.max")),
+            (CgroupVersion::V1, "cpuset") => Self::Cpuset(file("cpuset.effective_cpus")),
+            (CgroupVersion::V2, "cpuset") => Self::Cpuset(file("cpuset.cpus.effective")),
+            (CgroupVersion::V1, "memory") => memory(
                 &["memory.limit_in_bytes"],
                 "memory.usage_in_bytes",
                 &["total_inactive_file ", "total_active_file "],
             ),
             // Above memory.high the kernel throttles a job so hard that the memory is of no use.
-            (CgroupVersion::Two, "memory") => memory(
+            (CgroupVersion::V2, "memory") => memory(
                 &["memory.max", "memory.high"],
                 "memory.current",
                 &["inactive_file ", "active_file ", "slab_reclaimable "],
@@ -217,15 +231,20 @@ impl Controller {
 
     fn read_limit(&mut self, cx: &ReadContext<'_>) -> Limits {
         let cores = match self {
-            Self::CpuV1 { quota, period } => quota.number(cx).and_then(|quota| whole_cores(quota, period.number(cx)?)),
-            Self::CpuV2(max) => max.text(cx).and_then(|text| {
+            Self::CpuV1 { quota, period } => {
+                quota.read_number(cx).and_then(|quota| quota_to_cores(quota, period.read_number(cx)?))
+            }
+            Self::CpuV2(max) => max.read_text(cx).and_then(|text| {
                 let (quota, period) = text.trim().split_once(' ')?;
-                whole_cores(quota.parse().ok()?, period.parse().ok()?)
+                quota_to_cores(quota.parse().ok()?, period.parse().ok()?)
             }),
-            Self::Cpuset(cpus) => cpus.text(cx).and_then(|list| count_processors(&list)),
+            Self::Cpuset(cpus) => cpus.read_text(cx).and_then(|list| count_processors(&list)),
             Self::Memory { limits, limit, .. } => {
-                *limit =
-                    limits.iter_mut().filter_map(|file| file.number(cx)).min().filter(|bytes| *bytes < UNLIMITED_BYTES);
+                *limit = limits
+                    .iter_mut()
+                    .filter_map(|file| file.read_number(cx))
+                    .min()
+                    .filter(|bytes| *bytes < UNLIMITED_BYTES);
                 return Limits { memory_kib: limit.map(|bytes| bytes >> 10), ..Limits::default() };
             }
         };
@@ -235,8 +254,8 @@ impl Controller {
     /// The memory left under this controller's limit, if it has one.
     fn available_kib(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
         let Self::Memory { limit: Some(limit), usage, stat, caches, .. } = self else { return None };
-        let usage = usage.number(cx)?;
-        let statistics = stat.text(cx).unwrap_or_default();
+        let usage = usage.read_number(cx)?;
+        let statistics = stat.read_text(cx).unwrap_or_default();
         let cached = statistics
             .lines()
             .filter_map(|line| caches.iter().find_map(|name| line.strip_prefix(name)))
@@ -246,7 +265,7 @@ impl Controller {
     }
 }
 
-fn whole_cores(quota: u64, period: u64) -> Option<u32> {
+fn quota_to_cores(quota: u64, period: u64) -> Option<u32> {
     let cores = (period > 0).then(|| quota.div_ceil(period))?;
     u32::try_from(cores.max(1)).ok()
 }
@@ -271,32 +290,32 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::sensors::tests::at;
+    use crate::sensors::tests::with_context;
 
-    /// Checks the limits found in a stand-in tree.
+    /// Checks the limits found in a mock directory tree.
     #[track_caller]
-    fn check_limits(own: &str, mounts: &[&str], slice: Slice, files: &[(&str, &str)], expected: Limits) {
-        let folder = tempfile::tempdir().unwrap();
-        let root = folder.path().to_str().unwrap();
+    fn check_limits(membership: &str, mounts: &[&str], slice: Slice, files: &[(&str, &str)], expected: Limits) {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().to_str().unwrap();
         let write = |name: &str, text: &str| {
-            let path = folder.path().join(name);
+            let path = dir.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         };
-        write("proc/self/cgroup", own);
+        write("proc/self/cgroup", membership);
         write("proc/self/mountinfo", &mounts.join("\n").replace("ROOT", root));
         files.iter().for_each(|(name, text)| write(name, text));
-        let machine = ThisMachine::at(&folder.path().join("proc"), slice);
-        assert_eq!(at(0, |cx| Cgroups::new(&machine).read(&machine, cx)), expected);
+        let machine = LocalMachine::new(&dir.path().join("proc"), slice);
+        assert_eq!(with_context(0, |cx| Cgroups::new(&machine).read(&machine, cx)), expected);
     }
 
-    const TWO: &str = "30 23 0:26 / ROOT/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate";
+    const CGROUP2_MOUNT: &str = "30 23 0:26 / ROOT/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate";
 
     #[test]
-    fn a_container_of_version_2_limits_cores_and_memory() {
+    fn reads_cgroup_v2_container_limits() {
         check_limits(
             "0::/\n",
-            &["22 1 8:1 / / rw - ext4 /dev/sda1 rw", TWO],
+            &["22 1 8:1 / / rw - ext4 /dev/sda1 rw", CGROUP2_MOUNT],
             Slice::Host,
             &[
                 ("cgroup/cpu.max", "150000 100000\n"),
@@ -310,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_of_version_1_limits_cores_and_memory() {
+    fn reads_cgroup_v1_container_limits() {
         let mount = |name: &str| format!("30 23 0:26 /docker/ab ROOT/{name} ro - cgroup cgroup rw,{name}");
         check_limits(
             "5:memory:/docker/ab\n4:cpu,cpuacct:/docker/ab\n",
@@ -326,10 +345,10 @@ mod tests {
     }
 
     #[test]
-    fn the_limits_of_the_daemons_own_service_never_count() {
+    fn ignores_limits_of_daemon_service() {
         check_limits(
             "0::/system.slice/peermon.service\n",
-            &[TWO],
+            &[CGROUP2_MOUNT],
             Slice::User,
             &[
                 ("cgroup/system.slice/memory.max", "1024"),
@@ -341,15 +360,15 @@ mod tests {
     }
 
     #[test]
-    fn the_users_slice_counts_for_a_private_daemon_alone() {
-        let own = "0::/user.slice/user-7.slice/user@7.service/app.slice/peermon.service\n";
+    fn user_slice_applies_only_to_private_daemon() {
+        let membership = "0::/user.slice/user-7.slice/user@7.service/app.slice/peermon.service\n";
         let files = [
             ("cgroup/user.slice/user-7.slice/memory.max", "1048576"),
             ("cgroup/user.slice/user-7.slice/user@7.service/memory.max", "1024"),
         ];
         let expected = Limits { memory_kib: Some(1024), ..Limits::default() };
-        check_limits(own, &[TWO], Slice::User, &files, expected);
-        check_limits(own, &[TWO], Slice::Host, &files, Limits::default());
+        check_limits(membership, &[CGROUP2_MOUNT], Slice::User, &files, expected);
+        check_limits(membership, &[CGROUP2_MOUNT], Slice::Host, &files, Limits::default());
     }
 
     #[test]
@@ -361,20 +380,20 @@ mod tests {
             ("cgroup/user.slice/cpu.max", "400000 100000"),
         ];
         let expected = Limits { cores: Some(4), memory_kib: Some(6), memory_available_kib: Some(5) };
-        check_limits("0::/system.slice/peermon.service\n", &[TWO], Slice::Host, &files, expected);
+        check_limits("0::/system.slice/peermon.service\n", &[CGROUP2_MOUNT], Slice::Host, &files, expected);
     }
 
     #[test]
-    fn a_limit_that_is_absent_or_odd_is_no_limit() {
+    fn missing_or_invalid_limit_means_unlimited() {
         let files = [("cgroup/cpu.max", "max 100000\n"), ("cgroup/memory.max", "max\n")];
-        check_limits("0::/\n", &[TWO], Slice::Host, &files, Limits::default());
+        check_limits("0::/\n", &[CGROUP2_MOUNT], Slice::Host, &files, Limits::default());
         let files = [("cgroup/cpu.max", "1 0"), ("cgroup/memory.max", "lots"), ("cgroup/cpuset.cpus.effective", "3-1")];
-        check_limits("0::/\n", &[TWO], Slice::Host, &files, Limits::default());
-        check_limits("nonsense", &[TWO, "more nonsense"], Slice::Host, &files, Limits::default());
+        check_limits("0::/\n", &[CGROUP2_MOUNT], Slice::Host, &files, Limits::default());
+        check_limits("nonsense", &[CGROUP2_MOUNT, "more nonsense"], Slice::Host, &files, Limits::default());
     }
 
     #[test]
-    fn a_bind_mount_of_somebody_elses_groups_does_not_count() {
+    fn ignores_bind_mount_of_unrelated_cgroup() {
         let mount = "30 23 0:26 /machine.slice/x ROOT/cgroup rw - cgroup2 cgroup2 rw";
         check_limits("0::/\n", &[mount], Slice::Host, &[("cgroup/memory.max", "1024")], Limits::default());
     }

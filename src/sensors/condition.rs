@@ -4,58 +4,60 @@ use std::fs;
 use std::time::Duration;
 
 use super::gpu;
-use super::machine::{ThisMachine, read};
+use super::machine::{LocalMachine, read};
 use crate::model::Timestamp;
 
 /// A machine counts as throttled for this long after the last event, because temperature fluctuates during a job.
-const THROTTLED_FOR: Duration = Duration::from_secs(300);
+const THROTTLE_HOLD_TIME: Duration = Duration::from_secs(300);
 
 /// The files that signal a pending reboot on Debian and Ubuntu, and on openSUSE.
 const REBOOT_FILES: [&str; 2] = ["reboot-required", "reboot-needed"];
 
 /// The programs that create the first of those files. Without them, its absence means nothing.
-const REBOOT_TELLERS: [&str; 2] = ["update-notifier", "unattended-upgrades"];
+const REBOOT_NOTIFIERS: [&str; 2] = ["update-notifier", "unattended-upgrades"];
 
 /// The result of one sample.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Condition {
+pub struct HostCondition {
     /// Whether a reboot is pending.
     pub(super) needs_reboot: Option<bool>,
     /// The throttle count of the first CPU package since boot.
-    pub(super) throttles: Option<u64>,
+    pub(super) throttle_count: Option<u64>,
     /// Whether the machine has a GPU for compute jobs.
     pub(super) has_gpus: bool,
 }
 
-impl Condition {
-    pub(super) fn look(machine: &ThisMachine) -> Self {
-        let is_said = REBOOT_FILES.iter().any(|file| machine.run.join(file).exists());
-        let is_told = || REBOOT_TELLERS.iter().any(|teller| machine.share.join(teller).exists());
-        let needs_reboot = if is_said { Some(true) } else { is_told().then_some(false) };
+impl HostCondition {
+    pub(super) fn read(machine: &LocalMachine) -> Self {
+        let has_reboot_file = REBOOT_FILES.iter().any(|file| machine.run.join(file).exists());
+        let has_notifier = || REBOOT_NOTIFIERS.iter().any(|notifier| machine.share.join(notifier).exists());
+        let needs_reboot = if has_reboot_file { Some(true) } else { has_notifier().then_some(false) };
         // All CPUs of a package have the same counter. Only Intel CPUs have one.
-        let count = machine.sys.join("devices/system/cpu/cpu0/thermal_throttle/package_throttle_count");
-        let throttles = fs::exists(&count).unwrap_or(false).then(|| read(&count)?.trim().parse().ok()).flatten();
-        Self { needs_reboot, throttles, has_gpus: gpu::is_there(machine) }
+        let counter_path = machine.sys.join("devices/system/cpu/cpu0/thermal_throttle/package_throttle_count");
+        let throttle_count =
+            fs::exists(&counter_path).unwrap_or(false).then(|| read(&counter_path)?.trim().parse().ok()).flatten();
+        Self { needs_reboot, throttle_count, has_gpus: gpu::has_discrete_gpu(machine) }
     }
 }
 
 /// Whether the machine was throttled recently.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Heat {
+pub(super) struct ThrottleTracker {
     count: Option<u64>,
-    rose: Option<Timestamp>,
+    last_increase: Option<Timestamp>,
 }
 
-impl Heat {
-    pub fn note(&mut self, now: Timestamp, count: Option<u64>) {
-        if self.count.zip(count).is_some_and(|(before, count)| count > before) {
-            self.rose = Some(now);
+impl ThrottleTracker {
+    pub fn record(&mut self, now: Timestamp, count: Option<u64>) {
+        if self.count.zip(count).is_some_and(|(previous, count)| count > previous) {
+            self.last_increase = Some(now);
         }
         self.count = count;
     }
 
     pub fn is_throttled(&self, now: Timestamp) -> Option<bool> {
-        self.count.map(|_| self.rose.is_some_and(|rose| now.since(rose) < THROTTLED_FOR))
+        self.count
+            .map(|_| self.last_increase.is_some_and(|last_increase| now.since(last_increase) < THROTTLE_HOLD_TIME))
     }
 }
 
@@ -66,29 +68,29 @@ mod tests {
     use super::super::machine::Slice;
     use super::*;
 
-    fn look(root: &Path) -> Condition {
-        Condition::look(&ThisMachine::at(root, Slice::Host))
+    fn read_condition(root: &Path) -> HostCondition {
+        HostCondition::read(&LocalMachine::new(root, Slice::Host))
     }
 
     #[test]
-    fn that_a_machine_is_to_be_started_again_is_unknown_where_nobody_says_so() {
+    fn pending_reboot_is_unknown_without_a_notifier() {
         let root = tempfile::tempdir().unwrap();
-        assert_eq!(look(root.path()), Condition::default());
+        assert_eq!(read_condition(root.path()), HostCondition::default());
         fs::create_dir_all(root.path().join("share/update-notifier")).unwrap();
-        assert_eq!(look(root.path()).needs_reboot, Some(false));
+        assert_eq!(read_condition(root.path()).needs_reboot, Some(false));
         fs::create_dir(root.path().join("run")).unwrap();
         fs::write(root.path().join("run/reboot-required"), "").unwrap();
-        assert_eq!(look(root.path()).needs_reboot, Some(true));
+        assert_eq!(read_condition(root.path()).needs_reboot, Some(true));
     }
 
     #[test]
-    fn a_machine_is_throttled_for_five_minutes_after_it_was_slowed_down() {
-        let (now, mut heat) = (Timestamp::from_micros(9), Heat::default());
-        assert_eq!(heat.is_throttled(now), None);
-        heat.note(now, Some(7));
-        assert_eq!(heat.is_throttled(now), Some(false), "that was long ago, for all that is known");
-        heat.note(now, Some(8));
-        assert_eq!(heat.is_throttled(now.after(Duration::from_secs(299))), Some(true));
-        assert_eq!(heat.is_throttled(now.after(Duration::from_secs(300))), Some(false));
+    fn throttled_state_lasts_five_minutes() {
+        let (now, mut tracker) = (Timestamp::from_micros(9), ThrottleTracker::default());
+        assert_eq!(tracker.is_throttled(now), None);
+        tracker.record(now, Some(7));
+        assert_eq!(tracker.is_throttled(now), Some(false), "the first count may be from old events");
+        tracker.record(now, Some(8));
+        assert_eq!(tracker.is_throttled(now.after(Duration::from_secs(299))), Some(true));
+        assert_eq!(tracker.is_throttled(now.after(Duration::from_secs(300))), Some(false));
     }
 }

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::{fs, io};
 
 use super::cgroup::{count_processors, processor_ranges};
-use super::machine::{ThisMachine, try_read};
-use super::source::{Backing, Memo, ReadContext, Source, Stamp};
+use super::machine::{LocalMachine, try_read};
+use super::source::{Backing, CachedFile, FileVersion, Memo, ReadContext};
 
 /// The CPU directory, relative to `/sys`.
 pub(super) const CPU_DIRECTORY: &str = "devices/system/cpu";
@@ -15,22 +15,22 @@ pub(super) const CPU_DIRECTORY: &str = "devices/system/cpu";
 /// The files that list the online and the allowed CPUs, in the form `0-3,7`.
 #[derive(Debug)]
 struct CpuLists {
-    online: Source,
-    statuses: [Source; 2],
+    online: CachedFile,
+    statuses: [CachedFile; 2],
 }
 
 impl CpuLists {
-    fn new(machine: &ThisMachine) -> Self {
+    fn new(machine: &LocalMachine) -> Self {
         Self {
-            online: Source::optional(machine.sys.join(CPU_DIRECTORY).join("online")),
-            statuses: ["1/status", "self/status"].map(|file| Source::optional(machine.proc.join(file))),
+            online: CachedFile::optional(machine.sys.join(CPU_DIRECTORY).join("online")),
+            statuses: ["1/status", "self/status"].map(|file| CachedFile::optional(machine.proc.join(file))),
         }
     }
 
     /// The CPU affinity of init. If `ProtectProc` or `hidepid` hides init, the daemon's own affinity stands in for it,
     /// because it is inherited.
     fn allowed(&mut self, cx: &ReadContext<'_>) -> Option<String> {
-        let status = self.statuses.iter_mut().find_map(|status| status.text(cx))?;
+        let status = self.statuses.iter_mut().find_map(|status| status.read_text(cx))?;
         status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).map(str::to_owned)
     }
 }
@@ -39,40 +39,40 @@ impl CpuLists {
 #[derive(Debug, PartialEq)]
 enum CpuinfoVersion {
     Online(String),
-    Stored(Stamp),
+    Stored(FileVersion),
 }
 
 /// Counts the CPUs that init of this machine or container may use.
 #[derive(Debug)]
 pub(super) struct LogicalCpus {
     lists: CpuLists,
-    pub cpuinfo: Source,
-    stat: Source,
-    listed: Memo<CpuinfoVersion, u32>,
+    pub cpuinfo: CachedFile,
+    stat: CachedFile,
+    cpu_count: Memo<CpuinfoVersion, u32>,
 }
 
 impl LogicalCpus {
-    pub fn new(machine: &ThisMachine) -> Self {
-        let [cpuinfo, stat] = ["cpuinfo", "stat"].map(|file| Source::required(machine.proc.join(file)));
-        Self { lists: CpuLists::new(machine), cpuinfo, stat, listed: Memo::default() }
+    pub fn new(machine: &LocalMachine) -> Self {
+        let [cpuinfo, stat] = ["cpuinfo", "stat"].map(|file| CachedFile::required(machine.proc.join(file)));
+        Self { lists: CpuLists::new(machine), cpuinfo, stat, cpu_count: Memo::default() }
     }
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<u32> {
         let version = match self.cpuinfo.backing() {
-            Some(Backing::Kernel) | None => self.lists.online.text(cx).map(CpuinfoVersion::Online),
-            Some(Backing::Stored) => Stamp::of(self.cpuinfo.path()).ok().flatten().map(CpuinfoVersion::Stored),
+            Some(Backing::Kernel) | None => self.lists.online.read_text(cx).map(CpuinfoVersion::Online),
+            Some(Backing::Regular) => FileVersion::read(self.cpuinfo.path()).ok().flatten().map(CpuinfoVersion::Stored),
             Some(Backing::Fuse) => None,
         };
-        let count = |file: &mut Source, is_cpu: fn(&[u8]) -> bool| {
+        let count = |file: &mut CachedFile, is_cpu: fn(&[u8]) -> bool| {
             file.fold_lines(cx, |count: &mut u32, line| *count += u32::from(is_cpu(line))).filter(|count| *count > 0)
         };
-        let listed = self
-            .listed
+        let cpu_count = self
+            .cpu_count
             .get(version, || count(&mut self.cpuinfo, |line| line.starts_with(b"processor")))
             // `cpu0 …`, but not the total in `cpu …`.
             .or_else(|| count(&mut self.stat, |line| matches!(line, [b'c', b'p', b'u', b'0'..=b'9', ..])))?;
         let allowed = self.lists.allowed(cx).and_then(|list| count_processors(&list));
-        Some(listed.min(allowed.unwrap_or(listed)))
+        Some(cpu_count.min(allowed.unwrap_or(cpu_count)))
     }
 }
 
@@ -84,14 +84,14 @@ pub(super) struct PhysicalCores {
 }
 
 impl PhysicalCores {
-    pub fn new(machine: &ThisMachine) -> Self {
+    pub fn new(machine: &LocalMachine) -> Self {
         Self { lists: CpuLists::new(machine), count: Memo::default() }
     }
 
     /// `None` if the topology is not visible.
-    pub fn read(&mut self, machine: &ThisMachine, cx: &ReadContext<'_>) -> Option<u32> {
+    pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> Option<u32> {
         let allowed = self.lists.allowed(cx);
-        let key = self.lists.online.text(cx).map(|online| (online, allowed.clone()));
+        let key = self.lists.online.read_text(cx).map(|online| (online, allowed.clone()));
         let count = self.count.get(key, || count_cores(&machine.sys.join(CPU_DIRECTORY), allowed.as_deref()));
         count.filter(|cores| *cores > 0)
     }
@@ -99,10 +99,10 @@ impl PhysicalCores {
 
 fn count_cores(directory: &Path, allowed: Option<&str>) -> Option<u32> {
     let allowed = allowed.and_then(processor_ranges);
-    let number = |entry: fs::DirEntry| entry.file_name().to_str()?.strip_prefix("cpu")?.parse().ok();
+    let cpu_number = |entry: fs::DirEntry| entry.file_name().to_str()?.strip_prefix("cpu")?.parse().ok();
     let is_allowed = |cpu: &u32| allowed.as_ref().is_none_or(|ranges| ranges.iter().any(|range| range.contains(cpu)));
     // Close the directory before opening its files, in case only one descriptor is free.
-    let cpus: Vec<u32> = fs::read_dir(directory).ok()?.flatten().filter_map(number).filter(is_allowed).collect();
+    let cpus: Vec<u32> = fs::read_dir(directory).ok()?.flatten().filter_map(cpu_number).filter(is_allowed).collect();
     let mut cores = BTreeSet::new();
     for cpu in cpus {
         match try_read(&directory.join(format!("cpu{cpu}/topology/thread_siblings_list"))) {
@@ -119,19 +119,19 @@ fn count_cores(directory: &Path, allowed: Option<&str>) -> Option<u32> {
 mod tests {
     use super::*;
     use crate::sensors::Slice;
-    use crate::sensors::tests::at;
+    use crate::sensors::tests::with_context;
 
     #[test]
     fn counts_hybrid_cpus_within_the_affinity() {
         let root = tempfile::tempdir().unwrap();
-        let machine = ThisMachine::at(root.path(), Slice::Host);
+        let machine = LocalMachine::new(root.path(), Slice::Host);
         let (directory, mut cores) = (machine.sys.join(CPU_DIRECTORY), PhysicalCores::new(&machine));
-        let mut count = |minute: u64| at(minute * 60, |cx| cores.read(&machine, cx));
+        let mut count = |minute: u64| with_context(minute * 60, |cx| cores.read(&machine, cx));
         assert_eq!(count(0), None);
         for (cpu, siblings) in ["0-1", "0-1", "2-3", "2-3", "4", "5"].into_iter().enumerate() {
-            let folder = directory.join(format!("cpu{cpu}/topology"));
-            fs::create_dir_all(&folder).unwrap();
-            fs::write(folder.join("thread_siblings_list"), siblings).unwrap();
+            let topology_dir = directory.join(format!("cpu{cpu}/topology"));
+            fs::create_dir_all(&topology_dir).unwrap();
+            fs::write(topology_dir.join("thread_siblings_list"), siblings).unwrap();
         }
         fs::write(directory.join("online"), "0-5\n").unwrap();
         assert_eq!(count(1), Some(4));

@@ -3,37 +3,37 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use super::machine::ThisMachine;
+use super::machine::LocalMachine;
 use crate::facts::Drain;
 use crate::os::clock;
 use crate::os::fs::text_file;
 
 /// A file's message and its age in seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Closed {
+pub struct DrainFile {
     file: &'static str,
     reason: String,
-    seconds: u64,
+    age_seconds: u64,
 }
 
-impl Closed {
+impl DrainFile {
     /// Reads the first file that exists. systemd creates the last one during boot and shutdown (nologin(5)).
-    pub(super) fn look(machine: &ThisMachine) -> Option<Self> {
+    pub(super) fn find(machine: &LocalMachine) -> Option<Self> {
         let files = [
             ("peermon/drain", machine.etc.join("peermon/drain")),
             ("/etc/nologin", machine.etc.join("nologin")),
             ("/run/nologin", machine.run.join("nologin")),
         ];
         files.into_iter().find_map(|(file, path)| {
-            let since = u64::try_from(fs::metadata(&path).ok()?.mtime()).unwrap_or(0);
+            let modified = u64::try_from(fs::metadata(&path).ok()?.mtime()).unwrap_or(0);
             let text = text_file::read(&path).unwrap_or_default();
             let reason = text.lines().find(|line| !line.trim().is_empty()).unwrap_or("closed").to_owned();
-            Some(Self { file, reason, seconds: clock::wall_seconds().saturating_sub(since) })
+            Some(Self { file, reason, age_seconds: clock::wall_seconds().saturating_sub(modified) })
         })
     }
 
-    pub(super) fn as_drain(&self, uptime: Option<u64>) -> Drain {
-        Drain::new(self.file, &self.reason, self.seconds, uptime)
+    pub(super) fn to_drain(&self, uptime: Option<u64>) -> Drain {
+        Drain::new(self.file, &self.reason, self.age_seconds, uptime)
     }
 }
 
@@ -43,16 +43,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_that_lets_nobody_in_takes_no_work() {
+    fn nologin_and_drain_files_drain_the_host() {
         let root = tempfile::tempdir().unwrap();
-        let machine = ThisMachine::at(root.path(), Slice::Host);
-        assert_eq!(Closed::look(&machine), None);
+        let machine = LocalMachine::new(root.path(), Slice::Host);
+        assert_eq!(DrainFile::find(&machine), None);
         fs::create_dir_all(root.path().join("run")).unwrap();
         fs::create_dir_all(root.path().join("etc/peermon")).unwrap();
         fs::write(root.path().join("run/nologin"), "").unwrap();
-        assert_eq!(Closed::look(&machine).unwrap().reason, "closed");
+        assert_eq!(DrainFile::find(&machine).unwrap().reason, "closed");
         fs::write(root.path().join("etc/peermon/drain"), "\nnew disk\nmore\n").unwrap();
-        let drain = Closed::look(&machine).unwrap().as_drain(None);
-        assert_eq!((drain.by.as_str(), drain.reason.as_str()), ("peermon/drain", "new disk"));
+        let drain = DrainFile::find(&machine).unwrap().to_drain(None);
+        assert_eq!((drain.author.as_str(), drain.reason.as_str()), ("peermon/drain", "new disk"));
     }
 }

@@ -5,10 +5,10 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 /// The most bytes read from one file: enough for the `cpuinfo` of a thousand CPUs.
-pub(super) const FILE_MAX: u64 = 4 << 20;
+pub(super) const FILE_SIZE_MAX: u64 = 4 << 20;
 
 /// Most files fit in one read of this size.
-const USUAL_SIZE: usize = 2048;
+const INITIAL_CAPACITY: usize = 2048;
 
 /// The systemd slice whose limits apply in addition to the container's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum Slice {
 
 /// The directories in which the kernel and system services publish their state.
 #[derive(Clone, Debug)]
-pub struct ThisMachine {
+pub struct LocalMachine {
     /// `/proc`
     pub(super) proc: PathBuf,
     /// `/etc`
@@ -33,23 +33,23 @@ pub struct ThisMachine {
     /// `/usr/share`
     pub(super) share: PathBuf,
     pub(super) slice: Slice,
-    /// Whether these are the real directories rather than stand-ins.
+    /// Whether these are the real directories rather than mocks.
     pub(super) is_real: bool,
 }
 
-impl ThisMachine {
-    /// The machine whose `/proc` is at `proc`. A stand-in for `/proc` also holds the other directories, as `etc`, `run`,
+impl LocalMachine {
+    /// The machine whose `/proc` is at `proc`. A mock `/proc` also holds the other directories, as `etc`, `run`,
     /// `sysfs` and `share`.
     #[must_use]
-    pub fn at(proc: &Path, slice: Slice) -> Self {
+    pub fn new(proc: &Path, slice: Slice) -> Self {
         let is_real = proc == Path::new("/proc");
-        let folder = |real: &str, name: &str| if is_real { real.into() } else { proc.join(name) };
+        let dir = |real: &str, name: &str| if is_real { real.into() } else { proc.join(name) };
         Self {
             proc: proc.into(),
-            etc: folder("/etc", "etc"),
-            run: folder("/run", "run"),
-            sys: folder("/sys", "sysfs"),
-            share: folder("/usr/share", "share"),
+            etc: dir("/etc", "etc"),
+            run: dir("/run", "run"),
+            sys: dir("/sys", "sysfs"),
+            share: dir("/usr/share", "share"),
             slice,
             is_real,
         }
@@ -63,14 +63,14 @@ pub(super) fn read(path: &Path) -> Option<String> {
 
 /// Like [`read`], but returns the error.
 pub(super) fn try_read(path: &Path) -> io::Result<String> {
-    let mut bytes = Vec::with_capacity(USUAL_SIZE);
-    File::open(path)?.take(FILE_MAX).read_to_end(&mut bytes)?;
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
+    File::open(path)?.take(FILE_SIZE_MAX).read_to_end(&mut bytes)?;
     bytes.shrink_to_fit();
-    Ok(ascii(bytes))
+    Ok(to_ascii(bytes))
 }
 
 /// Replaces non-ASCII bytes with `?`. Numbers contain none, and the `procfs` crate would slice within a character.
-pub(super) fn ascii(mut bytes: Vec<u8>) -> String {
+pub(super) fn to_ascii(mut bytes: Vec<u8>) -> String {
     if !bytes.is_ascii() {
         bytes.iter_mut().filter(|byte| !byte.is_ascii()).for_each(|byte| *byte = b'?');
     }

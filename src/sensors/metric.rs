@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cgroup::Limits;
-use super::condition::Condition;
+use super::condition::HostCondition;
 use super::cpus::CPU_DIRECTORY;
-use super::drain_files::Closed;
-use super::machine::ThisMachine;
+use super::drain_files::DrainFile;
+use super::machine::LocalMachine;
 use super::mounts::MountTable;
 use super::procfs::Memory;
-use super::users::People;
+use super::users::LoggedInUsers;
 use crate::facts::{Pressure, TMP};
 
 /// A metric, or a group of metrics with one source.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Figure {
+pub enum Metric {
     /// The mounts that determine how the other metrics are read.
     Mounts,
     /// The 1-minute load and the current run queue.
@@ -34,18 +34,18 @@ pub enum Figure {
     /// Pressure stall information.
     Pressure,
     /// Logged-in users.
-    People,
+    Users,
     /// Pending reboot, thermal throttling and the presence of GPUs.
     Condition,
     /// Files that drain the host.
-    Closed,
+    DrainFile,
     /// Free space in a directory, and the name under which it is reported.
-    Free(Arc<str>, PathBuf),
+    FreeSpace(Arc<str>, PathBuf),
 }
 
-/// The result of reading one [`Figure`].
+/// The result of reading one [`Metric`].
 #[derive(Clone, Debug)]
-pub enum FigureValue {
+pub enum MetricValue {
     /// The current mounts.
     Mounts(MountTable),
     /// The load in hundredths, and the number of runnable tasks.
@@ -63,31 +63,31 @@ pub enum FigureValue {
     /// `None` if the kernel does not report pressure.
     Pressure(Option<Pressure>),
     /// `None` if the host does not record logins.
-    People(Option<People>),
+    Users(Option<LoggedInUsers>),
     /// The host's condition.
-    Condition(Condition),
+    Condition(HostCondition),
     /// `None` if no file drains the host.
-    Closed(Option<Closed>),
+    DrainFile(Option<DrainFile>),
     /// A directory's name and free bytes.
-    Free(Arc<str>, Option<u64>),
+    FreeSpace(Arc<str>, Option<u64>),
 }
 
-impl Figure {
-    /// All metrics of `machine` in reading order, including the free space in `/tmp` and in `folders`.
+impl Metric {
+    /// All metrics of `machine` in reading order, including the free space in `/tmp` and in `dirs`.
     #[must_use]
-    pub fn all(machine: &ThisMachine, folders: impl IntoIterator<Item = (Arc<str>, PathBuf)>) -> Vec<Self> {
-        let always = [Self::Mounts, Self::Memory, Self::Cores, Self::Uptime, Self::Limits];
-        let more = [Self::Pressure, Self::People, Self::Closed, Self::Condition, Self::Topology];
-        let tmp = machine.is_real.then(|| Self::Free(TMP.into(), "/tmp".into()));
-        let folders = folders.into_iter().map(|(name, path)| Self::Free(name, path));
+    pub fn all(machine: &LocalMachine, dirs: impl IntoIterator<Item = (Arc<str>, PathBuf)>) -> Vec<Self> {
+        let basic = [Self::Mounts, Self::Memory, Self::Cores, Self::Uptime, Self::Limits];
+        let optional = [Self::Pressure, Self::Users, Self::DrainFile, Self::Condition, Self::Topology];
+        let tmp = machine.is_real.then(|| Self::FreeSpace(TMP.into(), "/tmp".into()));
+        let dirs = dirs.into_iter().map(|(name, path)| Self::FreeSpace(name, path));
         // The load comes last, so that the thread that requested the sample is asleep and not counted as runnable.
-        always.into_iter().chain(more).chain(tmp).chain(folders).chain([Self::Load]).collect()
+        basic.into_iter().chain(optional).chain(tmp).chain(dirs).chain([Self::Load]).collect()
     }
 
     /// The main file or directory that is read.
-    pub(super) fn path(&self, machine: &ThisMachine) -> PathBuf {
+    pub(super) fn path(&self, machine: &LocalMachine) -> PathBuf {
         match self {
-            // Even stand-in files are subject to the real mounts.
+            // Even mock files are subject to the real mounts.
             Self::Mounts => "/proc/self/mountinfo".into(),
             Self::Load => machine.proc.join("loadavg"),
             Self::Memory => machine.proc.join("meminfo"),
@@ -96,16 +96,16 @@ impl Figure {
             Self::Limits => machine.proc.join("self/cgroup"),
             Self::Pressure => machine.proc.join("pressure"),
             Self::Topology => machine.sys.join(CPU_DIRECTORY),
-            Self::People => machine.run.join("systemd/sessions"),
-            Self::Closed => machine.etc.join("nologin"),
+            Self::Users => machine.run.join("systemd/sessions"),
+            Self::DrainFile => machine.etc.join("nologin"),
             Self::Condition => machine.run.join("reboot-required"),
-            Self::Free(_, path) => path.clone(),
+            Self::FreeSpace(_, path) => path.clone(),
         }
     }
 
     /// Describes the source in messages.
     #[must_use]
-    pub fn place(&self, machine: &ThisMachine) -> String {
+    pub fn source_name(&self, machine: &LocalMachine) -> String {
         if *self == Self::Limits { "cgroup limits".to_owned() } else { self.path(machine).display().to_string() }
     }
 }

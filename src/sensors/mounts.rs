@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
-use super::machine::ThisMachine;
-use super::source::{Backing, Memo, ReadContext, Source, Stamp};
+use super::machine::LocalMachine;
+use super::source::{Backing, CachedFile, FileVersion, Memo, ReadContext};
 use crate::os::fs::fuse;
 
 /// The lines of `mountinfo` that describe cgroups, or mounts above or below `/proc` and `/sys`. Other mounts, of which
@@ -17,7 +17,7 @@ pub struct MountTable(Arc<Vec<u8>>);
 
 impl MountTable {
     pub(super) fn is_fuse(&self, path: &Path) -> bool {
-        fuse::is_served(&self.0, path)
+        fuse::is_on_fuse(&self.0, path)
     }
 
     pub(super) fn cgroup_lines(&self) -> impl Iterator<Item = &[u8]> {
@@ -27,33 +27,33 @@ impl MountTable {
 
 /// Follows one `mountinfo` file.
 #[derive(Debug)]
-pub(super) struct MountWatch {
-    file: Source,
-    stored: Memo<Stamp, MountTable>,
+pub(super) struct MountWatcher {
+    file: CachedFile,
+    cache: Memo<FileVersion, MountTable>,
     table: MountTable,
 }
 
-impl MountWatch {
+impl MountWatcher {
     pub fn new(mountinfo: PathBuf) -> Self {
-        Self { file: Source::optional(mountinfo), stored: Memo::default(), table: MountTable::default() }
+        Self { file: CachedFile::optional(mountinfo), cache: Memo::default(), table: MountTable::default() }
     }
 
     /// The current table, or the previous one if the file cannot be read.
-    pub fn read(&mut self, machine: &ThisMachine, cx: &ReadContext<'_>) -> MountTable {
+    pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> MountTable {
         // The kernel signals a change with POLLPRI; see proc_pid_mounts(5).
         let is_current = self
             .file
-            .kept()
+            .open_file()
             .is_some_and(|file| poll(&mut [PollFd::new(file.as_fd(), PollFlags::POLLPRI)], PollTimeout::ZERO) == Ok(0));
         if !is_current {
-            let is_stored = self.file.backing() == Some(Backing::Stored);
-            let stamp = is_stored.then(|| Stamp::of(self.file.path()).ok()?).flatten();
-            let keep = |lines: &mut Vec<u8>, line: &[u8]| {
+            let is_stored = self.file.backing() == Some(Backing::Regular);
+            let stamp = is_stored.then(|| FileVersion::read(self.file.path()).ok()?).flatten();
+            let keep_relevant = |lines: &mut Vec<u8>, line: &[u8]| {
                 if is_relevant(line, machine) {
                     lines.extend_from_slice(line);
                 }
             };
-            let table = self.stored.get(stamp, || self.file.fold_lines(cx, keep).map(Arc::new).map(MountTable));
+            let table = self.cache.get(stamp, || self.file.fold_lines(cx, keep_relevant).map(Arc::new).map(MountTable));
             // An equal table keeps its allocation, so that comparing with it stays a pointer comparison.
             if let Some(table) = table.filter(|table| *table != self.table) {
                 self.table = table;
@@ -63,13 +63,15 @@ impl MountWatch {
     }
 }
 
-fn is_relevant(line: &[u8], machine: &ThisMachine) -> bool {
-    let Some(point) = line.split(|byte| *byte == b' ').nth(4).map(fuse::unescaped) else { return false };
+fn is_relevant(line: &[u8], machine: &LocalMachine) -> bool {
+    let Some(mount_point) = line.split(|byte| *byte == b' ').nth(4).map(fuse::unescape_path) else { return false };
     is_cgroup(line)
-        || [&machine.proc, &machine.sys].iter().any(|root| root.starts_with(&point) || point.starts_with(root))
+        || [&machine.proc, &machine.sys]
+            .iter()
+            .any(|root| root.starts_with(&mount_point) || mount_point.starts_with(root))
 }
 
 fn is_cgroup(line: &[u8]) -> bool {
-    let kind = line.split(|byte| *byte == b' ').skip_while(|word| *word != b"-").nth(1);
-    matches!(kind, Some(b"cgroup" | b"cgroup2"))
+    let fs_type = line.split(|byte| *byte == b' ').skip_while(|field| *field != b"-").nth(1);
+    matches!(fs_type, Some(b"cgroup" | b"cgroup2"))
 }

@@ -2,32 +2,34 @@
 
 use std::path::Path;
 
-use super::source::{ReadContext, Source};
+use super::source::{CachedFile, ReadContext};
 use crate::facts::Pressure;
 
 /// The pressure files for CPU, memory and I/O.
 #[derive(Debug)]
-pub(super) struct PressureFiles([Source; 3]);
+pub(super) struct PressureFiles([CachedFile; 3]);
 
 impl PressureFiles {
     pub fn new(proc: &Path) -> Self {
-        Self(["cpu", "memory", "io"].map(|file| Source::optional(proc.join("pressure").join(file))))
+        Self(["cpu", "memory", "io"].map(|file| CachedFile::optional(proc.join("pressure").join(file))))
     }
 
     /// `None` if the kernel does not report pressure.
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Option<Pressure> {
         let [cpu, memory, io] = &mut self.0;
-        let read = |file: &mut Source, line: &str| average(&file.text(cx)?, line);
+        let read = |file: &mut CachedFile, line: &str| parse_avg10(&file.read_text(cx)?, line);
         // "full" is undefined for the CPUs of a whole machine. Memory and I/O matter when all tasks stall.
         Some(Pressure { cpu: read(cpu, "some")?, memory: read(memory, "full")?, io: read(io, "full")? })
     }
 }
 
 /// Parses a line like `some avg10=0.12 avg60=…` into a percentage, rounded down.
-fn average(text: &str, whose: &str) -> Option<u8> {
-    let mut words =
-        text.lines().map(str::split_whitespace).find_map(|mut words| (words.next()? == whose).then_some(words))?;
-    let percent: f64 = words.find_map(|word| word.strip_prefix("avg10="))?.parse().ok()?;
+fn parse_avg10(text: &str, line_kind: &str) -> Option<u8> {
+    let mut fields = text
+        .lines()
+        .map(str::split_whitespace)
+        .find_map(|mut fields| (fields.next()? == line_kind).then_some(fields))?;
+    let percent: f64 = fields.find_map(|field| field.strip_prefix("avg10="))?.parse().ok()?;
     (0.0..=100.0).contains(&percent).then_some(percent as u8)
 }
 
@@ -36,11 +38,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_average_of_ten_seconds_is_read_and_nothing_else_is_believed() {
+    fn parses_avg10_and_rejects_invalid_input() {
         let text = "some avg10=12.94 avg60=1.00 avg300=0.10 total=5\nfull avg10=3.00 avg60=0.00 avg300=0.00 total=1\n";
-        assert_eq!((average(text, "some"), average(text, "full")), (Some(12), Some(3)));
-        for odd in ["", "some", "some avg10=", "some avg10=nan", "some avg10=101", "some avg60=1.00", "full avg10=1"] {
-            assert_eq!(average(odd, "some"), None, "{odd}");
+        assert_eq!((parse_avg10(text, "some"), parse_avg10(text, "full")), (Some(12), Some(3)));
+        for invalid in
+            ["", "some", "some avg10=", "some avg10=nan", "some avg10=101", "some avg60=1.00", "full avg10=1"]
+        {
+            assert_eq!(parse_avg10(invalid, "some"), None, "{invalid}");
         }
     }
 }

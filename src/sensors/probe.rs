@@ -9,16 +9,16 @@ use std::time::Duration;
 use nix::sys::statvfs::statvfs;
 
 use super::cgroup::Cgroups;
-use super::condition::Condition;
+use super::condition::HostCondition;
 use super::cpus::{LogicalCpus, PhysicalCores};
-use super::drain_files::Closed;
-use super::machine::ThisMachine;
-use super::metric::{Figure, FigureValue};
-use super::mounts::{MountTable, MountWatch};
+use super::drain_files::DrainFile;
+use super::machine::LocalMachine;
+use super::metric::{Metric, MetricValue};
+use super::mounts::{MountTable, MountWatcher};
 use super::pressure::PressureFiles;
 use super::procfs::{self, MemoryFiles};
 use super::run_queue;
-use super::source::{Backing, ReadContext, Source};
+use super::source::{Backing, CachedFile, ReadContext};
 use super::users::Sessions;
 
 /// For state that changes within seconds. The longer periods are multiples of this one, so they share its wake-ups.
@@ -30,10 +30,10 @@ const MEDIUM_PERIOD: Duration = Duration::from_secs(10);
 /// For state that changes slowly or is host metadata, where an update costs each peer as much as ten reports.
 const LONG_PERIOD: Duration = Duration::from_secs(60);
 
-/// The reader of one [`Figure`].
+/// The reader of one [`Metric`].
 #[derive(Debug)]
 pub struct Probe {
-    figure: Figure,
+    metric: Metric,
     /// The mounts for which `reader` is valid.
     mounts: MountTable,
     reader: Reader,
@@ -41,35 +41,35 @@ pub struct Probe {
 
 #[derive(Debug)]
 enum Reader {
-    Mounts(MountWatch),
-    Load(Source),
+    Mounts(MountWatcher),
+    Load(CachedFile),
     Memory(MemoryFiles),
     Cores(Box<LogicalCpus>),
     Topology(Box<PhysicalCores>),
-    Uptime(Source),
+    Uptime(CachedFile),
     Limits(Box<Cgroups>),
     Pressure(Box<PressureFiles>),
-    People(Sessions),
+    Users(Sessions),
     Condition,
-    Closed,
-    Free(Arc<str>, PathBuf),
+    DrainFile,
+    FreeSpace(Arc<str>, PathBuf),
 }
 
 impl Reader {
-    fn new(figure: &Figure, machine: &ThisMachine) -> Self {
-        match figure {
-            Figure::Mounts => Self::Mounts(MountWatch::new(figure.path(machine))),
-            Figure::Load => Self::Load(Source::required(figure.path(machine))),
-            Figure::Memory => Self::Memory(MemoryFiles::new(&machine.proc)),
-            Figure::Cores => Self::Cores(Box::new(LogicalCpus::new(machine))),
-            Figure::Topology => Self::Topology(Box::new(PhysicalCores::new(machine))),
-            Figure::Uptime => Self::Uptime(Source::required(figure.path(machine))),
-            Figure::Limits => Self::Limits(Box::new(Cgroups::new(machine))),
-            Figure::Pressure => Self::Pressure(Box::new(PressureFiles::new(&machine.proc))),
-            Figure::People => Self::People(Sessions::default()),
-            Figure::Condition => Self::Condition,
-            Figure::Closed => Self::Closed,
-            Figure::Free(name, path) => Self::Free(Arc::clone(name), path.clone()),
+    fn new(metric: &Metric, machine: &LocalMachine) -> Self {
+        match metric {
+            Metric::Mounts => Self::Mounts(MountWatcher::new(metric.path(machine))),
+            Metric::Load => Self::Load(CachedFile::required(metric.path(machine))),
+            Metric::Memory => Self::Memory(MemoryFiles::new(&machine.proc)),
+            Metric::Cores => Self::Cores(Box::new(LogicalCpus::new(machine))),
+            Metric::Topology => Self::Topology(Box::new(PhysicalCores::new(machine))),
+            Metric::Uptime => Self::Uptime(CachedFile::required(metric.path(machine))),
+            Metric::Limits => Self::Limits(Box::new(Cgroups::new(machine))),
+            Metric::Pressure => Self::Pressure(Box::new(PressureFiles::new(&machine.proc))),
+            Metric::Users => Self::Users(Sessions::default()),
+            Metric::Condition => Self::Condition,
+            Metric::DrainFile => Self::DrainFile,
+            Metric::FreeSpace(name, path) => Self::FreeSpace(Arc::clone(name), path.clone()),
         }
     }
 }
@@ -77,69 +77,71 @@ impl Reader {
 impl Probe {
     /// Opens nothing until the first read.
     #[must_use]
-    pub fn new(figure: Figure, machine: &ThisMachine) -> Self {
-        Self { reader: Reader::new(&figure, machine), figure, mounts: MountTable::default() }
+    pub fn new(metric: Metric, machine: &LocalMachine) -> Self {
+        Self { reader: Reader::new(&metric, machine), metric, mounts: MountTable::default() }
     }
 
     /// The metric that is read.
     #[must_use]
-    pub fn figure(&self) -> &Figure {
-        &self.figure
+    pub fn metric(&self) -> &Metric {
+        &self.metric
     }
 
     /// How often the metric should be read; zero means for every sample.
     #[must_use]
     pub fn period(&self) -> Duration {
-        // Nothing can be assumed about a stand-in file, and an unreadable one should recover at once.
-        let if_genuine = |file: &Source, period| match file.backing() {
+        // Nothing can be assumed about a mock file, and an unreadable one should recover at once.
+        let unless_mock = |file: &CachedFile, period| match file.backing() {
             Some(Backing::Kernel | Backing::Fuse) => period,
-            Some(Backing::Stored) | None => Duration::ZERO,
+            Some(Backing::Regular) | None => Duration::ZERO,
         };
         match &self.reader {
             Reader::Load(_) | Reader::Memory(_) => Duration::ZERO,
             Reader::Limits(cgroups) if cgroups.limits_memory() => Duration::ZERO,
             Reader::Limits(_) => MEDIUM_PERIOD,
-            Reader::Cores(cpus) => if_genuine(&cpus.cpuinfo, MEDIUM_PERIOD),
-            Reader::Uptime(file) => if_genuine(file, LONG_PERIOD),
-            Reader::Mounts(_) | Reader::Pressure(_) | Reader::People(_) | Reader::Closed => SHORT_PERIOD,
-            Reader::Condition | Reader::Topology(_) | Reader::Free(..) => LONG_PERIOD,
+            Reader::Cores(cpus) => unless_mock(&cpus.cpuinfo, MEDIUM_PERIOD),
+            Reader::Uptime(file) => unless_mock(file, LONG_PERIOD),
+            Reader::Mounts(_) | Reader::Pressure(_) | Reader::Users(_) | Reader::DrainFile => SHORT_PERIOD,
+            Reader::Condition | Reader::Topology(_) | Reader::FreeSpace(..) => LONG_PERIOD,
         }
     }
 
     /// Whether the last read used these mounts.
     #[must_use]
     pub fn is_valid_for(&self, mounts: &MountTable) -> bool {
-        self.figure == Figure::Mounts || self.mounts == *mounts
+        self.metric == Metric::Mounts || self.mounts == *mounts
     }
 
     /// Whether a read only copies kernel counters through open descriptors, and therefore cannot hang.
     #[must_use]
-    pub fn is_instant(&self) -> bool {
-        matches!(&self.reader, Reader::Load(file) if file.kept().is_some())
-            || matches!(&self.reader, Reader::Memory(files) if files.is_instant())
+    pub fn is_nonblocking(&self) -> bool {
+        matches!(&self.reader, Reader::Load(file) if file.open_file().is_some())
+            || matches!(&self.reader, Reader::Memory(files) if files.is_nonblocking())
     }
 
     /// Reads the metric.
-    pub fn read(&mut self, machine: &ThisMachine, cx: &ReadContext<'_>) -> FigureValue {
+    pub fn read(&mut self, machine: &LocalMachine, cx: &ReadContext<'_>) -> MetricValue {
         if !self.is_valid_for(cx.mounts) {
-            (self.reader, self.mounts) = (Reader::new(&self.figure, machine), cx.mounts.clone());
+            (self.reader, self.mounts) = (Reader::new(&self.metric, machine), cx.mounts.clone());
         }
         match &mut self.reader {
-            Reader::Mounts(watch) => FigureValue::Mounts(watch.read(machine, cx)),
+            Reader::Mounts(watch) => MetricValue::Mounts(watch.read(machine, cx)),
             Reader::Load(file) => {
-                let text = file.text(cx).unwrap_or_default();
-                FigureValue::Load(procfs::load1(&text), run_queue::running(&text))
+                let text = file.read_text(cx).unwrap_or_default();
+                MetricValue::Load(procfs::parse_load1(&text), run_queue::parse_runnable(&text))
             }
-            Reader::Memory(files) => FigureValue::Memory(files.read(cx)),
-            Reader::Cores(cpus) => FigureValue::Cores(cpus.read(cx)),
-            Reader::Topology(cores) => FigureValue::Topology(cores.read(machine, cx)),
-            Reader::Uptime(file) => FigureValue::Uptime(file.text(cx).and_then(|text| procfs::uptime(&text))),
-            Reader::Limits(cgroups) => FigureValue::Limits(Some(cgroups.read(machine, cx))),
-            Reader::Pressure(files) => FigureValue::Pressure(files.read(cx)),
-            Reader::People(sessions) => FigureValue::People(sessions.read(machine)),
-            Reader::Closed => FigureValue::Closed(Closed::look(machine)),
-            Reader::Condition => FigureValue::Condition(Condition::look(machine)),
-            Reader::Free(name, path) => FigureValue::Free(Arc::clone(name), free_bytes(path)),
+            Reader::Memory(files) => MetricValue::Memory(files.read(cx)),
+            Reader::Cores(cpus) => MetricValue::Cores(cpus.read(cx)),
+            Reader::Topology(cores) => MetricValue::Topology(cores.read(machine, cx)),
+            Reader::Uptime(file) => {
+                MetricValue::Uptime(file.read_text(cx).and_then(|text| procfs::parse_uptime(&text)))
+            }
+            Reader::Limits(cgroups) => MetricValue::Limits(Some(cgroups.read(machine, cx))),
+            Reader::Pressure(files) => MetricValue::Pressure(files.read(cx)),
+            Reader::Users(sessions) => MetricValue::Users(sessions.read(machine)),
+            Reader::DrainFile => MetricValue::DrainFile(DrainFile::find(machine)),
+            Reader::Condition => MetricValue::Condition(HostCondition::read(machine)),
+            Reader::FreeSpace(name, path) => MetricValue::FreeSpace(Arc::clone(name), free_bytes(path)),
         }
     }
 }

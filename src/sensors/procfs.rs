@@ -6,17 +6,17 @@ use std::time::Duration;
 use procfs::{FromRead, LoadAverage, Uptime};
 
 use super::cgroup::Limits;
-use super::source::{ReadContext, Source};
+use super::source::{CachedFile, ReadContext};
 
 /// Parses the 1-minute load, in hundredths.
-pub(super) fn load1(loadavg: &str) -> Option<u32> {
-    let one = LoadAverage::from_read(loadavg.as_bytes()).ok()?.one;
-    let hundredths = (f64::from(one) * 100.0).round();
+pub(super) fn parse_load1(loadavg: &str) -> Option<u32> {
+    let one_minute = LoadAverage::from_read(loadavg.as_bytes()).ok()?.one;
+    let hundredths = (f64::from(one_minute) * 100.0).round();
     (0.0..=f64::from(u32::MAX)).contains(&hundredths).then_some(hundredths as u32)
 }
 
 /// Parses `/proc/uptime`.
-pub(super) fn uptime(text: &str) -> Option<Duration> {
+pub(super) fn parse_uptime(text: &str) -> Option<Duration> {
     let seconds = Uptime::from_read(text.as_bytes()).ok()?.uptime;
     // More than a century is invalid.
     (0.0..3.2e9).contains(&seconds).then(|| Duration::from_secs_f64(seconds))
@@ -29,7 +29,7 @@ fn reclaimable_arc_kib(text: &str, total_kib: u64) -> Option<u64> {
         Some(line.split_whitespace().nth(2)?.parse::<u64>().ok()? >> 10)
     };
     // Under lxcfs, meminfo describes the container while arcstats still describes the whole machine.
-    if kib("memory_all_bytes").is_some_and(|machine| total_kib < machine - machine / 100) {
+    if kib("memory_all_bytes").is_some_and(|machine_kib| total_kib < machine_kib - machine_kib / 100) {
         return None;
     }
     kib("size")?.checked_sub(kib("c_min")?)
@@ -38,27 +38,27 @@ fn reclaimable_arc_kib(text: &str, total_kib: u64) -> Option<u64> {
 /// The files that report memory.
 #[derive(Debug)]
 pub(super) struct MemoryFiles {
-    meminfo: Source,
-    arcstats: Source,
+    meminfo: CachedFile,
+    arcstats: CachedFile,
 }
 
 impl MemoryFiles {
     pub fn new(proc: &Path) -> Self {
         Self {
-            meminfo: Source::required(proc.join("meminfo")),
-            arcstats: Source::optional(proc.join("spl/kstat/zfs/arcstats")),
+            meminfo: CachedFile::required(proc.join("meminfo")),
+            arcstats: CachedFile::optional(proc.join("spl/kstat/zfs/arcstats")),
         }
     }
 
     /// Whether reading cannot block. ZFS takes locks to produce its statistics.
-    pub fn is_instant(&self) -> bool {
-        self.meminfo.kept().is_some() && self.arcstats.is_missing()
+    pub fn is_nonblocking(&self) -> bool {
+        self.meminfo.open_file().is_some() && self.arcstats.is_missing()
     }
 
     pub fn read(&mut self, cx: &ReadContext<'_>) -> Memory {
-        let memory = self.meminfo.text(cx).map(|text| Memory::parse(&text)).unwrap_or_default();
+        let memory = self.meminfo.read_text(cx).map(|text| Memory::parse(&text)).unwrap_or_default();
         let cache =
-            memory.total_kib.and_then(|total| reclaimable_arc_kib(&self.arcstats.text(cx)?, total)).unwrap_or(0);
+            memory.total_kib.and_then(|total| reclaimable_arc_kib(&self.arcstats.read_text(cx)?, total)).unwrap_or(0);
         Memory { available_kib: memory.available_kib.map(|kib| kib.saturating_add(cache)), ..memory }
     }
 }
@@ -94,8 +94,8 @@ impl Memory {
 }
 
 /// Total and available memory, capped by `limits`.
-pub(super) fn within(memory: Memory, limits: &Limits) -> (Option<u64>, Option<u64>) {
-    let least = |a: Option<u64>, b: Option<u64>| a.map(|a| a.min(b.unwrap_or(a)));
-    let total = least(memory.total_kib, limits.memory_kib);
-    (total, least(least(memory.available_kib, limits.memory_available_kib), total))
+pub(super) fn apply_limits(memory: Memory, limits: &Limits) -> (Option<u64>, Option<u64>) {
+    let cap = |a: Option<u64>, b: Option<u64>| a.map(|a| a.min(b.unwrap_or(a)));
+    let total = cap(memory.total_kib, limits.memory_kib);
+    (total, cap(cap(memory.available_kib, limits.memory_available_kib), total))
 }

@@ -19,21 +19,21 @@ use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use crate::facts::{OwnFact, OwnFactError};
+use crate::facts::{CustomFact, CustomFactError};
 use crate::model::parse::duration;
 
 /// A program that takes longer is killed with all its children.
-const TIME_MAX: Duration = Duration::from_secs(5);
+const RUN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The limit on a program's output.
 const OUTPUT_MAX: usize = 4_096;
 
 /// The default interval, which a line such as `# every: 10s` overrides, and the shortest interval.
-const PAUSE: Duration = Duration::from_secs(60);
-const PAUSE_MIN: Duration = Duration::from_secs(5);
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// How much of the file is searched for that line.
-const HEAD_MAX: u64 = 512;
+const HEADER_BYTES_MAX: u64 = 512;
 
 /// Maximum number of files considered.
 const PROGRAMS_MAX: usize = 64;
@@ -43,8 +43,8 @@ const BACKUP_SUFFIXES: [&str; 10] =
     ["~", ".bak", ".orig", ".swp", ".rpmnew", ".rpmsave", ".rpmorig", ".pacnew", ".pacsave", ".apk-new"];
 
 /// The mode bits for writable by others and for executable.
-const WRITABLE: u32 = 0o022;
-const RUNNABLE: u32 = 0o111;
+const WRITABLE_BY_OTHERS: u32 = 0o022;
+const EXECUTABLE: u32 = 0o111;
 
 /// A problem with a program or its output.
 #[derive(Debug, thiserror::Error)]
@@ -56,17 +56,17 @@ pub enum ProgramError {
     #[error("cannot start: {0}")]
     Start(#[from] io::Error),
     /// The program timed out.
-    #[error("timed out after {} s", TIME_MAX.as_secs())]
-    TooSlow,
+    #[error("timed out after {} s", RUN_TIMEOUT.as_secs())]
+    TimedOut,
     /// The program exited with an error.
     #[error("failed ({0})")]
     Failed(ExitStatus),
     /// The end of the output was ignored.
     #[error("output beyond {OUTPUT_MAX} bytes is ignored")]
-    TooLong,
+    OutputTooLong,
     /// The output line with this number is invalid.
     #[error("line {0}: {1}")]
-    Line(usize, OwnFactError),
+    InvalidLine(usize, CustomFactError),
 }
 
 /// A program that has passed the ownership check.
@@ -74,7 +74,7 @@ pub enum ProgramError {
 pub struct FactProgram {
     file: OwnedFd,
     /// Time between runs.
-    pub pause: Duration,
+    pub interval: Duration,
     /// Set if the `# every:` line is invalid and the default interval applies.
     pub warning: Option<String>,
 }
@@ -83,7 +83,7 @@ pub struct FactProgram {
 #[derive(Debug, Default)]
 pub struct ProgramOutput {
     /// The valid lines.
-    pub facts: Vec<OwnFact>,
+    pub facts: Vec<CustomFact>,
     /// One error for each invalid line.
     pub errors: Vec<ProgramError>,
 }
@@ -95,12 +95,13 @@ fn is_backup(path: &Path) -> bool {
         || BACKUP_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
-/// The executable files in `folder`, sorted by name, without backup copies.
+/// The executable files in `dir`, sorted by name, without backup copies.
 #[must_use]
-pub fn list(folder: &Path) -> Vec<PathBuf> {
-    let there = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    let is_one = |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & RUNNABLE != 0);
-    let mut files: Vec<PathBuf> = there.filter(is_one).filter(|path| !is_backup(path)).collect();
+pub fn list(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let is_executable =
+        |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.is_file() && file.mode() & EXECUTABLE != 0);
+    let mut files: Vec<PathBuf> = paths.filter(is_executable).filter(|path| !is_backup(path)).collect();
     files.sort_unstable();
     files.truncate(PROGRAMS_MAX);
     files
@@ -110,19 +111,21 @@ impl FactProgram {
     /// Opens the program at `path` if only root and user `owner` could have written it.
     pub fn open(path: &Path, owner: u32) -> Result<Self, ProgramError> {
         let path = fs::canonicalize(path)?;
-        let is_ours = |file: &Metadata| [0, owner].contains(&file.uid()) && file.mode() & WRITABLE == 0;
-        for folder in path.ancestors().skip(1) {
-            if !is_ours(&fs::metadata(folder)?) {
-                return Err(ProgramError::Writable(folder.to_owned()));
+        let is_trusted = |file: &Metadata| [0, owner].contains(&file.uid()) && file.mode() & WRITABLE_BY_OTHERS == 0;
+        for dir in path.ancestors().skip(1) {
+            if !is_trusted(&fs::metadata(dir)?) {
+                return Err(ProgramError::Writable(dir.to_owned()));
             }
         }
         let file = fs::OpenOptions::new().read(true).custom_flags(OFlag::O_NOFOLLOW.bits()).open(&path)?;
-        if !is_ours(&file.metadata()?) {
+        if !is_trusted(&file.metadata()?) {
             return Err(ProgramError::Writable(path));
         }
-        let pause = pause_of(&file);
-        let warning = pause.is_none().then(|| format!("invalid '# every:' line; running every {} s", PAUSE.as_secs()));
-        Ok(Self { file: file.into(), pause: pause.unwrap_or(PAUSE), warning })
+        let interval = read_interval(&file);
+        let warning = interval
+            .is_none()
+            .then(|| format!("invalid '# every:' line; running every {} s", DEFAULT_INTERVAL.as_secs()));
+        Ok(Self { file: file.into(), interval: interval.unwrap_or(DEFAULT_INTERVAL), warning })
     }
 
     /// Runs it, and reads the facts that it prints.
@@ -132,10 +135,10 @@ impl FactProgram {
         if bytes.len() > OUTPUT_MAX {
             // It probably died of the closed pipe.
             if !status.success() {
-                return Err(ProgramError::TooLong);
+                return Err(ProgramError::OutputTooLong);
             }
             bytes.truncate(bytes[..OUTPUT_MAX].iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
-            output.errors.push(ProgramError::TooLong);
+            output.errors.push(ProgramError::OutputTooLong);
         } else if !status.success() {
             return Err(ProgramError::Failed(status));
         }
@@ -144,14 +147,14 @@ impl FactProgram {
         for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
             match line.parse() {
                 Ok(fact) => output.facts.push(fact),
-                Err(error) => output.errors.push(ProgramError::Line(number, error)),
+                Err(error) => output.errors.push(ProgramError::InvalidLine(number, error)),
             }
         }
         Ok(output)
     }
 
     /// Runs the program and returns its exit status and output.
-    pub fn run_whole(&self) -> Result<(ExitStatus, String), ProgramError> {
+    pub fn run_raw(&self) -> Result<(ExitStatus, String), ProgramError> {
         self.execute().map(|(status, bytes)| (status, String::from_utf8_lossy(&bytes).into_owned()))
     }
 
@@ -171,48 +174,48 @@ impl FactProgram {
             .spawn();
         fcntl(&self.file, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC)).map_err(io::Error::from)?;
         let mut child = child?;
-        let output = read_within(&mut child, TIME_MAX);
+        let output = read_with_timeout(&mut child, RUN_TIMEOUT);
         // Kill any processes that it left behind.
         let _ = i32::try_from(child.id()).map(|group| killpg(Pid::from_raw(group), Signal::SIGKILL));
         let status = child.wait()?;
-        Ok((status, output.ok_or(ProgramError::TooSlow)?))
+        Ok((status, output.ok_or(ProgramError::TimedOut)?))
     }
 }
 
 /// Collects the output until the program exits. `None` if it times out.
-fn read_within(child: &mut Child, span: Duration) -> Option<Vec<u8>> {
+fn read_with_timeout(child: &mut Child, timeout: Duration) -> Option<Vec<u8>> {
     let output = child.stdout.take()?;
-    let (sender, read) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
         let mut bytes = Vec::new();
         let _ = output.take(OUTPUT_MAX as u64 + 1).read_to_end(&mut bytes);
         let _ = sender.send(bytes);
     });
-    let bytes = read.recv_timeout(span).ok()?;
+    let bytes = receiver.recv_timeout(timeout).ok()?;
     // It may keep running after it closes its output.
-    let mut left = span;
+    let mut remaining = timeout;
     while child.try_wait().is_ok_and(|status| status.is_none()) {
-        left = left.checked_sub(WAIT_PAUSE)?;
-        thread::sleep(WAIT_PAUSE);
+        remaining = remaining.checked_sub(EXIT_POLL_INTERVAL)?;
+        thread::sleep(EXIT_POLL_INTERVAL);
     }
     Some(bytes)
 }
 
 /// The polling interval for a program's exit.
-const WAIT_PAUSE: Duration = Duration::from_millis(20);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The interval that the program asks for, or the default. `None` if its `# every:` line is invalid.
-fn pause_of(file: &File) -> Option<Duration> {
+fn read_interval(file: &File) -> Option<Duration> {
     let mut head = Vec::new();
     // The clone shares the file offset, so rewind it: the program must be read from its start.
     let _ = file.try_clone().and_then(|mut file| {
-        Read::by_ref(&mut file).take(HEAD_MAX).read_to_end(&mut head)?;
+        Read::by_ref(&mut file).take(HEADER_BYTES_MAX).read_to_end(&mut head)?;
         io::Seek::rewind(&mut file)
     });
     let head = String::from_utf8_lossy(&head).into_owned();
     let mut comments = head.lines().filter_map(|line| line.strip_prefix('#')?.split_once(':'));
     let Some((_, text)) = comments.find(|(key, _)| key.trim().eq_ignore_ascii_case("every")) else {
-        return Some(PAUSE);
+        return Some(DEFAULT_INTERVAL);
     };
-    Some(duration::parse(text).ok()?.max(PAUSE_MIN))
+    Some(duration::parse(text).ok()?.max(INTERVAL_MIN))
 }

@@ -6,26 +6,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::cgroup::Limits;
-use super::condition::{Condition, Heat};
-use super::drain_files::Closed;
-use super::machine::{Slice, ThisMachine};
-use super::metric::{Figure, FigureValue};
+use super::condition::{HostCondition, ThrottleTracker};
+use super::drain_files::DrainFile;
+use super::machine::{LocalMachine, Slice};
+use super::metric::{Metric, MetricValue};
 use super::mounts::MountTable;
 use super::probe::Probe;
-use super::procfs::{Memory, within};
+use super::procfs::{Memory, apply_limits};
 use super::run_queue::RunQueue;
 use super::source::{FileBudget, ReadContext};
-use super::users::People;
-use crate::facts::{HostFacts, Load, Presence, Pressure, Space, Traits, physical_cores, recent_load};
+use super::users::LoggedInUsers;
+use crate::facts::{DiskSpace, HostFacts, HostFlags, Load, Presence, Pressure, physical_cores, recent_load};
 use crate::model::Timestamp;
 use crate::os::clock;
 
 /// The latest value of each metric.
 #[derive(Clone, Debug, Default)]
-pub struct Reading {
+pub struct Readings {
     mounts: MountTable,
     load: Option<u32>,
-    queue: RunQueue,
+    run_queue: RunQueue,
     memory: Memory,
     cores: Option<u32>,
     physical_cores: Option<u32>,
@@ -33,15 +33,15 @@ pub struct Reading {
     uptime: Option<(Duration, Timestamp)>,
     limits: Option<Limits>,
     pressure: Option<Pressure>,
-    people: Option<People>,
-    closed: Option<Closed>,
+    users: Option<LoggedInUsers>,
+    drain_file: Option<DrainFile>,
     needs_reboot: Option<bool>,
-    heat: Heat,
+    throttling: ThrottleTracker,
     has_gpus: Option<bool>,
-    free: BTreeMap<Arc<str>, Option<u64>>,
+    free_space: BTreeMap<Arc<str>, Option<u64>>,
 }
 
-impl Reading {
+impl Readings {
     /// The latest mount table.
     #[must_use]
     pub fn mounts(&self) -> &MountTable {
@@ -49,91 +49,95 @@ impl Reading {
     }
 
     /// Stores a value that was read at `now`.
-    pub fn take(&mut self, now: Timestamp, value: FigureValue) {
+    pub fn update(&mut self, now: Timestamp, value: MetricValue) {
         match value {
-            FigureValue::Mounts(mounts) => self.mounts = mounts,
-            FigureValue::Load(load, running) => {
+            MetricValue::Mounts(mounts) => self.mounts = mounts,
+            MetricValue::Load(load, running) => {
                 self.load = load;
-                running.into_iter().for_each(|tasks| self.queue.push(now, tasks));
+                running.into_iter().for_each(|tasks| self.run_queue.push(now, tasks));
             }
-            FigureValue::Memory(memory) => self.memory = memory,
-            FigureValue::Cores(cores) => self.cores = cores,
-            FigureValue::Topology(cores) => self.physical_cores = cores,
-            FigureValue::Uptime(uptime) => self.uptime = uptime.map(|uptime| (uptime, now)),
-            FigureValue::Limits(limits) => self.limits = limits,
-            FigureValue::Pressure(pressure) => self.pressure = pressure,
-            FigureValue::People(people) => self.people = people,
-            FigureValue::Closed(closed) => self.closed = closed,
-            FigureValue::Condition(Condition { needs_reboot, throttles, has_gpus }) => {
+            MetricValue::Memory(memory) => self.memory = memory,
+            MetricValue::Cores(cores) => self.cores = cores,
+            MetricValue::Topology(cores) => self.physical_cores = cores,
+            MetricValue::Uptime(uptime) => self.uptime = uptime.map(|uptime| (uptime, now)),
+            MetricValue::Limits(limits) => self.limits = limits,
+            MetricValue::Pressure(pressure) => self.pressure = pressure,
+            MetricValue::Users(users) => self.users = users,
+            MetricValue::DrainFile(drain_file) => self.drain_file = drain_file,
+            MetricValue::Condition(HostCondition { needs_reboot, throttle_count: throttles, has_gpus }) => {
                 self.has_gpus = Some(has_gpus);
                 self.needs_reboot = needs_reboot;
-                self.heat.note(now, throttles);
+                self.throttling.record(now, throttles);
             }
-            FigureValue::Free(name, bytes) => {
-                self.free.insert(name, bytes);
+            MetricValue::FreeSpace(name, bytes) => {
+                self.free_space.insert(name, bytes);
             }
         }
     }
 
     /// Marks a metric as unknown because its read has stalled.
-    pub fn forget(&mut self, figure: &Figure) {
-        match figure {
-            Figure::Load => (self.load, self.queue) = (None, RunQueue::default()),
-            Figure::Memory => self.memory = Memory::default(),
-            Figure::Cores => self.cores = None,
-            Figure::Topology => self.physical_cores = None,
-            Figure::Uptime => self.uptime = None,
-            Figure::Limits => self.limits = None,
-            Figure::Pressure => self.pressure = None,
-            Figure::People => self.people = None,
+    pub fn mark_unknown(&mut self, metric: &Metric) {
+        match metric {
+            Metric::Load => (self.load, self.run_queue) = (None, RunQueue::default()),
+            Metric::Memory => self.memory = Memory::default(),
+            Metric::Cores => self.cores = None,
+            Metric::Topology => self.physical_cores = None,
+            Metric::Uptime => self.uptime = None,
+            Metric::Limits => self.limits = None,
+            Metric::Pressure => self.pressure = None,
+            Metric::Users => self.users = None,
             // A drained host stays drained while its disk hangs, and the last known mounts remain in use.
-            Figure::Closed | Figure::Mounts => {}
-            Figure::Condition => (self.needs_reboot, self.heat) = (None, Heat::default()),
-            Figure::Free(name, _) => {
-                self.free.insert(Arc::clone(name), None);
+            Metric::DrainFile | Metric::Mounts => {}
+            Metric::Condition => (self.needs_reboot, self.throttling) = (None, ThrottleTracker::default()),
+            Metric::FreeSpace(name, _) => {
+                self.free_space.insert(Arc::clone(name), None);
             }
         }
     }
 
     /// The facts to report at `now`.
     #[must_use]
-    pub fn sample(&self, now: Timestamp) -> HostFacts {
+    pub fn to_facts(&self, now: Timestamp) -> HostFacts {
         // Without the limits, a container's share of the machine is unknown.
         let limited = self.limits.map(|limits| {
-            let (total, available) = within(self.memory, &limits);
+            let (total, available) = apply_limits(self.memory, &limits);
             (self.cores.map(|cores| cores.min(limits.cores.unwrap_or(cores)).max(1)), total, available)
         });
         let (cores, total_kib, available_kib) = limited.unwrap_or_default();
-        let mib = |kib: Option<u64>| kib.and_then(|kib| u32::try_from(kib >> 10).ok());
-        let uptime = self.uptime.map(|(uptime, read)| (uptime + now.since(read)).as_secs());
+        let to_mib = |kib: Option<u64>| kib.and_then(|kib| u32::try_from(kib >> 10).ok());
+        let uptime = self.uptime.map(|(uptime, read_at)| (uptime + now.since(read_at)).as_secs());
         let mut facts = HostFacts {
-            load: Load { load1_hundredths: self.load, memory_available_mib: mib(available_kib) },
+            load: Load { load1_hundredths: self.load, memory_available_mib: to_mib(available_kib) },
             cores,
-            memory_total_mib: mib(total_kib).filter(|mib| *mib > 0),
+            memory_total_mib: to_mib(total_kib).filter(|mib| *mib > 0),
             uptime_seconds: uptime,
             ..HostFacts::default()
         };
-        self.queue.mean(now).into_iter().for_each(|hundredths| recent_load::tell(&mut facts, hundredths));
-        self.physical_cores.into_iter().for_each(|cores| physical_cores::tell(&mut facts, cores));
-        self.pressure.into_iter().for_each(|pressure| pressure.tell(&mut facts));
-        if let Some(people) = &self.people {
-            let users = u32::try_from(people.names.len()).unwrap_or(u32::MAX);
-            Presence { users, console: people.console, is_avoided: true }.tell(&mut facts, &people.names);
+        self.run_queue.mean(now).into_iter().for_each(|hundredths| recent_load::add_to(&mut facts, hundredths));
+        self.physical_cores.into_iter().for_each(|cores| physical_cores::add_to(&mut facts, cores));
+        self.pressure.into_iter().for_each(|pressure| pressure.add_to(&mut facts));
+        if let Some(users) = &self.users {
+            let user_count = u32::try_from(users.names.len()).unwrap_or(u32::MAX);
+            Presence { users: user_count, console: users.is_console_in_use, is_avoided: true }
+                .add_to(&mut facts, &users.names);
         }
-        let traits = Traits {
-            tells_pressure: self.pressure.is_some(),
-            tells_people: self.people.is_some(),
+        let flags = HostFlags {
+            reports_pressure: self.pressure.is_some(),
+            reports_users: self.users.is_some(),
             needs_reboot: self.needs_reboot,
-            is_throttled: self.heat.is_throttled(now),
+            is_throttled: self.throttling.is_throttled(now),
             has_no_gpus: self.has_gpus == Some(false),
         };
-        traits.tell(&mut facts);
-        self.closed.iter().for_each(|closed| closed.as_drain(uptime).tell(&mut facts));
+        flags.add_to(&mut facts);
+        self.drain_file.iter().for_each(|drain_file| drain_file.to_drain(uptime).add_to(&mut facts));
         let swap_used = self.memory.swap_used_kib.map(|kib| kib << 10);
-        Space { swap_used, free: self.free.iter().map(|(name, free)| (name.as_ref(), *free)).collect() }
-            .tell(&mut facts);
+        DiskSpace {
+            swap_used,
+            free: self.free_space.iter().map(|(name, free_space)| (name.as_ref(), *free_space)).collect(),
+        }
+        .add_to(&mut facts);
         #[cfg(feature = "test-fact")]
-        let facts = crate::facts::memory_used::measured(facts);
+        let facts = crate::facts::memory_used::with_memory_used(facts);
         facts
     }
 }
@@ -141,11 +145,11 @@ impl Reading {
 /// Takes one sample of the machine whose `/proc` is at `proc`.
 #[must_use]
 pub fn sample(proc: &Path, slice: Slice) -> HostFacts {
-    let (machine, now, mut reading) = (ThisMachine::at(proc, slice), clock::now(), Reading::default());
-    for figure in Figure::all(&machine, []) {
-        let cx = ReadContext { now, mounts: reading.mounts(), budget: &FileBudget::default(), may_block: true };
-        let value = Probe::new(figure, &machine).read(&machine, &cx);
-        reading.take(now, value);
+    let (machine, now, mut readings) = (LocalMachine::new(proc, slice), clock::now(), Readings::default());
+    for metric in Metric::all(&machine, []) {
+        let cx = ReadContext { now, mounts: readings.mounts(), budget: &FileBudget::default(), may_block: true };
+        let value = Probe::new(metric, &machine).read(&machine, &cx);
+        readings.update(now, value);
     }
-    reading.sample(now)
+    readings.to_facts(now)
 }

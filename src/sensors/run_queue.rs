@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::model::Timestamp;
 
 /// The averaging window, so that a task that runs only briefly does not count as load.
-const SPAN: Duration = Duration::from_secs(10);
+const WINDOW: Duration = Duration::from_secs(10);
 
 /// The recent samples.
 #[derive(Clone, Debug, Default)]
@@ -15,7 +15,7 @@ pub(super) struct RunQueue(VecDeque<(Timestamp, u32)>);
 
 impl RunQueue {
     pub fn push(&mut self, now: Timestamp, tasks: u32) {
-        while self.0.front().is_some_and(|(counted, _)| now.since(*counted) > SPAN) {
+        while self.0.front().is_some_and(|(sampled_at, _)| now.since(*sampled_at) > WINDOW) {
             self.0.pop_front();
         }
         self.0.push_back((now, tasks));
@@ -23,15 +23,18 @@ impl RunQueue {
 
     /// The mean in hundredths, or `None` without recent samples.
     pub fn mean(&self, now: Timestamp) -> Option<u32> {
-        let lately =
-            self.0.iter().filter(|(counted, _)| now.since(*counted) <= SPAN).map(|(_, tasks)| u64::from(*tasks));
-        let (count, sum) = lately.fold((0, 0), |(count, sum), tasks| (count + 1, sum + tasks));
+        let recent = self
+            .0
+            .iter()
+            .filter(|(sampled_at, _)| now.since(*sampled_at) <= WINDOW)
+            .map(|(_, tasks)| u64::from(*tasks));
+        let (count, sum) = recent.fold((0, 0), |(count, sum), tasks| (count + 1, sum + tasks));
         (sum * 100 + count / 2).checked_div(count).and_then(|mean| u32::try_from(mean).ok())
     }
 }
 
 /// The number of runnable tasks, excluding the reader: the value before the slash in `loadavg` (proc(5)).
-pub(super) fn running(loadavg: &str) -> Option<u32> {
+pub(super) fn parse_runnable(loadavg: &str) -> Option<u32> {
     let (running, _) = loadavg.split_whitespace().nth(3)?.split_once('/')?;
     running.parse::<u32>().ok().map(|running| running.saturating_sub(1))
 }
@@ -41,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_the_mean_of_ten_seconds_and_unknown_when_nothing_was_counted() {
+    fn averages_the_last_ten_seconds() {
         let (start, mut queue) = (Timestamp::from_micros(1_000_000), RunQueue::default());
         assert_eq!(queue.mean(start), None);
         for second in 0..20_u64 {
@@ -54,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn who_counts_is_not_counted() {
+    fn runnable_count_excludes_the_reader() {
         for (text, tasks) in [
             ("0.00 0.01 0.05 1/123 4567\n", Some(0)),
             ("9.00 0.01 0.05 12/123 4567\n", Some(11)),
@@ -64,7 +67,7 @@ mod tests {
             ("0.00 0.01 0.05 x/1 1\n", None),
             ("", None),
         ] {
-            assert_eq!(running(text), tasks, "{text}");
+            assert_eq!(parse_runnable(text), tasks, "{text}");
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use nix::libc;
 use nix::sys::statfs::{self, fstatfs};
 
-use super::machine::{FILE_MAX, ascii};
+use super::machine::{FILE_SIZE_MAX, to_ascii};
 use super::mounts::MountTable;
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -21,7 +21,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 /// The kernel fills a page with whole records for each read. Records are short, so a read that returns less than half
 /// of this has reached the end, and no second read is needed to confirm it.
-const CHUNK: usize = 4096;
+const CHUNK_SIZE: usize = 4096;
 
 /// File timestamps are coarse, so a file that changed this recently could change again with the same timestamp.
 const SETTLED_SECONDS: u64 = 2;
@@ -67,23 +67,23 @@ pub(super) enum Backing {
     /// A FUSE server such as lxcfs, which may hang.
     Fuse,
     /// An ordinary file, which may be replaced at any time.
-    Stored,
+    Regular,
 }
 
 /// One file. Its owner must discard it when the mount table changes.
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct CachedFile {
     path: PathBuf,
     is_optional: bool,
     backing: Option<Backing>,
-    kept: Option<(File, Arc<()>)>,
+    open_file: Option<(File, Arc<()>)>,
     missing_since: Option<Timestamp>,
 }
 
-impl Source {
+impl CachedFile {
     /// A file that every host should have. If it is missing, every read tries again.
     pub fn required(path: PathBuf) -> Self {
-        Self { path, is_optional: false, backing: None, kept: None, missing_since: None }
+        Self { path, is_optional: false, backing: None, open_file: None, missing_since: None }
     }
 
     /// A file that many hosts lack. If it is missing, it is tried again after [`RETRY_AFTER`].
@@ -101,8 +101,8 @@ impl Source {
     }
 
     /// The descriptor, if it is kept open.
-    pub fn kept(&self) -> Option<&File> {
-        self.kept.as_ref().map(|(file, _)| file)
+    pub fn open_file(&self) -> Option<&File> {
+        self.open_file.as_ref().map(|(file, _)| file)
     }
 
     /// Whether this is an optional file that the host lacks.
@@ -111,29 +111,29 @@ impl Source {
     }
 
     /// The current content of a small file.
-    pub fn text(&mut self, cx: &ReadContext<'_>) -> Option<String> {
+    pub fn read_text(&mut self, cx: &ReadContext<'_>) -> Option<String> {
         self.read_with(cx, |file| {
-            let (mut bytes, mut chunk) = (Vec::new(), [0; CHUNK]);
+            let (mut bytes, mut chunk) = (Vec::new(), [0; CHUNK_SIZE]);
             loop {
                 let len = file.read_at(&mut chunk, bytes.len() as u64)?;
                 bytes.extend_from_slice(&chunk[..len]);
-                if len < CHUNK / 2 || bytes.len() as u64 >= FILE_MAX {
-                    return Ok(ascii(bytes));
+                if len < CHUNK_SIZE / 2 || bytes.len() as u64 >= FILE_SIZE_MAX {
+                    return Ok(to_ascii(bytes));
                 }
             }
         })
     }
 
     /// The current content as a number.
-    pub fn number(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
-        self.text(cx)?.trim().parse().ok()
+    pub fn read_number(&mut self, cx: &ReadContext<'_>) -> Option<u64> {
+        self.read_text(cx)?.trim().parse().ok()
     }
 
     /// Folds the lines of a large file, with their line ends, without holding the file in memory.
     pub fn fold_lines<T: Default>(&mut self, cx: &ReadContext<'_>, add: impl Fn(&mut T, &[u8])) -> Option<T> {
         self.read_with(cx, |mut file| {
             file.rewind()?;
-            let mut reader = BufReader::with_capacity(CHUNK, file.take(FILE_MAX));
+            let mut reader = BufReader::with_capacity(CHUNK_SIZE, file.take(FILE_SIZE_MAX));
             let (mut folded, mut line) = (T::default(), Vec::new());
             while reader.read_until(b'\n', &mut line)? > 0 {
                 add(&mut folded, &line);
@@ -144,33 +144,33 @@ impl Source {
     }
 
     fn read_with<T>(&mut self, cx: &ReadContext<'_>, read: impl Fn(&File) -> io::Result<T>) -> Option<T> {
-        match self.kept().map(&read) {
+        match self.open_file().map(&read) {
             Some(Ok(value)) => return Some(value),
             // The cgroup may have been removed and created again.
-            Some(Err(_)) | None => self.kept = None,
+            Some(Err(_)) | None => self.open_file = None,
         }
         if !cx.may_block || self.missing_since.is_some_and(|since| cx.now.since(since) < RETRY_AFTER) {
             return None;
         }
         let result = self.open_and_read(cx, read);
-        let is_lasting = |error: &io::Error| {
+        let is_permanent = |error: &io::Error| {
             !matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EINTR))
         };
-        self.missing_since = (self.is_optional && result.as_ref().is_err_and(is_lasting)).then_some(cx.now);
+        self.missing_since = (self.is_optional && result.as_ref().is_err_and(is_permanent)).then_some(cx.now);
         result.ok()
     }
 
     fn open_and_read<T>(&mut self, cx: &ReadContext<'_>, read: impl Fn(&File) -> io::Result<T>) -> io::Result<T> {
-        let known = self.backing.take().or_else(|| cx.mounts.is_fuse(&self.path).then_some(Backing::Fuse));
-        if known == Some(Backing::Fuse) {
-            fuse::go_first(&self.path);
+        let known_backing = self.backing.take().or_else(|| cx.mounts.is_fuse(&self.path).then_some(Backing::Fuse));
+        if known_backing == Some(Backing::Fuse) {
+            fuse::trial_read(&self.path);
         }
         let file = File::open(&self.path)?;
         let value = read(&file)?;
-        self.backing = known.or_else(|| backing_of(&file));
+        self.backing = known_backing.or_else(|| backing_of(&file));
         if self.backing == Some(Backing::Kernel) {
             // A symbolic link to a kernel file can be replaced like any stored file.
-            self.kept = cx.budget.permit().filter(|_| !self.path.is_symlink()).map(|permit| (file, permit));
+            self.open_file = cx.budget.permit().filter(|_| !self.path.is_symlink()).map(|permit| (file, permit));
         }
         Ok(value)
     }
@@ -182,24 +182,24 @@ fn backing_of(file: &File) -> Option<Backing> {
             Backing::Kernel
         }
         statfs::FUSE_SUPER_MAGIC => Backing::Fuse,
-        _ => Backing::Stored,
+        _ => Backing::Regular,
     })
 }
 
 /// Identifies one version of a stored file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Stamp {
+pub(super) struct FileVersion {
     inode: (u64, u64),
-    changed: (i64, i64),
+    ctime: (i64, i64),
 }
 
-impl Stamp {
+impl FileVersion {
     /// `Ok(None)` if the file changed too recently for its timestamp to identify the version.
-    pub fn of(path: &Path) -> io::Result<Option<Self>> {
+    pub fn read(path: &Path) -> io::Result<Option<Self>> {
         let file = fs::metadata(path)?;
         let age = clock::wall_seconds().abs_diff(u64::try_from(file.ctime()).unwrap_or(0));
-        let stamp = Self { inode: (file.dev(), file.ino()), changed: (file.ctime(), file.ctime_nsec()) };
-        Ok((age >= SETTLED_SECONDS).then_some(stamp))
+        let version = Self { inode: (file.dev(), file.ino()), ctime: (file.ctime(), file.ctime_nsec()) };
+        Ok((age >= SETTLED_SECONDS).then_some(version))
     }
 }
 
@@ -216,7 +216,7 @@ impl<K, V> Default for Memo<K, V> {
 impl<K: PartialEq, V: Clone> Memo<K, V> {
     /// Calls `compute` unless it last succeeded with the same key. Without a key, nothing is cached.
     pub fn get(&mut self, key: Option<K>, compute: impl FnOnce() -> Option<V>) -> Option<V> {
-        let cached = self.0.take().filter(|(known, _)| key.as_ref() == Some(known));
+        let cached = self.0.take().filter(|(cached_key, _)| key.as_ref() == Some(cached_key));
         let value = cached.map(|(_, value)| value).or_else(compute);
         self.0 = key.zip(value.clone());
         value

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::machine::{ThisMachine, try_read};
-use super::source::{Memo, Stamp};
+use super::machine::{LocalMachine, try_read};
+use super::source::{FileVersion, Memo};
 use super::utmp;
 
 /// The most sessions that are read; more than a campus login host has.
@@ -16,11 +16,11 @@ const SESSIONS_MAX: usize = 4_096;
 
 /// The logged-in users.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct People {
+pub struct LoggedInUsers {
     /// One name per user, sorted.
     pub(super) names: Vec<String>,
     /// Whether a user has the active session on a local seat.
-    pub(super) console: bool,
+    pub(super) is_console_in_use: bool,
 }
 
 /// One login.
@@ -34,41 +34,41 @@ pub(super) struct Login {
 
 /// Reads the sessions again only after a change, because a login host has hundreds.
 #[derive(Debug, Default)]
-pub(super) struct Sessions(Memo<Stamp, People>);
+pub(super) struct Sessions(Memo<FileVersion, LoggedInUsers>);
 
 impl Sessions {
     /// `None` if the host does not record logins.
-    pub fn read(&mut self, machine: &ThisMachine) -> Option<People> {
-        let folder = machine.run.join("systemd/sessions");
+    pub fn read(&mut self, machine: &LocalMachine) -> Option<LoggedInUsers> {
+        let dir = machine.run.join("systemd/sessions");
         // logind replaces a session's file on every change, which updates the directory's timestamp.
-        if let Ok(stamp) = Stamp::of(&folder) {
-            return self.0.get(stamp, || sessions(&folder).map(People::of));
+        if let Ok(stamp) = FileVersion::read(&dir) {
+            return self.0.get(stamp, || read_sessions(&dir).map(LoggedInUsers::from_logins));
         }
         let utmp = machine.run.join("utmp");
-        self.0.get(Stamp::of(&utmp).ok()?, || utmp::logins(&utmp).map(People::of))
+        self.0.get(FileVersion::read(&utmp).ok()?, || utmp::read_logins(&utmp).map(LoggedInUsers::from_logins))
     }
 }
 
-impl ThisMachine {
+impl LocalMachine {
     /// Whether a user is at the console.
     #[must_use]
     pub fn has_console_user(&self) -> bool {
-        Sessions::default().read(self).is_some_and(|people| people.console)
+        Sessions::default().read(self).is_some_and(|users| users.is_console_in_use)
     }
 }
 
-impl People {
-    fn of(logins: Vec<Login>) -> Self {
-        let console = logins.iter().any(|login| login.at_console);
-        let people: BTreeMap<String, String> = logins.into_iter().map(|login| (login.user, login.name)).collect();
-        let mut names: Vec<String> = people.into_values().collect();
+impl LoggedInUsers {
+    fn from_logins(logins: Vec<Login>) -> Self {
+        let is_console_in_use = logins.iter().any(|login| login.at_console);
+        let users: BTreeMap<String, String> = logins.into_iter().map(|login| (login.user, login.name)).collect();
+        let mut names: Vec<String> = users.into_values().collect();
         names.sort_unstable();
-        Self { names, console }
+        Self { names, is_console_in_use }
     }
 }
 
-fn sessions(folder: &Path) -> Option<Vec<Login>> {
-    let files = fs::read_dir(folder).ok()?.flatten().take(SESSIONS_MAX);
+fn read_sessions(dir: &Path) -> Option<Vec<Login>> {
+    let files = fs::read_dir(dir).ok()?.flatten().take(SESSIONS_MAX);
     // The directory also holds FIFOs, and opening one would block.
     let files = files.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
     // Close the directory before opening its files, in case only one descriptor is free.
@@ -76,7 +76,7 @@ fn sessions(folder: &Path) -> Option<Vec<Login>> {
     let mut logins = Vec::new();
     for path in paths {
         match try_read(&path) {
-            Ok(text) => logins.extend(session(&text)),
+            Ok(text) => logins.extend(parse_session(&text)),
             // The session has ended, or logind is still writing its file.
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) => {}
             Err(_) => return None,
@@ -86,20 +86,20 @@ fn sessions(folder: &Path) -> Option<Vec<Login>> {
 }
 
 /// Parses a user's session, as written by `session_save` in systemd's logind-session.c.
-fn session(text: &str) -> Option<Login> {
+fn parse_session(text: &str) -> Option<Login> {
     let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
     let class = value("CLASS").unwrap_or("user");
-    let is_person = class.starts_with("user") && class != "user-incomplete";
-    if !is_person || value("STATE") == Some("closing") {
+    let is_user_session = class.starts_with("user") && class != "user-incomplete";
+    if !is_user_session || value("STATE") == Some("closing") {
         return None;
     }
     let user = value("UID").or_else(|| value("USER"))?;
     let is_local = value("REMOTE") != Some("1") && value("SEAT").is_some_and(|seat| !seat.is_empty());
-    let is_in_front = value("ACTIVE") == Some("1") || value("ACTIVE").is_none() && value("STATE") == Some("active");
+    let is_active = value("ACTIVE") == Some("1") || value("ACTIVE").is_none() && value("STATE") == Some("active");
     Some(Login {
         user: user.to_owned(),
         name: value("USER").unwrap_or(user).to_owned(),
-        at_console: is_local && is_in_front,
+        at_console: is_local && is_active,
     })
 }
 
@@ -109,60 +109,65 @@ mod tests {
     use super::*;
 
     /// A graphical session on Debian 12 (systemd 252).
-    const DESK: &str = "# This is private data. Do not parse.\nUID=1000\nUSER=ada\nACTIVE=1\nIS_DISPLAY=1\nSTATE=active\nREMOTE=0\nTYPE=wayland\nORIGINAL_TYPE=wayland\nCLASS=user\nSCOPE=session-2.scope\nSEAT=seat0\nTTY=tty2\nTTY_VALIDITY=from-pam\nSERVICE=gdm-password\nVTNR=2\nPOSITION=1\nLEADER=1234\nAUDIT=2\nREALTIME=1\nMONOTONIC=1\n";
+    const DESKTOP: &str = "# This is private data. Do not parse.\nUID=1000\nUSER=ada\nACTIVE=1\nIS_DISPLAY=1\nSTATE=active\nREMOTE=0\nTYPE=wayland\nORIGINAL_TYPE=wayland\nCLASS=user\nSCOPE=session-2.scope\nSEAT=seat0\nTTY=tty2\nTTY_VALIDITY=from-pam\nSERVICE=gdm-password\nVTNR=2\nPOSITION=1\nLEADER=1234\nAUDIT=2\nREALTIME=1\nMONOTONIC=1\n";
     /// The greeter, before any login.
     const GREETER: &str = "UID=117\nUSER=gdm\nACTIVE=1\nIS_DISPLAY=1\nSTATE=active\nREMOTE=0\nTYPE=wayland\nCLASS=greeter\nSEAT=seat0\nVTNR=1\n";
     /// An SSH session on Debian 13 (systemd 257) or Fedora. It has no seat and comes with a manager session.
     const SSH: &str = "UID=1001\nUSER=bob\nACTIVE=1\nIS_DISPLAY=0\nSTATE=active\nREMOTE=1\nLEADER_FD_SAVED=1\nTYPE=tty\nORIGINAL_TYPE=tty\nCLASS=user\nTTY=pts/0\nREMOTE_HOST=192.0.2.7\nSERVICE=sshd\n";
     const MANAGER: &str = "UID=1001\nUSER=bob\nACTIVE=1\nIS_DISPLAY=0\nSTATE=active\nREMOTE=0\nTYPE=unspecified\nCLASS=manager\nSERVICE=systemd-user\n";
     /// Ubuntu's lock screen is a separate session, which makes the locked one inactive.
-    const LOCK: &str = "UID=1000\nUSER=ada\nACTIVE=1\nSTATE=active\nCLASS=lock-screen\nSEAT=seat0\n";
-    const BEHIND: &str = "UID=1000\nUSER=ada\nACTIVE=0\nSTATE=online\nREMOTE=0\nCLASS=user\nSEAT=seat0\n";
+    const LOCK_SCREEN: &str = "UID=1000\nUSER=ada\nACTIVE=1\nSTATE=active\nCLASS=lock-screen\nSEAT=seat0\n";
+    const LOCKED_DESKTOP: &str = "UID=1000\nUSER=ada\nACTIVE=0\nSTATE=online\nREMOTE=0\nCLASS=user\nSEAT=seat0\n";
     const CLOSING: &str = "UID=1002\nUSER=eve\nACTIVE=0\nSTATE=closing\nREMOTE=1\nCLASS=user\n";
 
     #[track_caller]
-    fn check(sessions: &[&str], names: &[&str], console: bool) {
+    fn check(sessions: &[&str], names: &[&str], is_console_in_use: bool) {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("run/systemd/sessions");
-        fs::create_dir_all(&folder).unwrap();
+        let dir = root.path().join("run/systemd/sessions");
+        fs::create_dir_all(&dir).unwrap();
         for (number, text) in sessions.iter().enumerate() {
-            fs::write(folder.join(number.to_string()), text).unwrap();
+            fs::write(dir.join(number.to_string()), text).unwrap();
         }
-        let found = Sessions::default().read(&ThisMachine::at(root.path(), Slice::Host)).expect("there is a folder");
+        let found = Sessions::default()
+            .read(&LocalMachine::new(root.path(), Slice::Host))
+            .expect("the sessions directory exists");
         assert_eq!(
-            (found.names.iter().map(String::as_str).collect::<Vec<_>>(), found.console),
-            (names.to_vec(), console)
+            (found.names.iter().map(String::as_str).collect::<Vec<_>>(), found.is_console_in_use),
+            (names.to_vec(), is_console_in_use)
         );
     }
 
     #[test]
-    fn people_are_counted_once_and_greeters_managers_and_lock_screens_are_none() {
+    fn counts_users_once_and_ignores_system_sessions() {
         check(&[], &[], false);
         check(&[GREETER], &[], false);
-        check(&[DESK, SSH, MANAGER], &["ada", "bob"], true);
+        check(&[DESKTOP, SSH, MANAGER], &["ada", "bob"], true);
         check(&[SSH, SSH, MANAGER, CLOSING], &["bob"], false);
-        check(&[LOCK, BEHIND], &["ada"], false);
+        check(&[LOCK_SCREEN, LOCKED_DESKTOP], &["ada"], false);
     }
 
     #[test]
-    fn any_line_may_be_missing() {
+    fn tolerates_missing_session_fields() {
         check(&["USER=ada\nSEAT=seat0\nSTATE=active\n"], &["ada"], true);
         check(&["UID=1000\n", "UID=1000\nUSER=ada\n"], &["ada"], false);
         check(&["", "\u{e9}\0=\n", "CLASS=user\nACTIVE=1\n", "UID"], &[], false);
     }
 
     #[test]
-    fn a_pipe_beside_a_session_holds_up_nobody() {
+    fn fifo_in_sessions_directory_does_not_block() {
         let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("run/systemd/sessions");
-        fs::create_dir_all(&folder).unwrap();
-        nix::unistd::mkfifo(&folder.join("1.ref"), nix::sys::stat::Mode::S_IRUSR).unwrap();
-        assert_eq!(Sessions::default().read(&ThisMachine::at(root.path(), Slice::Host)), Some(People::default()));
+        let dir = root.path().join("run/systemd/sessions");
+        fs::create_dir_all(&dir).unwrap();
+        nix::unistd::mkfifo(&dir.join("1.ref"), nix::sys::stat::Mode::S_IRUSR).unwrap();
+        assert_eq!(
+            Sessions::default().read(&LocalMachine::new(root.path(), Slice::Host)),
+            Some(LoggedInUsers::default())
+        );
     }
 
     #[test]
-    fn where_nobody_keeps_account_nothing_is_known() {
+    fn users_are_unknown_without_logind_or_utmp() {
         let root = tempfile::tempdir().unwrap();
-        assert_eq!(Sessions::default().read(&ThisMachine::at(root.path(), Slice::Host)), None);
+        assert_eq!(Sessions::default().read(&LocalMachine::new(root.path(), Slice::Host)), None);
     }
 }

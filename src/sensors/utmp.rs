@@ -7,7 +7,7 @@ use std::path::Path;
 use super::users::Login;
 
 /// Size of `struct utmp`. It is larger on the architectures where glibc gives it 64-bit times.
-const ENTRY: usize = if cfg!(any(target_arch = "aarch64", target_arch = "s390x")) { 400 } else { 384 };
+const ENTRY_SIZE: usize = if cfg!(any(target_arch = "aarch64", target_arch = "s390x")) { 400 } else { 384 };
 
 /// The read limit: ten thousand entries.
 const BYTES_MAX: u64 = 4_000_000;
@@ -16,24 +16,26 @@ const BYTES_MAX: u64 = 4_000_000;
 const USER_PROCESS: u16 = 7;
 
 /// Returns `None` if the file does not exist.
-pub(super) fn logins(path: &Path) -> Option<Vec<Login>> {
+pub(super) fn read_logins(path: &Path) -> Option<Vec<Login>> {
     let mut bytes = Vec::new();
     File::open(path).ok()?.take(BYTES_MAX).read_to_end(&mut bytes).ok()?;
-    Some(bytes.chunks_exact(ENTRY).filter_map(login).collect())
+    Some(bytes.chunks_exact(ENTRY_SIZE).filter_map(parse_login).collect())
 }
 
-fn login(entry: &[u8]) -> Option<Login> {
+fn parse_login(entry: &[u8]) -> Option<Login> {
     let kind = u16::from_ne_bytes([entry[0], entry[1]]);
-    let (line, name, from) = (text(&entry[8..40]), text(&entry[44..76]), text(&entry[76..332]));
+    let (line, name, remote_host) =
+        (parse_c_string(&entry[8..40]), parse_c_string(&entry[44..76]), parse_c_string(&entry[76..332]));
     if kind != USER_PROCESS || name.is_empty() {
         return None;
     }
-    let is_screen = |place: &str| place.starts_with(':');
-    let at_console = is_screen(&line) || line.starts_with("tty") && (from.is_empty() || is_screen(&from));
+    let is_display = |location: &str| location.starts_with(':');
+    let at_console =
+        is_display(&line) || line.starts_with("tty") && (remote_host.is_empty() || is_display(&remote_host));
     Some(Login { user: name.clone(), name, at_console })
 }
 
-fn text(bytes: &[u8]) -> String {
+fn parse_c_string(bytes: &[u8]) -> String {
     let end = bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len());
     String::from_utf8_lossy(&bytes[..end]).into_owned()
 }
@@ -42,20 +44,20 @@ fn text(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn entry(kind: u16, line: &str, name: &str, from: &str) -> Vec<u8> {
-        let mut entry = vec![0; ENTRY];
+    fn entry(kind: u16, line: &str, name: &str, remote_host: &str) -> Vec<u8> {
+        let mut entry = vec![0; ENTRY_SIZE];
         entry[..2].copy_from_slice(&kind.to_ne_bytes());
-        for (start, text) in [(8, line), (44, name), (76, from)] {
+        for (start, text) in [(8, line), (44, name), (76, remote_host)] {
             entry[start..start + text.len()].copy_from_slice(text.as_bytes());
         }
         entry
     }
 
     #[test]
-    fn logins_are_read_and_all_else_is_passed_over() {
+    fn reads_logins_and_skips_other_entries() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("utmp");
-        assert_eq!(logins(&path), None);
+        assert_eq!(read_logins(&path), None);
         let entries = [
             entry(2, "~", "reboot", "6.1.0"),
             entry(USER_PROCESS, "tty1", "ada", ""),
@@ -65,7 +67,7 @@ mod tests {
         ];
         std::fs::write(&path, entries.concat()).unwrap();
         let found: Vec<(String, bool)> =
-            logins(&path).unwrap().into_iter().map(|login| (login.name, login.at_console)).collect();
+            read_logins(&path).unwrap().into_iter().map(|login| (login.name, login.at_console)).collect();
         assert_eq!(found, [("ada".to_owned(), true), ("bob".to_owned(), false)]);
     }
 }

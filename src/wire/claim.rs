@@ -1,6 +1,6 @@
 //! Encodes reservation requests and replies for both protocols.
 
-use crate::model::cbor::{Fault, Reader, Writer};
+use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::{Claim, ClaimAnswer};
 
 /// Four fields.
@@ -11,18 +11,18 @@ pub(super) fn write(out: &mut Writer, claim: &Claim) {
     out.bool(claim.waits);
 }
 
-pub(super) fn read(reader: &mut Reader<'_>) -> Result<Claim, Fault> {
+pub(super) fn read(reader: &mut Reader<'_>) -> Result<Claim, CborError> {
     let claim =
         Claim { request: reader.uint()?, fitting: reader.uint()?, count: reader.uint()?, waits: reader.bool()? };
     let is_in_range = claim.fitting <= Claim::ALL && u32::from(claim.count) < Claim::ALL.count_ones();
-    if is_in_range { Ok(claim) } else { Err(Fault::OutOfRange) }
+    if is_in_range { Ok(claim) } else { Err(CborError::OutOfRange) }
 }
 
 /// Two fields. `None` means that no answer has arrived yet.
 pub(super) fn write_answer(out: &mut Writer, answer: Option<ClaimAnswer>) {
     let (state, value) = match answer {
-        Some(ClaimAnswer::Given(given)) => (0_u8, given),
-        Some(ClaimAnswer::NotNow(before)) => (1, before),
+        Some(ClaimAnswer::Given(granted)) => (0_u8, granted),
+        Some(ClaimAnswer::NotNow(ahead)) => (1, ahead),
         Some(ClaimAnswer::Open) => (2, 0),
         None => (3, 0),
     };
@@ -30,12 +30,12 @@ pub(super) fn write_answer(out: &mut Writer, answer: Option<ClaimAnswer>) {
     out.uint(value);
 }
 
-pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<Option<ClaimAnswer>, Fault> {
+pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<Option<ClaimAnswer>, CborError> {
     match (reader.uint::<u64>()?, reader.uint::<u32>()?) {
-        (0, given) if given <= Claim::ALL => Ok(Some(ClaimAnswer::Given(given))),
-        (1, before) => Ok(Some(ClaimAnswer::NotNow(before))),
+        (0, granted) if granted <= Claim::ALL => Ok(Some(ClaimAnswer::Given(granted))),
+        (1, ahead) => Ok(Some(ClaimAnswer::NotNow(ahead))),
         (2, 0) => Ok(Some(ClaimAnswer::Open)),
         (3, 0) => Ok(None),
-        _ => Err(Fault::OutOfRange),
+        _ => Err(CborError::OutOfRange),
     }
 }

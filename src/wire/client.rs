@@ -5,23 +5,24 @@
 
 use crate::facts::{AUTHOR_MAX, REASON_MAX};
 use crate::model::{
-    Checkup, Claim, ClaimAnswer, DaemonStatus, Further, Hanging, HostView, LabPast, NodeId, PastQuestion,
+    BlockedOperation, Checkup, Claim, ClaimAnswer, DaemonStatus, HistoryQuery, HistoryReply, HostView, NodeId,
+    OptionalFacts,
 };
 
 use serde::{Deserialize, Serialize};
 
 use super::limits::{CLIENT_VERSION, PLACEMENTS_MAX, REFUSAL_MAX, REPLY_MAX, REQUEST_MAX};
-pub use super::table::{PresentRow, WrittenRow};
+pub use super::table::{CurrentRow, EncodedRow};
 use super::{claim, first_release, hold, table};
 use crate::model::cbor::check_unique;
-use crate::model::cbor::{Fault, Reader, Writer};
+use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::reservation::{Hold, HoldAnswer, Topic};
 
 /// The length of a frame's header.
 pub const FRAME_HEADER_LEN: usize = 4;
 
 /// A slight overestimate of the bytes before a table's rows.
-const HEAD_ROOM: usize = 64;
+const TABLE_HEADER_CAPACITY: usize = 64;
 
 /// A client request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,18 +37,18 @@ pub enum Request {
     /// returns the results so far.
     Checkup,
     /// Submits facts about this host from a helper, by number, encoded as in [`HostFacts`](crate::facts::HostFacts).
-    Tell(Further),
+    SubmitFacts(OptionalFacts),
     /// Drains this host, or undrains it if `None`.
     Drain(Option<DrainOrder>),
     /// Requests a reservation on a host. The client repeats it until that host has answered.
     Claim(NodeId, Claim),
     /// Queries the history.
-    Past(PastQuestion),
+    History(HistoryQuery),
     /// Takes over, renews or restores a reservation on this host.
     Hold(Hold),
     /// Ends the reservation with this request number.
     Release(u64),
-    /// Asks for one [`Reply::Told`] now and one for each later event.
+    /// Asks for one [`Reply::Ack`] now and one for each later event.
     Subscribe(Topic),
 }
 
@@ -85,7 +86,7 @@ pub struct HostTable<H = HostView> {
     /// All hosts, including unavailable ones, sorted by id.
     pub hosts: Vec<H>,
     /// Blocked operations in the daemon, oldest first. They can cause missing metrics for its own host.
-    pub hanging: Vec<Hanging>,
+    pub hanging: Vec<BlockedOperation>,
 }
 
 /// A reply from the daemon.
@@ -99,12 +100,12 @@ pub enum Reply {
     Placed,
     /// To [`Request::Checkup`].
     Checkup(Box<Checkup>),
-    /// To [`Request::Tell`].
-    Told,
+    /// To [`Request::SubmitFacts`].
+    Ack,
     /// To [`Request::Claim`]; `None`: that host has not answered yet.
     Claimed(Option<ClaimAnswer>),
-    /// To [`Request::Past`].
-    Past(Box<LabPast>),
+    /// To [`Request::History`].
+    History(Box<HistoryReply>),
     /// To [`Request::Hold`].
     Held(HoldAnswer),
     /// The request was not understood or not granted.
@@ -135,11 +136,11 @@ pub enum FrameError {
     OutOfRange,
 }
 
-impl From<Fault> for FrameError {
-    fn from(fault: Fault) -> Self {
-        match fault {
-            Fault::Malformed => Self::Malformed,
-            Fault::OutOfRange => Self::OutOfRange,
+impl From<CborError> for FrameError {
+    fn from(error: CborError) -> Self {
+        match error {
+            CborError::Malformed => Self::Malformed,
+            CborError::OutOfRange => Self::OutOfRange,
         }
     }
 }
@@ -150,12 +151,12 @@ mod request {
     pub const STATUS: u64 = 1;
     pub const PLACE: u64 = 2;
     pub const CHECKUP: u64 = 3;
-    pub const TELL: u64 = 4;
+    pub const SUBMIT_FACTS: u64 = 4;
     pub const DRAIN: u64 = 5;
     pub const UNDRAIN: u64 = 6;
     pub const CLAIM: u64 = 7;
-    pub const PAST_OF_HOST: u64 = 8;
-    pub const PAST_OF_ALL: u64 = 9;
+    pub const HOST_HISTORY: u64 = 8;
+    pub const HISTORY_SNAPSHOT: u64 = 9;
     pub const EVENTS: u64 = 10;
     pub const HOLD: u64 = 16;
     pub const RELEASE: u64 = 17;
@@ -170,9 +171,9 @@ mod reply {
     pub const STATUS: u64 = 2;
     pub const PLACED: u64 = 3;
     pub const CHECKUP: u64 = 4;
-    pub const TOLD: u64 = 5;
+    pub const ACK: u64 = 5;
     pub const CLAIMED: u64 = 6;
-    pub const PAST: u64 = 7;
+    pub const HISTORY: u64 = 7;
     pub const HELD: u64 = 16;
 }
 
@@ -198,19 +199,21 @@ pub fn encode_request(request: &Request) -> Vec<u8> {
         Request::Hosts => frame(0, request::HOSTS, |_| {}),
         Request::Status => frame(0, request::STATUS, |_| {}),
         Request::Checkup => frame(0, request::CHECKUP, |_| {}),
-        Request::Tell(facts) => frame(1, request::TELL, |out| table::write_further(out, facts)),
-        Request::Hold(wanted) => frame(hold::FIELDS, request::HOLD, |out| hold::write(out, wanted)),
+        Request::SubmitFacts(facts) => frame(1, request::SUBMIT_FACTS, |out| table::write_optional_facts(out, facts)),
+        Request::Hold(hold_request) => frame(hold::FIELDS, request::HOLD, |out| hold::write(out, hold_request)),
         Request::Release(number) => frame(1, request::RELEASE, |out| out.uint(*number)),
         Request::Subscribe(Topic::Sample) => frame(0, request::SUBSCRIBE_SAMPLE, |_| {}),
         Request::Subscribe(Topic::Waiter(id)) => frame(1, request::SUBSCRIBE_WAITER, |out| out.uint(*id)),
         Request::Drain(None) => frame(0, request::UNDRAIN, |_| {}),
-        Request::Claim(host, wanted) => frame(5, request::CLAIM, |out| {
+        Request::Claim(host, claim_request) => frame(5, request::CLAIM, |out| {
             out.id(*host);
-            claim::write(out, wanted);
+            claim::write(out, claim_request);
         }),
-        Request::Past(PastQuestion::Host(name)) => frame(1, request::PAST_OF_HOST, |out| out.text(name.as_str())),
-        Request::Past(PastQuestion::Then(ago)) => frame(1, request::PAST_OF_ALL, |out| out.uint(*ago)),
-        Request::Past(PastQuestion::Events) => frame(0, request::EVENTS, |_| {}),
+        Request::History(HistoryQuery::Host(name)) => frame(1, request::HOST_HISTORY, |out| out.text(name.as_str())),
+        Request::History(HistoryQuery::Then(seconds_ago)) => {
+            frame(1, request::HISTORY_SNAPSHOT, |out| out.uint(*seconds_ago))
+        }
+        Request::History(HistoryQuery::Events) => frame(0, request::EVENTS, |_| {}),
         Request::Drain(Some(order)) => {
             // The second field must be ASCII. Any other reason is repeated in a fourth, which older daemons skip.
             let reason: String = order.reason.chars().take(REASON_MAX).collect();
@@ -240,21 +243,21 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
     if body.len() > REQUEST_MAX {
         return Err(FrameError::Length);
     }
-    let (kind, fields) = open_body(body)?;
+    let (kind, fields) = parse_body_header(body)?;
     match kind {
         request::HOSTS => fields.read(0, |_| Ok(Request::Hosts)),
         request::STATUS => fields.read(0, |_| Ok(Request::Status)),
         request::CHECKUP => fields.read(0, |_| Ok(Request::Checkup)),
-        request::TELL => fields.read(1, |reader| Ok(Request::Tell(table::read_further(reader)?))),
+        request::SUBMIT_FACTS => fields.read(1, |reader| Ok(Request::SubmitFacts(table::read_optional_facts(reader)?))),
         request::HOLD => fields.read(hold::FIELDS, hold::read).map(Request::Hold),
         request::RELEASE => fields.read(1, |reader| reader.uint()).map(Request::Release),
         request::SUBSCRIBE_SAMPLE => fields.read(0, |_| Ok(Request::Subscribe(Topic::Sample))),
         request::SUBSCRIBE_WAITER => fields.read(1, |reader| Ok(Request::Subscribe(Topic::Waiter(reader.uint()?)))),
         request::UNDRAIN => fields.read(0, |_| Ok(Request::Drain(None))),
         request::CLAIM => fields.read(5, |reader| Ok(Request::Claim(reader.id()?, claim::read(reader)?))),
-        request::PAST_OF_HOST => fields.read(1, |reader| Ok(Request::Past(PastQuestion::Host(reader.name()?)))),
-        request::PAST_OF_ALL => fields.read(1, |reader| Ok(Request::Past(PastQuestion::Then(reader.uint()?)))),
-        request::EVENTS => fields.read(0, |_| Ok(Request::Past(PastQuestion::Events))),
+        request::HOST_HISTORY => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Host(reader.name()?)))),
+        request::HISTORY_SNAPSHOT => fields.read(1, |reader| Ok(Request::History(HistoryQuery::Then(reader.uint()?)))),
+        request::EVENTS => fields.read(0, |_| Ok(Request::History(HistoryQuery::Events))),
         request::DRAIN => fields.read(3, |reader| Ok(Request::Drain(Some(read_drain(reader)?)))),
         request::PLACE => fields.read(1, |reader| Ok(Request::Place(read_placements(reader)?))),
         kind => Err(FrameError::UnknownKind(kind)),
@@ -265,23 +268,23 @@ pub fn decode_request(body: &[u8]) -> Result<Request, FrameError> {
 #[must_use]
 pub fn encode_reply(reply: &Reply) -> Vec<u8> {
     match reply {
-        Reply::Refused(why) => frame(1, reply::REFUSED, |out| out.plain_text(why, REFUSAL_MAX)),
+        Reply::Refused(reason) => frame(1, reply::REFUSED, |out| out.plain_text(reason, REFUSAL_MAX)),
         Reply::Hosts(hosts) => frame(table::FIELDS, reply::HOSTS, |out| table::write(out, hosts, table::write_row)),
-        Reply::Status(daemon) => frame(1, reply::STATUS, |out| out.object(daemon)),
+        Reply::Status(status) => frame(1, reply::STATUS, |out| out.object(status)),
         Reply::Placed => frame(0, reply::PLACED, |_| {}),
         Reply::Held(answer) => frame(hold::ANSWER_FIELDS, reply::HELD, |out| hold::write_answer(out, *answer)),
-        Reply::Told => frame(0, reply::TOLD, |_| {}),
+        Reply::Ack => frame(0, reply::ACK, |_| {}),
         Reply::Claimed(answer) => frame(2, reply::CLAIMED, |out| claim::write_answer(out, *answer)),
-        Reply::Past(past) => frame(1, reply::PAST, |out| out.object(past)),
-        Reply::Checkup(found) => frame(1, reply::CHECKUP, |out| out.object(found)),
+        Reply::History(history) => frame(1, reply::HISTORY, |out| out.object(history)),
+        Reply::Checkup(checkup) => frame(1, reply::CHECKUP, |out| out.object(checkup)),
     }
 }
 
 /// Builds the frame of a [`Reply::Hosts`] from rows that are already encoded.
 #[must_use]
-pub fn encode_table(hosts: &HostTable<PresentRow<'_>>) -> Vec<u8> {
-    let room = hosts.hosts.iter().map(PresentRow::len_max).sum::<usize>() + HEAD_ROOM;
-    frame_of(Writer::with_room(room), table::FIELDS, reply::HOSTS, |out| {
+pub fn encode_table(hosts: &HostTable<CurrentRow<'_>>) -> Vec<u8> {
+    let capacity = hosts.hosts.iter().map(CurrentRow::max_len).sum::<usize>() + TABLE_HEADER_CAPACITY;
+    frame_into(Writer::with_capacity(capacity), table::FIELDS, reply::HOSTS, |out| {
         table::write(out, hosts, |out, row| row.write(out));
     })
 }
@@ -291,7 +294,7 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
     if body.len() > REPLY_MAX {
         return Err(FrameError::Length);
     }
-    let (kind, fields) = open_body(body)?;
+    let (kind, fields) = parse_body_header(body)?;
     match kind {
         reply::REFUSED => fields.read(1, |reader| Ok(Reply::Refused(reader.plain_text(REFUSAL_MAX)?.to_owned()))),
         reply::HOSTS if fields.count == table::FIRST_RELEASE_FIELDS => {
@@ -308,20 +311,20 @@ pub fn decode_reply(body: &[u8]) -> Result<Reply, FrameError> {
         reply::STATUS => fields.read(1, |reader| Ok(Reply::Status(reader.object()?))),
         reply::PLACED => fields.read(0, |_| Ok(Reply::Placed)),
         reply::HELD => fields.read(hold::ANSWER_FIELDS, hold::read_answer).map(Reply::Held),
-        reply::TOLD => fields.read(0, |_| Ok(Reply::Told)),
+        reply::ACK => fields.read(0, |_| Ok(Reply::Ack)),
         reply::CLAIMED => fields.read(2, |reader| Ok(Reply::Claimed(claim::read_answer(reader)?))),
-        reply::PAST => fields.read(1, |reader| Ok(Reply::Past(reader.object()?))),
+        reply::HISTORY => fields.read(1, |reader| Ok(Reply::History(reader.object()?))),
         reply::CHECKUP => fields.read(1, |reader| Ok(Reply::Checkup(reader.object()?))),
         kind => Err(FrameError::UnknownKind(kind)),
     }
 }
 
 fn frame(fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
-    frame_of(Writer::default(), fields, kind, write)
+    frame_into(Writer::default(), fields, kind, write)
 }
 
 /// Writes the frame into `out`.
-fn frame_of(mut out: Writer, fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
+fn frame_into(mut out: Writer, fields: usize, kind: u64, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     out.raw(&[0; FRAME_HEADER_LEN]);
     out.array(2 + fields);
     out.uint(CLIENT_VERSION);
@@ -340,20 +343,20 @@ struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Reads the first `known` fields and skips the others, consuming the whole body.
+    /// Reads the first `known_count` fields and skips the others, consuming the whole body.
     fn read<T>(
         mut self,
-        known: usize,
-        read: impl FnOnce(&mut Reader<'a>) -> Result<T, Fault>,
+        known_count: usize,
+        read: impl FnOnce(&mut Reader<'a>) -> Result<T, CborError>,
     ) -> Result<T, FrameError> {
-        let value = self.reader.fields(self.count, known, read)?;
+        let value = self.reader.fields(self.count, known_count, read)?;
         self.reader.finish()?;
         Ok(value)
     }
 }
 
 /// The type and fields of a body, if it has our version.
-fn open_body(body: &[u8]) -> Result<(u64, Fields<'_>), FrameError> {
+fn parse_body_header(body: &[u8]) -> Result<(u64, Fields<'_>), FrameError> {
     let mut reader = Reader::new(body);
     let count = reader.array()?.checked_sub(2).ok_or(FrameError::Malformed)?;
     let version = reader.uint()?;
@@ -363,18 +366,21 @@ fn open_body(body: &[u8]) -> Result<(u64, Fields<'_>), FrameError> {
     Ok((reader.uint()?, Fields { reader, count }))
 }
 
-fn read_drain(reader: &mut Reader<'_>) -> Result<DrainOrder, Fault> {
-    let by = reader.plain_text(AUTHOR_MAX)?.to_owned();
+fn read_drain(reader: &mut Reader<'_>) -> Result<DrainOrder, CborError> {
+    let author = reader.plain_text(AUTHOR_MAX)?.to_owned();
     let ascii = reader.plain_text(REASON_MAX)?.to_owned();
     let until = Some(reader.uint()?).filter(|until| *until > 0);
     // Peek at the optional fourth field. It counts only if the ASCII reason was derived from it.
-    let masked = |char: char| if char == ' ' || char.is_ascii_graphic() { char } else { '?' };
-    let unicode =
-        reader.clone().text().ok().filter(|text| !text.is_ascii() && text.chars().map(masked).eq(ascii.chars()));
-    Ok(DrainOrder { by, reason: unicode.map_or(ascii, str::to_owned), until })
+    let mask_non_ascii = |char: char| if char == ' ' || char.is_ascii_graphic() { char } else { '?' };
+    let unicode = reader
+        .clone()
+        .text()
+        .ok()
+        .filter(|text| !text.is_ascii() && text.chars().map(mask_non_ascii).eq(ascii.chars()));
+    Ok(DrainOrder { by: author, reason: unicode.map_or(ascii, str::to_owned), until })
 }
 
-fn read_placements(reader: &mut Reader<'_>) -> Result<Vec<Placement>, Fault> {
+fn read_placements(reader: &mut Reader<'_>) -> Result<Vec<Placement>, CborError> {
     let read = |reader: &mut Reader<'_>| Ok(Placement { id: reader.id()?, count: reader.uint()? });
     let placements = reader.list(PLACEMENTS_MAX, |reader| reader.row(2, read))?;
     check_unique(placements.iter().map(|placement| placement.id))?;
@@ -383,47 +389,47 @@ fn read_placements(reader: &mut Reader<'_>) -> Result<Vec<Placement>, Fault> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::datagram::check_card;
+    use super::super::datagram::check_metadata;
     use super::super::limits::{CORES_MAX, HOSTS_MAX, REPORT_MAX};
     use super::super::samples::{self, hex, id};
     use super::*;
     use crate::facts::HostFacts;
-    use crate::model::{Card, Further, LABELS_MAX};
+    use crate::model::{HostMetadata, LABELS_MAX, OptionalFacts};
 
     #[test]
-    fn what_is_no_frame_of_ours_is_known_from_its_first_four_bytes() {
+    fn invalid_frame_length_is_rejected() {
         for text in [*b"GET ", *b"POST", *b"SSH-", *b"\x16\x03\x01\x02", [0; 4], 4_097u32.to_be_bytes()] {
             assert_eq!(request_len(text), Err(FrameError::Length), "{text:?}");
         }
         assert_eq!(request_len(4_096u32.to_be_bytes()), Ok(4_096));
-        let most = u32::try_from(REPLY_MAX).unwrap();
-        assert_eq!(reply_len(most.to_be_bytes()), Ok(REPLY_MAX));
-        assert_eq!(reply_len((most + 1).to_be_bytes()), Err(FrameError::Length));
+        let max_len = u32::try_from(REPLY_MAX).unwrap();
+        assert_eq!(reply_len(max_len.to_be_bytes()), Ok(REPLY_MAX));
+        assert_eq!(reply_len((max_len + 1).to_be_bytes()), Err(FrameError::Length));
         assert_eq!(decode_request(&[0; 4_097]), Err(FrameError::Length));
     }
 
     #[track_caller]
-    fn check_refused(body: &str, error: FrameError) {
+    fn assert_rejected(body: &str, error: FrameError) {
         assert_eq!(decode_request(&hex(body)), Err(error), "{body}");
     }
 
     #[test]
-    fn a_request_that_is_not_understood_is_told_apart_in_words() {
+    fn invalid_requests_give_specific_errors() {
         use FrameError::{Malformed, OutOfRange, UnknownKind, Version};
         assert_eq!(decode_request(&hex("82 01 00")), Ok(Request::Hosts));
-        check_refused("82 02 00", Version(2));
-        check_refused("82 18 63 f9 7e00", Version(99)); // whatever else it has
+        assert_rejected("82 02 00", Version(2));
+        assert_rejected("82 18 63 f9 7e00", Version(99)); // the rest is ignored
         assert_eq!(decode_request(&hex("82 01 03")), Ok(Request::Checkup));
-        check_refused("82 01 17", UnknownKind(23));
-        check_refused("82 01 02", Malformed); // places nothing
-        check_refused("82 01", Malformed);
-        check_refused("81 01", Malformed);
-        check_refused("82 01 00 00", Malformed); // something left over
-        check_refused("82 01 18 00", Malformed); // not the shortest integer
-        check_refused("83 01 00 a0", Malformed); // a map among what was added
-        check_refused("83 01 02 81 82 45 0000000000 01", Malformed); // an id of 5 bytes
-        check_refused("83 01 02 82 82 46 000000000001 01 82 46 000000000001 01", OutOfRange); // one host twice
-        check_refused("83 01 02 81 82 46 000000000001 1b 0000000100000000", OutOfRange);
+        assert_rejected("82 01 17", UnknownKind(23));
+        assert_rejected("82 01 02", Malformed); // no placement list
+        assert_rejected("82 01", Malformed);
+        assert_rejected("81 01", Malformed);
+        assert_rejected("82 01 00 00", Malformed); // trailing bytes
+        assert_rejected("82 01 18 00", Malformed); // not the shortest integer
+        assert_rejected("83 01 00 a0", Malformed); // a map in an added field
+        assert_rejected("83 01 02 81 82 45 0000000000 01", Malformed); // an id of 5 bytes
+        assert_rejected("83 01 02 82 82 46 000000000001 01 82 46 000000000001 01", OutOfRange); // one host twice
+        assert_rejected("83 01 02 81 82 46 000000000001 1b 0000000100000000", OutOfRange);
         let version = FrameError::Version(2).to_string();
         assert_eq!(version, "unsupported client protocol version 2 (expected 1)");
     }
@@ -441,11 +447,11 @@ mod tests {
     }
 
     #[test]
-    fn a_request_holds_the_first_300_placements() {
-        let places = |count| (0..count).map(|host| Placement { id: id(host), count: u32::MAX }).collect::<Vec<_>>();
-        let frame = encode_request(&Request::Place(places(301)));
+    fn request_is_limited_to_300_placements() {
+        let placements = |count| (0..count).map(|host| Placement { id: id(host), count: u32::MAX }).collect::<Vec<_>>();
+        let frame = encode_request(&Request::Place(placements(301)));
         assert!(frame.len() - FRAME_HEADER_LEN <= REQUEST_MAX, "{} bytes", frame.len());
-        assert_eq!(decode_request(&frame[FRAME_HEADER_LEN..]), Ok(Request::Place(places(300))));
+        assert_eq!(decode_request(&frame[FRAME_HEADER_LEN..]), Ok(Request::Place(placements(300))));
         // 301 placements, from an encoder that ignores the limit.
         let mut list = hex("83 01 02 99 012d");
         (0..301u16).for_each(|host| list.extend([hex("82 46 00000000"), host.to_be_bytes().into(), vec![1]].concat()));
@@ -453,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_with_one_address_twice_is_refused() {
+    fn duplicate_host_address_is_rejected() {
         let decode = |addresses: &[&str]| {
             let addresses: Vec<_> = addresses.iter().map(|address| address.parse().unwrap()).collect();
             let host = HostView { address: addresses[0], addresses, ..samples::view() };
@@ -472,7 +478,7 @@ mod tests {
     }
 
     #[test]
-    fn more_processors_than_any_machine_has_are_not_said_and_not_taken() {
+    fn excessive_core_count_is_neither_sent_nor_accepted() {
         let body = |cores| {
             let host = HostView { cores: Some(cores), ..samples::view() };
             let table = HostTable {
@@ -489,27 +495,27 @@ mod tests {
             Ok(Reply::Hosts(table)) => Ok(table.hosts[0].cores),
             other => Err(other),
         };
-        let most = body(CORES_MAX);
-        assert_eq!(cores(&most), Ok(Some(CORES_MAX)));
+        let max_cores_body = body(CORES_MAX);
+        assert_eq!(cores(&max_cores_body), Ok(Some(CORES_MAX)));
         assert_eq!(cores(&body(CORES_MAX + 1)), Ok(None));
         // 65,536 is 1a 00010000; a faulty encoder writes one more.
-        let place = most.windows(5).position(|window| window == [0x1a, 0, 1, 0, 0]).unwrap();
-        let mut forged = most;
-        forged[place + 4] = 1;
+        let offset = max_cores_body.windows(5).position(|window| window == [0x1a, 0, 1, 0, 0]).unwrap();
+        let mut forged = max_cores_body;
+        forged[offset + 4] = 1;
         assert_eq!(cores(&forged), Err(Err(FrameError::OutOfRange)));
     }
 
     #[test]
-    fn a_refusal_is_safe_on_a_terminal_and_short() {
+    fn refusal_text_is_sanitized_and_truncated() {
         let reply = Reply::Refused(format!("\x1b[31m ä {}", "x".repeat(1_000)));
         let Ok(Reply::Refused(text)) = decode_reply(&encode_reply(&reply)[FRAME_HEADER_LEN..]) else {
-            panic!("refused")
+            panic!("expected a refusal")
         };
         assert_eq!((&text[..9], text.len()), ("?[31m ? x", REFUSAL_MAX));
     }
 
     #[test]
-    fn the_longest_reply_holds_as_many_hosts_as_a_table() {
+    fn reply_limit_fits_full_host_table() {
         let mut host = HostView {
             name: "n".repeat(253).parse().unwrap(),
             software: "2".repeat(32).into(),
@@ -523,24 +529,25 @@ mod tests {
             port: 65_534,
             ..samples::view()
         };
-        // As many labels as its card has room for.
+        // As many labels as its metadata has room for.
         let fits = |host: &HostView| {
             let (labels, software) = (host.labels.clone(), host.software.clone());
-            let slow = HostFacts { labels, software, ..samples::slow() }.slow();
-            check_card(&Card { name: host.name.clone(), slow, ..samples::card() }).is_ok()
+            let metadata_body = HostFacts { labels, software, ..samples::metadata_facts() }.encode_metadata();
+            check_metadata(&HostMetadata { name: host.name.clone(), slow: metadata_body, ..samples::metadata() })
+                .is_ok()
         };
         host.labels = Vec::new();
         while fits(&host) && host.labels.len() < LABELS_MAX {
             host.labels.push(format!("{}={}", host.labels.len(), "v".repeat(32)).parse().unwrap());
         }
         // Add a report that is full of other facts.
-        let mut further = Further::default();
-        (0..REPORT_MAX / 3).for_each(|number| further.put(number as u32 + 24, &[]));
-        let host = HostView { further, ..host };
+        let mut optional = OptionalFacts::default();
+        (0..REPORT_MAX / 3).for_each(|number| optional.put(number as u32 + 24, &[]));
+        let host = HostView { further: optional, ..host };
         let table = |hosts| {
-            let own = id(0);
+            let local_id = id(0);
             Reply::Hosts(HostTable {
-                own,
+                own: local_id,
                 interval_hundredths: 1,
                 isolated: true,
                 up_seconds: u64::MAX,
@@ -549,7 +556,7 @@ mod tests {
             })
         };
         let row = encode_reply(&table(vec![host])).len() - encode_reply(&table(Vec::new())).len();
-        let rest = REPLY_MAX / HOSTS_MAX - row;
-        assert!(rest > 9, "{row} bytes a host");
+        let spare = REPLY_MAX / HOSTS_MAX - row;
+        assert!(spare > 9, "{row} bytes a host");
     }
 }

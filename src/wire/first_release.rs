@@ -4,10 +4,10 @@
 //! tell which form a client expects and always sends the map. Clients accept both, because an old daemon keeps running
 //! after an upgrade until it is restarted.
 
-use crate::model::cbor::{Fault, Reader};
+use crate::model::cbor::{CborError, Reader};
 use crate::model::{
-    Checkup, DaemonStatus, FileInUse, Given, IntervalInUse, PeerFinding, Reach, RejectCount, SeedFinding, SeedState,
-    StateCounts,
+    Checkup, ConfiguredProperties, DaemonStatus, FileInUse, IntervalInUse, PeerFinding, Reachability, RejectCount,
+    SeedFinding, SeedState, StateCounts,
 };
 
 // Field counts of the two replies and of their nested arrays.
@@ -25,10 +25,10 @@ const NETWORK_NAME_MAX: usize = 64;
 const REJECTS_MAX: usize = 64;
 const REASON_MAX: usize = 64;
 const PATH_MAX: usize = 4_096;
-const MACHINE_MAX: usize = 260;
+const SEED_ENTRY_MAX: usize = 260;
 const FINDINGS_MAX: usize = 1_000;
 
-pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, Fault> {
+pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, CborError> {
     Ok(DaemonStatus {
         name: reader.name()?,
         software: reader.software()?,
@@ -60,7 +60,7 @@ pub(super) fn read_status(reader: &mut Reader<'_>) -> Result<DaemonStatus, Fault
     })
 }
 
-fn read_counts(reader: &mut Reader<'_>) -> Result<StateCounts, Fault> {
+fn read_counts(reader: &mut Reader<'_>) -> Result<StateCounts, CborError> {
     Ok(StateCounts {
         fresh: reader.uint()?,
         late: reader.uint()?,
@@ -70,7 +70,7 @@ fn read_counts(reader: &mut Reader<'_>) -> Result<StateCounts, Fault> {
     })
 }
 
-fn read_reject(reader: &mut Reader<'_>) -> Result<RejectCount, Fault> {
+fn read_reject(reader: &mut Reader<'_>) -> Result<RejectCount, CborError> {
     Ok(RejectCount {
         reason: reader.plain_text(REASON_MAX)?.to_owned(),
         count: reader.uint()?,
@@ -78,7 +78,7 @@ fn read_reject(reader: &mut Reader<'_>) -> Result<RejectCount, Fault> {
     })
 }
 
-pub(super) fn read_checkup(reader: &mut Reader<'_>) -> Result<Checkup, Fault> {
+pub(super) fn read_checkup(reader: &mut Reader<'_>) -> Result<Checkup, CborError> {
     let read_file = |reader: &mut Reader<'_>| {
         reader.row(FILE_FIELDS, |reader| Ok(FileInUse { path: read_path(reader)?, named: reader.bool()? }))
     };
@@ -95,30 +95,34 @@ pub(super) fn read_checkup(reader: &mut Reader<'_>) -> Result<Checkup, Fault> {
         is_over: reader.bool()?,
         peers: reader.list(FINDINGS_MAX, |reader| reader.row(PEER_FIELDS, read_peer))?,
         seeds: reader.list(FINDINGS_MAX, |reader| reader.row(SEED_FIELDS, read_seed))?,
-        given: Given::default(),
+        given: ConfiguredProperties::default(),
     })
 }
 
-fn read_path(reader: &mut Reader<'_>) -> Result<Box<[u8]>, Fault> {
+fn read_path(reader: &mut Reader<'_>) -> Result<Box<[u8]>, CborError> {
     let path = reader.bytes()?;
-    if path.len() <= PATH_MAX { Ok(path.into()) } else { Err(Fault::OutOfRange) }
+    if path.len() <= PATH_MAX { Ok(path.into()) } else { Err(CborError::OutOfRange) }
 }
 
-fn read_interval(reader: &mut Reader<'_>) -> Result<IntervalInUse, Fault> {
+fn read_interval(reader: &mut Reader<'_>) -> Result<IntervalInUse, CborError> {
     Ok(IntervalInUse { hundredths: reader.uint()?, hosts: reader.uint()?, example: reader.name()? })
 }
 
-fn read_peer(reader: &mut Reader<'_>) -> Result<PeerFinding, Fault> {
-    Ok(PeerFinding { name: reader.name()?, address: reader.any_address()?, reach: one_of(reader, &REACHES)? })
+fn read_peer(reader: &mut Reader<'_>) -> Result<PeerFinding, CborError> {
+    Ok(PeerFinding {
+        name: reader.name()?,
+        address: reader.any_address()?,
+        reach: read_variant(reader, &REACHABILITIES)?,
+    })
 }
 
-fn read_seed(reader: &mut Reader<'_>) -> Result<SeedFinding, Fault> {
-    let machine = reader.plain_text(MACHINE_MAX)?.to_owned();
-    Ok(SeedFinding { machine, state: one_of(reader, &SEED_STATES)? })
+fn read_seed(reader: &mut Reader<'_>) -> Result<SeedFinding, CborError> {
+    let entry = reader.plain_text(SEED_ENTRY_MAX)?.to_owned();
+    Ok(SeedFinding { machine: entry, state: read_variant(reader, &SEED_STATES)? })
 }
 
 /// Indexed by wire value.
-const REACHES: [Reach; 3] = [Reach::Reaches, Reach::OnlyAnswers, Reach::Silent];
+const REACHABILITIES: [Reachability; 3] = [Reachability::Reaches, Reachability::OnlyAnswers, Reachability::Silent];
 const SEED_STATES: [SeedState; 6] = [
     SeedState::Answers,
     SeedState::Own,
@@ -128,6 +132,6 @@ const SEED_STATES: [SeedState; 6] = [
     SeedState::Unresolved,
 ];
 
-fn one_of<T: Copy>(reader: &mut Reader<'_>, all: &[T]) -> Result<T, Fault> {
-    all.get(reader.uint::<usize>()?).copied().ok_or(Fault::OutOfRange)
+fn read_variant<T: Copy>(reader: &mut Reader<'_>, variants: &[T]) -> Result<T, CborError> {
+    variants.get(reader.uint::<usize>()?).copied().ok_or(CborError::OutOfRange)
 }

@@ -1,7 +1,7 @@
 //! Encodes a holder's request and its answer in the client protocol.
 
 use crate::model::Claim;
-use crate::model::cbor::{Fault, Reader, Writer};
+use crate::model::cbor::{CborError, Reader, Writer};
 use crate::model::reservation::{Hold, HoldAnswer};
 
 pub(super) const FIELDS: usize = 6;
@@ -10,22 +10,22 @@ pub(super) const ANSWER_FIELDS: usize = 3;
 pub(super) fn write(out: &mut Writer, hold: &Hold) {
     out.id(hold.host);
     out.uint(hold.request);
-    out.uint(hold.fitting);
+    out.uint(hold.acceptable_gpus);
     out.uint(hold.count);
     out.uint(hold.running_on);
     out.uint(hold.age_seconds);
 }
 
-pub(super) fn read(reader: &mut Reader<'_>) -> Result<Hold, Fault> {
+pub(super) fn read(reader: &mut Reader<'_>) -> Result<Hold, CborError> {
     let hold = Hold {
         host: reader.id()?,
         request: reader.uint()?,
-        fitting: reader.uint()?,
+        acceptable_gpus: reader.uint()?,
         count: reader.uint()?,
         running_on: reader.uint()?,
         age_seconds: reader.uint()?,
     };
-    if (hold.fitting | hold.running_on) < Claim::PLACE { Ok(hold) } else { Err(Fault::OutOfRange) }
+    if (hold.acceptable_gpus | hold.running_on) < Claim::JOB_SLOT { Ok(hold) } else { Err(CborError::OutOfRange) }
 }
 
 pub(super) fn write_answer(out: &mut Writer, answer: HoldAnswer) {
@@ -38,13 +38,13 @@ pub(super) fn write_answer(out: &mut Writer, answer: HoldAnswer) {
     fields.into_iter().for_each(|field| out.uint(field));
 }
 
-pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldAnswer, Fault> {
+pub(super) fn read_answer(reader: &mut Reader<'_>) -> Result<HoldAnswer, CborError> {
     match [reader.uint::<u32>()?, reader.uint()?, reader.uint()?] {
-        [0, devices @ 1..Claim::PLACE, idle_seconds] => Ok(HoldAnswer::Held { devices, idle_seconds }),
+        [0, devices @ 1..Claim::JOB_SLOT, idle_seconds] => Ok(HoldAnswer::Held { devices, idle_seconds }),
         [1, 0, 0] => Ok(HoldAnswer::Settling),
         [2, 0, 0] => Ok(HoldAnswer::Unavailable),
         [3, 0, 0] => Ok(HoldAnswer::WrongDaemon),
-        _ => Err(Fault::OutOfRange),
+        _ => Err(CborError::OutOfRange),
     }
 }
 
@@ -57,8 +57,9 @@ mod tests {
     use crate::wire::samples::hex;
 
     #[test]
-    fn frames_keep_their_bytes() {
-        let hold = Hold { host: NodeId::from_u64(1), request: 2, fitting: 7, count: 1, running_on: 4, age_seconds: 9 };
+    fn hold_frame_encoding_is_stable() {
+        let hold =
+            Hold { host: NodeId::from_u64(1), request: 2, acceptable_gpus: 7, count: 1, running_on: 4, age_seconds: 9 };
         for (request, body) in [
             (Request::Hold(hold), "88 01 10 46 000000000001 02 07 01 04 09"),
             (Request::Release(2), "83 01 11 02"),

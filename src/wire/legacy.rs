@@ -44,8 +44,8 @@ fn row(host: &HostView, interval_hundredths: u32) -> Option<[u8; WORDS * 4]> {
     let words = [host.port.into(), ttl, 0, cores, memory, load];
     let mut row = [0; WORDS * 4];
     row[..4].copy_from_slice(&address.octets());
-    for (place, word) in row[4..].chunks_exact_mut(4).zip(words) {
-        place.copy_from_slice(&u32::to_ne_bytes(word));
+    for (chunk, word) in row[4..].chunks_exact_mut(4).zip(words) {
+        chunk.copy_from_slice(&u32::to_ne_bytes(word));
     }
     Some(row)
 }
@@ -72,7 +72,7 @@ mod tests {
     #[track_caller]
     fn check(host: HostView, words: Option<[u32; 6]>) {
         let bytes = encode(&[host], 2_000);
-        let read = |place: usize| u32::from_ne_bytes(bytes[place * 4..][..4].try_into().unwrap());
+        let read = |index: usize| u32::from_ne_bytes(bytes[index * 4..][..4].try_into().unwrap());
         match words {
             Some(words) => {
                 assert_eq!((read(0), bytes.len()), (28, 32));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_is_seven_words() {
+    fn host_encodes_as_seven_words() {
         check(host(), Some([1288, 8, 0, 16, 3_072, 1_520]));
         check(HostView { age_hundredths: u64::MAX, ..host() }, Some([1288, 1, 0, 16, 3_072, 1_520]));
         check(HostView { memory_available_mib: None, ..host() }, Some([1288, 8, 0, 16, 0, 1_520]));
@@ -93,13 +93,13 @@ mod tests {
     }
 
     #[test]
-    fn a_collector_has_no_cores_and_1_kib() {
+    fn collector_reports_zero_cores_and_1_kib() {
         check(HostView { collector: true, ..host() }, Some([1288, 8, 0, 0, 1, 1_520]));
         check(HostView { collector: true, cores: None, load1_hundredths: None, ..host() }, Some([1288, 8, 0, 0, 1, 0]));
     }
 
     #[test]
-    fn who_cannot_be_chosen_or_said_is_left_out() {
+    fn ineligible_or_unencodable_hosts_are_omitted() {
         for state in [HostState::Suspect, HostState::Left, HostState::Dead] {
             check(HostView { state, ..host() }, None);
         }

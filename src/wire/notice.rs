@@ -1,7 +1,7 @@
 //! Control messages of the session layer. Their kinds are numbered above those of [`super::datagram`], and they never
 //! reach the gossip state machine.
 
-use crate::model::cbor::{Fault, Reader, Writer};
+use crate::model::cbor::{CborError, Reader, Writer};
 
 /// The type code, above those of gossip messages.
 const KIND: u64 = 16;
@@ -19,9 +19,9 @@ pub fn encode(counter: u32) -> Vec<u8> {
 /// The counter, if `bytes` is such a notice.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> Option<u32> {
-    let read = |reader: &mut Reader<'_>| -> Result<u32, Fault> {
-        reader.array_of(2)?;
-        if reader.uint::<u64>()? == KIND { reader.uint() } else { Err(Fault::Malformed) }
+    let read = |reader: &mut Reader<'_>| -> Result<u32, CborError> {
+        reader.expect_array(2)?;
+        if reader.uint::<u64>()? == KIND { reader.uint() } else { Err(CborError::Malformed) }
     };
     let counter = read(&mut Reader::new(bytes)).ok()?;
     // Only the canonical encoding is accepted.
@@ -34,14 +34,14 @@ mod tests {
     use crate::wire::datagram::{self, DecodeError};
 
     #[test]
-    fn a_notice_is_read_again_has_one_form_and_is_no_message() {
+    fn notice_round_trips_and_is_distinct_from_messages() {
         for counter in [0, 23, 24, 65_536, u32::MAX] {
             let bytes = encode(counter);
             assert_eq!(decode(&bytes), Some(counter));
             assert_eq!(datagram::decode(&bytes), Err(DecodeError::UnknownKind));
             assert_eq!(decode(&[bytes.as_slice(), &[0]].concat()), None);
         }
-        assert_eq!(decode(&[0x82, 0x10, 0x18, 0x05]), None, "five in two bytes");
+        assert_eq!(decode(&[0x82, 0x10, 0x18, 0x05]), None, "not the shortest integer");
         assert_eq!(decode(&datagram::encode(&crate::model::Message::Heartbeat, 400)[0]), None);
         assert_eq!(encode(u32::MAX).len(), 7);
     }

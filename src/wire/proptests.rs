@@ -11,23 +11,23 @@ use super::limits::{PLAINTEXT_MAX, PLAINTEXT_MIN, REPORT_MAX, REQUEST_MAX};
 use super::samples::*;
 use crate::facts::HostFacts;
 use crate::model::{
-    Aged, Body, Card, ChainLink, Known, LABELS_MAX, Message, NETWORK_ADDRESSES_MAX, NodeId, Record, Report, Signed,
-    UnknownRecord, Urgency, Version,
+    Aged, Body, ChainLink, HostMetadata, KnownVersion, LABELS_MAX, Message, NETWORK_ADDRESSES_MAX, NodeId, OriginProof,
+    Record, Report, UnknownRecord, Urgency, Version,
 };
 
 /// Cases per property, including in CI.
 const CASES: u32 = 1_000;
 
 /// Reassembles a message from its pieces.
-fn joined(pieces: Vec<Message>) -> Message {
+fn reassemble(pieces: Vec<Message>) -> Message {
     let mut pieces = pieces.into_iter();
-    let mut whole = pieces.next().unwrap();
+    let mut message = pieces.next().unwrap();
     for piece in pieces {
-        match (&mut whole, piece) {
+        match (&mut message, piece) {
             (
                 Message::Handover { bits, urgency, records },
-                Message::Handover { bits: b, urgency: u, records: more },
-            ) if (*bits, *urgency) == (b, u) => {
+                Message::Handover { bits: piece_bits, urgency: piece_urgency, records: more },
+            ) if (*bits, *urgency) == (piece_bits, piece_urgency) => {
                 records.extend(more);
             }
             (Message::Bundle { records }, Message::Bundle { records: more })
@@ -35,82 +35,84 @@ fn joined(pieces: Vec<Message>) -> Message {
             (Message::Look { known }, Message::Look { known: more }) => known.extend(more),
             (Message::WantCards { ids }, Message::WantCards { ids: more }) => ids.extend(more),
             (Message::AskCards { to, known, .. }, Message::AskCards { from, to: end, known: more }) => {
-                assert_eq!(from.as_u64(), to.as_u64() + 1, "stretches touch, and do not overlap");
+                assert_eq!(from.as_u64(), to.as_u64() + 1, "ranges must be adjacent");
                 *to = end;
                 known.extend(more);
             }
-            (whole, piece) => panic!("{piece:?} does not continue {whole:?}"),
+            (message, piece) => panic!("{piece:?} does not continue {message:?}"),
         }
     }
-    whole
+    message
 }
 
 /// Corruption in transit or by an attacker.
 #[derive(Clone, Debug)]
-enum Damage {
+enum Corruption {
     Replace(Index, u8),
     Flip(Index, u8),
     Insert(Index, u8),
     Remove(Index),
-    CutAt(Index),
+    Truncate(Index),
 }
 
-fn damages() -> impl Strategy<Value = Vec<Damage>> {
+fn corruptions() -> impl Strategy<Value = Vec<Corruption>> {
     // Small numbers are types, heads and lengths, so they exercise more code than random bytes.
     let byte = || prop_oneof![any::<u8>(), 0u8..32, 0x80u8..0xa0];
-    let damage = prop_oneof![
-        4 => (any::<Index>(), byte()).prop_map(|(place, byte)| Damage::Replace(place, byte)),
-        4 => (any::<Index>(), 0u8..8).prop_map(|(place, bit)| Damage::Flip(place, bit)),
-        1 => (any::<Index>(), byte()).prop_map(|(place, byte)| Damage::Insert(place, byte)),
-        1 => any::<Index>().prop_map(Damage::Remove),
-        1 => any::<Index>().prop_map(Damage::CutAt),
+    let corruption = prop_oneof![
+        4 => (any::<Index>(), byte()).prop_map(|(position, byte)| Corruption::Replace(position, byte)),
+        4 => (any::<Index>(), 0u8..8).prop_map(|(position, bit)| Corruption::Flip(position, bit)),
+        1 => (any::<Index>(), byte()).prop_map(|(position, byte)| Corruption::Insert(position, byte)),
+        1 => any::<Index>().prop_map(Corruption::Remove),
+        1 => any::<Index>().prop_map(Corruption::Truncate),
     ];
-    vec(damage, 1..4)
+    vec(corruption, 1..4)
 }
 
-fn damaged(mut bytes: Vec<u8>, damages: Vec<Damage>) -> Vec<u8> {
-    for damage in damages {
+fn corrupt(mut bytes: Vec<u8>, corruptions: Vec<Corruption>) -> Vec<u8> {
+    for corruption in corruptions {
         if bytes.is_empty() {
             break;
         }
         let len = bytes.len();
-        match damage {
-            Damage::Replace(place, byte) => bytes[place.index(len)] = byte,
-            Damage::Flip(place, bit) => bytes[place.index(len)] ^= 1 << bit,
-            Damage::Insert(place, byte) => bytes.insert(place.index(len), byte),
-            Damage::Remove(place) => drop(bytes.remove(place.index(len))),
-            Damage::CutAt(place) => bytes.truncate(place.index(len)),
+        match corruption {
+            Corruption::Replace(position, byte) => bytes[position.index(len)] = byte,
+            Corruption::Flip(position, bit) => bytes[position.index(len)] ^= 1 << bit,
+            Corruption::Insert(position, byte) => bytes.insert(position.index(len), byte),
+            Corruption::Remove(position) => drop(bytes.remove(position.index(len))),
+            Corruption::Truncate(position) => bytes.truncate(position.index(len)),
         }
     }
     bytes
 }
 
 /// The memory that a message uses, including its own size and 16 bytes per allocation.
-fn memory(message: &Message) -> usize {
+fn memory_usage(message: &Message) -> usize {
     let heap = |capacity: usize| if capacity == 0 { 0 } else { capacity + 16 };
     // It stores two reference counts besides the bytes.
-    let of_body = |body: &Body| heap(16 + body.0.len());
-    let of_card = |card: &Card| {
-        heap(size_of::<Card>())
-            + heap(card.name.as_str().len())
-            + heap(card.more_addresses.capacity() * size_of::<std::net::IpAddr>())
-            + heap(card.key_ids.capacity())
-            + heap(card.signed.as_ref().map_or(0, |_| size_of::<Signed>()))
-            + of_body(&card.slow)
+    let body_size = |body: &Body| heap(16 + body.0.len());
+    let metadata_size = |metadata: &HostMetadata| {
+        heap(size_of::<HostMetadata>())
+            + heap(metadata.name.as_str().len())
+            + heap(metadata.more_addresses.capacity() * size_of::<std::net::IpAddr>())
+            + heap(metadata.key_ids.capacity())
+            + heap(metadata.signed.as_ref().map_or(0, |_| size_of::<OriginProof>()))
+            + body_size(&metadata.slow)
     };
-    let of_record = |record: &Aged<Record>| match &record.value {
-        Record::Report(report) => of_body(&report.quick),
-        Record::Card(card) => of_card(card),
-        Record::Departure(departure) => of_body(&departure.tail),
-        Record::Suspicion(suspicion) => of_body(&suspicion.tail),
-        Record::Unknown(unknown) => of_body(&unknown.body),
+    let record_size = |record: &Aged<Record>| match &record.value {
+        Record::Report(report) => body_size(&report.quick),
+        Record::Card(metadata) => metadata_size(metadata),
+        Record::Departure(departure) => body_size(&departure.tail),
+        Record::Suspicion(suspicion) => body_size(&suspicion.tail),
+        Record::Unknown(unknown) => body_size(&unknown.body),
     };
     size_of::<Message>()
         + match message {
             Message::Handover { records, .. } | Message::Bundle { records } | Message::Found { records } => {
-                heap(records.capacity() * size_of::<Aged<Record>>()) + records.iter().map(of_record).sum::<usize>()
+                heap(records.capacity() * size_of::<Aged<Record>>()) + records.iter().map(record_size).sum::<usize>()
             }
-            Message::Look { known } | Message::AskCards { known, .. } => heap(known.capacity() * size_of::<Known>()),
+            Message::Look { known } | Message::AskCards { known, .. } => {
+                heap(known.capacity() * size_of::<KnownVersion>())
+            }
             Message::WantCards { ids } => heap(ids.capacity() * size_of::<NodeId>()),
             Message::Buckets { hashes } => heap(hashes.capacity() * size_of::<u32>()),
             Message::CardHash { .. }
@@ -130,16 +132,17 @@ fn memory(message: &Message) -> usize {
 
 /// `decode` does not check these messages by encoding them again.
 #[test]
-fn no_changed_or_inserted_byte_gives_routine_messages_a_second_encoding() {
+fn routine_messages_have_unique_encoding() {
     let link = Some(ChainLink { link: [1; 7], mac: [2; 2] });
     let reports = [report(), Report { not_offered: true, ..report() }, Report { not_offered: true, link, ..report() }];
     let Message::Bundle { records } = bundle(reports.map(Record::Report).into()) else { unreachable!() };
     let handover = Message::Handover { bits: 2, urgency: Urgency::Routine, records: records.clone() };
     for message in [Message::Heartbeat, Message::Bundle { records }, handover] {
         let original = encode(&message, PLAINTEXT_MAX).remove(0);
-        for (place, byte) in (0..original.len()).flat_map(|place| (0..=u8::MAX).map(move |byte| (place, byte))) {
+        for (position, byte) in (0..original.len()).flat_map(|position| (0..=u8::MAX).map(move |byte| (position, byte)))
+        {
             for replaced in [0, 1] {
-                let bytes = [&original[..place], &[byte], &original[place + replaced..]].concat();
+                let bytes = [&original[..position], &[byte], &original[position + replaced..]].concat();
                 if let Ok(decoded) = decode(&bytes) {
                     assert_eq!(encode(&decoded, PLAINTEXT_MAX), [bytes]);
                 }
@@ -149,60 +152,62 @@ fn no_changed_or_inserted_byte_gives_routine_messages_a_second_encoding() {
 }
 
 #[test]
-fn what_a_datagram_says_takes_at_most_64_kib_of_memory_however_dense_it_is() {
+fn decoded_datagram_uses_at_most_64_kib() {
     let report = Record::Report(Report { version: Version::default(), quick: Body::default(), card: 0, ..report() });
     let empty = |host| UnknownRecord { kind: 4, id: id(host), version: Version::default(), body: Body::default() };
-    let mut small = card();
+    let mut small = metadata();
     small.name = "a".parse().unwrap();
     let labels = (0..LABELS_MAX).map(|key| format!("{key}=").parse().unwrap()).collect();
-    small.slow = HostFacts { labels, ..HostFacts::default() }.slow();
+    small.slow = HostFacts { labels, ..HostFacts::default() }.encode_metadata();
     small.more_addresses = (1..=NETWORK_ADDRESSES_MAX as u8).map(|host| [10, 0, 0, host].into()).collect();
     for message in [
         bundle(vec![report; 200]),
         bundle((0..200).map(|host| Record::Unknown(empty(host))).collect()),
         bundle(vec![Record::Card(Box::new(small)); 50]),
-        Message::Look { known: (0..200).map(|host| Known { id: id(host), version: Version::default() }).collect() },
+        Message::Look {
+            known: (0..200).map(|host| KnownVersion { id: id(host), version: Version::default() }).collect(),
+        },
         Message::WantCards { ids: (0..300).map(id).collect() },
     ] {
         let plaintext = encode(&message, PLAINTEXT_MAX).remove(0);
-        assert!(plaintext.len() > PLAINTEXT_MAX - 150, "a full one");
-        let bytes = memory(&decode(&plaintext).unwrap());
+        assert!(plaintext.len() > PLAINTEXT_MAX - 150, "the plaintext must be nearly full");
+        let bytes = memory_usage(&decode(&plaintext).unwrap());
         assert!(bytes <= 65_536, "{bytes} bytes");
     }
 }
 
 /// Decodes one item with an independent codec.
-fn value_of(bytes: &[u8]) -> Value {
+fn decode_value(bytes: &[u8]) -> Value {
     ciborium::from_reader(bytes).unwrap()
 }
 
-fn array_of(value: &mut Value) -> &mut Vec<Value> {
+fn as_array_mut(value: &mut Value) -> &mut Vec<Value> {
     value.as_array_mut().unwrap()
 }
 
 /// The frame's body with `added` appended to each array of fields.
-fn widened(body: &[u8], added: &[Value]) -> Vec<u8> {
-    let mut value = value_of(body);
-    let fields = array_of(&mut value);
-    fields.iter_mut().for_each(|field| widen_objects(field, added));
+fn with_added_fields(body: &[u8], added: &[Value]) -> Vec<u8> {
+    let mut value = decode_value(body);
+    let fields = as_array_mut(&mut value);
+    fields.iter_mut().for_each(|field| add_map_members(field, added));
     for field in fields.iter_mut().filter_map(Value::as_array_mut) {
         // Rows: hosts, placements.
         if let Some(Value::Array(_)) = field.first() {
-            field.iter_mut().for_each(|row| array_of(row).extend_from_slice(added));
+            field.iter_mut().for_each(|row| as_array_mut(row).extend_from_slice(added));
         }
     }
     fields.extend_from_slice(added);
-    bytes_of(&[value])
+    encode_items(&[value])
 }
 
 /// Add one member to each map.
-fn widen_objects(value: &mut Value, added: &[Value]) {
+fn add_map_members(value: &mut Value, added: &[Value]) {
     match value {
         Value::Map(members) => {
-            members.iter_mut().for_each(|(_, member)| widen_objects(member, added));
+            members.iter_mut().for_each(|(_, member)| add_map_members(member, added));
             members.push(("of a newer version".into(), Value::Array(added.to_vec())));
         }
-        Value::Array(values) => values.iter_mut().for_each(|value| widen_objects(value, added)),
+        Value::Array(values) => values.iter_mut().for_each(|value| add_map_members(value, added)),
         _ => {}
     }
 }
@@ -211,26 +216,26 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: CASES, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_encoded_is_decoded_the_same(message in messages(), max in PLAINTEXT_MIN..=PLAINTEXT_MAX) {
+    fn messages_round_trip(message in messages(), max in PLAINTEXT_MIN..=PLAINTEXT_MAX) {
         let plaintexts = encode(&message, max);
         prop_assert!(plaintexts.iter().all(|plaintext| plaintext.len() <= max));
         let pieces = plaintexts.iter().map(|plaintext| decode(plaintext)).collect::<Result<Vec<_>, _>>();
-        prop_assert_eq!(pieces.map(joined), Ok(message));
+        prop_assert_eq!(pieces.map(reassemble), Ok(message));
     }
 
     #[test]
-    fn what_is_decoded_is_encoded_the_same(message in messages(), piece in any::<Index>(), damages in damages()) {
+    fn accepted_bytes_reencode_identically(message in messages(), piece in any::<Index>(), corruptions in corruptions()) {
         let plaintexts = encode(&message, PLAINTEXT_MAX);
-        let bytes = damaged(plaintexts[piece.index(plaintexts.len())].clone(), damages);
+        let bytes = corrupt(plaintexts[piece.index(plaintexts.len())].clone(), corruptions);
         if let Ok(message) = decode(&bytes) {
             prop_assert_eq!(encode(&message, PLAINTEXT_MAX), vec![bytes]);
-            prop_assert!(memory(&message) <= 65_536, "{} bytes", memory(&message));
+            prop_assert!(memory_usage(&message) <= 65_536, "{} bytes", memory_usage(&message));
         }
     }
 
     #[test]
-    fn no_bytes_make_a_decoder_panic(noise in vec(any::<u8>(), 0..1_500), reply in replies(), damages in damages()) {
-        let frame = damaged(client::encode_reply(&reply), damages);
+    fn decoders_never_panic(noise in vec(any::<u8>(), 0..1_500), reply in replies(), corruptions in corruptions()) {
+        let frame = corrupt(client::encode_reply(&reply), corruptions);
         for bytes in [&noise[..], &frame[frame.len().min(4)..]] {
             let _ = decode(bytes);
             let _ = client::decode_request(bytes);
@@ -239,55 +244,55 @@ proptest! {
     }
 
     #[test]
-    fn every_plaintext_is_canonical_to_another_codec_too(message in messages()) {
+    fn encoding_matches_independent_cbor_codec(message in messages()) {
         for plaintext in encode(&message, PLAINTEXT_MAX) {
-            prop_assert_eq!(bytes_of(&[value_of(&plaintext)]), plaintext);
+            prop_assert_eq!(encode_items(&[decode_value(&plaintext)]), plaintext);
         }
     }
 
     #[test]
-    fn an_unknown_record_comes_out_as_it_came_in(
+    fn unknown_records_round_trip(
         (kind, id, version, age) in (4u32.., ids(), versions(), ages()),
         items in vec(items(), 0..5),
-        reported in any::<bool>(),
+        is_report in any::<bool>(),
     ) {
         let head = [Value::from(age.as_hundredths()), Value::Bytes(id.as_bytes().to_vec())];
         let version = [Value::from(version.incarnation), Value::from(version.sequence)];
-        // A report from a newer version: the card sequence, followed by arbitrary fields.
-        let known = if reported { vec![Value::from(1)] } else { vec![] };
+        // A report from a newer version: the metadata sequence, followed by arbitrary fields.
+        let known = if is_report { vec![Value::from(1)] } else { vec![] };
         let mut items = items;
         let content = loop {
-            let content = bytes_of(&[&head[..], &version, &known, &items].concat());
+            let content = encode_items(&[&head[..], &version, &known, &items].concat());
             match content.len() {
                 ..=REPORT_MAX => break content,
                 _ => items.truncate(items.len() - 1),
             }
         };
-        let record = match reported {
+        let record = match is_report {
             true => Value::Bytes(content),
             false => Value::Array(vec![Value::from(kind), Value::Bytes(content)]),
         };
-        let bytes = bytes_of(&[Value::Array(vec![Value::from(1), Value::Array(vec![record])])]);
+        let bytes = encode_items(&[Value::Array(vec![Value::from(1), Value::Array(vec![record])])]);
         let message = decode(&bytes);
         prop_assert_eq!(message.map(|message| encode(&message, PLAINTEXT_MAX)), Ok(vec![bytes]));
     }
 
     #[test]
-    fn fields_that_newer_versions_add_to_frames_are_stepped_over(
+    fn unknown_frame_fields_are_skipped(
         request in requests(),
         reply in replies(),
         added in vec(items(), 1..4),
     ) {
-        let body = widened(&client::encode_reply(&reply)[4..], &added);
+        let body = with_added_fields(&client::encode_reply(&reply)[4..], &added);
         prop_assert_eq!(client::decode_reply(&body), Ok(reply));
-        let body = widened(&client::encode_request(&request)[4..], &added);
+        let body = with_added_fields(&client::encode_request(&request)[4..], &added);
         if body.len() <= REQUEST_MAX {
             prop_assert_eq!(client::decode_request(&body), Ok(request));
         }
     }
 
     #[test]
-    fn requests_are_decoded_as_they_were_encoded(request in requests()) {
+    fn requests_round_trip(request in requests()) {
         let frame = client::encode_request(&request);
         let len = client::request_len(frame[..4].try_into().unwrap());
         prop_assert_eq!(len, Ok(frame.len() - 4));
@@ -296,7 +301,7 @@ proptest! {
     }
 
     #[test]
-    fn replies_are_decoded_as_they_were_encoded(reply in replies()) {
+    fn replies_round_trip(reply in replies()) {
         let frame = client::encode_reply(&reply);
         let len = client::reply_len(frame[..4].try_into().unwrap());
         prop_assert_eq!(len, Ok(frame.len() - 4));

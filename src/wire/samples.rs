@@ -7,15 +7,17 @@ use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 
 use super::client::{HostTable, Placement, Reply, Request};
-use super::limits::{CARD_MAX, CORES_MAX, INTERVAL_MAX_HUNDREDTHS, INTERVAL_MIN_HUNDREDTHS, PLACEMENTS_MAX, PORT_MAX};
+use super::limits::{
+    CORES_MAX, INTERVAL_MAX_HUNDREDTHS, INTERVAL_MIN_HUNDREDTHS, METADATA_MAX, PLACEMENTS_MAX, PORT_MAX,
+};
 use crate::facts::{HostFacts, Load};
 pub(super) use crate::model::cbor::hex;
 use crate::model::{
-    Age, Aged, Body, Card, ChainLink, Checkup, Claim, ClaimAnswer, DaemonStatus, Departure, Endpoint, FileInUse,
-    Further, Given, Hanging, HostName, HostState, HostView, Inquiry, IntervalInUse, Known, LABELS_MAX, Label, Message,
-    NETWORK_ADDRESSES_MAX, NodeId, PastQuestion, PastTalk, PeerFinding, Reach, Record, RejectCount, Report,
-    SeedFinding, SeedState, SessionId, Signature, Signed, StateCounts, Suspicion, UnknownRecord, Urgency, Verdict,
-    Version,
+    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, Claim, ClaimAnswer, ConfiguredProperties,
+    DaemonStatus, Departure, Endpoint, FileInUse, HistoryQuery, HostMetadata, HostName, HostState, HostView, Inquiry,
+    IntervalInUse, KnownVersion, LABELS_MAX, Label, Message, NETWORK_ADDRESSES_MAX, NodeId, OptionalFacts, OriginProof,
+    PeerFinding, Reachability, Record, RejectCount, Report, SeedFinding, SeedState, SessionId, Signature, StateCounts,
+    Suspicion, UnknownRecord, Urgency, Verdict, Version,
 };
 
 /// The size of a body that fits the longest report.
@@ -27,9 +29,9 @@ pub fn report() -> Report {
     Report { id: endpoint().id(), version: version(), card: 2, not_offered: false, link: None, quick: load.into() }
 }
 
-/// A typical card.
-pub fn card() -> Card {
-    Card {
+/// Typical host metadata.
+pub fn metadata() -> HostMetadata {
+    HostMetadata {
         id: endpoint().id(),
         version: version(),
         name: "node-7.cs.example.edu".parse().unwrap(),
@@ -40,12 +42,12 @@ pub fn card() -> Card {
         interval: Age::from_hundredths(2_000),
         collector: false,
         signed: None,
-        slow: slow().slow(),
+        slow: metadata_facts().encode_metadata(),
     }
 }
 
-/// The facts on that card.
-pub fn slow() -> HostFacts {
+/// The facts in that metadata.
+pub fn metadata_facts() -> HostFacts {
     HostFacts {
         cores: Some(16),
         memory_total_mib: Some(64_000),
@@ -58,26 +60,26 @@ pub fn slow() -> HostFacts {
 
 /// The same host as a client sees it.
 pub fn view() -> HostView {
-    let (card, slow) = (card(), slow());
+    let (metadata, facts) = (metadata(), metadata_facts());
     HostView {
-        id: card.id,
-        name: card.name,
-        address: card.endpoint.address,
-        addresses: [vec![card.endpoint.address], card.more_addresses].concat(),
-        port: card.endpoint.port,
+        id: metadata.id,
+        name: metadata.name,
+        address: metadata.endpoint.address,
+        addresses: [vec![metadata.endpoint.address], metadata.more_addresses].concat(),
+        port: metadata.endpoint.port,
         state: HostState::Fresh,
         age_hundredths: 1_300,
         load1_hundredths: Some(5),
         pending_hundredths: 0,
-        cores: slow.cores,
+        cores: facts.cores,
         memory_available_mib: Some(31_000),
-        memory_total_mib: slow.memory_total_mib,
-        uptime_seconds: slow.uptime_seconds,
-        collector: card.collector,
-        labels: slow.labels,
-        software: slow.software,
+        memory_total_mib: facts.memory_total_mib,
+        uptime_seconds: facts.uptime_seconds,
+        collector: metadata.collector,
+        labels: facts.labels,
+        software: facts.software,
         not_offered: false,
-        further: Further::default(),
+        further: OptionalFacts::default(),
     }
 }
 
@@ -147,24 +149,24 @@ pub fn items() -> impl Strategy<Value = Value> {
     leaf.prop_recursive(3, 12, 4, |inner| vec(inner, 0..4).prop_map(Value::Array))
 }
 
-pub fn bytes_of(items: &[Value]) -> Vec<u8> {
+pub fn encode_items(items: &[Value]) -> Vec<u8> {
     let mut bytes = Vec::new();
     items.iter().for_each(|item| ciborium::into_writer(item, &mut bytes).unwrap());
     bytes
 }
 
 pub fn bodies(max: usize) -> impl Strategy<Value = Body> {
-    let some = vec(items(), 1..4).prop_map(move |mut items| {
-        while bytes_of(&items).len() > max {
+    let non_empty = vec(items(), 1..4).prop_map(move |mut items| {
+        while encode_items(&items).len() > max {
             items.pop();
         }
-        Body(bytes_of(&items).into())
+        Body(encode_items(&items).into())
     });
-    prop_oneof![Just(Body::default()), some]
+    prop_oneof![Just(Body::default()), non_empty]
 }
 
-/// Arbitrary facts for a card.
-fn slow_facts() -> impl Strategy<Value = HostFacts> {
+/// Arbitrary metadata facts.
+fn arbitrary_metadata_facts() -> impl Strategy<Value = HostFacts> {
     (maybe(0..=CORES_MAX), maybe(u32s()), maybe(u32s().prop_map(u64::from)), labels(), "[!-~]{0,12}").prop_map(
         |(cores, memory_total_mib, uptime_seconds, labels, software)| HostFacts {
             cores,
@@ -177,34 +179,45 @@ fn slow_facts() -> impl Strategy<Value = HostFacts> {
     )
 }
 
-pub fn cards() -> impl Strategy<Value = Card> {
-    let who = (names(), addresses(), 1..=PORT_MAX, u32s(), u64s(), vec(any::<u8>(), 0..=4));
+pub fn metadata_records() -> impl Strategy<Value = HostMetadata> {
+    let identity = (names(), addresses(), 1..=PORT_MAX, u32s(), u64s(), vec(any::<u8>(), 0..=4));
     let signed = (any::<([u8; 32], u32, [u8; 7])>(), signatures())
-        .prop_map(|((key, base, anchor), signature)| Box::new(Signed { key, base, anchor, signature }));
+        .prop_map(|((key, base, anchor), signature)| Box::new(OriginProof { key, base, anchor, signature }));
     // Arbitrary facts of this or a later version.
-    let slow = prop_oneof![3 => slow_facts().prop_map(|facts| facts.slow()), 1 => bodies(BODY_MAX)];
+    let body =
+        prop_oneof![3 => arbitrary_metadata_facts().prop_map(|facts| facts.encode_metadata()), 1 => bodies(BODY_MAX)];
     let interval = INTERVAL_MIN_HUNDREDTHS..=INTERVAL_MAX_HUNDREDTHS;
-    let more = btree_set(addresses(), 0..=NETWORK_ADDRESSES_MAX);
-    (versions(), who, any::<bool>(), interval, more, prop::option::weighted(0.2, signed), slow).prop_map(
-        |(version, (name, address, port, salt, session, key_ids), collector, interval, more, signed, slow)| {
-            let endpoint = Endpoint { address, port, salt };
-            Card {
-                id: endpoint.id(),
+    let extra_addresses = btree_set(addresses(), 0..=NETWORK_ADDRESSES_MAX);
+    (versions(), identity, any::<bool>(), interval, extra_addresses, prop::option::weighted(0.2, signed), body)
+        .prop_map(
+            |(
                 version,
-                name,
-                endpoint,
-                more_addresses: more.into_iter().filter(|other| *other != address).collect(),
-                session: signed
-                    .as_ref()
-                    .map_or_else(|| SessionId::from_entropy(session), |signed| SessionId::of_key(&signed.key)),
-                key_ids,
-                interval: Age::from_hundredths(interval),
+                (name, address, port, salt, session, key_ids),
                 collector,
+                interval,
+                extra_addresses,
                 signed,
-                slow,
-            }
-        },
-    )
+                body,
+            )| {
+                let endpoint = Endpoint { address, port, salt };
+                HostMetadata {
+                    id: endpoint.id(),
+                    version,
+                    name,
+                    endpoint,
+                    more_addresses: extra_addresses.into_iter().filter(|other| *other != address).collect(),
+                    session: signed.as_ref().map_or_else(
+                        || SessionId::from_entropy(session),
+                        |signed| SessionId::from_public_key(&signed.key),
+                    ),
+                    key_ids,
+                    interval: Age::from_hundredths(interval),
+                    collector,
+                    signed,
+                    slow: body,
+                }
+            },
+        )
 }
 
 fn loads() -> impl Strategy<Value = Load> {
@@ -212,53 +225,60 @@ fn loads() -> impl Strategy<Value = Load> {
         .prop_map(|(load1_hundredths, memory_available_mib)| Load { load1_hundredths, memory_available_mib })
 }
 
-fn further() -> impl Strategy<Value = Further> {
+fn optional_facts() -> impl Strategy<Value = OptionalFacts> {
     prop::collection::btree_map(u32s(), vec(any::<u8>(), 0..9), 0..4).prop_map(|facts| {
-        let mut further = Further::default();
-        facts.iter().for_each(|(number, bytes)| further.put(*number, bytes));
-        further
+        let mut optional = OptionalFacts::default();
+        facts.iter().for_each(|(number, bytes)| optional.put(*number, bytes));
+        optional
     })
 }
 
 fn signatures() -> impl Strategy<Value = Signature> {
-    any::<[[u8; 32]; 2]>().prop_map(|halves| std::array::from_fn(|place| halves[place / 32][place % 32]))
+    any::<[[u8; 32]; 2]>().prop_map(|halves| std::array::from_fn(|index| halves[index / 32][index % 32]))
 }
 
 pub fn records() -> impl Strategy<Value = Record> {
     let link = any::<([u8; 7], [u8; 2])>().prop_map(|(link, mac)| ChainLink { link, mac });
-    let quick = prop_oneof![3 => loads().prop_map(Body::from), 1 => bodies(BODY_MAX)];
-    let report = (ids(), versions(), u32s(), any::<bool>(), prop::option::of(link), quick).prop_map(
-        |(id, mut version, card, not_offered, link, quick)| {
+    let body = prop_oneof![3 => loads().prop_map(Body::from), 1 => bodies(BODY_MAX)];
+    let report = (ids(), versions(), u32s(), any::<bool>(), prop::option::of(link), body).prop_map(
+        |(id, mut version, metadata_sequence, refuses_work, link, body)| {
             if link.is_some() {
                 version.incarnation = 0;
             }
-            Record::Report(Report { id, version, card, not_offered, link, quick })
+            Record::Report(Report {
+                id,
+                version,
+                card: metadata_sequence,
+                not_offered: refuses_work,
+                link,
+                quick: body,
+            })
         },
     );
     let departure = (ids(), versions(), prop::option::of(any::<[u8; 7]>()), bodies(BODY_MAX))
         .prop_map(|(id, version, end, tail)| Record::Departure(Departure { id, version, end, tail }));
     let signature = prop::option::of(signatures().prop_map(Box::new));
     let suspicion =
-        (ids(), versions(), ids(), signature, bodies(BODY_MAX)).prop_map(|(id, version, by, signature, tail)| {
-            Record::Suspicion(Suspicion { id, version, by, signature, tail })
+        (ids(), versions(), ids(), signature, bodies(BODY_MAX)).prop_map(|(id, version, accuser, signature, tail)| {
+            Record::Suspicion(Suspicion { id, version, by: accuser, signature, tail })
         });
-    let unknown = (4..u32::MAX, ids(), versions(), bodies(CARD_MAX / 2))
+    let unknown = (4..u32::MAX, ids(), versions(), bodies(METADATA_MAX / 2))
         .prop_map(|(kind, id, version, body)| Record::Unknown(UnknownRecord { kind, id, version, body }));
-    let card = cards().prop_map(|card| Record::Card(Box::new(card)));
-    prop_oneof![4 => report, 2 => card, 1 => departure, 1 => suspicion, 2 => unknown]
+    let metadata = metadata_records().prop_map(|metadata| Record::Card(Box::new(metadata)));
+    prop_oneof![4 => report, 2 => metadata, 1 => departure, 1 => suspicion, 2 => unknown]
 }
 
-fn aged() -> impl Strategy<Value = Vec<Aged<Record>>> {
+fn aged_records() -> impl Strategy<Value = Vec<Aged<Record>>> {
     vec((ages(), records()).prop_map(|(age, value)| Aged { age, value }), 0..30)
 }
 
-pub fn known() -> impl Strategy<Value = Vec<Known>> {
+pub fn known_versions() -> impl Strategy<Value = Vec<KnownVersion>> {
     prop::collection::btree_map(ids(), versions(), 0..150)
-        .prop_map(|known| known.into_iter().map(|(id, version)| Known { id, version }).collect())
+        .prop_map(|known| known.into_iter().map(|(id, version)| KnownVersion { id, version }).collect())
 }
 
-fn stretches() -> impl Strategy<Value = Message> {
-    (ids(), ids(), known()).prop_map(|(from, to, mut known)| {
+fn range_requests() -> impl Strategy<Value = Message> {
+    (ids(), ids(), known_versions()).prop_map(|(from, to, mut known)| {
         let (from, to) = (from.min(to), from.max(to));
         known.retain(|known| (from..=to).contains(&known.id));
         Message::AskCards { from, to, known }
@@ -279,25 +299,25 @@ fn claim_answers() -> impl Strategy<Value = ClaimAnswer> {
 }
 
 pub fn messages() -> impl Strategy<Value = Message> {
-    let handover = (0u8..=48, any::<bool>(), aged()).prop_map(|(bits, urgent, records)| {
+    let handover = (0u8..=48, any::<bool>(), aged_records()).prop_map(|(bits, urgent, records)| {
         let urgency = if urgent { Urgency::Urgent } else { Urgency::Routine };
         Message::Handover { bits, urgency, records }
     });
     let lists = prop_oneof![
-        aged().prop_map(|records| Message::Bundle { records }),
-        aged().prop_map(|records| Message::Found { records }),
-        known().prop_shuffle().prop_map(|known| Message::Look { known }),
+        aged_records().prop_map(|records| Message::Bundle { records }),
+        aged_records().prop_map(|records| Message::Found { records }),
+        known_versions().prop_shuffle().prop_map(|known| Message::Look { known }),
         btree_set(ids(), 0..300).prop_map(|ids| Message::WantCards { ids: ids.into_iter().rev().collect() }),
-        stretches(),
+        range_requests(),
     ];
-    let cards = prop_oneof![
+    let anti_entropy = prop_oneof![
         (u64s(), any::<bool>()).prop_map(|(hash, confirm)| Message::CardHash { hash, confirm }),
         Just(Message::Agree),
         Just(Message::Busy),
         vec(any::<u32>(), Message::BUCKETS).prop_map(|hashes| Message::Buckets { hashes }),
     ];
     let verdict = prop_oneof![Just(Verdict::Alive), Just(Verdict::Silent)];
-    let watch = prop_oneof![
+    let control = prop_oneof![
         Just(Message::Heartbeat),
         u32s().prop_map(|token| Message::Ping { token }),
         u32s().prop_map(|token| Message::Pong { token }),
@@ -310,38 +330,38 @@ pub fn messages() -> impl Strategy<Value = Message> {
         versions().prop_map(|version| Message::YourVersion { version }),
         claims().prop_map(Message::Claim),
         (u64s(), claim_answers()).prop_map(|(request, answer)| Message::Claimed { request, answer }),
-        (any::<bool>(), vec(any::<u8>(), 0..900)).prop_map(|(asks, bytes)| {
+        (any::<bool>(), vec(any::<u8>(), 0..900)).prop_map(|(is_request, bytes)| {
             let bytes = bytes.into();
-            Message::Past(if asks { PastTalk::Asked(bytes) } else { PastTalk::Told(bytes) })
+            Message::Past(if is_request { BackfillMessage::Asked(bytes) } else { BackfillMessage::Told(bytes) })
         }),
     ];
-    prop_oneof![2 => handover, 5 => lists, 2 => cards, 3 => watch]
+    prop_oneof![2 => handover, 5 => lists, 2 => anti_entropy, 3 => control]
 }
 
 fn views() -> impl Strategy<Value = HostView> {
     let states = [HostState::Fresh, HostState::Late, HostState::Suspect, HostState::Left, HostState::Dead];
     let state = prop::sample::select(states.to_vec());
-    let what = (cards(), slow_facts(), loads(), any::<bool>(), further());
-    (what, state, u64s(), u32s()).prop_map(
-        |((card, slow, load, not_offered, further), state, age_hundredths, pending_hundredths)| HostView {
-            id: card.id,
-            name: card.name,
-            address: card.endpoint.address,
-            addresses: std::iter::once(card.endpoint.address).chain(card.more_addresses).collect(),
-            port: card.endpoint.port,
+    let host_data = (metadata_records(), arbitrary_metadata_facts(), loads(), any::<bool>(), optional_facts());
+    (host_data, state, u64s(), u32s()).prop_map(
+        |((metadata, facts, load, refuses_work, optional), state, age_hundredths, pending_hundredths)| HostView {
+            id: metadata.id,
+            name: metadata.name,
+            address: metadata.endpoint.address,
+            addresses: std::iter::once(metadata.endpoint.address).chain(metadata.more_addresses).collect(),
+            port: metadata.endpoint.port,
             state,
             age_hundredths,
             load1_hundredths: load.load1_hundredths,
             pending_hundredths,
-            cores: slow.cores,
+            cores: facts.cores,
             memory_available_mib: load.memory_available_mib,
-            memory_total_mib: slow.memory_total_mib,
-            uptime_seconds: slow.uptime_seconds,
-            collector: card.collector,
-            labels: slow.labels,
-            software: slow.software,
-            not_offered,
-            further,
+            memory_total_mib: facts.memory_total_mib,
+            uptime_seconds: facts.uptime_seconds,
+            collector: metadata.collector,
+            labels: facts.labels,
+            software: facts.software,
+            not_offered: refuses_work,
+            further: optional,
         },
     )
 }
@@ -359,52 +379,70 @@ fn statuses() -> impl Strategy<Value = DaemonStatus> {
         left,
         dead,
     });
-    let numbers = (any::<[u32; 3]>(), any::<[u64; 8]>(), [maybe(spans()), maybe(spans())], any::<[bool; 3]>());
-    (cards(), "[!-~]{1,64}", numbers, counts, vec(reject, 0..9), vec(hanging(), 0..4), maybe("[ -~]{0,40}")).prop_map(
-        |(card, network, (small, large, [last_heard_hundredths, moved], truths), hosts, rejects, hanging, words)| {
-            DaemonStatus {
-                name: card.name,
-                software: "2.0.0".into(),
-                pid: small[0],
-                up_seconds: large[0],
-                network,
-                keyed: truths[0],
-                interval_hundredths: small[1],
-                port: card.endpoint.port,
-                address: card.endpoint.address,
-                hosts,
-                last_heard_hundredths,
-                isolated: truths[1],
-                twin: truths[2],
-                lacking_first_key: small[2],
-                datagrams_in: large[1],
-                datagrams_out: large[2],
-                bytes_in: large[3],
-                bytes_out: large[4],
-                kernel_drops: large[5],
-                send_errors: large[6],
-                rejects,
-                core_moved_hundredths: moved.unwrap_or_default(),
-                hanging,
-                log_lines_dropped: large[7],
-                waits_for: words.clone(),
-                silent_family: words,
-            }
-        },
+    let numbers = (any::<[u32; 3]>(), any::<[u64; 8]>(), [maybe(durations()), maybe(durations())], any::<[bool; 3]>());
+    (
+        metadata_records(),
+        "[!-~]{1,64}",
+        numbers,
+        counts,
+        vec(reject, 0..9),
+        vec(blocked_operations(), 0..4),
+        maybe("[ -~]{0,40}"),
     )
+        .prop_map(
+            |(
+                metadata,
+                network,
+                (small, large, [last_heard_hundredths, gossip_idle], flags),
+                hosts,
+                rejects,
+                blocked,
+                text,
+            )| {
+                DaemonStatus {
+                    name: metadata.name,
+                    software: "2.0.0".into(),
+                    pid: small[0],
+                    up_seconds: large[0],
+                    network,
+                    keyed: flags[0],
+                    interval_hundredths: small[1],
+                    port: metadata.endpoint.port,
+                    address: metadata.endpoint.address,
+                    hosts,
+                    last_heard_hundredths,
+                    isolated: flags[1],
+                    twin: flags[2],
+                    lacking_first_key: small[2],
+                    datagrams_in: large[1],
+                    datagrams_out: large[2],
+                    bytes_in: large[3],
+                    bytes_out: large[4],
+                    kernel_drops: large[5],
+                    send_errors: large[6],
+                    rejects,
+                    core_moved_hundredths: gossip_idle.unwrap_or_default(),
+                    hanging: blocked,
+                    log_lines_dropped: large[7],
+                    waits_for: text.clone(),
+                    silent_family: text,
+                }
+            },
+        )
 }
 
 /// Hundredths of a second that survive conversion to seconds, covering any daemon's lifetime.
-fn spans() -> impl Strategy<Value = u64> {
+fn durations() -> impl Strategy<Value = u64> {
     prop_oneof![0..100u64, 0..=1_u64 << 50]
 }
 
-fn hanging() -> impl Strategy<Value = Hanging> {
-    ("[ -~]{0,40}", spans()).prop_map(|(what, since_hundredths)| Hanging { what, since_hundredths })
+fn blocked_operations() -> impl Strategy<Value = BlockedOperation> {
+    ("[ -~]{0,40}", durations())
+        .prop_map(|(description, since_hundredths)| BlockedOperation { what: description, since_hundredths })
 }
 
 pub fn requests() -> impl Strategy<Value = Request> {
-    let places = btree_set(ids(), 0..=PLACEMENTS_MAX).prop_flat_map(|ids| {
+    let placements = btree_set(ids(), 0..=PLACEMENTS_MAX).prop_flat_map(|ids| {
         let count = ids.len();
         (Just(ids), vec(u32s(), count))
     });
@@ -413,18 +451,25 @@ pub fn requests() -> impl Strategy<Value = Request> {
         1 => Just(Request::Status),
         1 => Just(Request::Checkup),
         1 => (ids(), claims()).prop_map(|(host, claim)| Request::Claim(host, claim)),
-        1 => prop_oneof![Just(PastQuestion::Events), u32s().prop_map(PastQuestion::Then), "[a-z]{1,9}".prop_map(|name| PastQuestion::Host(name.parse().expect("letters")))].prop_map(Request::Past),
-        2 => places.prop_map(|(ids, counts)| {
+        1 => prop_oneof![Just(HistoryQuery::Events), u32s().prop_map(HistoryQuery::Then), "[a-z]{1,9}".prop_map(|name| HistoryQuery::Host(name.parse().expect("a valid host name")))].prop_map(Request::History),
+        2 => placements.prop_map(|(ids, counts)| {
             Request::Place(ids.into_iter().zip(counts).map(|(id, count)| Placement { id, count }).collect())
         }),
     ]
 }
 
 pub fn replies() -> impl Strategy<Value = Reply> {
-    let hosts = (ids(), u32s(), any::<bool>(), u64s(), vec(views(), 0..12), vec(hanging(), 0..4)).prop_map(
-        |(own, interval_hundredths, isolated, up_seconds, mut hosts, hanging)| {
+    let hosts = (ids(), u32s(), any::<bool>(), u64s(), vec(views(), 0..12), vec(blocked_operations(), 0..4)).prop_map(
+        |(local_id, interval_hundredths, isolated, up_seconds, mut hosts, blocked)| {
             hosts.sort_by_key(|host| host.id);
-            Reply::Hosts(HostTable { own, interval_hundredths, isolated, up_seconds, hosts, hanging })
+            Reply::Hosts(HostTable {
+                own: local_id,
+                interval_hundredths,
+                isolated,
+                up_seconds,
+                hosts,
+                hanging: blocked,
+            })
         },
     );
     prop_oneof![
@@ -439,39 +484,42 @@ pub fn replies() -> impl Strategy<Value = Reply> {
 pub fn checkups() -> impl Strategy<Value = Checkup> {
     let file = || (vec(any::<u8>(), 0..40), any::<bool>());
     let files = (file(), file(), file(), file(), vec(any::<u8>(), 0..9), any::<bool>(), any::<bool>());
-    let reach = || prop_oneof![Just(Reach::Reaches), Just(Reach::OnlyAnswers), Just(Reach::Silent)];
+    let reach =
+        || prop_oneof![Just(Reachability::Reaches), Just(Reachability::OnlyAnswers), Just(Reachability::Silent)];
     let state = || {
         use SeedState::{Answers, NotAsked, Own, Refuses, Silent, Unresolved};
         prop::sample::select(&[Answers, Own, NotAsked, Refuses, Silent, Unresolved][..])
     };
-    let found = (
+    let findings = (
         vec((u32s(), u32s()), 0..3),
         vec(reach(), 0..4),
         vec(("[ -~]{0,260}", state()), 0..4),
-        spans(),
-        prop::option::of(cards().prop_map(|card| card.endpoint.address)),
+        durations(),
+        prop::option::of(metadata_records().prop_map(|metadata| metadata.endpoint.address)),
     );
-    (files, found, cards()).prop_map(|(files, (intervals, peers, seeds, examined_hundredths, bound), card)| {
-        let file = |(path, named): (Vec<u8>, bool)| FileInUse { path: path.into(), named };
-        let (settings, machines, valid_ips, key, proc_root, private, is_over) = files;
-        let interval = |(hundredths, hosts)| IntervalInUse { hundredths, hosts, example: card.name.clone() };
-        let peer = |reach| PeerFinding { name: card.name.clone(), address: card.endpoint.address, reach };
-        Checkup {
-            private,
-            settings: file(settings),
-            machines: file(machines),
-            valid_ips: file(valid_ips),
-            key: file(key),
-            proc_root: proc_root.into(),
-            bound,
-            intervals: intervals.into_iter().map(interval).collect(),
-            examined_hundredths,
-            is_over,
-            peers: peers.into_iter().map(peer).collect(),
-            seeds: seeds.into_iter().map(|(machine, state)| SeedFinding { machine, state }).collect(),
-            given: Given { name: private, cores: is_over, memory: private && is_over },
-        }
-    })
+    (files, findings, metadata_records()).prop_map(
+        |(files, (intervals, peers, seeds, examined_hundredths, bound), metadata)| {
+            let file = |(path, is_explicit): (Vec<u8>, bool)| FileInUse { path: path.into(), named: is_explicit };
+            let (settings, seed_file, valid_ips, key, proc_root, private, is_over) = files;
+            let interval = |(hundredths, hosts)| IntervalInUse { hundredths, hosts, example: metadata.name.clone() };
+            let peer = |reach| PeerFinding { name: metadata.name.clone(), address: metadata.endpoint.address, reach };
+            Checkup {
+                private,
+                settings: file(settings),
+                machines: file(seed_file),
+                valid_ips: file(valid_ips),
+                key: file(key),
+                proc_root: proc_root.into(),
+                bound,
+                intervals: intervals.into_iter().map(interval).collect(),
+                examined_hundredths,
+                is_over,
+                peers: peers.into_iter().map(peer).collect(),
+                seeds: seeds.into_iter().map(|(entry, state)| SeedFinding { machine: entry, state }).collect(),
+                given: ConfiguredProperties { name: private, cores: is_over, memory: private && is_over },
+            }
+        },
+    )
 }
 
 /// A bundle of fresh records.
@@ -487,6 +535,6 @@ pub fn id(number: u64) -> NodeId {
 }
 
 /// Hosts with these ids and the highest versions.
-pub fn known_ids(ids: impl IntoIterator<Item = u64>) -> Vec<Known> {
-    ids.into_iter().map(|number| Known { id: id(number), version: Version::MAX }).collect()
+pub fn known_ids(ids: impl IntoIterator<Item = u64>) -> Vec<KnownVersion> {
+    ids.into_iter().map(|number| KnownVersion { id: id(number), version: Version::MAX }).collect()
 }

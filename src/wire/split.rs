@@ -5,7 +5,7 @@ use std::slice;
 use crate::model::cbor::{Writer, head_len};
 
 /// Holds a typical report without reallocation.
-pub(super) const UNIT_CAPACITY: usize = 128;
+pub(super) const RECORD_CAPACITY: usize = 128;
 
 /// The same for a typical bundle.
 const PART_CAPACITY: usize = 512;
@@ -21,68 +21,69 @@ pub(super) struct Part {
 
 /// How to write a list's elements, and which neighbours to keep in one part if possible.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Elements<T> {
+pub(super) struct ListFormat<T> {
     /// Writes one element. If it writes nothing, the element is omitted.
     pub write: fn(&mut Writer, &T),
     /// Whether an element should stay with the previous one.
-    pub belongs: fn(&T, &T) -> bool,
+    pub keep_together: fn(&T, &T) -> bool,
 }
 
-/// Splits `items`, in order, into one or more parts of at most `room` bytes. A single element that is longer is
+/// Splits `items`, in order, into one or more parts of at most `max_len` bytes. A single element that is longer is
 /// omitted.
-pub(super) fn split<T>(items: &[T], room: usize, elements: Elements<T>) -> Vec<Part> {
-    let mut parts = Parts { room, count: 0, written: Writer::with_room(PART_CAPACITY), taken: 0, parts: Vec::new() };
-    for unit in items.chunk_by(elements.belongs) {
-        if !parts.take(unit, elements.write) {
-            for item in unit {
-                if !parts.take(slice::from_ref(item), elements.write) {
-                    parts.taken += 1;
+pub(super) fn split<T>(items: &[T], max_len: usize, list_format: ListFormat<T>) -> Vec<Part> {
+    let mut splitter =
+        Splitter { max_len, count: 0, written: Writer::with_capacity(PART_CAPACITY), processed: 0, parts: Vec::new() };
+    for group in items.chunk_by(list_format.keep_together) {
+        if !splitter.try_add(group, list_format.write) {
+            for item in group {
+                if !splitter.try_add(slice::from_ref(item), list_format.write) {
+                    splitter.processed += 1;
                 }
             }
         }
     }
-    parts.close();
-    parts.parts
+    splitter.finish_part();
+    splitter.parts
 }
 
-struct Parts {
-    room: usize,
+struct Splitter {
+    max_len: usize,
     /// The elements of the current part, and their bytes.
     count: usize,
     written: Writer,
     /// The number of items processed.
-    taken: usize,
+    processed: usize,
     parts: Vec<Part>,
 }
 
-impl Parts {
-    /// Adds all of `unit` to one part. Returns false, adding nothing, if no part can hold it.
-    fn take<T>(&mut self, unit: &[T], write: fn(&mut Writer, &T)) -> bool {
-        let mut bytes = Writer::with_room(UNIT_CAPACITY);
+impl Splitter {
+    /// Adds all of `group` to one part. Returns false, adding nothing, if no part can hold it.
+    fn try_add<T>(&mut self, group: &[T], write: fn(&mut Writer, &T)) -> bool {
+        let mut bytes = Writer::with_capacity(RECORD_CAPACITY);
         let mut count = 0;
-        for item in unit {
-            let before = bytes.len();
+        for item in group {
+            let previous_len = bytes.len();
             write(&mut bytes, item);
-            count += usize::from(bytes.len() > before);
+            count += usize::from(bytes.len() > previous_len);
         }
-        if head_len(count) + bytes.len() > self.room {
+        if head_len(count) + bytes.len() > self.max_len {
             return false;
         }
-        if head_len(self.count + count) + self.written.len() + bytes.len() > self.room {
-            self.close();
+        if head_len(self.count + count) + self.written.len() + bytes.len() > self.max_len {
+            self.finish_part();
         }
         self.written.raw(bytes.as_bytes());
         self.count += count;
-        self.taken += unit.len();
+        self.processed += group.len();
         true
     }
 
     /// Ends the current part.
-    fn close(&mut self) {
-        let mut array = Writer::with_room(head_len(self.count) + self.written.len());
+    fn finish_part(&mut self) {
+        let mut array = Writer::with_capacity(head_len(self.count) + self.written.len());
         array.array(self.count);
         array.raw(self.written.as_bytes());
-        self.parts.push(Part { end: self.taken, array: array.into_bytes() });
+        self.parts.push(Part { end: self.processed, array: array.into_bytes() });
         self.count = 0;
         self.written.clear();
     }

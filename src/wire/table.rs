@@ -1,19 +1,19 @@
 //! Encodes the host table for clients. Many clients poll it every second, so it avoids serde, which takes several times
 //! as long (`cargo bench --bench wire`).
 
-use crate::model::{Further, Hanging, HostState, HostView, LABELS_MAX, NETWORK_ADDRESSES_MAX};
+use crate::model::{BlockedOperation, HostState, HostView, LABELS_MAX, NETWORK_ADDRESSES_MAX, OptionalFacts};
 
 use super::client::HostTable;
-use super::limits::{FURTHER_MAX, HANGING_MAX, HANGING_WHAT_MAX, HOSTS_MAX};
+use super::limits::{BLOCKED_DESCRIPTION_MAX, BLOCKED_OPERATIONS_MAX, HOSTS_MAX, OPTIONAL_FACTS_MAX};
 use crate::model::cbor::check_unique;
-use crate::model::cbor::{Fault, Reader, Writer};
+use crate::model::cbor::{CborError, Reader, Writer};
 
 /// Fields of the reply.
 pub(super) const FIELDS: usize = 6;
 
 /// The field counts of a row and of a blocked operation.
 const ROW_FIELDS: usize = 17;
-const HANGING_FIELDS: usize = 2;
+const BLOCKED_OPERATION_FIELDS: usize = 2;
 
 /// The first release (e0050a6) sends a prefix of the reply's fields and of each row's.
 pub(super) const FIRST_RELEASE_FIELDS: usize = 5;
@@ -26,63 +26,66 @@ pub(super) fn write<H>(out: &mut Writer, table: &HostTable<H>, write_row: impl F
     out.uint(table.up_seconds);
     out.array(table.hosts.len());
     table.hosts.iter().for_each(|host| write_row(out, host));
-    write_hanging(out, &table.hanging);
+    write_blocked_operations(out, &table.hanging);
 }
 
-pub(super) fn read(reader: &mut Reader<'_>) -> Result<HostTable, Fault> {
+pub(super) fn read(reader: &mut Reader<'_>) -> Result<HostTable, CborError> {
     let table = read_hosts(reader, |reader| reader.row(ROW_FIELDS, read_row))?;
-    Ok(HostTable { hanging: read_hanging(reader)?, ..table })
+    Ok(HostTable { hanging: read_blocked_operations(reader)?, ..table })
 }
 
-pub(super) fn read_first_release(reader: &mut Reader<'_>) -> Result<HostTable, Fault> {
+pub(super) fn read_first_release(reader: &mut Reader<'_>) -> Result<HostTable, CborError> {
     read_hosts(reader, |reader| reader.row(FIRST_RELEASE_ROW_FIELDS, read_base_row))
 }
 
 fn read_hosts<'a>(
     reader: &mut Reader<'a>,
-    read_host: impl FnMut(&mut Reader<'a>) -> Result<HostView, Fault>,
-) -> Result<HostTable, Fault> {
-    let own = reader.id()?;
+    read_host: impl FnMut(&mut Reader<'a>) -> Result<HostView, CborError>,
+) -> Result<HostTable, CborError> {
+    let local_id = reader.id()?;
     let interval_hundredths = reader.uint()?;
     let isolated = reader.bool()?;
     let up_seconds = reader.uint()?;
     let hosts = reader.list(HOSTS_MAX, read_host)?;
     if hosts.windows(2).any(|pair| pair[0].id >= pair[1].id) {
-        return Err(Fault::OutOfRange);
+        return Err(CborError::OutOfRange);
     }
-    Ok(HostTable { own, interval_hundredths, isolated, up_seconds, hosts, hanging: Vec::new() })
+    Ok(HostTable { own: local_id, interval_hundredths, isolated, up_seconds, hosts, hanging: Vec::new() })
 }
 
-fn write_hanging(out: &mut Writer, hanging: &[Hanging]) {
-    let hanging = &hanging[..hanging.len().min(HANGING_MAX)];
-    out.array(hanging.len());
-    for one in hanging {
-        out.array(HANGING_FIELDS);
-        out.plain_text(&one.what, HANGING_WHAT_MAX);
-        out.uint(one.since_hundredths);
+fn write_blocked_operations(out: &mut Writer, operations: &[BlockedOperation]) {
+    let operations = &operations[..operations.len().min(BLOCKED_OPERATIONS_MAX)];
+    out.array(operations.len());
+    for operation in operations {
+        out.array(BLOCKED_OPERATION_FIELDS);
+        out.plain_text(&operation.what, BLOCKED_DESCRIPTION_MAX);
+        out.uint(operation.since_hundredths);
     }
 }
 
-fn read_hanging(reader: &mut Reader<'_>) -> Result<Vec<Hanging>, Fault> {
+fn read_blocked_operations(reader: &mut Reader<'_>) -> Result<Vec<BlockedOperation>, CborError> {
     let read = |reader: &mut Reader<'_>| {
-        Ok(Hanging { what: reader.plain_text(HANGING_WHAT_MAX)?.to_owned(), since_hundredths: reader.uint()? })
+        Ok(BlockedOperation {
+            what: reader.plain_text(BLOCKED_DESCRIPTION_MAX)?.to_owned(),
+            since_hundredths: reader.uint()?,
+        })
     };
-    reader.list(HANGING_MAX, |reader| reader.row(HANGING_FIELDS, read))
+    reader.list(BLOCKED_OPERATIONS_MAX, |reader| reader.row(BLOCKED_OPERATION_FIELDS, read))
 }
 
 /// A host's encoded row without its time-dependent values. It is encoded once and copied for each client.
 #[derive(Clone, Debug)]
-pub struct WrittenRow {
+pub struct EncodedRow {
     bytes: Box<[u8]>,
     /// The offsets at which the age, the pending load and the uptime are inserted.
-    gaps: [usize; 3],
+    insert_offsets: [usize; 3],
 }
 
 /// A row with its current values.
 #[derive(Clone, Copy, Debug)]
-pub struct PresentRow<'a> {
+pub struct CurrentRow<'a> {
     /// The values that do not depend on time.
-    pub written: &'a WrittenRow,
+    pub encoded: &'a EncodedRow,
     /// As in [`HostView::age_hundredths`].
     pub age_hundredths: u64,
     /// As in [`HostView::pending_hundredths`].
@@ -91,7 +94,7 @@ pub struct PresentRow<'a> {
     pub uptime_seconds: Option<u64>,
 }
 
-impl WrittenRow {
+impl EncodedRow {
     /// Encodes `host`, ignoring its age and uptime.
     #[must_use]
     pub fn new(host: &HostView) -> Self {
@@ -99,12 +102,12 @@ impl WrittenRow {
         out.array(ROW_FIELDS);
         out.id(host.id);
         out.text(host.name.as_str());
-        let more = host.addresses.iter().filter(|address| **address != host.address);
-        out.array(1 + more.clone().count());
+        let extra_addresses = host.addresses.iter().filter(|address| **address != host.address);
+        out.array(1 + extra_addresses.clone().count());
         out.address(host.address);
-        more.for_each(|address| out.address(*address));
+        extra_addresses.for_each(|address| out.address(*address));
         out.uint(host.port);
-        out.uint(state_number(host.state));
+        out.uint(state_code(host.state));
         let age = out.len();
         out.optional(host.load1_hundredths);
         let pending = out.len();
@@ -116,28 +119,28 @@ impl WrittenRow {
         out.labels(&host.labels);
         out.text(&host.software);
         out.bool(host.not_offered);
-        // Omit the array around each entry, so that a row is no longer than the card and report.
-        write_further(&mut out, &host.further);
-        Self { bytes: out.into_bytes().into(), gaps: [age, pending, uptime] }
+        // Omit the array around each entry, so that a row is no longer than the metadata and report.
+        write_optional_facts(&mut out, &host.further);
+        Self { bytes: out.into_bytes().into(), insert_offsets: [age, pending, uptime] }
     }
 }
 
 #[cfg(test)]
-impl WrittenRow {
+impl EncodedRow {
     /// The buffer's address, which is unchanged unless the row was encoded again.
     pub fn as_ptr(&self) -> *const u8 {
         self.bytes.as_ptr()
     }
 }
 
-impl PresentRow<'_> {
+impl CurrentRow<'_> {
     /// An upper bound on the length, including the three inserted numbers.
-    pub(super) fn len_max(&self) -> usize {
-        self.written.bytes.len() + 3 * 9
+    pub(super) fn max_len(&self) -> usize {
+        self.encoded.bytes.len() + 3 * 9
     }
 
     pub(super) fn write(&self, out: &mut Writer) {
-        let WrittenRow { bytes, gaps: [age, pending, uptime] } = self.written;
+        let EncodedRow { bytes, insert_offsets: [age, pending, uptime] } = self.encoded;
         out.raw(&bytes[..*age]);
         out.uint(self.age_hundredths);
         out.raw(&bytes[*age..*pending]);
@@ -150,20 +153,20 @@ impl PresentRow<'_> {
 
 pub(super) fn write_row(out: &mut Writer, host: &HostView) {
     let HostView { age_hundredths, pending_hundredths, uptime_seconds, .. } = *host;
-    PresentRow { written: &WrittenRow::new(host), age_hundredths, pending_hundredths, uptime_seconds }.write(out);
+    CurrentRow { encoded: &EncodedRow::new(host), age_hundredths, pending_hundredths, uptime_seconds }.write(out);
 }
 
-fn read_row(reader: &mut Reader<'_>) -> Result<HostView, Fault> {
+fn read_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {
     let base = read_base_row(reader)?;
-    Ok(HostView { not_offered: reader.bool()?, further: read_further(reader)?, ..base })
+    Ok(HostView { not_offered: reader.bool()?, further: read_optional_facts(reader)?, ..base })
 }
 
 /// Reads the fields that every release sends.
-fn read_base_row(reader: &mut Reader<'_>) -> Result<HostView, Fault> {
+fn read_base_row(reader: &mut Reader<'_>) -> Result<HostView, CborError> {
     let id = reader.id()?;
     let name = reader.name()?;
     let addresses = reader.list(1 + NETWORK_ADDRESSES_MAX, Reader::address)?;
-    let address = *addresses.first().ok_or(Fault::Malformed)?;
+    let address = *addresses.first().ok_or(CborError::Malformed)?;
     check_unique(addresses.iter())?;
     Ok(HostView {
         id,
@@ -183,36 +186,36 @@ fn read_base_row(reader: &mut Reader<'_>) -> Result<HostView, Fault> {
         labels: reader.list(LABELS_MAX, Reader::label)?,
         software: reader.software()?,
         not_offered: false,
-        further: Further::default(),
+        further: OptionalFacts::default(),
     })
 }
 
-pub(super) fn write_further(out: &mut Writer, further: &Further) {
-    out.array(2 * further.iter().len());
-    for (number, bytes) in further.iter() {
+pub(super) fn write_optional_facts(out: &mut Writer, facts: &OptionalFacts) {
+    out.array(2 * facts.iter().len());
+    for (number, bytes) in facts.iter() {
         out.uint(number);
         out.bytes(bytes);
     }
 }
 
-pub(super) fn read_further(reader: &mut Reader<'_>) -> Result<Further, Fault> {
+pub(super) fn read_optional_facts(reader: &mut Reader<'_>) -> Result<OptionalFacts, CborError> {
     let count = reader.array()?;
     if count % 2 == 1 {
-        return Err(Fault::Malformed);
+        return Err(CborError::Malformed);
     }
-    let mut further = Further::default();
+    let mut facts = OptionalFacts::default();
     let mut last = None;
     for _ in 0..count / 2 {
         let number: u32 = reader.uint()?;
-        if last.replace(number) >= Some(number) || further.iter().len() == FURTHER_MAX {
-            return Err(Fault::OutOfRange);
+        if last.replace(number) >= Some(number) || facts.iter().len() == OPTIONAL_FACTS_MAX {
+            return Err(CborError::OutOfRange);
         }
-        further.put(number, reader.bytes()?);
+        facts.put(number, reader.bytes()?);
     }
-    Ok(further)
+    Ok(facts)
 }
 
-fn state_number(state: HostState) -> u8 {
+fn state_code(state: HostState) -> u8 {
     match state {
         HostState::Fresh => 0,
         HostState::Late => 1,
@@ -222,13 +225,13 @@ fn state_number(state: HostState) -> u8 {
     }
 }
 
-fn read_state(reader: &mut Reader<'_>) -> Result<HostState, Fault> {
+fn read_state(reader: &mut Reader<'_>) -> Result<HostState, CborError> {
     match reader.uint::<u64>()? {
         0 => Ok(HostState::Fresh),
         1 => Ok(HostState::Late),
         2 => Ok(HostState::Suspect),
         3 => Ok(HostState::Left),
         4 => Ok(HostState::Dead),
-        _ => Err(Fault::OutOfRange),
+        _ => Err(CborError::OutOfRange),
     }
 }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use peermon::client::HostTable;
-use peermon::model::{Checkup, DaemonStatus, Further, Given, HostView};
+use peermon::model::{Checkup, ConfiguredProperties, DaemonStatus, HostView, OptionalFacts};
 use peermon::wire::client::{Reply, decode_reply};
 
 use crate::fixture;
@@ -16,7 +16,7 @@ fn body(directory: &Path, name: &str) -> Vec<u8> {
 fn without_later_fields(reply: Reply) -> Reply {
     match reply {
         Reply::Hosts(table) => {
-            let strip = |host| HostView { not_offered: false, further: Further::default(), ..host };
+            let strip = |host| HostView { not_offered: false, further: OptionalFacts::default(), ..host };
             Reply::Hosts(HostTable {
                 hosts: table.hosts.into_iter().map(strip).collect(),
                 hanging: Vec::new(),
@@ -30,7 +30,9 @@ fn without_later_fields(reply: Reply) -> Reply {
             silent_family: None,
             ..*status
         })),
-        Reply::Checkup(checkup) => Reply::Checkup(Box::new(Checkup { given: Given::default(), ..*checkup })),
+        Reply::Checkup(checkup) => {
+            Reply::Checkup(Box::new(Checkup { given: ConfiguredProperties::default(), ..*checkup }))
+        }
         other => panic!("unexpected {other:?}"),
     }
 }

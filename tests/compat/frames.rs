@@ -14,8 +14,8 @@ use std::time::Duration;
 use ciborium::Value;
 use peermon::wire::client::{decode_reply, decode_request, encode_reply, encode_request};
 
-use crate::command::{Outcome, ask};
-use crate::fake_daemon::{Answer, FakeDaemon};
+use crate::command::{Outcome, run_against};
+use crate::fake_daemon::{Behavior, FakeDaemon};
 use crate::fixture::{self, cbor, extends, from_hex, read_frame, to_frame, to_hex};
 use crate::host::{Host, Process, eventually};
 
@@ -165,7 +165,7 @@ fn released_replies_print_same_values() {
     for release in fixture::releases() {
         for (command, file) in PRINTED {
             let exchange = exchanges(&release).into_iter().find(|exchange| exchange.command == *command).unwrap();
-            let new = ask(&FakeDaemon::answering(Answer::Bytes(exchange.reply)), command);
+            let new = run_against(&FakeDaemon::with_behavior(Behavior::Bytes(exchange.reply)), command);
             assert_eq!(new.code, Some(0), "{new:?}");
             let old = fixture::read(&release.join(file));
             assert!(fixture::json_extends(&new.stdout, &old), "{command} printed\n{}instead of\n{old}", new.stdout);

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::command::ask;
-use crate::fake_daemon::{Answer, FakeDaemon};
+use crate::command::run_against;
+use crate::fake_daemon::{Behavior, FakeDaemon};
 use crate::fixture::{self, from_hex, to_hex};
 use crate::frames;
 use crate::host::{Host, Process, eventually};
@@ -27,7 +27,7 @@ fn start() -> (Process, Host) {
     host.start("node1");
     host.install_ssh("");
     // A job on a host with MIG instances looks up the UUID of its GPU.
-    host.place.script("bin/nvidia-smi", "echo 'GPU 0: NVIDIA H100 80GB HBM3 (UUID: GPU-0)'");
+    host.sandbox.write_script("bin/nvidia-smi", "echo 'GPU 0: NVIDIA H100 80GB HBM3 (UUID: GPU-0)'");
     host.wait_for("query --gpu 1", "node1");
     let job = Process(host.job_command("run --no-probe --gpu 1 -- cat").stdin(Stdio::piped()).spawn().unwrap());
     eventually(|| host.has_sent("reports", "Started").then_some(()).ok_or("the job did not start".into()));
@@ -62,7 +62,7 @@ fn daemon_keeps_released_encodings() {
 fn client_decodes_released_facts() {
     for release in fixture::releases_with_jobs() {
         let table = from_hex(&fixture::read(&release.join("gpu-table.hex")));
-        let new = ask(&FakeDaemon::answering(Answer::Bytes(table)), "gpus --json");
+        let new = run_against(&FakeDaemon::with_behavior(Behavior::Bytes(table)), "gpus --json");
         assert_eq!(new.code, Some(0), "{new:?}");
         let old = fixture::read(&release.join("gpus.json"));
         assert!(fixture::json_extends(&new.stdout, &old), "{old} became {}", new.stdout);
@@ -74,7 +74,7 @@ pub fn record(directory: &Path) {
     fixture::write_lines(&directory.join("gpu-facts.txt"), eventually(|| encodings(&host)));
     let table = frames::send(&host.socket(), frames::HOSTS_REQUEST);
     fixture::write_lines(&directory.join("gpu-table.hex"), [to_hex(&table)]);
-    let printed = ask(&FakeDaemon::answering(Answer::Bytes(table)), "gpus --json");
+    let printed = run_against(&FakeDaemon::with_behavior(Behavior::Bytes(table)), "gpus --json");
     assert_eq!(printed.code, Some(0), "{printed:?}");
     fs::write(directory.join("gpus.json"), printed.stdout).unwrap();
 }

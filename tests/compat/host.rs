@@ -13,7 +13,7 @@ use peermon::client::{self, Client, Daemon};
 use peermon::config::Environment;
 use peermon::model::NodeId;
 
-use crate::command::{Outcome, Place, binary};
+use crate::command::{Outcome, Sandbox, binary};
 use crate::support::nvml;
 
 const PRESSURE: &str =
@@ -78,12 +78,12 @@ impl Drop for Process {
 
 pub struct Host {
     daemon: Option<Process>,
-    pub place: Place,
+    pub sandbox: Sandbox,
 }
 
 impl Host {
     pub fn new() -> Self {
-        let host = Self { daemon: None, place: Place::new() };
+        let host = Self { daemon: None, sandbox: Sandbox::new() };
         DirBuilder::new().mode(0o700).recursive(true).create(host.path("run")).unwrap();
         for (name, text) in PROC_FILES {
             host.write(&format!("proc/{name}"), text);
@@ -115,7 +115,7 @@ impl Host {
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        self.place.home.path().join(name)
+        self.sandbox.home.path().join(name)
     }
 
     pub fn socket(&self) -> PathBuf {
@@ -130,9 +130,9 @@ impl Host {
     }
 
     pub fn command(&self, arguments: &str) -> Command {
-        let mut command = self.place.peermon(arguments);
+        let mut command = self.sandbox.peermon(arguments);
         command.env("PEERMON_CLIENT_PORT", "28883").env("PEERMON_SOCKET", self.socket());
-        command.env("LD_LIBRARY_PATH", nvml::library()).env("NVML_STUB", self.path("proc/nvml"));
+        command.env("LD_LIBRARY_PATH", nvml::library_dir()).env("NVML_STUB", self.path("proc/nvml"));
         command
     }
 
@@ -154,7 +154,7 @@ impl Host {
     /// Makes the stand-in ssh find `script` instead of peermon, which is renamed to `bin/original`.
     pub fn install_peermon(&self, script: &str) {
         fs::rename(self.path("bin/peermon"), self.path("bin/original")).unwrap();
-        self.place.script("bin/peermon", script);
+        self.sandbox.write_script("bin/peermon", script);
     }
 
     /// The contents of a file, which are empty if it does not exist yet.

@@ -256,7 +256,7 @@ fn supervisor_serves_released_callers() {
         let mut job = cbor(&orders[0]);
         fixture::replace(&mut job, "host", &host.id().as_u64().into());
         orders[0] = to_frame(&job);
-        let mut ssh = host.place.program(host.path("ssh"), "node1");
+        let mut ssh = host.sandbox.program(host.path("ssh"), "node1");
         ssh.arg(&old.command).env("PEERMON_CLIENT_PORT", "28883").stdin(Stdio::piped()).stdout(Stdio::null());
         let mut ssh = Process(ssh.spawn().unwrap());
         let mut stdin = ssh.0.stdin.take().unwrap();

@@ -30,14 +30,14 @@ fn released_python_program_runs() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/python_api.py");
     let socket = host.socket();
     let environment = [("PEERMON_SOCKET", socket.to_str().unwrap())];
-    let Some(outcome) = support::python::python(&host.place, &[script], &environment) else { return };
+    let Some(outcome) = support::python::run_python(&host.sandbox, &[script], &environment) else { return };
     assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(0), "node1\n"), "{}", outcome.stderr);
 }
 
 #[test]
 fn released_dask_api_exists() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compat/dask_api.py");
-    let Some(outcome) = support::python::python(&command::Place::new(), &[script], &[]) else { return };
+    let Some(outcome) = support::python::run_python(&command::Sandbox::new(), &[script], &[]) else { return };
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
     for release in fixture::releases_with_jobs() {
         let old = fixture::read(&release.join("dask-api.txt"));

@@ -117,7 +117,7 @@ fn released_network_state_loads() {
 
 /// Runs peermon with `script` in place of ssh.
 fn with_ssh(host: &Host, script: &str, arguments: &str) -> Outcome {
-    host.place.script("ssh", script);
+    host.sandbox.write_script("ssh", script);
     let mut command = host.command(arguments);
     command.env("PATH", format!("{}:/usr/bin:/bin", host.path("").display()));
     command.env_remove("PEERMON_SOCKET").env_remove("PEERMON_CLIENT_PORT").output().unwrap().into()

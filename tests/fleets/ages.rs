@@ -1,33 +1,33 @@
-//! What a row claims: its figures are of the host that it names, and no younger than they are.
+//! Every row shows the metrics of the host that it names, and never understates their age.
 
 use peermon::cluster::sim::Fleet;
 use peermon::model::Label;
 
-use super::{seconds, settle};
+use super::{converge, seconds};
 
-/// Runs for `span`, and looks at all rows all the time. The way on the wire takes half a millisecond a hop.
+/// Runs for `duration` seconds and checks all rows continuously. Each network hop takes half a millisecond.
 #[track_caller]
-fn check_rows(fleet: &mut Fleet, span: f64, case: &str) {
-    let end = fleet.elapsed() + seconds(span);
+fn check_rows(fleet: &mut Fleet, duration: f64, case: &str) {
+    let end = fleet.elapsed() + seconds(duration);
     while fleet.elapsed() < end {
         fleet.run(seconds(0.02));
-        let untrue = fleet.untrue_rows(seconds(0.005));
-        assert!(untrue.is_empty(), "{case}, after {:?}: {untrue:?}", fleet.elapsed());
+        let incorrect = fleet.incorrect_rows(seconds(0.005));
+        assert!(incorrect.is_empty(), "{case}, after {:?}: {incorrect:?}", fleet.elapsed());
     }
 }
 
-fn numbered(seed: u64, hosts: usize, interval: f64) -> Fleet {
-    let mut fleet = Fleet::new(seed).interval(seconds(interval)).numbered().hosts(hosts);
-    settle(&mut fleet);
+fn numbered_fleet(seed: u64, hosts: usize, interval: f64) -> Fleet {
+    let mut fleet = Fleet::new(seed).interval(seconds(interval)).with_tagged_samples().hosts(hosts);
+    converge(&mut fleet);
     fleet
 }
 
 #[test]
-fn no_row_is_younger_than_it_is_or_shows_figures_of_another_host() {
+fn rows_never_understate_age_or_mix_hosts() {
     for (hosts, interval) in [(3, 20.0), (20, 20.0), (30, 5.0)] {
-        let case = |what: &str| format!("{hosts} hosts, T = {interval} s, {what}");
-        let mut fleet = numbered(71, hosts, interval);
-        check_rows(&mut fleet, interval, &case("at rest"));
+        let case = |phase: &str| format!("{hosts} hosts, T = {interval} s, {phase}");
+        let mut fleet = numbered_fleet(71, hosts, interval);
+        check_rows(&mut fleet, interval, &case("steady state"));
         let labels: Vec<Label> = vec!["room=7".parse().expect("a label")];
         fleet.run(seconds(interval * 0.7)).relabel(1, labels);
         check_rows(&mut fleet, interval, &case("a label changed"));
@@ -38,16 +38,16 @@ fn no_row_is_younger_than_it_is_or_shows_figures_of_another_host() {
         (0..hosts / 3).for_each(|host| {
             fleet.start(host);
         });
-        check_rows(&mut fleet, 10.0, &case("and starts again"));
+        check_rows(&mut fleet, 10.0, &case("the killed hosts restart"));
         fleet.kill(2);
         check_rows(&mut fleet, 8.0, &case("one is killed"));
         fleet.replace_machine(2, "another").start(2);
-        check_rows(&mut fleet, 10.0, &case("and another one has its address"));
+        check_rows(&mut fleet, 10.0, &case("another machine takes its address"));
         fleet.step_wall_clock(1, 3_600);
         check_rows(&mut fleet, 5.0, &case("a wall clock jumped"));
         fleet.move_host(1);
         check_rows(&mut fleet, 5.0, &case("a host moved"));
-        fleet.lose(30);
-        check_rows(&mut fleet, interval, &case("30 % are lost"));
+        fleet.set_loss(30);
+        check_rows(&mut fleet, interval, &case("30 % loss"));
     }
 }

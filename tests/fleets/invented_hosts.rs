@@ -1,79 +1,87 @@
-//! Hosts that members invent: nobody counts who has not shown that it is there.
+//! Hosts that members invent. A host counts only once it has proved that it exists.
 
 use std::net::IpAddr;
 
 use peermon::cluster::sim::{Fleet, Survey};
 use peermon::model::Message;
 
-use super::{GLANCE, seconds, settled};
-use crate::forged::invented;
+use super::{POLL_INTERVAL, converged_fleet, seconds};
+use crate::forged::invented_records;
 
-const INVENTED: u32 = 2_000;
-const PER_DATAGRAM: u32 = 4;
+const INVENTED_HOSTS: u32 = 2_000;
+const HOSTS_PER_DATAGRAM: u32 = 4;
 
-/// Pairs of a living host and an invented one that it offers.
-fn offered_inventions(fleet: &Fleet) -> usize {
+/// The number of invented hosts listed as available, summed over all live hosts.
+fn available_invented_hosts(fleet: &Fleet) -> usize {
     let is_invented = |address: IpAddr| matches!(address, IpAddr::V4(address) if address.octets()[0] == 11);
-    let offers =
-        |who: usize| fleet.table(who).iter().filter(|view| is_invented(view.address) && view.is_offered()).count();
-    fleet.living().map(offers).sum()
+    let count_at = |observer: usize| {
+        fleet.table(observer).iter().filter(|view| is_invented(view.address) && view.is_available()).count()
+    };
+    fleet.live_hosts().map(count_at).sum()
 }
 
-/// Each of `liars` tells everybody once of the same 2,000 hosts, within five seconds. Returns the most that were offered.
-fn lie(fleet: &mut Fleet, liars: &[usize], interval: f64) -> usize {
-    let mut offered = 0;
-    for number in (0..INVENTED).step_by(PER_DATAGRAM as usize) {
-        for liar in liars {
-            fleet.speak(*liar, &Message::Bundle { records: invented(number, PER_DATAGRAM, 1, interval) });
+/// Each attacker announces the same 2,000 hosts to all peers within five seconds. Returns the peak number available.
+fn announce_invented_hosts(fleet: &mut Fleet, attackers: &[usize], interval: f64) -> usize {
+    let mut peak = 0;
+    for number in (0..INVENTED_HOSTS).step_by(HOSTS_PER_DATAGRAM as usize) {
+        for attacker in attackers {
+            fleet.broadcast_raw(
+                *attacker,
+                &Message::Bundle { records: invented_records(number, HOSTS_PER_DATAGRAM, 1, interval) },
+            );
         }
         fleet.run(seconds(0.01));
         if number % 100 == 0 {
-            offered = offered.max(offered_inventions(fleet));
+            peak = peak.max(available_invented_hosts(fleet));
         }
     }
-    offered
+    peak
 }
 
-/// Two rounds and ten seconds, and the most invented hosts that were offered meanwhile.
-fn survey(fleet: &mut Fleet) -> (Survey, usize) {
-    let (mut survey, mut offered) = (Survey::default(), 0);
-    let end = fleet.elapsed() + 2 * fleet.round() + seconds(10.0);
+/// Surveys two rounds plus ten seconds. Also returns the peak number of invented hosts that were available.
+fn run_survey(fleet: &mut Fleet) -> (Survey, usize) {
+    let (mut survey, mut peak) = (Survey::default(), 0);
+    let end = fleet.elapsed() + 2 * fleet.round_length() + seconds(10.0);
     while fleet.elapsed() < end {
         fleet.run(seconds(0.5));
-        survey.look(fleet, fleet.round());
-        offered = offered.max(offered_inventions(fleet));
+        survey.sample(fleet, fleet.round_length());
+        peak = peak.max(available_invented_hosts(fleet));
     }
-    (survey, offered)
+    (survey, peak)
 }
 
-/// The `liars` among `hosts` invent at most `offered_max` hosts that each of the others offers for a moment, and spoil nothing.
+/// Checks that each host lists at most `max_available` invented hosts, and that ages and crash detection are unharmed.
 #[track_caller]
-fn check_lies(hosts: usize, liars: &[usize], offered_max: usize) {
+fn check_attack(hosts: usize, attackers: &[usize], max_available: usize) {
     for interval in [1.0, 20.0] {
-        let mut fleet = settled(88, hosts, interval, 0);
-        let (usual, _) = survey(&mut fleet);
-        let at_once = lie(&mut fleet, liars, interval);
-        let (told, later) = survey(&mut fleet);
+        let mut fleet = converged_fleet(88, hosts, interval, 0);
+        let (baseline, _) = run_survey(&mut fleet);
+        let peak_during = announce_invented_hosts(&mut fleet, attackers, interval);
+        let (after_attack, peak_after) = run_survey(&mut fleet);
         let case = format!("T = {interval} s");
-        assert!(at_once.max(later) <= offered_max * hosts, "{case}: {at_once} and {later} offered");
-        assert_eq!((told.missing, told.dead), (0, 0), "{case}");
-        let ages = (told.mean_age(), usual.mean_age());
+        assert!(
+            peak_during.max(peak_after) <= max_available * hosts,
+            "{case}: {peak_during} and {peak_after} available"
+        );
+        assert_eq!((after_attack.missing, after_attack.dead), (0, 0), "{case}");
+        let ages = (after_attack.mean_age(), baseline.mean_age());
         assert!(ages.0 <= 1.1 * ages.1, "{case}: {ages:?} T");
 
-        lie(&mut fleet, liars, interval);
+        announce_invented_hosts(&mut fleet, attackers, interval);
         let killed = fleet.id(20);
         fleet.kill(20);
-        let took = fleet.run_until(seconds(6.0), GLANCE, |fleet| fleet.offered_by(killed) == 0);
-        assert!(took.is_some(), "{case}: offered by {} after 6 s", fleet.offered_by(killed));
+        let elapsed =
+            fleet.run_until(seconds(6.0), POLL_INTERVAL, |fleet| fleet.count_listing_as_available(killed) == 0);
+        assert!(elapsed.is_some(), "{case}: still listed by {} after 6 s", fleet.count_listing_as_available(killed));
     }
 }
 
 #[test]
-fn two_thousand_invented_hosts_are_offered_by_nobody_make_nobody_late_and_hide_no_crash() {
-    check_lies(60, &[7], 0);
+fn hosts_invented_by_one_member_are_never_available() {
+    check_attack(60, &[7], 0);
 }
 
 #[test]
-fn of_two_thousand_hosts_that_three_members_invent_together_a_dozen_are_offered_for_seconds_and_nobody_is_late() {
-    check_lies(30, &[7, 8, 9], 12);
+fn few_hosts_invented_by_colluders_become_available() {
+    check_attack(30, &[7, 8, 9], 12);
 }

@@ -1,11 +1,11 @@
-//! Promises about fleets, in virtual time, through the real codec and the real sessions: small samples of what
+//! Fleet-wide guarantees, simulated in virtual time with the real codec and sessions. These are small samples of what
 //! `cargo bench --bench gossip` measures in full. A failing test prints its seed.
 
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
     clippy::disallowed_macros,
-    reason = "tests stand outside: they say what went wrong on the terminal"
+    reason = "tests may panic and print to the terminal"
 )]
 
 mod ages;
@@ -32,35 +32,35 @@ use std::time::Duration;
 
 use peermon::cluster::sim::Fleet;
 
-/// How closely a fleet is watched for an event.
-const GLANCE: Duration = Duration::from_millis(100);
+/// How often a fleet is polled for a condition.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn seconds(seconds: f64) -> Duration {
     Duration::from_secs_f64(seconds)
 }
 
-/// Hosts that were started together and have known each other for a while. Loss comes afterwards: how long it takes
-/// to get together then is the affair of other tests.
-fn settled(seed: u64, hosts: usize, interval: f64, loss: u32) -> Fleet {
+/// A fleet that started together and has been converged for a few rounds. Loss begins only after convergence; other
+/// tests cover convergence under loss.
+fn converged_fleet(seed: u64, hosts: usize, interval: f64, loss: u32) -> Fleet {
     let mut fleet = Fleet::new(seed).interval(seconds(interval)).hosts(hosts);
-    settle(&mut fleet);
-    fleet.lose(loss);
+    converge(&mut fleet);
+    fleet.set_loss(loss);
     fleet.run_rounds(3);
     fleet
 }
 
-/// Hosts that prove nothing of what they say: there, members can do more harm.
-fn plain(seed: u64, hosts: usize, interval: f64) -> Fleet {
-    let mut fleet = Fleet::new(seed).interval(seconds(interval)).plain().hosts(hosts);
-    settle(&mut fleet);
+/// A converged fleet whose records are not signed, so that members can do more harm.
+fn unsigned_fleet(seed: u64, hosts: usize, interval: f64) -> Fleet {
+    let mut fleet = Fleet::new(seed).interval(seconds(interval)).unsigned().hosts(hosts);
+    converge(&mut fleet);
     fleet.run_rounds(3);
     fleet
 }
 
-fn settle(fleet: &mut Fleet) {
+fn converge(fleet: &mut Fleet) {
     let hosts = fleet.len();
-    let whole = |fleet: &Fleet| fleet.living().count() == hosts && fleet.everyone_knows_everyone();
-    let took = fleet.run_until(seconds(30.0), GLANCE, whole);
-    assert!(took.is_some(), "seed {}: not whole 30 s after the start", fleet.seed());
+    let is_converged = |fleet: &Fleet| fleet.live_hosts().count() == hosts && fleet.is_converged();
+    let elapsed = fleet.run_until(seconds(30.0), POLL_INTERVAL, is_converged);
+    assert!(elapsed.is_some(), "seed {}: not converged 30 s after the start", fleet.seed());
     fleet.run_rounds(2);
 }

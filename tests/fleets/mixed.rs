@@ -1,7 +1,7 @@
-//! Faults of all kinds, several at once, in an order that a seed decides: whatever happens, some promises hold at every look.
+//! Random combinations of simultaneous faults, chosen by a seed. Some invariants must hold at every check.
 //!
-//! `PEERMON_SEEDS=1..1000 cargo test --test fleets mixed::` runs those; CI runs a few. A seed that fails is named with the command that
-//! runs it again.
+//! `PEERMON_SEEDS=1..1000 cargo test --test fleets mixed::` runs a range of seeds, and CI runs a few. A failure prints
+//! the command that reproduces it.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -10,27 +10,27 @@ use std::time::Duration;
 use peermon::cluster::sim::Fleet;
 use peermon::model::NodeId;
 
-use super::rng::Dice;
-use super::trust::keys;
-use super::{seconds, settle};
+use super::rng::TestRng;
+use super::trust::keyring;
+use super::{converge, seconds};
 
-/// Of each seed, one after the other; what was broken is whole again in between.
+/// Fault episodes per seed. All faults are repaired between episodes.
 const EPISODES: usize = 6;
 
-/// A look is so long after the last one.
-const LOOK: Duration = Duration::from_millis(500);
+/// The time between two checks.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Nobody offers who has been gone for so long, whatever is lost besides. Longest take two or three that are cut off from all
-/// others, and have to find out about each of them.
-const GONE: f64 = 35.0;
+/// No host may stay available for this many seconds after it goes down, whatever else fails. The slowest case is two
+/// or three hosts that are cut off and must detect each of the others.
+const MAX_DETECTION_SECONDS: f64 = 35.0;
 
-/// A figure may seem younger by what it was on the way, and by the hundredths in which ages are told.
-const WIRE: f64 = 0.03;
+/// How much a metric's age may be understated, in seconds: the transit time plus rounding to hundredths.
+const TRANSIT_SECONDS: f64 = 0.03;
 
-/// The same figure may seem older by this from one look to the next: each hop rounds its age up, and of two copies the older counts.
-const COPIED: f64 = 0.2;
+/// How much older one sample may appear at the next check. Each hop rounds its age up, and the older copy wins.
+const ROUNDING_SECONDS: f64 = 0.2;
 
-/// What befalls hosts. The first ones leave all others as they are.
+/// A fault to inject. The first variants affect only one host.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Kill(usize),
@@ -40,40 +40,40 @@ enum Fault {
     Stop(usize),
     Suspend(usize),
     ClockJump(usize, i64),
-    /// Its labels change ten times in a second.
+    /// The host's labels change ten times in a second.
     LabelStorm(usize),
-    Job,
-    /// All at once, as a script does it: the new key beside the old one, then before it, then alone.
-    NewKey,
-    Split(usize),
-    Cut(usize, usize),
+    JobStart,
+    /// A scripted key rotation on all hosts at once: add the new key, make it the first, then remove the old one.
+    KeyRotation,
+    Partition(usize),
+    CutLink(usize, usize),
     Loss(u32),
-    BadLink(usize),
+    LossyLink(usize),
 }
 
 impl Fault {
-    fn draw(dice: &mut Dice, hosts: usize) -> Self {
-        let host = dice.below(hosts);
-        match dice.below(14) {
+    fn random(rng: &mut TestRng, hosts: usize) -> Self {
+        let host = rng.below(hosts);
+        match rng.below(14) {
             0 => Self::Kill(host),
             1 => Self::Crash(host),
             2 => Self::Leave(host),
             3 => Self::Restart(host),
             4 => Self::Stop(host),
             5 => Self::Suspend(host),
-            6 => Self::ClockJump(host, dice.below(7_200) as i64 - 3_600),
+            6 => Self::ClockJump(host, rng.below(7_200) as i64 - 3_600),
             7 => Self::LabelStorm(host),
-            8 => Self::Job,
-            9 => Self::NewKey,
-            10 => Self::Split(1 + dice.below(hosts - 1)),
-            11 => Self::Cut(host, (host + 1 + dice.below(hosts - 1)) % hosts),
-            12 => Self::Loss(1 + dice.below(15) as u32),
-            _ => Self::BadLink(host),
+            8 => Self::JobStart,
+            9 => Self::KeyRotation,
+            10 => Self::Partition(1 + rng.below(hosts - 1)),
+            11 => Self::CutLink(host, (host + 1 + rng.below(hosts - 1)) % hosts),
+            12 => Self::Loss(1 + rng.below(15) as u32),
+            _ => Self::LossyLink(host),
         }
     }
 
-    /// Whom others may miss for it; `None`: anybody.
-    fn touches(self) -> Option<Vec<usize>> {
+    /// The hosts that this fault may make unavailable. `None` means any host.
+    fn affected_hosts(self) -> Option<Vec<usize>> {
         match self {
             Self::Kill(host)
             | Self::Crash(host)
@@ -82,27 +82,27 @@ impl Fault {
             | Self::Stop(host)
             | Self::Suspend(host)
             | Self::ClockJump(host, _) => Some(vec![host]),
-            Self::LabelStorm(_) | Self::Job | Self::Loss(_) => Some(Vec::new()),
-            Self::NewKey | Self::Split(_) | Self::Cut(..) | Self::BadLink(_) => None,
+            Self::LabelStorm(_) | Self::JobStart | Self::Loss(_) => Some(Vec::new()),
+            Self::KeyRotation | Self::Partition(_) | Self::CutLink(..) | Self::LossyLink(_) => None,
         }
     }
 }
 
-/// A fleet, and what is known of it from outside.
-struct Watched {
+/// A fleet, and the ground truth to check it against.
+struct CheckedFleet {
     fleet: Fleet,
     key: u8,
-    /// Since when nothing runs there, and whether it only sleeps.
+    /// For each host that is down: since when, and whether it is only paused.
     down: BTreeMap<usize, (Duration, bool)>,
-    /// Which reading a host shows of another one, and when it says that it was read, as of the last look.
-    read: BTreeMap<(usize, NodeId), (Option<u32>, f64)>,
-    /// The longest that a host was offered after its end.
-    offered: Duration,
+    /// For each observer and peer: the sample number and sample time shown at the last check.
+    last_samples: BTreeMap<(usize, NodeId), (Option<u32>, f64)>,
+    /// The longest that a host stayed available after going down.
+    longest_detection: Duration,
 }
 
-impl Watched {
-    fn strike(&mut self, fault: Fault) {
-        if fault.touches().is_some_and(|hosts| hosts.iter().any(|host| self.down.contains_key(host))) {
+impl CheckedFleet {
+    fn inject(&mut self, fault: Fault) {
+        if fault.affected_hosts().is_some_and(|hosts| hosts.iter().any(|host| self.down.contains_key(host))) {
             return;
         }
         let (now, fleet) = (self.fleet.elapsed(), &mut self.fleet);
@@ -110,10 +110,10 @@ impl Watched {
             Fault::Kill(host) => fleet.kill(host),
             Fault::Crash(host) => fleet.crash(host),
             Fault::Leave(host) => fleet.leave(host),
-            Fault::Stop(host) => fleet.stop(host),
+            Fault::Stop(host) => fleet.stop_process(host),
             Fault::Suspend(host) => fleet.suspend(host),
             Fault::Restart(host) => {
-                self.read.retain(|(who, _), _| *who != host);
+                self.last_samples.retain(|(observer, _), _| *observer != host);
                 fleet.kill(host).start(host)
             }
             Fault::ClockJump(host, seconds) => fleet.step_wall_clock(host, seconds),
@@ -121,12 +121,12 @@ impl Watched {
                 let label = format!("turn={}", fleet.elapsed().as_millis()).parse().unwrap();
                 fleet.relabel(host, vec![label]).run(seconds(0.1))
             }),
-            Fault::Job => fleet.start_job_everywhere(seconds(2.0), 1_600),
-            Fault::NewKey => return self.renew_key(),
-            Fault::Split(count) => fleet.split(count),
-            Fault::Cut(one, other) => fleet.cut(one, other),
-            Fault::Loss(percent) => fleet.lose(percent),
-            Fault::BadLink(host) => fleet.lose_at(host, 30),
+            Fault::JobStart => fleet.start_job_everywhere(seconds(2.0), 1_600),
+            Fault::KeyRotation => return self.rotate_key(),
+            Fault::Partition(count) => fleet.partition(count),
+            Fault::CutLink(first, second) => fleet.cut_link(first, second),
+            Fault::Loss(percent) => fleet.set_loss(percent),
+            Fault::LossyLink(host) => fleet.set_host_loss(host, 30),
         };
         match fault {
             Fault::Kill(host) | Fault::Crash(host) | Fault::Leave(host) => drop(self.down.insert(host, (now, false))),
@@ -135,67 +135,75 @@ impl Watched {
         }
     }
 
-    fn renew_key(&mut self) {
-        let new = self.key + 1;
-        for held in [vec![self.key, new], vec![new, self.key], vec![new]] {
+    fn rotate_key(&mut self) {
+        let new_key = self.key + 1;
+        for key_numbers in [vec![self.key, new_key], vec![new_key, self.key], vec![new_key]] {
             for host in 0..self.fleet.len() {
-                self.fleet.reload_keys(host, keys(&held));
+                self.fleet.reload_keys(host, keyring(&key_numbers));
             }
             self.fleet.run(seconds(1.0));
         }
-        self.key = new;
+        self.key = new_key;
     }
 
-    /// All that was broken works again.
-    fn mend(&mut self) {
-        self.fleet.heal().lose(0);
-        for (host, (_, sleeps)) in std::mem::take(&mut self.down) {
-            if sleeps {
-                self.fleet.go_on(host);
+    /// Repairs all faults.
+    fn repair(&mut self) {
+        self.fleet.heal().set_loss(0);
+        for (host, (_, is_paused)) in std::mem::take(&mut self.down) {
+            if is_paused {
+                self.fleet.resume(host);
             } else {
                 self.fleet.start(host);
-                self.read.retain(|(who, _), _| *who != host);
+                self.last_samples.retain(|(observer, _), _| *observer != host);
             }
         }
     }
 
-    /// What must be so at any time.
-    fn check(&mut self, untouched: Option<&[usize]>) -> Result<(), String> {
+    /// Checks the invariants.
+    fn check_invariants(&mut self, unaffected: Option<&[usize]>) -> Result<(), String> {
         let (now, fleet) = (self.fleet.elapsed(), &self.fleet);
-        let untrue = fleet.untrue_rows(seconds(WIRE));
-        if let Some(row) = untrue.first() {
+        let incorrect = fleet.incorrect_rows(seconds(TRANSIT_SECONDS));
+        if let Some(row) = incorrect.first() {
             return Err(row.clone());
         }
-        for who in fleet.living() {
-            for row in fleet.table(who) {
-                let read = now.as_secs_f64() - row.age_hundredths as f64 / 100.0;
-                let number = row.memory_available_mib;
-                let goes_back = |(earlier, before): (Option<u32>, f64)| match number.zip(earlier) {
-                    Some((number, earlier)) if number != earlier => number < earlier,
-                    Some(_) => read + COPIED < before,
-                    None => read + WIRE < before,
-                };
-                if self.read.insert((who, row.id), (number, read)).is_some_and(goes_back) {
-                    return Err(format!("{who} shows older figures of {} than before", row.name));
+        for observer in fleet.live_hosts() {
+            for row in fleet.table(observer) {
+                let sampled_at = now.as_secs_f64() - row.age_hundredths as f64 / 100.0;
+                let sample_number = row.memory_available_mib;
+                let is_regression =
+                    |(previous_number, previous_time): (Option<u32>, f64)| match sample_number.zip(previous_number) {
+                        Some((sample_number, previous_number)) if sample_number != previous_number => {
+                            sample_number < previous_number
+                        }
+                        Some(_) => sampled_at + ROUNDING_SECONDS < previous_time,
+                        None => sampled_at + TRANSIT_SECONDS < previous_time,
+                    };
+                if self.last_samples.insert((observer, row.id), (sample_number, sampled_at)).is_some_and(is_regression)
+                {
+                    return Err(format!("{observer} shows older metrics of {} than before", row.name));
                 }
             }
         }
         for (host, (since, _)) in &self.down {
-            // Who hears nobody at all does not know who is gone, keeps its table and says so.
-            let hears_some = |who: &usize| fleet.summary(*who).is_some_and(|summary| !summary.isolated);
+            // An isolated host cannot tell which peers are down. It keeps its table and reports its isolation.
+            let is_connected = |observer: &usize| fleet.summary(*observer).is_some_and(|summary| !summary.isolated);
             let id = fleet.id_at_start(*host);
-            let offered = fleet.living().filter(hears_some).filter(|who| fleet.offers(*who, id)).count();
-            if offered > 0 {
-                self.offered = self.offered.max(now - *since);
+            let listed_by = fleet
+                .live_hosts()
+                .filter(is_connected)
+                .filter(|observer| fleet.lists_as_available(*observer, id))
+                .count();
+            if listed_by > 0 {
+                self.longest_detection = self.longest_detection.max(now - *since);
             }
-            if self.offered > seconds(GONE) {
-                return Err(format!("{offered} offer {host}, which has been gone since {since:?}"));
+            if self.longest_detection > seconds(MAX_DETECTION_SECONDS) {
+                return Err(format!("{listed_by} hosts list {host}, which has been down since {since:?}"));
             }
         }
-        for who in untouched.unwrap_or_default() {
-            for about in untouched.unwrap_or_default() {
-                if !fleet.offers(*who, fleet.id(*about)) {
-                    return Err(format!("{who} does not offer {about}, and nothing befell either"));
+        for observer in unaffected.unwrap_or_default() {
+            for peer in unaffected.unwrap_or_default() {
+                if !fleet.lists_as_available(*observer, fleet.id(*peer)) {
+                    return Err(format!("{observer} does not list {peer}, although neither had a fault"));
                 }
             }
         }
@@ -203,65 +211,68 @@ impl Watched {
     }
 }
 
-/// What a seed came to: the virtual time of all its hosts together, and for how long one that was gone was offered at most.
+/// Runs one seed. Returns the total simulated host time, and the longest that a dead host stayed available.
 fn run(seed: u64) -> Result<(Duration, Duration), String> {
-    let mut dice = Dice::new(seed);
-    // Above twenty there are groups and relays, above 32 contacts; and a look costs the square.
-    let hosts = if seed.is_multiple_of(10) { 21 + dice.below(24) } else { 3 + dice.below(18) };
-    let interval = [1.0, 5.0, 20.0][dice.below(3)];
-    let fleet = Fleet::new(seed).interval(seconds(interval)).keys(keys(&[1])).numbered();
-    let mut lab = Watched {
+    let mut rng = TestRng::new(seed);
+    // Groups and relays start above 20 hosts, and contacts above 32. A check takes quadratic time.
+    let hosts = if seed.is_multiple_of(10) { 21 + rng.below(24) } else { 3 + rng.below(18) };
+    let interval = [1.0, 5.0, 20.0][rng.below(3)];
+    let fleet = Fleet::new(seed).interval(seconds(interval)).keys(keyring(&[1])).with_tagged_samples();
+    let mut lab = CheckedFleet {
         fleet: fleet.hosts(hosts),
         key: 1,
         down: BTreeMap::new(),
-        read: BTreeMap::new(),
-        offered: Duration::ZERO,
+        last_samples: BTreeMap::new(),
+        longest_detection: Duration::ZERO,
     };
-    settle(&mut lab.fleet);
+    converge(&mut lab.fleet);
     for episode in 0..EPISODES {
-        let faults: Vec<Fault> = (0..=dice.below(4)).map(|_| Fault::draw(&mut dice, hosts)).collect();
-        let touched: Option<Vec<Vec<usize>>> = faults.iter().map(|fault| fault.touches()).collect();
-        let untouched = touched.map(|touched| {
-            let touched = touched.concat();
-            (0..hosts).filter(|host| !touched.contains(host)).collect::<Vec<usize>>()
+        let faults: Vec<Fault> = (0..=rng.below(4)).map(|_| Fault::random(&mut rng, hosts)).collect();
+        let affected: Option<Vec<Vec<usize>>> = faults.iter().map(|fault| fault.affected_hosts()).collect();
+        let unaffected = affected.map(|affected| {
+            let affected = affected.concat();
+            (0..hosts).filter(|host| !affected.contains(host)).collect::<Vec<usize>>()
         });
-        let told = |why: String| format!("{hosts} hosts, T = {interval} s, episode {episode}, {faults:?}: {why}");
-        let until = lab.fleet.elapsed() + seconds(2.0) + dice.within(seconds(40.0));
+        let with_context =
+            |error: String| format!("{hosts} hosts, T = {interval} s, episode {episode}, {faults:?}: {error}");
+        let deadline = lab.fleet.elapsed() + seconds(2.0) + rng.duration_below(seconds(40.0));
         for fault in &faults {
-            lab.strike(*fault);
-            lab.fleet.run(dice.within(seconds(1.0)));
+            lab.inject(*fault);
+            lab.fleet.run(rng.duration_below(seconds(1.0)));
         }
-        while lab.fleet.elapsed() < until {
-            lab.fleet.run(LOOK);
-            lab.check(untouched.as_deref()).map_err(told)?;
+        while lab.fleet.elapsed() < deadline {
+            lab.fleet.run(CHECK_INTERVAL);
+            lab.check_invariants(unaffected.as_deref()).map_err(with_context)?;
         }
-        lab.mend();
-        let whole = lab.fleet.run_until(seconds(2.0 * interval + 10.0), LOOK, Fleet::everyone_knows_everyone);
-        if whole.is_none() {
-            return Err(told("not whole two T and 10 s after all was mended".to_owned()));
+        lab.repair();
+        let convergence_time = lab.fleet.run_until(seconds(2.0 * interval + 10.0), CHECK_INTERVAL, Fleet::is_converged);
+        if convergence_time.is_none() {
+            return Err(with_context("not converged 2 T + 10 s after the repair".to_owned()));
         }
         lab.fleet.run(seconds(interval));
-        lab.check(None).map_err(told)?;
-        lab.fleet.forget_events();
+        lab.check_invariants(None).map_err(with_context)?;
+        lab.fleet.clear_events();
     }
-    Ok((lab.fleet.elapsed() * hosts as u32, lab.offered))
+    Ok((lab.fleet.elapsed() * hosts as u32, lab.longest_detection))
 }
 
 #[test]
-fn whatever_happens_who_lives_is_offered_who_is_gone_is_not_and_no_figure_is_untrue() {
-    let wanted = env::var("PEERMON_SEEDS").unwrap_or_else(|_| "1..12".to_owned());
-    let (from, to) = wanted.split_once("..").expect("PEERMON_SEEDS=FROM..TO");
-    let (from, to): (u64, u64) = (from.parse().unwrap(), to.parse().unwrap());
-    let (mut failed, mut lived, mut longest) = (Vec::new(), Duration::ZERO, (Duration::ZERO, from));
-    for seed in from..=to {
+fn invariants_hold_under_random_faults() {
+    let seed_range = env::var("PEERMON_SEEDS").unwrap_or_else(|_| "1..12".to_owned());
+    let (first_seed, last_seed) = seed_range.split_once("..").expect("PEERMON_SEEDS=FROM..TO");
+    let (first_seed, last_seed): (u64, u64) = (first_seed.parse().unwrap(), last_seed.parse().unwrap());
+    let (mut failed, mut host_time, mut longest) = (Vec::new(), Duration::ZERO, (Duration::ZERO, first_seed));
+    for seed in first_seed..=last_seed {
         match run(seed) {
-            Ok((time, offered)) => (lived, longest) = (lived + time, longest.max((offered, seed))),
-            Err(why) => {
-                failed.push(format!("{why}\n  again: PEERMON_SEEDS={seed}..{seed} cargo test --test fleets mixed::"))
+            Ok((time, detection_time)) => {
+                (host_time, longest) = (host_time + time, longest.max((detection_time, seed)))
+            }
+            Err(error) => {
+                failed.push(format!("{error}\n  again: PEERMON_SEEDS={seed}..{seed} cargo test --test fleets mixed::"))
             }
         }
     }
-    let (days, (offered, seed)) = (lived.as_secs_f64() / 86_400.0, longest);
-    println!("{days:.1} host days; a host that was gone was offered for {offered:.1?} at most (seed {seed})");
-    assert!(failed.is_empty(), "{} of {} seeds:\n{}", failed.len(), to + 1 - from, failed.join("\n"));
+    let (days, (detection_time, seed)) = (host_time.as_secs_f64() / 86_400.0, longest);
+    println!("{days:.1} host days; a dead host stayed available for {detection_time:.1?} at most (seed {seed})");
+    assert!(failed.is_empty(), "{} of {} seeds:\n{}", failed.len(), last_seed + 1 - first_seed, failed.join("\n"));
 }

@@ -1,4 +1,4 @@
-//! Hosts that do not all reach each other: split networks with a host between them, firewalls, single links.
+//! Partial connectivity: partitions with a bridging host, firewalls, and single broken links.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,151 +7,167 @@ use std::time::Duration;
 use peermon::cluster::sim::Fleet;
 use peermon::model::Timestamp;
 
-use super::{seconds, settled};
+use super::{converged_fleet, seconds};
 
-/// Who does not reach whom.
+/// Which links are cut.
 #[derive(Clone, Copy, Debug)]
-enum Shape {
-    /// Two halves, and host 0 between them.
-    Halves,
-    /// Ten of twenty reach all; the others reach only those ten.
-    TenReachAll,
+enum Topology {
+    /// Two halves that only host 0 connects.
+    BridgedHalves,
+    /// Ten of twenty hosts reach all. The others reach only those ten.
+    HalfFullyConnected,
     /// The last host reaches only host 0.
-    OneIsHeardByOne,
-    /// Hosts 1 and 2 do not reach each other.
-    OneLink,
+    LeafHost,
+    /// Hosts 1 and 2 cannot reach each other.
+    OneBrokenLink,
 }
 
-const SHAPES: [Shape; 4] = [Shape::Halves, Shape::TenReachAll, Shape::OneIsHeardByOne, Shape::OneLink];
+const TOPOLOGIES: [Topology; 4] =
+    [Topology::BridgedHalves, Topology::HalfFullyConnected, Topology::LeafHost, Topology::OneBrokenLink];
 
-impl Shape {
-    fn is_cut(self, one: usize, other: usize, hosts: usize) -> bool {
-        let (low, high) = (one.min(other), one.max(other));
+impl Topology {
+    fn is_cut(self, first: usize, second: usize, hosts: usize) -> bool {
+        let (low, high) = (first.min(second), first.max(second));
         match self {
-            Self::Halves => low > 0 && low < hosts / 2 && high >= hosts / 2,
-            Self::TenReachAll => low >= hosts / 2,
-            Self::OneIsHeardByOne => high == hosts - 1 && low > 0,
-            Self::OneLink => (low, high) == (1, 2),
+            Self::BridgedHalves => low > 0 && low < hosts / 2 && high >= hosts / 2,
+            Self::HalfFullyConnected => low >= hosts / 2,
+            Self::LeafHost => high == hosts - 1 && low > 0,
+            Self::OneBrokenLink => (low, high) == (1, 2),
         }
     }
 
     fn cut(self, fleet: &mut Fleet) {
         let hosts = fleet.len();
-        for (one, other) in pairs(0..hosts) {
-            if self.is_cut(one, other, hosts) {
-                fleet.cut(one, other);
+        for (first, second) in pairs(0..hosts) {
+            if self.is_cut(first, second, hosts) {
+                fleet.cut_link(first, second);
             }
         }
     }
 }
 
 fn pairs(hosts: Range<usize>) -> impl Iterator<Item = (usize, usize)> {
-    hosts.clone().flat_map(move |one| (one + 1..hosts.end).map(move |other| (one, other)))
+    hosts.clone().flat_map(move |first| (first + 1..hosts.end).map(move |second| (first, second)))
 }
 
-/// Looks of hosts at hosts that they reach, and how many of them found the other one not offered.
-fn look(fleet: &mut Fleet, shape: Shape, span: Duration) -> (u64, u64, BTreeMap<(usize, usize), u64>) {
-    let (mut looks, mut missing) = (0, 0);
-    let mut lacking = BTreeMap::new();
-    let end = fleet.elapsed() + span;
+/// Samples all connected pairs. Returns the sample count, and the unavailable count in total and per pair.
+fn sample_pairs(
+    fleet: &mut Fleet,
+    topology: Topology,
+    duration: Duration,
+) -> (u64, u64, BTreeMap<(usize, usize), u64>) {
+    let (mut samples, mut missing) = (0, 0);
+    let mut missing_by_pair = BTreeMap::new();
+    let end = fleet.elapsed() + duration;
     let hosts = fleet.len();
     while fleet.elapsed() < end {
         fleet.run(seconds(0.05));
-        for (one, other) in pairs(0..hosts).filter(|(one, other)| !shape.is_cut(*one, *other, hosts)) {
-            for (who, about) in [(one, other), (other, one)] {
-                looks += 1;
-                if !fleet.offers(who, fleet.id(about)) {
+        for (first, second) in pairs(0..hosts).filter(|(first, second)| !topology.is_cut(*first, *second, hosts)) {
+            for (observer, peer) in [(first, second), (second, first)] {
+                samples += 1;
+                if !fleet.lists_as_available(observer, fleet.id(peer)) {
                     missing += 1;
-                    *lacking.entry((who, about)).or_default() += 1;
+                    *missing_by_pair.entry((observer, peer)).or_default() += 1;
                 }
             }
         }
     }
-    (looks, missing, lacking)
+    (samples, missing, missing_by_pair)
 }
 
-/// What an operator reads in any minute, on the host that has most of it, but for `without`.
-fn most_lines_a_minute(fleet: &Fleet, since: Duration, without: Option<usize>) -> usize {
-    let mut told: BTreeMap<usize, Vec<Duration>> = BTreeMap::new();
-    for (at, who, _) in fleet.events() {
-        let at = at.since(Timestamp::ZERO);
-        if at >= since && Some(*who) != without {
-            told.entry(*who).or_default().push(at);
+/// The most log lines that any host other than `except` produces in one minute.
+fn max_log_lines_per_minute(fleet: &Fleet, since: Duration, except: Option<usize>) -> usize {
+    let mut event_times: BTreeMap<usize, Vec<Duration>> = BTreeMap::new();
+    for (time, observer, _) in fleet.events() {
+        let time = time.since(Timestamp::ZERO);
+        if time >= since && Some(*observer) != except {
+            event_times.entry(*observer).or_default().push(time);
         }
     }
-    let minute = |lines: &Vec<Duration>, from: Duration| {
-        lines.iter().filter(|at| **at >= from && **at < from + Duration::from_secs(60)).count()
+    let count_in_minute = |lines: &Vec<Duration>, window_start: Duration| {
+        lines.iter().filter(|time| **time >= window_start && **time < window_start + Duration::from_secs(60)).count()
     };
-    told.values().flat_map(|lines| lines.iter().map(|from| minute(lines, *from))).max().unwrap_or(0)
+    event_times
+        .values()
+        .flat_map(|lines| lines.iter().map(|window_start| count_in_minute(lines, *window_start)))
+        .max()
+        .unwrap_or(0)
 }
 
 #[track_caller]
-fn check_reach(shape: Shape, interval: f64, seed: u64, span: f64) {
-    let mut fleet = settled(seed, 20, interval, 0);
+fn check_connected_pairs(topology: Topology, interval: f64, seed: u64, duration: f64) {
+    let mut fleet = converged_fleet(seed, 20, interval, 0);
     let start = fleet.elapsed();
-    shape.cut(&mut fleet);
-    let (looks, missing, lacking) = look(&mut fleet, shape, seconds(span));
-    let lines = most_lines_a_minute(&fleet, start, None);
-    let case = format!("{shape:?}, T = {interval} s, seed {seed}");
-    let some = lacking.iter().take(8).collect::<Vec<_>>();
-    assert_eq!(missing, 0, "{case}: of {looks} looks: {some:?}");
+    topology.cut(&mut fleet);
+    let (samples, missing, missing_by_pair) = sample_pairs(&mut fleet, topology, seconds(duration));
+    let lines = max_log_lines_per_minute(&fleet, start, None);
+    let case = format!("{topology:?}, T = {interval} s, seed {seed}");
+    let examples = missing_by_pair.iter().take(8).collect::<Vec<_>>();
+    assert_eq!(missing, 0, "{case}: of {samples} samples: {examples:?}");
     assert!(lines <= 2, "{case}: {lines} lines in a minute");
 }
 
 #[test]
-fn hosts_that_reach_each_other_never_lack_each_other_whatever_others_reach() {
-    for shape in SHAPES {
+fn connected_hosts_always_list_each_other() {
+    for topology in TOPOLOGIES {
         for interval in [1.0, 20.0, 60.0] {
-            check_reach(shape, interval, 61, 100.0);
+            check_connected_pairs(topology, interval, 61, 100.0);
         }
     }
 }
 
-/// A host that is killed is gone for all who reach it, within the time of any crash.
+/// Checks that every peer that could reach a crashed host excludes it within the usual time.
 #[track_caller]
-fn check_crash(shape: Shape, interval: f64) {
-    let mut settled = settled(62, 20, interval, 0);
-    shape.cut(&mut settled);
-    // Whoever has lost its watchers hears of it when they miss it, and finds others; that all but one are out of reach is
-    // known when their next reports came by that one.
-    settled.run(seconds(10.0 + 3.0 * interval));
+fn check_crash(topology: Topology, interval: f64) {
+    let mut base_fleet = converged_fleet(62, 20, interval, 0);
+    topology.cut(&mut base_fleet);
+    // A host that has lost its watchers learns of it from their suspicions, and picks others. That it can reach only
+    // one peer becomes known once the others' next reports have arrived through that peer.
+    base_fleet.run(seconds(10.0 + 3.0 * interval));
     let mut late = Vec::new();
     for victim in 0..20 {
-        let mut fleet = settled.clone();
+        let mut fleet = base_fleet.clone();
         let id = fleet.id(victim);
         fleet.crash(victim);
-        let reach: Vec<usize> = (0..20).filter(|who| *who != victim && !shape.is_cut(*who, victim, 20)).collect();
-        let offering = |fleet: &Fleet| reach.iter().copied().filter(|who| fleet.offers(*who, id)).collect::<Vec<_>>();
-        if fleet.run_until(seconds(6.0), seconds(0.1), |fleet| offering(fleet).is_empty()).is_none() {
-            late.push((victim, offering(&fleet)));
+        let connected_peers: Vec<usize> =
+            (0..20).filter(|observer| *observer != victim && !topology.is_cut(*observer, victim, 20)).collect();
+        let still_listing = |fleet: &Fleet| {
+            connected_peers
+                .iter()
+                .copied()
+                .filter(|observer| fleet.lists_as_available(*observer, id))
+                .collect::<Vec<_>>()
+        };
+        if fleet.run_until(seconds(6.0), seconds(0.1), |fleet| still_listing(fleet).is_empty()).is_none() {
+            late.push((victim, still_listing(&fleet)));
         }
     }
-    assert!(late.is_empty(), "{shape:?}, T = {interval} s: offered after 6 s, by {late:?}");
+    assert!(late.is_empty(), "{topology:?}, T = {interval} s: still listed after 6 s by {late:?}");
 }
 
 #[test]
-fn where_not_all_reach_each_other_a_crash_is_seen_in_6_seconds_by_those_who_reached_the_host() {
-    for shape in SHAPES {
+fn crash_is_detected_under_partial_connectivity() {
+    for topology in TOPOLOGIES {
         for interval in [1.0, 20.0, 60.0] {
-            check_crash(shape, interval);
+            check_crash(topology, interval);
         }
     }
 }
 
-/// A host behind a firewall that lets in only answers: others hear it, and can ask it nothing.
+/// A host behind a stateful firewall: its peers receive its datagrams, but their requests do not reach it.
 #[track_caller]
-fn check_closed(hosts: usize, interval: f64) {
-    let mut fleet = settled(63, hosts, interval, 0);
-    let closed = hosts / 2;
+fn check_firewalled_host(hosts: usize, interval: f64) {
+    let mut fleet = converged_fleet(63, hosts, interval, 0);
+    let firewalled = hosts / 2;
     let start = fleet.elapsed();
-    fleet.close_to_questions(closed).run(seconds(360.0));
-    let lines = most_lines_a_minute(&fleet, start, Some(closed));
+    fleet.add_stateful_firewall(firewalled).run(seconds(360.0));
+    let lines = max_log_lines_per_minute(&fleet, start, Some(firewalled));
     assert!(lines <= 2, "{hosts} hosts, T = {interval} s: {lines} lines in a minute");
 }
 
 #[test]
-fn a_host_that_can_only_answer_does_not_flap_at_others() {
+fn firewalled_host_does_not_flap() {
     for (hosts, interval) in [(4, 20.0), (20, 1.0), (20, 20.0), (40, 5.0)] {
-        check_closed(hosts, interval);
+        check_firewalled_host(hosts, interval);
     }
 }

@@ -1,33 +1,33 @@
-//! Hosts that come back and know nobody: their machines.txt names no living host.
+//! Hosts that restart without a live seed in their machines.txt.
 
 use peermon::cluster::sim::Fleet;
 
-use super::{GLANCE, seconds, settled};
+use super::{POLL_INTERVAL, converged_fleet, seconds};
 
-/// The last of `hosts` is gone for `absence`, starts, and is whole within `limit`.
+/// Takes the last host down for `absence` seconds and restarts it. The fleet must converge within `limit` seconds.
 #[track_caller]
-fn check_comeback(hosts: usize, interval: f64, absence: f64, limit: f64, go: impl Fn(&mut Fleet, usize)) {
-    let mut fleet = settled(hosts as u64, hosts, interval, 0);
+fn check_rejoins(hosts: usize, interval: f64, absence: f64, limit: f64, take_down: impl Fn(&mut Fleet, usize)) {
+    let mut fleet = converged_fleet(hosts as u64, hosts, interval, 0);
     let host = hosts - 1;
-    go(&mut fleet, host);
+    take_down(&mut fleet, host);
     fleet.run(seconds(absence)).set_seeds(host, &[]).start(host);
-    let took = fleet.run_until(seconds(limit), GLANCE, Fleet::everyone_knows_everyone);
-    let case = format!("{hosts} hosts, T = {interval} s, gone for {absence} s");
-    assert!(took.is_some(), "{case}: {} pairs missing after {limit} s", fleet.missing_pairs());
+    let elapsed = fleet.run_until(seconds(limit), POLL_INTERVAL, Fleet::is_converged);
+    let case = format!("{hosts} hosts, T = {interval} s, down for {absence} s");
+    assert!(elapsed.is_some(), "{case}: {} pairs missing after {limit} s", fleet.missing_pairs());
 }
 
 #[test]
-fn a_host_that_comes_back_and_knows_nobody_is_whole_within_2_seconds() {
+fn host_without_seeds_rejoins_within_2_seconds() {
     for hosts in [2, 4, 20] {
         for interval in [1.0, 20.0, 300.0] {
             for absence in [6.0, 30.0] {
-                check_comeback(hosts, interval, absence, 2.0, |fleet, host| {
+                check_rejoins(hosts, interval, absence, 2.0, |fleet, host| {
                     fleet.kill(host);
                 });
-                check_comeback(hosts, interval, absence, 2.0, |fleet, host| {
+                check_rejoins(hosts, interval, absence, 2.0, |fleet, host| {
                     fleet.crash(host);
                 });
-                check_comeback(hosts, interval, absence, 2.0, |fleet, host| {
+                check_rejoins(hosts, interval, absence, 2.0, |fleet, host| {
                     fleet.leave(host);
                 });
             }
@@ -36,20 +36,20 @@ fn a_host_that_comes_back_and_knows_nobody_is_whole_within_2_seconds() {
 }
 
 #[test]
-fn who_was_away_for_long_is_whole_soon_after_it_is_greeted_and_the_pause_is_a_small_part_of_the_absence() {
+fn rejoin_time_stays_short_after_long_absence() {
     let hour = 3_600.0;
     for (absence, limit) in [(hour, 2.0), (10.0 * hour, 11.0), (50.0 * hour, 47.0)] {
-        check_comeback(3, 20.0, absence, limit, |fleet, host| {
+        check_rejoins(3, 20.0, absence, limit, |fleet, host| {
             fleet.crash(host);
         });
     }
 }
 
 #[test]
-fn a_host_that_is_started_again_before_anybody_missed_it_is_whole_within_2_seconds() {
+fn host_rejoins_after_undetected_restart() {
     for (hosts, interval) in [(2, 20.0), (3, 5.0), (4, 1.0), (4, 2.0), (4, 20.0), (20, 300.0), (40, 5.0)] {
         for absence in [0.1, 0.6, 1.1, 1.6, 2.1, 2.6, 3.1, 3.6, 4.1, 4.6, 5.1] {
-            check_comeback(hosts, interval, absence, 2.0, |fleet, host| {
+            check_rejoins(hosts, interval, absence, 2.0, |fleet, host| {
                 fleet.kill(host);
             });
         }
@@ -57,8 +57,8 @@ fn a_host_that_is_started_again_before_anybody_missed_it_is_whole_within_2_secon
 }
 
 #[test]
-fn half_of_all_come_back_at_once_and_know_nobody() {
-    let mut fleet = settled(31, 20, 20.0, 0);
+fn half_the_fleet_rejoins_without_seeds() {
+    let mut fleet = converged_fleet(31, 20, 20.0, 0);
     (10..20).for_each(|host| {
         fleet.crash(host);
     });
@@ -66,13 +66,13 @@ fn half_of_all_come_back_at_once_and_know_nobody() {
     (10..20).for_each(|host| {
         fleet.set_seeds(host, &[]).start(host);
     });
-    let took = fleet.run_until(seconds(2.0), GLANCE, Fleet::everyone_knows_everyone);
-    assert!(took.is_some(), "{} pairs missing", fleet.missing_pairs());
+    let elapsed = fleet.run_until(seconds(2.0), POLL_INTERVAL, Fleet::is_converged);
+    assert!(elapsed.is_some(), "{} pairs missing", fleet.missing_pairs());
 }
 
 #[test]
-fn one_who_remembers_a_host_is_enough_where_all_others_were_restarted_since() {
-    let mut fleet = settled(32, 6, 20.0, 0);
+fn host_rejoins_if_one_peer_remembers_it() {
+    let mut fleet = converged_fleet(32, 6, 20.0, 0);
     fleet.crash(5).run(seconds(30.0));
     (1..5).for_each(|host| {
         fleet.kill(host);
@@ -82,6 +82,6 @@ fn one_who_remembers_a_host_is_enough_where_all_others_were_restarted_since() {
         fleet.set_seeds(host, &[0]).start(host);
     });
     fleet.run(seconds(30.0)).set_seeds(5, &[]).start(5);
-    let took = fleet.run_until(seconds(2.0), GLANCE, Fleet::everyone_knows_everyone);
-    assert!(took.is_some(), "{} pairs missing", fleet.missing_pairs());
+    let elapsed = fleet.run_until(seconds(2.0), POLL_INTERVAL, Fleet::is_converged);
+    assert!(elapsed.is_some(), "{} pairs missing", fleet.missing_pairs());
 }

@@ -1,49 +1,49 @@
-//! A network in which nothing happens: everybody is offered, ages, bytes, evenness, determinism.
+//! A network in its steady state: availability, ages, traffic, load balance and determinism.
 
 use peermon::cluster::sim::Fleet;
 use peermon::facts::drain_of;
 
-use super::{seconds, settle, settled};
+use super::{converge, converged_fleet, seconds};
 
-/// Looks at all pairs for `rounds`, four times a round, and checks the protocol targets.
+/// Samples all pairs four times a round for `rounds`, and checks the protocol's targets.
 #[track_caller]
-fn check_quiet(hosts: usize, interval: f64, loss: u32, rounds: u32, mean: f64, p99: f64) {
-    let mut fleet = settled(100 + hosts as u64 + u64::from(loss), hosts, interval, loss);
-    let after = fleet.elapsed();
+fn check_steady_state(hosts: usize, interval: f64, loss: u32, rounds: u32, max_mean_age: f64, max_p99_age: f64) {
+    let mut fleet = converged_fleet(100 + hosts as u64 + u64::from(loss), hosts, interval, loss);
+    let start = fleet.elapsed();
     let survey = fleet.survey(seconds(interval) * rounds, seconds(interval / 4.0));
     let case = format!("{hosts} hosts, {loss} % loss, seed {}", fleet.seed());
-    assert!(survey.looks > 0);
-    let allowed = if loss > 10 { survey.looks / 100_000 } else { 0 };
-    assert!(survey.missing <= allowed, "{case}: {} of {} looks", survey.missing, survey.looks);
-    assert!(survey.mean_age() <= mean, "{case}: mean age {:.2} T", survey.mean_age());
-    assert!(survey.age_percentile(99.0) <= p99, "{case}: p99 {:.2} T", survey.age_percentile(99.0));
-    assert_eq!(fleet.suspicions_since(after).count(), 0, "{case}");
+    assert!(survey.samples > 0);
+    let allowed = if loss > 10 { survey.samples / 100_000 } else { 0 };
+    assert!(survey.missing <= allowed, "{case}: {} of {} samples", survey.missing, survey.samples);
+    assert!(survey.mean_age() <= max_mean_age, "{case}: mean age {:.2} T", survey.mean_age());
+    assert!(survey.age_percentile(99.0) <= max_p99_age, "{case}: p99 {:.2} T", survey.age_percentile(99.0));
+    assert_eq!(fleet.suspicions_since(start).count(), 0, "{case}");
 }
 
 #[test]
-fn living_hosts_offer_each_other_and_ages_keep_their_promise_without_loss() {
+fn meets_age_targets_without_loss() {
     for hosts in [2, 3, 19, 20, 21, 22, 23, 24, 25, 32, 60] {
-        check_quiet(hosts, 5.0, 0, 10, 0.8, 1.6);
+        check_steady_state(hosts, 5.0, 0, 10, 0.8, 1.6);
     }
 }
 
 #[test]
-fn living_hosts_offer_each_other_and_ages_keep_their_promise_at_10_percent_loss() {
+fn meets_age_targets_at_10_percent_loss() {
     for hosts in [2, 3, 19, 20, 21, 25, 32, 60] {
-        check_quiet(hosts, 5.0, 10, 15, 0.9, 1.9);
+        check_steady_state(hosts, 5.0, 10, 15, 0.9, 1.9);
     }
 }
 
 #[test]
-fn living_hosts_offer_each_other_and_ages_keep_their_promise_at_30_percent_loss() {
+fn meets_age_targets_at_30_percent_loss() {
     for hosts in [2, 3, 19, 20, 21, 25, 32, 60] {
-        check_quiet(hosts, 5.0, 30, 15, 1.05, 2.3);
+        check_steady_state(hosts, 5.0, 30, 15, 1.05, 2.3);
     }
 }
 
 #[test]
-fn five_hundred_hosts_keep_all_promises_of_a_quiet_network() {
-    let mut fleet = settled(500, 500, 20.0, 0);
+fn five_hundred_hosts_meet_age_and_traffic_targets() {
+    let mut fleet = converged_fleet(500, 500, 20.0, 0);
     let (start, before) = (fleet.elapsed(), fleet.total_traffic());
     let survey = fleet.survey(seconds(60.0), seconds(5.0));
     let sent = fleet.total_traffic().since(&before).sent_bytes as f64;
@@ -53,45 +53,45 @@ fn five_hundred_hosts_keep_all_promises_of_a_quiet_network() {
     assert!(survey.mean_age() <= 0.8 && survey.age_percentile(99.0) <= 1.6, "{:.2} T", survey.mean_age());
 }
 
-/// Bytes per host and second, Ethernet and sealing included.
+/// Checks the bytes sent per host per second, including Ethernet and encryption overhead.
 #[track_caller]
-fn check_rate(hosts: usize, interval: f64, most: f64) {
-    let mut fleet = settled(7, hosts, interval, 0);
+fn check_rate(hosts: usize, interval: f64, max_rate: f64) {
+    let mut fleet = converged_fleet(7, hosts, interval, 0);
     let before = fleet.total_traffic();
     fleet.run_rounds(10);
     let sent = fleet.total_traffic().since(&before).sent_bytes as f64;
     let rate = sent / hosts as f64 / interval / 10.0;
-    assert!(rate <= most, "{hosts} hosts: {rate:.0} B/s per host");
+    assert!(rate <= max_rate, "{hosts} hosts: {rate:.0} B/s per host");
 }
 
 #[test]
-fn a_host_sends_no_more_bytes_than_was_promised() {
+fn traffic_per_host_stays_within_budget() {
     check_rate(32, 5.0, 700.0);
     check_rate(100, 5.0, 1_500.0);
 }
 
 #[test]
-fn in_a_settled_network_nobody_receives_three_times_the_mean() {
+fn no_host_receives_over_three_times_mean_traffic() {
     for hosts in [25, 60, 100] {
-        let mut fleet = settled(9, hosts, 5.0, 0);
+        let mut fleet = converged_fleet(9, hosts, 5.0, 0);
         for _ in 0..10 {
             let before: Vec<u64> = (0..hosts).map(|host| fleet.traffic(host).received).collect();
             fleet.run_rounds(1);
             let received: Vec<u64> = (0..hosts).map(|host| fleet.traffic(host).received - before[host]).collect();
-            let (most, sum) = (received.iter().max().copied().unwrap_or(0), received.iter().sum::<u64>());
-            assert!(most * hosts as u64 <= 3 * sum, "{hosts} hosts: {most} of {sum}");
+            let (max_received, sum) = (received.iter().max().copied().unwrap_or(0), received.iter().sum::<u64>());
+            assert!(max_received * hosts as u64 <= 3 * sum, "{hosts} hosts: {max_received} of {sum}");
         }
     }
 }
 
 #[test]
-fn one_seed_gives_one_run() {
+fn simulation_is_deterministic() {
     let run = |seed| {
         let mut fleet = Fleet::new(seed).interval(seconds(2.0)).hosts(24).loss(10).duplicates(3).reordering(5);
         fleet.run_rounds(4);
-        let kept = fleet.snapshot(3);
-        fleet.crash(4).leave(5).stop(6).deafen(7).run_rounds(2);
-        fleet.restore(3, &kept).start(4).go_on(6).split(12).run_rounds(4);
+        let snapshot = fleet.snapshot(3);
+        fleet.crash(4).leave(5).stop_process(6).drop_inbound(7).run_rounds(2);
+        fleet.restore(3, &snapshot).start(4).resume(6).partition(12).run_rounds(4);
         fleet.heal().run_rounds(2);
         fleet.fingerprint()
     };
@@ -100,133 +100,147 @@ fn one_seed_gives_one_run() {
 }
 
 #[test]
-fn duplicates_and_reordering_change_nothing_that_is_believed() {
+fn tolerates_duplication_and_reordering() {
     let mut fleet = Fleet::new(5).interval(seconds(5.0)).hosts(40).duplicates(30).reordering(50);
-    settle(&mut fleet);
-    let after = fleet.elapsed();
+    converge(&mut fleet);
+    let start = fleet.elapsed();
     let survey = fleet.survey(seconds(50.0), seconds(1.0));
-    assert_eq!((survey.missing, fleet.suspicions_since(after).count()), (0, 0));
+    assert_eq!((survey.missing, fleet.suspicions_since(start).count()), (0, 0));
     assert!(survey.mean_age() <= 0.8, "{:.2} T", survey.mean_age());
 }
 
 #[test]
-fn collectors_are_known_by_all_and_offered_by_none() {
+fn collectors_are_known_but_never_eligible() {
     let mut fleet = Fleet::new(3).interval(seconds(5.0)).hosts(20).collectors(5);
-    settle(&mut fleet);
+    converge(&mut fleet);
     fleet.run_rounds(4);
-    fleet.assert_everyone_knows_everyone();
+    fleet.assert_converged();
     for collector in 20..25 {
-        assert_eq!(fleet.offered_by(fleet.id(collector)), 0);
-        // It relays and offers as all others do.
-        assert_eq!((0..20).filter(|host| fleet.offers(collector, fleet.id(*host))).count(), 20);
+        assert_eq!(fleet.count_listing_as_available(fleet.id(collector)), 0);
+        // A collector relays records and lists hosts like any other member.
+        assert_eq!((0..20).filter(|host| fleet.lists_as_available(collector, fleet.id(*host))).count(), 20);
     }
 }
 
-/// One of six hosts, and no other, is offered by nobody once it `hides`, and by all again when it `returns`.
+/// Checks that `hide` makes exactly one of six hosts unavailable everywhere, and that `restore` reverses that.
 #[track_caller]
-fn check_withheld(hides: fn(&mut Fleet, usize) -> &mut Fleet, returns: fn(&mut Fleet, usize) -> &mut Fleet) {
+fn check_excluded_and_restored(
+    hide: fn(&mut Fleet, usize) -> &mut Fleet,
+    restore: fn(&mut Fleet, usize) -> &mut Fleet,
+) {
     let mut fleet = Fleet::new(3).interval(seconds(5.0)).hosts(6);
-    settle(&mut fleet);
-    hides(&mut fleet, 2).run_rounds(2);
-    assert_eq!([2, 3].map(|host| fleet.offered_by(fleet.id(host))), [0, 6]);
-    returns(&mut fleet, 2).run_rounds(2);
-    assert_eq!(fleet.offered_by(fleet.id(2)), 6);
+    converge(&mut fleet);
+    hide(&mut fleet, 2).run_rounds(2);
+    assert_eq!([2, 3].map(|host| fleet.count_listing_as_available(fleet.id(host))), [0, 6]);
+    restore(&mut fleet, 2).run_rounds(2);
+    assert_eq!(fleet.count_listing_as_available(fleet.id(2)), 6);
 }
 
 #[test]
-fn hosts_whose_load_or_cores_are_unknown_are_not_offered() {
-    check_withheld(|fleet, host| fleet.set_cores(host, None), |fleet, host| fleet.set_cores(host, Some(8)));
+fn host_with_unknown_core_count_is_excluded() {
+    check_excluded_and_restored(
+        |fleet, host| fleet.set_cores(host, None),
+        |fleet, host| fleet.set_cores(host, Some(8)),
+    );
 }
 
 #[test]
-fn what_only_newer_hosts_understand_reaches_them_through_hosts_that_do_not() {
+fn older_hosts_relay_unknown_extensions() {
     let mut relayed = 0;
     for seed in 11..14 {
         let mut fleet = Fleet::new(seed).interval(seconds(5.0)).hosts(58).newer_hosts(2);
-        settle(&mut fleet);
+        converge(&mut fleet);
         fleet.run_rounds(6);
-        for (who, about) in [(58, fleet.id(59)), (59, fleet.id(58))] {
-            let (before, direct) = (fleet.newer_things(who, about), fleet.newer_direct(who, about));
+        for (observer, peer) in [(58, fleet.id(59)), (59, fleet.id(58))] {
+            let (before, direct) =
+                (fleet.relayed_future_data(observer, peer), fleet.direct_future_records(observer, peer));
             fleet.run_rounds(3);
             // A host that the other chose as a first hop gets every record directly.
-            if fleet.newer_direct(who, about) >= direct + 2 {
+            if fleet.direct_future_records(observer, peer) >= direct + 2 {
                 continue;
             }
-            let [before, after] = [before, fleet.newer_things(who, about)].map(|heard| heard.expect("relayed"));
-            for place in 0..2 {
-                assert!(after[place].0 > before[place].0, "seed {seed}, kept alive: {before:?} {after:?}");
-                assert_eq!(after[place].1, Fleet::newer_bytes(), "intact");
+            let [before, after] =
+                [before, fleet.relayed_future_data(observer, peer)].map(|received| received.expect("relayed"));
+            for index in 0..2 {
+                assert!(after[index].0 > before[index].0, "seed {seed}, kept alive: {before:?} {after:?}");
+                assert_eq!(after[index].1, Fleet::future_payload(), "the bytes must arrive unchanged");
             }
             relayed += 1;
         }
-        fleet.assert_everyone_knows_everyone();
+        fleet.assert_converged();
     }
     assert!(relayed >= 3, "only {relayed} of 6 paths used a relay");
 }
 
 #[test]
-fn a_fact_that_two_thirds_of_the_hosts_do_not_know_is_told_by_all_of_them_as_it_was_said() {
+fn unknown_facts_are_preserved_by_all_hosts() {
     let mut fleet = Fleet::new(12).interval(seconds(5.0)).hosts(20).newer_hosts(10);
-    settle(&mut fleet);
+    converge(&mut fleet);
     fleet.run_rounds(3);
-    let bytes = Fleet::newer_bytes();
-    for (who, about) in (0..30).flat_map(|who| (0..30).map(move |about| (who, about))) {
-        let row = fleet.view(who, fleet.id(about)).expect("known");
-        let said = Fleet::newer_facts().map(|number| row.further.get(number));
-        assert_eq!(said, [(about >= 20).then_some(&*bytes.0); 2], "{who} of {about}");
+    let bytes = Fleet::future_payload();
+    for (observer, peer) in (0..30).flat_map(|observer| (0..30).map(move |peer| (observer, peer))) {
+        let row = fleet.view(observer, fleet.id(peer)).expect("the host is known");
+        let values = Fleet::future_fact_ids().map(|number| row.further.get(number));
+        assert_eq!(values, [(peer >= 20).then_some(&*bytes.0); 2], "{observer} of {peer}");
     }
 }
 
 #[test]
-fn a_host_that_says_so_is_offered_by_nobody_though_nobody_knows_why() {
-    check_withheld(|fleet, host| fleet.set_offered(host, false), |fleet, host| fleet.set_offered(host, true));
+fn host_reporting_itself_unavailable_is_excluded() {
+    check_excluded_and_restored(
+        |fleet, host| fleet.set_available(host, false),
+        |fleet, host| fleet.set_available(host, true),
+    );
 }
 
 #[test]
-fn half_with_a_short_interval_and_half_with_a_long_one_all_live() {
+fn mixed_intervals_exclude_no_host() {
     let mut fleet = Fleet::new(17).interval(seconds(1.0)).hosts(20).interval(seconds(20.0)).hosts(20);
-    settle(&mut fleet);
-    let after = fleet.elapsed();
+    converge(&mut fleet);
+    let start = fleet.elapsed();
     let survey = fleet.survey(seconds(120.0), seconds(1.0));
-    assert_eq!((survey.missing, survey.dead, fleet.suspicions_since(after).count()), (0, 0, 0));
+    assert_eq!((survey.missing, survey.dead, fleet.suspicions_since(start).count()), (0, 0, 0));
     assert!(survey.age_percentile(99.0) <= 1.6, "{:.2} of the larger T", survey.age_percentile(99.0));
 }
 
 #[test]
-fn a_job_start_everywhere_is_known_in_seconds_and_is_no_storm() {
-    let mut fleet = settled(23, 60, 20.0, 0);
+fn fleet_wide_load_change_spreads_without_storm() {
+    let mut fleet = converged_fleet(23, 60, 20.0, 0);
     let before = fleet.total_traffic().sent;
     fleet.run(seconds(20.0));
-    let quiet = fleet.total_traffic().sent - before;
+    let quiet_datagrams = fleet.total_traffic().sent - before;
     let before = fleet.total_traffic().sent;
     fleet.start_job_everywhere(seconds(2.0), 900).run(seconds(5.0));
-    let told = |who: usize, about: usize| {
-        fleet.view(who, fleet.id(about)).is_some_and(|view| view.load1_hundredths == Some(900))
+    let sees_new_load = |observer: usize, peer: usize| {
+        fleet.view(observer, fleet.id(peer)).is_some_and(|view| view.load1_hundredths == Some(900))
     };
-    assert!((0..60).all(|who| (0..60).all(|about| told(who, about))), "not all know within 5 s");
+    assert!(
+        (0..60).all(|observer| (0..60).all(|peer| sees_new_load(observer, peer))),
+        "the load did not propagate within 5 s"
+    );
     fleet.run(seconds(15.0));
-    let busy = fleet.total_traffic().sent - before;
-    assert!(busy <= 5 * quiet, "{busy} datagrams against {quiet}");
+    let busy_datagrams = fleet.total_traffic().sent - before;
+    assert!(busy_datagrams <= 5 * quiet_datagrams, "{busy_datagrams} datagrams against {quiet_datagrams}");
 }
 
 #[test]
-fn a_host_that_is_drained_is_left_out_by_all_within_2_seconds_and_taken_again_as_soon() {
+fn drain_and_undrain_propagate_within_2_seconds() {
     for (hosts, interval, loss) in [(3, 20.0, 0), (40, 20.0, 0), (60, 5.0, 10)] {
-        let mut fleet = settled(77, hosts, interval, loss);
+        let mut fleet = converged_fleet(77, hosts, interval, loss);
         let id = fleet.id(1);
-        let knows = |fleet: &Fleet, is_drained: bool| {
-            (0..hosts).all(|who| {
+        let all_agree = |fleet: &Fleet, is_drained: bool| {
+            (0..hosts).all(|observer| {
                 fleet
-                    .view(who, id)
+                    .view(observer, id)
                     .is_some_and(|view| drain_of(&view).is_some() == is_drained && view.not_offered == is_drained)
             })
         };
         for reason in [Some("new disk"), None] {
             fleet.drain(1, reason);
-            let took = fleet.run_until(seconds(10.0), seconds(0.05), |fleet| knows(fleet, reason.is_some()));
+            let elapsed = fleet.run_until(seconds(10.0), seconds(0.05), |fleet| all_agree(fleet, reason.is_some()));
             assert!(
-                took.is_some_and(|took| took <= seconds(2.0)),
-                "{hosts} hosts, T = {interval} s, {reason:?}: {took:?}"
+                elapsed.is_some_and(|elapsed| elapsed <= seconds(2.0)),
+                "{hosts} hosts, T = {interval} s, {reason:?}: {elapsed:?}"
             );
             fleet.run(seconds(3.0));
         }

@@ -1,4 +1,4 @@
-//! Who captures, replays, forges: with the key and without it.
+//! Attackers that capture, replay and forge datagrams, with and without the key.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -7,27 +7,27 @@ use std::time::Duration;
 use peermon::cluster::gossip::HOSTS_MAX;
 use peermon::cluster::session::{Keyring, Reject, Session, new_key_file};
 use peermon::cluster::sim::{Datagram, Fleet};
-use peermon::model::{Destination, Endpoint, Known, Message, NodeId, Timestamp, Version};
+use peermon::model::{Destination, Endpoint, KnownVersion, Message, NodeId, Timestamp, Version};
 
-use super::rng::Dice;
-use super::{GLANCE, plain, seconds, settle, settled};
-use crate::forged::{invented, lies};
+use super::rng::TestRng;
+use super::{POLL_INTERVAL, converge, converged_fleet, seconds, unsigned_fleet};
+use crate::forged::{forged_records, invented_records};
 
-pub(super) fn keys(numbers: &[u8]) -> Keyring {
-    let key = |number: &u8| new_key_file(&std::array::from_fn(|place| number.wrapping_mul(29) ^ place as u8));
+pub(super) fn keyring(numbers: &[u8]) -> Keyring {
+    let key = |number: &u8| new_key_file(&std::array::from_fn(|offset| number.wrapping_mul(29) ^ offset as u8));
     Keyring::parse(&numbers.iter().map(key).collect::<String>()).expect("keys with different ids")
 }
 
-/// A member that went mad: it has the key, knows where everybody is, and speaks from any address.
+/// A malicious member: it has the key, knows every host's address, and can use any source address.
 struct Forger {
     session: Session,
-    turn: u32,
+    source_index: u32,
 }
 
 impl Forger {
     fn new(fleet: &mut Fleet) -> Self {
-        let mut forger = Self { session: fleet.forger(), turn: 0 };
-        forger.learn(fleet);
+        let mut forger = Self { session: fleet.attacker_session(), source_index: 0 };
+        forger.admit_members(fleet);
         forger
     }
 
@@ -35,292 +35,315 @@ impl Forger {
         Timestamp::ZERO.after(fleet.elapsed())
     }
 
-    fn learn(&mut self, fleet: &Fleet) {
-        for member in fleet.living().filter_map(|host| fleet.member(host)) {
-            self.session.admit(Self::now(fleet), member);
+    fn admit_members(&mut self, fleet: &Fleet) {
+        for member in fleet.live_hosts().filter_map(|host| fleet.member(host)) {
+            self.session.add_member(Self::now(fleet), member);
         }
     }
 
-    /// Says `message` to a host. Each datagram comes from another address, so that no budget of one is spent.
-    fn say(&mut self, fleet: &mut Fleet, host: usize, message: &Message) {
-        let id = fleet.member(host).expect("it runs").id;
+    /// Sends `message` to a host. Each datagram has a new source address, to avoid the per-address rate limits.
+    fn send(&mut self, fleet: &mut Fleet, host: usize, message: &Message) {
+        let id = fleet.member(host).expect("the host is running").id;
         let Some(sealed) = self.session.seal(Self::now(fleet), &Destination::Member(id), message) else {
             panic!("the forger does not know host {host}");
         };
         for bytes in sealed.datagrams {
-            self.turn = (self.turn + 1) % 4_000;
-            let from = SocketAddr::from((Ipv4Addr::from(0x0ac8_0000 + self.turn), 1289));
-            fleet.inject(Datagram { from, to: sealed.to, bytes });
+            self.source_index = (self.source_index + 1) % 4_000;
+            let source = SocketAddr::from((Ipv4Addr::from(0x0ac8_0000 + self.source_index), 1289));
+            fleet.inject(Datagram { from: source, to: sealed.to, bytes });
         }
     }
 
-    fn say_to_all(&mut self, fleet: &mut Fleet, message: &Message) {
-        self.learn(fleet);
-        for host in fleet.living().collect::<Vec<_>>() {
-            self.say(fleet, host, message);
+    fn send_to_all(&mut self, fleet: &mut Fleet, message: &Message) {
+        self.admit_members(fleet);
+        for host in fleet.live_hosts().collect::<Vec<_>>() {
+            self.send(fleet, host, message);
         }
     }
 }
 
-/// Whether everybody shows of `host` what it says itself, and nobody offers anything else at its address.
-fn is_right_about(fleet: &Fleet, host: usize, load: u32) -> bool {
-    let (id, address) = (fleet.id(host), fleet.member(host).expect("it runs").address.ip());
-    fleet.living().all(|who| {
-        let offered: Vec<_> =
-            fleet.table(who).into_iter().filter(|view| view.address == address && view.is_offered()).collect();
-        let right = |view: &peermon::model::HostView| view.id == id && view.load1_hundredths == Some(load);
-        offered.len() == 1 && offered.iter().all(|view| right(view) && view.cores == Some(8))
+/// Whether every host shows the real data of `host`, and lists nothing else at its address as available.
+fn has_correct_row(fleet: &Fleet, host: usize, load: u32) -> bool {
+    let (id, address) = (fleet.id(host), fleet.member(host).expect("the host is running").address.ip());
+    fleet.live_hosts().all(|observer| {
+        let available: Vec<_> =
+            fleet.table(observer).into_iter().filter(|view| view.address == address && view.is_available()).collect();
+        let is_correct = |view: &peermon::model::HostView| view.id == id && view.load1_hundredths == Some(load);
+        available.len() == 1 && available.iter().all(|view| is_correct(view) && view.cores == Some(8))
     })
 }
 
 #[test]
-fn two_keys_at_a_time_are_rotated_on_50_hosts_in_any_order_and_the_old_one_then_has_no_effect() {
-    let mut fleet = Fleet::new(81).interval(seconds(5.0)).keys(keys(&[1])).hosts(50);
-    settle(&mut fleet);
-    let mut thief = fleet.forger();
-    let mut dice = Dice::new(81);
-    // Added everywhere, then first everywhere, then the old one is removed.
-    for held in [[1, 2].as_slice(), &[2, 1], &[2]] {
+fn key_rotation_in_any_order_retires_old_key() {
+    let mut fleet = Fleet::new(81).interval(seconds(5.0)).keys(keyring(&[1])).hosts(50);
+    converge(&mut fleet);
+    let mut old_key_session = fleet.attacker_session();
+    let mut rng = TestRng::new(81);
+    // Add the new key on all hosts, then make it the first key, then remove the old one.
+    for key_numbers in [[1, 2].as_slice(), &[2, 1], &[2]] {
         let mut order: Vec<usize> = (0..50).collect();
-        dice.shuffle(&mut order);
+        rng.shuffle(&mut order);
         for host in order {
-            fleet.reload_keys(host, keys(held));
+            fleet.reload_keys(host, keyring(key_numbers));
             fleet.run(seconds(0.2));
-            assert_eq!(fleet.missing_pairs(), 0, "{held:?}, after host {host}");
+            assert_eq!(fleet.missing_pairs(), 0, "{key_numbers:?}, after host {host}");
         }
         let survey = fleet.survey(seconds(10.0), seconds(0.5));
-        assert_eq!((survey.missing, survey.dead), (0, 0), "{held:?}");
-        assert!((0..50).all(|host| fleet.summary(host).is_some_and(|summary| summary.lacking_first_key == 0)));
+        assert_eq!((survey.missing, survey.dead), (0, 0), "{key_numbers:?}");
+        assert!(
+            (0..50).all(|host| fleet.summary(host).is_some_and(|summary| summary.members_without_preferred_key == 0))
+        );
     }
     assert_eq!(fleet.suspicions_since(Duration::ZERO).count(), 0);
-    let refused = |fleet: &Fleet| fleet.rejects().get(&Reject::UnknownKey).copied().unwrap_or(0);
-    assert_eq!(refused(&fleet), 0, "nothing was lost on the way");
+    let unknown_key_count = |fleet: &Fleet| fleet.rejects().get(&Reject::UnknownKey).copied().unwrap_or(0);
+    assert_eq!(unknown_key_count(&fleet), 0, "no datagram may be rejected during the rotation");
 
-    let from = SocketAddr::from(([10, 0, 9, 9], 1289));
+    let source = SocketAddr::from(([10, 0, 9, 9], 1289));
     let member = fleet.member(3).unwrap();
-    thief.admit(Timestamp::ZERO, peermon::model::Member { key_ids: keys(&[1]).key_ids(), ..member.clone() });
-    let sealed = thief.seal(Timestamp::ZERO, &Destination::Member(member.id), &Message::Heartbeat).unwrap();
-    let hello = thief.hello(Timestamp::ZERO, member.address);
+    old_key_session
+        .add_member(Timestamp::ZERO, peermon::model::Member { key_ids: keyring(&[1]).key_ids(), ..member.clone() });
+    let sealed = old_key_session.seal(Timestamp::ZERO, &Destination::Member(member.id), &Message::Heartbeat).unwrap();
+    let hello = old_key_session.hello(Timestamp::ZERO, member.address);
     fleet.capture();
     for bytes in sealed.datagrams.into_iter().chain(hello.datagrams) {
-        fleet.inject(Datagram { from, to: member.address, bytes });
+        fleet.inject(Datagram { from: source, to: member.address, bytes });
     }
     fleet.run(seconds(1.0));
-    assert_eq!(refused(&fleet), 2);
-    assert!(fleet.take_captured().iter().all(|datagram| datagram.to.ip() != from.ip()), "it gets no answer");
+    assert_eq!(unknown_key_count(&fleet), 2);
+    assert!(
+        fleet.take_captured().iter().all(|datagram| datagram.to.ip() != source.ip()),
+        "the old key must get no reply"
+    );
 }
 
-/// Refused datagrams by reason, without those for which `reasons` holds.
-fn refused(fleet: &Fleet, reasons: impl Fn(Reject) -> bool) -> u64 {
-    fleet.rejects().iter().filter(|(reason, _)| reasons(**reason)).map(|(_, count)| count).sum()
+/// The number of datagrams rejected for a reason that satisfies `predicate`.
+fn count_rejects(fleet: &Fleet, predicate: impl Fn(Reject) -> bool) -> u64 {
+    fleet.rejects().iter().filter(|(reason, _)| predicate(**reason)).map(|(_, count)| count).sum()
 }
 
-fn is_budget(reason: Reject) -> bool {
+fn is_rate_limit(reason: Reject) -> bool {
     matches!(reason, Reject::MemberBudget | Reject::StrangerBudget | Reject::HelloBudget | Reject::Crowded)
 }
 
-/// Replays all of `hour`; the hellos of it are answered at most. Nothing else opens, and no budget is spent.
+/// Replays `captured`. At most its hellos get a reply. Everything else is rejected, and no rate limit is reached.
 #[track_caller]
-fn check_replay(fleet: &mut Fleet, hour: &[Datagram], case: &str) {
+fn check_replay(fleet: &mut Fleet, captured: &[Datagram], case: &str) {
     let welcomes = |fleet: &Fleet| fleet.traffic_by_kind().get("welcome").map_or(0, |(count, _)| *count);
-    let tables: Vec<Vec<NodeId>> = (0..fleet.len()).map(|who| ids(fleet, who)).collect();
-    let (before, answered) = (refused(fleet, |_| true), welcomes(fleet));
-    for datagram in hour {
+    let tables: Vec<Vec<NodeId>> = (0..fleet.len()).map(|observer| table_ids(fleet, observer)).collect();
+    let (before, welcomes_before) = (count_rejects(fleet, |_| true), welcomes(fleet));
+    for datagram in captured {
         fleet.inject(datagram.clone());
     }
-    // Short enough that nothing else is refused meanwhile, and longer than the wire.
+    // Longer than the transit time, but short enough that nothing else is rejected meanwhile.
     fleet.run(seconds(0.01));
-    let (refusals, answers) = (refused(fleet, |_| true) - before, welcomes(fleet) - answered);
-    assert!(refusals + answers >= hour.len() as u64, "{case}: {refusals} refused, {answers} hellos answered");
-    assert_eq!(refused(fleet, is_budget), 0, "{case}");
-    assert_eq!((0..fleet.len()).map(|who| ids(fleet, who)).collect::<Vec<_>>(), tables, "{case}: nobody comes or goes");
+    let (rejections, replies) = (count_rejects(fleet, |_| true) - before, welcomes(fleet) - welcomes_before);
+    assert!(rejections + replies >= captured.len() as u64, "{case}: {rejections} refused, {replies} hellos answered");
+    assert_eq!(count_rejects(fleet, is_rate_limit), 0, "{case}");
+    assert_eq!(
+        (0..fleet.len()).map(|observer| table_ids(fleet, observer)).collect::<Vec<_>>(),
+        tables,
+        "{case}: the tables must not change"
+    );
     fleet.run_rounds(3);
 }
 
-/// Whom a host shows, in whatever state.
-fn ids(fleet: &Fleet, who: usize) -> Vec<NodeId> {
-    fleet.table(who).into_iter().map(|view| view.id).collect()
+/// The IDs in a host's table, in any state.
+fn table_ids(fleet: &Fleet, observer: usize) -> Vec<NodeId> {
+    fleet.table(observer).into_iter().map(|view| view.id).collect()
 }
 
 #[test]
-fn a_captured_hour_played_again_opens_nowhere_makes_nobody_younger_and_spends_no_budget() {
-    let mut fleet = Fleet::new(82).interval(seconds(20.0)).keys(keys(&[1])).hosts(8);
+fn replayed_traffic_is_rejected_without_side_effects() {
+    let mut fleet = Fleet::new(82).interval(seconds(20.0)).keys(keyring(&[1])).hosts(8);
     fleet.capture();
-    settle(&mut fleet);
+    converge(&mut fleet);
     fleet.kill(5).run(seconds(30.0)).start(5);
     fleet.run(seconds(3_600.0));
-    let hour = fleet.take_captured();
-    assert!(hour.len() > 10_000, "{} datagrams", hour.len());
-    fleet.assert_everyone_knows_everyone();
+    let captured = fleet.take_captured();
+    assert!(captured.len() > 10_000, "{} datagrams", captured.len());
+    fleet.assert_converged();
 
-    check_replay(&mut fleet, &hour, "to those that it was for");
+    check_replay(&mut fleet, &captured, "to the original receivers");
 
-    let elsewhere: Vec<Datagram> = hour
+    let redirected: Vec<Datagram> = captured
         .iter()
         .filter(|datagram| datagram.bytes[2] != 1)
         .map(|datagram| {
             let IpAddr::V4(address) = datagram.to.ip() else { unreachable!("the fleet has IPv4") };
             let [.., last] = address.octets();
-            let to = SocketAddr::from(([10, 0, 0, last % 8 + 1], datagram.to.port()));
-            Datagram { to, ..datagram.clone() }
+            let destination = SocketAddr::from(([10, 0, 0, last % 8 + 1], datagram.to.port()));
+            Datagram { to: destination, ..datagram.clone() }
         })
         .collect();
-    check_replay(&mut fleet, &elsewhere, "to others");
+    check_replay(&mut fleet, &redirected, "to others");
 
     fleet.kill(2).run(seconds(1.0)).start(2);
     fleet.run_rounds(2);
     let to_restarted: Vec<Datagram> =
-        hour.iter().filter(|datagram| datagram.to.ip() == IpAddr::from([10, 0, 0, 3])).cloned().collect();
-    check_replay(&mut fleet, &to_restarted, "to one that was restarted");
+        captured.iter().filter(|datagram| datagram.to.ip() == IpAddr::from([10, 0, 0, 3])).cloned().collect();
+    check_replay(&mut fleet, &to_restarted, "to a restarted host");
 
-    // The sender is gone and forgotten.
-    let gone = fleet.id(7);
+    // The sender is dead and forgotten.
+    let forgotten_id = fleet.id(7);
     fleet.crash(7).run(seconds(70.0 * 20.0));
-    assert!((0..7).all(|who| fleet.view(who, gone).is_none()));
-    let of_the_gone: Vec<Datagram> =
-        hour.iter().filter(|datagram| datagram.from.ip() == IpAddr::from([10, 0, 0, 8])).cloned().collect();
-    check_replay(&mut fleet, &of_the_gone, "of one that is gone");
-    assert!((0..7).all(|who| fleet.view(who, gone).is_none()), "it stays forgotten");
+    assert!((0..7).all(|observer| fleet.view(observer, forgotten_id).is_none()));
+    let from_forgotten_host: Vec<Datagram> =
+        captured.iter().filter(|datagram| datagram.from.ip() == IpAddr::from([10, 0, 0, 8])).cloned().collect();
+    check_replay(&mut fleet, &from_forgotten_host, "from a forgotten host");
+    assert!((0..7).all(|observer| fleet.view(observer, forgotten_id).is_none()), "the host must stay forgotten");
 
-    // One that is dead, and not yet forgotten, grows no younger.
-    let dead = fleet.id(6);
+    // A replay must not reduce the age of a host that is dead but not yet forgotten.
+    let dead_id = fleet.id(6);
     fleet.crash(6).run(seconds(200.0));
-    let before: Vec<_> = (0..6).map(|who| fleet.view(who, dead).map(|view| view.age_hundredths)).collect();
-    let receivers: Vec<IpAddr> = fleet.living().filter_map(|host| fleet.member(host)).map(|m| m.address.ip()).collect();
-    let of_the_dead: Vec<Datagram> = hour
+    let before: Vec<_> = (0..6).map(|observer| fleet.view(observer, dead_id).map(|view| view.age_hundredths)).collect();
+    let receivers: Vec<IpAddr> =
+        fleet.live_hosts().filter_map(|host| fleet.member(host)).map(|member| member.address.ip()).collect();
+    let from_dead_host: Vec<Datagram> = captured
         .iter()
         .filter(|datagram| datagram.from.ip() == IpAddr::from([10, 0, 0, 7]) && receivers.contains(&datagram.to.ip()))
         .cloned()
         .collect();
-    check_replay(&mut fleet, &of_the_dead, "of one that is dead");
-    let after: Vec<_> = (0..6).map(|who| fleet.view(who, dead).map(|view| view.age_hundredths)).collect();
+    check_replay(&mut fleet, &from_dead_host, "from a dead host");
+    let after: Vec<_> = (0..6).map(|observer| fleet.view(observer, dead_id).map(|view| view.age_hundredths)).collect();
     for (before, after) in before.into_iter().zip(after) {
         assert!(after > before, "{before:?} {after:?}");
     }
 }
 
 #[test]
-fn the_owner_of_forged_records_is_right_again_everywhere_within_10_rounds() {
-    let life = Version { incarnation: 1_800_000_000, sequence: 40 };
-    let far = Version { incarnation: 1 << 60, sequence: 1 };
-    let edge = Version { incarnation: u64::MAX - 1, sequence: u32::MAX };
-    for version in [life, far, edge, Version::MAX] {
+fn forged_records_are_corrected_within_10_rounds() {
+    let plausible = Version { incarnation: 1_800_000_000, sequence: 40 };
+    let far_future = Version { incarnation: 1 << 60, sequence: 1 };
+    let near_max = Version { incarnation: u64::MAX - 1, sequence: u32::MAX };
+    for version in [plausible, far_future, near_max, Version::MAX] {
         for (interval, age) in [(5.0, 0.0), (0.2, 0.0), (300.0, 0.0), (5.0, 14.0), (5.0, 29.0), (5.0, 4_000.0)] {
             let case = format!("version {version:?}, T = {interval} s, {age} s old");
-            let mut fleet = plain(83, 20, 5.0);
+            let mut fleet = unsigned_fleet(83, 20, 5.0);
             fleet.set_load(7, 321).run_rounds(2);
             let endpoint = Endpoint { address: IpAddr::from([10, 0, 0, 8]), port: 1288, salt: 0 };
             assert_eq!(endpoint.id(), fleet.id(7));
             let mut forger = Forger::new(&mut fleet);
-            let records = lies(endpoint, version, interval, age);
-            forger.say_to_all(&mut fleet, &Message::Bundle { records });
+            let records = forged_records(endpoint, version, interval, age);
+            forger.send_to_all(&mut fleet, &Message::Bundle { records });
             fleet.run(seconds(0.001));
-            // A life that is dated more than a year ahead is believed by nobody, and no report that is older than the one before it.
-            let is_heard = age == 0.0 && version == life;
-            assert!(!is_heard || !is_right_about(&fleet, 7, 321), "{case}: believed at first");
-            let took = fleet.run_until(seconds(50.0), GLANCE, |fleet| is_right_about(fleet, 7, 321));
-            assert!(took.is_some(), "{case}: {:?}", fleet.table(0));
+            // Hosts reject an incarnation more than a year in the future, and a report older than its predecessor.
+            let is_accepted = age == 0.0 && version == plausible;
+            assert!(!is_accepted || !has_correct_row(&fleet, 7, 321), "{case}: the forgery must be accepted at first");
+            let elapsed = fleet.run_until(seconds(50.0), POLL_INTERVAL, |fleet| has_correct_row(fleet, 7, 321));
+            assert!(elapsed.is_some(), "{case}: {:?}", fleet.table(0));
             fleet.run_rounds(3);
-            assert!(is_right_about(&fleet, 7, 321), "{case}: and stays so");
-            assert!((0..20).filter(|host| *host != 7).all(|host| fleet.offered_by(fleet.id(host)) == 20), "{case}");
+            assert!(has_correct_row(&fleet, 7, 321), "{case}: after three more rounds");
+            assert!(
+                (0..20).filter(|host| *host != 7).all(|host| fleet.count_listing_as_available(fleet.id(host)) == 20),
+                "{case}"
+            );
         }
     }
 }
 
-/// Everything that a host says of itself is outdone for so many rounds, one after the other.
+/// Supersedes all of a host's records with forged ones for `rounds` consecutive rounds.
 #[track_caller]
-fn check_spoilt(rounds: u32, interval: f64, version: impl Fn(u32) -> Version) {
-    let mut fleet = settled(87, 20, 5.0, 0);
+fn check_recovers_from_forgery(rounds: u32, interval: f64, version: impl Fn(u32) -> Version) {
+    let mut fleet = converged_fleet(87, 20, 5.0, 0);
     fleet.set_load(7, 321).run_rounds(2);
     let mut forger = Forger::new(&mut fleet);
     let address = fleet.member(7).unwrap().address;
     for round in 0..rounds {
         let salt = (0..100)
             .find(|salt| Endpoint { address: address.ip(), port: address.port(), salt: *salt }.id() == fleet.id(7))
-            .expect("one of its first ids");
+            .expect("the salt is below 100");
         let endpoint = Endpoint { address: address.ip(), port: address.port(), salt };
-        forger.say_to_all(&mut fleet, &Message::Bundle { records: lies(endpoint, version(round), interval, 0.0) });
+        forger.send_to_all(
+            &mut fleet,
+            &Message::Bundle { records: forged_records(endpoint, version(round), interval, 0.0) },
+        );
         fleet.run_rounds(1);
     }
-    let took = fleet.run_until(seconds(50.0), GLANCE, |fleet| is_right_about(fleet, 7, 321));
+    let elapsed = fleet.run_until(seconds(50.0), POLL_INTERVAL, |fleet| has_correct_row(fleet, 7, 321));
     let case = format!("for {rounds} rounds, T = {interval} s");
-    let shown = fleet.table(0).into_iter().filter(|view| view.address == address.ip()).collect::<Vec<_>>();
-    assert!(took.is_some(), "{case}: {shown:?}");
+    let rows = fleet.table(0).into_iter().filter(|view| view.address == address.ip()).collect::<Vec<_>>();
+    assert!(elapsed.is_some(), "{case}: {rows:?}");
     fleet.run_rounds(3);
-    assert!(is_right_about(&fleet, 7, 321), "{case}: and stays so");
-    assert!((0..20).filter(|host| *host != 7).all(|host| fleet.offered_by(fleet.id(host)) == 20), "{case}");
+    assert!(has_correct_row(&fleet, 7, 321), "{case}: after three more rounds");
+    assert!(
+        (0..20).filter(|host| *host != 7).all(|host| fleet.count_listing_as_available(fleet.id(host)) == 20),
+        "{case}"
+    );
 }
 
 #[test]
-fn a_host_that_is_forged_again_and_again_is_right_again_within_10_rounds_of_the_end() {
+fn host_recovers_after_repeated_forgery() {
     for interval in [5.0, 300.0] {
-        check_spoilt(20, interval, |round| Version { incarnation: (1 << 50) << round.min(12), sequence: 1 });
-        check_spoilt(20, interval, |_| Version::MAX);
+        check_recovers_from_forgery(20, interval, |round| Version {
+            incarnation: (1 << 50) << round.min(12),
+            sequence: 1,
+        });
+        check_recovers_from_forgery(20, interval, |_| Version::MAX);
     }
 }
 
 #[track_caller]
 fn check_bounded(fleet: &Fleet, hosts: usize) {
-    for who in 0..hosts {
-        assert!(fleet.table_size(who) <= HOSTS_MAX, "{}", fleet.table_size(who));
-        let mut at: BTreeMap<IpAddr, u32> = BTreeMap::new();
-        for view in fleet.table(who) {
-            *at.entry(view.address).or_default() += 1;
+    for observer in 0..hosts {
+        assert!(fleet.table_size(observer) <= HOSTS_MAX, "{}", fleet.table_size(observer));
+        let mut rows_per_address: BTreeMap<IpAddr, u32> = BTreeMap::new();
+        for view in fleet.table(observer) {
+            *rows_per_address.entry(view.address).or_default() += 1;
         }
-        assert!(at.values().all(|count| *count <= 8));
+        assert!(rows_per_address.values().all(|count| *count <= 8));
     }
 }
 
 #[test]
-fn invented_hosts_fill_no_table_beyond_its_bounds_and_push_out_nobody_who_was_there() {
-    let mut fleet = settled(84, 3, 20.0, 0);
+fn invented_hosts_neither_overflow_nor_evict() {
+    let mut fleet = converged_fleet(84, 3, 20.0, 0);
     let mut forger = Forger::new(&mut fleet);
     for datagram in 0..6_000u32 {
-        let records = invented(datagram * 4, 4, if datagram < 100 { 1_000 } else { 3 }, 20.0);
-        forger.say(&mut fleet, 0, &Message::Bundle { records });
+        let records = invented_records(datagram * 4, 4, if datagram < 100 { 1_000 } else { 3 }, 20.0);
+        forger.send(&mut fleet, 0, &Message::Bundle { records });
         if datagram % 100 == 99 {
             fleet.run(seconds(0.05));
             check_bounded(&fleet, 1);
-            assert!((0..3).all(|about| fleet.offers(0, fleet.id(about))), "after {datagram} datagrams");
+            assert!((0..3).all(|peer| fleet.lists_as_available(0, fleet.id(peer))), "after {datagram} datagrams");
         }
     }
-    assert_eq!(fleet.table_size(0), HOSTS_MAX, "it was full");
+    assert_eq!(fleet.table_size(0), HOSTS_MAX, "the table must be full");
     fleet.run(seconds(1.0));
     check_bounded(&fleet, 3);
-    // What was invented goes when nobody says it again.
+    // Invented hosts expire once they are no longer announced.
     for _ in 0..30 {
         fleet.run_rounds(1);
         check_bounded(&fleet, 3);
-        for who in 0..3 {
-            assert!((0..3).all(|about| fleet.view(who, fleet.id(about)).is_some()), "nobody is pushed out");
+        for observer in 0..3 {
+            assert!((0..3).all(|peer| fleet.view(observer, fleet.id(peer)).is_some()), "a real host was evicted");
         }
     }
-    fleet.assert_everyone_knows_everyone();
+    fleet.assert_converged();
 }
 
 #[test]
-fn invented_hosts_with_the_shortest_and_the_longest_interval_take_no_living_host_from_the_offer() {
+fn invented_extreme_intervals_exclude_no_live_host() {
     for interval in [0.2, 300.0] {
-        let mut fleet = settled(85, 20, 5.0, 0);
+        let mut fleet = converged_fleet(85, 20, 5.0, 0);
         let mut forger = Forger::new(&mut fleet);
-        for turn in 0..10 {
-            forger.say_to_all(&mut fleet, &Message::Bundle { records: invented(turn * 4, 4, 1, interval) });
+        for round in 0..10 {
+            forger.send_to_all(&mut fleet, &Message::Bundle { records: invented_records(round * 4, 4, 1, interval) });
             let survey = fleet.survey(seconds(2.0), seconds(0.5));
-            assert_eq!((survey.missing, survey.dead), (0, 0), "T = {interval} s, turn {turn}");
+            assert_eq!((survey.missing, survey.dead), (0, 0), "T = {interval} s, round {round}");
         }
-        // Forty of sixty hosts say another T, so it is the median: the living are judged by the larger.
+        // Forty of sixty hosts claim another T, which becomes the median. Live hosts are judged by the larger T.
         let survey = fleet.survey(seconds(60.0), seconds(1.0));
         assert_eq!((survey.missing, survey.dead), (0, 0), "T = {interval} s");
     }
 }
 
-/// What makes a host say much: questions about hosts that it knows.
-fn question(dice: &mut Dice, ids: &[NodeId]) -> Message {
-    let known = |id: &NodeId| Known { id: *id, version: Version::default() };
-    match dice.below(8) {
-        0 => Message::Ping { token: dice.number() as u32 },
-        1 => Message::CardHash { hash: dice.number(), confirm: true },
-        2 => Message::Buckets { hashes: (0..Message::BUCKETS).map(|_| dice.number() as u32).collect() },
+/// A random request about known hosts, of a kind that can cause a large reply.
+fn random_request(rng: &mut TestRng, ids: &[NodeId]) -> Message {
+    let known = |id: &NodeId| KnownVersion { id: *id, version: Version::default() };
+    match rng.below(8) {
+        0 => Message::Ping { token: rng.next_u64() as u32 },
+        1 => Message::CardHash { hash: rng.next_u64(), confirm: true },
+        2 => Message::Buckets { hashes: (0..Message::BUCKETS).map(|_| rng.next_u64() as u32).collect() },
         3 => Message::Look { known: ids.iter().map(known).collect() },
         4 => Message::WantCards { ids: ids.to_vec() },
         5 => {
@@ -332,41 +355,45 @@ fn question(dice: &mut Dice, ids: &[NodeId]) -> Message {
 }
 
 #[test]
-fn in_100_000_exchanges_a_host_sends_no_unproven_address_more_bytes_than_came_from_it() {
-    let mut fleet = settled(86, 6, 20.0, 0);
+fn replies_to_unverified_addresses_are_not_amplified() {
+    let mut fleet = converged_fleet(86, 6, 20.0, 0);
     let ids: Vec<NodeId> = (0..6).map(|host| fleet.id(host)).collect();
-    let mut forger = fleet.forger();
-    let mut dice = Dice::new(86);
-    // Datagrams and bytes of payload: then no headers of any network make an answer the larger one.
-    let (mut came, mut went): (BTreeMap<IpAddr, [u64; 2]>, BTreeMap<IpAddr, [u64; 2]>) = Default::default();
-    let count = |account: &mut BTreeMap<IpAddr, [u64; 2]>, address: IpAddr, bytes: &[u8]| {
-        let [datagrams, total] = account.entry(address).or_default();
+    let mut forger = fleet.attacker_session();
+    let mut rng = TestRng::new(86);
+    // Count both datagrams and payload bytes, so that the bound holds for any header size.
+    let (mut inbound, mut outbound): (BTreeMap<IpAddr, [u64; 2]>, BTreeMap<IpAddr, [u64; 2]>) = Default::default();
+    let count = |totals: &mut BTreeMap<IpAddr, [u64; 2]>, address: IpAddr, bytes: &[u8]| {
+        let [datagrams, total] = totals.entry(address).or_default();
         (*datagrams, *total) = (*datagrams + 1, *total + bytes.len() as u64);
     };
     fleet.capture();
     for exchange in 0..100_000u32 {
         let now = Timestamp::ZERO.after(fleet.elapsed());
-        let member = fleet.member(dice.below(6)).unwrap();
-        let datagrams = if dice.below(5) == 0 {
+        let member = fleet.member(rng.below(6)).unwrap();
+        let datagrams = if rng.below(5) == 0 {
             forger.hello(now, member.address).datagrams
         } else {
-            forger.admit(now, member.clone());
-            let question = question(&mut dice, &ids);
-            forger.seal(now, &Destination::Member(member.id), &question).unwrap().datagrams
+            forger.add_member(now, member.clone());
+            let request = random_request(&mut rng, &ids);
+            forger.seal(now, &Destination::Member(member.id), &request).unwrap().datagrams
         };
-        let from = SocketAddr::from(([10, 200, 0, dice.below(250) as u8], 1289));
+        let source = SocketAddr::from(([10, 200, 0, rng.below(250) as u8], 1289));
         for bytes in datagrams {
-            count(&mut came, from.ip(), &bytes);
-            fleet.inject(Datagram { from, to: member.address, bytes });
+            count(&mut inbound, source.ip(), &bytes);
+            fleet.inject(Datagram { from: source, to: member.address, bytes });
         }
-        fleet.run(Duration::from_micros(dice.below(2_000) as u64));
+        fleet.run(Duration::from_micros(rng.below(2_000) as u64));
         for datagram in fleet.take_captured() {
-            count(&mut went, datagram.to.ip(), &datagram.bytes);
+            count(&mut outbound, datagram.to.ip(), &datagram.bytes);
         }
-        let (came, went) = (came[&from.ip()], went.get(&from.ip()).copied().unwrap_or_default());
-        assert!(went[0] <= came[0] && went[1] <= came[1], "exchange {exchange}: {went:?} for {came:?}");
+        let (inbound, outbound) = (inbound[&source.ip()], outbound.get(&source.ip()).copied().unwrap_or_default());
+        assert!(
+            outbound[0] <= inbound[0] && outbound[1] <= inbound[1],
+            "exchange {exchange}: {outbound:?} for {inbound:?}"
+        );
     }
-    let answered: u64 = went.iter().filter(|(to, _)| came.contains_key(to)).map(|(_, [_, bytes])| bytes).sum();
-    let came: u64 = came.values().map(|[_, bytes]| bytes).sum();
-    assert!(answered * 5 > came, "answers were given: {answered} of {came} bytes");
+    let reply_bytes: u64 =
+        outbound.iter().filter(|(address, _)| inbound.contains_key(address)).map(|(_, [_, bytes])| bytes).sum();
+    let inbound: u64 = inbound.values().map(|[_, bytes]| bytes).sum();
+    assert!(reply_bytes * 5 > inbound, "too few replies: {reply_bytes} of {inbound} bytes");
 }

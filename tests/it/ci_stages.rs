@@ -3,28 +3,28 @@
 use std::fs;
 use std::process::Command;
 
-use crate::command::{Outcome, Place};
+use crate::command::{Outcome, Sandbox};
 use crate::skip;
 
 /// Runs a single stage in a new repository. Returns the last line, the exit code and whether a release was approved.
-fn run(body: &str) -> (String, Option<i32>, bool) {
-    let place = Place::new();
-    fs::write(place.home.path().join(".gitignore"), "target\n").unwrap();
+fn run_stage(body: &str) -> (String, Option<i32>, bool) {
+    let sandbox = Sandbox::new();
+    fs::write(sandbox.home.path().join(".gitignore"), "target\n").unwrap();
     let script = format!(
         "git init -q && git add . && git -c user.name=a -c user.email=a@b commit -qm a
          set -uo pipefail; . \"$0\"; stage_a() {{ {body}; }}
          parse_arguments test a; request_approval approved; run_stage a; finish"
     );
     let library = concat!(env!("CARGO_MANIFEST_DIR"), "/.ci/stages.sh");
-    let outcome = Outcome::from(place.program("bash", "-c").args([&script, library]).output().unwrap());
-    let last = outcome.stdout.lines().last().unwrap_or(&outcome.stderr).to_owned();
-    (last, outcome.code, place.home.path().join("target/approved").exists())
+    let outcome = Outcome::from(sandbox.program("bash", "-c").args([&script, library]).output().unwrap());
+    let last_line = outcome.stdout.lines().last().unwrap_or(&outcome.stderr).to_owned();
+    (last_line, outcome.code, sandbox.home.path().join("target/approved").exists())
 }
 
 #[test]
-fn only_a_clean_pass_approves_a_release() {
+fn only_clean_pass_approves_release() {
     if Command::new("git").arg("--version").output().is_err() {
-        return skip::because("no git here");
+        return skip::because("git is not installed");
     }
     for (body, [passed, failed, skipped], is_approved) in [
         ("true", [1, 0, 0], true),
@@ -40,7 +40,7 @@ fn only_a_clean_pass_approves_a_release() {
             false,
         ),
     ] {
-        let last = format!("{passed} passed, {failed} failed, {skipped} skipped");
-        assert_eq!(run(body), (last, Some(i32::from(failed > 0)), is_approved), "{body}");
+        let last_line = format!("{passed} passed, {failed} failed, {skipped} skipped");
+        assert_eq!(run_stage(body), (last_line, Some(i32::from(failed > 0)), is_approved), "{body}");
     }
 }

@@ -1,6 +1,6 @@
-//! The completions of a program, from its parser's definitions: those for zsh and fish by clap_complete, with functions of ours where a
-//! value is asked for that only this host knows, and those for bash by ourselves, since clap_complete's know neither `--option=value`
-//! nor arguments nor lists.
+//! Generates shell completions from the parser's definitions. clap_complete generates those for zsh and fish, with
+//! our own functions for host-specific values. Those for bash are generated here, because clap_complete's support
+//! neither `--option=value`, positional arguments nor lists.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -9,50 +9,53 @@ use clap::{Arg, Command, ValueHint};
 use clap_complete::{Shell, generate};
 use peermon::commands::invocation::Program;
 
-/// What may stand as the value of an option, or as an argument.
+/// The values to complete for an option or a positional argument.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Values {
-    /// One of these.
-    Words(Vec<String>),
-    /// A host of the table.
+enum ValueKind {
+    /// A fixed set of values.
+    Choices(Vec<String>),
+    /// A host in the host table.
     Hosts,
-    /// A host as ssh knows it, perhaps behind `USER@`.
+    /// A host known to ssh, optionally prefixed with `USER@`.
     SshHosts,
     /// A network interface.
     Interfaces,
-    /// What an expression begins with: a field, or a label that some host has.
-    Names,
-    /// A pool of the settings.
+    /// The start of an expression: a field, or a label of any host.
+    FieldNames,
+    /// A pool defined in the settings.
     Pools,
-    /// A file or folder.
+    /// A file or directory.
     Files,
-    /// Nobody knows.
+    /// No completion is available.
     Unknown,
 }
 
-/// What `--log` takes.
+/// The values of `--log`.
 const LOG_LEVELS: [&str; 4] = ["error", "warn", "info", "debug"];
 
-fn values(arg: &Arg) -> Values {
-    let words: Vec<String> = arg.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
-    let is_named =
-        |name: &str| arg.get_value_names().is_some_and(|names| names.iter().any(|found| found.contains(name)));
+fn value_kind(arg: &Arg) -> ValueKind {
+    let choices: Vec<String> = arg.get_possible_values().iter().map(|value| value.get_name().to_owned()).collect();
+    let has_value_name = |name: &str| {
+        arg.get_value_names().is_some_and(|names| names.iter().any(|value_name| value_name.contains(name)))
+    };
     match arg.get_id().as_str() {
-        _ if !words.is_empty() => Values::Words(words),
-        _ if is_named("LEVEL") => Values::Words(LOG_LEVELS.map(str::to_owned).to_vec()),
-        "exclude" => Values::Hosts,
-        "interface" => Values::Interfaces,
-        "filters" | "check" | "check_limit" => Values::Names,
-        "pool" => Values::Pools,
-        _ if is_named("[USER@]HOST") => Values::SshHosts,
-        _ if is_named("FILE") || is_named("PATH") || is_named("DIR") || is_named("FOLDER") => Values::Files,
-        _ if arg.get_value_hint() == ValueHint::AnyPath => Values::Files,
-        _ => Values::Unknown,
+        _ if !choices.is_empty() => ValueKind::Choices(choices),
+        _ if has_value_name("LEVEL") => ValueKind::Choices(LOG_LEVELS.map(str::to_owned).to_vec()),
+        "exclude" => ValueKind::Hosts,
+        "interface" => ValueKind::Interfaces,
+        "filters" | "check" | "check_limit" => ValueKind::FieldNames,
+        "pool" => ValueKind::Pools,
+        _ if has_value_name("[USER@]HOST") => ValueKind::SshHosts,
+        _ if has_value_name("FILE") || has_value_name("PATH") || has_value_name("DIR") || has_value_name("FOLDER") => {
+            ValueKind::Files
+        }
+        _ if arg.get_value_hint() == ValueHint::AnyPath => ValueKind::Files,
+        _ => ValueKind::Unknown,
     }
 }
 
-fn is_valued(arg: &Arg) -> bool {
-    arg.get_num_args().is_some_and(|number| number.takes_values())
+fn takes_value(arg: &Arg) -> bool {
+    arg.get_num_args().is_some_and(|num_args| num_args.takes_values())
 }
 
 fn is_list(arg: &Arg) -> bool {
@@ -60,38 +63,38 @@ fn is_list(arg: &Arg) -> bool {
     arg.get_value_delimiter() == Some(',') || arg.get_id() == "exclude"
 }
 
-/// File name and text of each of a program's completions.
-pub fn of(program: Program) -> [(String, String); 3] {
+/// Returns the file name and contents of each completion script for `program`.
+pub fn scripts_for(program: Program) -> [(String, String); 3] {
     let name = program.name();
     let mut command = program.command();
     command.build();
     [
-        (format!("{name}.bash"), bash(name, &command)),
-        (format!("_{name}"), zsh(name, &command)),
-        (format!("{name}.fish"), fish(name, &command)),
+        (format!("{name}.bash"), bash_script(name, &command)),
+        (format!("_{name}"), zsh_script(name, &command)),
+        (format!("{name}.fish"), fish_script(name, &command)),
     ]
 }
 
-// --- bash ----------------------------------------------------------------------------------------------------------------
+// --- bash ---
 
-fn bash(name: &str, command: &Command) -> String {
+fn bash_script(name: &str, command: &Command) -> String {
     let mut commands = String::new();
-    let mut kinds: BTreeMap<(Values, bool), Vec<String>> = BTreeMap::new();
-    describe(name, command, &mut commands, &mut kinds);
+    let mut patterns_by_kind: BTreeMap<(ValueKind, bool), Vec<String>> = BTreeMap::new();
+    collect_bash_cases(name, command, &mut commands, &mut patterns_by_kind);
     let mut cases = String::new();
-    for ((values, is_list), places) in kinds {
-        let what = match values {
-            Values::Words(words) => format!("values='{}'", words.join(" ")),
-            Values::Hosts => "values=$(@F@_hosts \"${daemon[@]}\")".to_owned(),
-            Values::SshHosts => "values=$(@F@_ssh_hosts) at=@".to_owned(),
-            Values::Interfaces => "values=$(ls /sys/class/net)".to_owned(),
-            Values::Names => "values=$(@F@_run query --words where \"${daemon[@]}\")".to_owned(),
-            Values::Pools => "values=$(@F@_run query --words pool)".to_owned(),
-            Values::Files => "files=yes".to_owned(),
-            Values::Unknown => continue,
+    for ((kind, is_list), patterns) in patterns_by_kind {
+        let assignment = match kind {
+            ValueKind::Choices(choices) => format!("values='{}'", choices.join(" ")),
+            ValueKind::Hosts => "values=$(@F@_hosts \"${daemon[@]}\")".to_owned(),
+            ValueKind::SshHosts => "values=$(@F@_ssh_hosts) at=@".to_owned(),
+            ValueKind::Interfaces => "values=$(ls /sys/class/net)".to_owned(),
+            ValueKind::FieldNames => "values=$(@F@_run query --words where \"${daemon[@]}\")".to_owned(),
+            ValueKind::Pools => "values=$(@F@_run query --words pool)".to_owned(),
+            ValueKind::Files => "files=yes".to_owned(),
+            ValueKind::Unknown => continue,
         };
-        let list = if is_list { " at=," } else { "" };
-        writeln!(cases, "    {}) {what}{list} ;;", places.join(" | ")).unwrap();
+        let list_suffix = if is_list { " at=," } else { "" };
+        writeln!(cases, "    {}) {assignment}{list_suffix} ;;", patterns.join(" | ")).unwrap();
     }
     let script = include_str!("completion_files/functions.bash");
     script
@@ -101,22 +104,27 @@ fn bash(name: &str, command: &Command) -> String {
         .replace("@N@", name)
 }
 
-/// Writes down what may follow `path` and all commands below it.
-fn describe(path: &str, command: &Command, commands: &mut String, kinds: &mut BTreeMap<(Values, bool), Vec<String>>) {
-    let (mut options, mut valued) = (Vec::new(), Vec::new());
+/// Records the subcommands, options and values that may follow `path`, recursively.
+fn collect_bash_cases(
+    path: &str,
+    command: &Command,
+    commands: &mut String,
+    patterns_by_kind: &mut BTreeMap<(ValueKind, bool), Vec<String>>,
+) {
+    let (mut options, mut value_options) = (Vec::new(), Vec::new());
     for arg in command.get_arguments().filter(|arg| !arg.is_hide_set()) {
         let shorts = arg.get_short_and_visible_aliases().unwrap_or_default();
         let longs = arg.get_long_and_visible_aliases().unwrap_or_default();
         let mut names: Vec<String> = shorts.iter().map(|short| format!("-{short}")).collect();
         names.extend(longs.iter().map(|long| format!("--{long}")));
-        if is_valued(arg) {
-            let places =
+        if takes_value(arg) {
+            let patterns =
                 if names.is_empty() && !arg.is_last_set() { vec!["ARGUMENT".to_owned()] } else { names.clone() };
-            let places = places.iter().map(|place| format!("'{path} {place}'"));
-            kinds.entry((values(arg), is_list(arg))).or_default().extend(places);
-            // One whose value may be left out takes none that stands apart.
-            if arg.get_num_args().is_some_and(|number| number.min_values() > 0) {
-                valued.extend(names.clone());
+            let patterns = patterns.iter().map(|pattern| format!("'{path} {pattern}'"));
+            patterns_by_kind.entry((value_kind(arg), is_list(arg))).or_default().extend(patterns);
+            // An optional value cannot be passed as a separate word.
+            if arg.get_num_args().is_some_and(|num_args| num_args.min_values() > 0) {
+                value_options.extend(names.clone());
             }
         }
         options.extend(names);
@@ -128,54 +136,56 @@ fn describe(path: &str, command: &Command, commands: &mut String, kinds: &mut BT
         "    '{path}') commands='{}' options='{}' valued='{}' ;;",
         names.join(" "),
         options.join(" "),
-        valued.join(" ")
+        value_options.join(" ")
     )
     .unwrap();
     for subcommand in subcommands {
-        describe(&format!("{path} {}", subcommand.get_name()), subcommand, commands, kinds);
+        collect_bash_cases(&format!("{path} {}", subcommand.get_name()), subcommand, commands, patterns_by_kind);
     }
 }
 
-// --- zsh and fish ----------------------------------------------------------------------------------------------------------
+// --- zsh and fish ---
 
-/// Stand for what only this host knows, and are replaced by functions.
-const HOSTS: &str = "PEERMON_HOSTS";
-const SSH_HOSTS: &str = "PEERMON_SSH_HOSTS";
-const INTERFACES: &str = "PEERMON_INTERFACES";
-const NAMES: &str = "PEERMON_NAMES";
-const POOLS: &str = "PEERMON_POOLS";
+/// Placeholders for host-specific values. They are replaced with calls to shell functions.
+const HOSTS_PLACEHOLDER: &str = "PEERMON_HOSTS";
+const SSH_HOSTS_PLACEHOLDER: &str = "PEERMON_SSH_HOSTS";
+const INTERFACES_PLACEHOLDER: &str = "PEERMON_INTERFACES";
+const NAMES_PLACEHOLDER: &str = "PEERMON_NAMES";
+const POOLS_PLACEHOLDER: &str = "PEERMON_POOLS";
 
-/// The definitions with these values, for clap_complete.
-fn marked(command: Command) -> Command {
-    let mark = |arg: Arg| {
-        if !is_valued(&arg) {
+/// Adds the placeholders and value hints for clap_complete.
+fn with_placeholders(command: Command) -> Command {
+    let add_placeholder = |arg: Arg| {
+        if !takes_value(&arg) {
             return arg;
         }
-        match values(&arg) {
-            Values::Words(words) => {
+        match value_kind(&arg) {
+            ValueKind::Choices(choices) => {
                 let hide = arg.is_hide_possible_values_set();
-                arg.value_parser(clap::builder::PossibleValuesParser::new(words.into_iter().map(|word| &*word.leak())))
-                    .hide_possible_values(hide)
+                arg.value_parser(clap::builder::PossibleValuesParser::new(
+                    choices.into_iter().map(|choice| &*choice.leak()),
+                ))
+                .hide_possible_values(hide)
             }
-            Values::Hosts => arg.value_parser([HOSTS]),
-            Values::SshHosts => arg.value_parser([SSH_HOSTS]),
-            Values::Interfaces => arg.value_parser([INTERFACES]),
-            Values::Names => arg.value_parser([NAMES]),
-            Values::Pools => arg.value_parser([POOLS]),
-            Values::Files => arg.value_hint(ValueHint::AnyPath),
-            Values::Unknown => arg.value_hint(ValueHint::Other),
+            ValueKind::Hosts => arg.value_parser([HOSTS_PLACEHOLDER]),
+            ValueKind::SshHosts => arg.value_parser([SSH_HOSTS_PLACEHOLDER]),
+            ValueKind::Interfaces => arg.value_parser([INTERFACES_PLACEHOLDER]),
+            ValueKind::FieldNames => arg.value_parser([NAMES_PLACEHOLDER]),
+            ValueKind::Pools => arg.value_parser([POOLS_PLACEHOLDER]),
+            ValueKind::Files => arg.value_hint(ValueHint::AnyPath),
+            ValueKind::Unknown => arg.value_hint(ValueHint::Other),
         }
     };
-    without_hidden(command.mut_args(mark)).mut_subcommands(marked)
+    without_hidden(command.mut_args(add_placeholder)).mut_subcommands(with_placeholders)
 }
 
-/// clap_complete offers hidden commands too, and none can be taken out of a [`Command`]: it is made anew of what is seen.
+/// Rebuilds `command` without its hidden subcommands, which clap_complete would offer and clap cannot remove.
 fn without_hidden(command: Command) -> Command {
     let is_hidden = |subcommand: &&Command| subcommand.is_hide_set();
     if command.get_subcommands().find(is_hidden).is_none() {
         return command;
     }
-    let seen = command.get_subcommands().filter(|subcommand| !is_hidden(subcommand)).cloned();
+    let visible = command.get_subcommands().filter(|subcommand| !is_hidden(subcommand)).cloned();
     Command::new(&*command.get_name().to_owned().leak())
         .about(command.get_about().cloned().unwrap_or_default())
         .version(command.get_version().unwrap_or_default().to_owned().leak() as &str)
@@ -183,67 +193,73 @@ fn without_hidden(command: Command) -> Command {
         .disable_version_flag(true)
         .disable_help_subcommand(true)
         .args(command.get_arguments().cloned())
-        .subcommands(seen)
+        .subcommands(visible)
 }
 
-fn generated(shell: Shell, name: &str, command: &Command) -> String {
+fn generate_with_clap(shell: Shell, name: &str, command: &Command) -> String {
     let mut text = Vec::new();
-    generate(shell, &mut marked(command.clone()), name, &mut text);
+    generate(shell, &mut with_placeholders(command.clone()), name, &mut text);
     String::from_utf8(text).unwrap()
 }
 
-/// The words of each option that takes a list of them.
-fn lists(command: &Command) -> Vec<Vec<String>> {
-    let own = command.get_arguments().filter(|arg| is_list(arg)).filter_map(|arg| match values(arg) {
-        Values::Words(words) => Some(words),
+/// Returns the choices of each option that takes a comma-separated list.
+fn list_choices(command: &Command) -> Vec<Vec<String>> {
+    let direct_choices = command.get_arguments().filter(|arg| is_list(arg)).filter_map(|arg| match value_kind(arg) {
+        ValueKind::Choices(choices) => Some(choices),
         _ => None,
     });
-    own.chain(command.get_subcommands().flat_map(lists)).collect()
+    direct_choices.chain(command.get_subcommands().flat_map(list_choices)).collect()
 }
 
-fn zsh(name: &str, command: &Command) -> String {
-    let mut text = generated(Shell::Zsh, name, command);
-    for words in lists(command) {
-        let words = words.join(" ");
-        text = text.replace(&format!("({words})"), &format!("_sequence compadd - {words}"));
+fn zsh_script(name: &str, command: &Command) -> String {
+    let mut text = generate_with_clap(Shell::Zsh, name, command);
+    for choices in list_choices(command) {
+        let choices = choices.join(" ");
+        text = text.replace(&format!("({choices})"), &format!("_sequence compadd - {choices}"));
     }
     let text = text
-        .replace(&format!("({SSH_HOSTS})"), "_peermon_ssh_hosts")
-        .replace(&format!("({HOSTS})"), "_sequence _peermon_hosts")
-        .replace(&format!("({NAMES})"), "_peermon_words where")
-        .replace(&format!("({POOLS})"), "_peermon_words pool")
-        .replace(&format!("({INTERFACES})"), "_net_interfaces");
+        .replace(&format!("({SSH_HOSTS_PLACEHOLDER})"), "_peermon_ssh_hosts")
+        .replace(&format!("({HOSTS_PLACEHOLDER})"), "_sequence _peermon_hosts")
+        .replace(&format!("({NAMES_PLACEHOLDER})"), "_peermon_words where")
+        .replace(&format!("({POOLS_PLACEHOLDER})"), "_peermon_words pool")
+        .replace(&format!("({INTERFACES_PLACEHOLDER})"), "_net_interfaces");
     let functions = include_str!("completion_files/functions.zsh");
     let (head, rest) = text.split_once("autoload -U is-at-least\n").unwrap();
     format!("{head}autoload -U is-at-least\n\n{functions}{rest}")
 }
 
-fn fish(name: &str, command: &Command) -> String {
-    let mut text = generated(Shell::Fish, name, command);
-    let given = |words: &[String]| words.iter().map(|word| format!("{word}\\t''")).collect::<Vec<_>>().join("\n");
-    for words in lists(command) {
-        text = text.replace(&given(&words), &format!("(__peermon_list printf '%s\\\\n' {})", words.join(" ")));
+fn fish_script(name: &str, command: &Command) -> String {
+    let mut text = generate_with_clap(Shell::Fish, name, command);
+    let format_choices =
+        |choices: &[String]| choices.iter().map(|choice| format!("{choice}\\t''")).collect::<Vec<_>>().join("\n");
+    for choices in list_choices(command) {
+        text = text
+            .replace(&format_choices(&choices), &format!("(__peermon_list printf '%s\\\\n' {})", choices.join(" ")));
     }
     let text = text
-        .replace(&given(&[HOSTS.to_owned()]), "(__peermon_list __peermon_hosts)")
-        .replace(&given(&[NAMES.to_owned()]), "(timeout 1 peermon query --words where 2>/dev/null)")
-        .replace(&given(&[POOLS.to_owned()]), "(timeout 1 peermon query --words pool 2>/dev/null)")
-        .replace(&given(&[INTERFACES.to_owned()]), "(__fish_print_interfaces)");
+        .replace(&format_choices(&[HOSTS_PLACEHOLDER.to_owned()]), "(__peermon_list __peermon_hosts)")
+        .replace(
+            &format_choices(&[NAMES_PLACEHOLDER.to_owned()]),
+            "(timeout 1 peermon query --words where 2>/dev/null)",
+        )
+        .replace(&format_choices(&[POOLS_PLACEHOLDER.to_owned()]), "(timeout 1 peermon query --words pool 2>/dev/null)")
+        .replace(&format_choices(&[INTERFACES_PLACEHOLDER.to_owned()]), "(__fish_print_interfaces)");
     let mut text = format!("{}{text}", include_str!("completion_files/functions.fish"));
-    // clap_complete leaves arguments out.
-    arguments(name, &[], command, &mut text);
+    // clap_complete omits positional arguments.
+    append_fish_positionals(name, &[], command, &mut text);
     text
 }
 
-fn arguments(name: &str, path: &[&str], command: &Command, text: &mut String) {
-    let takes_hosts = |arg: &Arg| values(arg) == Values::SshHosts;
+fn append_fish_positionals(name: &str, path: &[&str], command: &Command, text: &mut String) {
+    let takes_hosts = |arg: &Arg| value_kind(arg) == ValueKind::SshHosts;
     if command.get_positionals().any(takes_hosts) {
-        let (first, rest) = path.split_first().expect("no plain peermon takes hosts");
-        let below = rest.iter().map(|own| format!("; and __fish_seen_subcommand_from {own}")).collect::<String>();
-        let place = format!("__fish_{name}_using_subcommand {first}{below}");
-        writeln!(text, "complete -c {name} -n \"{place}\" -f -a \"(__peermon_ssh_hosts)\"").unwrap();
+        let (first, rest) = path.split_first().expect("only subcommands take hosts");
+        let nested_conditions =
+            rest.iter().map(|subcommand| format!("; and __fish_seen_subcommand_from {subcommand}")).collect::<String>();
+        let condition = format!("__fish_{name}_using_subcommand {first}{nested_conditions}");
+        writeln!(text, "complete -c {name} -n \"{condition}\" -f -a \"(__peermon_ssh_hosts)\"").unwrap();
     }
     for subcommand in command.get_subcommands().filter(|command| !command.is_hide_set()) {
-        arguments(name, &[path, &[subcommand.get_name()]].concat(), subcommand, text);
+        append_fish_positionals(name, &[path, &[subcommand.get_name()]].concat(), subcommand, text);
     }
 }

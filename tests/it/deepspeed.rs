@@ -6,9 +6,9 @@ use peermon::cli::render::deepspeed::Selection;
 use peermon::facts::{Gpu, GpuUnusable, GpuVendor, Gpus, HostFacts};
 use peermon::model::HostView;
 
-use crate::command::{ask, check_failure};
+use crate::command::{check_failure, run_against};
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::busy;
+use crate::rows::host_with_load;
 
 /// One character per GPU: `.` a free T4, `#` a busy one, `x` a failed one, `A` a free A100, `M` a free AMD card.
 fn host(address: &str, gpus: &str) -> HostView {
@@ -22,11 +22,11 @@ fn host(address: &str, gpus: &str) -> HostView {
         ..Gpu::default()
     };
     let mut facts = HostFacts::default();
-    Gpus { trouble: None, list: gpus.chars().map(gpu).collect() }.tell(&mut facts);
-    let mut further = facts.more_slow;
-    facts.more_quick.iter().for_each(|(number, bytes)| further.put(number, bytes));
+    Gpus { trouble: None, list: gpus.chars().map(gpu).collect() }.add_to(&mut facts);
+    let mut optional_facts = facts.metadata_facts;
+    facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
     let address = address.parse().unwrap();
-    HostView { further, address, addresses: vec![address], ..busy("a", 0.0, 8, 64) }
+    HostView { further: optional_facts, address, addresses: vec![address], ..host_with_load("a", 0.0, 8, 64) }
 }
 
 #[test]
@@ -43,9 +43,9 @@ fn selects_free_gpus() {
         ("#.MM", "-s gpus", 2, "1"),
         ("", "-s 2", 2, "0,1"),
     ] {
-        let daemon = FakeDaemon::knowing(vec![host("10.0.0.1", gpus)]);
+        let daemon = FakeDaemon::with_hosts(vec![host("10.0.0.1", gpus)]);
         let line = format!("mpigen -I --format deepspeed --print-include {} {options}", path.display());
-        let outcome = ask(&daemon, line.trim());
+        let outcome = run_against(&daemon, line.trim());
         assert_eq!((outcome.stdout, outcome.stderr), (format!("10.0.0.1:{devices}\n"), String::new()), "{gpus}");
         assert_eq!(fs::read_to_string(&path).unwrap(), format!("10.0.0.1 slots={slots}\n"), "{gpus}");
     }
@@ -57,10 +57,10 @@ fn prefers_granted_gpus() {
 }
 
 #[test]
-fn warns_if_the_file_is_not_enough() {
+fn warns_if_host_file_cannot_select_gpus() {
     let warning = |gpus, slots| {
-        let daemon = FakeDaemon::knowing(vec![host("10.0.0.1", gpus)]);
-        ask(&daemon, &format!("mpigen -i -I --format deepspeed -s {slots}")).stderr
+        let daemon = FakeDaemon::with_hosts(vec![host("10.0.0.1", gpus)]);
+        run_against(&daemon, &format!("mpigen -i -I --format deepspeed -s {slots}")).stderr
     };
     assert_eq!(warning("..#", "gpus"), "");
     assert!(warning("#..", "gpus").contains("--include 10.0.0.1:1,2"));
@@ -69,11 +69,11 @@ fn warns_if_the_file_is_not_enough() {
 }
 
 #[test]
-fn rejects_an_unusable_include() {
-    let daemon = FakeDaemon::knowing(vec![host("fd00::1", "#.")]);
+fn rejects_unusable_include() {
+    let daemon = FakeDaemon::with_hosts(vec![host("fd00::1", "#.")]);
     for options in ["--format deepspeed -", "/missing/hosts"] {
-        let outcome = ask(&daemon, &format!("mpigen --print-include {options}"));
+        let outcome = run_against(&daemon, &format!("mpigen --print-include {options}"));
         assert!(outcome.code == Some(2) && outcome.stderr.contains("requires --format deepspeed"), "{outcome:?}");
     }
-    check_failure(&ask(&daemon, "mpigen -i -I --format deepspeed"), 2, "IPv6", "omit -I");
+    check_failure(&run_against(&daemon, "mpigen -i -I --format deepspeed"), 2, "IPv6", "omit -I");
 }

@@ -1,59 +1,63 @@
-//! `peermon doctor` as it is typed: its exit codes, and daemons that do not know its question. What it finds on real hosts is
-//! in `lab/doctor.rs`.
+//! `peermon doctor`: exit codes, and daemons that do not support its request. `lab/doctor.rs` tests its findings on
+//! real hosts.
 
 use std::process::{Command, Output};
 
-use peermon::client::Candidate;
+use peermon::client::DaemonEndpoint;
 use peermon::model::{DaemonStatus, HostView};
 use serde_json::Value;
 
-use crate::fake_daemon::{Answer, FakeDaemon, status, table};
+use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
 use crate::rows::host;
 
-fn doctor(words: &[&str]) -> Output {
-    let folder = tempfile::tempdir().unwrap();
+fn run_doctor(args: &[&str]) -> Output {
+    let dir = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_peermon"));
-    command.arg("doctor").args(words).env_clear().env("PATH", std::env::var_os("PATH").unwrap());
-    command.env("XDG_CONFIG_HOME", folder.path()).env("XDG_RUNTIME_DIR", folder.path()).output().unwrap()
+    command.arg("doctor").args(args).env_clear().env("PATH", std::env::var_os("PATH").unwrap());
+    command.env("XDG_CONFIG_HOME", dir.path()).env("XDG_RUNTIME_DIR", dir.path()).output().unwrap()
 }
 
-fn checks(output: &Output) -> Vec<(String, String, String)> {
-    let said: Value = serde_json::from_slice(&output.stdout).unwrap();
+fn parse_checks(output: &Output) -> Vec<(String, String, String)> {
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let checks = said["checks"].as_array().unwrap().iter();
+    let checks = report["checks"].as_array().unwrap().iter();
     checks.map(|check| (text(&check["check"]), text(&check["verdict"]), text(&check["says"]))).collect()
 }
 
 #[test]
-fn a_daemon_of_before_is_asked_for_what_it_knows() {
+fn unsupported_checks_are_skipped_for_older_daemon() {
     let hosts: Vec<HostView> = vec![host("node1"), host("node2")];
-    let known = (table(hosts), DaemonStatus { software: "1.99.0".into(), address: [127, 0, 0, 1].into(), ..status() });
-    let daemon = FakeDaemon::answering(Answer::Old(Box::new(known)));
-    let at = Candidate::Unix(daemon.socket()).to_string();
-    let output = doctor(&["--json", "--socket", &at]);
-    let checks = checks(&output);
-    let of = |name: &str| checks.iter().find(|(check, ..)| check == name).unwrap();
-    assert_eq!(of("daemon").1, "ok");
+    let table_and_status =
+        (table(hosts), DaemonStatus { software: "1.99.0".into(), address: [127, 0, 0, 1].into(), ..status() });
+    let daemon = FakeDaemon::with_behavior(Behavior::OldDaemon(Box::new(table_and_status)));
+    let socket = DaemonEndpoint::Unix(daemon.socket()).to_string();
+    let output = run_doctor(&["--json", "--socket", &socket]);
+    let checks = parse_checks(&output);
+    let find_check = |name: &str| checks.iter().find(|(check, ..)| check == name).unwrap();
+    assert_eq!(find_check("daemon").1, "ok");
     for name in ["reached", "seeds"] {
-        assert_eq!(of(name).1, "skip");
-        assert!(of(name).2.contains("the daemon is older than this peermon"), "{:?}", of(name));
+        assert_eq!(find_check(name).1, "skip");
+        assert!(find_check(name).2.contains("the daemon is older than this peermon"), "{:?}", find_check(name));
     }
-    assert_eq!(of("mixture").1, "warn");
-    assert!(of("mixture").2.ends_with("but the daemon is running 1.99.0"), "{:?}", of("mixture"));
-    assert_eq!(of("key").1, "warn");
+    assert_eq!(find_check("mixture").1, "warn");
+    assert!(find_check("mixture").2.ends_with("but the daemon is running 1.99.0"), "{:?}", find_check("mixture"));
+    assert_eq!(find_check("key").1, "warn");
 }
 
 #[test]
-fn what_answers_and_is_no_daemon_is_a_failed_check_and_wrong_usage_is_2() {
-    let daemon = FakeDaemon::answering(Answer::Bytes(b"HTTP/1.0 400 Bad Request".to_vec()));
-    let at = Candidate::Unix(daemon.socket()).to_string();
-    let output = doctor(&["--json", "--socket", &at]);
+fn invalid_reply_exits_1_and_usage_error_exits_2() {
+    let daemon = FakeDaemon::with_behavior(Behavior::Bytes(b"HTTP/1.0 400 Bad Request".to_vec()));
+    let socket = DaemonEndpoint::Unix(daemon.socket()).to_string();
+    let output = run_doctor(&["--json", "--socket", &socket]);
     assert_eq!(output.status.code(), Some(1));
-    let (check, verdict, says) = &checks(&output)[0];
+    let (check, verdict, message) = &parse_checks(&output)[0];
     assert_eq!((check.as_str(), verdict.as_str()), ("daemon", "FAIL"));
-    assert!(says.contains("invalid reply"), "{says}");
-    let said: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!((&said["schema"], &said["self"], &said["ok"]), (&Value::from(1), &Value::Null, &Value::from(false)));
-    assert_eq!(doctor(&["--jsn"]).status.code(), Some(2));
-    assert_eq!(doctor(&["-p", "70000"]).status.code(), Some(2));
+    assert!(message.contains("invalid reply"), "{message}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(
+        (&report["schema"], &report["self"], &report["ok"]),
+        (&Value::from(1), &Value::Null, &Value::from(false))
+    );
+    assert_eq!(run_doctor(&["--jsn"]).status.code(), Some(2));
+    assert_eq!(run_doctor(&["-p", "70000"]).status.code(), Some(2));
 }

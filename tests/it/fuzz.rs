@@ -11,61 +11,59 @@ use std::path::{Path, PathBuf};
 
 use bodies::TARGETS;
 
-/// Everybody who clones the sources gets the corpus.
-const CORPUS_MAX: u64 = 300 << 10;
+/// The corpus is part of every clone, so it must stay small.
+const CORPUS_MAX_BYTES: u64 = 300 << 10;
 
-/// Set to write the seeds anew, where a format has changed.
+/// Set to 1 to regenerate the seeds after a format change.
 const BLESS: &str = "PEERMON_BLESS";
 
 #[test]
-fn seeds_are_those_of_the_formats_of_today() {
+fn corpus_seeds_match_current_formats() {
     for seed in seeds::all() {
-        let path = corpus_folder(seed.target).join(&seed.name);
+        let path = corpus_dir(seed.target).join(&seed.name);
         if std::env::var_os(BLESS).is_some_and(|value| value == "1") {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(&path, &seed.bytes).unwrap();
         }
-        let found = fs::read(&path).unwrap_or_default();
-        assert!(found == seed.bytes, "{} is of another format: {BLESS}=1 writes it anew", path.display());
+        let stored = fs::read(&path).unwrap_or_default();
+        assert!(stored == seed.bytes, "{} is out of date: regenerate it with {BLESS}=1", path.display());
         let target = TARGETS.into_iter().find(|target| target.name == seed.target).unwrap();
-        assert!((target.body)(&seed.bytes), "{} is not taken", path.display());
+        assert!((target.body)(&seed.bytes), "{} is rejected by its target", path.display());
     }
 }
 
 #[test]
-fn the_corpus_stays_small() {
-    let folders = TARGETS.iter().map(|target| corpus_folder(target.name));
-    let sizes =
-        folders.flat_map(|folder| fs::read_dir(folder).unwrap()).map(|file| file.unwrap().metadata().unwrap().len());
+fn corpus_stays_small() {
+    let dirs = TARGETS.iter().map(|target| corpus_dir(target.name));
+    let sizes = dirs.flat_map(|dir| fs::read_dir(dir).unwrap()).map(|file| file.unwrap().metadata().unwrap().len());
     let size: u64 = sizes.sum();
-    assert!(size <= CORPUS_MAX, "{size} bytes: `cargo fuzz cmin` keeps what is needed");
+    assert!(size <= CORPUS_MAX_BYTES, "{size} bytes: `cargo fuzz cmin` keeps what is needed");
 }
 
 #[test]
-fn libfuzzer_has_the_same_targets() {
-    let folder = fuzz_folder();
-    let stems = |folder: &str, extension: &str| -> BTreeSet<String> {
-        let entries = fs::read_dir(fuzz_folder().join(folder)).unwrap();
+fn libfuzzer_has_same_targets() {
+    let dir = fuzz_dir();
+    let stems = |dir: &str, extension: &str| -> BTreeSet<String> {
+        let entries = fs::read_dir(fuzz_dir().join(dir)).unwrap();
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         names.filter_map(|name| name.strip_suffix(extension).map(str::to_owned)).collect()
     };
     let names: BTreeSet<String> = TARGETS.iter().map(|target| target.name.to_owned()).collect();
     assert_eq!(stems("fuzz_targets", ".rs"), names);
     assert_eq!(stems("corpus", ""), names);
-    let (manifest, readme) =
-        ["Cargo.toml", "README.md"].map(|file| fs::read_to_string(folder.join(file)).unwrap()).into();
+    let (manifest, readme) = ["Cargo.toml", "README.md"].map(|file| fs::read_to_string(dir.join(file)).unwrap()).into();
     for name in names {
         assert!(manifest.contains(&format!("path = \"fuzz_targets/{name}.rs\"")), "{name} is not in Cargo.toml");
         assert!(readme.contains(&format!("| `{name}` |")), "{name} is not in README.md");
-        let source = fs::read_to_string(folder.join(format!("fuzz_targets/{name}.rs"))).unwrap();
+        let source = fs::read_to_string(dir.join(format!("fuzz_targets/{name}.rs"))).unwrap();
         assert!(source.contains(&format!("peermon_fuzz::{name}(")), "{source}");
     }
 }
 
-fn fuzz_folder() -> PathBuf {
+fn fuzz_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz")
 }
 
-fn corpus_folder(target: &str) -> PathBuf {
-    fuzz_folder().join("corpus").join(target)
+fn corpus_dir(target: &str) -> PathBuf {
+    fuzz_dir().join("corpus").join(target)
 }

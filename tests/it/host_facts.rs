@@ -1,17 +1,18 @@
-//! What hosts say of themselves beside their load, from recorded machines to the tables of others.
+//! Host facts other than load, from recorded system files to the tables of peers.
 
 use std::fs;
 use std::time::Duration;
 
 use peermon::cluster::sim::Fleet;
 use peermon::facts::{
-    Field, Gpu, Gpus, HostFacts, Presence, Pressure, SentJobs, Space, TMP, Traits, Value, recent_load, tell_own,
+    DiskSpace, Field, Gpu, Gpus, HostFacts, HostFlags, PlacedJobs, Presence, Pressure, TMP, Value, add_custom_facts,
+    recent_load,
 };
-use peermon::model::{Further, HostView, NodeId};
+use peermon::model::{HostView, NodeId, OptionalFacts};
 use peermon::sensors::{Slice, sample};
 
 #[test]
-fn a_machine_tells_what_runs_who_is_there_and_what_is_amiss() {
+fn pressure_users_and_flags_reach_peers() {
     let root = tempfile::tempdir().unwrap();
     let files = [
         ("loadavg", "2.63 1.00 1.42 4/4280 2496732\n"),
@@ -28,21 +29,21 @@ fn a_machine_tells_what_runs_who_is_there_and_what_is_amiss() {
         fs::write(path, text).unwrap();
     }
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
-    let shown = |fleet: &Fleet| fleet.view(1, fleet.id(0)).expect("they know each other");
+    let peer_view = |fleet: &Fleet| fleet.view(1, fleet.id(0)).expect("the hosts have discovered each other");
     fleet.set_facts(0, sample(root.path(), Slice::Host)).run_rounds(5);
-    let view = shown(&fleet);
-    assert_eq!(recent_load::of(&view), Some(300));
-    assert_eq!(Pressure::of(&view), Some(Pressure { cpu: 71, memory: 0, io: 12 }));
-    assert_eq!(Presence::of(&view), Some(Presence { users: 1, console: true, is_avoided: true }));
-    let traits = Traits {
-        tells_pressure: true,
-        tells_people: true,
+    let view = peer_view(&fleet);
+    assert_eq!(recent_load::from_host(&view), Some(300));
+    assert_eq!(Pressure::from_host(&view), Some(Pressure { cpu: 71, memory: 0, io: 12 }));
+    assert_eq!(Presence::from_host(&view), Some(Presence { users: 1, console: true, is_avoided: true }));
+    let flags = HostFlags {
+        reports_pressure: true,
+        reports_users: true,
         needs_reboot: Some(true),
         is_throttled: None,
         has_no_gpus: true,
     };
-    assert_eq!(Traits::of(&view), traits);
-    // All is well, and nobody is there: that is known, and costs nothing.
+    assert_eq!(HostFlags::from_host(&view), flags);
+    // A healthy host without users reports known values at almost no cost in bytes.
     for (name, text) in [
         ("loadavg", "0.00 0.00 0.00 1/4280 2496732\n"),
         ("pressure/cpu", "some avg10=4.99 avg60=1.00 avg300=0.10 total=5\n"),
@@ -51,22 +52,25 @@ fn a_machine_tells_what_runs_who_is_there_and_what_is_amiss() {
     ] {
         fs::write(root.path().join(name), text).unwrap();
     }
-    let calm = sample(root.path(), Slice::Host);
-    assert_eq!(calm.quick().0.len(), HostFacts { more_quick: Further::default(), ..calm.clone() }.quick().0.len() + 2);
-    fleet.set_facts(0, calm).run_rounds(5);
-    let view = shown(&fleet);
-    assert_eq!((recent_load::of(&view), Pressure::of(&view)), (Some(0), Some(Pressure::default())));
-    assert_eq!(Presence::of(&view), Some(Presence::default()));
+    let idle_facts = sample(root.path(), Slice::Host);
+    assert_eq!(
+        idle_facts.encode_report().0.len(),
+        HostFacts { report_facts: OptionalFacts::default(), ..idle_facts.clone() }.encode_report().0.len() + 2
+    );
+    fleet.set_facts(0, idle_facts).run_rounds(5);
+    let view = peer_view(&fleet);
+    assert_eq!((recent_load::from_host(&view), Pressure::from_host(&view)), (Some(0), Some(Pressure::default())));
+    assert_eq!(Presence::from_host(&view), Some(Presence::default()));
 }
 
-/// The most that each fact takes, all together: a report and a card hold it, and others hear it whole.
+/// With every fact at its maximum size, the report and the metadata still hold all of them.
 #[test]
-fn a_host_that_says_all_that_can_be_said_is_heard_whole() {
+fn maximum_size_facts_arrive_unchanged() {
     let mut facts = sample(std::path::Path::new("/proc"), Slice::Host);
-    recent_load::tell(&mut facts, u32::MAX);
-    Pressure { cpu: 100, memory: 100, io: 100 }.tell(&mut facts);
+    recent_load::add_to(&mut facts, u32::MAX);
+    Pressure { cpu: 100, memory: 100, io: 100 }.add_to(&mut facts);
     let names: Vec<String> = (0..20).map(|number| format!("user{number:03}")).collect();
-    Presence { users: 99, console: true, is_avoided: true }.tell(&mut facts, &names);
+    Presence { users: 99, console: true, is_avoided: true }.add_to(&mut facts, &names);
     let gpu = |number: u64| Gpu {
         model: format!("A GPU with a very long name, number {number}"),
         memory_total_bytes: Some((80 + number) << 30),
@@ -75,31 +79,34 @@ fn a_host_that_says_all_that_can_be_said_is_heard_whole() {
         free: Some(number.is_multiple_of(2)),
         ..Gpu::default()
     };
-    Gpus { trouble: None, list: (0..16).map(gpu).collect() }.tell(&mut facts);
-    let own = (0..8).map(|number| format!("own_fact_{number:07}=0.{number}234567").parse().unwrap());
-    tell_own(&own.collect::<Vec<_>>(), &mut facts);
-    let folders = ["scratch_disk", "another_disk", "and_one_more", "the_last_one"];
-    let free = std::iter::once(TMP).chain(folders).map(|name| (name, Some(1 << 40))).collect();
-    Space { swap_used: Some(1 << 40), free }.tell(&mut facts);
-    let sent = |host: u8| SentJobs { to: NodeId::from_bytes([host; 6]), jobs: 200, seconds: 200 };
-    SentJobs::tell(&(0..9).map(sent).collect::<Vec<_>>(), &mut facts);
+    Gpus { trouble: None, list: (0..16).map(gpu).collect() }.add_to(&mut facts);
+    let custom_facts = (0..8).map(|number| format!("own_fact_{number:07}=0.{number}234567").parse().unwrap());
+    add_custom_facts(&custom_facts.collect::<Vec<_>>(), &mut facts);
+    let disk_names = ["scratch_disk", "another_disk", "and_one_more", "the_last_one"];
+    let free_space = std::iter::once(TMP).chain(disk_names).map(|name| (name, Some(1 << 40))).collect();
+    DiskSpace { swap_used: Some(1 << 40), free: free_space }.add_to(&mut facts);
+    let placement = |host: u8| PlacedJobs { target: NodeId::from_bytes([host; 6]), jobs: 200, age_seconds: 200 };
+    PlacedJobs::add_to(&(0..9).map(placement).collect::<Vec<_>>(), &mut facts);
 
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
     fleet.set_facts(0, facts.clone()).run_rounds(5);
-    let view = fleet.view(1, fleet.id(0)).expect("they know each other");
-    assert_eq!((recent_load::of(&view), Presence::of(&view).map(|there| there.users)), (Some(u32::MAX), Some(63)));
+    let view = fleet.view(1, fleet.id(0)).expect("the hosts have discovered each other");
+    assert_eq!(
+        (recent_load::from_host(&view), Presence::from_host(&view).map(|presence| presence.users)),
+        (Some(u32::MAX), Some(63))
+    );
     // The daemon adds facts of its own about GPU use.
-    for fact in facts.more_quick.iter().chain(facts.more_slow.iter()) {
+    for fact in facts.report_facts.iter().chain(facts.metadata_facts.iter()) {
         assert!(view.further.iter().any(|received| received == fact), "{fact:?} did not arrive unchanged");
     }
-    // What other things on a card need goes first.
-    assert!(facts.fit_card(100) > 0 && facts.fit_card(100) == 0);
-    assert!(facts.slow().0.len() < 150);
+    // Optional facts are dropped if other metadata needs the space.
+    assert!(facts.trim_metadata(100) > 0 && facts.trim_metadata(100) == 0);
+    assert!(facts.encode_metadata().0.len() < 150);
 }
 
-/// The two figures are read without the names of GPUs, since expressions ask whole tables for them.
+/// Both counts are read without decoding GPU names, because expressions evaluate them over whole tables.
 #[test]
-fn gpus_are_counted_as_they_are_listed() {
+fn gpu_counts_match_gpu_list() {
     let gpu = |free| Gpu { model: "A100".to_owned(), memory_total_bytes: Some(1 << 36), free, ..Gpu::default() };
     for list in [
         vec![gpu(Some(false)), gpu(Some(true))],
@@ -108,13 +115,13 @@ fn gpus_are_counted_as_they_are_listed() {
         vec![gpu(Some(true)); 8],
     ] {
         let mut facts = HostFacts::default();
-        Gpus { trouble: None, list }.tell(&mut facts);
-        let mut further = facts.more_slow;
-        facts.more_quick.iter().for_each(|(number, bytes)| further.put(number, bytes));
-        let host = HostView { further, ..crate::rows::host("a") };
-        let gpus = Gpus::of(&host).unwrap();
-        let counted = ["gpus", "gpus_free"].map(|name| name.parse::<Field>().unwrap().of(&host));
-        assert_eq!(counted[0], Value::Number(gpus.list.len() as u64));
-        assert_eq!(counted[1], gpus.free().map_or(Value::Unknown, Value::Number));
+        Gpus { trouble: None, list }.add_to(&mut facts);
+        let mut optional_facts = facts.metadata_facts;
+        facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
+        let host = HostView { further: optional_facts, ..crate::rows::host("a") };
+        let gpus = Gpus::from_host(&host).unwrap();
+        let counts = ["gpus", "gpus_free"].map(|name| name.parse::<Field>().unwrap().value(&host));
+        assert_eq!(counts[0], Value::Number(gpus.list.len() as u64));
+        assert_eq!(counts[1], gpus.free_count().map_or(Value::Unknown, Value::Number));
     }
 }

@@ -1,5 +1,5 @@
-//! Whatever the chosen hosts are called, a host file leads there: names of all shapes, each format, Open MPI and MPICH with an
-//! agent in place of ssh that writes down where it is sent to.
+//! Host files lead the launcher to the chosen hosts, whatever their names. Covers every format, and runs Open MPI and
+//! MPICH with an ssh stub that records its destinations.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,74 +7,74 @@ use std::fs;
 use nix::unistd::geteuid;
 use peermon::model::HostView;
 
-use crate::command::{Outcome, Place, ask, binary, check_failure};
+use crate::command::{Outcome, Sandbox, binary, check_failure, run_against};
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::busy;
+use crate::rows::host_with_load;
 use crate::skip;
 
-/// How a host stands in a file: by its Name or its Address.
+/// How a host is written in a host file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stands {
-    N,
-    A,
+enum WrittenAs {
+    ByName,
+    ByAddress,
 }
-use Stands::{A, N};
+use WrittenAs::{ByAddress, ByName};
 
-/// Where a name leads on the caller, which is called desk.
+/// How a name resolves on the calling host, whose name is `desk`.
 #[derive(Clone, Copy, Debug)]
-enum Leads {
-    /// To its host.
-    There,
-    /// Only the whole name leads there.
-    ThereAsAWhole,
-    /// To this address.
-    To(&'static str),
-    /// To its host and to this address.
-    ThereAndTo(&'static str),
-    Nowhere,
+enum Resolution {
+    /// To the host's address.
+    Correct,
+    /// To the host's address, but only if fully qualified.
+    FqdnOnly,
+    /// To this other address.
+    Wrong(&'static str),
+    /// To the host's address and to this one.
+    Ambiguous(&'static str),
+    Unresolved,
 }
-use Leads::{Nowhere, There, ThereAndTo, ThereAsAWhole, To};
+use Resolution::{Ambiguous, Correct, FqdnOnly, Unresolved, Wrong};
 
-/// The name of a host, where it leads, and how the host stands in files of Open MPI and of all others but Slurm.
-const NAMES: &[(&str, Leads, Stands, Stands)] = &[
-    ("plain", There, N, N),
-    ("Upper", There, N, N),
-    ("dash-", There, N, N),
-    ("dotted.", There, N, N),
-    ("short.cs.lab.test", There, N, N),
-    ("whole.cs.lab.test", ThereAsAWhole, A, N),
-    ("worker.a.lab", There, A, N),
-    ("worker.b.lab", There, A, N),
-    ("same", There, A, A),
-    ("SAME", Nowhere, A, A),
-    ("localhost.localdomain", To("127.0.0.1"), A, A),
-    ("localhost6", There, A, A),
-    ("ip6-localhost", Nowhere, A, A),
-    ("db.localhost", There, A, A),
-    ("desk.other.lab", There, A, A),
-    ("elsewhere", To("10.9.9.9"), A, A),
-    ("loopback", To("127.0.1.1"), A, A),
-    ("both", ThereAndTo("127.0.1.1"), A, A),
-    ("nowhere", Nowhere, A, A),
-    ("nowhere.lab.test", Nowhere, A, A),
-    ("under_score", There, A, N),
-    ("slots", There, A, N),
-    ("rank", There, A, N),
-    ("12345", Nowhere, A, A),
-    ("1.2", Nowhere, A, A),
-    ("0x7f000001", Nowhere, A, A),
-    ("10.0.0.300", Nowhere, A, A),
+/// Each host's name, how it resolves, and how it is written for Open MPI and for all other formats except Slurm.
+const NAME_CASES: &[(&str, Resolution, WrittenAs, WrittenAs)] = &[
+    ("plain", Correct, ByName, ByName),
+    ("Upper", Correct, ByName, ByName),
+    ("dash-", Correct, ByName, ByName),
+    ("dotted.", Correct, ByName, ByName),
+    ("short.cs.lab.test", Correct, ByName, ByName),
+    ("whole.cs.lab.test", FqdnOnly, ByAddress, ByName),
+    ("worker.a.lab", Correct, ByAddress, ByName),
+    ("worker.b.lab", Correct, ByAddress, ByName),
+    ("same", Correct, ByAddress, ByAddress),
+    ("SAME", Unresolved, ByAddress, ByAddress),
+    ("localhost.localdomain", Wrong("127.0.0.1"), ByAddress, ByAddress),
+    ("localhost6", Correct, ByAddress, ByAddress),
+    ("ip6-localhost", Unresolved, ByAddress, ByAddress),
+    ("db.localhost", Correct, ByAddress, ByAddress),
+    ("desk.other.lab", Correct, ByAddress, ByAddress),
+    ("elsewhere", Wrong("10.9.9.9"), ByAddress, ByAddress),
+    ("loopback", Wrong("127.0.1.1"), ByAddress, ByAddress),
+    ("both", Ambiguous("127.0.1.1"), ByAddress, ByAddress),
+    ("nowhere", Unresolved, ByAddress, ByAddress),
+    ("nowhere.lab.test", Unresolved, ByAddress, ByAddress),
+    ("under_score", Correct, ByAddress, ByName),
+    ("slots", Correct, ByAddress, ByName),
+    ("rank", Correct, ByAddress, ByName),
+    ("12345", Unresolved, ByAddress, ByAddress),
+    ("1.2", Unresolved, ByAddress, ByAddress),
+    ("0x7f000001", Unresolved, ByAddress, ByAddress),
+    ("10.0.0.300", Unresolved, ByAddress, ByAddress),
 ];
 
-/// Another machine of the lab in a place of its own: a name, its names, and no network but loopback.
-const DESK: &str = r#"
+/// Sets up the calling host (host name, /etc/hosts, loopback only), writes each format and runs both launchers.
+const LAUNCH_SCRIPT: &str = r#"
 set -e
 hostname desk
 ip link set lo up
 mount --bind names /etc/hosts
 printf '#!/bin/sh\nwhile [ "${1#-}" != "$1" ]; do shift; done\necho "$1" >>went.$AGENT_OF\nshift\n%s' \
     '[ "$AGENT_OF" = mpich ] || . ./wait; exec sh -c "$*"' >agent
-# Open MPI gives up at the first of them that ends.
+# Open MPI aborts as soon as one agent exits.
 cat >wait <<'END'
 for try in $(seq 200); do
     [ "$(wc -l <went.openmpi)" -lt "$COUNT" ] || exit 1
@@ -92,55 +92,60 @@ AGENT_OF=mpich timeout 60 mpiexec.hydra -launcher ssh -launcher-exec "$PWD/agent
 "#;
 
 fn lab() -> Vec<HostView> {
-    NAMES.iter().map(|(name, ..)| busy(name, 0.0, 4, 8)).collect()
+    NAME_CASES.iter().map(|(name, ..)| host_with_load(name, 0.0, 4, 8)).collect()
 }
 
-/// What stands in /etc/hosts on the desk.
-fn names_on_desk(lab: &[HostView]) -> String {
+/// Returns the contents of /etc/hosts on the calling host.
+fn etc_hosts(lab: &[HostView]) -> String {
     let mut lines = "127.0.0.1 localhost desk\n".to_owned();
-    for (host, (name, leads, ..)) in lab.iter().zip(NAMES) {
+    for (host, (name, resolution, ..)) in lab.iter().zip(NAME_CASES) {
         let name = name.trim_end_matches('.');
         let short = name.split('.').next().unwrap();
-        let there = format!("{} {name}\n", host.address);
-        match leads {
-            There => lines += &format!("{} {name} {short}\n", host.address),
-            ThereAsAWhole => lines += &there,
-            To(address) => lines += &format!("{address} {name}\n"),
-            ThereAndTo(address) => lines += &format!("{there}{address} {name}\n"),
-            Nowhere => {}
+        let correct_entry = format!("{} {name}\n", host.address);
+        match resolution {
+            Correct => lines += &format!("{} {name} {short}\n", host.address),
+            FqdnOnly => lines += &correct_entry,
+            Wrong(address) => lines += &format!("{address} {name}\n"),
+            Ambiguous(address) => lines += &format!("{correct_entry}{address} {name}\n"),
+            Unresolved => {}
         }
     }
     lines
 }
 
-/// Where `name` leads by `names`, which stand as in /etc/hosts: an address to itself.
-fn address_of(name: &str, names: &str) -> String {
-    let line = names.lines().find(|line| line.split(' ').skip(1).any(|known| known == name));
+/// Resolves `name` in `hosts_file`, which has the format of /etc/hosts. An address resolves to itself.
+fn resolve(name: &str, hosts_file: &str) -> String {
+    let line = hosts_file.lines().find(|line| line.split(' ').skip(1).any(|alias| alias == name));
     line.map_or(name, |line| line.split(' ').next().unwrap()).to_owned()
 }
 
-/// Runs `script` on a machine of its own in `place`; `None` where that cannot be.
-fn on_desk(place: &Place, daemon: &FakeDaemon, script: &str) -> Option<Outcome> {
-    let user = if geteuid().is_root() { "" } else { "--map-root-user" };
-    let mut unshare = place.program("unshare", &format!("--mount --uts --net {user} sh -c"));
-    unshare.arg(script).env("PEERMON", binary()).env("SOCKET", daemon.socket()).env("COUNT", NAMES.len().to_string());
+/// Runs `script` in new mount, UTS and network namespaces. Returns `None` if they cannot be created.
+fn run_in_namespaces(sandbox: &Sandbox, daemon: &FakeDaemon, script: &str) -> Option<Outcome> {
+    let user_option = if geteuid().is_root() { "" } else { "--map-root-user" };
+    let mut unshare = sandbox.program("unshare", &format!("--mount --uts --net {user_option} sh -c"));
+    unshare
+        .arg(script)
+        .env("PEERMON", binary())
+        .env("SOCKET", daemon.socket())
+        .env("COUNT", NAME_CASES.len().to_string());
     let outcome: Outcome = unshare.output().unwrap().into();
     if outcome.stderr.contains("unshare:") || outcome.stderr.contains("mount:") || outcome.stderr.contains("not found")
     {
-        skip::because(&format!("no machine of its own: {}", outcome.stderr));
+        skip::because(&format!("cannot create namespaces: {}", outcome.stderr));
         return None;
     }
     Some(outcome)
 }
 
 #[test]
-fn a_host_file_leads_the_launcher_to_the_chosen_hosts_whatever_they_are_called() {
-    let (place, lab) = (Place::new(), lab());
-    let daemon = FakeDaemon::knowing(lab.clone());
-    fs::write(place.home.path().join("names"), names_on_desk(&lab)).unwrap();
-    let Some(outcome) = on_desk(&place, &daemon, DESK) else { return };
-    let read = |name: &str| fs::read_to_string(place.home.path().join(name)).unwrap_or_else(|_| panic!("{outcome:?}"));
-    for (format, after, by_open_mpi) in [
+fn launchers_reach_chosen_hosts_for_any_name() {
+    let (sandbox, lab) = (Sandbox::new(), lab());
+    let daemon = FakeDaemon::with_hosts(lab.clone());
+    fs::write(sandbox.home.path().join("names"), etc_hosts(&lab)).unwrap();
+    let Some(outcome) = run_in_namespaces(&sandbox, &daemon, LAUNCH_SCRIPT) else { return };
+    let read =
+        |name: &str| fs::read_to_string(sandbox.home.path().join(name)).unwrap_or_else(|_| panic!("{outcome:?}"));
+    for (format, suffix, is_open_mpi) in [
         ("openmpi", " slots=1", true),
         ("mpich", ":1", false),
         ("intel", ":1", false),
@@ -149,34 +154,42 @@ fn a_host_file_leads_the_launcher_to_the_chosen_hosts_whatever_they_are_called()
     ] {
         let expected: BTreeSet<String> = lab
             .iter()
-            .zip(NAMES)
-            .map(|(host, (name, _, open_mpi, others))| match if by_open_mpi { open_mpi } else { others } {
-                N => format!("{}{after}", name.trim_end_matches('.')),
-                A => format!("{}{after}", host.address),
+            .zip(NAME_CASES)
+            .map(|(host, (name, _, open_mpi, other_formats))| {
+                match if is_open_mpi { open_mpi } else { other_formats } {
+                    ByName => format!("{}{suffix}", name.trim_end_matches('.')),
+                    ByAddress => format!("{}{suffix}", host.address),
+                }
             })
             .collect();
-        let found: BTreeSet<String> = read(&format!("file.{format}")).lines().map(str::to_owned).collect();
-        let (missing, odd) = (expected.difference(&found), found.difference(&expected));
-        assert_eq!(found, expected, "{format}: {:?} for {:?}", odd.collect::<Vec<_>>(), missing.collect::<Vec<_>>());
+        let actual: BTreeSet<String> = read(&format!("file.{format}")).lines().map(str::to_owned).collect();
+        let (missing, unexpected) = (expected.difference(&actual), actual.difference(&expected));
+        assert_eq!(
+            actual,
+            expected,
+            "{format}: {:?} for {:?}",
+            unexpected.collect::<Vec<_>>(),
+            missing.collect::<Vec<_>>()
+        );
     }
-    // Slurm knows its nodes by NodeName alone, so names stay, and what is doubtful is said.
-    assert_eq!(read("file.slurm").lines().count(), NAMES.len());
-    let said = read("said.slurm");
-    for (name, _, _, stands) in NAMES {
-        let is_named = said.split([' ', ',']).any(|word| word == *name) || said.contains(" more ");
-        assert_eq!(*stands == A, is_named && *stands == A, "{name}: {said}");
+    // Slurm identifies nodes only by NodeName, so names are kept and doubtful ones cause a warning.
+    assert_eq!(read("file.slurm").lines().count(), NAME_CASES.len());
+    let warnings = read("said.slurm");
+    for (name, _, _, written_as) in NAME_CASES {
+        let is_mentioned = warnings.split([' ', ',']).any(|word| word == *name) || warnings.contains(" more ");
+        assert_eq!(*written_as == ByAddress, is_mentioned && *written_as == ByAddress, "{name}: {warnings}");
     }
-    assert!(said.contains("NodeName") && said.contains("--exclude"), "{said}");
+    assert!(warnings.contains("NodeName") && warnings.contains("--exclude"), "{warnings}");
     let chosen: BTreeSet<String> = lab.iter().map(|host| host.address.to_string()).collect();
     for launcher in ["openmpi", "mpich"] {
         let names = read(&format!("went.{launcher}"));
-        let reached: BTreeSet<String> = names.lines().map(|name| address_of(name, &read("names"))).collect();
+        let reached: BTreeSet<String> = names.lines().map(|name| resolve(name, &read("names"))).collect();
         assert_eq!(reached, chosen, "{launcher} went to {names}: {outcome:?}");
     }
 }
 
-/// A name service that takes every question and answers none.
-const SILENT: &str = r#"
+/// Runs `mpigen` with a name server that never replies.
+const SILENT_DNS_SCRIPT: &str = r#"
 set -e
 ip link set lo up
 printf 'nameserver 127.0.0.1\noptions timeout:30\n' >resolv.conf
@@ -195,26 +208,27 @@ kill $silent
 "#;
 
 #[test]
-fn a_name_service_that_hangs_is_not_waited_for_and_addresses_are_written() {
-    let (place, lab) = (Place::new(), lab());
-    let daemon = FakeDaemon::knowing(lab.clone());
-    let Some(outcome) = on_desk(&place, &daemon, SILENT) else { return };
+fn hanging_resolver_falls_back_to_addresses() {
+    let (sandbox, lab) = (Sandbox::new(), lab());
+    let daemon = FakeDaemon::with_hosts(lab.clone());
+    let Some(outcome) = run_in_namespaces(&sandbox, &daemon, SILENT_DNS_SCRIPT) else { return };
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     assert!(outcome.stderr.contains("warning: the name service does not answer within 300 ms"), "{outcome:?}");
-    let found = fs::read_to_string(place.home.path().join("hosts")).unwrap();
-    let (found, chosen): (BTreeSet<&str>, BTreeSet<String>) =
-        (found.lines().collect(), lab.iter().map(|host| host.address.to_string()).collect());
-    assert_eq!(found, chosen.iter().map(String::as_str).collect());
+    let actual = fs::read_to_string(sandbox.home.path().join("hosts")).unwrap();
+    let (actual, chosen): (BTreeSet<&str>, BTreeSet<String>) =
+        (actual.lines().collect(), lab.iter().map(|host| host.address.to_string()).collect());
+    assert_eq!(actual, chosen.iter().map(String::as_str).collect());
 }
 
 #[test]
-fn an_address_that_a_format_cannot_hold_gives_way_or_is_an_error_with_the_way_out() {
-    let six: std::net::IpAddr = "fd77::1".parse().unwrap();
-    let only_six = HostView { address: six, addresses: vec![six], ..busy("nowhere", 0.0, 4, 8) };
-    let four = "10.7.7.7".parse().unwrap();
-    let both = HostView { addresses: vec![six, four], ..only_six.clone() };
+fn unsupported_ipv6_falls_back_to_ipv4_or_fails() {
+    let ipv6: std::net::IpAddr = "fd77::1".parse().unwrap();
+    let ipv6_only = HostView { address: ipv6, addresses: vec![ipv6], ..host_with_load("nowhere", 0.0, 4, 8) };
+    let ipv4 = "10.7.7.7".parse().unwrap();
+    let dual_stack = HostView { addresses: vec![ipv6, ipv4], ..ipv6_only.clone() };
     for format in ["mpich", "intel"] {
-        let outcome = ask(&FakeDaemon::knowing(vec![only_six.clone()]), &format!("mpigen --format {format} -"));
+        let outcome =
+            run_against(&FakeDaemon::with_hosts(vec![ipv6_only.clone()]), &format!("mpigen --format {format} -"));
         check_failure(
             &outcome,
             2,
@@ -222,24 +236,27 @@ fn an_address_that_a_format_cannot_hold_gives_way_or_is_an_error_with_the_way_ou
             "/etc/hosts",
         );
         assert_eq!(
-            ask(&FakeDaemon::knowing(vec![both.clone()]), &format!("mpigen --format {format} -")).stdout,
+            run_against(&FakeDaemon::with_hosts(vec![dual_stack.clone()]), &format!("mpigen --format {format} -"))
+                .stdout,
             "10.7.7.7\n"
         );
     }
-    assert_eq!(ask(&FakeDaemon::knowing(vec![both.clone()]), "mpigen -").stdout, "10.7.7.7\n");
+    assert_eq!(run_against(&FakeDaemon::with_hosts(vec![dual_stack.clone()]), "mpigen -").stdout, "10.7.7.7\n");
     for format in ["pbs", "hosts"] {
-        let outcome = ask(&FakeDaemon::knowing(vec![both.clone()]), &format!("mpigen --format {format} -"));
+        let outcome =
+            run_against(&FakeDaemon::with_hosts(vec![dual_stack.clone()]), &format!("mpigen --format {format} -"));
         assert_eq!(outcome.stdout, "fd77::1\n");
     }
-    // Its launch daemons take no colon in a node's name, unless another component writes them down.
-    let outcome = ask(&FakeDaemon::knowing(vec![only_six]), "mpigen -");
+    // Open MPI's launch daemons reject colons in node names unless another regx component is selected.
+    let outcome = run_against(&FakeDaemon::with_hosts(vec![ipv6_only]), "mpigen -");
     assert!(outcome.stdout == "fd77::1\n" && outcome.stderr.contains("--mca regx naive"), "{outcome:?}");
 }
 
 #[test]
-fn hosts_that_a_launcher_would_take_for_one_are_named() {
+fn warns_about_hosts_with_same_address() {
     let address = "10.0.2.15".parse().unwrap();
-    let twins = ["a", "b"].map(|name| HostView { address, addresses: vec![address], ..busy(name, 0.0, 4, 8) });
-    let outcome = ask(&FakeDaemon::knowing(twins.to_vec()), "mpigen -n 2 --seed 1 -");
+    let duplicates =
+        ["a", "b"].map(|name| HostView { address, addresses: vec![address], ..host_with_load(name, 0.0, 4, 8) });
+    let outcome = run_against(&FakeDaemon::with_hosts(duplicates.to_vec()), "mpigen -n 2 --seed 1 -");
     assert!(outcome.stderr.contains("are all written as 10.0.2.15"), "{outcome:?}");
 }

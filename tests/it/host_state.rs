@@ -26,10 +26,10 @@ struct Host {
 
 impl Host {
     fn new() -> Self {
-        Self::at(tempfile::tempdir().unwrap())
+        Self::with_home(tempfile::tempdir().unwrap())
     }
 
-    fn at(home: TempDir) -> Self {
+    fn with_home(home: TempDir) -> Self {
         let host = Self { home, runtime: tempfile::tempdir().unwrap(), daemon: None };
         host.write("proc/loadavg", "0.00 0.00 0.00 1/100 7\n");
         host.write("proc/uptime", "100.00 100.00\n");
@@ -51,25 +51,25 @@ impl Host {
     }
 
     /// The path of a state file.
-    fn state(&self, extension: &str) -> PathBuf {
-        let folder = match peermon::config::Environment::of_process().host_state_folder {
-            Some(own) => self.home.path().join(".local/state/peermon").join(own.file_name().unwrap()),
+    fn state_file(&self, extension: &str) -> PathBuf {
+        let dir = match peermon::config::Environment::of_process().host_state_folder {
+            Some(state_dir) => self.home.path().join(".local/state/peermon").join(state_dir.file_name().unwrap()),
             None => self.runtime.path().join("peermon"),
         };
-        let path = folder.join(format!("9.{extension}"));
-        peermon::os::fs::atomic_file::make_folder_of(&path).unwrap();
+        let path = dir.join(format!("9.{extension}"));
+        peermon::os::fs::atomic_file::create_parent_dirs(&path).unwrap();
         path
     }
 
-    fn command(&self, words: &str) -> Command {
+    fn command(&self, args: &str) -> Command {
         let mut command = Command::new(binary());
-        command.args(words.split(' ')).env_clear().current_dir(&self.home);
+        command.args(args.split(' ')).env_clear().current_dir(&self.home);
         command.env("HOME", self.home.path()).env("XDG_RUNTIME_DIR", self.runtime.path());
         command
     }
 
-    fn run(&self, words: &str) -> Outcome {
-        self.command(words).arg("--socket").arg(self.runtime.path().join("peermon/9.sock")).output().unwrap().into()
+    fn run(&self, args: &str) -> Outcome {
+        self.command(args).arg("--socket").arg(self.runtime.path().join("peermon/9.sock")).output().unwrap().into()
     }
 
     fn restart(&mut self) {
@@ -80,9 +80,9 @@ impl Host {
                 break port;
             }
         };
-        let words = format!("daemon -u --no-tcp -n 1 --advertise 127.0.0.1 -l 9 --name n1 --proc-root proc -p {port}");
+        let args = format!("daemon -u --no-tcp -n 1 --advertise 127.0.0.1 -l 9 --name n1 --proc-root proc -p {port}");
         let log = File::create(self.home.path().join("log")).unwrap();
-        self.daemon = Some(self.command(&words).stderr(log).spawn().unwrap());
+        self.daemon = Some(self.command(&args).stderr(log).spawn().unwrap());
         self.wait_for("cores", json!(4));
     }
 
@@ -99,11 +99,11 @@ impl Host {
         }
     }
 
-    fn json(&self, words: &str) -> Value {
-        serde_json::from_str(&self.run(words).stdout).unwrap_or_default()
+    fn json(&self, args: &str) -> Value {
+        serde_json::from_str(&self.run(args).stdout).unwrap_or_default()
     }
 
-    fn row(&self) -> Value {
+    fn local_row(&self) -> Value {
         self.json("query --all --json")["nodes"][0].clone()
     }
 
@@ -112,22 +112,22 @@ impl Host {
     }
 
     #[track_caller]
-    fn wait(&self, is_done: impl Fn() -> bool) {
+    fn wait_until(&self, is_done: impl Fn() -> bool) {
         let start = Instant::now();
         while !is_done() {
-            assert!(start.elapsed() < Duration::from_secs(40), "{}\n{}", self.row(), self.log());
+            assert!(start.elapsed() < Duration::from_secs(40), "{}\n{}", self.local_row(), self.log());
             thread::sleep(Duration::from_millis(100));
         }
     }
 
     #[track_caller]
     fn wait_for(&self, field: &str, value: Value) {
-        self.wait(|| self.row()[field] == value);
+        self.wait_until(|| self.local_row()[field] == value);
     }
 
     #[track_caller]
     fn wait_for_log(&self, text: &str) {
-        self.wait(|| self.log().contains(text));
+        self.wait_until(|| self.log().contains(text));
     }
 }
 
@@ -138,67 +138,68 @@ impl Drop for Host {
 }
 
 #[test]
-fn damaged_drain_file_keeps_the_host_drained() {
-    let (mut host, cut) = (Host::new(), r#"{"by":"root","reason":"new disk","since":1,"until":"#);
-    fs::write(host.state("drained"), cut).unwrap();
+fn damaged_drain_file_keeps_host_drained() {
+    let (mut host, truncated) = (Host::new(), r#"{"by":"root","reason":"new disk","since":1,"until":"#);
+    fs::write(host.state_file("drained"), truncated).unwrap();
     for _ in 0..2 {
         host.restart();
-        assert_eq!(host.row()["drained"], true);
+        assert_eq!(host.local_row()["drained"], true);
         host.wait_for_log("stays drained");
     }
     assert_eq!(host.run("undrain").code, Some(0));
     host.wait_for("drained", json!(false));
-    assert_eq!(fs::read_to_string(host.state("drained.unreadable.1")).unwrap(), cut);
+    assert_eq!(fs::read_to_string(host.state_file("drained.unreadable.1")).unwrap(), truncated);
 }
 
 #[test]
 fn drain_keeps_its_age_expiry_and_text() {
     let (mut host, now) = (Host::new(), peermon::os::clock::wall_seconds());
     let saved = json!({ "by": "ada", "reason": "disk", "since": now - 5_000, "until": now + 900 });
-    fs::write(host.state("drained"), saved.to_string()).unwrap();
+    fs::write(host.state_file("drained"), saved.to_string()).unwrap();
     host.restart();
-    let row = host.row();
-    assert!((5_000..5_100).contains(&row["drained_seconds"].as_u64().unwrap()), "{row}");
-    assert_eq!(row["drained_until"], now + 900);
-    host.wait(|| host.json("history n1 --json")["hosts"][0]["state"] == "drained");
+    let local_row = host.local_row();
+    assert!((5_000..5_100).contains(&local_row["drained_seconds"].as_u64().unwrap()), "{local_row}");
+    assert_eq!(local_row["drained_until"], now + 900);
+    host.wait_until(|| host.json("history n1 --json")["hosts"][0]["state"] == "drained");
     assert_eq!(host.run("drain --reason Lüfter故障").code, Some(0));
     host.wait_for("drain_reason", json!("Lüfter故障"));
-    for words in ["query --all --output csv", "drain --list", "events"] {
-        host.wait(|| host.run(words).stdout.contains("Lüfter故障"));
+    for args in ["query --all --output csv", "drain --list", "events"] {
+        host.wait_until(|| host.run(args).stdout.contains("Lüfter故障"));
     }
 }
 
 #[test]
 fn damaged_history_is_set_aside() {
     let mut host = Host::new();
-    fs::write(host.state("history.unreadable.1"), "earlier").unwrap();
-    fs::write(host.state("history"), "cut").unwrap();
+    fs::write(host.state_file("history.unreadable.1"), "earlier").unwrap();
+    fs::write(host.state_file("history"), "cut").unwrap();
     host.restart();
     host.wait_for_log("damaged");
     host.stop();
-    let kept = [1, 2].map(|number| fs::read_to_string(host.state(&format!("history.unreadable.{number}"))).unwrap());
-    assert_eq!(kept, ["earlier", "cut"]);
+    let preserved =
+        [1, 2].map(|number| fs::read_to_string(host.state_file(&format!("history.unreadable.{number}"))).unwrap());
+    assert_eq!(preserved, ["earlier", "cut"]);
 }
 
 #[test]
 fn failed_history_save_is_logged() {
     let mut host = Host::new();
     host.restart();
-    fs::create_dir(host.state("history")).unwrap();
+    fs::create_dir(host.state_file("history")).unwrap();
     host.stop();
     host.wait_for_log("cannot save history");
 }
 
 #[test]
-fn history_survives_a_clock_that_is_behind() {
+fn history_survives_clock_set_back() {
     let (mut host, start) = (Host::new(), peermon::model::Timestamp::ZERO);
     let mut history = peermon::cluster::history::History::new(start, 12, false);
-    history.note(start, [crate::rows::busy("old", 1.0, 4, 8)].into_iter());
+    history.record(start, [crate::rows::host_with_load("old", 1.0, 4, 8)].into_iter());
     let file = ciborium::Value::Map(vec![
         ("wall_seconds".into(), (peermon::os::clock::wall_seconds() + 300).into()),
         ("past".into(), history.save().into()),
     ]);
-    ciborium::into_writer(&file, File::create(host.state("history")).unwrap()).unwrap();
+    ciborium::into_writer(&file, File::create(host.state_file("history")).unwrap()).unwrap();
     host.restart();
     assert_eq!(host.json("history old --json")["hosts"][0]["name"], "old");
     host.wait_for_log("behind");
@@ -215,8 +216,8 @@ fn reload_names_settings_that_need_a_restart() {
 }
 
 #[test]
-fn custom_facts_keep_good_lines_and_their_spelling() {
-    let Some(mut host) = trusted::directory().map(Host::at) else { return };
+fn custom_facts_keep_valid_lines_verbatim() {
+    let Some(mut host) = trusted::trusted_tempdir().map(Host::with_home) else { return };
     let script = "#!/bin/sh\nprintf '%s\\n' os=22.04 MATLAB=3 cuda=12.10 room=3d 'desk=\"B12\"' id=123456789012\n";
     host.write(".config/peermon/facts.d/site", script);
     host.restart();
@@ -225,7 +226,7 @@ fn custom_facts_keep_good_lines_and_their_spelling() {
         json!({ "os": "22.04", "cuda": "12.10", "room": "3d", "desk": "B12", "id": "123456789012" }),
     );
     assert_eq!(
-        host.row()["facts"],
+        host.local_row()["facts"],
         json!({ "os": 22.04, "cuda": 12.1, "room": 259_200.0, "desk": "B12", "id": 123_456_789_012.0 })
     );
     assert_eq!(host.run("query --where fact.os<=22.04").code, Some(0));
@@ -234,8 +235,8 @@ fn custom_facts_keep_good_lines_and_their_spelling() {
 }
 
 #[test]
-fn long_fact_output_is_cut_between_lines() {
-    let Some(mut host) = trusted::directory().map(Host::at) else { return };
+fn long_fact_output_is_truncated_at_line_boundary() {
+    let Some(mut host) = trusted::trusted_tempdir().map(Host::with_home) else { return };
     host.write(
         ".config/peermon/facts.d/long",
         "#!/bin/sh\n#Every : soon\nprintf 'a=1\\n#%04080d\\nseats=123456\\n' 0\n",
@@ -247,12 +248,12 @@ fn long_fact_output_is_cut_between_lines() {
 }
 
 #[test]
-fn ninth_fact_is_reported() {
-    let Some(mut host) = trusted::directory().map(Host::at) else { return };
+fn ninth_custom_fact_is_dropped_and_logged() {
+    let Some(mut host) = trusted::trusted_tempdir().map(Host::with_home) else { return };
     host.write(".config/peermon/facts.d/many", "#!/bin/sh\nprintf 'k%s=1\\n' 1 2 3 4 5 6 7 8 9\n");
     host.restart();
     host.wait_for_log("many: 'k9' is dropped");
-    host.wait(|| host.row()["facts"]["k8"] == 1.0);
+    host.wait_until(|| host.local_row()["facts"]["k8"] == 1.0);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `peermon invite` and `peermon join`: the real commands with real daemons on loopback, and with somebody between them.
+//! `peermon invite` and `peermon join` with real daemons on loopback, with and without a man in the middle.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -10,62 +10,62 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::command::{Outcome, Place, check_failure};
+use crate::command::{Outcome, Sandbox, check_failure};
 
-/// A host of a private network, at a loopback address of its own.
+/// A host of a private network, with its own loopback address.
 struct Host {
-    place: Place,
+    sandbox: Sandbox,
     address: String,
     daemon: Option<Child>,
 }
 
 impl Host {
-    /// Each test has its own `number`: its hosts share nothing with those of others.
-    fn new(number: u8, host: u8) -> Self {
-        let address = format!("127.71.{number}.{host}");
-        let port = 21_000 + u16::from(number) * 10 + u16::from(host);
+    /// Each test passes a unique `test_number`, so that tests share no addresses or ports.
+    fn new(test_number: u8, host: u8) -> Self {
+        let address = format!("127.71.{test_number}.{host}");
+        let port = 21_000 + u16::from(test_number) * 10 + u16::from(host);
         let settings = format!(
             "# mine\n[gossip]\ninterval = 0.5\n[host]\nadvertise = \"{address}\"\nname = \"host{host}\"\n[client]\nport = {port}\ntcp = false\n"
         );
-        let place = Place::new().with_settings(&settings);
-        fs::create_dir(place.home.path().join("run")).unwrap();
-        Self { place, address, daemon: None }
+        let sandbox = Sandbox::new().with_settings(&settings);
+        fs::create_dir(sandbox.home.path().join("run")).unwrap();
+        Self { sandbox, address, daemon: None }
     }
 
-    fn file(&self, name: &str) -> PathBuf {
-        self.place.home.path().join(".config/peermon").join(name)
+    fn config_path(&self, name: &str) -> PathBuf {
+        self.sandbox.home.path().join(".config/peermon").join(name)
     }
 
     fn with_key(self) -> Self {
-        assert_eq!(self.place.run("keygen .config/peermon/gossip.key").code, Some(0));
+        assert_eq!(self.sandbox.run("keygen .config/peermon/gossip.key").code, Some(0));
         self
     }
 
-    fn started(mut self) -> Self {
-        let log = fs::File::create(self.place.home.path().join("log")).unwrap();
-        self.daemon = Some(self.place.peermon("daemon --user").stderr(log).spawn().unwrap());
-        self.wait_for("an answer", || self.place.run("query --all").code == Some(0));
+    fn with_daemon(mut self) -> Self {
+        let log = fs::File::create(self.sandbox.home.path().join("log")).unwrap();
+        self.daemon = Some(self.sandbox.peermon("daemon --user").stderr(log).spawn().unwrap());
+        self.wait_for("reply", || self.sandbox.run("query --all").code == Some(0));
         self
     }
 
     #[track_caller]
-    fn wait_for(&self, what: &str, is_so: impl Fn() -> bool) {
-        let begin = Instant::now();
-        while !is_so() {
-            let log = || fs::read_to_string(self.place.home.path().join("log"));
-            assert!(begin.elapsed() < Duration::from_secs(20), "no {what} of {}: {:?}", self.address, log());
+    fn wait_for(&self, description: &str, condition: impl Fn() -> bool) {
+        let start = Instant::now();
+        while !condition() {
+            let log = || fs::read_to_string(self.sandbox.home.path().join("log"));
+            assert!(start.elapsed() < Duration::from_secs(20), "no {description} of {}: {:?}", self.address, log());
             thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// The keys of its key file, without what is said about them.
+    /// Returns the first key in the key file, without its comment.
     fn key(&self) -> Option<String> {
-        let text = fs::read_to_string(self.file("gossip.key")).ok()?;
+        let text = fs::read_to_string(self.config_path("gossip.key")).ok()?;
         text.lines().map(|line| line.split('#').next().unwrap().trim().to_owned()).find(|key| !key.is_empty())
     }
 
     fn invite(&self, options: &str) -> Invitation {
-        let mut command = self.place.peermon(&format!("invite {options}"));
+        let mut command = self.sandbox.peermon(&format!("invite {options}"));
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());
         let mut invitation = Invitation { child, stdout, code: String::new() };
@@ -73,12 +73,12 @@ impl Host {
         invitation
     }
 
-    fn join(&self, host: &str, typed: &str) -> Outcome {
-        let mut command = self.place.peermon("join --user");
+    fn join(&self, host: &str, input: &str) -> Outcome {
+        let mut command = self.sandbox.peermon("join --user");
         let mut child =
             command.arg(host).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        // It may have failed before it asked.
-        let _ = child.stdin.take().unwrap().write_all(typed.as_bytes());
+        // The command may have failed before it prompted for the code.
+        let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
         child.wait_with_output().unwrap().into()
     }
 }
@@ -92,7 +92,7 @@ impl Drop for Host {
     }
 }
 
-/// A `peermon invite` that waits.
+/// A running `peermon invite`.
 struct Invitation {
     child: Child,
     stdout: BufReader<ChildStdout>,
@@ -108,15 +108,15 @@ impl Drop for Invitation {
 }
 
 impl Invitation {
-    /// What it says next, when it does.
+    /// Blocks until the next line of output.
     fn next_line(&mut self) -> String {
         let mut line = String::new();
         self.stdout.read_line(&mut line).unwrap();
         line
     }
 
-    /// What it said after its code, when it ends by itself.
-    fn end(mut self) -> Outcome {
+    /// Waits for the command to exit and returns its output after the code.
+    fn wait_for_exit(mut self) -> Outcome {
         let (mut stdout, mut stderr) = (String::new(), String::new());
         self.stdout.read_to_string(&mut stdout).unwrap();
         self.child.stderr.take().unwrap().read_to_string(&mut stderr).unwrap();
@@ -127,274 +127,300 @@ impl Invitation {
         self.child.try_wait().unwrap().is_none()
     }
 
-    /// Somebody types Ctrl-C.
+    /// Kills the command and returns its remaining output.
     fn stop(mut self) -> String {
         self.child.kill().unwrap();
-        self.end().stdout
+        self.wait_for_exit().stdout
     }
 
-    /// A code that it does not know, and that is none by a slip.
-    fn other_code(&self) -> &'static str {
+    /// Returns a wrong code that passes the typo check.
+    fn wrong_code(&self) -> &'static str {
         if self.code == "123-456-788" { "000-000-002" } else { "123-456-788" }
     }
 }
 
-/// Somebody between two hosts, who keeps all that goes by, and may change one byte of it.
-struct Between {
-    seen: Arc<Mutex<[Vec<u8>; 2]>>,
+/// A man in the middle that records all traffic and can corrupt one byte.
+struct Proxy {
+    captured: Arc<Mutex<[Vec<u8>; 2]>>,
 }
 
-/// Which way bytes go.
+/// The direction of the traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Direction {
     ToInviter,
     ToJoiner,
 }
 
-impl Between {
-    fn new(at: SocketAddr, inviter: SocketAddr, change: Option<(Direction, usize)>) -> Self {
-        let listener = TcpListener::bind(at).unwrap();
-        let seen: Arc<Mutex<[Vec<u8>; 2]>> = Arc::default();
-        let kept = Arc::clone(&seen);
+impl Proxy {
+    fn new(listen_address: SocketAddr, inviter: SocketAddr, corruption: Option<(Direction, usize)>) -> Self {
+        let listener = TcpListener::bind(listen_address).unwrap();
+        let captured: Arc<Mutex<[Vec<u8>; 2]>> = Arc::default();
+        let capture = Arc::clone(&captured);
         thread::spawn(move || {
             let (joiner, _) = listener.accept().unwrap();
             let inviter = TcpStream::connect(inviter).unwrap();
-            let ways = [
+            let directions = [
                 (Direction::ToInviter, joiner.try_clone().unwrap(), inviter.try_clone().unwrap()),
                 (Direction::ToJoiner, inviter, joiner),
             ];
-            for (direction, from, to) in ways {
-                let (kept, change) = (Arc::clone(&kept), change.filter(|change| change.0 == direction));
-                thread::spawn(move || pass(direction, from, to, change.map(|change| change.1), &kept));
+            for (direction, source, sink) in directions {
+                let (capture, corruption) =
+                    (Arc::clone(&capture), corruption.filter(|corruption| corruption.0 == direction));
+                thread::spawn(move || {
+                    forward(direction, source, sink, corruption.map(|corruption| corruption.1), &capture)
+                });
             }
         });
-        Self { seen }
+        Self { captured }
     }
 
-    fn seen(&self) -> [Vec<u8>; 2] {
-        self.seen.lock().unwrap().clone()
+    fn captured(&self) -> [Vec<u8>; 2] {
+        self.captured.lock().unwrap().clone()
     }
 }
 
-fn pass(
+fn forward(
     direction: Direction,
-    mut from: TcpStream,
-    mut to: TcpStream,
-    change: Option<usize>,
-    kept: &Mutex<[Vec<u8>; 2]>,
+    mut source: TcpStream,
+    mut sink: TcpStream,
+    corruption: Option<usize>,
+    capture: &Mutex<[Vec<u8>; 2]>,
 ) {
     let mut buffer = [0; 4096];
-    while let Ok(read @ 1..) = from.read(&mut buffer) {
-        let begin = {
-            let kept = &mut kept.lock().unwrap()[direction as usize];
-            kept.extend(&buffer[..read]);
-            kept.len() - read
+    while let Ok(bytes_read @ 1..) = source.read(&mut buffer) {
+        let chunk_offset = {
+            let capture = &mut capture.lock().unwrap()[direction as usize];
+            capture.extend(&buffer[..bytes_read]);
+            capture.len() - bytes_read
         };
-        if let Some(place) = change.and_then(|place| place.checked_sub(begin)).filter(|place| *place < read) {
-            buffer[place] ^= 1;
+        if let Some(offset) =
+            corruption.and_then(|offset| offset.checked_sub(chunk_offset)).filter(|offset| *offset < bytes_read)
+        {
+            buffer[offset] ^= 1;
         }
-        if to.write_all(&buffer[..read]).is_err() {
+        if sink.write_all(&buffer[..bytes_read]).is_err() {
             break;
         }
     }
-    let _ = to.shutdown(Shutdown::Both);
+    let _ = sink.shutdown(Shutdown::Both);
 }
 
-fn at(host: &str) -> SocketAddr {
+fn invite_address(host: &str) -> SocketAddr {
     format!("{host}:1288").parse().unwrap()
 }
 
 #[test]
-fn who_types_the_code_has_the_key_and_the_daemons_know_each_other() {
-    let (first, second) = (Host::new(1, 1).with_key().started(), Host::new(1, 2));
-    let machines = "# ours\n127.71.1.9:1288 # is off\nno end";
-    fs::write(second.file("machines.txt"), machines).unwrap();
-    let second = second.started();
-    let invitation = first.invite("");
-    let joined = second.join(&first.address, &format!("{}\n", invitation.code.replace('-', " ")));
-    assert_eq!(joined.code, Some(0), "{joined:?}");
-    assert!(joined.stderr.contains("joined the network (peers: 1)"), "{joined:?}");
-    let end = invitation.end();
-    assert_eq!((end.stdout.lines().count(), end.code), (1, Some(0)), "{end:?}");
-    assert!(end.stdout.contains("(127.") && end.stdout.ends_with(" has joined\n"), "{end:?}");
+fn join_transfers_key_and_connects_daemons() {
+    let (inviter, joiner) = (Host::new(1, 1).with_key().with_daemon(), Host::new(1, 2));
+    let seeds = "# ours\n127.71.1.9:1288 # is off\nno end";
+    fs::write(joiner.config_path("machines.txt"), seeds).unwrap();
+    let joiner = joiner.with_daemon();
+    let invitation = inviter.invite("");
+    let join_outcome = joiner.join(&inviter.address, &format!("{}\n", invitation.code.replace('-', " ")));
+    assert_eq!(join_outcome.code, Some(0), "{join_outcome:?}");
+    assert!(join_outcome.stderr.contains("joined the network (peers: 1)"), "{join_outcome:?}");
+    let invite_outcome = invitation.wait_for_exit();
+    assert_eq!((invite_outcome.stdout.lines().count(), invite_outcome.code), (1, Some(0)), "{invite_outcome:?}");
+    assert!(
+        invite_outcome.stdout.contains("(127.") && invite_outcome.stdout.ends_with(" has joined\n"),
+        "{invite_outcome:?}"
+    );
 
-    assert_eq!(second.key(), first.key());
-    assert_eq!(fs::metadata(second.file("gossip.key")).unwrap().permissions().mode() & 0o7777, 0o600);
-    let added = format!("{machines}\n{}:1288\n", first.address);
-    assert_eq!(fs::read_to_string(second.file("machines.txt")).unwrap(), added);
-    let settings = fs::read_to_string(second.file("peermon.toml")).unwrap();
+    assert_eq!(joiner.key(), inviter.key());
+    assert_eq!(fs::metadata(joiner.config_path("gossip.key")).unwrap().permissions().mode() & 0o7777, 0o600);
+    let expected_seeds = format!("{seeds}\n{}:1288\n", inviter.address);
+    assert_eq!(fs::read_to_string(joiner.config_path("machines.txt")).unwrap(), expected_seeds);
+    let settings = fs::read_to_string(joiner.config_path("peermon.toml")).unwrap();
     assert!(settings.starts_with("# mine\n") && settings.contains("require_key = true"), "{settings}");
-    for host in [&first, &second] {
-        host.wait_for("second host", || host.place.run("query --all --count").stdout == "2\n");
+    for host in [&inviter, &joiner] {
+        host.wait_for("second host", || host.sandbox.run("query --all --count").stdout == "2\n");
     }
-    // The key is nowhere but in its file.
-    let key = first.key().unwrap();
-    let log = fs::read_to_string(second.place.home.path().join("log")).unwrap();
-    assert!(![&joined.stderr, &joined.stdout, &end.stderr, &end.stdout, &log].iter().any(|said| said.contains(&key)));
+    // The key must not appear in any output or log.
+    let key = inviter.key().unwrap();
+    let log = fs::read_to_string(joiner.sandbox.home.path().join("log")).unwrap();
+    assert!(
+        ![&join_outcome.stderr, &join_outcome.stdout, &invite_outcome.stderr, &invite_outcome.stdout, &log]
+            .iter()
+            .any(|output| output.contains(&key))
+    );
 }
 
 #[test]
-fn a_key_that_is_there_stays_unless_it_is_to_go_and_the_code_is_not_spent_on_it() {
-    let (first, second) = (Host::new(2, 1).with_key().started(), Host::new(2, 2).with_key());
-    let invitation = first.invite("");
-    let typed = format!("{}@{}", invitation.code, first.address);
-    let before = second.key();
-    check_failure(&second.join(&typed, ""), 1, "gossip.key exists", "--replace");
-    assert_eq!(second.key(), before);
-    let replaced = second.place.run(&format!("join --user --replace {typed}"));
+fn existing_key_needs_replace_and_code_stays_valid() {
+    let (inviter, joiner) = (Host::new(2, 1).with_key().with_daemon(), Host::new(2, 2).with_key());
+    let invitation = inviter.invite("");
+    let code_at_host = format!("{}@{}", invitation.code, inviter.address);
+    let old_key = joiner.key();
+    check_failure(&joiner.join(&code_at_host, ""), 1, "gossip.key exists", "--replace");
+    assert_eq!(joiner.key(), old_key);
+    let replaced = joiner.sandbox.run(&format!("join --user --replace {code_at_host}"));
     assert_eq!(replaced.code, Some(0), "{replaced:?}");
     assert!(replaced.stderr.contains("no daemon is running; start it with: "), "{replaced:?}");
-    assert_eq!(second.key(), first.key());
-    assert_eq!(invitation.end().code, Some(0));
+    assert_eq!(joiner.key(), inviter.key());
+    assert_eq!(invitation.wait_for_exit().code, Some(0));
 }
 
 #[test]
-fn the_key_that_a_machine_alone_made_for_itself_gives_way_to_the_one_that_it_joins() {
-    let (first, second) = (Host::new(7, 1).with_key().started(), Host::new(7, 2).with_key().started());
-    let before = second.key();
-    let invitation = first.invite("");
-    let joined = second.join(&first.address, &invitation.code);
-    assert_eq!(joined.code, Some(0), "{joined:?}");
-    assert!(second.key() == first.key() && second.key() != before);
-    // Now it knows somebody who has its key.
-    let typed = format!("{}@{}", invitation.code, first.address);
-    check_failure(&second.join(&typed, ""), 1, "gossip.key exists", "--replace");
-    assert_eq!(invitation.end().code, Some(0));
+fn join_replaces_key_of_host_without_peers() {
+    let (inviter, joiner) = (Host::new(7, 1).with_key().with_daemon(), Host::new(7, 2).with_key().with_daemon());
+    let old_key = joiner.key();
+    let invitation = inviter.invite("");
+    let join_outcome = joiner.join(&inviter.address, &invitation.code);
+    assert_eq!(join_outcome.code, Some(0), "{join_outcome:?}");
+    assert!(joiner.key() == inviter.key() && joiner.key() != old_key);
+    // Now it has a peer that uses its key.
+    let code_at_host = format!("{}@{}", invitation.code, inviter.address);
+    check_failure(&joiner.join(&code_at_host, ""), 1, "gossip.key exists", "--replace");
+    assert_eq!(invitation.wait_for_exit().code, Some(0));
 }
 
 #[test]
-fn three_wrong_codes_end_it_and_a_slip_is_none() {
-    let (first, second) = (Host::new(3, 1).with_key().started(), Host::new(3, 2));
-    let mut invitation = first.invite("");
-    let (right, wrong) = (invitation.code.clone(), invitation.other_code());
-    for typed in ["123-456-789\n", "12345678\n", "", "x\n"] {
-        assert_eq!(second.join(&first.address, typed).code, Some(2), "{typed}");
+fn three_wrong_codes_cancel_but_typos_do_not_count() {
+    let (inviter, joiner) = (Host::new(3, 1).with_key().with_daemon(), Host::new(3, 2));
+    let mut invitation = inviter.invite("");
+    let (right_code, wrong_code) = (invitation.code.clone(), invitation.wrong_code());
+    for input in ["123-456-789\n", "12345678\n", "", "x\n"] {
+        assert_eq!(joiner.join(&inviter.address, input).code, Some(2), "{input}");
     }
     for _ in 0..3 {
         assert!(invitation.is_waiting());
         check_failure(
-            &second.place.run(&format!("join --user {wrong}@{}", first.address)),
+            &joiner.sandbox.run(&format!("join --user {wrong_code}@{}", inviter.address)),
             6,
             "rejected the code",
             "intercepted",
         );
     }
-    let end = invitation.end();
-    assert_eq!((end.stdout.as_str(), end.code), ("", Some(6)), "{end:?}");
-    assert!(end.stderr.contains("cancelled after 3 wrong codes"), "{end:?}");
-    check_failure(&second.place.run(&format!("join --user {right}@{}", first.address)), 7, "no invitation at", "1288");
-    assert_eq!(second.key(), None);
+    let invite_outcome = invitation.wait_for_exit();
+    assert_eq!((invite_outcome.stdout.as_str(), invite_outcome.code), ("", Some(6)), "{invite_outcome:?}");
+    assert!(invite_outcome.stderr.contains("cancelled after 3 wrong codes"), "{invite_outcome:?}");
+    check_failure(
+        &joiner.sandbox.run(&format!("join --user {right_code}@{}", inviter.address)),
+        7,
+        "no invitation at",
+        "1288",
+    );
+    assert_eq!(joiner.key(), None);
 }
 
 #[test]
-fn of_wrong_codes_that_come_at_once_three_are_looked_at() {
-    let (first, second) = (Host::new(8, 1).with_key().started(), Host::new(8, 2));
-    let invitation = first.invite("");
-    let typed = format!("join --user {}@{}", invitation.other_code(), first.address);
+fn concurrent_guesses_are_limited_to_three() {
+    let (inviter, joiner) = (Host::new(8, 1).with_key().with_daemon(), Host::new(8, 2));
+    let invitation = inviter.invite("");
+    let join_command = format!("join --user {}@{}", invitation.wrong_code(), inviter.address);
     let guesses: Vec<Child> =
-        (0..8).map(|_| second.place.peermon(&typed).stderr(Stdio::null()).spawn().unwrap()).collect();
+        (0..8).map(|_| joiner.sandbox.peermon(&join_command).stderr(Stdio::null()).spawn().unwrap()).collect();
     for mut guess in guesses {
         assert!(matches!(guess.wait().unwrap().code(), Some(6 | 7)));
     }
-    let end = invitation.end();
-    assert_eq!((end.stderr.matches("wrong code from").count(), end.code), (3, Some(6)), "{end:?}");
-    assert_eq!(second.key(), None);
+    let invite_outcome = invitation.wait_for_exit();
+    assert_eq!(
+        (invite_outcome.stderr.matches("wrong code from").count(), invite_outcome.code),
+        (3, Some(6)),
+        "{invite_outcome:?}"
+    );
+    assert_eq!(joiner.key(), None);
 }
 
-/// The messages one after the other: greeting, whose element, element, proof, length of the ticket, ticket, tag; and back.
+/// The offsets follow the messages: greeting, element owner, element, proof, ticket length, ticket, tag, and the reply.
 #[test]
-fn who_stands_between_learns_nothing_and_whatever_he_changes_joins_nobody() {
-    let first = Host::new(4, 1).with_key().started();
-    let key = first.key().unwrap();
-    let raw: Vec<u8> = (0..32).map(|byte| u8::from_str_radix(&key[2 * byte..2 * byte + 2], 16).unwrap()).collect();
-    // Nothing is changed: how long it all is.
+fn man_in_the_middle_cannot_read_or_alter_key() {
+    let inviter = Host::new(4, 1).with_key().with_daemon();
+    let key = inviter.key().unwrap();
+    let raw_key: Vec<u8> = (0..32).map(|byte| u8::from_str_radix(&key[2 * byte..2 * byte + 2], 16).unwrap()).collect();
+    // Run an unmodified exchange first, to measure its length.
     let lengths = {
-        let (second, invitation) = (Host::new(4, 2), first.invite(""));
-        let between = Between::new(at("127.71.4.100"), at(&first.address), None);
-        let joined = second.join("127.71.4.100", &invitation.code);
-        assert_eq!((joined.code, second.key().as_ref()), (Some(0), Some(&key)), "{joined:?}");
+        let (joiner, invitation) = (Host::new(4, 2), inviter.invite(""));
+        let proxy = Proxy::new(invite_address("127.71.4.100"), invite_address(&inviter.address), None);
+        let join_outcome = joiner.join("127.71.4.100", &invitation.code);
+        assert_eq!((join_outcome.code, joiner.key().as_ref()), (Some(0), Some(&key)), "{join_outcome:?}");
         let code = invitation.code.clone();
-        assert!(invitation.end().stdout.contains("has joined"));
-        let seen = between.seen();
+        assert!(invitation.wait_for_exit().stdout.contains("has joined"));
+        let captured = proxy.captured();
         for secret in [
             key.as_bytes(),
-            &raw,
-            &raw[..8],
+            &raw_key,
+            &raw_key[..8],
             code.as_bytes(),
             code.replace('-', "").as_bytes(),
             b"127.71.4.1",
             b"default",
         ] {
-            let is_seen = seen.iter().any(|bytes| bytes.windows(secret.len()).any(|part| part == secret));
-            assert!(!is_seen, "{:?}", String::from_utf8_lossy(secret));
+            let is_leaked = captured.iter().any(|bytes| bytes.windows(secret.len()).any(|part| part == secret));
+            assert!(!is_leaked, "{:?}", String::from_utf8_lossy(secret));
         }
-        // Whoever says the same again gets no further than one who guesses.
-        let invitation = first.invite("--expire 2");
-        let mut stream = TcpStream::connect(at(&first.address)).unwrap();
-        stream.write_all(&seen[Direction::ToInviter as usize]).unwrap();
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
-        assert_eq!(answer.len(), 48, "its half of the exchange, and nothing sealed");
-        assert_eq!(invitation.end().stdout, "");
-        seen.map(|bytes| bytes.len())
+        // A replay gets no further than a guess.
+        let invitation = inviter.invite("--expire 2");
+        let mut stream = TcpStream::connect(invite_address(&inviter.address)).unwrap();
+        stream.write_all(&captured[Direction::ToInviter as usize]).unwrap();
+        let mut reply = Vec::new();
+        let _ = stream.read_to_end(&mut reply);
+        assert_eq!(reply.len(), 48, "only the key exchange message, without the ticket");
+        assert_eq!(invitation.wait_for_exit().stdout, "");
+        captured.map(|bytes| bytes.len())
     };
     let [to_inviter, to_joiner] = lengths;
-    let opening = [0, 14, 15, 16, 47, 48, 79];
-    let rest = [80, 81, 82, 200, to_joiner - 16, to_joiner - 1];
-    let to_joiner = opening.iter().chain(&rest).map(|place| (Direction::ToJoiner, *place));
-    let changes = opening.iter().map(|place| (Direction::ToInviter, *place)).chain(to_joiner);
-    for (number, change) in (101..).zip(changes) {
-        let (second, invitation) = (Host::new(4, 2), first.invite(""));
-        let middle = format!("127.71.4.{number}");
-        let _between = Between::new(at(&middle), at(&first.address), Some(change));
-        let joined = second.join(&middle, &invitation.code);
-        assert!(matches!(joined.code, Some(6 | 7)), "{change:?}: {joined:?}");
-        assert_eq!(second.key(), None, "{change:?}");
-        assert!(!second.file("machines.txt").exists(), "{change:?}");
-        let said = invitation.stop();
-        assert!(!said.contains("has joined"), "{change:?}: {said}");
+    let handshake_offsets = [0, 14, 15, 16, 47, 48, 79];
+    let ticket_offsets = [80, 81, 82, 200, to_joiner - 16, to_joiner - 1];
+    let to_joiner = handshake_offsets.iter().chain(&ticket_offsets).map(|offset| (Direction::ToJoiner, *offset));
+    let corruptions = handshake_offsets.iter().map(|offset| (Direction::ToInviter, *offset)).chain(to_joiner);
+    for (number, corruption) in (101..).zip(corruptions) {
+        let (joiner, invitation) = (Host::new(4, 2), inviter.invite(""));
+        let proxy_address = format!("127.71.4.{number}");
+        let _proxy = Proxy::new(invite_address(&proxy_address), invite_address(&inviter.address), Some(corruption));
+        let join_outcome = joiner.join(&proxy_address, &invitation.code);
+        assert!(matches!(join_outcome.code, Some(6 | 7)), "{corruption:?}: {join_outcome:?}");
+        assert_eq!(joiner.key(), None, "{corruption:?}");
+        assert!(!joiner.config_path("machines.txt").exists(), "{corruption:?}");
+        let output = invitation.stop();
+        assert!(!output.contains("has joined"), "{corruption:?}: {output}");
     }
-    // What comes last says only who came.
-    for place in [80, 81, 82, to_inviter - 1] {
-        let (second, invitation) = (Host::new(4, 2), first.invite(""));
-        let middle = format!("127.71.4.{}", 150 + place % 100);
-        let _between = Between::new(at(&middle), at(&first.address), Some((Direction::ToInviter, place)));
-        assert_eq!(second.join(&middle, &invitation.code).code, Some(0));
-        assert!(invitation.end().stdout.contains("did not confirm"), "{place}");
+    // The last message only identifies the joiner, so corrupting it does not prevent the join.
+    for offset in [80, 81, 82, to_inviter - 1] {
+        let (joiner, invitation) = (Host::new(4, 2), inviter.invite(""));
+        let proxy_address = format!("127.71.4.{}", 150 + offset % 100);
+        let _proxy = Proxy::new(
+            invite_address(&proxy_address),
+            invite_address(&inviter.address),
+            Some((Direction::ToInviter, offset)),
+        );
+        assert_eq!(joiner.join(&proxy_address, &invitation.code).code, Some(0));
+        assert!(invitation.wait_for_exit().stdout.contains("did not confirm"), "{offset}");
     }
 }
 
 #[test]
-fn a_crowd_that_says_nothing_or_nonsense_takes_no_place_and_is_no_guess() {
-    let first = Host::new(5, 1).with_key().started();
-    let invitation = first.invite("--uses 2");
-    let mut crowd: Vec<TcpStream> = (0..40).map(|_| TcpStream::connect(at(&first.address)).unwrap()).collect();
-    for stream in crowd.iter_mut().step_by(2) {
+fn idle_and_garbage_connections_do_not_block_joins() {
+    let inviter = Host::new(5, 1).with_key().with_daemon();
+    let invitation = inviter.invite("--uses 2");
+    let mut connections: Vec<TcpStream> =
+        (0..40).map(|_| TcpStream::connect(invite_address(&inviter.address)).unwrap()).collect();
+    for stream in connections.iter_mut().step_by(2) {
         let _ = stream.write_all(&b"GET / HTTP/1.1\r\nHost: peermon\r\n\r\n".repeat(200));
     }
     let hosts = [Host::new(5, 2), Host::new(5, 3)];
     for host in &hosts {
-        let joined = host.join(&first.address, &invitation.code);
-        assert_eq!((joined.code, host.key()), (Some(0), first.key()), "{joined:?}");
+        let join_outcome = host.join(&inviter.address, &invitation.code);
+        assert_eq!((join_outcome.code, host.key()), (Some(0), inviter.key()), "{join_outcome:?}");
     }
-    let end = invitation.end();
-    assert_eq!((end.stdout.lines().count(), end.code), (2, Some(0)), "{end:?}");
-    assert!(!end.stderr.contains("wrong code"), "{end:?}");
+    let invite_outcome = invitation.wait_for_exit();
+    assert_eq!((invite_outcome.stdout.lines().count(), invite_outcome.code), (2, Some(0)), "{invite_outcome:?}");
+    assert!(!invite_outcome.stderr.contains("wrong code"), "{invite_outcome:?}");
 }
 
 #[test]
-fn a_code_has_its_time_and_an_open_network_has_none() {
-    let (first, open) = (Host::new(6, 1).with_key().started(), Host::new(6, 2).started());
-    let end = first.invite("--expire 1s").end();
-    assert_eq!((end.stdout.as_str(), end.code), ("", Some(5)), "{end:?}");
-    assert!(end.stderr.contains("the code expired; 0 of 1 hosts joined"), "{end:?}");
-    check_failure(&open.place.run("invite"), 2, "this network is open", "peermon keygen");
-    let taken = TcpListener::bind(at(&first.address)).unwrap();
-    let mut invitation = first.invite("--uses 3");
-    let joined = Host::new(6, 3).join(&format!("{}:1289", first.address), &invitation.code);
-    assert_eq!(joined.code, Some(0), "{joined:?}");
+fn invite_handles_expiry_open_network_and_busy_port() {
+    let (inviter, keyless_host) = (Host::new(6, 1).with_key().with_daemon(), Host::new(6, 2).with_daemon());
+    let invite_outcome = inviter.invite("--expire 1s").wait_for_exit();
+    assert_eq!((invite_outcome.stdout.as_str(), invite_outcome.code), ("", Some(5)), "{invite_outcome:?}");
+    assert!(invite_outcome.stderr.contains("the code expired; 0 of 1 hosts joined"), "{invite_outcome:?}");
+    check_failure(&keyless_host.sandbox.run("invite"), 2, "this network is open", "peermon keygen");
+    let occupied_port = TcpListener::bind(invite_address(&inviter.address)).unwrap();
+    let mut invitation = inviter.invite("--uses 3");
+    let join_outcome = Host::new(6, 3).join(&format!("{}:1289", inviter.address), &invitation.code);
+    assert_eq!(join_outcome.code, Some(0), "{join_outcome:?}");
     assert!(invitation.next_line().contains("has joined"));
     invitation.stop();
-    check_failure(&first.place.run("invite --listen 1288"), 2, "cannot listen on TCP port 1288", "--listen PORT");
-    drop(taken);
+    check_failure(&inviter.sandbox.run("invite --listen 1288"), 2, "cannot listen on TCP port 1288", "--listen PORT");
+    drop(occupied_port);
 }

@@ -1,9 +1,9 @@
-//! The quick tests: no root, no packages, below a minute together. Modules by capability.
+//! Fast integration tests, grouped by feature. They need neither root nor packages and take under a minute.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
     clippy::disallowed_macros,
-    reason = "tests stand outside: they start daemons, wait for them, and say what they skipped"
+    reason = "tests start daemons, wait for them, and print what they skipped"
 )]
 
 mod ci_stages;

@@ -3,33 +3,33 @@
 use std::fs;
 use std::path::Path;
 
-fn text(file: &str) -> String {
+fn read_project_file(file: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap()
 }
 
-/// As Cargo.toml says it: MAJOR.MINOR.
-fn oldest() -> String {
-    let manifest = text("Cargo.toml");
-    let said = manifest.lines().find_map(|line| line.strip_prefix("rust-version = "));
-    said.unwrap().trim_matches('"').to_owned()
+/// Returns the `rust-version` in Cargo.toml, as MAJOR.MINOR.
+fn minimum_version() -> String {
+    let manifest = read_project_file("Cargo.toml");
+    let declared = manifest.lines().find_map(|line| line.strip_prefix("rust-version = "));
+    declared.unwrap().trim_matches('"').to_owned()
 }
 
-/// All that stands in `text` as a version of Rust: behind the word, or in the words of rustc.
-fn said(text: &str) -> Vec<&str> {
-    let behind = ["Rust ", "OLDEST_RUST="].into_iter().flat_map(|word| text.split(word).skip(1));
-    behind
+/// Returns every version that follows `Rust ` or `OLDEST_RUST=` in `text`.
+fn mentioned_versions(text: &str) -> Vec<&str> {
+    let suffixes = ["Rust ", "OLDEST_RUST="].into_iter().flat_map(|prefix| text.split(prefix).skip(1));
+    suffixes
         .map(|rest| rest.split(|letter: char| !letter.is_ascii_digit() && letter != '.').next().unwrap_or_default())
         .map(|version| version.trim_end_matches('.'))
         .filter(|version| version.contains('.'))
         .collect()
 }
 
-fn number(version: &str) -> Vec<u32> {
+fn parse_version(version: &str) -> Vec<u32> {
     version.split('.').map(|part| part.parse().unwrap()).collect()
 }
 
 #[test]
-fn no_dependency_needs_a_newer_rust() {
+fn no_dependency_needs_newer_rust() {
     let cargo = std::process::Command::new(env!("CARGO"))
         .args(["metadata", "--locked", "--offline", "--format-version", "1"])
         .args(["--filter-platform", "x86_64-unknown-linux-gnu"])
@@ -38,17 +38,21 @@ fn no_dependency_needs_a_newer_rust() {
         .unwrap();
     assert!(cargo.status.success(), "{}", String::from_utf8_lossy(&cargo.stderr));
     let metadata: serde_json::Value = serde_json::from_slice(&cargo.stdout).unwrap();
-    let oldest = oldest();
+    let minimum = minimum_version();
     for package in metadata["packages"].as_array().unwrap() {
-        if let Some(needed) = package["rust_version"].as_str() {
-            assert!(number(needed)[..2] <= number(&oldest)[..2], "{} needs {needed}", package["name"]);
+        if let Some(required) = package["rust_version"].as_str() {
+            assert!(
+                parse_version(required)[..2] <= parse_version(&minimum)[..2],
+                "{} needs {required}",
+                package["name"]
+            );
         }
     }
 }
 
 #[test]
-fn readme_and_installer_name_the_minimum_version() {
-    let all = ["README.md", "install.sh", "packaging/install/build.sh"].map(text).concat();
-    let versions = said(&all);
-    assert!(!versions.is_empty() && versions.iter().all(|version| *version == oldest()), "{versions:?}");
+fn readme_and_installer_state_minimum_version() {
+    let combined_text = ["README.md", "install.sh", "packaging/install/build.sh"].map(read_project_file).concat();
+    let versions = mentioned_versions(&combined_text);
+    assert!(!versions.is_empty() && versions.iter().all(|version| *version == minimum_version()), "{versions:?}");
 }

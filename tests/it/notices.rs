@@ -1,5 +1,5 @@
-//! `THIRD-PARTY-NOTICES`: the licences of all crates whose code is in the executable, as those ask for. Checked in, and the same as
-//! what `cargo metadata` leads to now. `PEERMON_BLESS=1 cargo test notices` writes it anew.
+//! Checks that `THIRD-PARTY-NOTICES` holds the licence of every crate linked into the executable, according to
+//! `cargo metadata`. `PEERMON_BLESS=1 cargo test notices` regenerates it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -10,24 +10,24 @@ use std::process::Command;
 
 use serde_json::Value;
 
-const FILE: &str = "THIRD-PARTY-NOTICES";
+const NOTICES_FILE: &str = "THIRD-PARTY-NOTICES";
 
-/// Packages are built for these; some crates are for one of them only.
+/// The targets that packages are built for. Some crates are used on only one of them.
 const TARGETS: [&str; 2] = ["x86_64-unknown-linux-gnu", "aarch64-unknown-linux-gnu"];
 
-/// A crate in the executable.
+/// A crate that is linked into the executable.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Part {
+struct Dependency {
     name: String,
     version: String,
     licence: String,
     authors: String,
-    folder: PathBuf,
+    source_dir: PathBuf,
 }
 
-/// All of them: what the library and the executable depend on, but for what only takes part in compiling.
-fn parts() -> BTreeSet<Part> {
-    let mut parts = BTreeSet::new();
+/// Returns all dependencies of the library and the executable, except build-time ones.
+fn linked_dependencies() -> BTreeSet<Dependency> {
+    let mut dependencies = BTreeSet::new();
     for target in TARGETS {
         let output = Command::new(env!("CARGO"))
             .args(["metadata", "--format-version=1", "--locked", "--filter-platform", target])
@@ -43,37 +43,37 @@ fn parts() -> BTreeSet<Part> {
         let nodes: BTreeMap<String, Value> =
             list(&metadata["resolve"]["nodes"]).into_iter().map(|node| (text(&node["id"]), node)).collect();
         let root = text(&metadata["resolve"]["root"]);
-        let (mut waiting, mut seen) = (vec![root.clone()], BTreeSet::new());
-        while let Some(id) = waiting.pop() {
+        let (mut pending, mut seen) = (vec![root.clone()], BTreeSet::new());
+        while let Some(id) = pending.pop() {
             let package = &packages[&id];
             let kinds = list(&package["targets"]).into_iter().flat_map(|target| list(&target["kind"]));
             let is_macro = kinds.into_iter().any(|kind| kind == "proc-macro");
             if is_macro || !seen.insert(id.clone()) {
                 continue;
             }
-            for needed in list(&nodes[&id]["deps"]) {
-                if list(&needed["dep_kinds"]).iter().any(|kind| kind["kind"].is_null()) {
-                    waiting.push(text(&needed["pkg"]));
+            for edge in list(&nodes[&id]["deps"]) {
+                if list(&edge["dep_kinds"]).iter().any(|kind| kind["kind"].is_null()) {
+                    pending.push(text(&edge["pkg"]));
                 }
             }
             if id != root {
                 let manifest = PathBuf::from(text(&package["manifest_path"]));
-                parts.insert(Part {
+                dependencies.insert(Dependency {
                     name: text(&package["name"]),
                     version: text(&package["version"]),
                     licence: text(&package["license"]),
                     authors: list(&package["authors"]).iter().map(text).collect::<Vec<_>>().join(", "),
-                    folder: manifest.parent().unwrap().to_owned(),
+                    source_dir: manifest.parent().unwrap().to_owned(),
                 });
             }
         }
     }
-    parts
+    dependencies
 }
 
-/// The licence texts in a crate's folder. Where it may be had under MIT or others, that of MIT is taken; notices come along.
-fn texts(part: &Part) -> Vec<String> {
-    let mut names: Vec<String> = fs::read_dir(&part.folder)
+/// Returns a crate's licence texts. If it offers a choice that includes MIT, returns only that text and any notices.
+fn licence_texts(dependency: &Dependency) -> Vec<String> {
+    let mut names: Vec<String> = fs::read_dir(&dependency.source_dir)
         .unwrap()
         .map(|entry| entry.unwrap())
         .filter(|entry| entry.path().is_file())
@@ -86,42 +86,43 @@ fn texts(part: &Part) -> Vec<String> {
         })
         .collect();
     names.sort();
-    let is_choice = part.licence.contains(" OR ") || part.licence.contains('/');
-    let of_mit: Vec<String> = names
+    let is_multi_licensed = dependency.licence.contains(" OR ") || dependency.licence.contains('/');
+    let mit_files: Vec<String> = names
         .iter()
         .filter(|name| name.contains("MIT") || name.to_uppercase().starts_with("NOTICE"))
         .cloned()
         .collect();
-    if is_choice && of_mit.iter().any(|name| name.contains("MIT")) {
-        names = of_mit;
+    if is_multi_licensed && mit_files.iter().any(|name| name.contains("MIT")) {
+        names = mit_files;
     }
-    let read = |name: &String| fs::read_to_string(part.folder.join(name)).unwrap();
+    let read = |name: &String| fs::read_to_string(dependency.source_dir.join(name)).unwrap();
     let tidy =
         |text: String| text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n").trim_matches('\n').to_owned();
     names.iter().map(read).map(tidy).filter(|text| !text.is_empty()).collect()
 }
 
-/// The whole file: which crates, then each text once with those that it is for.
-fn notices() -> String {
-    let parts = parts();
+/// Renders the file: the list of crates, then each licence text once with the crates that it covers.
+fn render_notices() -> String {
+    let dependencies = linked_dependencies();
     let mut out = String::from(
         "The executable of peermon holds code of the crates below, and of Rust's standard library (MIT OR Apache-2.0, Copyright \
          (c) The Rust Project Contributors). Their licences follow, each text once.\n\n",
     );
-    let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for part in &parts {
-        let name = format!("{} {}", part.name, part.version);
-        writeln!(out, "{name}: {}", part.licence).unwrap();
-        let texts = texts(part);
-        // The manifest is all that some say; then it stands above, and who wrote it here.
+    let mut crates_by_text: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for dependency in &dependencies {
+        let name = format!("{} {}", dependency.name, dependency.version);
+        writeln!(out, "{name}: {}", dependency.licence).unwrap();
+        let texts = licence_texts(dependency);
+        // Some crates state their licence only in the manifest, so list their authors instead.
         if texts.is_empty() {
-            writeln!(out, "    (no licence file in the crate; {})", part.authors).unwrap();
+            writeln!(out, "    (no licence file in the crate; {})", dependency.authors).unwrap();
         }
         for text in texts {
-            users.entry(text).or_default().push(name.clone());
+            crates_by_text.entry(text).or_default().push(name.clone());
         }
     }
-    let mut sorted: Vec<(Vec<String>, String)> = users.into_iter().map(|(text, names)| (names, text)).collect();
+    let mut sorted: Vec<(Vec<String>, String)> =
+        crates_by_text.into_iter().map(|(text, names)| (names, text)).collect();
     sorted.sort();
     for (names, text) in sorted {
         write!(out, "\n{}\n{}\n\n{text}\n", "-".repeat(80), names.join(", ")).unwrap();
@@ -130,16 +131,19 @@ fn notices() -> String {
 }
 
 #[test]
-fn the_notices_have_the_licence_of_every_crate_in_the_executable() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(FILE);
-    let made = notices();
-    for part in parts() {
-        assert!(!part.licence.is_empty(), "{part:?}");
-        assert!(made.contains(&format!("\n{} {}: {}\n", part.name, part.version, part.licence)), "{part:?}");
+fn notices_cover_every_linked_crate() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(NOTICES_FILE);
+    let generated = render_notices();
+    for dependency in linked_dependencies() {
+        assert!(!dependency.licence.is_empty(), "{dependency:?}");
+        assert!(
+            generated.contains(&format!("\n{} {}: {}\n", dependency.name, dependency.version, dependency.licence)),
+            "{dependency:?}"
+        );
     }
     if env::var_os("PEERMON_BLESS").is_some() {
-        fs::write(&path, &made).unwrap();
+        fs::write(&path, &generated).unwrap();
     }
-    let found = fs::read_to_string(&path).unwrap_or_default();
-    assert!(found == made, "{FILE} is not what Cargo.lock leads to: PEERMON_BLESS=1 cargo test notices writes it anew");
+    let committed = fs::read_to_string(&path).unwrap_or_default();
+    assert!(committed == generated, "{NOTICES_FILE} is out of date: run PEERMON_BLESS=1 cargo test notices");
 }

@@ -1,4 +1,4 @@
-//! docs/internals/protocol.md against the program: its examples are the golden bytes, its limits those of `wire::limits`.
+//! Checks the examples in docs/internals/protocol.md against the golden files, and its limits against `wire::limits`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,8 +8,8 @@ use peermon::wire::limits;
 
 use crate::wire_golden;
 
-/// Examples without which nobody could write a client or a daemon.
-const EXAMPLES_NEEDED: &[&str] = &[
+/// The examples that the author of a client or a daemon needs.
+const REQUIRED_EXAMPLES: &[&str] = &[
     "request-hosts",
     "request-status",
     "request-place",
@@ -26,66 +26,66 @@ const EXAMPLES_NEEDED: &[&str] = &[
     "found",
 ];
 
-/// Each constant by its name.
+/// Pairs each constant's name with its value.
 macro_rules! limits {
     ($($name:ident)*) => { [$((stringify!($name), limits::$name as u64)),*] };
 }
 
 #[test]
-fn the_examples_of_the_page_are_the_golden_bytes() {
-    let examples = examples();
-    for name in EXAMPLES_NEEDED {
+fn documented_examples_match_golden_files() {
+    let examples = documented_examples();
+    for name in REQUIRED_EXAMPLES {
         assert!(examples.contains_key(*name), "no example {name}");
     }
     for (name, bytes) in examples {
-        let file = wire_golden::file(&name);
+        let file = wire_golden::golden_path(&name);
         let golden = fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
-        assert_eq!(hex(&bytes), hex(&wire_golden::bytes_of(&golden)), "{name}");
+        assert_eq!(hex(&bytes), hex(&wire_golden::decode_hex(&golden)), "{name}");
     }
 }
 
 #[test]
-fn the_page_names_every_limit_with_its_value() {
+fn every_limit_is_documented_with_its_value() {
     let values = limits!(
-        DATAGRAM_DEFAULT DATAGRAM_MIN DATAGRAM_MAX SEAL_OVERHEAD PLAINTEXT_MIN PLAINTEXT_MAX REPORT_MAX CARD_MAX SAID_MAX
-        SLOW_FIGURES_MAX NESTING_MAX KEY_IDS_MAX SOFTWARE_MAX CORES_MAX INTERVAL_MIN_HUNDREDTHS INTERVAL_MAX_HUNDREDTHS GROUP_BITS_MAX PORT_MAX
-        CLIENT_VERSION REQUEST_MAX PLACEMENTS_MAX HOSTS_MAX FURTHER_MAX REPLY_MAX
-        HANGING_MAX HANGING_WHAT_MAX REFUSAL_MAX
+        DATAGRAM_DEFAULT DATAGRAM_MIN DATAGRAM_MAX SEAL_OVERHEAD PLAINTEXT_MIN PLAINTEXT_MAX REPORT_MAX METADATA_MAX ANNOUNCEMENT_MAX
+        METADATA_GROWTH_MAX NESTING_MAX KEY_IDS_MAX SOFTWARE_MAX CORES_MAX INTERVAL_MIN_HUNDREDTHS INTERVAL_MAX_HUNDREDTHS GROUP_BITS_MAX PORT_MAX
+        CLIENT_VERSION REQUEST_MAX PLACEMENTS_MAX HOSTS_MAX OPTIONAL_FACTS_MAX REPLY_MAX
+        BLOCKED_OPERATIONS_MAX BLOCKED_DESCRIPTION_MAX REFUSAL_MAX
     );
-    let source = read("src/model/cbor/limits.rs");
+    let source = read_project_file("src/model/cbor/limits.rs");
     let names: Vec<&str> = source
         .lines()
         .filter_map(|line| line.strip_prefix("pub const ")?.split_once(':').map(|(name, _)| name))
         .collect();
-    assert_eq!(values.map(|(name, _)| name).to_vec(), names, "this test knows every constant");
-    let page = read("docs/internals/protocol.md");
+    assert_eq!(values.map(|(name, _)| name).to_vec(), names, "this test must list every constant");
+    let page = read_project_file("docs/internals/protocol.md");
     for (name, value) in values {
         let row = page.lines().find_map(|line| line.strip_prefix(&format!("| `{name}` | "))).unwrap_or_default();
-        let shown = row.split('|').next().unwrap_or_default().trim().replace(',', "");
-        assert_eq!(shown, value.to_string(), "{name}");
+        let documented = row.split('|').next().unwrap_or_default().trim().replace(',', "");
+        assert_eq!(documented, value.to_string(), "{name}");
     }
 }
 
 #[test]
-fn a_table_on_the_wire_holds_as_many_hosts_as_the_gossip() {
+fn wire_and_gossip_host_limits_match() {
     assert_eq!(limits::HOSTS_MAX, peermon::cluster::gossip::HOSTS_MAX);
 }
 
-/// The bytes of each fenced block ```` ```hex NAME ````; what follows a `#` is for people.
-fn examples() -> BTreeMap<String, Vec<u8>> {
-    let page = read("docs/internals/protocol.md");
+/// Returns the bytes of each fenced block ```` ```hex NAME ````. A `#` starts a comment.
+fn documented_examples() -> BTreeMap<String, Vec<u8>> {
+    let page = read_project_file("docs/internals/protocol.md");
     let mut examples = BTreeMap::new();
-    let mut open: Option<(String, String)> = None;
+    let mut current_block: Option<(String, String)> = None;
     for line in page.lines() {
-        match (&mut open, line.strip_prefix("```hex ")) {
-            (None, Some(name)) => open = Some((name.trim().to_owned(), String::new())),
+        match (&mut current_block, line.strip_prefix("```hex ")) {
+            (None, Some(name)) => current_block = Some((name.trim().to_owned(), String::new())),
             (Some((name, digits)), None) if line.starts_with("```") => {
-                examples.insert(std::mem::take(name), wire_golden::bytes_of(digits));
-                open = None;
+                examples.insert(std::mem::take(name), wire_golden::decode_hex(digits));
+                current_block = None;
             }
             (Some((_, digits)), None) => digits.push_str(line.split('#').next().unwrap_or_default()),
             (None, None) => {}
-            (Some((name, _)), Some(_)) => panic!("{name} does not end"),
+            (Some((name, _)), Some(_)) => panic!("block {name} is not closed"),
         }
     }
     examples
@@ -95,7 +95,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn read(file: &str) -> String {
+fn read_project_file(file: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }

@@ -1,45 +1,45 @@
-//! `peermon query` as users see it: the real executable, a daemon of words.
+//! `peermon query`: the real executable against a fake daemon.
 
 use peermon::facts::{FIELDS, Field, Unit};
-use peermon::model::{DaemonStatus, Hanging, HostState, HostView, NodeId, RejectCount};
+use peermon::model::{BlockedOperation, DaemonStatus, HostState, HostView, NodeId, RejectCount};
 use peermon::wire::client::Reply;
 
-use crate::command::{Outcome, Place, ask, check_failure};
-use crate::fake_daemon::{Answer, FakeDaemon, status, table};
-use crate::rows::{busy, host, without_figures};
+use crate::command::{Outcome, Sandbox, check_failure, run_against};
+use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
+use crate::rows::{host, host_with_load, without_metrics};
 
-/// The hosts of ranking.md's example, and three that are not offered.
+/// The hosts of the example in ranking.md, and three ineligible ones.
 fn lab() -> Vec<HostView> {
     vec![
-        busy("a", 0.2, 4, 8),
-        busy("b", 0.0, 2, 2),
-        busy("c", 6.0, 32, 128),
-        busy("d", 5.0, 32, 128),
+        host_with_load("a", 0.2, 4, 8),
+        host_with_load("b", 0.0, 2, 2),
+        host_with_load("c", 6.0, 32, 128),
+        host_with_load("d", 5.0, 32, 128),
         HostView { collector: true, ..host("watcher") },
         HostView { state: HostState::Suspect, age_hundredths: 700, ..host("shaky") },
         HostView { state: HostState::Dead, load1_hundredths: None, cores: None, ..host("gone") },
     ]
 }
 
-/// Runs against the lab and checks stdout, with nothing on stderr and success.
+/// Runs against the lab and checks for this stdout, an empty stderr and exit code 0.
 #[track_caller]
 fn check_stdout(arguments: &str, expected: &str) {
-    let outcome = ask(&FakeDaemon::knowing(lab()), arguments);
+    let outcome = run_against(&FakeDaemon::with_hosts(lab()), arguments);
     assert_eq!(outcome.stderr, "", "{arguments}");
     assert_eq!((&*outcome.stdout, outcome.code), (expected, Some(0)), "{arguments}");
 }
 
-/// Runs against these hosts; expects this on stdout, this on stderr and this code.
+/// Runs against these hosts and checks stdout, the error message and the exit code.
 #[track_caller]
-fn check_shortfall(hosts: Vec<HostView>, arguments: &str, stdout: &str, code: i32, what: &str) {
-    let outcome = ask(&FakeDaemon::knowing(hosts), arguments);
+fn check_shortfall(hosts: Vec<HostView>, arguments: &str, stdout: &str, code: i32, message: &str) {
+    let outcome = run_against(&FakeDaemon::with_hosts(hosts), arguments);
     assert_eq!(outcome.stdout, stdout, "{arguments}");
-    check_failure(&Outcome { stdout: String::new(), ..outcome }, code, what, "");
+    check_failure(&Outcome { stdout: String::new(), ..outcome }, code, message, "");
 }
 
 #[test]
-fn a_pipe_gets_names_best_first() {
-    let outcome = ask(&FakeDaemon::knowing(lab()), "query");
+fn prints_names_best_first_when_piped() {
+    let outcome = run_against(&FakeDaemon::with_hosts(lab()), "query");
     assert!(["c\nd\na\nb\n", "d\nc\na\nb\n"].contains(&&*outcome.stdout), "{outcome:?}");
     check_stdout("query -n 1 --exclude d", "c\n");
     check_stdout("query --n 1 --exclude d", "c\n");
@@ -48,37 +48,37 @@ fn a_pipe_gets_names_best_first() {
 }
 
 #[test]
-fn the_worked_example_of_the_ranking_comes_out_of_the_command() {
-    // {d, c} in random order, then a, then b: both orders come, and no other.
-    let daemon = FakeDaemon::knowing(lab());
+fn order_matches_documented_ranking_example() {
+    // {d, c} in random order, then a, then b. Both orders must occur, and no other.
+    let daemon = FakeDaemon::with_hosts(lab());
     let mut orders: Vec<String> =
-        (0..12).map(|seed| ask(&daemon, &format!("query --seed {seed}")).stdout.replace('\n', "")).collect();
+        (0..12).map(|seed| run_against(&daemon, &format!("query --seed {seed}")).stdout.replace('\n', "")).collect();
     orders.sort();
     orders.dedup();
     assert_eq!(orders, ["cdab", "dcab"]);
     // With 6 pending on d: c first, then {d, a} in random order, then b.
     let mut hosts = lab();
     hosts[3].pending_hundredths = 600;
-    daemon.set(Answer::Table(Box::new(table(hosts))));
+    daemon.set_behavior(Behavior::Table(Box::new(table(hosts))));
     let mut orders: Vec<String> =
-        (0..12).map(|seed| ask(&daemon, &format!("query --seed {seed}")).stdout.replace('\n', "")).collect();
+        (0..12).map(|seed| run_against(&daemon, &format!("query --seed {seed}")).stdout.replace('\n', "")).collect();
     orders.sort();
     orders.dedup();
     assert_eq!(orders, ["cadb", "cdab"]);
 }
 
 #[test]
-fn a_seed_repeats_the_choice() {
+fn same_seed_gives_same_order() {
     let hosts: Vec<HostView> = (0..20).map(|number| host(&format!("n{number}"))).collect();
-    let daemon = FakeDaemon::knowing(hosts);
-    let first = ask(&daemon, "query -r --seed 7").stdout;
-    assert_eq!(ask(&daemon, "query -r --seed 7").stdout, first);
-    assert_ne!(ask(&daemon, "query -r --seed 8").stdout, first);
-    assert_ne!(ask(&daemon, "query -r").stdout, ask(&daemon, "query -r").stdout);
+    let daemon = FakeDaemon::with_hosts(hosts);
+    let first = run_against(&daemon, "query -r --seed 7").stdout;
+    assert_eq!(run_against(&daemon, "query -r --seed 7").stdout, first);
+    assert_ne!(run_against(&daemon, "query -r --seed 8").stdout, first);
+    assert_ne!(run_against(&daemon, "query -r").stdout, run_against(&daemon, "query -r").stdout);
 }
 
 #[test]
-fn letters_and_policies_choose_the_order() {
+fn policy_options_determine_order() {
     let names = |order: &str| order.chars().map(|name| format!("{name}\n")).collect::<String>();
     // Load per core: a 0.05, b 0, c 0.1875, d 0.156; without ties.
     check_stdout("query -c --cpu-delta 0", &names("badc"));
@@ -93,7 +93,7 @@ fn letters_and_policies_choose_the_order() {
 }
 
 #[test]
-fn hosts_are_left_out_by_name_address_age_and_as_oneself() {
+fn hosts_are_excluded_by_name_address_age_or_self() {
     let address = lab()[3].address;
     check_stdout(&format!("query --exclude c,{address} --exclude b"), "a\n");
     check_stdout("query --exclude-self --exclude c,d", "b\n");
@@ -108,7 +108,7 @@ fn hosts_are_left_out_by_name_address_age_and_as_oneself() {
 }
 
 #[test]
-fn all_shows_also_those_that_are_not_offered() {
+fn option_all_includes_ineligible_hosts() {
     check_stdout("query --all --exclude c,d,b --output names", "a\nwatcher\nshaky\ngone\n");
     check_stdout("query --all --count", "7\n");
     check_stdout("query --count", "4\n");
@@ -116,7 +116,7 @@ fn all_shows_also_those_that_are_not_offered() {
 }
 
 #[test]
-fn one_host_may_be_asked_for_itself() {
+fn option_self_shows_local_host() {
     check_stdout("query --self", "a\n");
     check_stdout("query --self -I", &format!("{}\n", lab()[0].address));
     let mut hosts = lab();
@@ -128,41 +128,41 @@ fn one_host_may_be_asked_for_itself() {
         4,
         "this host is not eligible (collector: does not accept work)",
     );
-    let outcome = ask(&FakeDaemon::knowing(hosts), "query --self --all");
+    let outcome = run_against(&FakeDaemon::with_hosts(hosts), "query --self --all");
     assert_eq!((&*outcome.stdout, outcome.code), ("a\n", Some(0)));
 }
 
 #[test]
-fn addresses_stand_instead_of_names() {
+fn option_ip_prints_addresses() {
     let hosts = lab();
     for option in ["-I", "--ip", "--IP"] {
         check_stdout(&format!("query {option} -n 1 --exclude d"), &format!("{}\n", hosts[2].address));
     }
-    let outcome = ask(&FakeDaemon::knowing(hosts.clone()), "query -I --output table -n 1 --exclude d");
+    let outcome = run_against(&FakeDaemon::with_hosts(hosts.clone()), "query -I --output table -n 1 --exclude d");
     assert!(outcome.stdout.contains(&format!("\n{}  ", hosts[2].address)), "{outcome:?}");
 }
 
 #[test]
-fn names_fold_as_clustershell_and_slurm_read_them() {
+fn option_fold_prints_slurm_host_ranges() {
     let names = ["node01", "node02", "node03", "node10", "gpu1.lab", "gpu2.lab", "login"];
-    let outcome = ask(&FakeDaemon::knowing(names.map(host).to_vec()), "query --fold");
+    let outcome = run_against(&FakeDaemon::with_hosts(names.map(host).to_vec()), "query --fold");
     assert_eq!((&*outcome.stdout, outcome.code), ("gpu1.lab,gpu2.lab,login,node[01-03,10]\n", Some(0)));
 }
 
 #[test]
-fn json_has_the_promised_names_in_the_promised_order() {
-    let full = HostView {
+fn json_field_names_and_order_are_stable() {
+    let complete_host = HostView {
         addresses: vec!["10.1.2.3".parse().unwrap(), "fd00::7".parse().unwrap()],
         address: "10.1.2.3".parse().unwrap(),
         pending_hundredths: 50,
         labels: vec!["gpu=a100".parse().unwrap(), "rack=7".parse().unwrap()],
-        ..busy("a", 0.2, 4, 8)
+        ..host_with_load("a", 0.2, 4, 8)
     };
-    let unknown = HostView {
+    let incomplete_host = HostView {
         collector: true,
         addresses: vec!["10.1.2.4".parse().unwrap()],
         address: "10.1.2.4".parse().unwrap(),
-        ..without_figures(host("b"))
+        ..without_metrics(host("b"))
     };
     let expected = concat!(
         r#"{"schema":1,"self":"a","interval_seconds":20.0,"nodes":["#,
@@ -176,76 +176,80 @@ fn json_has_the_promised_names_in_the_promised_order() {
         r#""collector":true,"labels":{},"version":"2.0.0"MORE}]}"#,
         "\n"
     );
-    // What came later follows.
-    let later = FIELDS.iter().skip_while(|field| field.name != "version").skip(1);
-    let unknown_to_all = |field: &Field| match field.unit {
+    // Fields that were added later follow `version`.
+    let later_fields = FIELDS.iter().skip_while(|field| field.name != "version").skip(1);
+    let default_json = |field: &Field| match field.unit {
         _ if field.may_be_unknown => "null",
-        Unit::Texts | Unit::Devices => "[]",
+        Unit::TextList | Unit::Devices => "[]",
         Unit::Text => "\"\"",
         Unit::Flag => "false",
         _ => "{}",
     };
-    let more: String = later.map(|field| format!(",\"{field}\":{}", unknown_to_all(field))).collect();
-    let expected = expected.replace("MORE", &more);
-    let daemon = FakeDaemon::knowing(vec![full, unknown]);
+    let later_json: String = later_fields.map(|field| format!(",\"{field}\":{}", default_json(field))).collect();
+    let expected = expected.replace("MORE", &later_json);
+    let daemon = FakeDaemon::with_hosts(vec![complete_host, incomplete_host]);
     for arguments in ["query --all --json", "query --all --output json"] {
-        let outcome = ask(&daemon, arguments);
+        let outcome = run_against(&daemon, arguments);
         assert_eq!(outcome, Outcome { stdout: expected.clone(), stderr: String::new(), code: Some(0) });
     }
-    let few = ask(&daemon, "query --json --fields load1,name");
+    let selected_fields = run_against(&daemon, "query --json --fields load1,name");
     assert_eq!(
-        few.stdout,
+        selected_fields.stdout,
         "{\"schema\":1,\"self\":\"a\",\"interval_seconds\":20.0,\"nodes\":[{\"load1\":0.2,\"name\":\"a\"}]}\n"
     );
 }
 
 #[test]
-fn an_empty_list_is_valid_json_with_exit_code_4() {
-    let nobody = vec![HostView { collector: true, ..host("a") }];
+fn empty_result_is_valid_output_and_exits_4() {
+    let collector_only = vec![HostView { collector: true, ..host("a") }];
     let stdout = "{\"schema\":1,\"self\":\"a\",\"interval_seconds\":20.0,\"nodes\":[]}\n";
     check_shortfall(
-        nobody.clone(),
+        collector_only.clone(),
         "query --json",
         stdout,
         4,
         "peermon query: no host is eligible (excluded: 1 collector)",
     );
-    check_shortfall(nobody.clone(), "query", "", 4, "no host is eligible");
-    check_shortfall(nobody.clone(), "query --fold", "", 4, "no host is eligible");
-    check_shortfall(nobody.clone(), "query --count", "0\n", 4, "no host is eligible");
-    check_shortfall(nobody, "query --output csv --fields name", "name\n", 4, "no host is eligible");
+    check_shortfall(collector_only.clone(), "query", "", 4, "no host is eligible");
+    check_shortfall(collector_only.clone(), "query --fold", "", 4, "no host is eligible");
+    check_shortfall(collector_only.clone(), "query --count", "0\n", 4, "no host is eligible");
+    check_shortfall(collector_only, "query --output csv --fields name", "name\n", 4, "no host is eligible");
 }
 
 #[test]
-fn csv_has_a_header_and_a_line_for_each_host() {
+fn csv_has_header_and_one_line_per_host() {
     let labelled = HostView {
         labels: vec!["gpu=a100".parse().unwrap(), "rack=7".parse().unwrap()],
         software: "2.0.0, \"patched\"".into(),
-        ..busy("a", 0.2, 4, 8)
+        ..host_with_load("a", 0.2, 4, 8)
     };
-    let unknown = HostView { memory_available_mib: None, ..busy("b", 9.0, 4, 8) };
-    let daemon = FakeDaemon::knowing(vec![labelled, unknown]);
-    let outcome = ask(&daemon, "query --output csv --fields name,load1,memory_available_bytes,labels,version");
+    let incomplete_host = HostView { memory_available_mib: None, ..host_with_load("b", 9.0, 4, 8) };
+    let daemon = FakeDaemon::with_hosts(vec![labelled, incomplete_host]);
+    let outcome = run_against(&daemon, "query --output csv --fields name,load1,memory_available_bytes,labels,version");
     assert_eq!(
         outcome.stdout,
         "name,load1,memory_available_bytes,labels,version\n\
          a,0.2,8589934592,gpu=a100 rack=7,\"2.0.0, \"\"patched\"\"\"\n\
          b,9,,,2.0.0\n"
     );
-    let all = ask(&daemon, "query --output csv");
+    let all_fields = run_against(&daemon, "query --output csv");
     let header = "name,address,addresses,port,state,age_seconds,load1,pending,cores,load_per_core,\
                   memory_available_bytes,memory_total_bytes,uptime_seconds,collector,labels,version,";
-    assert!(all.stdout.starts_with(header), "{all:?}");
+    assert!(all_fields.stdout.starts_with(header), "{all_fields:?}");
 }
 
 #[test]
-fn the_table_is_aligned_in_human_units() {
-    let daemon = FakeDaemon::knowing(vec![
-        HostView { pending_hundredths: 150, ..busy("a", 0.2, 4, 8) },
-        HostView { state: HostState::Late, age_hundredths: 7_000, ..busy("longer.example.edu", 12.5, 128, 1500) },
+fn table_is_aligned_and_uses_readable_units() {
+    let daemon = FakeDaemon::with_hosts(vec![
+        HostView { pending_hundredths: 150, ..host_with_load("a", 0.2, 4, 8) },
+        HostView {
+            state: HostState::Late,
+            age_hundredths: 7_000,
+            ..host_with_load("longer.example.edu", 12.5, 128, 1500)
+        },
         HostView { collector: true, memory_available_mib: Some(512), uptime_seconds: None, ..host("watcher") },
     ]);
-    let outcome = ask(&daemon, "query --all --output table -c");
+    let outcome = run_against(&daemon, "query --all --output table -c");
     assert_eq!(
         outcome.stdout,
         "\
@@ -255,9 +259,9 @@ a                   fresh       1.5 s   0.20     1.50      4  8.0 GiB  8.0 GiB  
 watcher             collector   1.5 s   0.00     0.00      4  512 MiB  8.0 GiB        ?
 "
     );
-    let chosen = ask(&daemon, "query --fields name,load_per_core,labels,version");
+    let selected_fields = run_against(&daemon, "query --fields name,load_per_core,labels,version");
     assert_eq!(
-        chosen.stdout,
+        selected_fields.stdout,
         "NAME                LOAD/CORE  LABELS  VERSION\n\
          longer.example.edu       0.10          2.0.0\n\
          a                        0.05          2.0.0\n"
@@ -265,22 +269,22 @@ watcher             collector   1.5 s   0.00     0.00      4  512 MiB  8.0 GiB  
 }
 
 #[test]
-fn fields_are_listed_and_a_misspelt_one_is_recognised() {
-    let help = Place::new().run("query --fields help");
+fn fields_are_listed_and_typos_get_suggestion() {
+    let help = Sandbox::new().run("query --fields help");
     assert_eq!((help.stdout.lines().count(), help.code), (FIELDS.len(), Some(0)), "{help:?}");
     assert!(help.stdout.contains("age_seconds             age of the latest metrics\n"), "{help:?}");
     check_failure(
-        &Place::new().run("query --fields nmae"),
+        &Sandbox::new().run("query --fields nmae"),
         2,
         "invalid value 'nmae' for --fields",
         "did you mean 'name'?",
     );
-    check_failure(&Place::new().run("query --output names --fields name"), 2, "--fields cannot be used with", "csv");
+    check_failure(&Sandbox::new().run("query --output names --fields name"), 2, "--fields cannot be used with", "csv");
 }
 
 #[test]
-fn explain_shows_the_arithmetic_or_why_a_host_is_left_out() {
-    let outcome = ask(&FakeDaemon::knowing(lab()), "query --explain --cpu-delta 0 --seed 1");
+fn explain_shows_costs_and_exclusion_reasons() {
+    let outcome = run_against(&FakeDaemon::with_hosts(lab()), "query --explain --cpu-delta 0 --seed 1");
     assert_eq!(
         outcome.stderr,
         "    RANK  NAME      COST  WHY
@@ -305,29 +309,35 @@ balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is b
         ),
         ("random --exclude b,c,d", "  1  a           0  all hosts are equal\n"),
     ] {
-        let outcome = ask(&FakeDaemon::knowing(lab()), &format!("query --explain --policy {policy} --cpu-delta 0"));
-        let plain = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(outcome.stderr.lines().any(|found| plain(found) == plain(line)), "{policy}: {}", outcome.stderr);
+        let outcome =
+            run_against(&FakeDaemon::with_hosts(lab()), &format!("query --explain --policy {policy} --cpu-delta 0"));
+        let normalize_spaces = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(
+            outcome.stderr.lines().any(|actual_line| normalize_spaces(actual_line) == normalize_spaces(line)),
+            "{policy}: {}",
+            outcome.stderr
+        );
     }
 }
 
 #[test]
-fn explain_says_how_many_cores_of_a_large_host_count_and_that_size_alone_does_not_decide() {
-    let hosts = vec![busy("a", 0.0, 8, 64), busy("b", 0.0, 8, 64), busy("liar", 0.0, 65_536, 64)];
-    let said = ask(&FakeDaemon::knowing(hosts), "query --explain").stderr;
+fn explain_shows_core_cap_of_large_host() {
+    let hosts =
+        vec![host_with_load("a", 0.0, 8, 64), host_with_load("b", 0.0, 8, 64), host_with_load("liar", 0.0, 65_536, 64)];
+    let explanation = run_against(&FakeDaemon::with_hosts(hosts), "query --explain").stderr;
     for line in [
         "crowding 0.016 = (0.00 * 64/65536 + 0.00 + 1) / 64; memory 0.016 = 1 / 64.00; 65536 cores capped at 64 (8 times the median)\n",
         "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.\n",
     ] {
-        assert!(said.contains(line), "{said}");
+        assert!(explanation.contains(line), "{explanation}");
     }
 }
 
 #[test]
-fn explain_names_the_word_that_leaves_a_host_out_and_the_words_are_counted_as_one_reason() {
-    let outcome = ask(&FakeDaemon::knowing(lab()), "query --explain --exclude a,B.lab.test,c,d");
+fn explain_shows_matching_exclude_pattern() {
+    let outcome = run_against(&FakeDaemon::with_hosts(lab()), "query --explain --exclude a,B.lab.test,c,d");
     let reasons: Vec<&str> =
-        outcome.stderr.lines().filter_map(|line| line.split_once("matches ")).map(|(_, why)| why).collect();
+        outcome.stderr.lines().filter_map(|line| line.split_once("matches ")).map(|(_, reason)| reason).collect();
     assert_eq!(reasons, ["--exclude a", "--exclude B.lab.test", "--exclude c", "--exclude d"], "{outcome:?}");
     assert!(
         outcome.stderr.contains("no host is eligible (excluded: 1 collector, 4 by --exclude, 1 suspect, 1 dead)"),
@@ -336,28 +346,28 @@ fn explain_names_the_word_that_leaves_a_host_out_and_the_words_are_counted_as_on
 }
 
 #[test]
-fn fewer_hosts_than_asked_are_an_error_only_where_that_was_said() {
-    let two = || vec![busy("a", 0.0, 4, 8), busy("b", 2.0, 4, 8)];
-    let outcome = ask(&FakeDaemon::knowing(two()), "query -n 5");
+fn too_few_hosts_fails_only_with_strict_or_min() {
+    let two_hosts = || vec![host_with_load("a", 0.0, 4, 8), host_with_load("b", 2.0, 4, 8)];
+    let outcome = run_against(&FakeDaemon::with_hosts(two_hosts()), "query -n 5");
     assert_eq!(outcome, Outcome { stdout: "a\nb\n".to_owned(), stderr: String::new(), code: Some(0) });
-    check_shortfall(two(), "query -n 5 --strict", "a\nb\n", 5, "2 hosts, fewer than -n 5");
-    check_shortfall(two(), "query --min 3", "a\nb\n", 4, "2 hosts are eligible, fewer than --min 3");
-    check_shortfall(two(), "query -n 5 --min 3 --strict", "a\nb\n", 4, "fewer than --min 3");
-    let enough = ask(&FakeDaemon::knowing(two()), "query -n 2 --strict --min 2");
+    check_shortfall(two_hosts(), "query -n 5 --strict", "a\nb\n", 5, "2 hosts, fewer than -n 5");
+    check_shortfall(two_hosts(), "query --min 3", "a\nb\n", 4, "2 hosts are eligible, fewer than --min 3");
+    check_shortfall(two_hosts(), "query -n 5 --min 3 --strict", "a\nb\n", 4, "fewer than --min 3");
+    let enough = run_against(&FakeDaemon::with_hosts(two_hosts()), "query -n 2 --strict --min 2");
     assert_eq!(enough.code, Some(0));
 }
 
 #[test]
-fn status_says_what_an_administrator_needs_on_a_bad_day() {
-    let daemon = FakeDaemon::answering(Answer::Status(Box::new(status())));
-    let place = Place::new();
-    let outcome = Outcome::from(place.peermon("query --status --socket").arg(daemon.socket()).output().unwrap());
+fn status_shows_counters_and_problems() {
+    let daemon = FakeDaemon::with_behavior(Behavior::Status(Box::new(status())));
+    let sandbox = Sandbox::new();
+    let outcome = Outcome::from(sandbox.peermon("query --status --socket").arg(daemon.socket()).output().unwrap());
     assert_eq!((outcome.code, &*outcome.stderr), (Some(0), ""));
-    let key = place.home.path().join(".config/peermon/gossip.key");
-    let make_key =
+    let key = sandbox.home.path().join(".config/peermon/gossip.key");
+    let keygen_hint =
         format!("              peermon keygen {}    run once, then copy the file to every host\n", key.display());
     for line in [
-        &make_key,
+        &keygen_hint,
         "node1:      peermon 2.0.0, process 4242, up 1 d 3 h\n",
         "network     default, OPEN: anyone who can reach UDP port 1288 can join, read metrics and send false ones. To secure it:\n",
         "              kill -HUP 4242    reload the daemon; repeat on every host\n",
@@ -371,14 +381,14 @@ fn status_says_what_an_administrator_needs_on_a_bad_day() {
     ] {
         assert!(outcome.stdout.contains(line), "{line:?} is missing in\n{}", outcome.stdout);
     }
-    let bad = peermon::model::DaemonStatus {
+    let unhealthy = peermon::model::DaemonStatus {
         keyed: true,
         isolated: true,
         twin: true,
         lacking_first_key: 3,
         last_heard_hundredths: None,
         core_moved_hundredths: 6_100,
-        hanging: vec![Hanging { what: "reading /proc/loadavg".into(), since_hundredths: 3_520 }],
+        hanging: vec![BlockedOperation { what: "reading /proc/loadavg".into(), since_hundredths: 3_520 }],
         log_lines_dropped: 7,
         silent_family: Some("IPv4".to_owned()),
         kernel_drops: 5,
@@ -389,8 +399,8 @@ fn status_says_what_an_administrator_needs_on_a_bad_day() {
         ],
         ..status()
     };
-    daemon.set(Answer::Status(Box::new(bad)));
-    let outcome = ask(&daemon, "query --status");
+    daemon.set_behavior(Behavior::Status(Box::new(unhealthy)));
+    let outcome = run_against(&daemon, "query --status");
     for part in [
         "\nSTALLED      the gossip loop has not run for 61.0 s: peers consider this host dead. Restart the daemon.\n",
         "\nBLOCKED      reading /proc/loadavg, for 35.2 s. Some metrics may be missing",
@@ -408,12 +418,12 @@ fn status_says_what_an_administrator_needs_on_a_bad_day() {
 }
 
 #[test]
-fn status_is_json_too() {
+fn status_supports_json() {
     let rejects =
         vec![RejectCount { reason: "replay".into(), count: 2, last_sender: Some("10.0.0.9".parse().unwrap()) }];
-    let hanging = vec![Hanging { what: "reading /proc/loadavg".into(), since_hundredths: 3_520 }];
-    let told = peermon::model::DaemonStatus { rejects, hanging, log_lines_dropped: 7, ..status() };
-    let daemon = FakeDaemon::answering(Answer::Status(Box::new(told)));
+    let hanging = vec![BlockedOperation { what: "reading /proc/loadavg".into(), since_hundredths: 3_520 }];
+    let daemon_status = peermon::model::DaemonStatus { rejects, hanging, log_lines_dropped: 7, ..status() };
+    let daemon = FakeDaemon::with_behavior(Behavior::Status(Box::new(daemon_status)));
     let expected = concat!(
         r#"{"schema":1,"name":"node1","version":"2.0.0","pid":4242,"uptime_seconds":100000,"network":"default","#,
         r#""keyed":false,"interval_seconds":20.0,"address":"10.0.0.1","port":1288,"#,
@@ -425,91 +435,103 @@ fn status_is_json_too() {
         "\n"
     );
     for arguments in ["query --status --json", "query --status --output json"] {
-        assert_eq!(ask(&daemon, arguments).stdout, expected);
+        assert_eq!(run_against(&daemon, arguments).stdout, expected);
     }
-    check_failure(&Place::new().run("query --status --output csv"), 2, "--status supports only", "--json");
+    check_failure(&Sandbox::new().run("query --status --output csv"), 2, "--status supports only", "--json");
 }
 
 #[test]
-fn a_daemon_that_hears_nobody_is_warned_of() {
+fn isolated_daemon_causes_warning() {
     let isolated = peermon::wire::client::HostTable { isolated: true, ..table(lab()) };
-    let outcome = ask(&FakeDaemon::answering(Answer::Table(Box::new(isolated))), "query -n 1 --exclude d");
+    let outcome =
+        run_against(&FakeDaemon::with_behavior(Behavior::Table(Box::new(isolated))), "query -n 1 --exclude d");
     assert_eq!((&*outcome.stdout, outcome.code), ("c\n", Some(0)));
     assert!(outcome.stderr.starts_with("peermon query: warning: the daemon has no contact"), "{outcome:?}");
     assert_eq!(outcome.stderr.lines().count(), 1);
 }
 
 #[test]
-fn an_answer_that_is_none_is_told_apart_in_words() {
-    for (answer, code, what) in [
-        (Answer::Silence, 3, "did not answer within 2 s"),
-        (Answer::Bytes(b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec()), 3, "not the peermon client protocol"),
-        (Answer::Bytes(vec![0, 0, 0, 3, 0x82, 0x18, 0x63]), 3, "invalid reply"),
-        (Answer::Bytes(vec![0, 0, 1]), 3, "lost the connection"),
-        (Answer::Bytes(Vec::new()), 3, "lost the connection"),
-        (Answer::Always(Reply::Placed), 3, "wrong type of reply"),
-        (Answer::Always(Reply::Refused("too many clients".to_owned())), 6, "refused the request: too many clients"),
+fn invalid_replies_have_distinct_errors() {
+    for (reply, code, message) in [
+        (Behavior::NoReply, 3, "did not answer within 2 s"),
+        (Behavior::Bytes(b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec()), 3, "not the peermon client protocol"),
+        (Behavior::Bytes(vec![0, 0, 0, 3, 0x82, 0x18, 0x63]), 3, "invalid reply"),
+        (Behavior::Bytes(vec![0, 0, 1]), 3, "lost the connection"),
+        (Behavior::Bytes(Vec::new()), 3, "lost the connection"),
+        (Behavior::Always(Reply::Placed), 3, "wrong type of reply"),
+        (Behavior::Always(Reply::Refused("too many clients".to_owned())), 6, "refused the request: too many clients"),
     ] {
-        let words = format!("{answer:?}");
-        let outcome = ask(&FakeDaemon::answering(answer), "query");
-        assert!(outcome.stderr.contains(what), "{words}: {outcome:?}");
+        let case = format!("{reply:?}");
+        let outcome = run_against(&FakeDaemon::with_behavior(reply), "query");
+        assert!(outcome.stderr.contains(message), "{case}: {outcome:?}");
         check_failure(&outcome, code, "peermon query: ", "");
     }
 }
 
-/// Whether whoever watches the daemon is told to start it again, though no settings file can be read.
+/// Checks whether `--health` tells a watchdog to restart the daemon. The settings file is deliberately invalid.
 #[track_caller]
-fn check_health(answer: Answer, is_well: bool, words: &str) {
-    let said = format!("{answer:?}");
-    let daemon = FakeDaemon::answering(answer);
-    let place = Place::new().with_settings("[choose]\npolicy = \"fast\"\n[client\n");
-    let outcome = place.run(&format!("query --health --socket {}", daemon.socket().display()));
-    if is_well {
-        assert_eq!((&*outcome.stdout, &*outcome.stderr, outcome.code), ("", "", Some(0)), "{said}");
+fn check_health(reply: Behavior, is_healthy: bool, message: &str) {
+    let case = format!("{reply:?}");
+    let daemon = FakeDaemon::with_behavior(reply);
+    let sandbox = Sandbox::new().with_settings("[choose]\npolicy = \"fast\"\n[client\n");
+    let outcome = sandbox.run(&format!("query --health --socket {}", daemon.socket().display()));
+    if is_healthy {
+        assert_eq!((&*outcome.stdout, &*outcome.stderr, outcome.code), ("", "", Some(0)), "{case}");
     } else {
         check_failure(&outcome, 3, "peermon query: ", "");
-        assert!(outcome.stderr.contains(words), "{said}: {outcome:?}");
+        assert!(outcome.stderr.contains(message), "{case}: {outcome:?}");
     }
 }
 
 #[test]
-fn health_is_ill_only_where_nobody_answers_or_the_gossip_stands_still() {
-    let still = |core_moved_hundredths, interval_hundredths| {
-        Answer::Status(Box::new(DaemonStatus { core_moved_hundredths, interval_hundredths, ..status() }))
+fn health_fails_only_if_unresponsive_or_stalled() {
+    let stalled_status = |stalled_hundredths, interval_hundredths| {
+        Behavior::Status(Box::new(DaemonStatus {
+            core_moved_hundredths: stalled_hundredths,
+            interval_hundredths,
+            ..status()
+        }))
     };
-    check_health(Answer::Status(Box::new(status())), true, "");
-    check_health(still(5900, 2000), true, "");
-    check_health(still(6100, 2000), false, "its gossip has been stalled for 61");
-    check_health(still(400, 20), true, "");
-    check_health(still(600, 20), false, "its gossip has been stalled for 6.0");
-    // It is of another version, or has no time for this client: it serves.
-    check_health(Answer::Always(Reply::Placed), true, "");
-    check_health(Answer::Always(Reply::Refused("too many clients".to_owned())), true, "");
-    check_health(Answer::Bytes(vec![0, 0, 0, 3, 0x82, 0x18, 0x63]), true, "");
-    check_health(Answer::Silence, false, "did not answer within 2 s");
-    check_health(Answer::Bytes(Vec::new()), false, "lost the connection");
-    let nobody = Place::new().run("query --health --socket /no/such.sock");
-    check_failure(&nobody, 3, "peermon query: no daemon answers", "");
+    check_health(Behavior::Status(Box::new(status())), true, "");
+    check_health(stalled_status(5900, 2000), true, "");
+    check_health(stalled_status(6100, 2000), false, "its gossip has been stalled for 61");
+    check_health(stalled_status(400, 20), true, "");
+    check_health(stalled_status(600, 20), false, "its gossip has been stalled for 6.0");
+    // A daemon that is overloaded or runs another version is still healthy.
+    check_health(Behavior::Always(Reply::Placed), true, "");
+    check_health(Behavior::Always(Reply::Refused("too many clients".to_owned())), true, "");
+    check_health(Behavior::Bytes(vec![0, 0, 0, 3, 0x82, 0x18, 0x63]), true, "");
+    check_health(Behavior::NoReply, false, "did not answer within 2 s");
+    check_health(Behavior::Bytes(Vec::new()), false, "lost the connection");
+    let without_daemon = Sandbox::new().run("query --health --socket /no/such.sock");
+    check_failure(&without_daemon, 3, "peermon query: no daemon answers", "");
 }
 
 #[test]
-fn two_hosts_of_one_name_are_two_rows() {
-    let twin = HostView { id: NodeId::from_bytes([9; 6]), ..host("a") };
-    let outcome = ask(&FakeDaemon::knowing(vec![host("a"), twin]), "query");
+fn hosts_with_same_name_get_separate_rows() {
+    let duplicate = HostView { id: NodeId::from_bytes([9; 6]), ..host("a") };
+    let outcome = run_against(&FakeDaemon::with_hosts(vec![host("a"), duplicate]), "query");
     assert_eq!(outcome.stdout, "a\na\n");
 }
 
 #[test]
-fn what_watches_a_lab_is_told_one_line_with_its_own_exit_codes() {
-    let daemon = FakeDaemon::knowing(lab());
-    let check = |typed: &str, code: i32, said: &str| {
-        let outcome = ask(&daemon, &format!("query --output nagios {typed}"));
-        assert_eq!((outcome.stdout.as_str(), outcome.code, outcome.stderr.as_str()), (said, Some(code), ""), "{typed}");
+fn nagios_output_uses_plugin_format_and_exit_codes() {
+    let daemon = FakeDaemon::with_hosts(lab());
+    let check = |options: &str, code: i32, expected: &str| {
+        let outcome = run_against(&daemon, &format!("query --output nagios {options}"));
+        assert_eq!(
+            (outcome.stdout.as_str(), outcome.code, outcome.stderr.as_str()),
+            (expected, Some(code), ""),
+            "{options}"
+        );
     };
     check("", 2, "PEERMON CRITICAL - 5 of 7 hosts fresh; down: gone, shaky|fresh=5;7:;6:;0;7\n");
     check("--where cores>8", 0, "PEERMON OK - 2 of 7 hosts offered; down: gone, shaky|offered=2;1:;1:;0;7\n");
     check("--min 5", 2, "PEERMON CRITICAL - 4 of 7 hosts offered; down: gone, shaky|offered=4;5:;5:;0;7\n");
     check("--foo", 3, "PEERMON UNKNOWN - unknown option or argument '--foo'\n");
-    let nobody = Place::new().run("query --output nagios --socket /no/such.sock");
-    assert!(nobody.stdout.starts_with("PEERMON UNKNOWN - no daemon answers") && nobody.code == Some(3), "{nobody:?}");
+    let without_daemon = Sandbox::new().run("query --output nagios --socket /no/such.sock");
+    assert!(
+        without_daemon.stdout.starts_with("PEERMON UNKNOWN - no daemon answers") && without_daemon.code == Some(3),
+        "{without_daemon:?}"
+    );
 }

@@ -1,51 +1,55 @@
-//! What a person at a terminal is reminded of, and no script.
+//! Reminders that are shown on a terminal but never to scripts.
 
 use std::fs;
 use std::time::{Duration, SystemTime};
 
 use peermon::model::{DaemonStatus, HostView};
 
-use crate::command::{Outcome, Place, binary};
-use crate::fake_daemon::{Answer, FakeDaemon, status, table};
-use crate::rows::{host, talkative};
+use crate::command::{Outcome, Sandbox, binary};
+use crate::fake_daemon::{Behavior, FakeDaemon, status, table};
+use crate::rows::{host, with_all_facts};
 
-/// On a terminal, which shows stdout and stderr.
-fn look(place: &Place, daemon: &FakeDaemon, arguments: &str) -> String {
-    let typed = format!("'{}' {arguments} --socket '{}'", binary().display(), daemon.socket().display());
-    let mut command = place.program("script", "-qec");
-    let outcome: Outcome = command.arg(typed).arg("/dev/null").output().unwrap().into();
+/// Runs `peermon` on a terminal and returns the combined stdout and stderr.
+fn run_on_terminal(sandbox: &Sandbox, daemon: &FakeDaemon, arguments: &str) -> String {
+    let command_line = format!("'{}' {arguments} --socket '{}'", binary().display(), daemon.socket().display());
+    let mut command = sandbox.program("script", "-qec");
+    let outcome: Outcome = command.arg(command_line).arg("/dev/null").output().unwrap().into();
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     outcome.stdout
 }
 
 #[test]
-fn a_person_who_looks_at_an_open_network_is_told_so_once_a_day() {
-    let of = |status: DaemonStatus| FakeDaemon::answering(Answer::Old(Box::new((table(vec![host("a")]), status))));
-    let (place, open, closed) = (Place::new(), of(status()), of(DaemonStatus { keyed: true, ..status() }));
-    let is_told = |daemon: &FakeDaemon| look(&place, daemon, "query").contains("warning: this network is open: ");
-    // No script is, and no closed network is open.
-    let piped: Outcome = place.peermon("query --socket").arg(open.socket()).output().unwrap().into();
+fn open_network_warning_is_shown_once_per_day() {
+    let daemon_with = |status: DaemonStatus| {
+        FakeDaemon::with_behavior(Behavior::OldDaemon(Box::new((table(vec![host("a")]), status))))
+    };
+    let (sandbox, open_daemon, keyed_daemon) =
+        (Sandbox::new(), daemon_with(status()), daemon_with(DaemonStatus { keyed: true, ..status() }));
+    let is_warned =
+        |daemon: &FakeDaemon| run_on_terminal(&sandbox, daemon, "query").contains("warning: this network is open: ");
+    // There is no warning in a pipe or on a keyed network.
+    let piped: Outcome = sandbox.peermon("query --socket").arg(open_daemon.socket()).output().unwrap().into();
     assert_eq!(piped.stderr, "");
-    assert_eq!([&closed, &open, &open, &open].map(is_told), [false, true, false, false]);
-    let told = place.home.path().join(".local/state/peermon/told-open");
+    assert_eq!([&keyed_daemon, &open_daemon, &open_daemon, &open_daemon].map(is_warned), [false, true, false, false]);
+    let stamp_file = sandbox.home.path().join(".local/state/peermon/told-open");
     let yesterday = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap() - Duration::from_secs(86_401);
-    fs::write(&told, yesterday.as_secs().to_string()).unwrap();
-    assert_eq!([&open, &open].map(is_told), [true, false]);
-    // Where it cannot be remembered nobody is told each time.
-    fs::remove_file(&told).unwrap();
-    fs::remove_dir(told.parent().unwrap()).unwrap();
-    fs::write(told.parent().unwrap(), "").unwrap();
-    assert!(!is_told(&open));
+    fs::write(&stamp_file, yesterday.as_secs().to_string()).unwrap();
+    assert_eq!([&open_daemon, &open_daemon].map(is_warned), [true, false]);
+    // If the time of the warning cannot be saved, it is omitted rather than repeated on every run.
+    fs::remove_file(&stamp_file).unwrap();
+    fs::remove_dir(stamp_file.parent().unwrap()).unwrap();
+    fs::write(stamp_file.parent().unwrap(), "").unwrap();
+    assert!(!is_warned(&open_daemon));
 }
 
 #[test]
-fn after_the_upgrade_of_some_hosts_a_person_is_told_once_how_many_tell_less() {
+fn mixed_version_notice_is_shown_once() {
     let older = [host("a"), host("b")];
-    let mixed: Vec<HostView> = older.iter().cloned().chain([talkative(host("c"))]).collect();
-    let place = Place::new();
-    let is_told = |hosts: &[HostView]| {
-        let said = look(&place, &FakeDaemon::knowing(hosts.to_vec()), "query");
-        said.contains("2 of 3 hosts run an older peermon and do not report GPUs")
+    let mixed: Vec<HostView> = older.iter().cloned().chain([with_all_facts(host("c"))]).collect();
+    let sandbox = Sandbox::new();
+    let is_warned = |hosts: &[HostView]| {
+        let output = run_on_terminal(&sandbox, &FakeDaemon::with_hosts(hosts.to_vec()), "query");
+        output.contains("2 of 3 hosts run an older peermon and do not report GPUs")
     };
-    assert_eq!([&older[..], &mixed[2..], &mixed, &mixed].map(is_told), [false, false, true, false]);
+    assert_eq!([&older[..], &mixed[2..], &mixed, &mixed].map(is_warned), [false, false, true, false]);
 }

@@ -1,4 +1,4 @@
-//! The sealed datagram between hosts: what opens where, and what never does.
+//! Sealed datagrams between hosts: which ones a receiver accepts and which it rejects.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,82 +6,82 @@ use std::time::Duration;
 use peermon::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened, Reject, Session, new_key_file};
 use peermon::facts::Load;
 use peermon::model::{
-    Age, Aged, Destination, Known, Member, Message, NetworkList, NodeId, Record, Report, SessionId, Timestamp, Urgency,
-    Version,
+    Age, Aged, Destination, KnownVersion, Member, Message, NetworkList, NodeId, Record, Report, SessionId, Timestamp,
+    Urgency, Version,
 };
 use peermon::wire::datagram;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-/// Cases per law, in CI too.
-const CASES: u32 = 1_000;
+/// Cases per property, also in CI.
+const PROPTEST_CASES: u32 = 1_000;
 
 const NOW: Timestamp = Timestamp::ZERO;
 
-/// A host and what its card says.
+/// A host's session, and the member entry that its peers derive from its metadata.
 struct Host {
     session: Session,
-    card: Member,
+    member: Member,
 }
 
-/// Key number `number`.
-fn key(number: u8) -> String {
-    new_key_file(&std::array::from_fn(|place| number.wrapping_mul(31).wrapping_add(place as u8)))
+/// Returns the key file for test key `number`.
+fn key_file(number: u8) -> String {
+    new_key_file(&std::array::from_fn(|index| number.wrapping_mul(31).wrapping_add(index as u8)))
 }
 
-fn ring(keys: &[u8]) -> Keyring {
-    Keyring::parse(&keys.iter().map(|number| key(*number)).collect::<String>()).expect("keys with different ids")
+fn test_keyring(keys: &[u8]) -> Keyring {
+    Keyring::parse(&keys.iter().map(|number| key_file(*number)).collect::<String>()).expect("keys with different ids")
 }
 
 impl Host {
     fn new(number: u8, session: u64) -> Self {
-        Self::of("lab", ring(&[1]), number, session)
+        Self::in_network("lab", test_keyring(&[1]), number, session)
     }
 
-    fn of(network: &str, keyring: Keyring, number: u8, session: u64) -> Self {
+    fn in_network(network: &str, keyring: Keyring, number: u8, session: u64) -> Self {
         let address = SocketAddr::from(([192, 0, 2, number], 1288));
         let session = SessionId::new(session).unwrap();
         let id = NodeId::derive(address.ip(), address.port(), 0);
-        let card = Member { id, address, session, key_ids: keyring.key_ids(), key: None };
-        let valid = NetworkList::default();
-        Self { session: Session::new(NOW, network, keyring, valid, DATAGRAM_DEFAULT, session), card }
+        let member = Member { id, address, session, key_ids: keyring.key_ids(), key: None };
+        let allowlist = NetworkList::default();
+        Self { session: Session::new(NOW, network, keyring, allowlist, DATAGRAM_DEFAULT, session), member }
     }
 
-    fn knows(mut self, other: &Self) -> Self {
-        self.session.admit(NOW, other.card.clone());
+    fn with_peer(mut self, other: &Self) -> Self {
+        self.session.add_member(NOW, other.member.clone());
         self
     }
 
-    /// One datagram, from a host that has the card of `to`.
-    fn says(&mut self, to: &Member, message: &Message) -> Vec<u8> {
-        self.session.admit(NOW, to.clone());
-        let sealed = self.session.seal(NOW, &Destination::Member(to.id), message).unwrap();
-        assert_eq!(sealed.to, to.address);
+    /// Admits `receiver` and seals one datagram for it.
+    fn seal_for(&mut self, receiver: &Member, message: &Message) -> Vec<u8> {
+        self.session.add_member(NOW, receiver.clone());
+        let sealed = self.session.seal(NOW, &Destination::Member(receiver.id), message).unwrap();
+        assert_eq!(sealed.to, receiver.address);
         sealed.datagrams.into_iter().next().unwrap()
     }
 
-    fn hello(&mut self, to: &Member) -> Vec<u8> {
-        self.session.hello(NOW, to.address).datagrams.remove(0)
+    fn hello_to(&mut self, receiver: &Member) -> Vec<u8> {
+        self.session.hello(NOW, receiver.address).datagrams.remove(0)
     }
 
-    fn hears(&mut self, from: &Member, datagram: &[u8]) -> Result<Opened, Reject> {
-        self.session.open(NOW, from.address, datagram)
+    fn receive(&mut self, source: &Member, datagram: &[u8]) -> Result<Opened, Reject> {
+        self.session.open(NOW, source.address, datagram)
     }
 
-    fn welcomes(&mut self, from: &Member, hello: &[u8]) -> Vec<u8> {
-        match self.hears(from, hello) {
+    fn reply_to_hello(&mut self, source: &Member, hello: &[u8]) -> Vec<u8> {
+        match self.receive(source, hello) {
             Ok(Opened::Hello { reply }) => reply,
             other => panic!("no hello: {other:?}"),
         }
     }
 }
 
-/// Two hosts that have each other's card.
-fn pair() -> (Host, Host) {
+/// Returns two hosts that have admitted each other.
+fn connected_pair() -> (Host, Host) {
     let (a, b) = (Host::new(1, 0xa), Host::new(2, 0xb));
-    let b = b.knows(&a);
-    (a.knows(&b), b)
+    let b = b.with_peer(&a);
+    (a.with_peer(&b), b)
 }
 
 fn report(number: u32) -> Aged<Record> {
@@ -92,9 +92,9 @@ fn report(number: u32) -> Aged<Record> {
     Aged { age: Age::from_hundredths(number), value: Record::Report(report) }
 }
 
-fn messages() -> impl Strategy<Value = Message> {
-    let reports = |most: u32| (0..most).prop_map(|count| (0..count).map(report).collect::<Vec<_>>());
-    let known = |number: u8| Known { id: NodeId::from_bytes([number; 6]), version: Version::default() };
+fn any_message() -> impl Strategy<Value = Message> {
+    let reports = |max_count: u32| (0..max_count).prop_map(|count| (0..count).map(report).collect::<Vec<_>>());
+    let known = |number: u8| KnownVersion { id: NodeId::from_bytes([number; 6]), version: Version::default() };
     prop_oneof![
         Just(Message::Heartbeat),
         any::<u32>().prop_map(|token| Message::Ping { token }),
@@ -106,355 +106,375 @@ fn messages() -> impl Strategy<Value = Message> {
 }
 
 #[track_caller]
-fn check_message(opened: Result<Opened, Reject>, from: &Member, is_member: bool, expected: &Message) {
+fn check_message(opened: Result<Opened, Reject>, source: &Member, is_member: bool, expected: &Message) {
     match opened {
         Ok(Opened::Message { sender, message }) => {
             assert_eq!(&message, expected);
-            assert_eq!((sender.address, sender.session), (from.address, from.session));
-            assert_eq!(sender.member, is_member.then_some(from.id));
+            assert_eq!((sender.address, sender.session), (source.address, source.session));
+            assert_eq!(sender.member, is_member.then_some(source.id));
         }
         other => panic!("expected {expected:?}, got {other:?}"),
     }
 }
 
 #[test]
-fn what_a_member_says_arrives_and_what_a_stranger_says_is_known_to_be_a_strangers() {
-    let (mut a, mut b) = pair();
-    let mut stranger = Host::new(3, 0xc);
-    let said = Message::Ping { token: 7 };
-    let datagram = a.says(&b.card, &said);
-    check_message(b.hears(&a.card, &datagram), &a.card, true, &said);
-    let datagram = stranger.says(&b.card, &said);
-    check_message(b.hears(&stranger.card, &datagram), &stranger.card, false, &said);
+fn members_and_unknown_peers_are_distinguished() {
+    let (mut a, mut b) = connected_pair();
+    let mut unknown_peer = Host::new(3, 0xc);
+    let message = Message::Ping { token: 7 };
+    let datagram = a.seal_for(&b.member, &message);
+    check_message(b.receive(&a.member, &datagram), &a.member, true, &message);
+    let datagram = unknown_peer.seal_for(&b.member, &message);
+    check_message(b.receive(&unknown_peer.member, &datagram), &unknown_peer.member, false, &message);
 }
 
 #[test]
-fn a_host_learns_a_session_by_hello_and_welcome_and_neither_is_longer_than_76_bytes() {
+fn handshake_reveals_session_in_76_byte_datagrams() {
     let (mut a, mut b) = (Host::new(1, 0xa), Host::new(2, 0xb));
-    let hello = a.hello(&b.card);
-    let welcome = b.welcomes(&a.card, &hello);
+    let hello = a.hello_to(&b.member);
+    let welcome = b.reply_to_hello(&a.member, &hello);
     assert_eq!((hello.len(), welcome.len()), (76, 76));
-    let learned = a.hears(&b.card, &welcome);
-    assert_eq!(learned, Ok(Opened::Welcome { address: b.card.address, session: b.card.session, proven: Vec::new() }));
+    let opened = a.receive(&b.member, &welcome);
+    assert_eq!(
+        opened,
+        Ok(Opened::Welcome { address: b.member.address, session: b.member.session, verified: Vec::new() })
+    );
 }
 
 #[test]
-fn a_welcome_counts_once_and_only_from_the_host_that_was_asked_a_moment_ago() {
+fn unsolicited_repeated_or_late_welcome_is_rejected() {
     let (mut a, mut b, c) = (Host::new(1, 0xa), Host::new(2, 0xb), Host::new(3, 0xc));
-    let hello = a.hello(&b.card);
-    let welcome = b.welcomes(&a.card, &hello);
-    assert_eq!(a.hears(&c.card, &welcome), Err(Reject::Unasked), "another address");
-    assert!(a.hears(&b.card, &welcome).is_ok());
-    assert_eq!(a.hears(&b.card, &welcome), Err(Reject::Unasked), "twice");
-    a.hello(&b.card);
-    assert_eq!(a.hears(&b.card, &welcome), Err(Reject::Unasked), "the welcome to an earlier hello");
+    let hello = a.hello_to(&b.member);
+    let welcome = b.reply_to_hello(&a.member, &hello);
+    assert_eq!(a.receive(&c.member, &welcome), Err(Reject::Unasked), "another address");
+    assert!(a.receive(&b.member, &welcome).is_ok());
+    assert_eq!(a.receive(&b.member, &welcome), Err(Reject::Unasked), "twice");
+    a.hello_to(&b.member);
+    assert_eq!(a.receive(&b.member, &welcome), Err(Reject::Unasked), "the welcome to an earlier hello");
 
-    let hello = a.hello(&b.card);
-    let welcome = b.welcomes(&a.card, &hello);
-    let late = NOW.after(Duration::from_secs(6));
-    assert_eq!(a.session.open(late, b.card.address, &welcome), Err(Reject::Unasked), "long after");
+    let hello = a.hello_to(&b.member);
+    let welcome = b.reply_to_hello(&a.member, &hello);
+    let after_timeout = NOW.after(Duration::from_secs(6));
+    assert_eq!(a.session.open(after_timeout, b.member.address, &welcome), Err(Reject::Unasked), "long after");
 }
 
 #[test]
-fn a_host_that_is_among_its_own_seeds_does_not_answer_itself() {
+fn host_rejects_its_own_hello() {
     let mut a = Host::new(1, 0xa);
-    let here = a.card.clone();
-    let hello = a.hello(&here);
-    assert_eq!(a.hears(&here, &hello), Err(Reject::OwnSession));
+    let local_member = a.member.clone();
+    let hello = a.hello_to(&local_member);
+    assert_eq!(a.receive(&local_member, &hello), Err(Reject::OwnSession));
 }
 
 #[test]
-fn every_single_bit_flip_of_100_sealed_datagrams_is_refused_and_spoils_nothing() {
+fn every_bit_flip_is_rejected_without_side_effects() {
     let mut runner = TestRunner::deterministic();
-    let (mut a, mut b) = pair();
+    let (mut a, mut b) = connected_pair();
     for number in 0..100 {
-        let message = messages().new_tree(&mut runner).unwrap().current();
+        let message = any_message().new_tree(&mut runner).unwrap().current();
         let datagram = match number % 10 {
-            0 => a.hello(&b.card),
+            0 => a.hello_to(&b.member),
             1 => {
-                let hello = b.hello(&a.card);
-                a.welcomes(&b.card, &hello)
+                let hello = b.hello_to(&a.member);
+                a.reply_to_hello(&b.member, &hello)
             }
-            _ => a.says(&b.card, &message),
+            _ => a.seal_for(&b.member, &message),
         };
         for bit in 0..8 * datagram.len() {
             let mut flipped = datagram.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert!(b.hears(&a.card, &flipped).is_err(), "bit {bit} of datagram {number}");
+            assert!(b.receive(&a.member, &flipped).is_err(), "bit {bit} of datagram {number}");
         }
-        assert!(b.hears(&a.card, &datagram).is_ok(), "datagram {number} itself");
+        assert!(b.receive(&a.member, &datagram).is_ok(), "datagram {number} itself");
     }
 }
 
 #[test]
-fn a_datagram_opens_only_at_its_receiver_in_its_life_in_its_network_and_with_its_key() {
-    let (mut a, b) = pair();
-    let data = a.says(&b.card, &Message::Heartbeat);
-    let hello = a.hello(&b.card);
-    let check = |mut elsewhere: Host, data_reason, hello_reason: Option<Reject>| {
-        elsewhere = elsewhere.knows(&a);
-        assert_eq!(elsewhere.hears(&a.card, &data), Err(data_reason));
-        assert_eq!(elsewhere.hears(&a.card, &hello).err(), hello_reason);
+fn datagram_is_bound_to_receiver_session_network_and_key() {
+    let (mut a, b) = connected_pair();
+    let data = a.seal_for(&b.member, &Message::Heartbeat);
+    let hello = a.hello_to(&b.member);
+    let check = |mut other_receiver: Host, data_reason, hello_reason: Option<Reject>| {
+        other_receiver = other_receiver.with_peer(&a);
+        assert_eq!(other_receiver.receive(&a.member, &data), Err(data_reason));
+        assert_eq!(other_receiver.receive(&a.member, &hello).err(), hello_reason);
     };
     check(Host::new(3, 0xc), Reject::DoesNotOpen, None);
     check(Host::new(2, 0xbb), Reject::DoesNotOpen, None);
-    check(Host::of("lob", ring(&[1]), 2, 0xb), Reject::DoesNotOpen, Some(Reject::DoesNotOpen));
-    check(Host::of("lab", ring(&[2]), 2, 0xb), Reject::UnknownKey, Some(Reject::UnknownKey));
-    check(Host::of("lab", Keyring::open("lab"), 2, 0xb), Reject::UnknownKey, Some(Reject::UnknownKey));
+    check(Host::in_network("lob", test_keyring(&[1]), 2, 0xb), Reject::DoesNotOpen, Some(Reject::DoesNotOpen));
+    check(Host::in_network("lab", test_keyring(&[2]), 2, 0xb), Reject::UnknownKey, Some(Reject::UnknownKey));
+    check(Host::in_network("lab", Keyring::open("lab"), 2, 0xb), Reject::UnknownKey, Some(Reject::UnknownKey));
 }
 
 #[test]
-fn a_keyed_and_an_open_network_of_one_name_hear_nothing_of_each_other() {
-    let mut keyed = Host::new(1, 0xa);
-    let mut open = Host::of("lab", Keyring::open("lab"), 2, 0xb);
+fn keyed_and_open_networks_reject_each_other() {
+    let mut keyed_host = Host::new(1, 0xa);
+    let mut open_host = Host::in_network("lab", Keyring::open("lab"), 2, 0xb);
     for _ in 0..3 {
-        let (hello, data) = (open.hello(&keyed.card), open.says(&keyed.card, &Message::Heartbeat));
-        assert_eq!(keyed.hears(&open.card, &hello), Err(Reject::UnknownKey));
-        assert_eq!(keyed.hears(&open.card, &data), Err(Reject::UnknownKey));
-        let (hello, data) = (keyed.hello(&open.card), keyed.says(&open.card, &Message::Heartbeat));
-        assert_eq!(open.hears(&keyed.card, &hello), Err(Reject::UnknownKey));
-        assert_eq!(open.hears(&keyed.card, &data), Err(Reject::UnknownKey));
+        let (hello, data) =
+            (open_host.hello_to(&keyed_host.member), open_host.seal_for(&keyed_host.member, &Message::Heartbeat));
+        assert_eq!(keyed_host.receive(&open_host.member, &hello), Err(Reject::UnknownKey));
+        assert_eq!(keyed_host.receive(&open_host.member, &data), Err(Reject::UnknownKey));
+        let (hello, data) =
+            (keyed_host.hello_to(&open_host.member), keyed_host.seal_for(&open_host.member, &Message::Heartbeat));
+        assert_eq!(open_host.receive(&keyed_host.member, &hello), Err(Reject::UnknownKey));
+        assert_eq!(open_host.receive(&keyed_host.member, &data), Err(Reject::UnknownKey));
     }
-    for (host, sender) in [(&keyed, &open), (&open, &keyed)] {
+    for (host, sender) in [(&keyed_host, &open_host), (&open_host, &keyed_host)] {
         let [reject] = host.session.rejects().try_into().unwrap();
         assert_eq!((reject.reason.as_str(), reject.count), ("unknown_key", 6));
-        assert_eq!(reject.last_sender, Some(sender.card.address.ip()));
+        assert_eq!(reject.last_sender, Some(sender.member.address.ip()));
     }
 }
 
 #[test]
-fn the_first_check_that_fails_gives_the_reason() {
-    let (mut a, mut b) = pair();
-    let datagram = a.says(&b.card, &Message::Heartbeat);
-    let change = |place: usize, byte: u8| {
+fn first_failed_check_determines_reject_reason() {
+    let (mut a, mut b) = connected_pair();
+    let datagram = a.seal_for(&b.member, &Message::Heartbeat);
+    let with_byte = |index: usize, byte: u8| {
         let mut changed = datagram.clone();
-        changed[place] = byte;
+        changed[index] = byte;
         changed
     };
-    let own = [&datagram[..4], &0xbu64.to_be_bytes(), &datagram[12..]].concat();
-    let nobody = [&datagram[..4], &[0; 8], &datagram[12..]].concat();
-    let long = [&datagram[..], &[0; 1_400]].concat();
+    let receivers_own_session = [&datagram[..4], &0xbu64.to_be_bytes(), &datagram[12..]].concat();
+    let zero_session = [&datagram[..4], &[0; 8], &datagram[12..]].concat();
+    let oversized = [&datagram[..], &[0; 1_400]].concat();
     let cases = [
-        (change(0, b'G'), Reject::NotOurs),
-        (change(1, 3), Reject::NewerVersion),
-        (change(1, 1), Reject::OlderVersion),
-        (change(1, 0), Reject::NotOurs),
-        (change(1, 200), Reject::NotOurs),
-        (change(2, 0), Reject::NotOurs),
-        (change(2, 4), Reject::NotOurs),
-        (nobody, Reject::NotOurs),
+        (with_byte(0, b'G'), Reject::NotOurs),
+        (with_byte(1, 3), Reject::NewerVersion),
+        (with_byte(1, 1), Reject::OlderVersion),
+        (with_byte(1, 0), Reject::NotOurs),
+        (with_byte(1, 200), Reject::NotOurs),
+        (with_byte(2, 0), Reject::NotOurs),
+        (with_byte(2, 4), Reject::NotOurs),
+        (zero_session, Reject::NotOurs),
         (datagram[..31].to_vec(), Reject::NotOurs),
-        (long, Reject::NotOurs),
+        (oversized, Reject::NotOurs),
         (Vec::new(), Reject::NotOurs),
-        (change(3, datagram[3] ^ 1), Reject::UnknownKey),
-        (own, Reject::OwnSession),
-        (change(20, !datagram[20]), Reject::DoesNotOpen),
+        (with_byte(3, datagram[3] ^ 1), Reject::UnknownKey),
+        (receivers_own_session, Reject::OwnSession),
+        (with_byte(20, !datagram[20]), Reject::DoesNotOpen),
         (datagram[..32].to_vec(), Reject::DoesNotOpen),
     ];
     for (changed, reason) in &cases {
-        assert_eq!(b.hears(&a.card, changed), Err(*reason), "{changed:02x?}");
+        assert_eq!(b.receive(&a.member, changed), Err(*reason), "{changed:02x?}");
     }
-    assert!(b.hears(&a.card, &datagram).is_ok());
-    assert_eq!(b.hears(&a.card, &datagram), Err(Reject::Replay));
-    assert_eq!(b.hears(&a.card, &change(20, !datagram[20])), Err(Reject::Replay), "before it is opened");
+    assert!(b.receive(&a.member, &datagram).is_ok());
+    assert_eq!(b.receive(&a.member, &datagram), Err(Reject::Replay));
+    assert_eq!(
+        b.receive(&a.member, &with_byte(20, !datagram[20])),
+        Err(Reject::Replay),
+        "replay is checked before decryption"
+    );
 
-    let elsewhere = NetworkList::new(vec![NetworkList::parse_line("198.51.100").unwrap()]);
-    b.session.set_valid(elsewhere);
+    let other_subnet = NetworkList::new(vec![NetworkList::parse_line("198.51.100").unwrap()]);
+    b.session.set_allowlist(other_subnet);
     for (changed, _) in cases {
-        assert_eq!(b.hears(&a.card, &changed), Err(Reject::Address), "before anything of it is read");
+        assert_eq!(b.receive(&a.member, &changed), Err(Reject::Address), "the address is checked before parsing");
     }
 }
 
 #[test]
-fn a_captured_hour_is_worth_nothing_before_and_after_a_restart_at_other_hosts_and_when_its_sender_is_gone() {
-    let (mut a, mut b) = pair();
-    let mut hour = Vec::new();
+fn replayed_traffic_is_never_accepted() {
+    let (mut a, mut b) = connected_pair();
+    let mut captured = Vec::new();
     for number in 0..3_600 {
-        let datagram = a.says(&b.card, &Message::Bundle { records: vec![report(number)] });
-        b.session.admit(NOW, a.card.clone());
+        let datagram = a.seal_for(&b.member, &Message::Bundle { records: vec![report(number)] });
+        b.session.add_member(NOW, a.member.clone());
         let now = NOW.after(Duration::from_secs(number.into()));
-        assert!(b.session.open(now, a.card.address, &datagram).is_ok());
-        hour.push(datagram);
-        let hello = a.hello(&b.card);
-        assert!(b.session.open(now, a.card.address, &hello).is_ok());
-        hour.push(hello);
+        assert!(b.session.open(now, a.member.address, &datagram).is_ok());
+        captured.push(datagram);
+        let hello = a.hello_to(&b.member);
+        assert!(b.session.open(now, a.member.address, &hello).is_ok());
+        captured.push(hello);
     }
-    let mut other = Host::new(3, 0xc).knows(&a);
-    let mut restarted = Host::new(2, 0xbb).knows(&a);
+    let mut other = Host::new(3, 0xc).with_peer(&a);
+    let mut restarted = Host::new(2, 0xbb).with_peer(&a);
     let check = |host: &mut Host, hellos_answered: usize| {
-        let opened: Vec<Opened> = hour.iter().filter_map(|datagram| host.hears(&a.card, datagram).ok()).collect();
+        let opened: Vec<Opened> =
+            captured.iter().filter_map(|datagram| host.receive(&a.member, datagram).ok()).collect();
         assert!(opened.iter().all(|opened| matches!(opened, Opened::Hello { .. })));
         assert!(opened.len() <= hellos_answered, "{}", opened.len());
     };
     check(&mut b, 0);
-    b.session.dismiss(a.card.id);
+    b.session.remove_member(a.member.id);
     check(&mut b, 0);
-    b.session.begin(NOW, SessionId::new(0xbbb).unwrap());
+    b.session.start_session(NOW, SessionId::new(0xbbb).unwrap());
     check(&mut b, 0);
-    // A hello is sealed for nobody. Elsewhere it is answered once, within the budget, for nobody's benefit.
+    // A hello is not bound to a receiver. Other hosts answer it once, within their rate limit, which does no harm.
     check(&mut other, 64);
     check(&mut restarted, 64);
-    // No budget of the member is spent: it may still say all that it may, once it has answered a hello.
-    let hello = other.hello(&a.card);
-    let welcome = a.welcomes(&other.card, &hello);
-    assert!(matches!(other.hears(&a.card, &welcome), Ok(Opened::Welcome { .. })));
-    let said: Vec<_> = (0..512).map(|_| a.says(&other.card, &Message::Heartbeat)).collect();
-    assert!(said.iter().all(|datagram| other.hears(&a.card, datagram).is_ok()));
+    // The replay used none of the member's budget: after answering a hello, it can still send a full burst.
+    let hello = other.hello_to(&a.member);
+    let welcome = a.reply_to_hello(&other.member, &hello);
+    assert!(matches!(other.receive(&a.member, &welcome), Ok(Opened::Welcome { .. })));
+    let datagrams: Vec<_> = (0..512).map(|_| a.seal_for(&other.member, &Message::Heartbeat)).collect();
+    assert!(datagrams.iter().all(|datagram| other.receive(&a.member, datagram).is_ok()));
 }
 
 #[test]
-fn a_member_with_a_new_session_is_heard_in_both_for_a_while_and_then_as_a_stranger_in_the_old_one() {
-    let (mut a, mut b) = pair();
+fn old_session_loses_membership_after_grace_period() {
+    let (mut a, mut b) = connected_pair();
     let mut restarted = Host::new(1, 0xaa);
-    b.session.admit(NOW, restarted.card.clone());
-    let said = Message::Heartbeat;
-    let (old, new) = (a.says(&b.card, &said), restarted.says(&b.card, &said));
-    check_message(b.hears(&a.card, &old), &a.card, true, &said);
-    check_message(b.hears(&a.card, &new), &restarted.card, true, &said);
+    b.session.add_member(NOW, restarted.member.clone());
+    let message = Message::Heartbeat;
+    let (old_datagram, new_datagram) = (a.seal_for(&b.member, &message), restarted.seal_for(&b.member, &message));
+    check_message(b.receive(&a.member, &old_datagram), &a.member, true, &message);
+    check_message(b.receive(&a.member, &new_datagram), &restarted.member, true, &message);
     let later = NOW.after(Duration::from_secs(41));
-    let old = a.says(&b.card, &said);
-    check_message(b.session.open(later, a.card.address, &old), &a.card, false, &said);
+    let old_datagram = a.seal_for(&b.member, &message);
+    check_message(b.session.open(later, a.member.address, &old_datagram), &a.member, false, &message);
 }
 
 #[test]
-fn of_two_members_with_one_session_the_one_at_the_address_is_heard() {
-    let (mut a, mut b) = pair();
-    let clone = Host::new(4, 0xa);
-    b.session.admit(NOW, clone.card.clone());
-    let said = Message::Heartbeat;
-    let datagram = a.says(&b.card, &said);
-    check_message(b.hears(&a.card, &datagram), &a.card, true, &said);
-    let datagram = a.says(&b.card, &said);
-    check_message(b.hears(&clone.card, &datagram), &clone.card, true, &said);
+fn members_sharing_session_are_identified_by_address() {
+    let (mut a, mut b) = connected_pair();
+    let duplicate = Host::new(4, 0xa);
+    b.session.add_member(NOW, duplicate.member.clone());
+    let message = Message::Heartbeat;
+    let datagram = a.seal_for(&b.member, &message);
+    check_message(b.receive(&a.member, &datagram), &a.member, true, &message);
+    let datagram = a.seal_for(&b.member, &message);
+    check_message(b.receive(&duplicate.member, &datagram), &duplicate.member, true, &message);
 }
 
 #[test]
-fn one_counter_over_all_receivers_and_keys_never_repeats_and_its_end_is_announced() {
-    let mut a = Host::of("lab", ring(&[1, 2]), 1, 0xa);
-    let receivers = [Host::new(2, 0xb), Host::of("lab", ring(&[2]), 3, 0xc)];
+fn nonce_counter_never_repeats_and_reports_exhaustion() {
+    let mut a = Host::in_network("lab", test_keyring(&[1, 2]), 1, 0xa);
+    let receivers = [Host::new(2, 0xb), Host::in_network("lab", test_keyring(&[2]), 3, 0xc)];
     let mut counters = Vec::new();
-    let mut note = |datagram: &[u8]| counters.push(datagram[12..16].to_vec());
+    let mut record_counter = |datagram: &[u8]| counters.push(datagram[12..16].to_vec());
     for _ in 0..10 {
-        receivers.iter().for_each(|to| note(&a.says(&to.card, &Message::Heartbeat)));
-        a.session.hello(NOW, receivers[0].card.address).datagrams.iter().for_each(|hello| note(hello));
+        receivers.iter().for_each(|receiver| record_counter(&a.seal_for(&receiver.member, &Message::Heartbeat)));
+        a.session.hello(NOW, receivers[0].member.address).datagrams.iter().for_each(|hello| record_counter(hello));
     }
     let expected: Vec<Vec<u8>> = (0..40u32).map(|counter| counter.to_be_bytes().to_vec()).collect();
     assert_eq!(counters, expected);
 
-    assert!(!a.session.is_spent());
+    assert!(!a.session.is_exhausted());
     a.session.skip_to_counter(u32::MAX - 1);
-    assert!(a.session.is_spent());
-    let to = Destination::Member(receivers[0].card.id);
-    let seal = |a: &mut Host| a.session.seal(NOW, &to, &Message::Heartbeat).map(|sealed| sealed.datagrams.len());
+    assert!(a.session.is_exhausted());
+    let destination = Destination::Member(receivers[0].member.id);
+    let seal =
+        |a: &mut Host| a.session.seal(NOW, &destination, &Message::Heartbeat).map(|sealed| sealed.datagrams.len());
     assert_eq!([seal(&mut a), seal(&mut a), seal(&mut a)], [Some(1), Some(1), None]);
-    assert!(a.session.hello(NOW, receivers[0].card.address).datagrams.is_empty());
-    a.session.begin(NOW, SessionId::new(0xaa).unwrap());
-    assert!(!a.session.is_spent());
-    let mut next = a.says(&receivers[0].card, &Message::Heartbeat);
+    assert!(a.session.hello(NOW, receivers[0].member.address).datagrams.is_empty());
+    a.session.start_session(NOW, SessionId::new(0xaa).unwrap());
+    assert!(!a.session.is_exhausted());
+    let mut next = a.seal_for(&receivers[0].member, &Message::Heartbeat);
     assert_eq!(next.split_off(4)[..12], [0, 0, 0, 0, 0, 0, 0, 0xaa, 0, 0, 0, 0]);
 }
 
 #[test]
-fn a_key_is_rotated_on_four_hosts_in_any_order_and_no_datagram_is_lost() {
+fn key_rotation_in_any_order_loses_no_datagram() {
     let phases: [&[u8]; 4] = [&[1], &[1, 2], &[2, 1], &[2]];
     let orders: Vec<Vec<usize>> = {
-        let all = (0..256).map(|number: usize| (0..4).map(|place| (number >> (2 * place)) & 3).collect());
-        all.filter(|order: &Vec<usize>| (0..4).all(|host| order.contains(&host))).collect()
+        let candidates = (0..256).map(|number: usize| (0..4).map(|index| (number >> (2 * index)) & 3).collect());
+        candidates.filter(|order: &Vec<usize>| (0..4).all(|host| order.contains(&host))).collect()
     };
     assert_eq!(orders.len(), 24);
     for order in orders {
         let mut now = NOW;
-        let mut hosts: Vec<Host> = (0..4u8).map(|n| Host::of("lab", ring(phases[0]), n, 0xa + u64::from(n))).collect();
+        let mut hosts: Vec<Host> =
+            (0..4u8).map(|n| Host::in_network("lab", test_keyring(phases[0]), n, 0xa + u64::from(n))).collect();
         for phase in phases {
             for changed in &order {
                 now = now.after(Duration::from_secs(1));
-                let old_cards: Vec<Member> = hosts.iter().map(|host| host.card.clone()).collect();
-                hosts[*changed].session.set_keyring(ring(phase));
-                hosts[*changed].card.key_ids = ring(phase).key_ids();
-                // Everybody hears everybody, whether the new card has come or not.
-                for (speaker, listener) in (0..16).map(|n| (n / 4, n % 4)).filter(|(from, to)| from != to) {
-                    for card in [old_cards[listener].clone(), hosts[listener].card.clone()] {
-                        let datagram = hosts[speaker].says(&card, &Message::Heartbeat);
-                        let from = hosts[speaker].card.clone();
-                        assert!(hosts[listener].hears(&from, &datagram).is_ok(), "{order:?} {phase:?}");
+                let old_members: Vec<Member> = hosts.iter().map(|host| host.member.clone()).collect();
+                hosts[*changed].session.set_keyring(test_keyring(phase));
+                hosts[*changed].member.key_ids = test_keyring(phase).key_ids();
+                // Every host can reach every other, whether or not it has received the new metadata.
+                for (sender_index, receiver_index) in
+                    (0..16).map(|n| (n / 4, n % 4)).filter(|(source, receiver)| source != receiver)
+                {
+                    for member in [old_members[receiver_index].clone(), hosts[receiver_index].member.clone()] {
+                        let datagram = hosts[sender_index].seal_for(&member, &Message::Heartbeat);
+                        let source = hosts[sender_index].member.clone();
+                        assert!(hosts[receiver_index].receive(&source, &datagram).is_ok(), "{order:?} {phase:?}");
                     }
-                    assert!(is_welcomed(&mut hosts, now, speaker, listener), "{order:?} {phase:?}");
+                    assert!(completes_handshake(&mut hosts, now, sender_index, receiver_index), "{order:?} {phase:?}");
                 }
             }
         }
-        let mut old = Host::of("lab", ring(&[1]), 9, 0xf);
-        let datagram = old.says(&hosts[0].card, &Message::Heartbeat);
-        assert_eq!(hosts[0].hears(&old.card, &datagram), Err(Reject::UnknownKey), "the old key has no effect");
+        let mut old_key_host = Host::in_network("lab", test_keyring(&[1]), 9, 0xf);
+        let datagram = old_key_host.seal_for(&hosts[0].member, &Message::Heartbeat);
+        assert_eq!(
+            hosts[0].receive(&old_key_host.member, &datagram),
+            Err(Reject::UnknownKey),
+            "the old key has no effect"
+        );
     }
 }
 
-/// Whether one of the hellos of one host to another is answered, and the answer understood.
-fn is_welcomed(hosts: &mut [Host], now: Timestamp, asker: usize, answerer: usize) -> bool {
-    let (asking, answering) = (hosts[asker].card.address, hosts[answerer].card.address);
-    let hellos = hosts[asker].session.hello(now, answering).datagrams;
-    hellos.iter().any(|hello| match hosts[answerer].session.open(now, asking, hello) {
-        Ok(Opened::Hello { reply }) => hosts[asker].session.open(now, answering, &reply).is_ok(),
+/// Whether one of the initiator's hellos gets a welcome that the initiator can open.
+fn completes_handshake(hosts: &mut [Host], now: Timestamp, initiator: usize, responder: usize) -> bool {
+    let (initiator_address, responder_address) = (hosts[initiator].member.address, hosts[responder].member.address);
+    let hellos = hosts[initiator].session.hello(now, responder_address).datagrams;
+    hellos.iter().any(|hello| match hosts[responder].session.open(now, initiator_address, hello) {
+        Ok(Opened::Hello { reply }) => hosts[initiator].session.open(now, responder_address, &reply).is_ok(),
         Ok(_) | Err(_) => false,
     })
 }
 
 #[test]
-fn a_stranger_is_answered_with_the_key_that_it_asked_with() {
-    let mut host = Host::of("lab", ring(&[2, 1]), 1, 0xa);
-    let mut newcomer = Host::new(2, 0xb);
-    let question = Message::CardHash { hash: 1, confirm: true };
-    let datagram = newcomer.says(&host.card, &question);
-    check_message(host.hears(&newcomer.card, &datagram), &newcomer.card, false, &question);
-    let to = Destination::Stranger { address: newcomer.card.address, session: newcomer.card.session };
-    let answer = host.session.seal(NOW, &to, &Message::Agree).unwrap();
-    check_message(newcomer.hears(&host.card, &answer.datagrams[0]), &host.card, true, &Message::Agree);
+fn reply_to_unknown_peer_uses_request_key() {
+    let mut host = Host::in_network("lab", test_keyring(&[2, 1]), 1, 0xa);
+    let mut joining_host = Host::new(2, 0xb);
+    let request = Message::CardHash { hash: 1, confirm: true };
+    let datagram = joining_host.seal_for(&host.member, &request);
+    check_message(host.receive(&joining_host.member, &datagram), &joining_host.member, false, &request);
+    let destination =
+        Destination::Stranger { address: joining_host.member.address, session: joining_host.member.session };
+    let reply = host.session.seal(NOW, &destination, &Message::Agree).unwrap();
+    check_message(joining_host.receive(&host.member, &reply.datagrams[0]), &host.member, true, &Message::Agree);
 }
 
 #[test]
-fn a_stranger_gets_no_more_bytes_than_it_sent_and_a_member_all_of_them() {
-    let (mut host, mut asker) = (Host::new(1, 0xa), Host::new(2, 0xb));
-    let long = Message::Found { records: (0..200).map(report).collect() };
-    let question = asker.says(&host.card, &Message::Look { known: Vec::new() });
-    assert!(host.hears(&asker.card, &question).is_ok());
-    let to = Destination::Stranger { address: asker.card.address, session: asker.card.session };
-    assert_eq!(host.session.seal(NOW, &to, &long), None);
-    assert!(host.session.seal(NOW, &to, &Message::Agree).is_some());
-    assert_eq!(host.session.seal(NOW, &to, &Message::Agree), None, "the question is answered");
-    host.session.admit(NOW, asker.card.clone());
-    let sealed = host.session.seal(NOW, &Destination::Member(asker.card.id), &long).unwrap();
+fn replies_to_unknown_peers_do_not_amplify() {
+    let (mut host, mut initiator) = (Host::new(1, 0xa), Host::new(2, 0xb));
+    let large_reply = Message::Found { records: (0..200).map(report).collect() };
+    let request = initiator.seal_for(&host.member, &Message::Look { known: Vec::new() });
+    assert!(host.receive(&initiator.member, &request).is_ok());
+    let destination = Destination::Stranger { address: initiator.member.address, session: initiator.member.session };
+    assert_eq!(host.session.seal(NOW, &destination, &large_reply), None);
+    assert!(host.session.seal(NOW, &destination, &Message::Agree).is_some());
+    assert_eq!(host.session.seal(NOW, &destination, &Message::Agree), None, "the request already has a reply");
+    host.session.add_member(NOW, initiator.member.clone());
+    let sealed = host.session.seal(NOW, &Destination::Member(initiator.member.id), &large_reply).unwrap();
     assert!(sealed.datagrams.len() > 1);
     assert!(sealed.datagrams.iter().all(|datagram| datagram.len() <= DATAGRAM_DEFAULT));
-    assert!(sealed.datagrams.iter().all(|datagram| asker.hears(&host.card, datagram).is_ok()));
+    assert!(sealed.datagrams.iter().all(|datagram| initiator.receive(&host.member, datagram).is_ok()));
 }
 
 #[test]
-fn what_is_sealed_for_a_host_that_was_dismissed_is_nothing() {
-    let (mut a, b) = pair();
-    a.session.dismiss(b.card.id);
-    assert_eq!(a.session.seal(NOW, &Destination::Member(b.card.id), &Message::Heartbeat), None);
+fn nothing_is_sealed_for_dismissed_member() {
+    let (mut a, b) = connected_pair();
+    a.session.remove_member(b.member.id);
+    assert_eq!(a.session.seal(NOW, &Destination::Member(b.member.id), &Message::Heartbeat), None);
 }
 
 #[test]
-fn an_eavesdropper_sees_no_id_no_load_and_no_network() {
-    let (mut a, b) = pair();
+fn ciphertext_hides_id_load_and_network_name() {
+    let (mut a, b) = connected_pair();
     let message = Message::Bundle { records: vec![report(0x5a5a_5a5a)] };
     let plaintext = &datagram::encode(&message, 1_000)[0];
-    let sealed = a.says(&b.card, &message);
-    let shows = |bytes: &[u8], secret: &[u8]| bytes.windows(secret.len()).any(|part| part == secret);
+    let sealed = a.seal_for(&b.member, &message);
+    let contains = |bytes: &[u8], secret: &[u8]| bytes.windows(secret.len()).any(|part| part == secret);
     for secret in [&[0x5a; 6][..], &[0x1a, 0x5a, 0x5a, 0x5a, 0x5a], &plaintext[..4]] {
-        assert!(shows(plaintext, secret) && !shows(&sealed, secret));
+        assert!(contains(plaintext, secret) && !contains(&sealed, secret));
     }
-    assert!(!shows(&sealed, b"lab"));
+    assert!(!contains(&sealed, b"lab"));
 }
 
 #[test]
-fn a_datagram_of_version_2_stays_as_it_is_byte_for_byte() {
-    let bytes: [u8; 32] = std::array::from_fn(|place| place as u8);
-    let host = |number, session| Host::of("lab", Keyring::parse(&new_key_file(&bytes)).unwrap(), number, session);
+fn version_2_datagram_bytes_are_stable() {
+    let bytes: [u8; 32] = std::array::from_fn(|index| index as u8);
+    let host =
+        |number, session| Host::in_network("lab", Keyring::parse(&new_key_file(&bytes)).unwrap(), number, session);
     let (mut a, mut b) = (host(1, 0x0102_0304_0506_0708), host(2, 0x1112_1314_1516_1718));
-    let hello = a.hello(&b.card);
-    let welcome = b.welcomes(&a.card, &hello);
-    let data = a.says(&b.card, &Message::Ping { token: 7 });
+    let hello = a.hello_to(&b.member);
+    let welcome = b.reply_to_hello(&a.member, &hello);
+    let data = a.seal_for(&b.member, &Message::Ping { token: 7 });
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let expected = [
         "b5020161010203040506070800000000a92dd4b9ffa33beac51a6565ce5cda8b3f7e8982360f38c5242bc0c72e2ad6b4e81d\
@@ -467,7 +487,7 @@ fn a_datagram_of_version_2_stays_as_it_is_byte_for_byte() {
 }
 
 #[test]
-fn the_page_on_security_explains_every_reason_for_which_a_datagram_is_refused() {
+fn every_reject_reason_is_documented() {
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/security.md");
     let page = std::fs::read_to_string(page).unwrap();
     for reason in Reject::ALL {
@@ -476,31 +496,31 @@ fn the_page_on_security_explains_every_reason_for_which_a_datagram_is_refused() 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(CASES))]
+    #![proptest_config(ProptestConfig::with_cases(PROPTEST_CASES))]
 
     #[test]
-    fn each_datagram_opens_once_however_the_network_orders_and_repeats_them(
+    fn reordered_and_duplicated_datagrams_open_once(
         count in 2usize..60,
         start in prop_oneof![0u32..2_000, (u32::MAX - 100)..(u32::MAX - 60)],
         order in proptest::collection::vec((any::<prop::sample::Index>(), 0u32..3), 0..100),
     ) {
-        let (mut a, mut b) = pair();
+        let (mut a, mut b) = connected_pair();
         a.session.skip_to_counter(start);
-        let said: Vec<Vec<u8>> = (0..count).map(|_| a.says(&b.card, &Message::Heartbeat)).collect();
+        let datagrams: Vec<Vec<u8>> = (0..count).map(|_| a.seal_for(&b.member, &Message::Heartbeat)).collect();
         let mut opened = vec![0; count];
-        let all = order.iter().map(|(index, _)| index.index(count)).chain(0..count).chain(0..count);
-        for place in all {
-            opened[place] += usize::from(b.hears(&a.card, &said[place]).is_ok());
+        let delivery_order = order.iter().map(|(index, _)| index.index(count)).chain(0..count).chain(0..count);
+        for position in delivery_order {
+            opened[position] += usize::from(b.receive(&a.member, &datagrams[position]).is_ok());
         }
         prop_assert_eq!(opened, vec![1; count]);
     }
 
     #[test]
-    fn whatever_is_said_is_what_is_heard(message in messages()) {
-        let (mut a, mut b) = pair();
-        let datagram = a.says(&b.card, &message);
-        match b.hears(&a.card, &datagram) {
-            Ok(Opened::Message { message: heard, .. }) => prop_assert_eq!(heard, message),
+    fn seal_and_open_round_trip(message in any_message()) {
+        let (mut a, mut b) = connected_pair();
+        let datagram = a.seal_for(&b.member, &message);
+        match b.receive(&a.member, &datagram) {
+            Ok(Opened::Message { message: received, .. }) => prop_assert_eq!(received, message),
             other => prop_assert!(false, "{:?}", other),
         }
     }

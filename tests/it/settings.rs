@@ -1,97 +1,98 @@
-//! `peermon settings`: what scripts and administrators type instead of `sed` over TOML.
+//! `peermon settings`, which reads and edits the TOML file.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::command::{Outcome, Place, check_failure};
+use crate::command::{Outcome, Sandbox, check_failure};
 
-/// A user's settings, with all that is to stay.
-const TEXT: &str = "# ours\n[gossip]\nport = 4000 # mine\n\n[host]\nlabels = ['rack=7', 'gpu=a']\n";
+/// A user's settings, with comments and formatting that must be preserved.
+const SETTINGS_TEXT: &str = "# ours\n[gossip]\nport = 4000 # mine\n\n[host]\nlabels = ['rack=7', 'gpu=a']\n";
 
-fn place(text: &str) -> Place {
-    let place = Place::new();
-    fs::create_dir_all(place.home.path().join(".config/peermon")).unwrap();
-    fs::write(place.home.path().join(".config/peermon/peermon.toml"), text).unwrap();
-    place
+fn sandbox_with_settings(text: &str) -> Sandbox {
+    let sandbox = Sandbox::new();
+    fs::create_dir_all(sandbox.home.path().join(".config/peermon")).unwrap();
+    fs::write(sandbox.home.path().join(".config/peermon/peermon.toml"), text).unwrap();
+    sandbox
 }
 
-fn written(place: &Place) -> String {
-    fs::read_to_string(place.home.path().join(".config/peermon/peermon.toml")).unwrap()
+fn read_settings(sandbox: &Sandbox) -> String {
+    fs::read_to_string(sandbox.home.path().join(".config/peermon/peermon.toml")).unwrap()
 }
 
 #[track_caller]
-fn check_said(place: &Place, arguments: &str, said: &str) {
-    let expected = Outcome { stdout: said.to_owned(), stderr: String::new(), code: Some(0) };
-    assert_eq!(place.run(arguments), expected, "{arguments}");
+fn check_stdout(sandbox: &Sandbox, arguments: &str, expected_stdout: &str) {
+    let expected = Outcome { stdout: expected_stdout.to_owned(), stderr: String::new(), code: Some(0) };
+    assert_eq!(sandbox.run(arguments), expected, "{arguments}");
 }
 
 #[test]
-fn one_setting_is_read_and_changed_and_all_else_in_the_file_stays() {
-    let place = place(TEXT);
-    check_said(&place, "settings get -u gossip.port", "4000\n");
-    check_said(&place, "settings get -u host.labels", "rack=7\ngpu=a\n");
-    check_said(&place, "settings get -u client.port", "");
-    check_said(&place, "settings set -u gossip.port 4001", "");
-    check_said(&place, "settings set -u gossip.network lab-a", "");
-    assert_eq!(written(&place), TEXT.replace("4000 # mine\n", "4001 # mine\nnetwork = \"lab-a\"\n"));
-    check_said(&place, "settings check --user", "");
-    fs::write(place.home.path().join("other.toml"), "").unwrap();
-    check_said(&place, "settings set --file other.toml log warn", "");
-    check_said(&place, "settings get --file other.toml log", "warn\n");
+fn get_and_set_preserve_rest_of_file() {
+    let sandbox = sandbox_with_settings(SETTINGS_TEXT);
+    check_stdout(&sandbox, "settings get -u gossip.port", "4000\n");
+    check_stdout(&sandbox, "settings get -u host.labels", "rack=7\ngpu=a\n");
+    check_stdout(&sandbox, "settings get -u client.port", "");
+    check_stdout(&sandbox, "settings set -u gossip.port 4001", "");
+    check_stdout(&sandbox, "settings set -u gossip.network lab-a", "");
+    assert_eq!(read_settings(&sandbox), SETTINGS_TEXT.replace("4000 # mine\n", "4001 # mine\nnetwork = \"lab-a\"\n"));
+    check_stdout(&sandbox, "settings check --user", "");
+    fs::write(sandbox.home.path().join("other.toml"), "").unwrap();
+    check_stdout(&sandbox, "settings set --file other.toml log warn", "");
+    check_stdout(&sandbox, "settings get --file other.toml log", "warn\n");
 }
 
 #[test]
-fn the_first_setting_and_the_first_key_make_the_folder_for_them() {
-    let place = Place::new();
-    let folder = place.home.path().join(".config/peermon");
-    let _ = fs::remove_dir_all(place.home.path().join(".config"));
-    check_said(&place, "settings set -u log warn", "");
-    assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
-    fs::remove_dir_all(&folder).unwrap();
-    check_said(&place, &format!("keygen {}/gossip.key", folder.display()), "");
+fn set_and_keygen_create_config_dir() {
+    let sandbox = Sandbox::new();
+    let config_dir = sandbox.home.path().join(".config/peermon");
+    let _ = fs::remove_dir_all(sandbox.home.path().join(".config"));
+    check_stdout(&sandbox, "settings set -u log warn", "");
+    assert_eq!(fs::metadata(&config_dir).unwrap().permissions().mode() & 0o777, 0o700);
+    fs::remove_dir_all(&config_dir).unwrap();
+    check_stdout(&sandbox, &format!("keygen {}/gossip.key", config_dir.display()), "");
 }
 
 #[test]
-fn what_a_daemon_would_refuse_is_refused_in_the_same_words_and_not_written() {
+fn invalid_settings_get_daemon_error_and_are_not_written() {
     let labels: Vec<String> = (0..100).map(|number| format!("'k{number}=1'")).collect();
     let labels = format!("[host]\nlabels = [{}]\n", labels.join(", "));
     for text in ["[gossip]\nprot = 1\n", "[gossip\n", "[choose]\npolicy = 'fast'\n", "[hots]\n", &labels] {
-        let place = place(text);
-        let daemon = place.run("daemon --user --check");
-        let expected = daemon.stderr.replace("peermon daemon: ", "peermon settings: ");
+        let sandbox = sandbox_with_settings(text);
+        let daemon_check = sandbox.run("daemon --user --check");
+        let expected = daemon_check.stderr.replace("peermon daemon: ", "peermon settings: ");
         for arguments in ["settings check -u", "settings set -u gossip.interval 5"] {
-            let outcome = place.run(arguments);
+            let outcome = sandbox.run(arguments);
             assert_eq!((outcome.stderr.as_str(), outcome.code), (&*expected, Some(2)), "{arguments}: {text}");
         }
-        assert_eq!(written(&place), text);
+        assert_eq!(read_settings(&sandbox), text);
     }
-    let place = place(TEXT);
-    check_failure(&place.run("settings set -u gossip.port 70000"), 2, "peermon.toml:3: '70000' is not a port", "");
-    check_failure(&place.run("settings set -u gossip.prot 1"), 2, "(did you mean 'gossip.port'?)", "");
-    let own = "entries of [sense.paths] can only be changed by editing";
-    check_failure(&place.run("settings set -u sense.paths.scratch /scratch"), 2, own, "");
-    check_failure(&place.run("settings get --file none.toml log"), 2, "cannot read none.toml", "");
-    assert_eq!(written(&place), TEXT);
+    let sandbox = sandbox_with_settings(SETTINGS_TEXT);
+    check_failure(&sandbox.run("settings set -u gossip.port 70000"), 2, "peermon.toml:3: '70000' is not a port", "");
+    check_failure(&sandbox.run("settings set -u gossip.prot 1"), 2, "(did you mean 'gossip.port'?)", "");
+    let message = "entries of [sense.paths] can only be changed by editing";
+    check_failure(&sandbox.run("settings set -u sense.paths.scratch /scratch"), 2, message, "");
+    check_failure(&sandbox.run("settings get --file none.toml log"), 2, "cannot read none.toml", "");
+    assert_eq!(read_settings(&sandbox), SETTINGS_TEXT);
 }
 
 #[test]
-fn values_that_mpigen_or_dns_update_would_reject_are_reported_and_not_written() {
-    const VALID: &str = "[mpigen]\nformat = 'mpich'\n[dns]\nzone = 'lab.test'\nname = 'best'\nserver = '[::1]:53'\n";
-    check_said(&place(VALID), "settings check -u", "");
-    check_failure(&place("").run("settings set -u dns.name a..b"), 2, "dns.name", "");
+fn invalid_mpigen_and_dns_values_are_not_written() {
+    const VALID_SETTINGS: &str =
+        "[mpigen]\nformat = 'mpich'\n[dns]\nzone = 'lab.test'\nname = 'best'\nserver = '[::1]:53'\n";
+    check_stdout(&sandbox_with_settings(VALID_SETTINGS), "settings check -u", "");
+    check_failure(&sandbox_with_settings("").run("settings set -u dns.name a..b"), 2, "dns.name", "");
     for (name, valid, invalid) in [
         ("mpigen.format", "mpich", "mpicj"),
         ("dns.zone", "lab.test", "lab..test"),
         ("dns.name", "best", "best.other.test."),
         ("dns.server", "[::1]:53", "[::1]:99999"),
     ] {
-        let untouched = place(VALID);
+        let untouched = sandbox_with_settings(VALID_SETTINGS);
         check_failure(&untouched.run(&format!("settings set -u {name} {invalid}")), 2, name, "");
-        assert_eq!(written(&untouched), VALID);
+        assert_eq!(read_settings(&untouched), VALID_SETTINGS);
 
-        let edited = place(&VALID.replace(valid, invalid));
+        let edited = sandbox_with_settings(&VALID_SETTINGS.replace(valid, invalid));
         let outcome = edited.run("settings check -u");
         assert!(outcome.code == Some(0) && outcome.stderr.contains(&format!("peermon.toml: {name}: ")), "{outcome:?}");
-        check_said(&edited, "settings set -u log warn", "");
+        check_stdout(&edited, "settings set -u log warn", "");
     }
 }

@@ -1,75 +1,79 @@
-//! Which network a first installation is in (`peermon setup network`, which install.sh calls).
+//! `peermon setup network`, which install.sh calls to choose the network of a new installation.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::command::{Outcome, Place, check_failure};
+use crate::command::{Outcome, Sandbox, check_failure};
 
-fn settle(place: &Place, options: &str) -> Outcome {
-    place.run(&format!("setup network --user {options}"))
+fn setup_network(sandbox: &Sandbox, options: &str) -> Outcome {
+    sandbox.run(&format!("setup network --user {options}"))
 }
 
-fn text(place: &Place, name: &str) -> Option<String> {
-    fs::read_to_string(place.home.path().join(".config/peermon").join(name)).ok()
+fn read_config_file(sandbox: &Sandbox, name: &str) -> Option<String> {
+    fs::read_to_string(sandbox.home.path().join(".config/peermon").join(name)).ok()
 }
 
 #[test]
-fn a_first_installation_makes_a_key_that_stays_and_is_nobody_elses() {
-    let place = Place::new();
-    let silent = Outcome { stdout: String::new(), stderr: String::new(), code: Some(0) };
-    assert_eq!(settle(&place, ""), silent);
-    let key = text(&place, "gossip.key").unwrap();
-    let path = place.home.path().join(".config/peermon/gossip.key");
+fn first_install_creates_private_key_and_keeps_it() {
+    let sandbox = Sandbox::new();
+    let silent_success = Outcome { stdout: String::new(), stderr: String::new(), code: Some(0) };
+    assert_eq!(setup_network(&sandbox, ""), silent_success);
+    let key = read_config_file(&sandbox, "gossip.key").unwrap();
+    let path = sandbox.home.path().join(".config/peermon/gossip.key");
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o600);
-    assert_eq!(place.run("daemon --user --check").code, Some(0));
+    assert_eq!(sandbox.run("daemon --user --check").code, Some(0));
     for options in ["", "--upgrade", "-- node1"] {
-        assert_eq!(settle(&place, options), silent, "{options}");
-        assert_eq!(text(&place, "gossip.key").as_ref(), Some(&key), "{options}");
+        assert_eq!(setup_network(&sandbox, options), silent_success, "{options}");
+        assert_eq!(read_config_file(&sandbox, "gossip.key").as_ref(), Some(&key), "{options}");
     }
-    assert!(text(&place, "machines.txt").unwrap().ends_with("\nnode1\n"), "who has the key types no code");
-    let what = "--open: this host already has a key";
-    check_failure(&settle(&place, "--open"), 2, what, "rm ");
-    assert_eq!(text(&place, "gossip.key"), Some(key));
+    assert!(
+        read_config_file(&sandbox, "machines.txt").unwrap().ends_with("\nnode1\n"),
+        "a host with a key needs no invitation code"
+    );
+    let message = "--open: this host already has a key";
+    check_failure(&setup_network(&sandbox, "--open"), 2, message, "rm ");
+    assert_eq!(read_config_file(&sandbox, "gossip.key"), Some(key));
 }
 
 #[test]
-fn who_is_to_join_and_has_neither_key_nor_code_is_told_where_codes_come_from_and_nothing_is_made() {
-    let place = Place::new();
-    let outcome = settle(&place, "-- node1");
+fn joining_without_key_or_code_suggests_invite() {
+    let sandbox = Sandbox::new();
+    let outcome = setup_network(&sandbox, "-- node1");
     assert_eq!(outcome.code, Some(2), "{outcome:?}");
     for part in ["install.sh: no code was entered\n", "hint: run peermon invite", "--open"] {
         assert!(outcome.stderr.contains(part), "{part}: {outcome:?}");
     }
-    assert_eq!(text(&place, "gossip.key"), None);
+    assert_eq!(read_config_file(&sandbox, "gossip.key"), None);
 }
 
 #[test]
-fn an_open_network_is_for_the_neighbours_says_so_and_stays_open() {
-    let place = Place::new();
-    let said = "install.sh: this network is open: anyone on this host's local networks can join it, read metrics and forge them\n";
+fn open_network_warns_and_accepts_only_local_subnets() {
+    let sandbox = Sandbox::new();
+    let warning = "install.sh: this network is open: anyone on this host's local networks can join it, read metrics and forge them\n";
     for options in ["--open -- node1", "", "--upgrade"] {
-        let outcome = settle(&place, options);
-        assert_eq!((outcome.stderr.as_str(), outcome.code), (said, Some(0)), "{options}");
-        assert_eq!(text(&place, "gossip.key"), None, "{options}");
+        let outcome = setup_network(&sandbox, options);
+        assert_eq!((outcome.stderr.as_str(), outcome.code), (warning, Some(0)), "{options}");
+        assert_eq!(read_config_file(&sandbox, "gossip.key"), None, "{options}");
     }
-    assert_eq!(text(&place, "valid_ips.txt").as_deref(), Some("interfaces\n"));
-    assert!(text(&place, "machines.txt").unwrap().ends_with("\nnode1\n"));
-    assert_eq!(place.run("daemon --user --check").code, Some(0));
-    // Who is accepted somebody may have said before.
-    let place = Place::new().with_settings("# mine\n");
-    fs::write(place.home.path().join(".config/peermon/valid_ips.txt"), "130.58.68\n").unwrap();
-    assert!(settle(&place, "--open").stderr.contains("anyone with an address listed in "));
-    assert_eq!(text(&place, "valid_ips.txt").as_deref(), Some("130.58.68\n"));
+    assert_eq!(read_config_file(&sandbox, "valid_ips.txt").as_deref(), Some("interfaces\n"));
+    assert!(read_config_file(&sandbox, "machines.txt").unwrap().ends_with("\nnode1\n"));
+    assert_eq!(sandbox.run("daemon --user --check").code, Some(0));
+    // An existing allowlist is kept.
+    let sandbox = Sandbox::new().with_settings("# mine\n");
+    fs::write(sandbox.home.path().join(".config/peermon/valid_ips.txt"), "130.58.68\n").unwrap();
+    assert!(setup_network(&sandbox, "--open").stderr.contains("anyone with an address listed in "));
+    assert_eq!(read_config_file(&sandbox, "valid_ips.txt").as_deref(), Some("130.58.68\n"));
 }
 
 #[test]
-fn an_installation_that_had_no_key_goes_on_without_until_it_is_to_have_one() {
-    let place = Place::new();
-    let outcome = settle(&place, "--upgrade");
-    assert_eq!((text(&place, "gossip.key"), text(&place, "valid_ips.txt")), (None, None));
+fn upgrade_stays_keyless_until_key_is_requested() {
+    let sandbox = Sandbox::new();
+    let outcome = setup_network(&sandbox, "--upgrade");
+    assert_eq!((read_config_file(&sandbox, "gossip.key"), read_config_file(&sandbox, "valid_ips.txt")), (None, None));
     assert!(outcome.stderr.contains("this network is open: anyone who can reach UDP port 1288 can"), "{outcome:?}");
-    assert_eq!(settle(&place, "--upgrade --new-key").stderr, "");
+    assert_eq!(setup_network(&sandbox, "--upgrade --new-key").stderr, "");
     assert!(
-        text(&place, "gossip.key").is_some() && text(&place, "peermon.toml").unwrap().contains("require_key = true")
+        read_config_file(&sandbox, "gossip.key").is_some()
+            && read_config_file(&sandbox, "peermon.toml").unwrap().contains("require_key = true")
     );
 }

@@ -1,4 +1,4 @@
-//! `peermon simulate`: labs that are nowhere.
+//! `peermon simulate`.
 
 use std::fs;
 use std::io::Read;
@@ -6,85 +6,92 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::command::{Outcome, Place, check_failure};
+use crate::command::{Outcome, Sandbox, check_failure};
 
-fn peermon(arguments: &str) -> Outcome {
-    Place::new().run(arguments)
+fn run_peermon(arguments: &str) -> Outcome {
+    Sandbox::new().run(arguments)
 }
 
 #[track_caller]
-fn runs(words: &str) -> Vec<Value> {
-    let output = peermon(&format!("simulate --json --interval 5 {words}"));
+fn simulate_json(args: &str) -> Vec<Value> {
+    let output = run_peermon(&format!("simulate --json --interval 5 {args}"));
     assert_eq!(output.code, Some(0), "{}", output.stderr);
-    let mut found: Value = serde_json::from_str(&output.stdout).unwrap();
-    found["runs"].as_array_mut().unwrap().drain(..).collect()
+    let mut report: Value = serde_json::from_str(&output.stdout).unwrap();
+    report["runs"].as_array_mut().unwrap().drain(..).collect()
 }
 
-fn number(run: &Value, name: &str) -> f64 {
+fn metric(run: &Value, name: &str) -> f64 {
     run[name].as_f64().unwrap_or_else(|| panic!("{name} in {run}"))
 }
 
 #[test]
-fn a_quiet_lab_is_whole_and_knows_of_a_crash_soon() {
-    let run = &runs("-n 12 --hours 0.02")[0];
-    assert_eq!((number(run, "missing"), number(run, "whole_hosts")), (0.0, 12.0));
+fn quiet_lab_converges_and_detects_crash_quickly() {
+    let run = &simulate_json("-n 12 --hours 0.02")[0];
+    assert_eq!((metric(run, "missing"), metric(run, "whole_hosts")), (0.0, 12.0));
     assert!(
-        number(run, "looks") > 1_000.0 && number(run, "crash_seconds") < 6.0 && number(run, "leave_seconds") < 2.0,
+        metric(run, "looks") > 1_000.0 && metric(run, "crash_seconds") < 6.0 && metric(run, "leave_seconds") < 2.0,
         "{run}"
     );
-    assert!((1.0..6.3).contains(&number(run, "age_mean_seconds")) && number(run, "bytes_per_second") < 400.0, "{run}");
+    assert!((1.0..6.3).contains(&metric(run, "age_mean_seconds")) && metric(run, "bytes_per_second") < 400.0, "{run}");
     let ages: f64 = run["ages"].as_array().unwrap().iter().filter_map(Value::as_f64).sum();
     assert!((0.999..1.001).contains(&ages), "{ages}");
 }
 
 #[test]
-fn the_same_options_give_the_same_run_and_another_seed_another() {
-    let run = |seed: u32| runs(&format!("-n 8 --hours 0.01 --loss 10% --seed {seed}")).remove(0);
+fn runs_are_deterministic_per_seed() {
+    let run = |seed: u32| simulate_json(&format!("-n 8 --hours 0.01 --loss 10% --seed {seed}")).remove(0);
     assert_eq!(run(1), run(1));
     assert_ne!(run(1)["fingerprint"], run(2)["fingerprint"]);
 }
 
 #[test]
-fn what_befalls_a_lab_is_seen_in_its_figures() {
-    let run = |words: &str| runs(&format!("-n 12 --hours 0.05 {words}")).remove(0);
+fn injected_faults_affect_metrics() {
+    let run = |args: &str| simulate_json(&format!("-n 12 --hours 0.05 {args}")).remove(0);
     let quiet = run("");
     let split = run("--split 50:50,1m..2m");
-    assert!(number(&split, "missing") > 0.0, "{split}");
-    let deaf = run("--loss 100");
+    assert!(metric(&split, "missing") > 0.0, "{split}");
+    let total_loss = run("--loss 100");
     assert!(
-        deaf["age_mean_seconds"].is_null() && deaf["crash_seconds"].is_null() && deaf["leave_seconds"].is_null(),
-        "{deaf}"
+        total_loss["age_mean_seconds"].is_null()
+            && total_loss["crash_seconds"].is_null()
+            && total_loss["leave_seconds"].is_null(),
+        "{total_loss}"
     );
     let killed = run("--kill 50%");
-    assert_eq!(number(&killed, "crashed"), 6.0);
-    for words in ["--churn 200", "--slow 30%", "--cut 20%", "--loss 20% --delay 1..50"] {
-        let run = run(words);
-        assert_ne!(run["fingerprint"], quiet["fingerprint"], "{words}");
-        assert!(number(&run, "missing") < 0.3 * number(&run, "looks"), "{words}: {run}");
+    assert_eq!(metric(&killed, "crashed"), 6.0);
+    for args in ["--churn 200", "--slow 30%", "--cut 20%", "--loss 20% --delay 1..50"] {
+        let run = run(args);
+        assert_ne!(run["fingerprint"], quiet["fingerprint"], "{args}");
+        assert!(metric(&run, "missing") < 0.3 * metric(&run, "looks"), "{args}: {run}");
     }
 }
 
 #[test]
-fn systems_stand_side_by_side_and_are_drawn() {
-    let folder = tempfile::tempdir().unwrap();
-    let plot = folder.path().join("lab.svg");
+fn systems_are_compared_and_plotted() {
+    let dir = tempfile::tempdir().unwrap();
+    let plot = dir.path().join("lab.svg");
     let systems = "peermon,peermon1.1,paper,swim,scuttlebutt";
     let output =
-        peermon(&format!("simulate -n 10 --interval 5 --hours 0.02 --system {systems} --plot {}", plot.display()));
+        run_peermon(&format!("simulate -n 10 --interval 5 --hours 0.02 --system {systems} --plot {}", plot.display()));
     assert_eq!(output.code, Some(0), "{}", output.stderr);
     let heading = output.stdout.lines().nth(2).unwrap();
     assert!(systems.split(',').all(|system| heading.contains(system)), "{}", output.stdout);
     assert!(output.stdout.contains("crash detection time (1 crashed)"), "{}", output.stdout);
-    let drawn = fs::read_to_string(&plot).unwrap();
-    assert!(drawn.starts_with("<svg ") && drawn.trim_end().ends_with("</svg>"), "{drawn}");
-    assert_eq!((drawn.matches("<polyline").count(), drawn.contains("NaN") || drawn.contains("inf")), (15, false));
+    let svg = fs::read_to_string(&plot).unwrap();
+    assert!(svg.starts_with("<svg ") && svg.trim_end().ends_with("</svg>"), "{svg}");
+    assert_eq!((svg.matches("<polyline").count(), svg.contains("NaN") || svg.contains("inf")), (15, false));
 }
 
 #[test]
-fn above_a_thousand_most_are_stand_ins_and_no_fault_is_simulated() {
-    check_failure(&peermon("simulate -n 1001 --loss 1%"), 2, "more than 1000 hosts", "-n 1000");
-    check_failure(&peermon("simulate --system swim --churn 3"), 2, "require --system peermon", "remove these options");
-    for wrong in [
+fn invalid_simulation_options_are_rejected() {
+    check_failure(&run_peermon("simulate -n 1001 --loss 1%"), 2, "more than 1000 hosts", "-n 1000");
+    check_failure(
+        &run_peermon("simulate --system swim --churn 3"),
+        2,
+        "require --system peermon",
+        "remove these options",
+    );
+    for invalid_options in [
         "-n 1",
         "--hours -1",
         "--hours nan",
@@ -97,32 +104,32 @@ fn above_a_thousand_most_are_stand_ins_and_no_fault_is_simulated() {
         "--delay x",
         "--system raft",
     ] {
-        let output = peermon(&format!("simulate {wrong}"));
-        assert!(output.code == Some(2) && output.stderr.lines().count() == 2, "{wrong}: {}", output.stderr);
+        let output = run_peermon(&format!("simulate {invalid_options}"));
+        assert!(output.code == Some(2) && output.stderr.lines().count() == 2, "{invalid_options}: {}", output.stderr);
     }
 }
 
 #[test]
-fn progress_covers_the_warm_up_and_needs_a_terminal() {
-    let words = "simulate --json -n 4 --interval 5 --hours 0.002";
+fn progress_covers_warm_up_and_needs_terminal() {
+    let args = "simulate --json -n 4 --interval 5 --hours 0.002";
     let terminal = nix::pty::openpty(None, None).unwrap();
     let child = Command::new(env!("CARGO_BIN_EXE_peermon"))
-        .args(words.split(' '))
+        .args(args.split(' '))
         .stdout(Stdio::piped())
         .stderr(terminal.slave)
         .spawn()
         .unwrap();
-    let (mut screen, mut shown) = (fs::File::from(terminal.master), String::new());
+    let (mut screen, mut progress_output) = (fs::File::from(terminal.master), String::new());
     // The last update erases the line.
-    while !(shown.contains("100 %") && shown.ends_with("\r\x1b[K")) {
+    while !(progress_output.contains("100 %") && progress_output.ends_with("\r\x1b[K")) {
         let mut byte = [0];
-        screen.read_exact(&mut byte).expect(&shown);
-        shown.push(byte[0].into());
+        screen.read_exact(&mut byte).expect(&progress_output);
+        progress_output.push(byte[0].into());
     }
     for percent in [0, 1, 25, 50, 75] {
-        assert!(shown.contains(&format!("4 hosts: {percent} %")), "{shown:?}");
+        assert!(progress_output.contains(&format!("4 hosts: {percent} %")), "{progress_output:?}");
     }
-    let piped = peermon(words);
+    let piped = run_peermon(args);
     assert_eq!(piped.stderr, "");
     assert_eq!(piped.stdout.as_bytes(), child.wait_with_output().unwrap().stdout);
 }

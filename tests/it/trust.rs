@@ -1,4 +1,4 @@
-//! Whom a client believes: root, user `peermon`, and whoever runs it. Shown with several users, so as root.
+//! A client trusts daemons run by root, the `peermon` user or itself. These tests switch users, so they need root.
 
 use std::fs::{self, Permissions};
 use std::net::TcpListener;
@@ -7,51 +7,51 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::command::{Outcome, Place, become_user, binary, check_failure};
-use crate::fake_daemon::{Answer, FakeDaemon, table};
+use crate::command::{Outcome, Sandbox, binary, check_failure, run_as_user_prefix};
+use crate::fake_daemon::{Behavior, FakeDaemon, table};
 use crate::rows::host;
 use crate::skip;
 
-/// Users that nobody has: the client, and two others.
-const CLIENT: u32 = 61_000;
-const STRANGER: u32 = 61_001;
+/// Unassigned user ids: one for the client and one for an untrusted user.
+const CLIENT_UID: u32 = 61_000;
+const UNTRUSTED_UID: u32 = 61_001;
 
-/// Longest wait for a helper to come up.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The longest wait for a helper process to start.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A place that user [`CLIENT`] can read, with a copy of the executable that it can run. `None`: the test is skipped.
-fn place_of_the_client() -> Option<(Place, PathBuf)> {
+/// Returns a sandbox and a copy of the executable that [`CLIENT_UID`] can use, or `None` if the test is skipped.
+fn client_sandbox() -> Option<(Sandbox, PathBuf)> {
     let tools = ["/usr/bin/setpriv", "/usr/bin/unshare", "/usr/bin/perl"];
-    if skip::without_root("can be several users") || skip::without(&tools) {
+    if skip::unless_root("can switch users") || skip::unless_installed(&tools) {
         return None;
     }
-    let place = Place::new();
-    fs::set_permissions(place.home.path(), Permissions::from_mode(0o755)).unwrap();
-    let copy = place.home.path().join("peermon");
-    fs::copy(binary(), &copy).unwrap();
-    fs::create_dir_all(place.home.path().join("run/peermon")).unwrap();
-    Some((place, copy))
+    let sandbox = Sandbox::new();
+    fs::set_permissions(sandbox.home.path(), Permissions::from_mode(0o755)).unwrap();
+    let executable = sandbox.home.path().join("peermon");
+    fs::copy(binary(), &executable).unwrap();
+    fs::create_dir_all(sandbox.home.path().join("run/peermon")).unwrap();
+    Some((sandbox, executable))
 }
 
 /// Runs `peermon query` with arguments as user `uid`.
-fn query_as(uid: u32, place: &Place, executable: &Path, arguments: &str) -> Outcome {
-    run_as(uid, place, executable, &format!("query {arguments}"))
+fn query_as(uid: u32, sandbox: &Sandbox, executable: &Path, arguments: &str) -> Outcome {
+    run_as(uid, sandbox, executable, &format!("query {arguments}"))
 }
 
 /// Runs `peermon` with arguments as user `uid`.
-fn run_as(uid: u32, place: &Place, executable: &Path, arguments: &str) -> Outcome {
-    let words = become_user(uid);
-    let mut command = place.program(&words[0], "");
-    command.args(&words[1..]).arg(executable).args(arguments.split_whitespace());
+fn run_as(uid: u32, sandbox: &Sandbox, executable: &Path, arguments: &str) -> Outcome {
+    let setpriv_args = run_as_user_prefix(uid);
+    let mut command = sandbox.program(&setpriv_args[0], "");
+    command.args(&setpriv_args[1..]).arg(executable).args(arguments.split_whitespace());
     command.output().unwrap().into()
 }
 
-/// Somebody's program that listens where a daemon would, and says nothing.
+/// A process that listens on a daemon's address and never replies.
 struct Squatter(Child);
 
 impl Squatter {
-    fn at(uid: u32, place: &Place, address: &str) -> Self {
-        // Any program that every user may run would do; perl is on every Debian.
+    fn spawn(uid: u32, sandbox: &Sandbox, address: &str) -> Self {
+        // Any program that every user can run would do. Perl is part of every Debian system.
         let script = match address.parse::<u16>() {
             Ok(port) => format!(
                 "use Socket; socket(S, PF_INET, SOCK_STREAM, 0); setsockopt(S, SOL_SOCKET, SO_REUSEADDR, 1); bind(S, sockaddr_in({port}, INADDR_LOOPBACK)) or die; listen(S, 9) or die; print \"up\\n\"; $|=1; sleep 60"
@@ -60,12 +60,12 @@ impl Squatter {
                 "use Socket; socket(S, PF_UNIX, SOCK_STREAM, 0); bind(S, sockaddr_un(\"{address}\")) or die; chmod 0777, \"{address}\"; listen(S, 9) or die; print \"up\\n\"; $|=1; sleep 60"
             ),
         };
-        let words = become_user(uid);
-        let mut command = place.program(&words[0], "");
-        command.args(&words[1..]).args(["perl", "-e", &format!("$|=1; {script}")]);
+        let setpriv_args = run_as_user_prefix(uid);
+        let mut command = sandbox.program(&setpriv_args[0], "");
+        command.args(&setpriv_args[1..]).args(["perl", "-e", &format!("$|=1; {script}")]);
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut first = [0; 1];
-        std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut first).expect("it listens");
+        let mut first_byte = [0; 1];
+        std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut first_byte).expect("the listener starts");
         Self(child)
     }
 }
@@ -82,148 +82,161 @@ fn free_port() -> u16 {
 }
 
 #[test]
-fn a_stranger_at_the_socket_is_named_and_refused() {
-    let Some((place, executable)) = place_of_the_client() else { return };
-    let folder = place.home.path().join("run/peermon");
-    chown(&folder, Some(STRANGER), None).unwrap();
+fn untrusted_unix_socket_is_reported_and_refused() {
+    let Some((sandbox, executable)) = client_sandbox() else { return };
+    let dir = sandbox.home.path().join("run/peermon");
+    chown(&dir, Some(UNTRUSTED_UID), None).unwrap();
     let port = free_port();
-    let socket = folder.join(format!("{port}.sock"));
-    let _squatter = Squatter::at(STRANGER, &place, socket.to_str().unwrap());
-    let outcome = query_as(CLIENT, &place, &executable, &format!("-p {port}"));
-    let what = format!("no trusted daemon answers (tried {} which belongs to user {STRANGER}", socket.display());
-    check_failure(&outcome, 6, &what, "root, peermon or you are trusted");
+    let socket = dir.join(format!("{port}.sock"));
+    let _squatter = Squatter::spawn(UNTRUSTED_UID, &sandbox, socket.to_str().unwrap());
+    let outcome = query_as(CLIENT_UID, &sandbox, &executable, &format!("-p {port}"));
+    let message =
+        format!("no trusted daemon answers (tried {} which belongs to user {UNTRUSTED_UID}", socket.display());
+    check_failure(&outcome, 6, &message, "root, peermon or you are trusted");
 }
 
 #[test]
-fn a_stranger_at_the_tcp_port_is_named_and_refused() {
-    let Some((place, executable)) = place_of_the_client() else { return };
+fn untrusted_tcp_listener_is_reported_and_refused() {
+    let Some((sandbox, executable)) = client_sandbox() else { return };
     let port = free_port();
-    let _squatter = Squatter::at(STRANGER, &place, &port.to_string());
-    let outcome = query_as(CLIENT, &place, &executable, &format!("-p {port}"));
-    check_failure(&outcome, 6, &format!("127.0.0.1:{port} which belongs to user {STRANGER})"), "are trusted");
-    // Root believes a stranger as little.
-    let outcome = query_as(0, &place, &executable, &format!("-p {port}"));
-    check_failure(&outcome, 6, &format!("127.0.0.1:{port} which belongs to user {STRANGER})"), "are trusted");
+    let _squatter = Squatter::spawn(UNTRUSTED_UID, &sandbox, &port.to_string());
+    let outcome = query_as(CLIENT_UID, &sandbox, &executable, &format!("-p {port}"));
+    check_failure(&outcome, 6, &format!("127.0.0.1:{port} which belongs to user {UNTRUSTED_UID})"), "are trusted");
+    // Root does not trust that user either.
+    let outcome = query_as(0, &sandbox, &executable, &format!("-p {port}"));
+    check_failure(&outcome, 6, &format!("127.0.0.1:{port} which belongs to user {UNTRUSTED_UID})"), "are trusted");
 }
 
 #[test]
-fn every_command_names_the_stranger_that_it_passes_over_where_a_daemon_of_roots_answers_behind_it() {
-    let Some((place, executable)) = place_of_the_client() else { return };
-    let folder = place.home.path().join("run/peermon");
-    chown(&folder, Some(STRANGER), None).unwrap();
-    let daemon = FakeDaemon::on_tcp(Answer::Table(Box::new(table(vec![host("a")]))));
-    let port = daemon.tcp().port();
-    let socket = folder.join(format!("{port}.sock"));
-    let _squatter = Squatter::at(STRANGER, &place, socket.to_str().unwrap());
+fn untrusted_socket_is_skipped_with_warning() {
+    let Some((sandbox, executable)) = client_sandbox() else { return };
+    let dir = sandbox.home.path().join("run/peermon");
+    chown(&dir, Some(UNTRUSTED_UID), None).unwrap();
+    let daemon = FakeDaemon::on_tcp(Behavior::Table(Box::new(table(vec![host("a")]))));
+    let port = daemon.tcp_address().port();
+    let socket = dir.join(format!("{port}.sock"));
+    let _squatter = Squatter::spawn(UNTRUSTED_UID, &sandbox, socket.to_str().unwrap());
     for (command, arguments, stdout) in
         [("query", "", "a\n"), ("ssh", "-i", "a\n"), ("mpigen", "--format slurm -i", "a\n")]
     {
-        let outcome = run_as(CLIENT, &place, &executable, &format!("{command} -p {port} {arguments}"));
+        let outcome = run_as(CLIENT_UID, &sandbox, &executable, &format!("{command} -p {port} {arguments}"));
         assert_eq!((&*outcome.stdout, outcome.code), (stdout, Some(0)), "{outcome:?}");
-        let said = format!(
-            "peermon {command}: warning: ignored {} which belongs to user {STRANGER}: not run by root, peermon or you",
+        let warning = format!(
+            "peermon {command}: warning: ignored {} which belongs to user {UNTRUSTED_UID}: not run by root, peermon or you",
             socket.display()
         );
-        assert_eq!(outcome.stderr.lines().next(), Some(&*said), "{outcome:?}");
+        assert_eq!(outcome.stderr.lines().next(), Some(&*warning), "{outcome:?}");
     }
 }
 
 #[test]
-fn root_and_oneself_are_believed() {
-    let Some((place, executable)) = place_of_the_client() else { return };
-    let daemon = FakeDaemon::on_tcp(Answer::Table(Box::new(table(vec![host("a")]))));
-    let outcome = query_as(CLIENT, &place, &executable, &format!("-p {}", daemon.tcp().port()));
+fn root_and_current_user_are_trusted() {
+    let Some((sandbox, executable)) = client_sandbox() else { return };
+    let daemon = FakeDaemon::on_tcp(Behavior::Table(Box::new(table(vec![host("a")]))));
+    let outcome = query_as(CLIENT_UID, &sandbox, &executable, &format!("-p {}", daemon.tcp_address().port()));
     assert_eq!(outcome, Outcome { stdout: "a\n".to_owned(), stderr: String::new(), code: Some(0) });
-    // One's own listener is believed too: it is asked, and says nothing.
+    // The user's own listener is trusted too: it is queried and does not reply.
     let port = free_port();
-    let _own = Squatter::at(CLIENT, &place, &port.to_string());
+    let _own_listener = Squatter::spawn(CLIENT_UID, &sandbox, &port.to_string());
     let start = Instant::now();
-    let outcome = query_as(CLIENT, &place, &executable, &format!("-p {port}"));
+    let outcome = query_as(CLIENT_UID, &sandbox, &executable, &format!("-p {port}"));
     check_failure(&outcome, 3, &format!("the daemon at 127.0.0.1:{port} did not answer within 2 s"), "");
-    assert!(start.elapsed() < PATIENCE);
+    assert!(start.elapsed() < STARTUP_TIMEOUT);
 }
 
 #[test]
-fn a_socket_that_is_said_outright_is_trusted() {
-    let Some((place, executable)) = place_of_the_client() else { return };
+fn explicit_socket_is_trusted() {
+    let Some((sandbox, executable)) = client_sandbox() else { return };
     let port = free_port();
-    let _squatter = Squatter::at(STRANGER, &place, &port.to_string());
-    let outcome = query_as(CLIENT, &place, &executable, &format!("--socket 127.0.0.1:{port}"));
+    let _squatter = Squatter::spawn(UNTRUSTED_UID, &sandbox, &port.to_string());
+    let outcome = query_as(CLIENT_UID, &sandbox, &executable, &format!("--socket 127.0.0.1:{port}"));
     check_failure(&outcome, 3, &format!("the daemon at 127.0.0.1:{port} did not answer"), "");
 }
 
 #[test]
-fn user_peermon_is_believed() {
-    let Some((place, executable)) = place_of_the_client() else { return };
-    // A list of users that has one of this name, for the client alone.
-    let users = place.home.path().join("passwd");
-    fs::write(&users, format!("root:x:0:0::/:/bin/sh\npeermon:x:{STRANGER}:{STRANGER}::/:/bin/false\n")).unwrap();
-    let with_users = r#"mount --bind "$0" /etc/passwd && exec "$@""#;
+fn peermon_user_is_trusted() {
+    let Some((sandbox, executable)) = client_sandbox() else { return };
+    // A passwd file with a `peermon` user, visible only to the client.
+    let passwd_file = sandbox.home.path().join("passwd");
+    fs::write(
+        &passwd_file,
+        format!("root:x:0:0::/:/bin/sh\npeermon:x:{UNTRUSTED_UID}:{UNTRUSTED_UID}::/:/bin/false\n"),
+    )
+    .unwrap();
+    let mount_passwd = r#"mount --bind "$0" /etc/passwd && exec "$@""#;
     let port = free_port();
-    let _daemon = Squatter::at(STRANGER, &place, &port.to_string());
-    let mut command = place.program("unshare", "--mount sh -c");
-    command.arg(with_users).arg(&users).args(become_user(CLIENT)).arg(&executable).args(["query", "-p"]);
+    let _daemon = Squatter::spawn(UNTRUSTED_UID, &sandbox, &port.to_string());
+    let mut command = sandbox.program("unshare", "--mount sh -c");
+    command
+        .arg(mount_passwd)
+        .arg(&passwd_file)
+        .args(run_as_user_prefix(CLIENT_UID))
+        .arg(&executable)
+        .args(["query", "-p"]);
     let outcome = Outcome::from(command.arg(port.to_string()).output().unwrap());
     if outcome.stderr.contains("unshare") || outcome.stderr.contains("mount") {
-        return skip::because("root here may not mount");
+        return skip::because("root is not permitted to mount");
     }
     check_failure(&outcome, 3, &format!("the daemon at 127.0.0.1:{port} did not answer"), "");
 }
 
 #[test]
-fn a_socket_in_a_strangers_folder_is_passed_over_without_a_connection() {
-    let Some((place, executable)) = place_of_the_client() else { return };
-    let folder = place.home.path().join("run/peermon");
+fn socket_in_untrusted_dir_is_never_connected() {
+    let Some((sandbox, executable)) = client_sandbox() else { return };
+    let dir = sandbox.home.path().join("run/peermon");
     let port = free_port();
-    let socket = folder.join(format!("{port}.sock"));
-    // It is root's, and would be believed; but whoever has the folder can put any other in its place.
+    let socket = dir.join(format!("{port}.sock"));
+    // The socket belongs to root, but the owner of the directory could replace it.
     let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
     listener.set_nonblocking(true).unwrap();
     fs::set_permissions(&socket, Permissions::from_mode(0o777)).unwrap();
-    chown(&folder, Some(STRANGER), None).unwrap();
-    let outcome = query_as(CLIENT, &place, &executable, &format!("-p {port}"));
-    check_failure(&outcome, 6, &format!("{} which belongs to user {STRANGER}", socket.display()), "are trusted");
-    assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock, "nobody came");
+    chown(&dir, Some(UNTRUSTED_UID), None).unwrap();
+    let outcome = query_as(CLIENT_UID, &sandbox, &executable, &format!("-p {port}"));
+    check_failure(&outcome, 6, &format!("{} which belongs to user {UNTRUSTED_UID}", socket.display()), "are trusted");
+    assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock, "the client must not connect");
 }
 
 #[test]
-fn root_is_told_nothing_to_type_that_only_a_strangers_daemon_names() {
-    let Some((place, executable)) = place_of_the_client() else { return };
+fn doctor_suggests_no_commands_from_untrusted_daemon() {
+    let Some((sandbox, executable)) = client_sandbox() else { return };
     let (port, client_port) = (free_port(), free_port());
-    let folder = place.home.path().join("x; touch pwned");
-    fs::create_dir(&folder).unwrap();
-    let machines = folder.join("machines.txt");
-    fs::write(&machines, "no such:line:at all\n").unwrap();
-    let [own, figures] = ["stranger", "figures"].map(|name| place.home.path().join(name));
-    fs::create_dir(&own).unwrap();
-    fs::create_dir(&figures).unwrap();
-    chown(&own, Some(STRANGER), None).unwrap();
-    let words = become_user(STRANGER);
-    let mut command = place.program(&words[0], "");
-    command.args(&words[1..]).arg(&executable).args(["daemon", "-u", "-p", &port.to_string()]);
-    command.args(["-l", &client_port.to_string(), "--advertise", "127.0.0.1", "-f"]).arg(&machines);
-    command.arg("--proc-root").arg(&figures);
-    command.env("HOME", &own).env("XDG_RUNTIME_DIR", &own).stdin(Stdio::null()).stderr(Stdio::null());
+    let dir = sandbox.home.path().join("x; touch pwned");
+    fs::create_dir(&dir).unwrap();
+    let seeds_file = dir.join("machines.txt");
+    fs::write(&seeds_file, "no such:line:at all\n").unwrap();
+    let [daemon_home, proc_root] = ["stranger", "figures"].map(|name| sandbox.home.path().join(name));
+    fs::create_dir(&daemon_home).unwrap();
+    fs::create_dir(&proc_root).unwrap();
+    chown(&daemon_home, Some(UNTRUSTED_UID), None).unwrap();
+    let setpriv_args = run_as_user_prefix(UNTRUSTED_UID);
+    let mut command = sandbox.program(&setpriv_args[0], "");
+    command.args(&setpriv_args[1..]).arg(&executable).args(["daemon", "-u", "-p", &port.to_string()]);
+    command.args(["-l", &client_port.to_string(), "--advertise", "127.0.0.1", "-f"]).arg(&seeds_file);
+    command.arg("--proc-root").arg(&proc_root);
+    command.env("HOME", &daemon_home).env("XDG_RUNTIME_DIR", &daemon_home).stdin(Stdio::null()).stderr(Stdio::null());
     let _daemon = Squatter(command.spawn().unwrap());
     let start = Instant::now();
-    let said = loop {
-        let outcome = query_as(0, &place, &executable, &format!("--status --socket 127.0.0.1:{client_port}"));
+    let doctor_outcome = loop {
+        let outcome = query_as(0, &sandbox, &executable, &format!("--status --socket 127.0.0.1:{client_port}"));
         if outcome.code == Some(0) {
-            break run_as(0, &place, &executable, &format!("doctor --socket 127.0.0.1:{client_port}"));
+            break run_as(0, &sandbox, &executable, &format!("doctor --socket 127.0.0.1:{client_port}"));
         }
-        assert!(start.elapsed() < PATIENCE, "{outcome:?}");
+        assert!(start.elapsed() < STARTUP_TIMEOUT, "{outcome:?}");
         std::thread::sleep(Duration::from_millis(50));
     };
-    assert!(said.stdout.contains("answers at 127.0.0.1"), "{said:?}");
-    assert!(said.stdout.contains("figures, which is not checked because the daemon is untrusted"), "{said:?}");
+    assert!(doctor_outcome.stdout.contains("answers at 127.0.0.1"), "{doctor_outcome:?}");
+    assert!(
+        doctor_outcome.stdout.contains("figures, which is not checked because the daemon is untrusted"),
+        "{doctor_outcome:?}"
+    );
     for word in ["pwned", "kill ", "cat "] {
-        assert!(!said.stdout.contains(word), "{word}: {}", said.stdout);
+        assert!(!doctor_outcome.stdout.contains(word), "{word}: {}", doctor_outcome.stdout);
     }
 }
 
-/// What a daemon's user may do with the files that its daemon names: as root, with a user `peermon` of its own. Given are a list of users,
-/// the executable, two ports, and the user.
-const FLIPPING: &str = r#"
+/// Runs doctor as root while the `peermon` user keeps replacing the daemon's seed file with special files.
+/// Arguments: a passwd file, the executable, two ports and the user id.
+const SWAP_FILES_SCRIPT: &str = r#"
 mount --bind "$0" /etc/passwd || exit 77
 executable=$1 port=$2 client_port=$3 user=$4
 as_peermon="setpriv --reuid=$user --regid=$user --clear-groups"
@@ -242,26 +255,34 @@ wait $asked
 "#;
 
 #[test]
-fn what_the_daemons_user_puts_in_the_place_of_its_files_never_holds_up_roots_doctor() {
-    let Some((place, executable)) = place_of_the_client() else { return };
-    let users = place.home.path().join("passwd");
-    fs::write(&users, format!("root:x:0:0::/:/bin/sh\npeermon:x:{STRANGER}:{STRANGER}::/:/bin/false\n")).unwrap();
-    let own = place.home.path().join("own");
-    fs::create_dir(&own).unwrap();
-    fs::write(own.join("file"), "127.0.0.9\n").unwrap();
-    nix::unistd::mkfifo(&own.join("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
-    std::os::unix::fs::symlink("file", own.join("machines.txt")).unwrap();
-    for path in [&own, &own.join("file"), &own.join("pipe")] {
-        chown(path, Some(STRANGER), Some(STRANGER)).unwrap();
+fn swapped_daemon_files_cannot_block_doctor() {
+    let Some((sandbox, executable)) = client_sandbox() else { return };
+    let passwd_file = sandbox.home.path().join("passwd");
+    fs::write(
+        &passwd_file,
+        format!("root:x:0:0::/:/bin/sh\npeermon:x:{UNTRUSTED_UID}:{UNTRUSTED_UID}::/:/bin/false\n"),
+    )
+    .unwrap();
+    let daemon_home = sandbox.home.path().join("own");
+    fs::create_dir(&daemon_home).unwrap();
+    fs::write(daemon_home.join("file"), "127.0.0.9\n").unwrap();
+    nix::unistd::mkfifo(&daemon_home.join("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
+    std::os::unix::fs::symlink("file", daemon_home.join("machines.txt")).unwrap();
+    for path in [&daemon_home, &daemon_home.join("file"), &daemon_home.join("pipe")] {
+        chown(path, Some(UNTRUSTED_UID), Some(UNTRUSTED_UID)).unwrap();
     }
-    let mut command = place.program("unshare", "--mount --pid --fork --kill-child --mount-proc sh -c");
-    command.arg(FLIPPING).arg(&users).arg(&executable).args([free_port(), free_port()].map(|port| port.to_string()));
-    let outcome = Outcome::from(command.arg(STRANGER.to_string()).output().unwrap());
+    let mut command = sandbox.program("unshare", "--mount --pid --fork --kill-child --mount-proc sh -c");
+    command
+        .arg(SWAP_FILES_SCRIPT)
+        .arg(&passwd_file)
+        .arg(&executable)
+        .args([free_port(), free_port()].map(|port| port.to_string()));
+    let outcome = Outcome::from(command.arg(UNTRUSTED_UID.to_string()).output().unwrap());
     if outcome.stderr.contains("unshare") || outcome.stderr.contains("mount") {
-        return skip::because("root here may not mount");
+        return skip::because("root is not permitted to mount");
     }
-    // Each time it was a file, or something that is left to the daemon.
-    let said: Vec<&str> = outcome.stdout.lines().collect();
-    let is_well = |line: &&&str| line.contains("1 seed host") || line.contains("which only the daemon reads");
-    assert_eq!((said.len(), said.iter().filter(is_well).count()), (8, 8), "{outcome:?}");
+    // Each run either read a regular file or left the path to the daemon.
+    let lines: Vec<&str> = outcome.stdout.lines().collect();
+    let is_expected = |line: &&&str| line.contains("1 seed host") || line.contains("which only the daemon reads");
+    assert_eq!((lines.len(), lines.iter().filter(is_expected).count()), (8, 8), "{outcome:?}");
 }

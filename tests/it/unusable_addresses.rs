@@ -1,18 +1,22 @@
-//! A host whose address leads nowhere from here: no tool goes there, whoever told of it.
+//! No tool chooses a host whose address is unusable from here, whichever peer reported it.
 
 use peermon::model::HostView;
 
-use crate::command::ask;
+use crate::command::run_against;
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::{busy, host};
+use crate::rows::{host, host_with_load};
 
 #[test]
-fn no_tool_goes_to_another_host_at_an_address_that_leads_to_whoever_asks() {
+fn peers_with_loopback_or_link_local_address_are_skipped() {
     for address in ["127.0.0.1", "127.0.1.1", "::1", "169.254.9.9", "fe80::1"] {
         let address = address.parse().unwrap();
-        // Idle, so that it would be the best.
-        let odd = HostView { address, addresses: vec![address], ..host("odd") };
-        let daemon = FakeDaemon::knowing(vec![busy("own", 3.0, 4, 8), odd, busy("good", 1.0, 4, 8)]);
+        // It is idle, so it would otherwise rank first.
+        let unusable_host = HostView { address, addresses: vec![address], ..host("odd") };
+        let daemon = FakeDaemon::with_hosts(vec![
+            host_with_load("own", 3.0, 4, 8),
+            unusable_host,
+            host_with_load("good", 1.0, 4, 8),
+        ]);
         for command in [
             "query -n 1",
             "query -I",
@@ -21,16 +25,16 @@ fn no_tool_goes_to_another_host_at_an_address_that_leads_to_whoever_asks() {
             "ssh --print --no-probe",
             "ssh -i -I",
         ] {
-            let outcome = ask(&daemon, command);
+            let outcome = run_against(&daemon, command);
             assert_eq!(outcome.code, Some(0), "{command}: {outcome:?}");
             assert!(!outcome.stdout.is_empty(), "{command}: {outcome:?}");
-            let goes_there = outcome.stdout.contains("odd") || outcome.stdout.contains(&address.to_string());
-            assert!(!goes_there, "{command}: {outcome:?}");
+            let is_chosen = outcome.stdout.contains("odd") || outcome.stdout.contains(&address.to_string());
+            assert!(!is_chosen, "{command}: {outcome:?}");
         }
-        let why = ask(&daemon, "query --explain");
-        assert!(why.stderr.contains("its address is not usable"), "{why:?}");
-        // Nor is it taken where nobody else is there.
-        let nobody = ask(&daemon, "ssh --print --no-probe --exclude own,good");
-        assert_eq!(nobody.code, Some(4), "{nobody:?}");
+        let explanation = run_against(&daemon, "query --explain");
+        assert!(explanation.stderr.contains("its address is not usable"), "{explanation:?}");
+        // It is not chosen even if no other host is eligible.
+        let last_resort = run_against(&daemon, "ssh --print --no-probe --exclude own,good");
+        assert_eq!(last_resort.code, Some(4), "{last_resort:?}");
     }
 }

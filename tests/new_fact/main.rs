@@ -1,9 +1,9 @@
-//! What adding a fact takes, shown by one that only this test has (feature `test-fact`).
+//! Shows what adding a fact requires, with a fact that exists only under the `test-fact` feature.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
     clippy::disallowed_macros,
-    reason = "tests stand outside: they start daemons, wait for them, and say what they skipped"
+    reason = "tests start daemons, wait for them, and print what they skipped"
 )]
 
 #[path = "../support/mod.rs"]
@@ -20,21 +20,22 @@ use support::fake_daemon::FakeDaemon;
 use support::python::check_python;
 use support::{command, fake_daemon, skip};
 
-/// From a sensor through the gossip of another host and the client protocol to people, JSON and Python.
+/// Follows the fact from a sensor, through gossip and the client protocol, to the table, JSON and Python.
 #[test]
-fn a_new_fact_reaches_every_tool_of_other_hosts() {
+fn new_fact_reaches_table_json_and_python() {
     let mut fleet = Fleet::new(1).interval(Duration::from_secs(1)).hosts(2);
     fleet.set_facts(0, sample(Path::new("/proc"), Slice::Host)).run_rounds(5);
-    let row = fleet.view(1, fleet.id(0)).expect("they know each other");
-    let fact = FACTS.iter().find(|fact| fact.number == u32::MAX).expect("the feature adds one");
+    let row = fleet.view(1, fleet.id(0)).expect("the hosts have discovered each other");
+    let fact = FACTS.iter().find(|fact| fact.number == u32::MAX).expect("the test-fact feature adds this fact");
     let field = fact.fields[0];
-    let Value::Number(number) = field.of(&row) else { panic!("{field} is unknown: {row:?}") };
+    let Value::Number(number) = field.value(&row) else { panic!("{field} is unknown: {row:?}") };
 
-    let daemon = FakeDaemon::knowing(vec![row.clone()]);
-    let table = crate::command::ask(&daemon, &format!("query --all --output table --fields name,{field}")).stdout;
+    let daemon = FakeDaemon::with_hosts(vec![row.clone()]);
+    let table =
+        crate::command::run_against(&daemon, &format!("query --all --output table --fields name,{field}")).stdout;
     let cells: Vec<&str> = table.split_whitespace().collect();
     assert_eq!(cells, ["NAME", field.heading, row.name.as_str(), &number.to_string()]);
-    let json = crate::command::ask(&daemon, "query --all --json").stdout;
+    let json = crate::command::run_against(&daemon, "query --all --json").stdout;
     assert!(
         json.contains(&format!("\"{field}\": {number}")) || json.contains(&format!("\"{field}\":{number}")),
         "{json}"

@@ -1,4 +1,4 @@
-//! Running the executable as users do, apart from whatever peermon there is on this machine.
+//! Runs the executable as a user would, isolated from any peermon installed on this machine.
 
 use std::env;
 use std::ffi::OsStr;
@@ -11,20 +11,20 @@ use tempfile::TempDir;
 
 use crate::fake_daemon::FakeDaemon;
 
-/// A client port that no daemon has: on this machine one may run at the usual port, where every client would find it.
-const NOBODYS_PORT: &str = "1";
+/// A client port that no daemon uses. A real daemon may be listening on the default port, where clients would find it.
+const UNUSED_PORT: &str = "1";
 
-/// The executable to test: `PEERMON_BINARY`, or what cargo built.
+/// The executable under test: `PEERMON_BINARY`, or the one that cargo built.
 pub fn binary() -> PathBuf {
     env::var_os("PEERMON_BINARY").map_or_else(|| env!("CARGO_BIN_EXE_peermon").into(), PathBuf::from)
 }
 
-/// The words before a command that is run as `uid`, without any group.
-pub fn become_user(uid: u32) -> [String; 4] {
+/// The command prefix that runs a command as `uid`, without supplementary groups.
+pub fn run_as_user_prefix(uid: u32) -> [String; 4] {
     ["setpriv".to_owned(), format!("--reuid={uid}"), format!("--regid={uid}"), "--clear-groups".to_owned()]
 }
 
-/// What a command left behind.
+/// The output and exit code of a command.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Outcome {
     pub stdout: String,
@@ -42,36 +42,36 @@ impl From<Output> for Outcome {
     }
 }
 
-/// A place with a home of its own, where no daemon runs and no setting is made unless the test does it.
+/// An isolated home directory, with no daemon and no settings unless the test adds them.
 #[derive(Debug)]
-pub struct Place {
+pub struct Sandbox {
     pub home: TempDir,
-    /// Whether its settings say where the daemon is.
-    names_daemon: bool,
+    /// Whether its settings specify the daemon's address.
+    has_daemon_setting: bool,
 }
 
-impl Place {
+impl Sandbox {
     pub fn new() -> Self {
-        Self { home: tempfile::tempdir().unwrap(), names_daemon: false }
+        Self { home: tempfile::tempdir().unwrap(), has_daemon_setting: false }
     }
 
-    /// Writes the user's own peermon.toml.
+    /// Writes the user's peermon.toml.
     pub fn with_settings(mut self, text: &str) -> Self {
-        let folder = self.home.path().join(".config/peermon");
-        fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join("peermon.toml"), text).unwrap();
-        self.names_daemon |= text.contains("[client]");
+        let dir = self.home.path().join(".config/peermon");
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("peermon.toml"), text).unwrap();
+        self.has_daemon_setting |= text.contains("[client]");
         self
     }
 
-    /// Writes the user's own valid_ips.txt.
-    pub fn accept(&self, prefixes: &str) {
-        let folder = self.home.path().join(".config/peermon");
-        fs::create_dir_all(&folder).unwrap();
-        fs::write(folder.join("valid_ips.txt"), prefixes).unwrap();
+    /// Writes the user's valid_ips.txt.
+    pub fn write_valid_ips(&self, prefixes: &str) {
+        let dir = self.home.path().join(".config/peermon");
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("valid_ips.txt"), prefixes).unwrap();
     }
 
-    /// `program` with arguments, in this place. Its runtime folder is `run` in the home.
+    /// Builds a command for `program` in this sandbox. Its runtime directory is `run` in the home directory.
     pub fn program(&self, program: impl AsRef<OsStr>, arguments: &str) -> Command {
         let mut command = Command::new(program);
         command
@@ -83,49 +83,49 @@ impl Place {
             .env("LC_ALL", "C")
             .current_dir(self.home.path())
             .stdin(Stdio::null());
-        if !self.names_daemon {
-            command.env("PEERMON_CLIENT_PORT", NOBODYS_PORT);
+        if !self.has_daemon_setting {
+            command.env("PEERMON_CLIENT_PORT", UNUSED_PORT);
         }
         command
     }
 
-    /// `peermon` with arguments.
+    /// Builds a `peermon` command with these arguments.
     pub fn peermon(&self, arguments: &str) -> Command {
         self.program(binary(), arguments)
     }
 
     /// Runs `peermon` with arguments against `daemon`.
-    pub fn ask(&self, daemon: &FakeDaemon, arguments: &str) -> Outcome {
+    pub fn run_against(&self, daemon: &FakeDaemon, arguments: &str) -> Outcome {
         self.peermon(arguments).arg("--socket").arg(daemon.socket()).output().unwrap().into()
     }
 
-    /// A program in its home: these lines of shell.
-    pub fn script(&self, name: &str, lines: &str) -> PathBuf {
+    /// Writes an executable shell script to the home directory.
+    pub fn write_script(&self, name: &str, lines: &str) -> PathBuf {
         let path = self.home.path().join(name);
         fs::write(&path, format!("#!/bin/sh\n{lines}\n")).unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
         path
     }
 
-    /// Runs `peermon` with arguments to its end.
+    /// Runs `peermon` with these arguments and waits for it to exit.
     pub fn run(&self, arguments: &str) -> Outcome {
         self.peermon(arguments).output().unwrap().into()
     }
 }
 
-/// Runs `peermon` with arguments against `daemon`, in a place of its own.
-pub fn ask(daemon: &FakeDaemon, arguments: &str) -> Outcome {
-    Place::new().ask(daemon, arguments)
+/// Runs `peermon` with these arguments against `daemon`, in a new sandbox.
+pub fn run_against(daemon: &FakeDaemon, arguments: &str) -> Outcome {
+    Sandbox::new().run_against(daemon, arguments)
 }
 
 /// Checks that a command fails with this error and hint, and nothing on stdout. An empty `hint` makes it optional.
 #[track_caller]
-pub fn check_failure(outcome: &Outcome, code: i32, what: &str, hint: &str) {
-    let Outcome { stdout, stderr, code: found } = outcome;
+pub fn check_failure(outcome: &Outcome, code: i32, message: &str, hint: &str) {
+    let Outcome { stdout, stderr, code: actual_code } = outcome;
     let lines: Vec<&str> = stderr.lines().collect();
-    assert!(matches!(lines.len(), 1 | 2) && lines[0].contains(what), "expected '{what}', found {outcome:?}");
-    let said =
+    assert!(matches!(lines.len(), 1 | 2) && lines[0].contains(message), "expected '{message}', found {outcome:?}");
+    let actual_hint =
         lines.get(1).map_or("", |line| line.strip_prefix("hint: ").unwrap_or_else(|| panic!("no hint: {outcome:?}")));
-    assert!(said.contains(hint), "expected '{hint}', found {outcome:?}");
-    assert_eq!((stdout.as_str(), *found), ("", Some(code)), "{outcome:?}");
+    assert!(actual_hint.contains(hint), "expected '{hint}', found {outcome:?}");
+    assert_eq!((stdout.as_str(), *actual_code), ("", Some(code)), "{outcome:?}");
 }

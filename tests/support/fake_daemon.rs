@@ -1,4 +1,4 @@
-//! A daemon of words only: it listens on a Unix socket of its own folder (or on TCP) and answers what it was given.
+//! A fake daemon that serves canned replies on a Unix socket in its own directory, or on TCP.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -14,100 +14,107 @@ use peermon::wire::client::{
 };
 use tempfile::TempDir;
 
-/// What it answers.
+/// How the fake daemon responds.
 #[derive(Clone, Debug)]
-pub enum Answer {
-    /// As a daemon with this table does.
+pub enum Behavior {
+    /// Serves this host table.
     Table(Box<HostTable>),
-    /// This table, and this history as of the given time.
+    /// Serves this table, and this history as of the given time.
     WithHistory(Arc<(HostTable, History, Timestamp)>),
-    /// As a daemon of this state does.
+    /// Serves this status.
     Status(Box<DaemonStatus>),
-    /// As a daemon does that knows both, and no later questions.
-    Old(Box<(HostTable, DaemonStatus)>),
-    /// This reply, whatever the question is.
+    /// Serves the table and the status but refuses newer requests, as an older daemon does.
+    OldDaemon(Box<(HostTable, DaemonStatus)>),
+    /// Sends this reply to every request.
     Always(Reply),
-    /// These bytes, whatever the question is; then it hangs up.
+    /// Sends these bytes in response to any request, then closes the connection.
     Bytes(Vec<u8>),
-    /// Nothing, for as long as the client waits.
-    Silence,
+    /// Never replies.
+    NoReply,
 }
 
-/// It lives as long as the value; its threads end with their clients.
+/// The socket is removed on drop. Each connection's thread ends when its client disconnects.
 #[derive(Debug)]
 pub struct FakeDaemon {
-    folder: TempDir,
-    placed: Arc<Mutex<Vec<Placement>>>,
-    answer: Arc<Mutex<Answer>>,
+    dir: TempDir,
+    placements: Arc<Mutex<Vec<Placement>>>,
+    behavior: Arc<Mutex<Behavior>>,
     tcp: Option<SocketAddr>,
 }
 
 impl FakeDaemon {
-    /// With this table; the first host is its own.
-    pub fn knowing(hosts: Vec<HostView>) -> Self {
-        Self::answering(Answer::Table(Box::new(table(hosts))))
+    /// Serves a table of these hosts; the first is the local host.
+    pub fn with_hosts(hosts: Vec<HostView>) -> Self {
+        Self::with_behavior(Behavior::Table(Box::new(table(hosts))))
     }
 
-    /// With this answer, on a Unix socket.
-    pub fn answering(answer: Answer) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let listener = UnixListener::bind(folder.path().join("1981.sock")).unwrap();
-        let daemon = Self::new(folder, answer, None);
+    /// Listens on a Unix socket.
+    pub fn with_behavior(behavior: Behavior) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let listener = UnixListener::bind(dir.path().join("1981.sock")).unwrap();
+        let daemon = Self::new(dir, behavior, None);
         daemon.serve(move || listener.accept().map(|(stream, _)| stream));
         daemon
     }
 
-    /// With this answer, on loopback TCP.
-    pub fn on_tcp(answer: Answer) -> Self {
+    /// Listens on loopback TCP.
+    pub fn on_tcp(behavior: Behavior) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let daemon = Self::new(tempfile::tempdir().unwrap(), answer, Some(listener.local_addr().unwrap()));
+        let daemon = Self::new(tempfile::tempdir().unwrap(), behavior, Some(listener.local_addr().unwrap()));
         daemon.serve(move || listener.accept().map(|(stream, _)| stream));
         daemon
     }
 
-    fn new(folder: TempDir, answer: Answer, tcp: Option<SocketAddr>) -> Self {
-        Self { folder, placed: Arc::default(), answer: Arc::new(Mutex::new(answer)), tcp }
+    fn new(dir: TempDir, behavior: Behavior, tcp: Option<SocketAddr>) -> Self {
+        Self { dir, placements: Arc::default(), behavior: Arc::new(Mutex::new(behavior)), tcp }
     }
 
     fn serve<S: Stream>(&self, accept: impl Fn() -> io::Result<S> + Send + 'static) {
-        let (placed, answer) = (Arc::clone(&self.placed), Arc::clone(&self.answer));
+        let (placements, behavior) = (Arc::clone(&self.placements), Arc::clone(&self.behavior));
         thread::spawn(move || {
             while let Ok(stream) = accept() {
-                let (placed, answer) = (Arc::clone(&placed), answer.lock().unwrap().clone());
-                thread::spawn(move || serve_client(stream, &answer, &placed));
+                let (placements, behavior) = (Arc::clone(&placements), behavior.lock().unwrap().clone());
+                thread::spawn(move || serve_client(stream, &behavior, &placements));
             }
         });
     }
 
-    /// From now on it answers this.
-    pub fn set(&self, answer: Answer) {
-        *self.answer.lock().unwrap() = answer;
+    /// Changes the behaviour for new connections.
+    pub fn set_behavior(&self, behavior: Behavior) {
+        *self.behavior.lock().unwrap() = behavior;
     }
 
-    /// Where its Unix socket is.
+    /// The path of its Unix socket.
     pub fn socket(&self) -> PathBuf {
-        self.folder.path().join("1981.sock")
+        self.dir.path().join("1981.sock")
     }
 
-    /// Where it listens on TCP.
-    pub fn tcp(&self) -> SocketAddr {
-        self.tcp.expect("made with on_tcp")
+    /// Its TCP address.
+    pub fn tcp_address(&self) -> SocketAddr {
+        self.tcp.expect("the daemon was created with on_tcp")
     }
 
-    /// Whom clients said they go to.
-    pub fn placed(&self) -> Vec<Placement> {
-        self.placed.lock().unwrap().clone()
+    /// The placements that clients have reported.
+    pub fn placements(&self) -> Vec<Placement> {
+        self.placements.lock().unwrap().clone()
     }
 }
 
-/// A table whose first host is the daemon's own.
+/// A table whose first host is the daemon's local host.
 pub fn table(mut hosts: Vec<HostView>) -> HostTable {
-    let own = hosts[0].id;
+    let local_id = hosts[0].id;
     hosts.sort_by_key(|host| host.id);
-    HostTable { own, interval_hundredths: 2000, isolated: false, up_seconds: 100_000, hosts, hanging: Vec::new() }
+    HostTable {
+        own: local_id,
+        interval_hundredths: 2000,
+        isolated: false,
+        up_seconds: 100_000,
+        hosts,
+        hanging: Vec::new(),
+    }
 }
 
-/// A daemon that is well, of an open network.
+/// The status of a healthy daemon on a network without a key.
 pub fn status() -> DaemonStatus {
     DaemonStatus {
         name: "node1".parse().unwrap(),
@@ -143,27 +150,29 @@ trait Stream: Read + Write + Send + 'static {}
 impl Stream for UnixStream {}
 impl Stream for TcpStream {}
 
-/// Until the client has enough.
-fn serve_client(mut stream: impl Stream, answer: &Answer, placed: &Mutex<Vec<Placement>>) {
+/// Serves requests until the client disconnects.
+fn serve_client(mut stream: impl Stream, behavior: &Behavior, placements: &Mutex<Vec<Placement>>) {
     while let Ok(request) = read_request(&mut stream) {
-        let reply = match (answer, request) {
-            (Answer::Bytes(bytes), _) => {
+        let reply = match (behavior, request) {
+            (Behavior::Bytes(bytes), _) => {
                 let _ = stream.write_all(bytes);
                 return;
             }
-            (Answer::Silence, _) => continue,
-            (Answer::Always(reply), _) => reply.clone(),
-            (_, Request::Place(placements)) => {
-                placed.lock().unwrap().extend(placements);
+            (Behavior::NoReply, _) => continue,
+            (Behavior::Always(reply), _) => reply.clone(),
+            (_, Request::Place(reported)) => {
+                placements.lock().unwrap().extend(reported);
                 Reply::Placed
             }
-            (Answer::Table(table), Request::Hosts) => Reply::Hosts((**table).clone()),
-            (Answer::Status(status), Request::Status) => Reply::Status(status.clone()),
-            (Answer::Old(known), Request::Hosts) => Reply::Hosts(known.0.clone()),
-            (Answer::Old(known), Request::Status) => Reply::Status(Box::new(known.1.clone())),
-            (Answer::WithHistory(known), Request::Hosts) => Reply::Hosts(known.0.clone()),
-            (Answer::WithHistory(known), Request::Past(query)) => Reply::Past(Box::new(known.1.tell(known.2, &query))),
-            (Answer::Table(_) | Answer::WithHistory(_) | Answer::Status(_) | Answer::Old(_), _) => {
+            (Behavior::Table(table), Request::Hosts) => Reply::Hosts((**table).clone()),
+            (Behavior::Status(status), Request::Status) => Reply::Status(status.clone()),
+            (Behavior::OldDaemon(state), Request::Hosts) => Reply::Hosts(state.0.clone()),
+            (Behavior::OldDaemon(state), Request::Status) => Reply::Status(Box::new(state.1.clone())),
+            (Behavior::WithHistory(state), Request::Hosts) => Reply::Hosts(state.0.clone()),
+            (Behavior::WithHistory(state), Request::History(query)) => {
+                Reply::History(Box::new(state.1.query(state.2, &query)))
+            }
+            (Behavior::Table(_) | Behavior::WithHistory(_) | Behavior::Status(_) | Behavior::OldDaemon(_), _) => {
                 Reply::Refused("not now".to_owned())
             }
         };

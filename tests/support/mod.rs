@@ -1,5 +1,5 @@
-//! What several test targets share: commands that are run in a place of their own, a daemon that answers what it is told to,
-//! rows of a table, and tests that say why they cannot run here.
+//! Helpers shared by several test targets: sandboxed commands, a fake daemon, host table rows, and skipping of tests
+//! that cannot run on this machine.
 #![allow(dead_code, reason = "each target uses some of it")]
 
 pub mod command;

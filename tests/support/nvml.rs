@@ -1,4 +1,4 @@
-//! Stands in for NVIDIA's library where there is no GPU.
+//! A stub of NVIDIA's NVML library for machines without a GPU.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,20 +6,20 @@ use std::sync::OnceLock;
 
 use tempfile::TempDir;
 
-/// The folder of the library, which is made once; what it says stands in the file that `$NVML_STUB` names.
-pub fn library() -> &'static Path {
-    static FOLDER: OnceLock<TempDir> = OnceLock::new();
-    let folder = FOLDER.get_or_init(|| {
-        let folder = tempfile::tempdir().unwrap();
+/// The directory of the stub library, which is built once. It reports the contents of the file named by `$NVML_STUB`.
+pub fn library_dir() -> &'static Path {
+    static LIBRARY_DIR: OnceLock<TempDir> = OnceLock::new();
+    let dir = LIBRARY_DIR.get_or_init(|| {
+        let dir = tempfile::tempdir().unwrap();
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/nvml/stub.c");
-        let made = Command::new("cc")
+        let output = Command::new("cc")
             .args(["-shared", "-fPIC", "-O1", "-o"])
-            .arg(folder.path().join("libnvidia-ml.so.1"))
+            .arg(dir.path().join("libnvidia-ml.so.1"))
             .arg(source)
             .output()
             .unwrap();
-        assert!(made.status.success(), "{made:?}");
-        folder
+        assert!(output.status.success(), "{output:?}");
+        dir
     });
-    folder.path()
+    dir.path()
 }

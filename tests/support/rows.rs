@@ -1,12 +1,12 @@
-//! Rows to rank and to print.
+//! Host table rows for ranking and rendering tests.
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use peermon::facts::{Drain, Gpu, Gpus, HostFacts, Presence, Pressure, Space, TMP, Traits, recent_load};
+use peermon::facts::{DiskSpace, Drain, Gpu, Gpus, HostFacts, HostFlags, Presence, Pressure, TMP, recent_load};
 use peermon::model::{HostName, HostState, HostView, NodeId};
 
-/// A fresh host with 4 idle cores and 6 of 8 GiB available. The name is also what its address and id are made
-/// from, so different names are different hosts.
+/// A fresh host with 4 idle cores and 6 of 8 GiB available. Its address and id are derived from the name, so different
+/// names give different hosts.
 pub fn host(name: &str) -> HostView {
     let name: HostName = name.parse().unwrap();
     let address = address_of(&name);
@@ -32,8 +32,8 @@ pub fn host(name: &str) -> HostView {
     }
 }
 
-/// A host with these figures; memory in GiB.
-pub fn busy(name: &str, load: f64, cores: u32, memory_gib: u32) -> HostView {
+/// A host with this load, core count and memory.
+pub fn host_with_load(name: &str, load: f64, cores: u32, memory_gib: u32) -> HostView {
     HostView {
         load1_hundredths: Some((load * 100.0).round() as u32),
         cores: Some(cores),
@@ -43,8 +43,8 @@ pub fn busy(name: &str, load: f64, cores: u32, memory_gib: u32) -> HostView {
     }
 }
 
-/// What others know of a host whose figures cannot be read.
-pub fn without_figures(host: HostView) -> HostView {
+/// The row of a host whose metrics cannot be read.
+pub fn without_metrics(host: HostView) -> HostView {
     HostView {
         load1_hundredths: None,
         cores: None,
@@ -55,16 +55,16 @@ pub fn without_figures(host: HostView) -> HostView {
     }
 }
 
-/// A host that says all that can be said.
-pub fn talkative(host: HostView) -> HostView {
+/// A host that reports every optional fact.
+pub fn with_all_facts(host: HostView) -> HostView {
     let mut facts = HostFacts::default();
-    recent_load::tell(&mut facts, 0);
-    Pressure::default().tell(&mut facts);
-    Presence { users: 1, console: true, is_avoided: false }.tell(&mut facts, &["ada".to_owned()]);
+    recent_load::add_to(&mut facts, 0);
+    Pressure::default().add_to(&mut facts);
+    Presence { users: 1, console: true, is_avoided: false }.add_to(&mut facts, &["ada".to_owned()]);
     let (yes, no) = (Some(true), Some(false));
-    Traits { tells_pressure: true, tells_people: true, needs_reboot: no, is_throttled: yes, has_no_gpus: false }
-        .tell(&mut facts);
-    Space { swap_used: Some(0), free: vec![(TMP, Some(1 << 30)), ("scratch", Some(1 << 40))] }.tell(&mut facts);
+    HostFlags { reports_pressure: true, reports_users: true, needs_reboot: no, is_throttled: yes, has_no_gpus: false }
+        .add_to(&mut facts);
+    DiskSpace { swap_used: Some(0), free: vec![(TMP, Some(1 << 30)), ("scratch", Some(1 << 40))] }.add_to(&mut facts);
     let gpu = Gpu {
         model: "T4".to_owned(),
         memory_total_bytes: Some(1 << 34),
@@ -72,15 +72,15 @@ pub fn talkative(host: HostView) -> HostView {
         free: Some(true),
         ..Gpu::default()
     };
-    Gpus { trouble: None, list: vec![gpu] }.tell(&mut facts);
-    Drain { until: Some(4_000_000_000), ..Drain::default() }.tell(&mut facts);
-    peermon::facts::physical_cores::tell(&mut facts, host.cores.unwrap_or(1));
-    let mut further = facts.more_slow;
-    facts.more_quick.iter().for_each(|(number, bytes)| further.put(number, bytes));
-    HostView { further, ..host }
+    Gpus { trouble: None, list: vec![gpu] }.add_to(&mut facts);
+    Drain { until: Some(4_000_000_000), ..Drain::default() }.add_to(&mut facts);
+    peermon::facts::physical_cores::add_to(&mut facts, host.cores.unwrap_or(1));
+    let mut optional_facts = facts.metadata_facts;
+    facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
+    HostView { further: optional_facts, ..host }
 }
 
-/// Somewhere in 10/8 (FNV-1a of the name).
+/// An address in 10/8, derived from the FNV-1a hash of the name.
 fn address_of(name: &HostName) -> IpAddr {
     let hash =
         name.as_str().bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));

@@ -1,4 +1,4 @@
-//! Another Linux than this machine's: its files in a machine of a test's own. What is written there is gone afterwards.
+//! Another Linux distribution, run in a chroot on a test machine. Changes to it are discarded.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,94 +10,102 @@ use crate::command::Outcome;
 use crate::machine::Machine;
 use crate::skip;
 
-/// Where its files are on the machine.
-const ROOT: &str = "/mnt/guest";
+/// The guest's root directory on the machine.
+const GUEST_ROOT: &str = "/mnt/guest";
 
-/// Whatever is made once and then kept, for the next run too.
-pub fn kept() -> &'static Path {
+/// The directory for files that are created once and reused by later runs.
+pub fn cache_dir() -> &'static Path {
     Path::new(env!("CARGO_TARGET_TMPDIR"))
 }
 
-/// A Linux that is run beside this machine's.
+/// A Linux distribution in a chroot.
 pub struct Guest {
     pub machine: Machine,
 }
 
 impl Guest {
-    /// Debian 11: glibc 2.31. `None`: the test is skipped.
+    /// Debian 11, with glibc 2.31. Returns `None` if the test is skipped.
     pub fn debian_11() -> Option<Self> {
-        if skip::without_root("enters another Linux") || skip::without(&["/usr/sbin/debootstrap"]) {
+        if skip::unless_root("can chroot") || skip::unless_installed(&["/usr/sbin/debootstrap"]) {
             return None;
         }
-        let Some(files) = debian("bullseye") else {
-            skip::because("debootstrap brings no Debian here");
+        let Some(root_dir) = bootstrap_debian("bullseye") else {
+            skip::because("debootstrap failed");
             return None;
         };
         // Copied from outside, because the machine's own /tmp, /run or /mnt may hide the target directory.
         let machine = Machine::new("ada")?;
-        assert!(Command::new("cp").arg("-a").arg(files).arg(machine.path(ROOT)).status().unwrap().success());
-        Some(Self::with(machine, ""))
+        assert!(Command::new("cp").arg("-a").arg(root_dir).arg(machine.path(GUEST_ROOT)).status().unwrap().success());
+        Some(Self::new(machine, ""))
     }
 
-    /// No C library at all, and busybox for whatever there has to be.
+    /// A system with only busybox and no C library.
     pub fn busybox() -> Option<Self> {
-        if skip::without_root("enters another Linux") || skip::without(&["/usr/bin/busybox"]) {
+        if skip::unless_root("can chroot") || skip::unless_installed(&["/usr/bin/busybox"]) {
             return None;
         }
-        let lines = format!(
-            "mkdir -p {ROOT}/bin {ROOT}/usr/bin {ROOT}/etc {ROOT}/root {ROOT}/proc {ROOT}/sys {ROOT}/dev {ROOT}/tmp {ROOT}/run
-             cp /usr/bin/busybox {ROOT}/bin/ && chroot {ROOT} /bin/busybox --install -s /bin
-             echo 'root:x:0:0::/root:/bin/sh' >{ROOT}/etc/passwd; echo 'root:x:0:' >{ROOT}/etc/group"
+        let setup_script = format!(
+            "mkdir -p {GUEST_ROOT}/bin {GUEST_ROOT}/usr/bin {GUEST_ROOT}/etc {GUEST_ROOT}/root {GUEST_ROOT}/proc {GUEST_ROOT}/sys {GUEST_ROOT}/dev {GUEST_ROOT}/tmp {GUEST_ROOT}/run
+             cp /usr/bin/busybox {GUEST_ROOT}/bin/ && chroot {GUEST_ROOT} /bin/busybox --install -s /bin
+             echo 'root:x:0:0::/root:/bin/sh' >{GUEST_ROOT}/etc/passwd; echo 'root:x:0:' >{GUEST_ROOT}/etc/group"
         );
-        Some(Self::with(Machine::new("ada")?, &lines))
+        Some(Self::new(Machine::new("ada")?, &setup_script))
     }
 
-    fn with(machine: Machine, files: &str) -> Self {
-        machine.said(&format!(
-            "set -e\n{files}
-             mount --rbind /dev {ROOT}/dev && mount --bind /proc {ROOT}/proc
-             mount -t tmpfs tmpfs {ROOT}/tmp && mount -t tmpfs tmpfs {ROOT}/run"
+    fn new(machine: Machine, setup_script: &str) -> Self {
+        machine.stdout_of(&format!(
+            "set -e\n{setup_script}
+             mount --rbind /dev {GUEST_ROOT}/dev && mount --bind /proc {GUEST_ROOT}/proc
+             mount -t tmpfs tmpfs {GUEST_ROOT}/tmp && mount -t tmpfs tmpfs {GUEST_ROOT}/run"
         ));
         Self { machine }
     }
 
-    /// Puts a program there, by this name.
+    /// Copies `file` into the guest.
     #[track_caller]
-    pub fn bring(&self, file: &Path, to: &str) {
-        fs::copy(file, self.machine.path(ROOT).join(to.trim_start_matches('/'))).unwrap();
+    pub fn copy_in(&self, file: &Path, destination: &str) {
+        fs::copy(file, self.machine.path(GUEST_ROOT).join(destination.trim_start_matches('/'))).unwrap();
     }
 
-    /// Types `line` there, as root.
+    /// Runs `line` in the guest as root.
     pub fn shell(&self, line: &str) -> Outcome {
         let environment = ["env", "-i", "HOME=/root", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "TERM=dumb"];
-        self.machine.command("chroot").arg(ROOT).args(environment).args(["sh", "-c", line]).output().unwrap().into()
+        self.machine
+            .command("chroot")
+            .arg(GUEST_ROOT)
+            .args(environment)
+            .args(["sh", "-c", line])
+            .output()
+            .unwrap()
+            .into()
     }
 
     #[track_caller]
-    pub fn said(&self, line: &str) -> String {
+    pub fn run(&self, line: &str) -> String {
         let outcome = self.shell(line);
         assert_eq!(outcome.code, Some(0), "{line}: {outcome:?}");
         outcome.stdout
     }
 }
 
-/// The files of a Debian, made once.
-fn debian(suite: &str) -> Option<PathBuf> {
+/// Returns the root directory of a Debian release, running debootstrap on first use.
+fn bootstrap_debian(suite: &str) -> Option<PathBuf> {
     let _lock =
-        Flock::lock(fs::File::create(kept().join("debootstrap.lock")).unwrap(), FlockArg::LockExclusive).unwrap();
-    let (files, new) = (kept().join(suite), kept().join(format!("{suite}.{}", std::process::id())));
-    // Older ones move to the second, sooner or later.
+        Flock::lock(fs::File::create(cache_dir().join("debootstrap.lock")).unwrap(), FlockArg::LockExclusive).unwrap();
+    let (root_dir, staging_dir) =
+        (cache_dir().join(suite), cache_dir().join(format!("{suite}.{}", std::process::id())));
+    // Old releases eventually move to the archive mirror.
     for mirror in ["http://deb.debian.org/debian", "http://archive.debian.org/debian"] {
-        if files.exists() {
+        if root_dir.exists() {
             break;
         }
         let mut debootstrap = Command::new("/usr/sbin/debootstrap");
-        let made = debootstrap.args(["--variant=minbase", suite]).arg(&new).arg(mirror).output().unwrap();
-        if made.status.success() {
-            fs::rename(&new, &files).unwrap();
+        let output = debootstrap.args(["--variant=minbase", suite]).arg(&staging_dir).arg(mirror).output().unwrap();
+        if output.status.success() {
+            fs::rename(&staging_dir, &root_dir).unwrap();
         } else {
-            let _ = fs::remove_dir_all(&new);
+            let _ = fs::remove_dir_all(&staging_dir);
         }
     }
-    files.exists().then_some(files)
+    root_dir.exists().then_some(root_dir)
 }

@@ -1,8 +1,7 @@
-//! A machine of a test's own: a process with namespaces of its own (network, processes, mounts, host name), so nothing of this
-//! one is seen or changed, and all that was started there ends with it. `/proc/PID/root` shows its files.
+//! An isolated machine for a test: a process with its own network, PID, mount and UTS namespaces. It cannot affect the
+//! real machine, and everything started in it ends with it. Its files are visible under `/proc/PID/root`.
 //!
-//! It has this project in [`SOURCE`] and the executable that is tested in `/mnt/peermon`. The folders' names have spaces in
-//! them.
+//! It has the project in [`SOURCE`] and the executable under test in `/mnt/peermon`. Directory names contain spaces.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
@@ -18,26 +17,26 @@ use nix::unistd::geteuid;
 use crate::command::{Outcome, binary};
 use crate::skip;
 
-/// As seen on the machine.
+/// Paths inside the machine.
 pub const HOME: &str = "/mnt/home of ada";
 pub const SOURCE: &str = "/mnt/the source";
-/// Programs that stand in for others; first in the machine's PATH.
-pub const STAND_INS: &str = "/mnt/stand-ins";
+/// The directory of stub programs, which comes first in the machine's PATH.
+pub const STUBS_DIR: &str = "/mnt/stand-ins";
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// A daemon measures when it starts; a machine that is busy with other tests takes longer.
-const FIRST_FIGURES_MAX: Duration = Duration::from_secs(10);
+/// A daemon samples its metrics at startup, which takes longer while other tests are running.
+const FIRST_METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longest time until a demo is up.
-const DEMO_MAX: Duration = Duration::from_secs(60);
+/// The longest that a demo may take to start.
+const DEMO_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What makes the machine: its name, this project and the executable are given.
-const SET_UP: &str = r#"
+/// The script that creates the machine. Arguments: host name, project, executable, and directories to overlay.
+const SETUP_SCRIPT: &str = r#"
 set -e
 umask 022
 hostname "$1"
 ip link set lo up
-# A network with nobody in it: a daemon tells nothing, and offers not even itself, before its host has an address.
+# An empty network, because a daemon lists no host, not even itself, until its host has an address.
 ip link add lan0 type veth peer name lan1
 ip link set lan1 up
 ip link set lan0 up
@@ -62,124 +61,128 @@ echo ready
 exec cat
 "#;
 
-/// Ends with this value.
+/// An isolated machine, which is destroyed on drop.
 pub struct Machine {
-    keeper: Child,
-    own_folders: &'static str,
+    holder: Child,
+    overlay_dirs: &'static str,
 }
 
-/// Folders that can be changed without changing those of this machine, beside the usual ones.
-const OF_A_USER: &str = "";
-const OF_AN_ADMINISTRATOR: &str = "/etc /usr /var";
+/// Directories that get a writable overlay, in addition to the private /mnt, /tmp and /run.
+const USER_OVERLAYS: &str = "";
+const ADMIN_OVERLAYS: &str = "/etc /usr /var";
 
 impl Machine {
-    /// A machine that nothing connects to another one. `None`: the test is skipped, since none can be made here.
+    /// Creates an unconnected machine. Skips the test and returns `None` if that is impossible here.
     pub fn new(name: &str) -> Option<Self> {
-        let root = if geteuid().is_root() { None } else { Some("--map-root-user") };
+        let map_root_flag = if geteuid().is_root() { None } else { Some("--map-root-user") };
         let mut unshare = Command::new("unshare");
-        unshare.args(root);
-        Self::or_skip(Self::start(unshare, name, OF_A_USER))
+        unshare.args(map_root_flag);
+        Self::skip_on_error(Self::start(unshare, name, USER_OVERLAYS))
     }
 
-    /// One for its administrator: what is changed in /etc, /usr and /var is changed there only. Nothing is in /usr/local, and no
-    /// peermon is installed.
-    pub fn of_an_administrator(name: &str) -> Option<Self> {
-        if skip::without_root("can make users, on whatever machine") {
+    /// Creates a machine for an administrator, with private overlays on /etc, /usr and /var. /usr/local is empty, and
+    /// peermon is not installed.
+    pub fn new_for_admin(name: &str) -> Option<Self> {
+        if skip::unless_root("can create users") {
             return None;
         }
-        Self::or_skip(Self::start(Command::new("unshare"), name, OF_AN_ADMINISTRATOR))
+        Self::skip_on_error(Self::start(Command::new("unshare"), name, ADMIN_OVERLAYS))
     }
 
-    fn or_skip(machine: Result<Self, String>) -> Option<Self> {
-        machine.map_err(|why| skip::because(&format!("no machine of its own: {why}"))).ok()
+    fn skip_on_error(machine: Result<Self, String>) -> Option<Self> {
+        machine.map_err(|error| skip::because(&format!("cannot create an isolated machine: {error}"))).ok()
     }
 
-    /// Another one, which can be connected to this one.
-    pub fn beside(&self, name: &str) -> Self {
+    /// Creates another machine that can be connected to this one.
+    pub fn new_sibling(&self, name: &str) -> Self {
         let mut command = Command::new("nsenter");
-        command.args(self.user()).args(["--", "unshare"]);
-        Self::start(command, name, self.own_folders).unwrap()
+        command.args(self.nsenter_args()).args(["--", "unshare"]);
+        Self::start(command, name, self.overlay_dirs).unwrap()
     }
 
-    /// Lays a cable between the two, and gives them the first two addresses of 10.9.0.0/24.
+    /// Links the two machines, and gives them the first two addresses of 10.9.0.0/24.
     #[track_caller]
     pub fn connect(&self, other: &Self) {
-        let peer = other.id().to_string();
-        let line = ["ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns", &peer];
-        let joined =
-            Command::new("nsenter").args(self.user()).args(["--net", "--"]).args(line).env("PATH", PATH).output();
-        assert!(joined.as_ref().is_ok_and(|output| output.status.success()), "{joined:?}");
+        let peer = other.pid().to_string();
+        let link_command = ["ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns", &peer];
+        let result = Command::new("nsenter")
+            .args(self.nsenter_args())
+            .args(["--net", "--"])
+            .args(link_command)
+            .env("PATH", PATH)
+            .output();
+        assert!(result.as_ref().is_ok_and(|output| output.status.success()), "{result:?}");
         for (machine, address) in [(self, "10.9.0.1/24"), (other, "10.9.0.2/24")] {
-            machine.said(&format!("ip link del lan0; ip address add {address} dev eth0 && ip link set eth0 up"));
+            machine.stdout_of(&format!("ip link del lan0; ip address add {address} dev eth0 && ip link set eth0 up"));
         }
     }
 
-    fn start(mut unshare: Command, name: &str, own_folders: &'static str) -> Result<Self, String> {
-        let mut keeper = unshare
+    fn start(mut unshare: Command, name: &str, overlay_dirs: &'static str) -> Result<Self, String> {
+        let mut holder = unshare
             .args(["--net", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc"])
-            .args(["sh", "-c", SET_UP, "sh", name, env!("CARGO_MANIFEST_DIR")])
+            .args(["sh", "-c", SETUP_SCRIPT, "sh", name, env!("CARGO_MANIFEST_DIR")])
             .arg(binary())
-            .arg(own_folders)
+            .arg(overlay_dirs)
             .env("PATH", PATH)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
             .map_err(|error| error.to_string())?;
-        let mut said = String::new();
-        BufReader::new(keeper.stdout.take().unwrap()).read_line(&mut said).unwrap();
-        let machine = Self { keeper, own_folders };
-        if said == "ready\n" { Ok(machine) } else { Err(machine.last_words()) }
+        let mut first_line = String::new();
+        BufReader::new(holder.stdout.take().unwrap()).read_line(&mut first_line).unwrap();
+        let machine = Self { holder, overlay_dirs };
+        if first_line == "ready\n" { Ok(machine) } else { Err(machine.into_stderr()) }
     }
 
-    /// The process that keeps its namespaces.
-    pub fn id(&self) -> u32 {
-        self.keeper.id()
+    /// The ID of the process that holds the namespaces.
+    pub fn pid(&self) -> u32 {
+        self.holder.id()
     }
 
-    fn last_words(mut self) -> String {
-        let said = self.keeper.stderr.take().map(BufReader::new);
-        said.into_iter().flat_map(|said| said.lines().map_while(Result::ok)).collect::<Vec<_>>().join("; ")
+    fn into_stderr(mut self) -> String {
+        let stderr = self.holder.stderr.take().map(BufReader::new);
+        stderr.into_iter().flat_map(|reader| reader.lines().map_while(Result::ok)).collect::<Vec<_>>().join("; ")
     }
 
-    /// Where another process finds its users, as arguments of `nsenter`.
-    pub fn user(&self) -> Vec<String> {
-        let target = format!("--target={}", self.id());
-        let user = ["--user", "--preserve-credentials"].map(str::to_owned);
-        if geteuid().is_root() { vec![target] } else { [target].into_iter().chain(user).collect() }
+    /// The `nsenter` arguments that select the machine and its user namespace.
+    pub fn nsenter_args(&self) -> Vec<String> {
+        let target = format!("--target={}", self.pid());
+        let user_flags = ["--user", "--preserve-credentials"].map(str::to_owned);
+        if geteuid().is_root() { vec![target] } else { [target].into_iter().chain(user_flags).collect() }
     }
 
-    /// `program` on this machine, by a user with a fresh environment.
+    /// A command that runs `program` on this machine with a clean environment.
     pub fn command(&self, program: &str) -> Command {
-        let processes = format!("--pid=/proc/{}/ns/pid_for_children", self.id());
+        let pid_flag = format!("--pid=/proc/{}/ns/pid_for_children", self.pid());
         let mut command = Command::new("nsenter");
-        command.args(self.user()).args(["--net", "--mount", "--uts", &processes, "--"]).args(["env", "-i"]);
-        command.args([format!("PATH={STAND_INS}:{PATH}"), format!("HOME={HOME}"), "LC_ALL=C".into()]);
-        // Variables that a test adds come as NAME=VALUE before the program.
+        command.args(self.nsenter_args()).args(["--net", "--mount", "--uts", &pid_flag, "--"]).args(["env", "-i"]);
+        command.args([format!("PATH={STUBS_DIR}:{PATH}"), format!("HOME={HOME}"), "LC_ALL=C".into()]);
+        // A test passes extra variables as NAME=VALUE before the program.
         command.stdin(Stdio::null()).env("LC_ALL", "C");
         command.arg("sh").args(["-c", r#"exec "$@""#, "sh", program]);
         command
     }
 
-    /// Types `line` into a shell there.
+    /// Runs `line` in a shell.
     pub fn shell(&self, line: &str) -> Outcome {
         self.command("sh").args(["-c", line]).output().unwrap().into()
     }
 
-    /// What `line` prints, where it goes well.
+    /// Runs `line`, asserts that it succeeds, and returns its stdout.
     #[track_caller]
-    pub fn said(&self, line: &str) -> String {
+    pub fn stdout_of(&self, line: &str) -> String {
         let outcome = self.shell(line);
         assert_eq!(outcome.code, Some(0), "{line}: {outcome:?}");
         outcome.stdout
     }
 
-    /// Runs install.sh with these variables before it, as a shell has them.
+    /// Runs install.sh with these shell variable assignments.
     pub fn install_with(&self, variables: &str, arguments: &str) -> Outcome {
         self.shell(&format!("{variables} dash '{SOURCE}/install.sh' {arguments}"))
     }
 
-    /// Installs the executable that is tested.
+    /// Installs the executable under test.
     #[track_caller]
     pub fn install(&self, arguments: &str) -> String {
         let outcome = self.install_with("PEERMON_BINARY=/mnt/peermon", arguments);
@@ -187,96 +190,96 @@ impl Machine {
         outcome.stdout
     }
 
-    /// Asks as the user would, once ~/.local/bin is in the PATH.
+    /// Runs peermon with ~/.local/bin in the PATH.
     #[track_caller]
     pub fn peermon(&self, arguments: &str) -> String {
-        self.said(&format!(r#"PATH="$HOME/.local/bin:$PATH"; peermon {arguments}"#))
+        self.stdout_of(&format!(r#"PATH="$HOME/.local/bin:$PATH"; peermon {arguments}"#))
     }
 
-    /// Whom the machine's own daemon offers, once it knows its first figures.
+    /// The output of `peermon query`, once the local daemon has its first metrics.
     #[track_caller]
-    pub fn offered(&self) -> String {
-        let begin = Instant::now();
+    pub fn available_hosts(&self) -> String {
+        let start = Instant::now();
         loop {
             let outcome = self.shell("peermon query");
             match outcome.code {
                 Some(0) => return outcome.stdout,
-                // Nobody yet.
-                Some(4) if begin.elapsed() < FIRST_FIGURES_MAX => thread::sleep(Duration::from_millis(50)),
+                // No host is eligible yet.
+                Some(4) if start.elapsed() < FIRST_METRICS_TIMEOUT => thread::sleep(Duration::from_millis(50)),
                 _ => panic!("{outcome:?}"),
             }
         }
     }
 
-    /// Starts a demo there, with these arguments, and returns what it shows when it is up.
+    /// Starts a demo with these arguments, and returns its output once it is ready.
     #[track_caller]
-    pub fn demo(&self, arguments: &str) -> String {
+    pub fn start_demo(&self, arguments: &str) -> String {
         self.peermon(&format!("demo {arguments} >/tmp/demo 2>&1 &"));
-        let begin = Instant::now();
+        let start = Instant::now();
         loop {
-            let shown = fs::read_to_string(self.path("/tmp/demo")).unwrap();
-            if shown.contains("Ctrl-C") {
-                return shown;
+            let output = fs::read_to_string(self.path("/tmp/demo")).unwrap();
+            if output.contains("Ctrl-C") {
+                return output;
             }
-            assert!(begin.elapsed() < DEMO_MAX, "no demo: {shown}");
+            assert!(start.elapsed() < DEMO_TIMEOUT, "the demo did not start: {output}");
             thread::sleep(Duration::from_millis(50));
         }
     }
 
-    pub fn daemon(&self) -> String {
+    pub fn daemon_status(&self) -> String {
         self.peermon("query --status --json")
     }
 
-    /// `path` of this machine, as this process sees it.
+    /// The outside path of the machine's file `path`.
     pub fn path(&self, path: &str) -> PathBuf {
-        // The keeper itself has the machine's mounts, though not its processes.
-        Path::new(&format!("/proc/{}/root", self.id())).join(path.trim_start_matches('/'))
+        // The holder process is in the machine's mount namespace, though not in its PID namespace.
+        Path::new(&format!("/proc/{}/root", self.pid())).join(path.trim_start_matches('/'))
     }
 
-    pub fn home(&self, path: &str) -> PathBuf {
+    pub fn home_path(&self, path: &str) -> PathBuf {
         self.path(HOME).join(path)
     }
 
-    /// All files and folders below `path`, from there.
-    pub fn files(&self, path: &str) -> BTreeSet<String> {
+    /// The relative paths of all files and directories below `path`.
+    pub fn list_files(&self, path: &str) -> BTreeSet<String> {
         let root = self.path(path);
-        let mut found = BTreeSet::new();
-        let mut folders = vec![root.clone()];
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
-                found.insert(entry.path().strip_prefix(&root).unwrap().to_str().unwrap().to_owned());
+        let mut paths = BTreeSet::new();
+        let mut dirs = vec![root.clone()];
+        while let Some(dir) = dirs.pop() {
+            for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+                paths.insert(entry.path().strip_prefix(&root).unwrap().to_str().unwrap().to_owned());
                 if entry.file_type().unwrap().is_dir() {
-                    folders.push(entry.path());
+                    dirs.push(entry.path());
                 }
             }
         }
-        found
+        paths
     }
 
-    /// A program that stands in for another one: these lines of shell.
-    pub fn stand_in(&self, name: &str, lines: &str) {
-        let path = self.path(STAND_INS).join(name);
-        fs::write(&path, format!("#!/bin/sh\n{lines}")).unwrap();
+    /// Installs a shell script as a stub for the program `name`.
+    pub fn install_stub(&self, name: &str, script: &str) {
+        let path = self.path(STUBS_DIR).join(name);
+        fs::write(&path, format!("#!/bin/sh\n{script}")).unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Whatever lies below these folders: names, modes, owners, times and sizes.
-    pub fn snapshot(&self, folders: &str) -> BTreeSet<String> {
-        let line = format!(r"find {folders} -printf '%p %M %u:%g %s %T@ %l\n' | sort");
-        self.said(&line).lines().map(str::to_owned).collect()
+    /// The names, modes, owners, sizes and times of everything below these directories.
+    pub fn snapshot(&self, dirs: &str) -> BTreeSet<String> {
+        let line = format!(r"find {dirs} -printf '%p %M %u:%g %s %T@ %l\n' | sort");
+        self.stdout_of(&line).lines().map(str::to_owned).collect()
     }
 
-    /// Process ids of all daemons there.
+    /// The `/proc/PID/exe` paths of all peermon processes.
     pub fn daemons(&self) -> Vec<String> {
         let line =
             r#"for exe in /proc/[0-9]*/exe; do case $(readlink "$exe") in */peermon*) echo "$exe" ;; esac; done"#;
-        self.said(line).lines().map(str::to_owned).collect()
+        self.stdout_of(line).lines().map(str::to_owned).collect()
     }
 }
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        let _ = self.keeper.kill();
-        let _ = self.keeper.wait();
+        let _ = self.holder.kill();
+        let _ = self.holder.wait();
     }
 }

@@ -1,10 +1,10 @@
-//! The program in the world: real daemons in network namespaces, sshd, name servers, service managers, packages, installations.
-//! `tests/run` runs them and installs what they need; most of them want root. Modules by capability.
+//! System tests, grouped by feature: real daemons in network namespaces, sshd, name servers, service managers,
+//! packages and installations. `tests/run` installs what they need and runs them. Most need root.
 #![allow(
     clippy::unwrap_used,
     clippy::disallowed_methods,
     clippy::disallowed_macros,
-    reason = "tests stand outside: they start daemons, wait for them, and say what they skipped"
+    reason = "tests start daemons, wait for them, and print what they skipped"
 )]
 
 mod binary_installs;

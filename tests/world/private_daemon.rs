@@ -1,4 +1,4 @@
-//! A daemon of this user alone, with all its files in one folder.
+//! A per-user daemon with all its files in one directory.
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
@@ -10,37 +10,37 @@ use nix::unistd::Pid;
 
 use crate::command::binary;
 
-/// It ends with this value.
+/// A daemon that is killed on drop.
 pub struct PrivateDaemon {
     process: Child,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl PrivateDaemon {
-    /// Starts it on loopback, where it speaks from `port` and the one above, and knows whoever is at the port `other`.
-    pub fn start(folder: &Path, name: &str, port: u16, other: Option<u16>) -> Self {
-        let settings = folder.join("peermon");
-        // Its socket lies there too.
-        DirBuilder::new().recursive(true).mode(0o700).create(&settings).unwrap();
-        if let Some(other) = other {
-            fs::write(settings.join("machines.txt"), format!("127.0.0.1:{other}\n")).unwrap();
-            fs::write(settings.join("valid_ips.txt"), "127.0.0.0/8\n").unwrap();
+    /// Starts a daemon on loopback that binds `port` and the next one. `seed_port` is the port of its seed, if any.
+    pub fn start(dir: &Path, name: &str, port: u16, seed_port: Option<u16>) -> Self {
+        let config_dir = dir.join("peermon");
+        // The socket is created in this directory too.
+        DirBuilder::new().recursive(true).mode(0o700).create(&config_dir).unwrap();
+        if let Some(seed_port) = seed_port {
+            fs::write(config_dir.join("machines.txt"), format!("127.0.0.1:{seed_port}\n")).unwrap();
+            fs::write(config_dir.join("valid_ips.txt"), "127.0.0.0/8\n").unwrap();
         }
         let mut command = Command::new(binary());
         command.args(["daemon", "-u", "--no-tcp", "-n", "1", "--advertise", "127.0.0.1", "-l", "9", "--name", name]);
         for variable in ["HOME", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME", "XDG_STATE_HOME"] {
-            command.env(variable, folder);
+            command.env(variable, dir);
         }
         let process = command.args(["-p", &port.to_string()]).stderr(Stdio::null()).spawn().unwrap();
-        Self { process, folder: folder.to_owned() }
+        Self { process, dir: dir.to_owned() }
     }
 
-    /// Where clients find it, once it has begun.
+    /// The client socket, which exists once the daemon has started.
     pub fn socket(&self) -> PathBuf {
-        self.folder.join("peermon/9.sock")
+        self.dir.join("peermon/9.sock")
     }
 
-    pub fn end(mut self, signal: Signal) {
+    pub fn stop(mut self, signal: Signal) {
         kill(Pid::from_raw(self.process.id().try_into().unwrap()), signal).unwrap();
         self.process.wait().unwrap();
     }

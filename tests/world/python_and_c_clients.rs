@@ -9,38 +9,38 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::command::{Outcome, Place};
+use crate::command::{Outcome, Sandbox};
 use crate::demo::Demo;
-use crate::fake_daemon::{Answer, FakeDaemon, table};
-use crate::python::{check_python, python};
-use crate::rows::{busy, host};
+use crate::fake_daemon::{Behavior, FakeDaemon, table};
+use crate::python::{check_python, run_python};
+use crate::rows::{host, host_with_load};
 use crate::skip;
 use peermon::model::{HostState, HostView};
 use peermon::wire::client::Reply;
 
-const SOURCE: &str = env!("CARGO_MANIFEST_DIR");
+const PROJECT_DIR: &str = env!("CARGO_MANIFEST_DIR");
 
-fn three() -> Vec<HostView> {
+fn sample_hosts() -> Vec<HostView> {
     vec![
         HostView { collector: true, ..host("login") },
-        HostView { age_hundredths: 4_500, ..busy("quiet", 0.5, 4, 8) },
-        busy("busy", 3.5, 4, 2),
+        HostView { age_hundredths: 4_500, ..host_with_load("quiet", 0.5, 4, 8) },
+        host_with_load("busy", 3.5, 4, 2),
         HostView { state: HostState::Dead, ..host("gone") },
     ]
 }
 
 #[test]
-fn python_has_the_names_of_peermon_1_1() {
+fn python_keeps_peermon_1_1_attribute_names() {
     let code = "
 for entry in PeerMonLib(socket=lib._daemon[1]).nodes_list:
     print(entry.HOSTNAME, entry.IP == entry.address, entry.PORTNUM, entry.cores, entry.ttl, entry.indeg, entry.ram,
           entry.load, entry.score)
 ";
-    check_python(three(), code, "quiet True 1288 4 8 0 8388608 0.5 2\nbusy True 1288 4 10 0 2097152 3.5 1\n");
+    check_python(sample_hosts(), code, "quiet True 1288 4 8 0 8388608 0.5 2\nbusy True 1288 4 10 0 2097152 3.5 1\n");
 }
 
 #[test]
-fn python_has_the_names_of_the_json_as_attributes_and_as_keys() {
+fn python_exposes_json_fields_as_attributes_and_keys() {
     let code = "
 node = lib.nodes_list[0]
 print(all(getattr(node, name) == node[name] for name in node), sorted(node) == sorted(dict(node)), node.load_per_core)
@@ -50,21 +50,21 @@ try:
 except AttributeError as error:
     print('cores' in str(error))
 ";
-    check_python(three(), code, "True True 0.125\n4 20.0 login\nTrue\n");
+    check_python(sample_hosts(), code, "True True 0.125\n4 20.0 login\nTrue\n");
 }
 
 #[test]
-fn python_chooses_as_query_does() {
+fn python_choose_matches_query() {
     let code = "
 names = lambda nodes: [node.name for node in nodes]
 print(names(lib.choose(1)), names(lib.choose(5)), names(lib.choose(1, policy='mem', exclude='quiet')))
 print(names(lib.choose(1, policy='random', seed=1)) == names(lib.choose(1, policy='random', seed=1)))
 ";
-    check_python(three(), code, "['quiet'] ['quiet', 'busy'] ['busy']\nTrue\n");
+    check_python(sample_hosts(), code, "['quiet'] ['quiet', 'busy'] ['busy']\nTrue\n");
 }
 
 #[test]
-fn python_raises_what_query_says_with_its_hint() {
+fn python_exceptions_carry_query_error_and_hint() {
     let code = "
 def why(ask):
     try:
@@ -79,7 +79,7 @@ why(lambda: PeermonLib(socket='/nowhere.sock').nodes_list)
 why(lambda: next(PeermonLib(socket='/nowhere.sock').watch()))
 why(lambda: PeermonLib(command='/nowhere').nodes_list)
 ";
-    let printed = "\
+    let expected = "\
 TooFewHosts 5 peermon query True
 NothingEligible 4 peermon query True
 UsageError 2 peermon query True
@@ -88,14 +88,14 @@ DaemonUnreachable 3 peermon query True
 DaemonUnreachable 3 peermon query True
 PeermonNotFound 127 cannot run /nowhere True
 ";
-    check_python(three(), code, printed);
+    check_python(sample_hosts(), code, expected);
 }
 
 #[test]
-fn python_watches_real_daemons_and_the_template_lists_them() {
+fn python_watch_and_template_work_with_real_daemons() {
     let demo = Demo::start(4);
     let socket = demo.socket().to_str().unwrap().to_owned();
-    let daemon = [("PEERMON_SOCKET", socket.as_str())];
+    let daemon_env = [("PEERMON_SOCKET", socket.as_str())];
     let code = "
 from itertools import islice
 from peermonlib import PeerMonLib
@@ -103,59 +103,65 @@ for table in islice(PeerMonLib().watch(0.2), 3):
     print(sorted(node.name for node in table))
 print(PeerMonLib().status()['name'])
 ";
-    let place = Place::new();
-    let Some(watched) = python(&place, &["-c", code], &daemon) else { return };
+    let sandbox = Sandbox::new();
+    let Some(watch_outcome) = run_python(&sandbox, &["-c", code], &daemon_env) else { return };
     let names = "['node1', 'node2', 'node3']\n";
-    assert_eq!((watched.stdout, watched.stderr.as_str()), (format!("{names}{names}{names}login\n"), ""));
+    assert_eq!((watch_outcome.stdout, watch_outcome.stderr.as_str()), (format!("{names}{names}{names}login\n"), ""));
 
-    let template = Path::new(SOURCE).join("packaging/python/client_template.py");
+    let template = Path::new(PROJECT_DIR).join("packaging/python/client_template.py");
     let run = |options: &[&str]| {
         let arguments = [&[template.to_str().unwrap()], options].concat();
-        let outcome = python(&place, &arguments, &daemon).unwrap();
+        let outcome = run_python(&sandbox, &arguments, &daemon_env).unwrap();
         assert_eq!((outcome.stderr.as_str(), outcome.code), ("", Some(0)));
         outcome.stdout.lines().map(str::to_owned).collect::<Vec<_>>()
     };
-    let listed = run(&["-n", "20", "-v", "-i"]);
-    assert!(listed.len() == 3 && listed.iter().all(|line| line.contains("127.0.0.")), "{listed:?}");
-    let used = run(&[]);
-    assert!(used.len() == 2 && used[1] == format!("the best host is {}", used[0]), "{used:?}");
-    demo.end();
+    let verbose_lines = run(&["-n", "20", "-v", "-i"]);
+    assert!(
+        verbose_lines.len() == 3 && verbose_lines.iter().all(|line| line.contains("127.0.0.")),
+        "{verbose_lines:?}"
+    );
+    let default_lines = run(&[]);
+    assert!(
+        default_lines.len() == 2 && default_lines[1] == format!("the best host is {}", default_lines[0]),
+        "{default_lines:?}"
+    );
+    demo.stop();
 }
 
-/// The C client, compiled with all warnings as errors and the sanitizers; `None` where there is no compiler.
-fn c_client(place: &Place) -> Option<String> {
-    let built = place.home.path().join("client").to_str().unwrap().to_owned();
+/// Compiles the C client with warnings as errors and with sanitizers. Returns `None` if there is no compiler.
+fn compile_c_client(sandbox: &Sandbox) -> Option<String> {
+    let client_path = sandbox.home.path().join("client").to_str().unwrap().to_owned();
     let options = "-std=c11 -Wall -Wextra -Werror -pedantic -fsanitize=address,undefined -fno-sanitize-recover -o";
-    let source = Path::new(SOURCE).join("examples/client.c");
-    let compiler = place.program("cc", options).arg(&built).arg(source).output();
+    let source = Path::new(PROJECT_DIR).join("examples/client.c");
+    let compiler = sandbox.program("cc", options).arg(&client_path).arg(source).output();
     let Ok(output) = compiler else {
-        skip::because("no cc here");
+        skip::because("cc is not installed");
         return None;
     };
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Some(built)
+    Some(client_path)
 }
 
-/// A daemon of its own on free ports.
-struct Lonely {
+/// A daemon without peers, on free ports.
+struct StandaloneDaemon {
     child: Child,
     client_port: u16,
 }
 
-impl Lonely {
-    fn start(place: &Place) -> Self {
+impl StandaloneDaemon {
+    fn start(sandbox: &Sandbox) -> Self {
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
         let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
         let (client_port, port) = (tcp.local_addr().unwrap().port(), udp.local_addr().unwrap().port());
         drop((tcp, udp));
-        let mut command: Command = place.peermon("daemon --user --name ada --advertise 127.0.0.1");
+        let mut command: Command = sandbox.peermon("daemon --user --name ada --advertise 127.0.0.1");
         command.args(["-p", &port.to_string(), "-l", &client_port.to_string()]);
         let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         Self { child, client_port }
     }
 }
 
-impl Drop for Lonely {
+impl Drop for StandaloneDaemon {
     fn drop(&mut self) {
         let _ = kill(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGTERM);
         let _ = self.child.wait();
@@ -163,51 +169,52 @@ impl Drop for Lonely {
 }
 
 #[test]
-fn the_client_in_c_lists_what_a_real_daemon_offers() {
-    let place = Place::new();
-    let Some(client) = c_client(&place) else { return };
-    let daemon = Lonely::start(&place);
-    let begin = Instant::now();
+fn c_client_lists_hosts_of_real_daemon() {
+    let sandbox = Sandbox::new();
+    let Some(client) = compile_c_client(&sandbox) else { return };
+    let daemon = StandaloneDaemon::start(&sandbox);
+    let start = Instant::now();
     let outcome = loop {
-        let outcome: Outcome = place.program(&client, &daemon.client_port.to_string()).output().unwrap().into();
-        if outcome.stdout.starts_with("ada ") || begin.elapsed() > Duration::from_secs(20) {
+        let outcome: Outcome = sandbox.program(&client, &daemon.client_port.to_string()).output().unwrap().into();
+        if outcome.stdout.starts_with("ada ") || start.elapsed() > Duration::from_secs(20) {
             break outcome;
         }
         thread::sleep(Duration::from_millis(50));
     };
-    let figures: Vec<&str> = outcome.stdout.split_whitespace().collect();
-    let [name, load] = figures[..] else { panic!("{outcome:?}") };
+    let columns: Vec<&str> = outcome.stdout.split_whitespace().collect();
+    let [name, load] = columns[..] else { panic!("{outcome:?}") };
     assert!(name == "ada" && load.parse::<f64>().is_ok_and(|load| load >= 0.0), "{outcome:?}");
     assert_eq!((outcome.stderr.as_str(), outcome.code), ("", Some(0)));
 }
 
 #[test]
-fn the_client_in_c_reads_every_reply_from_the_page_alone() {
-    let place = Place::new();
-    let Some(client) = c_client(&place) else { return };
-    let check = |answer: Answer, stdout: &str, stderr: &str| {
-        let daemon = FakeDaemon::on_tcp(answer);
-        let outcome: Outcome = place.program(&client, &daemon.tcp().port().to_string()).output().unwrap().into();
+fn c_client_handles_valid_and_invalid_replies() {
+    let sandbox = Sandbox::new();
+    let Some(client) = compile_c_client(&sandbox) else { return };
+    let check = |reply: Behavior, stdout: &str, stderr: &str| {
+        let daemon = FakeDaemon::on_tcp(reply);
+        let outcome: Outcome =
+            sandbox.program(&client, &daemon.tcp_address().port().to_string()).output().unwrap().into();
         assert_eq!((outcome.stdout.as_str(), outcome.stderr.as_str()), (stdout, stderr));
         assert_eq!(outcome.code, Some(i32::from(!stderr.is_empty())));
     };
-    let mut hosts = three();
+    let mut hosts = sample_hosts();
     hosts.push(HostView { cores: None, ..host("odd") });
-    let wanted = {
+    let expected = {
         let mut rows: Vec<_> = [("quiet", "0.12"), ("busy", "0.88")].into();
         rows.sort_by_key(|(name, _)| host(name).id);
         rows.iter().map(|(name, load)| format!("{name:40} {load:>8}\n")).collect::<String>()
     };
-    check(Answer::Table(Box::new(table(hosts))), &wanted, "");
-    check(Answer::Always(Reply::Refused("not now".into())), "", "client: refused: not now\n");
-    check(Answer::Bytes(b"HTTP/1.1 400 Bad Request\r\n".to_vec()), "", "client: not a peermon daemon\n");
-    check(Answer::Bytes(vec![0, 0, 0, 2, 0x81]), "", "client: lost the connection to the daemon\n");
-    check(Answer::Bytes(vec![0, 0, 0, 2, 0x9b, 0x01]), "", "client: invalid CBOR in the reply\n");
-    check(Answer::Bytes(vec![0, 0, 0, 3, 0x83, 0x02, 0x01]), "", "client: unsupported protocol version\n");
+    check(Behavior::Table(Box::new(table(hosts))), &expected, "");
+    check(Behavior::Always(Reply::Refused("not now".into())), "", "client: refused: not now\n");
+    check(Behavior::Bytes(b"HTTP/1.1 400 Bad Request\r\n".to_vec()), "", "client: not a peermon daemon\n");
+    check(Behavior::Bytes(vec![0, 0, 0, 2, 0x81]), "", "client: lost the connection to the daemon\n");
+    check(Behavior::Bytes(vec![0, 0, 0, 2, 0x9b, 0x01]), "", "client: invalid CBOR in the reply\n");
+    check(Behavior::Bytes(vec![0, 0, 0, 3, 0x83, 0x02, 0x01]), "", "client: unsupported protocol version\n");
 }
 
 #[test]
-fn the_client_in_c_stays_an_example() {
-    let text = std::fs::read_to_string(Path::new(SOURCE).join("examples/client.c")).unwrap();
+fn c_client_stays_under_150_lines() {
+    let text = std::fs::read_to_string(Path::new(PROJECT_DIR).join("examples/client.c")).unwrap();
     assert!(text.lines().count() < 150, "{} lines", text.lines().count());
 }

@@ -1,16 +1,16 @@
-//! The Python library where Python finds it by itself: put there by install.sh, by the .deb, by pip. On machines of their own.
+//! Python finds the library after installation by install.sh, the .deb or pip, each on an isolated machine.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::command::{Outcome, Place, binary};
+use crate::command::{Outcome, Sandbox, binary};
 use crate::install_system::check_contains;
 use crate::machine::{HOME, Machine};
 use crate::skip;
 
-/// The line of the old manual's example, and what it is for.
-const AS_THE_MANUAL_HAS_IT: &str = r#"
+/// The import lines from PeerMon 1.1's manual, followed by a query.
+const LEGACY_MANUAL_EXAMPLE: &str = r#"
 import sys
 sys.path.insert(2,"/usr/sbin")  # add as 2nd element in my python library path
 from peermonlib import PeermonLib
@@ -19,49 +19,50 @@ lib = PeerMonLib()
 print([entry.HOSTNAME for entry in lib.nodes_list])
 "#;
 
-fn package() -> PathBuf {
+fn package_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/python")
 }
 
-/// Whether Python is on the machine; else the test is skipped.
+/// Whether the machine has Python 3.8 or later. If not, the test is skipped.
 fn has_python(machine: &Machine) -> bool {
-    let found = machine.shell("/usr/bin/python3 -c 'import sys; sys.exit(sys.version_info < (3, 8))'").code == Some(0);
-    if !found {
-        skip::because("no /usr/bin/python3 here");
+    let is_installed =
+        machine.shell("/usr/bin/python3 -c 'import sys; sys.exit(sys.version_info < (3, 8))'").code == Some(0);
+    if !is_installed {
+        skip::because("/usr/bin/python3 is missing or too old");
     }
-    found
+    is_installed
 }
 
-/// Types the manual's example in a folder where there is nothing.
+/// Runs the manual's example in a directory that does not contain the library.
 #[track_caller]
-pub fn check_example(machine: &Machine, before: &str) {
-    fs::write(machine.path("/mnt/example.py"), AS_THE_MANUAL_HAS_IT).unwrap();
-    assert_eq!(machine.said(&format!("cd /; {before} /usr/bin/python3 /mnt/example.py")), "['ada']\n");
+pub fn check_example(machine: &Machine, command_prefix: &str) {
+    fs::write(machine.path("/mnt/example.py"), LEGACY_MANUAL_EXAMPLE).unwrap();
+    assert_eq!(machine.stdout_of(&format!("cd /; {command_prefix} /usr/bin/python3 /mnt/example.py")), "['ada']\n");
 }
 
 #[test]
-fn installed_for_the_machine_every_user_has_it_and_uninstalling_leaves_nothing() {
-    let Some(machine) = Machine::of_an_administrator("ada") else { return };
+fn system_install_is_importable_and_uninstalls_cleanly() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
     if !has_python(&machine) {
         return;
     }
-    let before = machine.files("/usr/local");
+    let before = machine.list_files("/usr/local");
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "");
     assert_eq!((outcome.code, outcome.stderr.as_str()), (Some(0), ""), "{}", outcome.stdout);
-    assert_eq!(machine.offered(), "ada\n");
+    assert_eq!(machine.available_hosts(), "ada\n");
     check_example(&machine, "setpriv --reuid=65534 --regid=65534 --clear-groups");
-    // Root's Python leaves what it compiled.
+    // As root, Python leaves compiled files behind.
     check_example(&machine, "");
     check_example(&machine, "env -i PATH=/usr/bin:/bin");
-    assert!(machine.files("/usr/local").iter().any(|file| file.ends_with(".pyc")));
+    assert!(machine.list_files("/usr/local").iter().any(|file| file.ends_with(".pyc")));
     let template = "/usr/local/share/peermon/examples/client_template.py";
-    check_contains(&machine.said(&format!("{template} -n 20 -v -i")), &["ada ", " MiB free\n"]);
+    check_contains(&machine.stdout_of(&format!("{template} -n 20 -v -i")), &["ada ", " MiB free\n"]);
     assert_eq!(machine.install_with("", "--uninstall --purge").code, Some(0));
-    assert_eq!(machine.files("/usr/local"), before);
+    assert_eq!(machine.list_files("/usr/local"), before);
 }
 
 #[test]
-fn installed_for_one_user_that_user_has_it() {
+fn user_install_is_importable() {
     let Some(machine) = Machine::new("ada") else { return };
     if !has_python(&machine) {
         return;
@@ -71,57 +72,60 @@ fn installed_for_one_user_that_user_has_it() {
     // As in a crontab.
     check_example(&machine, r#"env -i HOME="$HOME" PATH=/usr/bin:/bin"#);
     assert_eq!(machine.install_with("", "--uninstall --user").code, Some(0));
-    let left = machine.files(HOME);
-    assert!(left.iter().all(|file| file == ".config" || file.starts_with(".config/peermon")), "{left:?}");
+    let leftovers = machine.list_files(HOME);
+    assert!(leftovers.iter().all(|file| file == ".config" || file.starts_with(".config/peermon")), "{leftovers:?}");
 }
 
 #[test]
-fn a_library_of_somebody_else_stays_and_a_machine_without_python_goes_without() {
-    let Some(machine) = Machine::of_an_administrator("ada") else { return };
+fn library_is_skipped_if_foreign_or_python_missing() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
     if !has_python(&machine) {
         return;
     }
     let code = "import site; print(site.getsitepackages()[0])";
-    let folder = machine.said(&format!("/usr/bin/python3 -c '{code}'")).trim().to_owned();
-    machine.said(&format!("mkdir -p {folder}/peermonlib && echo mine >{folder}/peermonlib/__init__.py"));
+    let library_dir = machine.stdout_of(&format!("/usr/bin/python3 -c '{code}'")).trim().to_owned();
+    machine.stdout_of(&format!("mkdir -p {library_dir}/peermonlib && echo mine >{library_dir}/peermonlib/__init__.py"));
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "--no-start");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
     check_contains(&outcome.stderr, &["/peermonlib, which was installed by another tool"]);
     machine.install_with("", "--uninstall");
-    assert_eq!(machine.said(&format!("cat {folder}/peermonlib/__init__.py")), "mine\n");
-    machine.said(&format!("rm -r {folder}/peermonlib"));
-    // One that is too old says so by its exit code.
-    machine.stand_in("python3", "exit 1");
-    machine.said("rm /usr/bin/python3");
+    assert_eq!(machine.stdout_of(&format!("cat {library_dir}/peermonlib/__init__.py")), "mine\n");
+    machine.stdout_of(&format!("rm -r {library_dir}/peermonlib"));
+    // A Python that is too old fails the version check with a non-zero exit code.
+    machine.install_stub("python3", "exit 1");
+    machine.stdout_of("rm /usr/bin/python3");
     let outcome = machine.install_with("PEERMON_BINARY=/mnt/peermon", "--no-start");
     assert_eq!(outcome.code, Some(0), "{outcome:?}");
-    assert!(!machine.files("/usr/local").iter().any(|file| file.contains("peermonlib")));
+    assert!(!machine.list_files("/usr/local").iter().any(|file| file.contains("peermonlib")));
 }
 
 #[test]
-fn an_image_has_it_where_the_prefix_says() {
+fn library_path_in_image_follows_prefix() {
     let Some(machine) = Machine::new("ada") else { return };
-    for (prefix, folder) in
+    for (prefix, library_dir) in
         [("/usr", "usr/lib/python3/dist-packages"), ("/usr/local", "usr/local/share/peermon/python")]
     {
-        machine.said("rm -rf /mnt/image");
+        machine.stdout_of("rm -rf /mnt/image");
         machine.install(&format!("--destdir /mnt/image --prefix {prefix}"));
-        assert!(machine.files("/mnt/image").contains(&format!("{folder}/peermonlib/__init__.py")), "{prefix}");
+        assert!(
+            machine.list_files("/mnt/image").contains(&format!("{library_dir}/peermonlib/__init__.py")),
+            "{prefix}"
+        );
     }
 }
 
-/// Python as it is in PATH.
-fn python(arguments: &[&str]) -> Option<Outcome> {
+/// Runs the Python in PATH.
+fn run_python(arguments: &[&str]) -> Option<Outcome> {
     let output = Command::new("python3").args(arguments).env("LC_ALL", "C.UTF-8").output().ok();
     if output.is_none() {
-        skip::because("no python3 here");
+        skip::because("python3 is not installed");
     }
     output.map(Outcome::from)
 }
 
 #[test]
-fn python_3_8_understands_every_line() {
-    let files = ["peermonlib/__init__.py", "client_template.py"].map(|file| package().join(file));
+fn sources_parse_as_python_3_8() {
+    let files = ["peermonlib/__init__.py", "client_template.py"].map(|file| package_dir().join(file));
     let parse = "
 import ast, sys
 for path in sys.argv[1:]:
@@ -129,48 +133,49 @@ for path in sys.argv[1:]:
     print(path)
 ";
     let paths = files.each_ref().map(|path| path.to_str().unwrap());
-    let Some(parsed) = python(&[&["-c", parse][..], &paths].concat()) else { return };
+    let Some(parsed) = run_python(&[&["-c", parse][..], &paths].concat()) else { return };
     assert_eq!((parsed.stdout.lines().collect::<Vec<_>>(), parsed.code), (paths.to_vec(), Some(0)), "{parsed:?}");
     let copy = tempfile::tempdir().unwrap();
     for path in &files {
         fs::copy(path, copy.path().join(path.file_name().unwrap())).unwrap();
     }
-    let compiled = python(&["-W", "error", "-m", "compileall", "-q", copy.path().to_str().unwrap()]).unwrap();
+    let compiled = run_python(&["-W", "error", "-m", "compileall", "-q", copy.path().to_str().unwrap()]).unwrap();
     assert_eq!((compiled.stdout.as_str(), compiled.code), ("", Some(0)), "{compiled:?}");
 }
 
 #[test]
-fn it_has_the_version_of_the_program() {
-    let project = fs::read_to_string(package().join("pyproject.toml")).unwrap();
-    // As PEP 440 writes 2.0.0-dev.
+fn library_version_matches_crate_version() {
+    let project = fs::read_to_string(package_dir().join("pyproject.toml")).unwrap();
+    // PEP 440 spells 2.0.0-dev as 2.0.0.dev0.
     let version = env!("CARGO_PKG_VERSION").replace("-dev", ".dev0");
     assert!(project.contains(&format!("\nversion = \"{version}\"\n")), "{version} is not in {project}");
 }
 
-/// What pip says where it cannot get the tools that a build needs.
-const NO_NETWORK: [&str; 4] = ["No matching distribution", "NewConnectionError", "Temporary failure", "ProxyError"];
+/// Errors that pip prints if it cannot download the build tools.
+const PIP_NETWORK_ERRORS: [&str; 4] =
+    ["No matching distribution", "NewConnectionError", "Temporary failure", "ProxyError"];
 
 #[test]
-fn pip_installs_it_into_a_virtual_environment() {
-    let place = Place::new();
-    let home = place.home.path();
+fn pip_installs_library_into_venv() {
+    let sandbox = Sandbox::new();
+    let home = sandbox.home.path();
     let run = |program: &Path, arguments: &str| -> Option<Outcome> {
-        place.program(program, arguments).env("PEERMON", binary()).output().ok().map(Outcome::from)
+        sandbox.program(program, arguments).env("PEERMON", binary()).output().ok().map(Outcome::from)
     };
     match run(Path::new("python3"), "-m venv environment") {
         Some(Outcome { code: Some(0), .. }) => {}
         Some(_) | None => return skip::because("no python3 with venv and pip here"),
     }
-    // A build leaves files beside the source.
-    let copied = Command::new("cp").arg("-R").arg(package()).arg(home.join("python")).status().unwrap();
+    // A build leaves files next to the source, so use a copy.
+    let copied = Command::new("cp").arg("-R").arg(package_dir()).arg(home.join("python")).status().unwrap();
     assert!(copied.success());
     let pip =
         run(&home.join("environment/bin/pip"), "install --no-input --quiet --retries 1 --timeout 20 ./python").unwrap();
-    if pip.code != Some(0) && NO_NETWORK.iter().any(|words| pip.stderr.contains(words)) {
-        return skip::because("pip reaches no package index");
+    if pip.code != Some(0) && PIP_NETWORK_ERRORS.iter().any(|message| pip.stderr.contains(message)) {
+        return skip::because("pip cannot reach a package index");
     }
     assert_eq!(pip.code, Some(0), "{pip:?}");
     fs::write(home.join("ask.py"), "from peermonlib import PeermonLib, DaemonUnreachable\ntry:\n    PeermonLib(socket='/no.sock').nodes_list\nexcept DaemonUnreachable as error:\n    print(error.exit_code)\n").unwrap();
-    let asked = run(&home.join("environment/bin/python"), "ask.py").unwrap();
-    assert_eq!((asked.stdout.as_str(), asked.code), ("3\n", Some(0)), "{asked:?}");
+    let outcome = run(&home.join("environment/bin/python"), "ask.py").unwrap();
+    assert_eq!((outcome.stdout.as_str(), outcome.code), ("3\n", Some(0)), "{outcome:?}");
 }

@@ -1,7 +1,8 @@
 //! The examples and links of the README and the user pages.
 //!
-//! `sh` blocks run against a demo network. In a `console` block, each line after `$ ` runs on a terminal, and its output must have
-//! the shape shown. Blocks marked `not run` need several hosts, so only their programs and options are checked.
+//! `sh` blocks run against a demo network. In a `console` block, each line after `$ ` runs on a terminal, and its
+//! output must have the shape shown. Blocks marked `not run` need several hosts, so only their programs and options
+//! are checked.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -11,154 +12,154 @@ use std::path::Path;
 use clap::error::ErrorKind;
 use peermon::commands::invocation::Invocation;
 
-use crate::doc_pages::page;
+use crate::doc_pages::read_page;
 use crate::machine::{Machine, SOURCE};
 
-/// What its readers see: without comments.
+/// Returns the README without HTML comments.
 fn readme() -> String {
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md")).unwrap();
     let mut parts = text.split("<!--");
-    let seen = parts.next().unwrap_or_default().to_owned();
-    parts.fold(seen, |seen, part| seen + part.split_once("-->").expect("a comment ends").1)
+    let visible = parts.next().unwrap_or_default().to_owned();
+    parts.fold(visible, |visible, part| visible + part.split_once("-->").expect("every comment is closed").1)
 }
 
-/// What stands behind the opening fence, and the lines of the block.
+/// A fenced code block: the text after the opening fence, and its lines.
 pub struct Block {
     pub kind: String,
     pub lines: Vec<String>,
 }
 
 impl Block {
-    /// What is typed: all lines, or in a transcript those with a prompt.
+    /// Returns the commands: all lines, or in a transcript those with a prompt.
     fn commands(self) -> Vec<String> {
         let is_transcript = self.kind.starts_with("console");
-        let typed = |line: String| match line.strip_prefix("$ ") {
-            Some(typed) => Some(typed.to_owned()),
+        let command_of = |line: String| match line.strip_prefix("$ ") {
+            Some(command) => Some(command.to_owned()),
             None if is_transcript => None,
             None => Some(line),
         };
-        self.lines.into_iter().filter_map(typed).collect()
+        self.lines.into_iter().filter_map(command_of).collect()
     }
 }
 
-pub fn blocks(text: &str) -> Vec<Block> {
-    let (mut blocks, mut open) = (Vec::new(), None::<(usize, Block)>);
+pub fn code_blocks(text: &str) -> Vec<Block> {
+    let (mut blocks, mut current_block) = (Vec::new(), None::<(usize, Block)>);
     for line in text.lines() {
         let indent = line.len() - line.trim_start().len();
-        match (line.trim_start().strip_prefix("```"), &mut open) {
-            (Some(kind), None) => open = Some((indent, Block { kind: kind.to_owned(), lines: Vec::new() })),
-            (Some(_), Some(_)) => blocks.extend(open.take().map(|(_, block)| block)),
+        match (line.trim_start().strip_prefix("```"), &mut current_block) {
+            (Some(kind), None) => current_block = Some((indent, Block { kind: kind.to_owned(), lines: Vec::new() })),
+            (Some(_), Some(_)) => blocks.extend(current_block.take().map(|(_, block)| block)),
             (None, Some((indent, block))) => block.lines.push(line.get(*indent..).unwrap_or_default().to_owned()),
             (None, None) => {}
         }
     }
-    assert!(open.is_none(), "a block is not closed");
+    assert!(current_block.is_none(), "a block is not closed");
     blocks
 }
 
-/// A command of a transcript, and what the README says came of it.
-fn typed(block: &Block) -> Vec<(&str, Vec<&str>)> {
-    let mut typed = Vec::new();
+/// Returns each command of a transcript with its documented output.
+fn parse_transcript(block: &Block) -> Vec<(&str, Vec<&str>)> {
+    let mut entries = Vec::new();
     for line in &block.lines {
-        match (line.strip_prefix("$ "), typed.last_mut()) {
-            (Some(command), _) => typed.push((command, Vec::new())),
+        match (line.strip_prefix("$ "), entries.last_mut()) {
+            (Some(command), _) => entries.push((command, Vec::new())),
             (None, Some((_, output))) => output.push(line.as_str()),
             (None, None) => panic!("a transcript begins with a command, not with '{line}'"),
         }
     }
-    typed
+    entries
 }
 
-/// The lines, whatever the figures and numbered names in them are, with their units, and however wide the columns.
+/// Normalises lines for comparison, ignoring numbers, numbered names, units and column widths.
 fn shapes<'a>(lines: impl IntoIterator<Item = &'a str>) -> BTreeSet<String> {
     lines.into_iter().map(shape).filter(|shape| !shape.is_empty()).collect()
 }
 
 fn shape(line: &str) -> String {
     const UNITS: [&str; 8] = ["s", "min", "h", "d", "bytes", "KiB", "MiB", "GiB"];
-    let mut words: Vec<&str> = Vec::new();
+    let mut args: Vec<&str> = Vec::new();
     for word in line.split_whitespace() {
         let bare = word.trim_end_matches([',', '.', ';', ')']);
-        let is_figure = word.contains(|char: char| char.is_ascii_digit());
-        let follows = words.last() == Some(&"#");
-        if !(follows && (is_figure || UNITS.contains(&bare))) {
-            words.push(if is_figure { "#" } else { word });
+        let is_number = word.contains(|char: char| char.is_ascii_digit());
+        let follows_number = args.last() == Some(&"#");
+        if !(follows_number && (is_number || UNITS.contains(&bare))) {
+            args.push(if is_number { "#" } else { word });
         }
     }
-    words.join(" ")
+    args.join(" ")
 }
 
-/// The machine of the reader, where peermon is installed and a demo runs.
-struct Reader {
+/// A machine on which peermon is installed and a demo is running.
+struct ExampleRunner {
     machine: Machine,
-    demo: String,
+    demo_output: String,
 }
 
-impl Reader {
+impl ExampleRunner {
     fn new() -> Option<Self> {
         let machine = Machine::new("ada")?;
         machine.install("--user");
-        let demo = machine.demo("");
-        Some(Self { machine, demo })
+        let demo_output = machine.start_demo("");
+        Some(Self { machine, demo_output })
     }
 
-    /// What `lines` print, typed one after another in the folder of this project.
+    /// Runs `script` in the project directory and returns its output.
     #[track_caller]
-    fn said(&self, lines: &str) -> String {
-        let socket = self.demo.lines().find(|line| line.contains("export PEERMON_SOCKET=")).unwrap();
-        let before = r#"export PATH="$HOME/.local/bin:$PATH" PEERMON_BINARY=/mnt/peermon TERM=dumb"#;
-        self.machine.said(&format!("set -e\ncd '{SOURCE}'\n{before}\n{socket}\n{lines}"))
+    fn run(&self, script: &str) -> String {
+        let export_socket = self.demo_output.lines().find(|line| line.contains("export PEERMON_SOCKET=")).unwrap();
+        let exports = r#"export PATH="$HOME/.local/bin:$PATH" PEERMON_BINARY=/mnt/peermon TERM=dumb"#;
+        self.machine.stdout_of(&format!("set -e\ncd '{SOURCE}'\n{exports}\n{export_socket}\n{script}"))
     }
 
     #[track_caller]
     fn check_transcript(&self, command: &str, output: Vec<&str>) {
-        let real = match command {
-            "peermon demo" => self.demo.clone(),
-            command => self.said(&format!("script -qec '{command}' /dev/null")),
+        let actual = match command {
+            "peermon demo" => self.demo_output.clone(),
+            command => self.run(&format!("script -qec '{command}' /dev/null")),
         };
-        let missing: Vec<String> = shapes(output).difference(&shapes(real.lines())).cloned().collect();
-        assert!(missing.is_empty(), "{command}: nothing looks like {missing:#?} in\n{real}");
+        let missing: Vec<String> = shapes(output).difference(&shapes(actual.lines())).cloned().collect();
+        assert!(missing.is_empty(), "{command}: no line matches {missing:#?} in\n{actual}");
     }
 }
 
 #[test]
-fn every_command_works_and_what_it_prints_looks_as_shown() {
-    run_examples(blocks(&readme()));
+fn readme_examples_run() {
+    run_examples(code_blocks(&readme()));
 }
 
 #[test]
 fn user_guide_examples_run() {
-    run_examples(blocks(&page("user-guide.md")));
+    run_examples(code_blocks(&read_page("user-guide.md")));
 }
 
 /// Its `sh` blocks need sshds and run in `net::typed`.
 #[test]
 fn quickstart_transcripts_match() {
-    run_examples(blocks(&page("quickstart.md")).into_iter().filter(|block| block.kind != "sh"));
+    run_examples(code_blocks(&read_page("quickstart.md")).into_iter().filter(|block| block.kind != "sh"));
 }
 
 #[track_caller]
 fn run_examples(examples: impl IntoIterator<Item = Block>) {
-    let Some(reader) = Reader::new() else { return };
-    let mut run = 0;
+    let Some(runner) = ExampleRunner::new() else { return };
+    let mut examples_run = 0;
     for block in examples {
         match block.kind.as_str() {
             "sh" => {
-                assert_ne!(reader.said(&block.lines.join("\n")), "", "{:?}", block.lines);
-                run += 1;
+                assert_ne!(runner.run(&block.lines.join("\n")), "", "{:?}", block.lines);
+                examples_run += 1;
             }
-            "console" => typed(&block).into_iter().for_each(|(command, output)| {
-                reader.check_transcript(command, output);
-                run += 1;
+            "console" => parse_transcript(&block).into_iter().for_each(|(command, output)| {
+                runner.check_transcript(command, output);
+                examples_run += 1;
             }),
             "toml" => {
-                reader.said(&format!("cat >>~/.config/peermon/peermon.toml <<'END'\n{}\nEND", block.lines.join("\n")));
+                runner.run(&format!("cat >>~/.config/peermon/peermon.toml <<'END'\n{}\nEND", block.lines.join("\n")));
             }
             "sh not run" | "console not run" => {}
-            other => panic!("a block of kind '{other}', which nothing checks"),
+            other => panic!("unknown kind of code block: '{other}'"),
         }
     }
-    assert!(run > 0, "the page has no executable example");
+    assert!(examples_run > 0, "the page has no executable example");
 }
 
 /// Upper bound on the resident memory of the shipped daemon in a small network.
@@ -169,46 +170,46 @@ fn daemon_memory_is_bounded() {
     if std::env::var_os("PEERMON_TESTS_PORTABLE").is_none() {
         return crate::skip::because("needs the shipped program that .ci/release builds");
     }
-    let program = fs::read(crate::command::binary()).unwrap();
-    let names_it = program.windows(b"libm.so".len()).any(|bytes| bytes == b"libm.so");
-    assert!(!names_it, "something takes a mathematical library into each daemon's memory");
-    let Some(reader) = Reader::new() else { return };
-    // A daemon among those of the demo, which has all of the table in memory.
-    let status = reader.said("peermon query --status --json");
+    let executable = fs::read(crate::command::binary()).unwrap();
+    let links_libm = executable.windows(b"libm.so".len()).any(|bytes| bytes == b"libm.so");
+    assert!(!links_libm, "linking libm increases every daemon's memory use");
+    let Some(runner) = ExampleRunner::new() else { return };
+    // Measure one of the demo's daemons, which holds the whole table.
+    let status = runner.run("peermon query --status --json");
     let pid = status.split("\"pid\":").nth(1).and_then(|rest| rest.split([',', '}']).next()).unwrap();
     let memory =
-        reader.machine.said(&format!("sed -n 's/^VmRSS:[[:space:]]*\\([0-9]*\\) kB/\\1/p' /proc/{pid}/status"));
+        runner.machine.stdout_of(&format!("sed -n 's/^VmRSS:[[:space:]]*\\([0-9]*\\) kB/\\1/p' /proc/{pid}/status"));
     let memory = memory.trim().parse::<f64>().unwrap() / 1024.0;
     assert!(memory <= RESIDENT_MIB_MAX, "{memory} MiB");
 }
 
-/// Whatever stands as `peermon …`, `smarterSSH …` or `autoMPIgen …` in the text or first on a line of a block.
-fn mentioned(text: &str) -> Vec<String> {
+/// Returns every `peermon`, `smarterSSH` or `autoMPIgen` command line in inline code or in a code block.
+fn mentioned_commands(text: &str) -> Vec<String> {
     let in_text = text.split('`').skip(1).step_by(2).map(str::to_owned);
-    let in_blocks = blocks(text).into_iter().flat_map(|block| block.commands());
+    let in_blocks = code_blocks(text).into_iter().flat_map(|block| block.commands());
     let is_command = |line: &String| {
-        let is_ours = ["peermon ", "smarterSSH ", "autoMPIgen "].iter().any(|name| line.starts_with(name));
-        is_ours && !line.contains(['"', '|', '\n', '>', '&', '…'])
+        let is_peermon_command = ["peermon ", "smarterSSH ", "autoMPIgen "].iter().any(|name| line.starts_with(name));
+        is_peermon_command && !line.contains(['"', '|', '\n', '>', '&', '…'])
     };
     let without_comment = |line: String| line.split(" #").next().unwrap_or_default().trim().to_owned();
     in_text.chain(in_blocks).filter(is_command).map(without_comment).collect()
 }
 
-/// Checks a line of a block that is not run, as far as that goes without running it.
+/// Checks a line of a `not run` block as far as possible without running it.
 #[track_caller]
-fn check_not_run(line: &str, options_of_install: &str) {
+fn check_unexecuted_command(line: &str, install_script: &str) {
     let line = line.split(" #").next().unwrap_or_default();
-    let mut words = line.split_whitespace().skip_while(|word| *word == "sudo");
-    match words.next() {
+    let mut args = line.split_whitespace().skip_while(|word| *word == "sudo");
+    match args.next() {
         Some("./install.sh") => {
-            for option in words.filter(|word| word.starts_with('-')) {
-                assert!(options_of_install.contains(&format!("{option} ")), "{line}: no option {option}");
+            for option in args.filter(|word| word.starts_with('-')) {
+                assert!(install_script.contains(&format!("{option} ")), "{line}: no option {option}");
             }
         }
-        // Each is parsed by another test.
+        // Another test parses these.
         Some("peermon" | "smarterSSH" | "autoMPIgen") => {}
-        Some("cargo") if words.next() == Some("bench") => {
-            let bench = words.nth(1).unwrap_or_default();
+        Some("cargo") if args.next() == Some("bench") => {
+            let bench = args.nth(1).unwrap_or_default();
             let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches").join(bench);
             assert!(path.is_dir() || path.with_extension("rs").is_file(), "{line}: no bench {bench}");
         }
@@ -217,24 +218,28 @@ fn check_not_run(line: &str, options_of_install: &str) {
         Some(path) if path.contains('/') => {
             assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join(path).is_file(), "{line}: no {path}");
         }
-        Some(other) => assert!(other.starts_with('#'), "{line}: '{other}' is not known here"),
+        Some(other) => assert!(other.starts_with('#'), "{line}: '{other}' is an unknown command"),
         None => {}
     }
 }
 
 #[test]
-fn every_command_is_run_or_marked_as_not_run_and_then_one_that_exists() {
+fn unexecuted_examples_use_existing_commands() {
     let install = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("install.sh")).unwrap();
-    let text = [readme(), page("quickstart.md"), page("user-guide.md"), page("performance.md")].concat();
+    let text = [readme(), read_page("quickstart.md"), read_page("user-guide.md"), read_page("performance.md")].concat();
     let is_not_run = |block: &Block| block.kind.ends_with(" not run");
-    for line in blocks(&text).into_iter().filter(is_not_run).flat_map(Block::commands) {
-        check_not_run(&line, &install);
+    for line in code_blocks(&text).into_iter().filter(is_not_run).flat_map(Block::commands) {
+        check_unexecuted_command(&line, &install);
     }
-    // Those in the running text too.
-    let begin = ["./", "sudo ", "cargo ", "pip ", "packaging/build ", "benches/"];
-    let in_text = text.split('`').skip(1).step_by(2).filter(|code| begin.iter().any(|word| code.starts_with(word)));
-    in_text.for_each(|line| check_not_run(line, &install));
-    // A block without a fence would be neither.
+    // Also check commands in inline code.
+    let command_prefixes = ["./", "sudo ", "cargo ", "pip ", "packaging/build ", "benches/"];
+    let in_text = text
+        .split('`')
+        .skip(1)
+        .step_by(2)
+        .filter(|code| command_prefixes.iter().any(|prefix| code.starts_with(prefix)));
+    in_text.for_each(|line| check_unexecuted_command(line, &install));
+    // An indented block without a fence would be neither run nor checked.
     let mut is_fenced = false;
     for line in text.lines() {
         is_fenced ^= line.starts_with("```");
@@ -243,37 +248,38 @@ fn every_command_is_run_or_marked_as_not_run_and_then_one_that_exists() {
 }
 
 #[test]
-fn every_command_line_that_is_mentioned_is_one_that_peermon_takes() {
-    check_mentioned(&readme());
+fn readme_command_lines_parse() {
+    check_mentioned_commands(&readme());
 }
 
 /// Checks each command line in `text`.
 #[track_caller]
-pub fn check_mentioned(text: &str) {
-    let mentioned = mentioned(text);
-    for line in &mentioned {
-        let words = shlex::split(line).unwrap_or_else(|| panic!("unbalanced quotes: {line}"));
-        let parsed = Invocation::of(words.into_iter().map(OsString::from)).parse().map_err(|error| error.kind());
-        // The text calls commands by their names alone, which is not all that some of them want.
-        let wants_more = [ErrorKind::MissingRequiredArgument, ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand];
-        let is_name =
-            line.split_whitespace().count() == 2 && parsed.as_ref().is_err_and(|kind| wants_more.contains(kind));
-        assert!(parsed.is_ok() || is_name, "{line}: {parsed:?}");
+pub fn check_mentioned_commands(text: &str) {
+    let commands = mentioned_commands(text);
+    for line in &commands {
+        let args = shlex::split(line).unwrap_or_else(|| panic!("unbalanced quotes: {line}"));
+        let parsed = Invocation::from_argv(args.into_iter().map(OsString::from)).parse().map_err(|error| error.kind());
+        // The text may refer to a command by its name alone, without its required arguments.
+        let missing_argument_errors =
+            [ErrorKind::MissingRequiredArgument, ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand];
+        let is_bare_command_name = line.split_whitespace().count() == 2
+            && parsed.as_ref().is_err_and(|kind| missing_argument_errors.contains(kind));
+        assert!(parsed.is_ok() || is_bare_command_name, "{line}: {parsed:?}");
     }
 }
 
 #[test]
-fn every_link_to_a_file_leads_somewhere() {
+fn readme_file_links_resolve() {
     check_links(&readme(), "");
 }
 
-/// Checks each link of `text`, which lies in `folder`.
+/// Checks each link in `text`, relative to `dir`.
 #[track_caller]
-pub fn check_links(text: &str, folder: &str) {
+pub fn check_links(text: &str, dir: &str) {
     let links: Vec<&str> = text.split("](").skip(1).filter_map(|rest| rest.split(')').next()).collect();
     for link in links.iter().filter(|link| !link.contains("://")) {
         let (path, heading) = link.split_once('#').unwrap_or((link, ""));
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join(path);
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(dir).join(path);
         assert!(path.exists(), "{link}");
         if !heading.is_empty() {
             let page = if link.starts_with('#') { text.to_owned() } else { fs::read_to_string(&path).unwrap() };
@@ -282,12 +288,12 @@ pub fn check_links(text: &str, folder: &str) {
                 .filter_map(|line| Some(line.strip_prefix('#')?.trim_start_matches('#').trim()))
                 .map(anchor)
                 .collect();
-            assert!(headings.iter().any(|known| known == heading), "{link}: {headings:?}");
+            assert!(headings.iter().any(|existing| existing == heading), "{link}: {headings:?}");
         }
     }
 }
 
-/// What a heading is called in a link.
+/// Returns the anchor by which a link refers to `heading`.
 fn anchor(heading: &str) -> String {
     heading.to_lowercase().replace(' ', "-").replace(|char: char| !char.is_alphanumeric() && char != '-', "")
 }
@@ -295,8 +301,8 @@ fn anchor(heading: &str) -> String {
 #[test]
 fn examples_are_extracted() {
     let page = "Use `peermon top`.\n\n```console\n$ peermon query # best first\nnode1\n```\n\n  ```sh\n  smarterSSH -i\n  ```\n";
-    assert_eq!(mentioned(page), ["peermon top", "peermon query", "smarterSSH -i"]);
-    assert_eq!(typed(&blocks(page)[0]), [("peermon query # best first", vec!["node1"])]);
+    assert_eq!(mentioned_commands(page), ["peermon top", "peermon query", "smarterSSH -i"]);
+    assert_eq!(parse_transcript(&code_blocks(page)[0]), [("peermon query # best first", vec!["node1"])]);
 }
 
 #[test]
@@ -305,5 +311,5 @@ fn broken_links_and_commands_are_detected() {
     for page in ["[a](missing.md)", "[a](README.md#no-such-heading)", "[a](#missing)"] {
         assert!(std::panic::catch_unwind(|| check_links(page, "")).is_err(), "{page}");
     }
-    assert!(std::panic::catch_unwind(|| check_mentioned("`peermon query --no-such-option`")).is_err());
+    assert!(std::panic::catch_unwind(|| check_mentioned_commands("`peermon query --no-such-option`")).is_err());
 }

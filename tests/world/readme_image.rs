@@ -1,4 +1,4 @@
-//! docs/picture.svg, which the README shows: what was recorded, drawn by docs/picture/make, and no other than what comes today.
+//! docs/picture.svg, the README's recorded session. docs/picture/make draws it, and it must match current output.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,37 +8,37 @@ use crate::command::{Outcome, binary};
 use crate::demo::Demo;
 use crate::skip;
 
-fn path(of: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(of)
+fn docs_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name)
 }
 
-fn read(of: &str) -> String {
-    fs::read_to_string(path(of)).unwrap()
+fn read_doc(name: &str) -> String {
+    fs::read_to_string(docs_path(name)).unwrap()
 }
 
-/// Runs Python; `None` where there is none.
-fn python(arguments: &[&str]) -> Option<Outcome> {
+/// Runs Python. Returns `None` if it is not installed.
+fn run_python(arguments: &[&str]) -> Option<Outcome> {
     let output = Command::new("python3").arg("-B").args(arguments).env("LC_ALL", "C.UTF-8").output().ok();
     if output.is_none() {
-        skip::because("no python3 here");
+        skip::because("python3 is not installed");
     }
     output.map(Outcome::from)
 }
 
-/// Without the colours of a terminal.
-fn plain(text: &str) -> String {
+/// Removes terminal colour codes.
+fn strip_colours(text: &str) -> String {
     let mut parts = text.split("\x1b[");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| text + part.split_once('m').expect("only colours are recorded").1)
 }
 
-/// The words at the heads of the columns, in all tables of `text`.
+/// Returns the column headings of every table in `text`.
 fn headings(text: &str) -> Vec<Vec<&str>> {
     text.lines().filter(|line| line.starts_with("NAME ")).map(|line| line.split_whitespace().collect()).collect()
 }
 
 #[test]
-fn the_picture_is_well_formed_and_needs_nothing_from_elsewhere() {
+fn svg_is_well_formed_and_self_contained() {
     let code = "
 import sys
 from xml.etree import ElementTree
@@ -48,45 +48,54 @@ for element in root.iter():
     if element.tag.endswith('}text'):
         print(''.join(element.itertext()))
 ";
-    let Some(said) = python(&["-c", code, path("picture.svg").to_str().unwrap()]) else { return };
-    let recorded = plain(&read("picture/session.txt"));
-    assert_eq!((said.stdout, said.stderr), (format!("{{http://www.w3.org/2000/svg}}svg\n{recorded}"), String::new()));
-    let picture = read("picture.svg");
-    assert_eq!(picture.matches("://").count(), 1, "only the name of the format");
-    for word in ["<script", "<image", "href", "@import", "@font-face", "url("] {
-        assert!(!picture.contains(word), "{word}");
+    let Some(outcome) = run_python(&["-c", code, docs_path("picture.svg").to_str().unwrap()]) else { return };
+    let recorded = strip_colours(&read_doc("picture/session.txt"));
+    assert_eq!(
+        (outcome.stdout, outcome.stderr),
+        (format!("{{http://www.w3.org/2000/svg}}svg\n{recorded}"), String::new())
+    );
+    let svg = read_doc("picture.svg");
+    assert_eq!(svg.matches("://").count(), 1, "the only URL is the SVG namespace");
+    for external_reference in ["<script", "<image", "href", "@import", "@font-face", "url("] {
+        assert!(!svg.contains(external_reference), "{external_reference}");
     }
-    assert!(picture.contains("@media (prefers-color-scheme: dark)"));
+    assert!(svg.contains("@media (prefers-color-scheme: dark)"));
 }
 
 #[test]
-fn what_the_picture_shows_looks_as_it_does_today() {
-    let recorded = plain(&read("picture/session.txt"));
-    // Among so many somebody is always logged in, and has a column.
+fn recording_matches_current_output() {
+    let recorded = strip_colours(&read_doc("picture/session.txt"));
+    // With this many hosts some user is always logged in, so the users column is shown.
     let demo = Demo::start(12);
-    let today = demo.query(&["--output", "table"]);
-    let shown = headings(&recorded);
-    assert_eq!((shown.len(), headings(&today).len()), (1, 1), "{today}");
-    assert!(shown.iter().all(|heading| heading == &headings(&today)[0]), "{shown:?}, but today:\n{today}");
-    demo.end();
-    let typed: Vec<&str> = recorded.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
-    assert!(typed[0] == "peermon top --once" && typed.iter().any(|line| line.starts_with("kill -9 ")), "{typed:?}");
+    let current_output = demo.query(&["--output", "table"]);
+    let recorded_headings = headings(&recorded);
+    assert_eq!((recorded_headings.len(), headings(&current_output).len()), (1, 1), "{current_output}");
+    assert!(
+        recorded_headings.iter().all(|heading| heading == &headings(&current_output)[0]),
+        "{recorded_headings:?}, but the current output is:\n{current_output}"
+    );
+    demo.stop();
+    let commands: Vec<&str> = recorded.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
+    assert!(
+        commands[0] == "peermon top --once" && commands.iter().any(|line| line.starts_with("kill -9 ")),
+        "{commands:?}"
+    );
     assert!(recorded.lines().any(|line| line.starts_with("node1 ") && line.contains(" dead ")), "{recorded}");
 }
 
 #[test]
-fn the_picture_can_be_recorded_again() {
-    // Elsewhere, so that the one that is checked in stays.
-    let folder = tempfile::tempdir().unwrap();
-    let own = folder.path().join("docs/picture");
-    fs::create_dir_all(&own).unwrap();
-    fs::copy(path("picture/make"), own.join("make")).unwrap();
-    let output = Command::new("python3").arg("-B").arg(own.join("make")).env("PEERMON", binary()).output();
-    let Ok(output) = output else { return skip::because("no python3 here") };
+fn recording_script_works() {
+    // Record in a temporary directory, so that the committed files stay unchanged.
+    let dir = tempfile::tempdir().unwrap();
+    let script_dir = dir.path().join("docs/picture");
+    fs::create_dir_all(&script_dir).unwrap();
+    fs::copy(docs_path("picture/make"), script_dir.join("make")).unwrap();
+    let output = Command::new("python3").arg("-B").arg(script_dir.join("make")).env("PEERMON", binary()).output();
+    let Ok(output) = output else { return skip::because("python3 is not installed") };
     let Outcome { stdout, stderr, code } = output.into();
-    let made = folder.path().join("docs/picture.svg");
-    assert_eq!((stdout.trim(), stderr.as_str(), code), (made.to_str().unwrap(), "", Some(0)));
-    let recorded = plain(&fs::read_to_string(own.join("session.txt")).unwrap());
+    let svg_path = dir.path().join("docs/picture.svg");
+    assert_eq!((stdout.trim(), stderr.as_str(), code), (svg_path.to_str().unwrap(), "", Some(0)));
+    let recorded = strip_colours(&fs::read_to_string(script_dir.join("session.txt")).unwrap());
     assert_eq!(headings(&recorded).len(), 1, "{recorded}");
-    assert!(fs::read_to_string(made).unwrap().contains("</svg>"));
+    assert!(fs::read_to_string(svg_path).unwrap().contains("</svg>"));
 }

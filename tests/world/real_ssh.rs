@@ -1,5 +1,5 @@
-//! smarterSSH and `ssh lab` with the real ssh and real sshds: a machine of its own, on which a demo's daemons run and each of
-//! their hosts has an sshd with a host key of its own. ssh refuses every key that is not known by the host's name.
+//! smarterSSH and `ssh lab` with the real ssh and real sshds. A demo's daemons run in an isolated machine, and each of
+//! their hosts has an sshd with its own host key. ssh refuses any key that is not known under the host's name.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,9 +11,9 @@ use crate::command::Outcome;
 use crate::machine::Machine;
 use crate::skip;
 
-/// Keys, known hosts, the settings of ssh and an sshd for each of node1 to node3, at 127.0.0.2 to 127.0.0.4. ssh takes its
-/// home from the account, so the machine's home stands there.
-const SET_UP: &str = r#"
+/// Sets up keys, known_hosts, the ssh config and sshds for node1 to node3 at 127.0.0.2 to 127.0.0.4. ssh takes the
+/// home directory from the account, so the machine's home is mounted there.
+const SETUP_SCRIPT: &str = r#"
 set -e
 chmod 755 "$HOME"
 mount --bind "$HOME" ~root
@@ -50,12 +50,12 @@ ln -s /mnt/peermon /mnt/stand-ins/peermon
 ln -s /mnt/peermon /mnt/stand-ins/smarterSSH
 "#;
 
-/// This machine's own, which takes many who log in at once.
-const OWN_SSHD: &str = r#"
+/// The system's sshd, configured to accept many simultaneous logins.
+const SYSTEM_SSHD: &str = r#"
 sshd() { /usr/sbin/sshd -o MaxStartups=100 "$@"; }
 "#;
 
-/// Debian 13's, at its defaults, in `/mnt/trixie`.
+/// The sshd of Debian 13 in `/mnt/trixie`, with its default settings.
 const TRIXIE_SSHD: &str = r#"
 mkdir -p /tmp/sshd /mnt/trixie/tmp/sshd
 mount --bind /tmp/sshd /mnt/trixie/tmp/sshd
@@ -64,36 +64,36 @@ mount -t proc proc /mnt/trixie/proc
 sshd() { chroot /mnt/trixie /usr/sbin/sshd "$@"; }
 "#;
 
-/// A user of a lab of three hosts that take ssh connections.
+/// A user's session in a lab of three hosts that accept ssh connections.
 pub struct Lab {
     machine: Machine,
-    socket: String,
+    socket_export: String,
 }
 
 impl Lab {
-    /// `None`: the test is skipped.
+    /// Returns `None` if the test is skipped.
     pub fn new() -> Option<Self> {
-        Self::with(OWN_SSHD, None)
+        Self::with_sshd(SYSTEM_SSHD, None)
     }
 
-    /// With the sshd of Debian 13.
-    fn of_trixie() -> Option<Self> {
-        if skip::without_root("can run another system's sshd") {
+    /// Like [`Self::new`], with the sshd of Debian 13.
+    fn with_trixie_sshd() -> Option<Self> {
+        if skip::unless_root("can run another system's sshd") {
             return None;
         }
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("trixie-sshd");
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("trixie-sshd");
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/trixie-sshd");
-        let fetched = Command::new(script).arg(&folder).output().unwrap();
+        let fetched = Command::new(script).arg(&dir).output().unwrap();
         if !fetched.status.success() {
-            skip::because("the sshd of Debian 13 is not to be had here");
+            skip::because("the sshd of Debian 13 is unavailable");
             return None;
         }
-        Self::with(TRIXIE_SSHD, Some(folder.join("root")))
+        Self::with_sshd(TRIXIE_SSHD, Some(dir.join("root")))
     }
 
-    fn with(sshd: &str, root: Option<PathBuf>) -> Option<Self> {
+    fn with_sshd(sshd: &str, root: Option<PathBuf>) -> Option<Self> {
         let tools = ["/usr/bin/ssh", "/usr/sbin/sshd", "/usr/bin/scp"];
-        if skip::without(&tools) || skip::without_root("can start an sshd that takes root") {
+        if skip::unless_installed(&tools) || skip::unless_root("can start an sshd that accepts root") {
             return None;
         }
         let machine = Machine::new("ada")?;
@@ -101,61 +101,65 @@ impl Lab {
             let copied = Command::new("cp").arg("-a").arg(root).arg(machine.path("/mnt/trixie")).status().unwrap();
             assert!(copied.success());
         }
-        machine.said(&format!("{sshd}{SET_UP}"));
-        let begin = Instant::now();
-        let demo = machine.demo("4");
+        machine.stdout_of(&format!("{sshd}{SETUP_SCRIPT}"));
+        let start = Instant::now();
+        let demo = machine.start_demo("4");
         // These hosts do run sshd.
-        machine.said("rm /tmp/peermon-demo-*/simulated-hosts");
+        machine.stdout_of("rm /tmp/peermon-demo-*/simulated-hosts");
         let export = demo.lines().find(|line| line.contains("export PEERMON_SOCKET=")).unwrap().trim().to_owned();
-        let lab = Self { machine, socket: export };
-        while lab.said("peermon query --count") != "3\n" {
-            assert!(begin.elapsed() < Duration::from_secs(60), "the demo is not whole");
+        let lab = Self { machine, socket_export: export };
+        while lab.stdout_of("peermon query --count") != "3\n" {
+            assert!(start.elapsed() < Duration::from_secs(60), "the demo did not converge");
             thread::sleep(Duration::from_millis(50));
         }
         Some(lab)
     }
 
-    /// Types `line` into a shell.
+    /// Runs `line` in a shell.
     pub fn shell(&self, line: &str) -> Outcome {
-        self.machine.shell(&format!("{}\n{line}", self.socket))
+        self.machine.shell(&format!("{}\n{line}", self.socket_export))
     }
 
-    /// What `line` prints, where it goes well and says nothing else.
+    /// Runs `line`, asserts that it succeeds with empty stderr, and returns its stdout.
     #[track_caller]
-    pub fn said(&self, line: &str) -> String {
+    pub fn stdout_of(&self, line: &str) -> String {
         let Outcome { stdout, stderr, code } = self.shell(line);
         assert_eq!((stderr.as_str(), code), ("", Some(0)), "{line}: {stdout}");
         stdout
     }
 
-    /// Nobody listens on the ssh port of `node` any more.
-    fn stop(&self, node: u8) {
-        self.said(&format!("kill $(cat /tmp/sshd/pid{node})"));
-        let gone = format!("for n in $(seq 500); do [ -e /tmp/sshd/pid{node} ] || break; sleep 0.02; done");
-        self.said(&gone);
+    /// Stops the sshd of `node`.
+    fn stop_sshd(&self, node: u8) {
+        self.stdout_of(&format!("kill $(cat /tmp/sshd/pid{node})"));
+        let wait_for_exit = format!("for n in $(seq 500); do [ -e /tmp/sshd/pid{node} ] || break; sleep 0.02; done");
+        self.stdout_of(&wait_for_exit);
     }
 
-    /// So many came to the sshds, and each of them logged in.
+    /// Checks that the sshds received exactly this many connections, and that each one logged in.
     #[track_caller]
-    fn check_all_logged_in(&self, came: usize) {
-        // An sshd says that somebody left when it has noticed.
+    fn check_all_logged_in(&self, connections: usize) {
+        // An sshd logs a disconnect only once it notices it.
         thread::sleep(Duration::from_millis(300));
-        let log = self.said("cat /tmp/sshd/log*");
-        let lines = |words: &str| log.lines().filter(|line| line.contains(words)).count();
-        assert_eq!((lines("Connection from"), lines("Accepted publickey")), (came, came), "{log}");
-        let left = log.lines().find(|line| line.contains("[preauth]") && line.contains("onnection "));
-        assert_eq!((left, lines("penalty")), (None, 0), "{log}");
+        let log = self.stdout_of("cat /tmp/sshd/log*");
+        let count_lines = |pattern: &str| log.lines().filter(|line| line.contains(pattern)).count();
+        assert_eq!(
+            (count_lines("Connection from"), count_lines("Accepted publickey")),
+            (connections, connections),
+            "{log}"
+        );
+        let aborted_login = log.lines().find(|line| line.contains("[preauth]") && line.contains("onnection "));
+        assert_eq!((aborted_login, count_lines("penalty")), (None, 0), "{log}");
     }
 
-    /// A seed with which `best` is the first of all, whatever the loads are.
+    /// A random seed with which `best` ranks first, whatever the loads are.
     fn seed_for(&self, best: &str) -> u32 {
-        let is_best = |seed: &u32| self.said(&format!("peermon ssh -i -r --seed {seed}")).trim() == best;
-        (1..100).find(is_best).expect("each is first with some seed")
+        let is_best = |seed: &u32| self.stdout_of(&format!("peermon ssh -i -r --seed {seed}")).trim() == best;
+        (1..100).find(is_best).expect("some seed ranks the host first")
     }
 }
 
 #[test]
-fn smarter_ssh_reaches_the_chosen_host_and_its_own_key_is_known() {
+fn smarter_ssh_connects_with_known_host_key() {
     let Some(lab) = Lab::new() else { return };
     for (arguments, server) in [
         ("--exclude node1,node2", "node3"),
@@ -163,36 +167,36 @@ fn smarter_ssh_reaches_the_chosen_host_and_its_own_key_is_known() {
         ("--exclude node2,node3 root@", "node1"),
         ("--exclude node2,node3 -l root -o Port=22", "node1"),
     ] {
-        assert_eq!(lab.said(&format!("smarterSSH {arguments} -- 'echo $SERVER'")), format!("{server}\n"));
+        assert_eq!(lab.stdout_of(&format!("smarterSSH {arguments} -- 'echo $SERVER'")), format!("{server}\n"));
     }
-    // Signals, terminal and exit code are ssh's.
+    // Signals, the terminal and the exit code behave as with ssh.
     let outcome = lab.shell("smarterSSH -- exit 42");
     assert_eq!((outcome.stderr.as_str(), outcome.code), ("", Some(42)));
-    assert!(lab.said("script -qec \"smarterSSH -t -- tty\" /dev/null").contains("/dev/pts/"));
-    // Where the name leads to the host it is left to ssh alone.
-    lab.said("echo '127.0.0.3 node2' >/tmp/hosts && mount --bind /tmp/hosts /etc/hosts");
-    let printed = lab.said("smarterSSH --exclude node1,node3 --print -- 'echo $SERVER'");
+    assert!(lab.stdout_of("script -qec \"smarterSSH -t -- tty\" /dev/null").contains("/dev/pts/"));
+    // If the name resolves to the host, ssh gets no extra options.
+    lab.stdout_of("echo '127.0.0.3 node2' >/tmp/hosts && mount --bind /tmp/hosts /etc/hosts");
+    let printed = lab.stdout_of("smarterSSH --exclude node1,node3 --print -- 'echo $SERVER'");
     assert_eq!(printed, "ssh -- node2 'echo $SERVER'\n");
-    assert_eq!(lab.said("smarterSSH --exclude node1,node3 -- 'echo $SERVER'"), "node2\n");
+    assert_eq!(lab.stdout_of("smarterSSH --exclude node1,node3 -- 'echo $SERVER'"), "node2\n");
 }
 
 #[test]
-fn where_the_best_host_refuses_or_is_silent_the_next_best_is_taken_and_that_is_said() {
+fn unreachable_best_host_is_skipped_with_notice() {
     let Some(lab) = Lab::new() else { return };
-    lab.stop(1);
+    lab.stop_sshd(1);
     let seed = lab.seed_for("node1");
     let outcome = lab.shell(&format!("smarterSSH -r --seed {seed} -- 'echo $SERVER'"));
     assert_eq!(outcome.stderr, "smarterSSH: skipped node1: connection refused on port 22\n");
     assert!(["node2\n", "node3\n"].contains(&outcome.stdout.as_str()), "{outcome:?}");
 
-    // Dead, as far as anybody can see: whatever is sent to it is lost.
+    // Simulate a dead host by dropping all packets to it.
     if lab.shell("nft -v").code == Some(0) {
-        lab.said("nft 'add table ip t; add chain ip t c { type filter hook input priority 0; }; add rule ip t c ip daddr 127.0.0.2 drop'");
-        let begin = Instant::now();
+        lab.stdout_of("nft 'add table ip t; add chain ip t c { type filter hook input priority 0; }; add rule ip t c ip daddr 127.0.0.2 drop'");
+        let start = Instant::now();
         let outcome = lab.shell(&format!("smarterSSH -r --seed {seed} -- 'echo $SERVER'"));
         assert_eq!(outcome.stderr, "smarterSSH: skipped node1: no response on port 22\n");
         assert!(["node2\n", "node3\n"].contains(&outcome.stdout.as_str()), "{outcome:?}");
-        assert!(begin.elapsed() < Duration::from_secs(10), "{:?}", begin.elapsed());
+        assert!(start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
         let outcome = lab.shell("smarterSSH --exclude node2,node3");
         assert!(outcome.stderr.starts_with("smarterSSH: skipped node1: no response"), "{outcome:?}");
         assert_eq!(outcome.code, Some(125));
@@ -200,59 +204,59 @@ fn where_the_best_host_refuses_or_is_silent_the_next_best_is_taken_and_that_is_s
 }
 
 #[test]
-fn the_port_and_the_way_are_those_of_sshs_own_settings() {
+fn probe_honors_ssh_port_and_proxy_settings() {
     let Some(lab) = Lab::new() else { return };
     let outcome = lab.shell("smarterSSH -o Port=2222 --exclude node2,node3");
     assert!(outcome.stderr.contains("node1 does not accept ssh connections (tried port 2222)"), "{outcome:?}");
-    lab.said("echo '    Port 2223' >>~/.ssh/config");
+    lab.stdout_of("echo '    Port 2223' >>~/.ssh/config");
     let outcome = lab.shell("smarterSSH --exclude node2,node3");
     assert!(outcome.stderr.contains("node1 does not accept ssh connections (tried port 2223)"), "{outcome:?}");
-    // Through another host nothing can be tried from here, and what is refused here may be open there.
+    // A proxied connection cannot be probed, because a port that is closed from here may be open from the proxy.
     let outcome = lab.shell("smarterSSH -v --exclude node2,node3 -o ProxyCommand='nc %h 22' --print");
     assert!(outcome.stderr.contains("smarterSSH: no probe: the connection uses ProxyCommand\n"), "{outcome:?}");
     assert_eq!(outcome.code, Some(0));
-    assert_eq!(lab.said("smarterSSH --exclude node2,node3 -J node2 --print").lines().count(), 1);
+    assert_eq!(lab.stdout_of("smarterSSH --exclude node2,node3 -J node2 --print").lines().count(), 1);
 }
 
 #[test]
-fn ssh_scp_sftp_and_rsync_to_lab_reach_the_best_host_without_a_warning() {
+fn lab_alias_works_with_ssh_scp_sftp_and_rsync() {
     let Some(lab) = Lab::new() else { return };
-    lab.said("peermon ssh-config install --exclude node1,node2");
-    assert_eq!(lab.said("ssh lab 'echo $SERVER'"), "node3\n");
-    // Whatever comes through now comes through node3.
-    lab.stop(1);
-    lab.stop(2);
-    assert_eq!(lab.said("ssh root@lab -p 22 'echo $SERVER'"), "node3\n");
-    lab.said("echo big >/tmp/big.tar; scp -q /tmp/big.tar lab:/tmp/by-scp; scp -q lab:/tmp/by-scp /tmp/back; cmp /tmp/big.tar /tmp/back");
-    lab.said("echo 'put /tmp/big.tar /tmp/by-sftp' | sftp -q -b - lab >/dev/null; cmp /tmp/big.tar /tmp/by-sftp");
+    lab.stdout_of("peermon ssh-config install --exclude node1,node2");
+    assert_eq!(lab.stdout_of("ssh lab 'echo $SERVER'"), "node3\n");
+    // From now on, any successful connection goes to node3.
+    lab.stop_sshd(1);
+    lab.stop_sshd(2);
+    assert_eq!(lab.stdout_of("ssh root@lab -p 22 'echo $SERVER'"), "node3\n");
+    lab.stdout_of("echo big >/tmp/big.tar; scp -q /tmp/big.tar lab:/tmp/by-scp; scp -q lab:/tmp/by-scp /tmp/back; cmp /tmp/big.tar /tmp/back");
+    lab.stdout_of("echo 'put /tmp/big.tar /tmp/by-sftp' | sftp -q -b - lab >/dev/null; cmp /tmp/big.tar /tmp/by-sftp");
     if Command::new("rsync").arg("--version").output().is_ok() {
-        lab.said("rsync /tmp/big.tar lab:/tmp/by-rsync; cmp /tmp/big.tar /tmp/by-rsync");
+        lab.stdout_of("rsync /tmp/big.tar lab:/tmp/by-rsync; cmp /tmp/big.tar /tmp/by-rsync");
     }
-    // The plain names are as they were.
-    assert_eq!(lab.said("ssh -o HostName=127.0.0.4 -o HostKeyAlias=node3 node3 'echo $SERVER'"), "node3\n");
+    // Ordinary host names are unaffected.
+    assert_eq!(lab.stdout_of("ssh -o HostName=127.0.0.4 -o HostKeyAlias=node3 node3 'echo $SERVER'"), "node3\n");
 
-    lab.said("peermon ssh-config install -r");
-    let until_one_was_passed_over =
+    lab.stdout_of("peermon ssh-config install -r");
+    let repeat_until_skip =
         "for n in $(seq 60); do ssh lab 'echo $SERVER' 2>>/tmp/said; grep -q skipped /tmp/said && break; done";
-    let outcome = lab.shell(until_one_was_passed_over);
+    let outcome = lab.shell(repeat_until_skip);
     assert!(outcome.stdout.lines().all(|line| line == "node3") && !outcome.stdout.is_empty(), "{outcome:?}");
-    let said = lab.said("cat /tmp/said");
-    let is_named = |line: &str| {
+    let stderr = lab.stdout_of("cat /tmp/said");
+    let is_skip_notice = |line: &str| {
         line.starts_with("peermon ssh-config: skipped node") && line.ends_with(": connection refused on port 22")
     };
-    assert!(!said.is_empty() && said.lines().all(is_named), "{said}");
+    assert!(!stderr.is_empty() && stderr.lines().all(is_skip_notice), "{stderr}");
 
     let outcome = lab.shell("unset PEERMON_SOCKET; ssh lab");
     assert!(outcome.stderr.contains("no daemon answers") && outcome.stderr.contains("hostname lab"), "{outcome:?}");
-    lab.said("peermon ssh-config remove");
+    lab.stdout_of("peermon ssh-config remove");
     let outcome = lab.shell("ssh lab");
     assert!(!outcome.stderr.contains("peermon") && outcome.stderr.contains("hostname lab"), "{outcome:?}");
 }
 
 #[test]
-fn a_host_certificate_is_known_by_the_name_of_its_host_whatever_was_typed() {
+fn host_certificate_is_checked_against_real_name() {
     let Some(lab) = Lab::new() else { return };
-    lab.said(
+    lab.stdout_of(
         "cd /tmp/sshd; ssh-keygen -q -t ed25519 -N '' -f ca
         echo \"@cert-authority node* $(cut -d' ' -f1,2 ca.pub)\" >~/.ssh/known_hosts
         for n in 1 2 3; do
@@ -262,19 +266,19 @@ fn a_host_certificate_is_known_by_the_name_of_its_host_whatever_was_typed() {
         done
         peermon ssh-config install",
     );
-    // Until each sshd that was told to read its settings again has done so.
-    lab.said(
+    // Wait until every sshd has reloaded its configuration.
+    lab.stdout_of(
         "for n in 1 2 3; do for try in $(seq 100); do
             ssh -o HostName=127.0.0.$((n + 1)) -o HostKeyAlias=node$n node$n true 2>/dev/null && break || sleep 0.05
         done; done",
     );
-    assert!(lab.said("ssh lab 'echo $SERVER'").starts_with("node"));
-    assert!(lab.said("smarterSSH -I -- 'echo $SERVER'").starts_with("node"));
-    // A host that shows the certificate of another one is refused.
-    lab.said("cp /tmp/sshd/key2-cert.pub /tmp/sshd/key1-cert.pub; cp /tmp/sshd/key2 /tmp/sshd/key1; kill -HUP $(cat /tmp/sshd/pid1)");
+    assert!(lab.stdout_of("ssh lab 'echo $SERVER'").starts_with("node"));
+    assert!(lab.stdout_of("smarterSSH -I -- 'echo $SERVER'").starts_with("node"));
+    // A host that presents another host's certificate is refused.
+    lab.stdout_of("cp /tmp/sshd/key2-cert.pub /tmp/sshd/key1-cert.pub; cp /tmp/sshd/key2 /tmp/sshd/key1; kill -HUP $(cat /tmp/sshd/pid1)");
     let to_node1 = "ssh -o HostName=127.0.0.2 -o HostKeyAlias=node1 node1 true";
-    // While it reads its settings again it takes no connections.
-    lab.said(&format!(
+    // The sshd refuses connections while it reloads.
+    lab.stdout_of(&format!(
         "for try in $(seq 100); do {to_node1} 2>&1 | grep -q 'Certificate invalid' && break; sleep 0.05; done"
     ));
     let outcome = lab.shell("smarterSSH --exclude node2,node3 -- true");
@@ -285,95 +289,95 @@ fn a_host_certificate_is_known_by_the_name_of_its_host_whatever_was_typed() {
 }
 
 #[test]
-fn many_ssh_to_lab_at_once_each_know_the_key_of_the_host_they_reach() {
+fn concurrent_alias_logins_verify_each_host_key() {
     let Some(lab) = Lab::new() else { return };
-    lab.said("peermon ssh-config install -r");
-    let all = "for n in 1 2 3 4 5 6 7 8 9 10 11 12; do ssh lab 'echo $SERVER' & done; wait";
-    let servers = lab.said(all);
+    lab.stdout_of("peermon ssh-config install -r");
+    let concurrent_logins = "for n in 1 2 3 4 5 6 7 8 9 10 11 12; do ssh lab 'echo $SERVER' & done; wait";
+    let servers = lab.stdout_of(concurrent_logins);
     assert_eq!(servers.lines().count(), 12);
     assert!(servers.lines().collect::<BTreeSet<_>>().len() > 1, "{servers}");
-    // Each was counted once, wherever it went.
-    let pending = lab.said("peermon query --output csv --fields pending");
+    // Each connection was counted once.
+    let pending = lab.stdout_of("peermon query --output csv --fields pending");
     let pending: f64 = pending.lines().skip(1).map(|number| number.parse::<f64>().unwrap()).sum();
     assert!(pending > 6.0 && pending <= 12.0, "{pending}");
 }
 
 #[test]
-fn no_connection_ends_without_a_login() {
+fn every_connection_completes_a_login() {
     let Some(lab) = Lab::new() else { return };
-    lab.stop(1);
-    lab.said("peermon ssh-config install --exclude node1");
-    lab.said("smarterSSH --exclude node1 -- true; smarterSSH --exclude node1 -I -- true; ssh lab true");
-    lab.said("scp -q /etc/hostname lab:/tmp/by-scp");
+    lab.stop_sshd(1);
+    lab.stdout_of("peermon ssh-config install --exclude node1");
+    lab.stdout_of("smarterSSH --exclude node1 -- true; smarterSSH --exclude node1 -I -- true; ssh lab true");
+    lab.stdout_of("scp -q /etc/hostname lab:/tmp/by-scp");
     lab.check_all_logged_in(4);
-    // Past one that refuses.
+    // A host that refuses the connection is skipped.
     let seed = lab.seed_for("node1");
     let outcome = lab.shell(&format!("smarterSSH -r --seed {seed} -- true"));
     assert_eq!(outcome.stderr, "smarterSSH: skipped node1: connection refused on port 22\n");
     lab.check_all_logged_in(5);
-    // What goes nowhere.
-    lab.said("smarterSSH --print --exclude node1 -- true; smarterSSH -i; ssh -G lab >/dev/null 2>&1");
-    // What goes another way than by a connection from here.
-    lab.said("ssh -o ProxyCommand=none lab true");
+    // These commands do not connect.
+    lab.stdout_of("smarterSSH --print --exclude node1 -- true; smarterSSH -i; ssh -G lab >/dev/null 2>&1");
+    // These commands override the ProxyCommand.
+    lab.stdout_of("ssh -o ProxyCommand=none lab true");
     let outcome = lab.shell("smarterSSH --exclude node1 -o ProxyCommand=false -- true; ssh -o ProxyCommand=false lab");
     assert_eq!(outcome.code, Some(255), "{outcome:?}");
     lab.check_all_logged_in(6);
-    // All that follow the first go through its connection.
-    lab.said("printf 'Host *\\n    ControlMaster auto\\n    ControlPath /tmp/master-%%n-%%r\\n    ControlPersist 60\\n' >>~/.ssh/config");
+    // Later sessions share the first one's connection.
+    lab.stdout_of("printf 'Host *\\n    ControlMaster auto\\n    ControlPath /tmp/master-%%n-%%r\\n    ControlPersist 60\\n' >>~/.ssh/config");
     for _ in 0..3 {
-        lab.said("ssh lab true 2>/dev/null");
+        lab.stdout_of("ssh lab true 2>/dev/null");
     }
-    lab.said("ssh -O check lab 2>/dev/null; ssh -O exit lab 2>/dev/null");
+    lab.stdout_of("ssh -O check lab 2>/dev/null; ssh -O exit lab 2>/dev/null");
     lab.check_all_logged_in(7);
 }
 
 #[test]
-fn nothing_of_ours_is_left_beside_ssh() {
+fn no_helper_process_remains_during_session() {
     let Some(lab) = Lab::new() else { return };
-    lab.said("smarterSSH -- 'echo in; exec sleep 10' >/tmp/in 2>&1 & until grep -q in /tmp/in 2>/dev/null; do sleep 0.02; done");
+    lab.stdout_of("smarterSSH -- 'echo in; exec sleep 10' >/tmp/in 2>&1 & until grep -q in /tmp/in 2>/dev/null; do sleep 0.02; done");
     let line = "for stat in /proc/[0-9]*/stat; do read pid name state parent rest <$stat && echo $parent $state $pid $name; done 2>/dev/null; true";
-    let processes = lab.said(line);
+    let processes = lab.stdout_of(line);
     let ssh = processes.lines().find_map(|line| line.strip_suffix(" (ssh)")?.rsplit(' ').next());
     let ssh = ssh.unwrap_or_else(|| panic!("no ssh: {processes}"));
     let children: Vec<&str> = processes.lines().filter(|line| line.starts_with(&format!("{ssh} "))).collect();
     assert_eq!(children, Vec::<&str>::new());
-    // Whoever kept the connection has ended; on this machine nobody clears it away.
-    let keepers =
+    // The helper that held the connection has exited. Nothing reaps it on this machine.
+    let list_helpers =
         "for words in /proc/[0-9]*/cmdline; do tr '\\0' ' ' <$words | grep ssh-config; done 2>/dev/null; true";
-    let kept: Vec<String> = lab
-        .said(keepers)
+    let helpers: Vec<String> = lab
+        .stdout_of(list_helpers)
         .lines()
         .filter(|line| !line.starts_with("ssh ") && !line.contains("grep"))
         .map(str::to_owned)
         .collect();
-    assert_eq!(kept, Vec::<String>::new());
+    assert_eq!(helpers, Vec::<String>::new());
 }
 
 #[test]
-fn a_shell_that_says_something_in_every_command_does_not_come_between() {
+fn shell_startup_output_does_not_break_connection() {
     if Command::new("tcsh").arg("--version").output().is_err() {
-        return skip::because("no tcsh here");
+        return skip::because("tcsh is not installed");
     }
     let Some(lab) = Lab::new() else { return };
-    lab.said("peermon ssh-config install --exclude node1,node2");
-    // bash reads its file here too: its input is a socket, and no other shell is around it.
+    lab.stdout_of("peermon ssh-config install --exclude node1,node2");
+    // bash reads .bashrc here too, because its stdin is a socket and it is the outermost shell.
     let shells = [("tcsh", "~/.tcshrc"), ("bash", "~/.bashrc")];
-    for ((shell, file), (says, probes)) in
+    for ((shell, file), (startup_command, should_probe)) in
         shells.into_iter().flat_map(|shell| [("", true), ("echo hello", false)].map(|case| (shell, case)))
     {
-        lab.said(&format!("echo '{says}' >{file}"));
+        lab.stdout_of(&format!("echo '{startup_command}' >{file}"));
         let shell = format!("SHELL=$(command -v {shell})");
         let outcome = lab.shell(&format!("{shell} smarterSSH -v --exclude node1,node2 -- 'echo $SERVER'"));
         assert_eq!((outcome.stdout.lines().last(), outcome.code), (Some("node3"), Some(0)), "{outcome:?}");
-        assert_eq!(outcome.stderr.contains("prints output at startup"), !probes, "{outcome:?}");
+        assert_eq!(outcome.stderr.contains("prints output at startup"), !should_probe, "{outcome:?}");
         let outcome = lab.shell(&format!("{shell} ssh lab 'echo $SERVER'"));
         assert_eq!((outcome.stdout.lines().last(), outcome.code), (Some("node3"), Some(0)), "{outcome:?}");
     }
     lab.check_all_logged_in(8);
 }
 
-/// Fifty times `line` at once, and how many of them went well.
-fn fifty_at_once(lab: &Lab, line: &str) -> String {
+/// Runs `line` fifty times concurrently, and returns the number of successes.
+fn run_fifty_concurrently(lab: &Lab, line: &str) -> String {
     lab.shell(&format!(
         "rm -f /tmp/well-*; for n in $(seq 50); do {{ {line} 2>>/tmp/said && touch /tmp/well-$n; }} & done; wait; ls /tmp | grep -c well-"
     ))
@@ -381,18 +385,18 @@ fn fifty_at_once(lab: &Lab, line: &str) -> String {
 }
 
 #[test]
-fn an_sshd_that_punishes_who_comes_and_leaves_takes_all_that_log_in() {
-    let Some(lab) = Lab::of_trixie() else { return };
-    lab.said("peermon ssh-config install --exclude node2,node3");
-    // Nineteen connections without a login would be too many for it.
-    for (line, came) in [("smarterSSH --exclude node2,node3 -- true", 25), ("ssh lab true", 50)] {
-        let in_a_row = format!("for n in $(seq 25); do {line} && echo well; done | grep -c well");
-        assert_eq!(lab.said(&in_a_row), "25\n", "{line}");
-        lab.check_all_logged_in(came);
+fn logins_never_trigger_sshd_penalties() {
+    let Some(lab) = Lab::with_trixie_sshd() else { return };
+    lab.stdout_of("peermon ssh-config install --exclude node2,node3");
+    // Nineteen connections without a login would trigger its penalty.
+    for (line, connections) in [("smarterSSH --exclude node2,node3 -- true", 25), ("ssh lab true", 50)] {
+        let sequential_logins = format!("for n in $(seq 25); do {line} && echo well; done | grep -c well");
+        assert_eq!(lab.stdout_of(&sequential_logins), "25\n", "{line}");
+        lab.check_all_logged_in(connections);
     }
-    // More than the ten that it lets begin at once: some are turned away, and come again.
+    // This exceeds its limit of ten unauthenticated connections, so some are dropped and retried.
     for line in ["smarterSSH --exclude node2,node3 -- true", "ssh lab true"] {
-        assert_eq!(fifty_at_once(&lab, line), "50\n", "{line}: {}", lab.said("cat /tmp/said"));
+        assert_eq!(run_fifty_concurrently(&lab, line), "50\n", "{line}: {}", lab.stdout_of("cat /tmp/said"));
     }
-    lab.said("grep -h -e 'onnection .*preauth' -e penalty /tmp/sshd/log* && exit 1 || true");
+    lab.stdout_of("grep -h -e 'onnection .*preauth' -e penalty /tmp/sshd/log* && exit 1 || true");
 }

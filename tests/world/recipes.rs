@@ -1,16 +1,16 @@
-//! docs/integrations.md: its commands work, in a lab of real daemons and real sshds.
+//! Runs the recipes in docs/integrations.md in a lab of real daemons and real sshds.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::readme::{Block, blocks};
+use crate::readme::{Block, code_blocks};
 use crate::real_ssh::Lab;
 use crate::skip;
 
-/// What a reader has around: names that lead somewhere, files, a repository, and the leave to be root.
-const READER: &str = r#"
+/// Sets up what the recipes assume: resolvable names, some files, a repository and sudo.
+const SETUP_SCRIPT: &str = r#"
 printf '127.0.0.1 ada\n127.0.0.2 node1\n127.0.0.3 node2\n127.0.0.4 node3\n' >/tmp/hosts
 mount --bind /tmp/hosts /etc/hosts
 mkdir -p /tmp/reader/results
@@ -26,27 +26,28 @@ printf '#!/bin/sh\nexec "$@"\n' >/mnt/stand-ins/sudo
 chmod 755 /mnt/stand-ins/sudo
 "#;
 
-const BEFORE: &str = "export LC_ALL=C.UTF-8 OMPI_ALLOW_RUN_AS_ROOT=1 OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1\ncd /tmp/reader";
+const SCRIPT_PREAMBLE: &str =
+    "export LC_ALL=C.UTF-8 OMPI_ALLOW_RUN_AS_ROOT=1 OMPI_ALLOW_RUN_AS_ROOT_CONFIRM=1\ncd /tmp/reader";
 
 fn recipes() -> Vec<Block> {
-    blocks(&fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/integrations.md")).unwrap())
+    code_blocks(&fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/integrations.md")).unwrap())
 }
 
 #[test]
 fn every_recipe_works() {
     for tool in ["rsync", "git", "clush", "ansible", "parallel", "mpirun", "mpiexec.hydra"] {
         if Command::new(tool).arg("--version").output().is_err() {
-            return skip::because(&format!("no {tool} here"));
+            return skip::because(&format!("{tool} is not installed"));
         }
     }
     let Some(lab) = Lab::new() else { return };
-    lab.said(READER);
+    lab.stdout_of(SETUP_SCRIPT);
     for block in recipes().iter().filter(|block| block.kind == "sh") {
         let lines = block.lines.join("\n");
         // The sshds share one host name, so each identifies itself in $SERVER.
         let lines = lines.replace("$(hostname)", "$SERVER");
         let lines = if lines.contains("clush") { lines.replace("hostname", "'echo $SERVER'") } else { lines };
-        let outcome = lab.shell(&format!("{BEFORE}\nset -e\n{lines}"));
+        let outcome = lab.shell(&format!("{SCRIPT_PREAMBLE}\nset -e\n{lines}"));
         assert_eq!(outcome.code, Some(0), "{lines}\n{outcome:?}");
         let expected: &[&str] = match lines.split(' ').next().unwrap() {
             "clush" => &["node1: node1", "node2: node2", "node3: node3"],
@@ -57,23 +58,23 @@ fn every_recipe_works() {
         };
         assert!(expected.iter().all(|line| outcome.stdout.contains(line)), "{lines}\n{outcome:?}");
     }
-    assert_eq!(lab.said("cat /tmp/results/answer"), "42\n");
+    assert_eq!(lab.stdout_of("cat /tmp/results/answer"), "42\n");
 }
 
 #[test]
-fn connections_that_share_a_master_stay_on_one_host() {
+fn multiplexed_connections_stay_on_one_host() {
     let Some(lab) = Lab::new() else { return };
     let settings = recipes().into_iter().find(|block| block.kind == "ssh_config").unwrap().lines.join("\n");
-    lab.said(&format!("peermon ssh-config install -r\ncat >>~/.ssh/config <<'END'\n{settings}\nEND"));
-    // The first one stays in the background, and must not keep what this test reads.
-    let all = "for n in 1 2 3 4 5 6 7 8; do ssh lab 'echo $SERVER' 2>/dev/null; done; ssh -O exit lab 2>/dev/null";
-    let outcome = lab.shell(all);
+    lab.stdout_of(&format!("peermon ssh-config install -r\ncat >>~/.ssh/config <<'END'\n{settings}\nEND"));
+    // The master connection stays in the background and must not hold this test's pipes open.
+    let script = "for n in 1 2 3 4 5 6 7 8; do ssh lab 'echo $SERVER' 2>/dev/null; done; ssh -O exit lab 2>/dev/null";
+    let outcome = lab.shell(script);
     assert_eq!(outcome.stdout.lines().count(), 8, "{outcome:?}");
     assert_eq!(outcome.stdout.lines().collect::<BTreeSet<_>>().len(), 1, "{outcome:?}");
 }
 
-/// What the spawner of JupyterHub's recipe is put into, as far as choosing goes.
-const HUB: &str = "\
+/// The minimal JupyterHub environment that the recipe's spawner needs in order to choose a host.
+const JUPYTERHUB_STUB: &str = "\
 import sys, types
 sys.path.insert(0, sys.argv[1])
 spawner = types.ModuleType('sshspawner.sshspawner')
@@ -84,12 +85,12 @@ c = types.SimpleNamespace(JupyterHub=types.SimpleNamespace())
 ";
 
 #[test]
-fn the_spawner_of_jupyterhub_chooses_a_host_that_is_offered() {
+fn jupyterhub_spawner_chooses_eligible_host() {
     let Some(lab) = Lab::new() else { return };
     let block = recipes().into_iter().find(|block| block.kind == "python").unwrap().lines.join("\n");
     let library = Path::new(crate::machine::SOURCE).join("packaging/python");
-    let chosen = lab.said(&format!(
-        "/usr/bin/python3 - '{}' <<'END'\n{HUB}{block}\nprint(c.JupyterHub.spawner_class().choose_remote_host())\nEND",
+    let chosen = lab.stdout_of(&format!(
+        "/usr/bin/python3 - '{}' <<'END'\n{JUPYTERHUB_STUB}{block}\nprint(c.JupyterHub.spawner_class().choose_remote_host())\nEND",
         library.display()
     ));
     assert!(["node1\n", "node2\n", "node3\n"].contains(&chosen.as_str()), "{chosen}");

@@ -1,4 +1,4 @@
-//! What starts the machine's own daemon and keeps it alive: units, init script, health check.
+//! What starts the system daemon and keeps it running: systemd units, the init script and the health check.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,34 +12,34 @@ use crate::install_system::check_contains;
 use crate::machine::{HOME, Machine};
 use crate::skip;
 
-/// The units in packaging/systemd. Those of users lie in a folder of their own.
-fn units() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd");
-    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+/// The system units in packaging/systemd. User units are in a subdirectory.
+fn system_units() -> Vec<PathBuf> {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd");
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let units: Vec<PathBuf> = paths.filter(|path| path.is_file()).collect();
     assert!(units.iter().any(|unit| unit.ends_with("peermon.service")), "{units:?}");
     units
 }
 
 /// The settings of a unit, without comments.
-fn settings(unit: &Path) -> Vec<(String, String)> {
+fn unit_settings(unit: &Path) -> Vec<(String, String)> {
     let text = fs::read_to_string(unit).unwrap();
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| line.split_once('=')).map(|(key, value)| (key.into(), value.into())).collect()
 }
 
-/// What would falsify or stop what the daemon reports.
-const FORBIDDEN: [&str; 7] =
+/// Unit settings that would distort or block the daemon's reports.
+const FORBIDDEN_SETTINGS: [&str; 7] =
     ["ProcSubset", "IPAddressDeny", "PrivateNetwork", "CPUQuota", "AllowedCPUs", "MemoryMax", "MemoryHigh"];
 
 #[test]
 fn units_are_sandboxed_without_distorting_metrics() {
-    for unit in units() {
-        // What reads GPUs has no use for a network.
-        let needs_none =
+    for unit in system_units() {
+        // The GPU reader needs no network.
+        let is_exempt =
             |key: &str| unit.ends_with("peermon-sense.service") && ["IPAddressDeny", "PrivateNetwork"].contains(&key);
-        for (key, _) in settings(&unit) {
-            assert!(!FORBIDDEN.contains(&key.as_str()) || needs_none(&key), "{}: {key}", unit.display());
+        for (key, _) in unit_settings(&unit) {
+            assert!(!FORBIDDEN_SETTINGS.contains(&key.as_str()) || is_exempt(&key), "{}: {key}", unit.display());
         }
         if unit.extension().is_none_or(|extension| extension != "service") {
             continue;
@@ -47,22 +47,22 @@ fn units_are_sandboxed_without_distorting_metrics() {
         let Ok(output) =
             Command::new("systemd-analyze").args(["security", "--offline=true", "--no-pager"]).arg(&unit).output()
         else {
-            return skip::because("no systemd-analyze here");
+            return skip::because("systemd-analyze is not installed");
         };
-        let said = String::from_utf8_lossy(&output.stdout);
-        let (_, exposure) = said.split_once("Overall exposure level for ").unwrap_or_else(|| panic!("{output:?}"));
+        let report = String::from_utf8_lossy(&output.stdout);
+        let (_, exposure) = report.split_once("Overall exposure level for ").unwrap_or_else(|| panic!("{output:?}"));
         let exposure: f64 = exposure.split_whitespace().nth(1).unwrap().parse().unwrap();
-        // 0.2 of it is that the daemon sees which user asks. Netlink, which only the daemon may use, adds 0.1.
+        // Identifying the client's user accounts for 0.2. Netlink, which only the daemon may use, adds 0.1.
         let limit = if unit.ends_with("peermon.service") { 1.3 } else { 1.2 };
         assert!(exposure <= limit, "{}: {exposure}", unit.display());
     }
 }
 
 #[test]
-fn the_unit_is_restarted_watched_and_speaks_to_systemd() {
-    let unit = units().into_iter().find(|unit| unit.ends_with("peermon.service")).unwrap();
-    let settings = settings(&unit);
-    let value = |key: &str| settings.iter().find(|(found, _)| found == key).map(|(_, value)| value.as_str());
+fn unit_has_restart_watchdog_and_notify_settings() {
+    let unit = system_units().into_iter().find(|unit| unit.ends_with("peermon.service")).unwrap();
+    let settings = unit_settings(&unit);
+    let value = |key: &str| settings.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str());
     assert_eq!(
         [
             value("Type"),
@@ -78,21 +78,21 @@ fn the_unit_is_restarted_watched_and_speaks_to_systemd() {
 }
 
 #[test]
-fn every_unit_is_one_that_systemd_takes_as_installed() {
-    let Some(machine) = Machine::of_an_administrator("ada") else { return };
+fn installed_units_pass_systemd_verify() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
     if machine.shell("command -v systemd-analyze").code != Some(0) {
-        return skip::because("no systemd-analyze here");
+        return skip::because("systemd-analyze is not installed");
     }
     machine.install("--no-start");
-    // Other units of this machine may have faults of their own.
+    // Ignore problems in this machine's other units.
     let outcome = machine.shell("systemd-analyze verify --man=yes /usr/local/lib/systemd/system/peermon*");
-    let about_ours: Vec<&str> = outcome.stderr.lines().filter(|line| line.contains("peermon")).collect();
-    assert_eq!((outcome.code, about_ours), (Some(0), vec![]), "{outcome:?}");
+    let complaints: Vec<&str> = outcome.stderr.lines().filter(|line| line.contains("peermon")).collect();
+    assert_eq!((outcome.code, complaints), (Some(0), vec![]), "{outcome:?}");
 }
 
-/// Starts what it is given as `peermon.service` has it, as far as that can be had without systemd: the file system cannot be
-/// written but for the runtime folder, homes and devices are away, and no capability is left.
-const UNDER_THE_UNIT: &str = r#"
+/// Starts the daemon with the restrictions of `peermon.service`, as far as possible without systemd: a file system
+/// that is read-only except for the runtime directory, no home directories or devices, and no capabilities.
+const SANDBOX_SCRIPT: &str = r#"
 set -e
 install -d -o peermon -g peermon -m 755 /run/peermon
 mount --make-rprivate /
@@ -115,81 +115,84 @@ setpriv --reuid=peermon --regid=peermon --clear-groups --no-new-privs --inh-caps
 wait $!
 "#;
 
-/// What the daemon tells systemd, until `wanted` comes.
+/// Reads the daemon's notifications to systemd until `expected` arrives.
 #[track_caller]
-fn wait_for(socket: &UnixDatagram, wanted: &str) {
-    let begin = Instant::now();
-    let mut said = String::new();
-    while begin.elapsed() < Duration::from_secs(20) {
+fn wait_for_notification(socket: &UnixDatagram, expected: &str) {
+    let start = Instant::now();
+    let mut received = String::new();
+    while start.elapsed() < Duration::from_secs(20) {
         let mut bytes = [0; 256];
         if let Ok(count) = socket.recv(&mut bytes) {
-            said += &String::from_utf8_lossy(&bytes[..count]);
-            said.push('\n');
-            if said.contains(wanted) {
+            received += &String::from_utf8_lossy(&bytes[..count]);
+            received.push('\n');
+            if received.contains(expected) {
                 return;
             }
         }
     }
-    panic!("no {wanted} in {said}");
+    panic!("no {expected} in {received}");
 }
 
-/// Runs the daemon under its unit with `tracer` before it, and checks that all of it works.
-fn check_under_the_unit(machine: &Machine, tracer: &str) {
-    machine.said("install -d -o peermon -g peermon -m 755 /run/peermon; rm -f /run/peermon/notify");
-    // A path through /proc is too long for a socket's name; this one is not.
+/// Runs the daemon in the unit's sandbox, prefixed with `tracer`, and checks that everything works.
+fn check_sandboxed_daemon(machine: &Machine, tracer: &str) {
+    machine.stdout_of("install -d -o peermon -g peermon -m 755 /run/peermon; rm -f /run/peermon/notify");
+    // A socket path has a length limit. This one is short enough even through /proc.
     let socket = UnixDatagram::bind(machine.path("/run/peermon/notify")).unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-    machine.said("chmod 777 /run/peermon/notify");
-    fs::write(machine.path("/mnt/under"), UNDER_THE_UNIT).unwrap();
+    machine.stdout_of("chmod 777 /run/peermon/notify");
+    fs::write(machine.path("/mnt/under"), SANDBOX_SCRIPT).unwrap();
     let mut daemon = machine.command("unshare").args(["--mount", "sh", "/mnt/under", tracer]).spawn().unwrap();
-    wait_for(&socket, "READY=1");
-    wait_for(&socket, "WATCHDOG=1");
-    assert_eq!(machine.offered(), "ada\n");
-    let figures = machine.said("peermon query --output csv --fields load1,cores,memory_total_bytes");
-    let figures: Vec<&str> = figures.lines().nth(1).unwrap().split(',').collect();
-    assert!(figures.iter().all(|figure| figure.parse::<f64>().is_ok()), "nothing is unknown: {figures:?}");
-    // Each user's own jobs count in full for that user, and for nobody else.
+    wait_for_notification(&socket, "READY=1");
+    wait_for_notification(&socket, "WATCHDOG=1");
+    assert_eq!(machine.available_hosts(), "ada\n");
+    let metrics = machine.stdout_of("peermon query --output csv --fields load1,cores,memory_total_bytes");
+    let metrics: Vec<&str> = metrics.lines().nth(1).unwrap().split(',').collect();
+    assert!(metrics.iter().all(|metric| metric.parse::<f64>().is_ok()), "every metric must be known: {metrics:?}");
+    // A user's pending jobs count in full only for that user.
     let as_user = |user: u32, command: &str| {
-        machine.said(&format!(
+        machine.stdout_of(&format!(
             "setpriv --reuid={user} --regid={user} --clear-groups env -i PATH=$PATH HOME=/ peermon {command}"
         ))
     };
     as_user(4_001, "mpigen --num 1 --slots 64 -");
     let pending =
         |user| as_user(user, "query --output csv --fields pending").lines().nth(1).unwrap().parse::<f64>().unwrap();
-    let (own, others) = (pending(4_001), pending(4_002));
-    assert!(own > 2.0 * others && others > 0.0, "{own} {others}");
-    // And no user tells others what this host has.
-    machine.said(
+    let (submitter_pending, other_user_pending) = (pending(4_001), pending(4_002));
+    assert!(
+        submitter_pending > 2.0 * other_user_pending && other_user_pending > 0.0,
+        "{submitter_pending} {other_user_pending}"
+    );
+    // An ordinary user cannot submit facts for this host.
+    machine.stdout_of(
         "install -d /srv/facts && printf '#!/bin/sh\necho licences=99\n' >/srv/facts/a && chmod 755 /srv/facts/a",
     );
-    let told = machine.shell("setpriv --reuid=4001 --regid=4001 --clear-groups env -i PATH=$PATH HOME=/ peermon sense --programs /srv/facts --once");
-    check_contains(&told.stderr, &["only this host's own sensors may submit metrics"]);
+    let submission = machine.shell("setpriv --reuid=4001 --regid=4001 --clear-groups env -i PATH=$PATH HOME=/ peermon sense --programs /srv/facts --once");
+    check_contains(&submission.stderr, &["only this host's own sensors may submit metrics"]);
     let daemons = machine.daemons();
-    let process = daemons[0].trim_start_matches("/proc/").trim_end_matches("/exe");
-    let status = machine.said(&format!("cat /proc/{process}/status"));
+    let pid = daemons[0].trim_start_matches("/proc/").trim_end_matches("/exe");
+    let status = machine.stdout_of(&format!("cat /proc/{pid}/status"));
     check_contains(&status, &["CapEff:\t0000000000000000", "CapBnd:\t0000000000000000", "NoNewPrivs:\t1"]);
-    machine.said(&format!("kill -HUP {process}"));
-    wait_for(&socket, "RELOADING=1");
-    wait_for(&socket, "READY=1");
-    machine.said(&format!("kill -TERM {process}"));
-    wait_for(&socket, "STOPPING=1");
+    machine.stdout_of(&format!("kill -HUP {pid}"));
+    wait_for_notification(&socket, "RELOADING=1");
+    wait_for_notification(&socket, "READY=1");
+    machine.stdout_of(&format!("kill -TERM {pid}"));
+    wait_for_notification(&socket, "STOPPING=1");
     assert!(daemon.wait().unwrap().success());
 }
 
 #[test]
-fn the_daemon_works_under_what_its_unit_asks_for() {
-    let Some(machine) = Machine::of_an_administrator("ada") else { return };
+fn daemon_works_in_unit_sandbox() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
     machine.install("--no-start --new-key --interval 0.5");
-    check_under_the_unit(&machine, "");
+    check_sandboxed_daemon(&machine, "");
 }
 
-/// Names of system calls in a set of systemd's, sets within it opened.
-fn calls_in(machine: &Machine, set: &str) -> BTreeSet<String> {
+/// Returns the system calls in one of systemd's filter sets, with nested sets expanded.
+fn syscalls_in_set(machine: &Machine, set: &str) -> BTreeSet<String> {
     let mut calls = BTreeSet::new();
-    for line in machine.said(&format!("systemd-analyze syscall-filter --no-pager {set}")).lines().map(str::trim) {
+    for line in machine.stdout_of(&format!("systemd-analyze syscall-filter --no-pager {set}")).lines().map(str::trim) {
         if line.starts_with('@') && line != set {
-            calls.extend(calls_in(machine, line));
+            calls.extend(syscalls_in_set(machine, line));
         } else if !line.starts_with(['#', '@']) && !line.is_empty() {
             calls.insert(line.to_owned());
         }
@@ -198,140 +201,140 @@ fn calls_in(machine: &Machine, set: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_daemon_makes_no_system_call_that_its_unit_forbids() {
-    let Some(machine) = Machine::of_an_administrator("ada") else { return };
+fn daemon_respects_unit_syscall_filter() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
     for tool in ["systemd-analyze", "strace"] {
         if machine.shell(&format!("command -v {tool}")).code != Some(0) {
-            return skip::because(&format!("no {tool} here"));
+            return skip::because(&format!("{tool} is not installed"));
         }
     }
     let mut allowed = BTreeSet::new();
-    let unit = units().into_iter().find(|unit| unit.ends_with("peermon.service")).unwrap();
-    for (_, sets) in settings(&unit).iter().filter(|(key, _)| key == "SystemCallFilter") {
+    let unit = system_units().into_iter().find(|unit| unit.ends_with("peermon.service")).unwrap();
+    for (_, sets) in unit_settings(&unit).iter().filter(|(key, _)| key == "SystemCallFilter") {
         for set in sets.trim_start_matches('~').split(' ') {
-            let calls = calls_in(&machine, set);
+            let calls = syscalls_in_set(&machine, set);
             allowed = if sets.starts_with('~') { &allowed - &calls } else { &allowed | &calls };
         }
     }
     assert!(allowed.contains("sendmsg") && !allowed.contains("setuid") && !allowed.contains("mount"));
-    // More files are allowed than are asked for by the limit in the unit; asking fails, and the daemon goes on.
+    // The unit's file limit is already high enough. The call to raise it fails, and the daemon continues.
     allowed.insert("prlimit64".to_owned());
     machine.install("--no-start --interval 0.5");
-    check_under_the_unit(&machine, "strace -f -qq -e signal=none -o /run/peermon/calls");
-    let traced = machine.said("cat /run/peermon/calls");
-    let lines = traced.lines().filter_map(|line| line.split_once(' ')).map(|(_, call)| call.trim_start());
-    let made: BTreeSet<String> = lines
+    check_sandboxed_daemon(&machine, "strace -f -qq -e signal=none -o /run/peermon/calls");
+    let trace = machine.stdout_of("cat /run/peermon/calls");
+    let lines = trace.lines().filter_map(|line| line.split_once(' ')).map(|(_, call)| call.trim_start());
+    let used_calls: BTreeSet<String> = lines
         .filter(|call| !call.starts_with("<..."))
         .filter_map(|call| call.split_once('(').map(|(name, _)| name.to_owned()))
         .collect();
-    assert!(made.contains("sendto") || made.contains("sendmsg"), "{made:?}");
-    assert_eq!(made.difference(&allowed).collect::<Vec<_>>(), Vec::<&String>::new());
-    // The other filters of the unit: memory that is written and executed, kinds of sockets.
-    assert!(!traced.contains("PROT_WRITE|PROT_EXEC"), "{traced}");
-    let families = settings(&unit).into_iter().find(|(key, _)| key == "RestrictAddressFamilies").unwrap().1;
-    let sockets: BTreeSet<&str> = traced.split(" socket(").skip(1).filter_map(|call| call.split(',').next()).collect();
+    assert!(used_calls.contains("sendto") || used_calls.contains("sendmsg"), "{used_calls:?}");
+    assert_eq!(used_calls.difference(&allowed).collect::<Vec<_>>(), Vec::<&String>::new());
+    // The unit's other filters: writable and executable memory, and socket families.
+    assert!(!trace.contains("PROT_WRITE|PROT_EXEC"), "{trace}");
+    let families = unit_settings(&unit).into_iter().find(|(key, _)| key == "RestrictAddressFamilies").unwrap().1;
+    let sockets: BTreeSet<&str> = trace.split(" socket(").skip(1).filter_map(|call| call.split(',').next()).collect();
     assert!(sockets.contains("AF_INET") || sockets.contains("AF_INET6"), "{sockets:?}");
     for family in sockets {
         assert!(families.split(' ').any(|allowed| allowed == family), "{family}");
     }
 }
 
-/// Runs the init script, and checks how it ends and what it says.
+/// Runs the init script and checks its exit code and output.
 #[track_caller]
-fn check_init(machine: &Machine, action: &str, code: i32, said: &str) {
+fn check_init_script(machine: &Machine, action: &str, code: i32, expected_output: &str) {
     let outcome = machine.shell(&format!("/etc/init.d/peermon {action}"));
     assert_eq!(outcome.code, Some(code), "{action}: {outcome:?}");
-    check_contains(&format!("{}{}", outcome.stdout, outcome.stderr), &[said]);
+    check_contains(&format!("{}{}", outcome.stdout, outcome.stderr), &[expected_output]);
 }
 
 #[test]
-fn the_init_script_starts_stops_restarts_reloads_and_says_how_it_is() {
-    let Some(machine) = Machine::of_an_administrator("ada") else { return };
+fn init_script_supports_all_actions() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
     machine.install("--no-start --client-port 2981");
-    check_init(&machine, "status", 3, "not running");
-    check_init(&machine, "reload", 7, "not running");
-    check_init(&machine, "stop", 0, "");
-    check_init(&machine, "start", 0, "");
-    check_init(&machine, "status", 0, "ada: ");
-    let first = machine.daemons();
-    check_init(&machine, "start", 0, "");
-    assert_eq!(machine.daemons(), first, "one is enough");
+    check_init_script(&machine, "status", 3, "not running");
+    check_init_script(&machine, "reload", 7, "not running");
+    check_init_script(&machine, "stop", 0, "");
+    check_init_script(&machine, "start", 0, "");
+    check_init_script(&machine, "status", 0, "ada: ");
+    let first_daemons = machine.daemons();
+    check_init_script(&machine, "start", 0, "");
+    assert_eq!(machine.daemons(), first_daemons, "a second start must not add a daemon");
     fs::write(machine.path("/etc/peermon/machines.txt"), "no host!\n").unwrap();
-    check_init(&machine, "reload", 0, "");
-    let begin = Instant::now();
-    while !machine.said("cat /run/peermon/2981.log").contains("machines.txt") {
-        assert!(begin.elapsed() < Duration::from_secs(10), "{}", machine.said("cat /run/peermon/2981.log"));
+    check_init_script(&machine, "reload", 0, "");
+    let start = Instant::now();
+    while !machine.stdout_of("cat /run/peermon/2981.log").contains("machines.txt") {
+        assert!(start.elapsed() < Duration::from_secs(10), "{}", machine.stdout_of("cat /run/peermon/2981.log"));
         thread::sleep(Duration::from_millis(50));
     }
     for action in ["restart", "force-reload"] {
         let before = machine.daemons();
-        check_init(&machine, action, 0, "");
+        check_init_script(&machine, action, 0, "");
         let after = machine.daemons();
         assert!(after.len() == 1 && after != before, "{action}: {before:?}, {after:?}");
     }
-    // A slip takes down nobody who serves.
-    let (good, daemons) = (machine.said("cat /etc/peermon/peermon.toml"), machine.daemons());
-    fs::write(machine.path("/etc/peermon/peermon.toml"), format!("prot = 1\n{good}")).unwrap();
-    check_init(&machine, "restart", 1, "prot");
+    // A configuration error does not stop the running daemon.
+    let (valid_settings, daemons) = (machine.stdout_of("cat /etc/peermon/peermon.toml"), machine.daemons());
+    fs::write(machine.path("/etc/peermon/peermon.toml"), format!("prot = 1\n{valid_settings}")).unwrap();
+    check_init_script(&machine, "restart", 1, "prot");
     assert_eq!(machine.daemons(), daemons);
-    fs::write(machine.path("/etc/peermon/peermon.toml"), good).unwrap();
-    check_init(&machine, "stop", 0, "");
+    fs::write(machine.path("/etc/peermon/peermon.toml"), valid_settings).unwrap();
+    check_init_script(&machine, "stop", 0, "");
     assert_eq!(machine.daemons(), Vec::<String>::new());
-    check_init(&machine, "", 2, "usage: ");
-    check_init(&machine, "dance", 2, "usage: ");
-    // What is wrong is said where it is typed.
+    check_init_script(&machine, "", 2, "usage: ");
+    check_init_script(&machine, "dance", 2, "usage: ");
+    // The error is printed to the caller.
     fs::write(machine.path("/etc/peermon/peermon.toml"), "prot = 1\n").unwrap();
-    check_init(&machine, "start", 2, "prot");
-    let script = machine.said("cat /etc/init.d/peermon");
+    check_init_script(&machine, "start", 2, "prot");
+    let script = machine.stdout_of("cat /etc/init.d/peermon");
     for line in
         ["### BEGIN INIT INFO", "# Provides:", "# Required-Start:", "# Default-Start:     2 3 4 5", "### END INIT INFO"]
     {
-        assert!(script.lines().any(|found| found.starts_with(line)), "{line}");
+        assert!(script.lines().any(|script_line| script_line.starts_with(line)), "{line}");
     }
 }
 
-/// The line of packaging/cron/peermon-health, as cron gives it to a shell.
-fn health_check(machine: &Machine) -> String {
-    let file = machine.said("cat /etc/cron.d/peermon-health");
+/// Returns the command in packaging/cron/peermon-health as cron passes it to the shell.
+fn health_check_command(machine: &Machine) -> String {
+    let file = machine.stdout_of("cat /etc/cron.d/peermon-health");
     let line = file.lines().find(|line| line.starts_with("* * * * * root ")).expect("once a minute, as root");
-    let path = file.lines().find(|line| line.starts_with("PATH=")).expect("cron has none of its own");
-    assert!(line.ends_with(" 2>&1 | logger -t peermon"), "no mail: {line}");
+    let path = file.lines().find(|line| line.starts_with("PATH=")).expect("the file sets PATH");
+    assert!(line.ends_with(" 2>&1 | logger -t peermon"), "output must go to the log, not to mail: {line}");
     format!("{path}; export PATH; {}", line.trim_start_matches("* * * * * root ").replace(" | logger -t peermon", ""))
 }
 
 #[test]
-fn the_health_check_starts_the_daemon_again_when_it_does_not_answer_and_only_then() {
-    let Some(machine) = Machine::of_an_administrator("ada") else { return };
+fn health_check_restarts_only_unresponsive_daemon() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
     machine.install("--cron");
-    let check = health_check(&machine);
+    let check = health_check_command(&machine);
     let daemons = machine.daemons();
-    assert_eq!((machine.said(&check).as_str(), machine.daemons()), ("", daemons.clone()), "it answers");
-    // Nobody finds it by looking for a process, and it answers.
-    machine.said("mv /run/peermon/1981.pid /run/peermon/other.pid");
-    assert_eq!((machine.said(&check).as_str(), machine.daemons()), ("", daemons.clone()));
-    machine.said("mv /run/peermon/other.pid /run/peermon/1981.pid");
-    // There it is, and it does not answer.
-    machine.said("kill -STOP $(cat /run/peermon/1981.pid)");
-    check_contains(&machine.said(&check), &["is not responding; restarting it"]);
-    let now = machine.daemons();
-    assert!(now.len() == 1 && now != daemons, "{now:?}");
-    assert_eq!(machine.offered(), "ada\n");
-    machine.said("kill -9 $(cat /run/peermon/1981.pid)");
-    check_contains(&machine.said(&check), &["restarting it"]);
-    assert_eq!(machine.offered(), "ada\n");
-    // Who stopped it wants it stopped.
-    check_init(&machine, "stop", 0, "");
-    assert_eq!((machine.said(&check).as_str(), machine.daemons().len()), ("", 0));
-    check_init(&machine, "start", 0, "");
-    // Where systemd runs it is systemd's affair, and without an init script nobody's.
-    machine.said("kill -9 $(cat /run/peermon/1981.pid); mkdir -p /run/systemd/system");
-    assert_eq!(machine.said(&check), "");
-    machine.said("rmdir /run/systemd/system; rm /etc/init.d/peermon");
-    assert_eq!(machine.said(&check), "");
+    assert_eq!((machine.stdout_of(&check).as_str(), machine.daemons()), ("", daemons.clone()), "the daemon is healthy");
+    // The pid file is missing, but the daemon replies.
+    machine.stdout_of("mv /run/peermon/1981.pid /run/peermon/other.pid");
+    assert_eq!((machine.stdout_of(&check).as_str(), machine.daemons()), ("", daemons.clone()));
+    machine.stdout_of("mv /run/peermon/other.pid /run/peermon/1981.pid");
+    // The process exists but does not reply.
+    machine.stdout_of("kill -STOP $(cat /run/peermon/1981.pid)");
+    check_contains(&machine.stdout_of(&check), &["is not responding; restarting it"]);
+    let new_daemons = machine.daemons();
+    assert!(new_daemons.len() == 1 && new_daemons != daemons, "{new_daemons:?}");
+    assert_eq!(machine.available_hosts(), "ada\n");
+    machine.stdout_of("kill -9 $(cat /run/peermon/1981.pid)");
+    check_contains(&machine.stdout_of(&check), &["restarting it"]);
+    assert_eq!(machine.available_hosts(), "ada\n");
+    // A daemon that was stopped deliberately stays stopped.
+    check_init_script(&machine, "stop", 0, "");
+    assert_eq!((machine.stdout_of(&check).as_str(), machine.daemons().len()), ("", 0));
+    check_init_script(&machine, "start", 0, "");
+    // The check does nothing under systemd or without an init script.
+    machine.stdout_of("kill -9 $(cat /run/peermon/1981.pid); mkdir -p /run/systemd/system");
+    assert_eq!(machine.stdout_of(&check), "");
+    machine.stdout_of("rmdir /run/systemd/system; rm /etc/init.d/peermon");
+    assert_eq!(machine.stdout_of(&check), "");
 }
 
-/// Slips in settings: a value, a key that only tools read, a word that is no TOML, and one in root's private settings.
-const SLIPS: [(&str, &str); 6] = [
+/// Settings errors: an invalid value, a key that only tools read, invalid TOML, and errors in root's own settings.
+const BAD_SETTINGS: [(&str, &str); 6] = [
     ("/etc/peermon/peermon.toml", "[choose]\npolicy = \"fast\"\n"),
     ("/etc/peermon/peermon.toml", "[ssh]\ntries = -1\n"),
     ("/etc/peermon/peermon.toml", "[gossip\nport = = 1\n"),
@@ -341,77 +344,80 @@ const SLIPS: [(&str, &str); 6] = [
 ];
 
 #[test]
-fn a_slip_in_any_settings_file_ends_no_daemon_that_serves() {
-    let Some(machine) = Machine::of_an_administrator("ada") else { return };
+fn settings_errors_never_stop_running_daemon() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
     machine.install("--cron");
-    let check = health_check(&machine);
-    // As cron runs it: in root's home.
+    let check = health_check_command(&machine);
+    // cron runs the check in root's home directory.
     let check = format!("cd '{HOME}'; {check}");
     let daemons = machine.daemons();
-    machine.said(&format!("mkdir -p '{HOME}/.config/peermon'"));
-    let good = machine.said("cat /etc/peermon/peermon.toml");
-    for (file, slip) in SLIPS {
-        fs::write(machine.path(file), slip).unwrap();
-        assert_eq!((machine.said(&check).as_str(), machine.daemons()), ("", daemons.clone()), "{slip}");
-        check_init(&machine, "status", 0, "");
-        check_init(&machine, "start", 0, "");
-        // Another port is no slip: who installs again wants it to be used.
-        if !slip.contains("2981") {
+    machine.stdout_of(&format!("mkdir -p '{HOME}/.config/peermon'"));
+    let valid_settings = machine.stdout_of("cat /etc/peermon/peermon.toml");
+    for (file, bad_text) in BAD_SETTINGS {
+        fs::write(machine.path(file), bad_text).unwrap();
+        assert_eq!((machine.stdout_of(&check).as_str(), machine.daemons()), ("", daemons.clone()), "{bad_text}");
+        check_init_script(&machine, "status", 0, "");
+        check_init_script(&machine, "start", 0, "");
+        // A changed port is valid, so reinstalling would restart the daemon to apply it.
+        if !bad_text.contains("2981") {
             machine.install_with("PEERMON_BINARY=/mnt/peermon", "");
-            assert_eq!(machine.daemons(), daemons, "install.sh, {slip}");
+            assert_eq!(machine.daemons(), daemons, "install.sh, {bad_text}");
         }
-        fs::write(machine.path(file), if file.starts_with("/etc") { good.as_str() } else { "" }).unwrap();
+        fs::write(machine.path(file), if file.starts_with("/etc") { valid_settings.as_str() } else { "" }).unwrap();
     }
-    // Nobody can read it: root's rights do not help on a file server.
-    machine.said("mv /etc/peermon/peermon.toml /mnt/good; mkdir /etc/peermon/peermon.toml");
-    assert_eq!((machine.said(&check).as_str(), machine.daemons()), ("", daemons.clone()));
-    machine.said("rmdir /etc/peermon/peermon.toml; mv /mnt/good /etc/peermon/peermon.toml");
-    // Without a socket it serves at its port.
-    machine.said("mv /run/peermon/1981.sock /run/peermon/away");
-    assert_eq!((machine.said(&check).as_str(), machine.daemons()), ("", daemons.clone()));
-    machine.said("mv /run/peermon/away /run/peermon/1981.sock");
-    // One that hangs is not ended either where it could not start again, and that is said.
-    machine.said("kill -STOP $(cat /run/peermon/1981.pid); echo 'prot = 1' >/etc/peermon/peermon.toml");
+    // The file is unreadable even for root, as on a file server.
+    machine.stdout_of("mv /etc/peermon/peermon.toml /mnt/good; mkdir /etc/peermon/peermon.toml");
+    assert_eq!((machine.stdout_of(&check).as_str(), machine.daemons()), ("", daemons.clone()));
+    machine.stdout_of("rmdir /etc/peermon/peermon.toml; mv /mnt/good /etc/peermon/peermon.toml");
+    // Without its socket, the daemon still replies over TCP.
+    machine.stdout_of("mv /run/peermon/1981.sock /run/peermon/away");
+    assert_eq!((machine.stdout_of(&check).as_str(), machine.daemons()), ("", daemons.clone()));
+    machine.stdout_of("mv /run/peermon/away /run/peermon/1981.sock");
+    // A hung daemon is not stopped either if it could not start again. The check reports why.
+    machine.stdout_of("kill -STOP $(cat /run/peermon/1981.pid); echo 'prot = 1' >/etc/peermon/peermon.toml");
     let outcome = machine.shell(&check);
     assert_eq!((outcome.code, machine.daemons()), (Some(1), daemons), "{outcome:?}");
     check_contains(&outcome.stdout, &["unknown key 'prot'"]);
 }
 
 #[test]
-fn units_come_back_however_often_a_start_failed_and_too_few_hosts_for_dns_are_no_failed_unit() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd");
+fn units_restart_forever_and_dns_tolerates_exit_4() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/systemd");
     for unit in ["peermon.service", "user/peermon.service"] {
-        let settings = settings(&folder.join(unit));
+        let settings = unit_settings(&dir.join(unit));
         for (key, value) in
             [("StartLimitIntervalSec", "0"), ("RuntimeDirectoryPreserve", "restart"), ("RestartSec", "0.5")]
         {
-            assert!(settings.iter().any(|(found, said)| (&**found, &**said) == (key, value)), "{unit}: {key}");
+            assert!(
+                settings.iter().any(|(actual_key, actual_value)| (&**actual_key, &**actual_value) == (key, value)),
+                "{unit}: {key}"
+            );
         }
-        // Known to systemd 254 and later only; older ones, as Debian 11's and 12's, would complain.
+        // These need systemd 254 or later. Older versions, as in Debian 11 and 12, would warn.
         assert!(settings.iter().all(|(key, _)| key != "RestartSteps" && key != "RestartMaxDelaySec"), "{unit}");
     }
-    let dns = settings(&folder.join("peermon-dns.service"));
+    let dns = unit_settings(&dir.join("peermon-dns.service"));
     assert!(dns.contains(&("SuccessExitStatus".to_owned(), "4".to_owned())), "{dns:?}");
 }
 
-/// Debian's OpenRC, laid down without being installed: a package would make itself the one that starts this machine's services.
-const OPENRC: &str = r#"
+/// Unpacks Debian's OpenRC without installing it, because the package would take over this machine's services.
+const UNPACK_OPENRC: &str = r#"
 set -e
 cd /mnt/openrc
 for package in *.deb; do dpkg-deb --extract "$package" all; done
 tar -C all -c . | tar -C / -x --keep-directory-symlink
 mkdir -p /run/openrc && echo default >/run/openrc/softlevel
 mkdir -p /etc/runlevels/default
-# Nothing else of this machine is to be started with it.
+# Do not start any of this machine's other services.
 rm -f /etc/runlevels/*/*
-# As its package insserv has it, for the scripts of init.
+# The insserv package would provide this file for init scripts.
 touch /etc/insserv.conf
 "#;
 
 #[test]
-fn openrc_starts_it_with_the_machine_and_restarts_reloads_and_checks_it() {
-    let Some(machine) = Machine::of_an_administrator("ada") else { return };
-    // From this machine, since that one is alone.
+fn openrc_manages_daemon() {
+    let Some(machine) = Machine::new_for_admin("ada") else { return };
+    // Download outside the test machine, which has no network access.
     let debs = tempfile::tempdir().unwrap();
     let download = Command::new("apt-get")
         .args(["-qq", "-o", "APT::Sandbox::User=root", "download", "openrc", "librc1", "libeinfo1"])
@@ -420,41 +426,44 @@ fn openrc_starts_it_with_the_machine_and_restarts_reloads_and_checks_it() {
     match download {
         Ok(output) if output.status.success() => {}
         Ok(output) => {
-            return skip::because(&format!("no OpenRC could be had: {}", String::from_utf8_lossy(&output.stderr)));
+            return skip::because(&format!("cannot download OpenRC: {}", String::from_utf8_lossy(&output.stderr)));
         }
-        Err(_) => return skip::because("no apt-get here"),
+        Err(_) => return skip::because("apt-get is not installed"),
     }
     fs::create_dir(machine.path("/mnt/openrc")).unwrap();
     for file in fs::read_dir(debs.path()).unwrap().map(Result::unwrap) {
         fs::copy(file.path(), machine.path("/mnt/openrc").join(file.file_name())).unwrap();
     }
-    machine.said(OPENRC);
+    machine.stdout_of(UNPACK_OPENRC);
     machine.install("--cron --no-start");
-    assert!(machine.said("head -n 1 /etc/init.d/peermon").ends_with("/openrc-run\n"));
-    check_contains(&machine.said("rc-update show default"), &["peermon |"]);
-    // As when the machine comes up.
-    machine.said("openrc default");
-    assert_eq!(machine.offered(), "ada\n");
-    let first = machine.daemons();
-    check_contains(&machine.said("rc-service peermon status"), &["ada: "]);
-    machine.said("rc-service peermon reload");
-    machine.said("rc-service peermon restart");
-    let second = machine.daemons();
-    assert!(second.len() == 1 && second != first, "{first:?}, then {second:?}");
-    // A slip takes down nobody.
-    machine.said("cp /etc/peermon/peermon.toml /mnt/good; echo 'prot = 1' >>/etc/peermon/peermon.toml");
+    assert!(machine.stdout_of("head -n 1 /etc/init.d/peermon").ends_with("/openrc-run\n"));
+    check_contains(&machine.stdout_of("rc-update show default"), &["peermon |"]);
+    // Enter the default runlevel, as at boot.
+    machine.stdout_of("openrc default");
+    assert_eq!(machine.available_hosts(), "ada\n");
+    let first_daemons = machine.daemons();
+    check_contains(&machine.stdout_of("rc-service peermon status"), &["ada: "]);
+    machine.stdout_of("rc-service peermon reload");
+    machine.stdout_of("rc-service peermon restart");
+    let restarted_daemons = machine.daemons();
+    assert!(
+        restarted_daemons.len() == 1 && restarted_daemons != first_daemons,
+        "{first_daemons:?}, then {restarted_daemons:?}"
+    );
+    // A configuration error does not stop the running daemon.
+    machine.stdout_of("cp /etc/peermon/peermon.toml /mnt/good; echo 'prot = 1' >>/etc/peermon/peermon.toml");
     assert_ne!(machine.shell("rc-service peermon restart").code, Some(0));
-    assert_eq!(machine.daemons(), second);
-    machine.said("cp /mnt/good /etc/peermon/peermon.toml");
-    let check = health_check(&machine);
-    assert_eq!((machine.said(&check).as_str(), machine.daemons()), ("", second.clone()));
-    machine.said("kill -9 $(cat /run/peermon/1981.pid)");
-    check_contains(&machine.said(&check), &["restarting it"]);
-    assert_eq!(machine.offered(), "ada\n");
-    machine.said("rc-service peermon stop");
-    assert_eq!((machine.said(&check).as_str(), machine.daemons().len()), ("", 0));
-    machine.said("rc-service peermon start");
-    assert_eq!(machine.offered(), "ada\n");
+    assert_eq!(machine.daemons(), restarted_daemons);
+    machine.stdout_of("cp /mnt/good /etc/peermon/peermon.toml");
+    let check = health_check_command(&machine);
+    assert_eq!((machine.stdout_of(&check).as_str(), machine.daemons()), ("", restarted_daemons.clone()));
+    machine.stdout_of("kill -9 $(cat /run/peermon/1981.pid)");
+    check_contains(&machine.stdout_of(&check), &["restarting it"]);
+    assert_eq!(machine.available_hosts(), "ada\n");
+    machine.stdout_of("rc-service peermon stop");
+    assert_eq!((machine.stdout_of(&check).as_str(), machine.daemons().len()), ("", 0));
+    machine.stdout_of("rc-service peermon start");
+    assert_eq!(machine.available_hosts(), "ada\n");
     machine.install("--uninstall --purge");
     assert_eq!((machine.daemons().len(), machine.shell("rc-update show | grep peermon").code), (0, Some(1)));
     assert!(!machine.path("/etc/init.d/peermon").exists() && !machine.path("/usr/local/share/peermon").exists());

@@ -1,16 +1,16 @@
-//! What shells complete: each case as it would be typed, in real bash, zsh and fish; in bash on a terminal too.
+//! Completion in real bash, zsh and fish, and in bash on a terminal.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::command::{Place, binary};
+use crate::command::{Sandbox, binary};
 use crate::dns::server::is_installed;
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::busy;
+use crate::rows::host_with_load;
 use crate::skip;
 
-/// What is typed, the last word to be completed, and what is offered; where something stands before `…`, that is among it.
+/// Command lines, each with the expected completions of its last word.
 const CASES: &[(&str, &str)] = &[
     ("peermon que", "query"),
     ("peermon query --exc", "--exclude --exclude-self"),
@@ -24,7 +24,7 @@ const CASES: &[(&str, &str)] = &[
     ("peermon daemon --log=w", "warn"),
     ("peermon daemon --interface l", "lo"),
     ("peermon daemon --interface=l", "lo"),
-    // Lists, after commas too.
+    // Lists, including after a comma.
     ("peermon query --fields uptime", "uptime_seconds"),
     ("peermon query --fields name,uptime", "name,uptime_seconds"),
     ("peermon query --fields=name,uptime", "name,uptime_seconds"),
@@ -40,7 +40,7 @@ const CASES: &[(&str, &str)] = &[
     ("peermon daemon -f hostf", "hostfile"),
     ("peermon dns-update --key-file hostf", "hostfile"),
     ("peermon net up -f hostf", "hostfile"),
-    // Hosts as ssh knows them: in the table, or in the user's network.
+    // ssh destinations, from the host table or the user's private network.
     ("peermon net up gra", "grace"),
     ("peermon net up ada gra", "grace"),
     ("peermon net up ada@gra", "ada@grace"),
@@ -50,17 +50,17 @@ const CASES: &[(&str, &str)] = &[
     ("peermon net l", "logs"),
 ];
 
-/// A home with all completions, a file, a network of two hosts, and a daemon that knows ada and grace.
-struct Typist {
-    place: Place,
+/// A home directory with the executables, a file, a private network of two hosts, and optionally a daemon.
+struct ShellFixture {
+    sandbox: Sandbox,
     _daemon: Option<FakeDaemon>,
     socket: String,
 }
 
-impl Typist {
+impl ShellFixture {
     fn new(daemon: Option<FakeDaemon>) -> Self {
-        let place = Place::new();
-        let home = place.home.path();
+        let sandbox = Sandbox::new();
+        let home = sandbox.home.path();
         fs::write(home.join("hostfile"), "").unwrap();
         fs::create_dir(home.join("bin")).unwrap();
         for name in ["peermon", "smarterSSH", "autoMPIgen"] {
@@ -71,15 +71,18 @@ impl Typist {
         let text = r#"{"hosts": ["ownhost", "bob@other"], "port": 13000, "client_port": 13002, "ssh_args": []}"#;
         fs::write(network.join("network.json"), text).unwrap();
         let socket = daemon.as_ref().map_or("/nowhere.sock".to_owned(), |daemon| daemon.socket().display().to_string());
-        Self { place, _daemon: daemon, socket }
+        Self { sandbox, _daemon: daemon, socket }
     }
 
     fn with_hosts() -> Self {
-        Self::new(Some(FakeDaemon::knowing(vec![busy("ada", 1.0, 8, 64), busy("grace", 2.0, 8, 64)])))
+        Self::new(Some(FakeDaemon::with_hosts(vec![
+            host_with_load("ada", 1.0, 8, 64),
+            host_with_load("grace", 2.0, 8, 64),
+        ])))
     }
 
     fn run(&self, shell: &str, script: &str, arguments: &[&str]) -> String {
-        let home = self.place.home.path();
+        let home = self.sandbox.home.path();
         let mut command = Command::new(shell);
         command.args(["-c", script]).args(arguments).current_dir(home).env_clear();
         command.env("HOME", home).env("TERM", "xterm").env("LC_ALL", "C.UTF-8").env("PEERMON_SOCKET", &self.socket);
@@ -90,90 +93,91 @@ impl Typist {
     }
 }
 
-fn completions() -> String {
+fn completions_dir() -> String {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("completions").to_str().unwrap().to_owned()
 }
 
-/// The words of `line` as bash gives them to a function: taken apart at `=`, `:` and `@`.
-fn as_bash_has_them(line: &str) -> Vec<String> {
-    let apart = line.replace('=', " = ").replace(':', " : ").replace('@', " @ ");
-    let mut words: Vec<String> = apart.split_whitespace().map(str::to_owned).collect();
+/// Splits `line` as bash does for a completion function: at spaces, `=`, `:` and `@`.
+fn split_like_bash(line: &str) -> Vec<String> {
+    let spaced = line.replace('=', " = ").replace(':', " : ").replace('@', " @ ");
+    let mut words: Vec<String> = spaced.split_whitespace().map(str::to_owned).collect();
     if line.ends_with(' ') {
         words.push(String::new());
     }
     words
 }
 
-/// What takes the place of the last of bash's words, which is all that a function may say.
-fn for_the_last_word(line: &str, whole: &str) -> String {
+/// Converts the expected completions to bash's replies, which replace only the last of bash's words.
+fn expected_bash_replies(line: &str, completions: &str) -> String {
     let word = line.rsplit(' ').next().unwrap();
-    let kept = word.rfind(['=', ':', '@']).map_or("", |place| &word[..=place]);
-    let option = word.find('=').map_or("", |place| &word[..=place]);
-    let replies = whole.split(' ').map(|reply| format!("{option}{reply}")[kept.len()..].to_owned());
+    let unchanged_prefix = word.rfind(['=', ':', '@']).map_or("", |index| &word[..=index]);
+    let option = word.find('=').map_or("", |index| &word[..=index]);
+    let replies = completions.split(' ').map(|reply| format!("{option}{reply}")[unchanged_prefix.len()..].to_owned());
     replies.collect::<Vec<_>>().join(" ")
 }
 
 #[test]
 fn bash_completes_commands_options_values_lists_hosts_and_files() {
-    let typist = Typist::with_hosts();
+    let fixture = ShellFixture::with_hosts();
     let script = r#"source "$0/$1.bash"; function=_$1; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); COMP_LINE=none
         "$function" "$1" "${COMP_WORDS[COMP_CWORD]}" "${COMP_WORDS[COMP_CWORD - 1]}"; echo "${COMPREPLY[*]}""#;
-    let folder = completions();
+    let dir = completions_dir();
     for (line, expected) in CASES {
-        let words = as_bash_has_them(line);
-        let arguments: Vec<&str> = std::iter::once(folder.as_str()).chain(words.iter().map(String::as_str)).collect();
-        let said = typist.run("bash", script, &arguments);
-        assert_eq!(said.trim_end(), for_the_last_word(line, expected), "{line}");
+        let words = split_like_bash(line);
+        let arguments: Vec<&str> = std::iter::once(dir.as_str()).chain(words.iter().map(String::as_str)).collect();
+        let output = fixture.run("bash", script, &arguments);
+        assert_eq!(output.trim_end(), expected_bash_replies(line, expected), "{line}");
     }
 }
 
 #[test]
-fn where_no_daemon_answers_bash_offers_no_host_and_says_nothing() {
-    let typist = Typist::new(None);
+fn bash_silently_offers_no_hosts_without_daemon() {
+    let fixture = ShellFixture::new(None);
     let script = r#"source "$0/$1.bash"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); "_$1"; echo "${COMPREPLY[*]}""#;
     for line in ["peermon query --exclude ", "smarterSSH --exclude gra", "autoMPIgen --exclude ada,gra"] {
-        let (folder, words) = (completions(), as_bash_has_them(line));
-        let arguments: Vec<&str> = std::iter::once(folder.as_str()).chain(words.iter().map(String::as_str)).collect();
-        assert_eq!(typist.run("bash", script, &arguments), "\n", "{line}");
+        let (dir, words) = (completions_dir(), split_like_bash(line));
+        let arguments: Vec<&str> = std::iter::once(dir.as_str()).chain(words.iter().map(String::as_str)).collect();
+        assert_eq!(fixture.run("bash", script, &arguments), "\n", "{line}");
     }
 }
 
-/// What stands on the line after a tab, on a terminal.
+/// Checks the command line after Tab is pressed.
 #[test]
-fn on_a_terminal_bash_writes_out_what_is_meant() {
+fn bash_tab_completes_line_on_terminal() {
     if !is_installed("tmux") {
-        return skip::because("no tmux here");
+        return skip::because("tmux is not installed");
     }
-    let typist = Typist::with_hosts();
+    let fixture = ShellFixture::with_hosts();
     let server = format!("peermon-test-{}", std::process::id());
     let tmux = |arguments: &[&str]| {
-        let home = typist.place.home.path();
+        let home = fixture.sandbox.home.path();
         let mut command = Command::new("tmux");
         command.args(["-L", &server, "-f", "/dev/null"]).args(arguments).current_dir(home).env_clear();
-        command.env("HOME", home).env("TERM", "xterm").env("LC_ALL", "C.UTF-8").env("PEERMON_SOCKET", &typist.socket);
+        command.env("HOME", home).env("TERM", "xterm").env("LC_ALL", "C.UTF-8").env("PEERMON_SOCKET", &fixture.socket);
         command.env("PATH", format!("{}:/usr/bin:/bin", home.join("bin").display()));
         String::from_utf8(command.output().unwrap().stdout).unwrap()
     };
-    let folder = completions();
+    let dir = completions_dir();
     fs::write(
-        typist.place.home.path().join("rc"),
-        format!("PS1='> '\nfor name in peermon smarterSSH autoMPIgen; do source {folder}/$name.bash; done\n"),
+        fixture.sandbox.home.path().join("rc"),
+        format!("PS1='> '\nfor name in peermon smarterSSH autoMPIgen; do source {dir}/$name.bash; done\n"),
     )
     .unwrap();
     tmux(&["new-session", "-d", "-x", "150", "-y", "50", "bash --noprofile --rcfile rc -i"]);
-    let last_line_is = |wanted: &str| {
-        let begin = std::time::Instant::now();
+    let wait_for_last_line = |expected: &str| {
+        let start = std::time::Instant::now();
         loop {
-            let seen = tmux(&["capture-pane", "-p"]);
-            let last = seen.lines().rev().find(|line| !line.is_empty()).unwrap_or_default().trim_end().to_owned();
-            if last == wanted || begin.elapsed().as_secs() > 20 {
-                assert_eq!(last, wanted, "{seen}");
+            let screen = tmux(&["capture-pane", "-p"]);
+            let last_line =
+                screen.lines().rev().find(|line| !line.is_empty()).unwrap_or_default().trim_end().to_owned();
+            if last_line == expected || start.elapsed().as_secs() > 20 {
+                assert_eq!(last_line, expected, "{screen}");
                 return;
             }
             std::thread::sleep(std::time::Duration::from_millis(20));
         }
     };
-    for (typed, whole) in [
+    for (input, completed) in [
         ("peermon query --policy=ran", "> peermon query --policy=random"),
         ("peermon query --fields name,upt", "> peermon query --fields name,uptime_seconds"),
         ("peermon query --fields=name,upt", "> peermon query --fields=name,uptime_seconds"),
@@ -182,10 +186,10 @@ fn on_a_terminal_bash_writes_out_what_is_meant() {
         ("autoMPIgen ~/hostf", "> autoMPIgen ~/hostfile"),
         ("peermon net up ada@gra", "> peermon net up ada@grace"),
     ] {
-        last_line_is(">");
-        tmux(&["send-keys", "-l", typed]);
+        wait_for_last_line(">");
+        tmux(&["send-keys", "-l", input]);
         tmux(&["send-keys", "Tab"]);
-        last_line_is(whole);
+        wait_for_last_line(completed);
         tmux(&["send-keys", "C-u"]);
         tmux(&["send-keys", "C-l"]);
     }
@@ -195,36 +199,36 @@ fn on_a_terminal_bash_writes_out_what_is_meant() {
 #[test]
 fn fish_completes_commands_options_values_lists_hosts_and_files() {
     if !is_installed("fish") {
-        return skip::because("no fish here");
+        return skip::because("fish is not installed");
     }
-    let typist = Typist::with_hosts();
+    let fixture = ShellFixture::with_hosts();
     let script = "for name in peermon smarterSSH autoMPIgen; source $argv[1]/$name.fish; end
         for line in $argv[2..]; echo (complete -C $line | string replace -r '\\t.*' '' | string join ' '); end";
-    let folder = completions();
-    let arguments: Vec<&str> = std::iter::once(folder.as_str()).chain(CASES.iter().map(|(line, _)| *line)).collect();
-    let said = typist.run("fish", script, &arguments);
-    for ((line, expected), said) in CASES.iter().zip(said.lines()) {
-        // What stands before a `=` is repeated.
+    let dir = completions_dir();
+    let arguments: Vec<&str> = std::iter::once(dir.as_str()).chain(CASES.iter().map(|(line, _)| *line)).collect();
+    let output = fixture.run("fish", script, &arguments);
+    for ((line, expected), offered) in CASES.iter().zip(output.lines()) {
+        // fish repeats the text before `=` in each completion.
         let option = line
             .rsplit(' ')
             .next()
             .unwrap()
             .find('=')
-            .map_or("", |place| &line[line.rfind(' ').unwrap() + 1..][..=place]);
-        let mut whole: Vec<String> = expected.split(' ').map(|word| format!("{option}{word}")).collect();
-        let mut said: Vec<&str> = said.split(' ').collect();
-        said.sort_unstable();
-        whole.sort_unstable();
-        assert_eq!(said, whole, "{line}");
+            .map_or("", |index| &line[line.rfind(' ').unwrap() + 1..][..=index]);
+        let mut completed: Vec<String> = expected.split(' ').map(|word| format!("{option}{word}")).collect();
+        let mut offered: Vec<&str> = offered.split(' ').collect();
+        offered.sort_unstable();
+        completed.sort_unstable();
+        assert_eq!(offered, completed, "{line}");
     }
-    assert_eq!(said.lines().count(), CASES.len());
+    assert_eq!(output.lines().count(), CASES.len());
 }
 
-/// A real line editor in a terminal of zsh's own: each line is typed, and after a tab a key tells what became of it.
-const ZSH: &str = r#"
+/// Runs zsh's line editor on a pseudo-terminal. It types each line and Tab, then a key that prints the buffer.
+const ZSH_DRIVER: &str = r#"
 zmodload zsh/zpty
 zpty shell zsh -f -i
-# say LINE: typed, and heard to its end.
+# say LINE: runs LINE and waits for it to finish.
 say() { zpty -w shell "$1; print don''e" && zpty -r shell seen '*done*' }
 say "PS1= PS2= LISTMAX=1000; fpath=($1 \$fpath); bindkey '^I' complete-word"
 say "autoload -U compinit; compinit -u -D"
@@ -242,20 +246,20 @@ zpty -d shell
 #[test]
 fn zsh_completes_commands_options_values_lists_hosts_and_files() {
     if !is_installed("zsh") {
-        return skip::because("no zsh here");
+        return skip::because("zsh is not installed");
     }
-    let typist = Typist::with_hosts();
-    let folder = completions();
-    // Only what is completed to its end: what several could be begins a list.
+    let fixture = ShellFixture::with_hosts();
+    let dir = completions_dir();
+    // Test only unambiguous cases, because zsh shows a list for the others.
     let cases: Vec<(&str, &str)> = CASES.iter().copied().filter(|(_, expected)| !expected.contains(' ')).collect();
-    let arguments: Vec<&str> = ["zsh", &folder].into_iter().chain(cases.iter().map(|(line, _)| *line)).collect();
-    let said = typist.run("zsh", ZSH, &arguments);
-    for ((line, expected), said) in cases.iter().zip(said.lines()) {
+    let arguments: Vec<&str> = ["zsh", &dir].into_iter().chain(cases.iter().map(|(line, _)| *line)).collect();
+    let output = fixture.run("zsh", ZSH_DRIVER, &arguments);
+    for ((line, expected), buffer) in cases.iter().zip(output.lines()) {
         let word = line.rsplit(' ').next().unwrap();
-        let option = word.find('=').map_or("", |place| &word[..=place]);
-        let whole = format!("{}{option}{expected}", &line[..line.len() - word.len()]);
-        // In a list, zsh goes on with a comma.
-        assert_eq!(said.trim_end_matches([' ', ',']), whole, "{line}");
+        let option = word.find('=').map_or("", |index| &word[..=index]);
+        let completed = format!("{}{option}{expected}", &line[..line.len() - word.len()]);
+        // zsh appends a comma to a list item.
+        assert_eq!(buffer.trim_end_matches([' ', ',']), completed, "{line}");
     }
-    assert_eq!(said.lines().count(), cases.len(), "{said}");
+    assert_eq!(output.lines().count(), cases.len(), "{output}");
 }

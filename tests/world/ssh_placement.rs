@@ -1,4 +1,4 @@
-//! Who goes where. `smarterSSH --gpu`: who logs in gets GPUs that nobody else has, whatever shell he has, through real sshds. `--wait`: who came first is first.
+//! Placement through real sshds: exclusive GPUs with `smarterSSH --gpu` in any shell, `--wait` order, and drains.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -10,132 +10,140 @@ use crate::demo::Demo;
 use crate::real_ssh::Lab;
 use crate::skip;
 
-/// Nothing moves any more in the demo, and node2's GPUs work as its file says.
-const STAND_STILL: &str = r#"
+/// Freezes the demo's simulation, so that a test controls node2's GPU load through its files.
+const FREEZE_DEMO: &str = r#"
 kill -STOP "$(pgrep -xf '[^ ]*peermon demo 4')"
 gpus=$(echo /tmp/peermon-demo-*/node2/sysfs/class/drm)
 use_gpu() { echo "$2" >"$gpus/card$1/device/gpu_busy_percent"; }
 "#;
 
-/// A lab of which node2 has four GPUs, `free` of them idle.
-fn lab(free: usize) -> Option<Lab> {
+/// Returns a lab in which node2 has four GPUs, `free` of them idle.
+fn lab_with_free_gpus(free: usize) -> Option<Lab> {
     let lab = Lab::new()?;
     let gpus = (0..4).map(|gpu| {
         let (busy, used) = if gpu < free { (0, 0) } else { (93, 40_u64 << 30) };
         format!("use_gpu {gpu} {busy}; echo {used} >$gpus/card{gpu}/device/mem_info_vram_used\n")
     });
-    lab.said(&format!("{STAND_STILL}{}", gpus.collect::<String>()));
-    wait_for(&lab, free);
+    lab.stdout_of(&format!("{FREEZE_DEMO}{}", gpus.collect::<String>()));
+    wait_for_free_gpus(&lab, free);
     Some(lab)
 }
 
 #[track_caller]
-fn wait_for(lab: &Lab, free: usize) {
-    let begin = Instant::now();
-    let asked = "peermon query --where 'gpus > 0' --fields gpus_free --output csv";
-    while lab.shell(asked).stdout != format!("gpus_free\n{free}\n") {
-        assert!(begin.elapsed() < Duration::from_secs(60), "{:?}", lab.shell(asked));
+fn wait_for_free_gpus(lab: &Lab, free: usize) {
+    let start = Instant::now();
+    let query = "peermon query --where 'gpus > 0' --fields gpus_free --output csv";
+    while lab.shell(query).stdout != format!("gpus_free\n{free}\n") {
+        assert!(start.elapsed() < Duration::from_secs(60), "{:?}", lab.shell(query));
         thread::sleep(Duration::from_millis(200));
     }
 }
 
 #[test]
-fn two_who_log_in_at_once_get_different_gpus_and_a_third_is_told_that_there_are_none() {
-    let Some(lab) = lab(3) else { return };
-    let said = lab.said(
+fn concurrent_logins_get_distinct_gpus() {
+    let Some(lab) = lab_with_free_gpus(3) else { return };
+    let output = lab.stdout_of(
         "for n in 1 2; do smarterSSH --gpu 1 -- 'echo $ROCR_VISIBLE_DEVICES $PEERMON_GPUS $SERVER; sleep 99 >/dev/null 2>&1 &' 2>/tmp/err$n & done; wait",
     );
-    let got: BTreeSet<&str> = said.lines().collect();
-    assert_eq!(got.len(), 2, "two different ones: {said}");
-    let told = lab.said("cat /tmp/err1 /tmp/err2");
-    for line in got {
+    let assignments: BTreeSet<&str> = output.lines().collect();
+    assert_eq!(assignments.len(), 2, "expected two different GPUs: {output}");
+    let messages = lab.stdout_of("cat /tmp/err1 /tmp/err2");
+    for line in assignments {
         let (gpu, rest) = line.split_once(' ').unwrap();
         assert_eq!(rest, format!("{gpu} node2"));
-        assert!(told.contains(&format!("smarterSSH: node2: GPU {gpu} (Instinct MI210)\n")), "{told}");
+        assert!(messages.contains(&format!("smarterSSH: node2: GPU {gpu} (Instinct MI210)\n")), "{messages}");
     }
-    // Two are kept for those who came, though nothing computes on them yet.
+    // Two GPUs stay reserved for those logins, although nothing runs on them yet.
     let Outcome { stderr, code, .. } = lab.shell("smarterSSH --gpu 2 -- true");
     assert_eq!(code, Some(125), "{stderr}");
     assert!(stderr.contains("reserved or busy") && stderr.contains("--wait"), "{stderr}");
 }
 
 #[test]
-fn what_was_typed_arrives_whole_in_every_shell_with_its_exit_code_and_a_login_has_a_terminal() {
-    if skip::without(&["/usr/bin/zsh", "/usr/bin/tcsh", "/usr/bin/fish"]) {
+fn gpu_sessions_behave_like_ssh_in_every_shell() {
+    if skip::unless_installed(&["/usr/bin/zsh", "/usr/bin/tcsh", "/usr/bin/fish"]) {
         return;
     }
-    let Some(lab) = lab(4) else { return };
+    let Some(lab) = lab_with_free_gpus(4) else { return };
     for shell in ["/bin/bash", "/bin/dash", "/usr/bin/zsh", "/usr/bin/fish", "/usr/bin/tcsh"] {
-        lab.said(&format!(
+        lab.stdout_of(&format!(
             "umount /etc/passwd 2>/dev/null; sed 's#^\\(root:.*\\):[^:]*$#\\1:{shell}#' /etc/passwd >/tmp/passwd\n\
              mount --bind /tmp/passwd /etc/passwd"
         ));
-        // Plain ssh shows what the shell itself makes of it.
-        // tcsh looks for an earlier command there unless it is told not to.
-        let mark = if shell.ends_with("tcsh") { r"a\!b" } else { "a!b" };
-        let typed = format!(r#"printf '%s|' '{mark}' "it's" 'back\slash' "$SERVER"; exit 7"#);
-        lab.said(&format!("cat >/tmp/typed <<'END'\n{typed}\nEND"));
-        let plain = lab.shell("eval \"$(smarterSSH --where 'gpus > 0' --print -- \"$(cat /tmp/typed)\")\"");
-        let ours = lab.shell("eval \"$(smarterSSH --gpu 1 --print -- \"$(cat /tmp/typed)\")\"");
-        assert_eq!((&ours.stdout, ours.code), (&plain.stdout, plain.code), "{shell}: {ours:?}");
-        let held = lab.shell("smarterSSH --gpu 1 -- \"$(cat /tmp/typed)\"");
-        assert_eq!((&held.stdout, held.code), (&plain.stdout, plain.code), "{shell}: {held:?}");
-        assert!(!held.stderr.contains("warning"), "{shell}: {held:?}");
-        let exact = lab.said(r#"peermon run -- printf '%s|' 'a b' '' '$x' "it's!" '*' "$(printf 'a\n\\')""#);
-        assert_eq!(exact, "a b||$x|it's!|*|a\n\\|", "{shell}");
-        wait_for(&lab, 4);
-        assert!(plain.stdout.ends_with("node2|") && plain.code == Some(7), "{shell}: {plain:?}");
+        // Plain ssh shows how the shell itself interprets the command.
+        // tcsh applies history expansion to an unescaped `!`.
+        let bang_text = if shell.ends_with("tcsh") { r"a\!b" } else { "a!b" };
+        let command_line = format!(r#"printf '%s|' '{bang_text}' "it's" 'back\slash' "$SERVER"; exit 7"#);
+        lab.stdout_of(&format!("cat >/tmp/typed <<'END'\n{command_line}\nEND"));
+        let plain_ssh = lab.shell("eval \"$(smarterSSH --where 'gpus > 0' --print -- \"$(cat /tmp/typed)\")\"");
+        let printed_gpu_ssh = lab.shell("eval \"$(smarterSSH --gpu 1 --print -- \"$(cat /tmp/typed)\")\"");
         assert_eq!(
-            lab.said("eval \"$(smarterSSH --gpu 1 --print -- 'echo $ROCR_VISIBLE_DEVICES')\""),
+            (&printed_gpu_ssh.stdout, printed_gpu_ssh.code),
+            (&plain_ssh.stdout, plain_ssh.code),
+            "{shell}: {printed_gpu_ssh:?}"
+        );
+        let reserved_ssh = lab.shell("smarterSSH --gpu 1 -- \"$(cat /tmp/typed)\"");
+        assert_eq!(
+            (&reserved_ssh.stdout, reserved_ssh.code),
+            (&plain_ssh.stdout, plain_ssh.code),
+            "{shell}: {reserved_ssh:?}"
+        );
+        assert!(!reserved_ssh.stderr.contains("warning"), "{shell}: {reserved_ssh:?}");
+        let run_output = lab.stdout_of(r#"peermon run -- printf '%s|' 'a b' '' '$x' "it's!" '*' "$(printf 'a\n\\')""#);
+        assert_eq!(run_output, "a b||$x|it's!|*|a\n\\|", "{shell}");
+        wait_for_free_gpus(&lab, 4);
+        assert!(plain_ssh.stdout.ends_with("node2|") && plain_ssh.code == Some(7), "{shell}: {plain_ssh:?}");
+        assert_eq!(
+            lab.stdout_of("eval \"$(smarterSSH --gpu 1 --print -- 'echo $ROCR_VISIBLE_DEVICES')\""),
             "0\n",
             "{shell}"
         );
-        // A login has a terminal of the same kind and size.
+        // A login gets a terminal of the same type and size.
         let login = "stty rows 33 cols 99; exec smarterSSH --gpu 1";
         let lines = r#"(sleep 2; echo 'echo "got:"$ROCR_VISIBLE_DEVICES":$TERM"; stty size'; echo 'exit 3')"#;
-        let shown = lab
+        let screen = lab
             .shell(&format!("{lines} | env TERM=vt220 timeout 30 script -qec '{login}' /dev/null; echo code $?"))
             .stdout;
-        let has_all = ["got:0:vt220", "33 99", "code 3"].iter().all(|expected| shown.contains(expected));
-        assert!(has_all, "{shell}: {shown}");
+        let has_all = ["got:0:vt220", "33 99", "code 3"].iter().all(|expected| screen.contains(expected));
+        assert!(has_all, "{shell}: {screen}");
     }
 }
 
 #[test]
-fn who_waits_gets_the_next_gpu_in_the_order_of_coming() {
-    let Some(lab) = lab(0) else { return };
-    lab.said(
+fn waiters_get_gpus_in_arrival_order() {
+    let Some(lab) = lab_with_free_gpus(0) else { return };
+    lab.stdout_of(
         "smarterSSH --gpu 1 --wait 90 -- 'echo first $ROCR_VISIBLE_DEVICES >>/tmp/order; sleep 99' >/tmp/first 2>&1 &\n\
          sleep 3; smarterSSH --gpu 1 --wait 90 -- 'echo second $ROCR_VISIBLE_DEVICES >>/tmp/order' >/tmp/second 2>&1 & sleep 3",
     );
-    let told = lab.said("cat /tmp/first");
-    assert!(told.contains("smarterSSH: waiting: "), "{told}");
-    lab.said(&format!("{STAND_STILL}use_gpu 2 0; echo 0 >$gpus/card2/device/mem_info_vram_used"));
-    let begin = Instant::now();
+    let messages = lab.stdout_of("cat /tmp/first");
+    assert!(messages.contains("smarterSSH: waiting: "), "{messages}");
+    lab.stdout_of(&format!("{FREEZE_DEMO}use_gpu 2 0; echo 0 >$gpus/card2/device/mem_info_vram_used"));
+    let start = Instant::now();
     while lab.shell("cat /tmp/order").stdout.is_empty() {
-        assert!(begin.elapsed() < Duration::from_secs(60), "{}", lab.said("cat /tmp/first /tmp/second"));
+        assert!(start.elapsed() < Duration::from_secs(60), "{}", lab.stdout_of("cat /tmp/first /tmp/second"));
         thread::sleep(Duration::from_millis(100));
     }
-    assert_eq!(lab.said("cat /tmp/order"), "first 2\n");
-    lab.said(&format!("{STAND_STILL}use_gpu 1 0; echo 0 >$gpus/card1/device/mem_info_vram_used"));
-    while lab.said("cat /tmp/order").lines().count() < 2 {
-        assert!(begin.elapsed() < Duration::from_secs(90), "{}", lab.said("cat /tmp/second"));
+    assert_eq!(lab.stdout_of("cat /tmp/order"), "first 2\n");
+    lab.stdout_of(&format!("{FREEZE_DEMO}use_gpu 1 0; echo 0 >$gpus/card1/device/mem_info_vram_used"));
+    while lab.stdout_of("cat /tmp/order").lines().count() < 2 {
+        assert!(start.elapsed() < Duration::from_secs(90), "{}", lab.stdout_of("cat /tmp/second"));
         thread::sleep(Duration::from_millis(100));
     }
-    assert_eq!(lab.said("cat /tmp/order"), "first 2\nsecond 1\n");
+    assert_eq!(lab.stdout_of("cat /tmp/order"), "first 2\nsecond 1\n");
     let Outcome { stderr, code, .. } = lab.shell("smarterSSH --gpu 4 --wait 1 -- true");
     assert_eq!(code, Some(125), "{stderr}");
     assert!(stderr.contains("timed out after 1s"), "{stderr}");
 }
 
 #[test]
-fn other_daemons_hear_at_once_where_somebody_was_sent() {
+fn placement_reaches_other_daemons_promptly() {
     let demo = Demo::start(4);
-    let others = demo.socket().with_file_name("2.sock");
+    let peer_socket = demo.socket().with_file_name("2.sock");
     let pending = || {
         let mut command = Command::new(binary());
         command.args(["query", "--all", "--fields", "name,pending", "--output", "csv"]);
-        let output = command.env("PEERMON_SOCKET", &others).output().unwrap();
+        let output = command.env("PEERMON_SOCKET", &peer_socket).output().unwrap();
         String::from_utf8(output.stdout)
             .unwrap()
             .lines()
@@ -144,61 +152,61 @@ fn other_daemons_hear_at_once_where_somebody_was_sent() {
             .collect::<String>()
     };
     assert_eq!(pending(), "");
-    let went = demo.shell(&format!(
+    let ssh_output = demo.shell(&format!(
         "XDG_STATE_HOME=/dev/null PEERMON_SSH=/bin/echo '{}' ssh --no-probe --exclude node2,node3",
         binary().display()
     ));
-    assert!(went.status.success(), "{went:?}");
-    let begin = Instant::now();
+    assert!(ssh_output.status.success(), "{ssh_output:?}");
+    let start = Instant::now();
     while pending().is_empty() {
-        assert!(begin.elapsed() < Duration::from_secs(10));
+        assert!(start.elapsed() < Duration::from_secs(10));
         thread::sleep(Duration::from_millis(20));
     }
     assert!(pending().starts_with("node1,"), "{}", pending());
-    demo.end();
+    demo.stop();
 }
 
 #[test]
-fn hosts_are_drained_through_ssh_by_whoever_is_root_there() {
+fn root_drains_remote_hosts_over_ssh() {
     let Some(lab) = Lab::new() else { return };
-    // What runs on a host of the demo asks that host's daemon.
+    // On each demo host, peermon must use that host's daemon.
     let wrapper = r#"#!/bin/sh
 export PEERMON_SOCKET=$(echo /tmp/peermon-demo-*/peermon)/$((${SERVER#node} + 1)).sock
 exec /mnt/peermon "$@"
 "#;
-    lab.said(&format!(
+    lab.stdout_of(&format!(
         "mkdir -p /tmp/own\ncat >/tmp/own/peermon <<'END'\n{wrapper}END\nchmod 755 /tmp/own/peermon\n\
          for n in 1 2 3; do printf 'Host node%s\\n HostName 127.0.0.%s\\n HostKeyAlias node%s\\n' $n $((n + 1)) $n; done >>~/.ssh/config\n\
          for n in 1 2 3; do kill $(cat /tmp/sshd/pid$n); done; sleep 0.5\n\
          for n in 1 2 3; do /usr/sbin/sshd -f /tmp/sshd/config$n -E /tmp/sshd/log$n -o \"SetEnv=SERVER=node$n PATH=/tmp/own:/usr/bin:/bin\"; done"
     ));
-    lab.said("peermon drain 'node[2-3]' \"it's the fan!\"");
-    let begin = Instant::now();
-    while !lab.said("peermon drain").contains("node[2-3]") {
-        assert!(begin.elapsed() < Duration::from_secs(10), "{}", lab.said("peermon drain"));
+    lab.stdout_of("peermon drain 'node[2-3]' \"it's the fan!\"");
+    let start = Instant::now();
+    while !lab.stdout_of("peermon drain").contains("node[2-3]") {
+        assert!(start.elapsed() < Duration::from_secs(10), "{}", lab.stdout_of("peermon drain"));
         thread::sleep(Duration::from_millis(50));
     }
-    let listed = lab.said("peermon drain");
-    assert!(listed.starts_with("REASON") && listed.contains("it's the fan!"), "{listed}");
-    assert_eq!(lab.said("peermon query"), "node1\n");
-    lab.said("peermon undrain node2,node3");
+    let listing = lab.stdout_of("peermon drain");
+    assert!(listing.starts_with("REASON") && listing.contains("it's the fan!"), "{listing}");
+    assert_eq!(lab.stdout_of("peermon query"), "node1\n");
+    lab.stdout_of("peermon undrain node2,node3");
     let Outcome { stderr, code, .. } = lab.shell("peermon drain new disk");
     assert!(
         code == Some(2) && stderr.contains("unknown host 'new'") && stderr.contains("peermon drain \"new disk\""),
         "{stderr}"
     );
-    for (typed, said) in [
+    for (command_line, message) in [
         ("drain node1 node9 gone", "unknown host 'node9'"),
         ("drain node1 node2", "reason is required to drain 'node2'"),
         ("drain node22", "unknown host 'node22'"),
         ("drain 'node2 is hot'", "peermon drain node2 \"is hot\""),
         ("undrain node9", "unknown host 'node9'"),
     ] {
-        let outcome = lab.shell(&format!("peermon {typed}"));
-        assert!(outcome.code == Some(2) && outcome.stderr.contains(said), "{typed}: {outcome:?}");
+        let outcome = lab.shell(&format!("peermon {command_line}"));
+        assert!(outcome.code == Some(2) && outcome.stderr.contains(message), "{command_line}: {outcome:?}");
     }
-    assert_eq!(lab.said("peermon drain").lines().count(), 1, "nobody is drained");
-    lab.said("kill $(cat /tmp/sshd/pid3); sleep 0.5");
+    assert_eq!(lab.stdout_of("peermon drain").lines().count(), 1, "no host is drained");
+    lab.stdout_of("kill $(cat /tmp/sshd/pid3); sleep 0.5");
     let Outcome { stderr, code, .. } = lab.shell("peermon drain node1 node3 gone");
     assert!(
         code == Some(1) && stderr.contains("failed to drain node3") && stderr.contains("ssh node3 true"),

@@ -9,20 +9,20 @@ use crate::support::nvml;
 
 #[test]
 fn every_shipped_unit_works() {
-    if skip::without(&["/usr/sbin/named", "/usr/bin/dig", "/usr/bin/curl"]) {
+    if skip::unless_installed(&["/usr/sbin/named", "/usr/bin/dig", "/usr/bin/curl"]) {
         return;
     }
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
-    let driver = nvml::library().join("libnvidia-ml.so.1");
+    let driver = nvml::library_dir().join("libnvidia-ml.so.1");
     let container = Container {
         settings: "[host]\nname = \"node1\"\n[gossip]\ninterval = 1\n\
                    [sense.checks]\nreadonly = \"drain\"\nreboot = \"warn\"\n\
                    [dns]\nzone = \"cs.example.edu\"\nkey_file = \"/etc/peermon/dns.key\"\n",
-        before: "ip link add lan0 type veth peer name lan1; ip link set lan1 up; ip link set lan0 up\n\
+        setup_script: "ip link add lan0 type veth peer name lan1; ip link set lan1 up; ip link set lan0 up\n\
                  ip address add 10.9.8.7/24 dev lan0",
         files: &[&packaging, &driver],
     };
-    let Some(output) = container.said(include_str!("systemd_units/units.sh")) else { return };
+    let Some(output) = container.run(include_str!("systemd_units/units.sh")) else { return };
     assert!(!output.contains("FAILED") && output.ends_with("finished\n"), "{output}");
     for directory in ["", "user/"] {
         let entries = fs::read_dir(packaging.join("systemd").join(directory)).unwrap().map(Result::unwrap);
@@ -34,32 +34,32 @@ fn every_shipped_unit_works() {
 }
 
 #[test]
-fn under_its_unit_a_daemon_tells_the_figures_that_lxcfs_has_for_the_guest() {
-    // As LXC, LXD and Proxmox do it: files of another file system over those in /proc, before systemd starts.
-    let lxcfs = "echo 7.25 7.00 6.00 1/100 7 >/run/loadavg; mount --bind /run/loadavg /proc/loadavg\n\
+fn sandboxed_daemon_reports_lxcfs_metrics() {
+    // Like LXC, LXD and Proxmox, bind-mount other files over those in /proc before systemd starts.
+    let mount_lxcfs = "echo 7.25 7.00 6.00 1/100 7 >/run/loadavg; mount --bind /run/loadavg /proc/loadavg\n\
                  printf 'MemTotal: 4194304 kB\\nMemFree: 1024 kB\\nMemAvailable: 3145728 kB\\n' >/run/meminfo\n\
                  mount --bind /run/meminfo /proc/meminfo\n\
                  printf 'processor: 0\\n\\nprocessor: 1\\n' >/run/cpuinfo; mount --bind /run/cpuinfo /proc/cpuinfo";
-    let ask = "for try in $(seq 100); do\n\
+    let script = "for try in $(seq 100); do\n\
                /case/peermon query --self --all --output csv --fields load1,memory_available_bytes,memory_total_bytes && break; sleep 0.1; done";
-    let Some(said) = (Container { before: lxcfs, ..Container::default() }).said(ask) else { return };
-    assert!(said.contains("\n7.25,3221225472,4294967296\n"), "{said}");
+    let Some(output) = (Container { setup_script: mount_lxcfs, ..Container::default() }).run(script) else { return };
+    assert!(output.contains("\n7.25,3221225472,4294967296\n"), "{output}");
 }
 
-/// A session as a login makes it, through PAM, by systemd's own logind: what it writes is what the daemon reads.
+/// Creates a real login session through PAM, so that the daemon reads what systemd-logind writes.
 #[test]
-fn who_logs_in_is_counted_by_what_a_real_logind_writes() {
-    let before = "mkdir -p /etc/pam.d /etc/dbus-1\n\
+fn real_logind_session_is_counted() {
+    let setup_script = "mkdir -p /etc/pam.d /etc/dbus-1\n\
                   printf 'root:x:0:0::/root:/bin/sh\\nada:x:1000:1000::/:/bin/sh\\nmessagebus:x:101:101::/:/bin/false\\n' >>/etc/passwd\n\
                   printf 'ada:x:1000:\\nmessagebus:x:101:\\n' >>/etc/group\n\
                   printf 'auth sufficient pam_rootok.so\\naccount required pam_permit.so\\nsession required pam_systemd.so class=user type=tty\\n' >/etc/pam.d/su\n\
                   cp /etc/pam.d/su /etc/pam.d/su-l";
-    // On a busy machine logind may not take the first session.
-    let ask = "systemctl start dbus systemd-logind\n\
+    // On a busy machine logind may miss the first session, so keep logging in.
+    let script = "systemctl start dbus systemd-logind\n\
                while :; do su -l ada -c 'sleep 10'; sleep 0.2; done &\n\
                for try in $(seq 200); do\n\
                /case/peermon query --self --all --output csv --fields users,console | grep '^1,false' && exit; sleep 0.2; done\n\
                systemctl status dbus systemd-logind; loginctl; ls -l /run/systemd/sessions /run/systemd/users";
-    let Some(said) = (Container { before, ..Container::default() }).said(ask) else { return };
-    assert!(said.lines().any(|line| line == "1,false"), "{said}");
+    let Some(output) = (Container { setup_script, ..Container::default() }).run(script) else { return };
+    assert!(output.lines().any(|line| line == "1,false"), "{output}");
 }

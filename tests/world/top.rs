@@ -1,4 +1,4 @@
-//! `peermon top` on real terminals: tmux has them, and shows what is on them.
+//! `peermon top` on real terminals, which tmux provides and captures.
 
 use std::fs;
 use std::path::Path;
@@ -15,37 +15,37 @@ use crate::command::binary;
 use crate::dashboard::example;
 use crate::fake_daemon::FakeDaemon;
 use crate::private_daemon::PrivateDaemon;
-use crate::rows::{busy, talkative};
+use crate::rows::{host_with_load, with_all_facts};
 use crate::skip;
 
-/// Two noisy cores run all other tests beside this one.
-const SOON: Duration = Duration::from_secs(20);
+/// Generous, because other tests run concurrently on as few as two cores.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A terminal with `peermon top` on it.
+/// A tmux pane that runs `peermon top`.
 struct Pane {
     server: String,
     home: TempDir,
 }
 
 impl Pane {
-    /// `None`: the test is skipped.
+    /// Returns `None` if the test is skipped.
     fn open(columns: u32, rows: u32, socket: &Path, arguments: &str) -> Option<Self> {
-        let line = |home: &str| format!("{} {arguments}", Self::line(home, socket));
-        Self::with(columns, rows, |home| line(home).replacen("HOME=", "exec env HOME=", 1))
+        let build_command = |home: &str| format!("{} {arguments}", Self::top_command(home, socket));
+        Self::with_command(columns, rows, |home| build_command(home).replacen("HOME=", "exec env HOME=", 1))
     }
 
-    fn line(home: &str, socket: &Path) -> String {
-        let program = binary();
-        format!("HOME='{home}' PEERMON_SSH='{home}/ssh' '{}' top --socket '{}'", program.display(), socket.display())
+    fn top_command(home: &str, socket: &Path) -> String {
+        let executable = binary();
+        format!("HOME='{home}' PEERMON_SSH='{home}/ssh' '{}' top --socket '{}'", executable.display(), socket.display())
     }
 
-    /// With what `line` makes of the home folder.
-    fn with(columns: u32, rows: u32, line: impl Fn(&str) -> String) -> Option<Self> {
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        if skip::without(&["/usr/bin/tmux"]) {
+    /// Runs the command that `build_command` returns for the home directory.
+    fn with_command(columns: u32, rows: u32, build_command: impl Fn(&str) -> String) -> Option<Self> {
+        static NEXT_SERVER_ID: AtomicU32 = AtomicU32::new(0);
+        if skip::unless_installed(&["/usr/bin/tmux"]) {
             return None;
         }
-        let server = format!("peermon-{}-{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
+        let server = format!("peermon-{}-{}", std::process::id(), NEXT_SERVER_ID.fetch_add(1, Ordering::Relaxed));
         let pane = Self { server, home: tempfile::tempdir().unwrap() };
         let home = pane.home.path().display();
         fs::create_dir_all(pane.home.path().join(".config/peermon")).unwrap();
@@ -53,16 +53,16 @@ impl Pane {
         let script = pane.home.path().join("ssh");
         fs::write(&script, "#!/bin/sh\necho \"$@\" >>\"$HOME/went\"; echo on the other side; sleep 1\n").unwrap();
         fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-        let line = format!("cd '{home}'; {}", line(&home.to_string()));
+        let command_line = format!("cd '{home}'; {}", build_command(&home.to_string()));
         let size = ["-x".to_owned(), columns.to_string(), "-y".to_owned(), rows.to_string()];
-        pane.tmux(&[&["new-session", "-d"], &size.each_ref().map(String::as_str)[..], &[&line]].concat());
+        pane.tmux(&[&["new-session", "-d"], &size.each_ref().map(String::as_str)[..], &[&command_line]].concat());
         Some(pane)
     }
 
-    fn tmux(&self, words: &[&str]) -> String {
+    fn tmux(&self, args: &[&str]) -> String {
         let output = Command::new("tmux")
             .args(["-L", &self.server, "-f", "/dev/null"])
-            .args(words)
+            .args(args)
             .env("LC_ALL", "C.UTF-8")
             .env("TERM", "xterm-256color")
             .output()
@@ -70,11 +70,11 @@ impl Pane {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    fn lines(&self) -> Vec<String> {
+    fn screen_lines(&self) -> Vec<String> {
         self.tmux(&["capture-pane", "-p"]).lines().map(str::to_owned).collect()
     }
 
-    /// As if the terminal had sent these bytes.
+    /// Sends these bytes as terminal input.
     fn send(&self, bytes: &str) {
         self.tmux(&["send-keys", "-l", bytes]);
     }
@@ -83,16 +83,16 @@ impl Pane {
         self.tmux(&[&["send-keys"], keys].concat());
     }
 
-    /// Waits until the screen is as it should be, and returns it.
+    /// Waits until the screen satisfies `condition`, and returns it.
     #[track_caller]
-    fn expect(&self, what: &str, is_so: impl Fn(&[String]) -> bool) -> Vec<String> {
-        let begin = Instant::now();
+    fn wait_for_screen(&self, description: &str, condition: impl Fn(&[String]) -> bool) -> Vec<String> {
+        let start = Instant::now();
         loop {
-            let lines = self.lines();
-            if is_so(&lines) {
+            let lines = self.screen_lines();
+            if condition(&lines) {
                 return lines;
             }
-            assert!(begin.elapsed() < SOON, "{what}:\n{}", lines.join("\n"));
+            assert!(start.elapsed() < TIMEOUT, "{description}:\n{}", lines.join("\n"));
             thread::sleep(Duration::from_millis(30));
         }
     }
@@ -104,177 +104,196 @@ impl Drop for Pane {
     }
 }
 
-/// `count` hosts, ever busier; the tenth has a GPU.
+/// `count` hosts with increasing load. The tenth has a GPU.
 fn lab(count: u32) -> FakeDaemon {
     let host = |number: u32| {
-        let host = busy(&format!("node{number:03}"), f64::from(number) / 50.0, 8, 64);
-        if number == 10 { HostView { not_offered: false, ..talkative(host) } } else { host }
+        let host = host_with_load(&format!("node{number:03}"), f64::from(number) / 50.0, 8, 64);
+        if number == 10 { HostView { not_offered: false, ..with_all_facts(host) } } else { host }
     };
-    FakeDaemon::knowing((1..=count).map(host).collect())
+    FakeDaemon::with_hosts((1..=count).map(host).collect())
 }
 
-fn has(lines: &[String], words: &str) -> bool {
-    lines.iter().any(|line| line.contains(words))
+fn screen_contains(lines: &[String], text: &str) -> bool {
+    lines.iter().any(|line| line.contains(text))
 }
 
 #[test]
-fn five_hundred_hosts_are_shown_sorted_filtered_and_found_on_a_small_terminal() {
+fn sorts_and_filters_500_hosts_on_small_terminal() {
     let daemon = lab(500);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
-    let lines = pane.expect("a table", |lines| has(lines, "node001"));
+    let lines = pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
     assert!(lines[0].starts_with("500 hosts") && lines[0].contains("free: 1596 cores"), "{lines:?}");
     assert!(lines[1].contains("NAME") && lines[1].contains("LOAD") && lines[1].contains("GPUS FREE"), "{lines:?}");
     assert!(lines[23].contains("/ filter") && lines[23].contains("q quit"), "{lines:?}");
-    assert!(has(&lines, "node021") && !has(&lines, "node022"), "21 of them fit");
+    assert!(screen_contains(&lines, "node021") && !screen_contains(&lines, "node022"), "21 hosts fit");
     pane.press(&["End"]);
-    pane.expect("the last one", |lines| has(lines, "node500") && !has(lines, "node479"));
+    pane.wait_for_screen("the last host", |lines| {
+        screen_contains(lines, "node500") && !screen_contains(lines, "node479")
+    });
     pane.press(&["Home", "C"]);
-    pane.expect("the busiest first", |lines| lines[2].contains("node500") && lines[2].contains("10.0/8"));
+    pane.wait_for_screen("the busiest first", |lines| lines[2].contains("node500") && lines[2].contains("10.0/8"));
     pane.press(&["C"]);
-    pane.expect("the idlest first", |lines| lines[2].contains("node001"));
+    pane.wait_for_screen("the idlest first", |lines| lines[2].contains("node001"));
     pane.press(&["/", "g", "p", "u", "s", "_", "f", "r", "e", "e", ">", "0"]);
-    pane.expect("as it is typed", |lines| {
-        has(lines, "node010") && !has(lines, "node009") && has(lines, "1 of 500 hosts")
+    pane.wait_for_screen("the filter applies while typing", |lines| {
+        screen_contains(lines, "node010")
+            && !screen_contains(lines, "node009")
+            && screen_contains(lines, "1 of 500 hosts")
     });
     pane.press(&["Escape"]);
     pane.press(&["/", "e", "4", "2"]);
-    pane.expect("a part of a name", |lines| has(lines, "node420") && has(lines, "node429") && !has(lines, "node430"));
+    pane.wait_for_screen("a filter on part of a name", |lines| {
+        screen_contains(lines, "node420") && screen_contains(lines, "node429") && !screen_contains(lines, "node430")
+    });
     pane.press(&["Enter"]);
     pane.tmux(&["resize-window", "-x", "60", "-y", "10"]);
-    let lines = pane.expect("a narrow one", |lines| lines.len() == 10 && has(lines, "node420"));
+    let lines =
+        pane.wait_for_screen("the narrow layout", |lines| lines.len() == 10 && screen_contains(lines, "node420"));
     assert!(lines.iter().all(|line| line.chars().count() <= 60) && lines[1].contains("AGE"), "{lines:?}");
     pane.press(&["q"]);
-    let begin = Instant::now();
-    while !pane.lines().is_empty() {
-        assert!(begin.elapsed() < SOON, "it ends");
+    let start = Instant::now();
+    while !pane.screen_lines().is_empty() {
+        assert!(start.elapsed() < TIMEOUT, "top must exit");
         thread::sleep(Duration::from_millis(30));
     }
 }
 
 #[test]
-fn enter_leads_to_the_host_and_back_and_tagged_ones_are_written() {
+fn enter_opens_ssh_and_w_writes_tagged_hosts() {
     let daemon = lab(20);
     let Some(pane) = Pane::open(100, 24, &daemon.socket(), "--sort name --readonly") else { return };
-    pane.expect("a table", |lines| has(lines, "node001"));
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
     pane.press(&["j", "j", "Enter"]);
-    pane.expect("the other side", |lines| has(lines, "on the other side"));
-    let lines = pane.expect("back again", |lines| has(lines, "node020"));
-    assert!(!has(&lines, "d drain"), "{lines:?}");
+    pane.wait_for_screen("the ssh session", |lines| screen_contains(lines, "on the other side"));
+    let lines = pane.wait_for_screen("the table after ssh", |lines| screen_contains(lines, "node020"));
+    assert!(!screen_contains(&lines, "d drain"), "{lines:?}");
     assert!(fs::read_to_string(pane.home.path().join("went")).unwrap().trim().ends_with("node003"));
     pane.press(&["Space", "Space", "w", "Enter"]);
-    pane.expect("it is said", |lines| has(lines, "wrote 2 hosts to hosts"));
+    pane.wait_for_screen("the confirmation", |lines| screen_contains(lines, "wrote 2 hosts to hosts"));
     assert_eq!(fs::read_to_string(pane.home.path().join("hosts")).unwrap(), "node003\nnode004\n");
     pane.press(&["s"]);
-    pane.expect("a page", |lines| has(lines, "Available") && has(lines, "q back"));
+    pane.wait_for_screen("the host details", |lines| {
+        screen_contains(lines, "Available") && screen_contains(lines, "q back")
+    });
 }
 
 #[test]
-fn the_mouse_sorts_by_a_heading_and_chooses_a_host() {
+fn mouse_sorts_columns_and_selects_host() {
     let daemon = lab(20);
     let Some(pane) = Pane::open(100, 24, &daemon.socket(), "--sort name") else { return };
-    let lines = pane.expect("a table", |lines| has(lines, "node001"));
-    // As xterm reports a press (SGR): button, column and row from 1.
+    let lines = pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
+    // xterm's SGR mouse report: button, then the 1-based column and row.
     let click = |column: usize, row: usize| pane.send(&format!("\u{1b}[<0;{column};{row}M\u{1b}[<0;{column};{row}m"));
     click(lines[1].find("LOAD").unwrap() + 1, 2);
-    pane.expect("the busiest first", |lines| lines[2].contains("node020"));
+    pane.wait_for_screen("the busiest first", |lines| lines[2].contains("node020"));
     click(3, 5);
     pane.press(&["s"]);
-    pane.expect("the page of the third", |lines| has(lines, "node018") && has(lines, "q back"));
+    pane.wait_for_screen("the details of the third host", |lines| {
+        screen_contains(lines, "node018") && screen_contains(lines, "q back")
+    });
 }
 
 #[test]
-fn ctrl_z_gives_the_terminal_to_the_shell_until_it_is_called_back() {
+fn ctrl_z_suspends_and_fg_resumes() {
     let daemon = lab(20);
-    let Some(pane) = Pane::with(80, 24, |_| "PS1='shell> ' exec bash --norc --noprofile -i".to_owned()) else { return };
-    pane.expect("a shell", |lines| has(lines, "shell>"));
-    pane.send(&Pane::line(&pane.home.path().display().to_string(), &daemon.socket()));
+    let Some(pane) = Pane::with_command(80, 24, |_| "PS1='shell> ' exec bash --norc --noprofile -i".to_owned()) else {
+        return;
+    };
+    pane.wait_for_screen("a shell", |lines| screen_contains(lines, "shell>"));
+    pane.send(&Pane::top_command(&pane.home.path().display().to_string(), &daemon.socket()));
     pane.press(&["Enter"]);
-    pane.expect("a table", |lines| has(lines, "node001"));
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
     pane.press(&["C-z"]);
-    pane.expect("the shell again", |lines| has(lines, "Stopped") && !has(lines, "node001"));
+    pane.wait_for_screen("the shell again", |lines| {
+        screen_contains(lines, "Stopped") && !screen_contains(lines, "node001")
+    });
     pane.send("echo the shell $((6 * 7)) answers");
     pane.press(&["Enter"]);
-    pane.expect("it is as before", |lines| has(lines, "the shell 42 answers"));
+    pane.wait_for_screen("the shell works normally", |lines| screen_contains(lines, "the shell 42 answers"));
     pane.send("fg");
     pane.press(&["Enter"]);
-    pane.expect("the table again", |lines| has(lines, "node001") && has(lines, "q quit"));
+    pane.wait_for_screen("the table again", |lines| {
+        screen_contains(lines, "node001") && screen_contains(lines, "q quit")
+    });
     pane.press(&["q"]);
-    pane.expect("the end", |lines| !has(lines, "node001") && has(lines, "shell>"));
+    pane.wait_for_screen("the prompt after top exits", |lines| {
+        !screen_contains(lines, "node001") && screen_contains(lines, "shell>")
+    });
 }
 
 #[test]
-fn d_drains_the_host_for_a_reason_after_asking() {
-    let folder = tempfile::tempdir().unwrap();
-    let only = daemon(folder.path());
-    let Some(pane) = Pane::open(100, 10, &only.socket(), "") else { return };
-    pane.expect("a table", |lines| has(lines, "alone"));
+fn d_prompts_for_reason_and_drains_host() {
+    let dir = tempfile::tempdir().unwrap();
+    let local_daemon = start_daemon(dir.path());
+    let Some(pane) = Pane::open(100, 10, &local_daemon.socket(), "") else { return };
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "alone"));
     pane.press(&["d"]);
-    pane.expect("a question", |lines| has(lines, "draining alone: _"));
+    pane.wait_for_screen("the prompt for a reason", |lines| screen_contains(lines, "draining alone: _"));
     pane.press(&["x", "Escape"]);
-    pane.expect("it is not", |lines| has(lines, "q quit"));
+    pane.wait_for_screen("the prompt is cancelled", |lines| screen_contains(lines, "q quit"));
     pane.press(&["d"]);
     // As a positional argument, this reason would be refused.
     pane.send("off");
     pane.press(&["Enter"]);
-    pane.expect("it is drained", |lines| has(lines, "1 drained"));
+    pane.wait_for_screen("the host is drained", |lines| screen_contains(lines, "1 drained"));
     pane.press(&["u", "y"]);
-    pane.expect("undrained", |lines| has(lines, "fresh") && !has(lines, "drained"));
+    pane.wait_for_screen("undrained", |lines| screen_contains(lines, "fresh") && !screen_contains(lines, "drained"));
 }
 
 #[test]
-fn it_ends_with_its_terminal() {
+fn exits_when_terminal_closes() {
     let daemon = lab(3);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "") else { return };
-    pane.expect("a table", |lines| has(lines, "node001"));
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
     let pid: u32 = pane.tmux(&["list-panes", "-F", "#{pane_pid}"]).trim().parse().unwrap();
     drop(pane);
-    let begin = Instant::now();
+    let start = Instant::now();
     while Path::new(&format!("/proc/{pid}")).exists() {
-        assert!(begin.elapsed() < SOON, "process {pid} goes on");
+        assert!(start.elapsed() < TIMEOUT, "process {pid} is still running");
         thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// A private daemon that can be asked.
-fn daemon(folder: &Path) -> PrivateDaemon {
-    let (daemon, begin) = (PrivateDaemon::start(folder, "alone", 28881, None), Instant::now());
+/// Starts a private daemon and waits for its socket.
+fn start_daemon(dir: &Path) -> PrivateDaemon {
+    let (daemon, start) = (PrivateDaemon::start(dir, "alone", 28881, None), Instant::now());
     while !daemon.socket().exists() {
-        assert!(begin.elapsed() < SOON);
+        assert!(start.elapsed() < TIMEOUT);
         thread::sleep(Duration::from_millis(20));
     }
     daemon
 }
 
 #[test]
-fn where_the_daemon_is_gone_its_last_figures_stay_and_grow_older_until_it_is_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = daemon(folder.path());
+fn shows_stale_data_while_daemon_is_down() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = start_daemon(dir.path());
     let socket = first.socket();
     let Some(pane) = Pane::open(100, 10, &socket, "") else { return };
-    pane.expect("a table", |lines| has(lines, "alone") && lines[0].starts_with("1 host;"));
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "alone") && lines[0].starts_with("1 host;"));
     drop(first);
-    let lines = pane.expect("it is said", |lines| lines[0].contains("Stale data"));
-    assert!(has(&lines, "alone"), "{lines:?}");
-    pane.expect("they grow older", |lines| has(lines, " 5s"));
-    let _second = daemon(folder.path());
-    pane.expect("it is back", |lines| lines[0].starts_with("1 host;"));
+    let lines = pane.wait_for_screen("the stale data warning", |lines| lines[0].contains("Stale data"));
+    assert!(screen_contains(&lines, "alone"), "{lines:?}");
+    pane.wait_for_screen("the age increases", |lines| screen_contains(lines, " 5s"));
+    let _second = start_daemon(dir.path());
+    pane.wait_for_screen("the daemon is back", |lines| lines[0].starts_with("1 host;"));
 }
 
 #[test]
-fn a_hundred_hosts_where_nothing_happens_take_less_than_a_kilobyte_a_second() {
+fn idle_screen_writes_under_1_kb_per_second() {
     let daemon = lab(100);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "") else { return };
-    pane.expect("a table", |lines| has(lines, "node001"));
-    let written = pane.home.path().join("written");
-    pane.tmux(&["pipe-pane", &format!("cat >'{}'", written.display())]);
-    let begin = Instant::now();
+    pane.wait_for_screen("a table", |lines| screen_contains(lines, "node001"));
+    let output_file = pane.home.path().join("written");
+    pane.tmux(&["pipe-pane", &format!("cat >'{}'", output_file.display())]);
+    let start = Instant::now();
     thread::sleep(Duration::from_secs(6));
-    let bytes = fs::metadata(&written).unwrap().len() as f64 / begin.elapsed().as_secs_f64();
-    assert!(bytes <= 1_000.0, "{bytes} a second");
+    let bytes_per_second = fs::metadata(&output_file).unwrap().len() as f64 / start.elapsed().as_secs_f64();
+    assert!(bytes_per_second <= 1_000.0, "{bytes_per_second} bytes per second");
 }
 
 #[test]
-fn in_a_pipe_one_picture_is_printed() {
+fn prints_one_snapshot_when_piped() {
     let daemon = lab(3);
     let output = Command::new(binary()).args(["top", "--ascii", "--socket"]).arg(daemon.socket()).output().unwrap();
     let lines: Vec<String> = String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect();
@@ -283,39 +302,39 @@ fn in_a_pipe_one_picture_is_printed() {
 }
 
 /// The exit code and all output of a command.
-fn run(daemon: &FakeDaemon, words: &str) -> (i32, String) {
+fn run(daemon: &FakeDaemon, args: &str) -> (i32, String) {
     let mut command = Command::new(binary());
-    let output = command.args(words.split(' ')).arg("--socket").arg(daemon.socket()).env("TZ", "UTC").output().unwrap();
+    let output = command.args(args.split(' ')).arg("--socket").arg(daemon.socket()).env("TZ", "UTC").output().unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
 #[test]
 fn expired_hosts_stay_listed() {
     let daemon = example::lab(12);
-    for (words, expected) in [
+    for (args, expected) in [
         ("top", "node9    dead      seen 3h ago"),
         ("show node9", "3 h"),
         ("query --where state==down", "node9"),
         ("query --all --output csv --fields name,address,state", "node9,,dead"),
     ] {
-        let (code, text) = run(&daemon, words);
-        assert!(code == 0 && text.contains(expected), "{words}: {text}");
+        let (code, text) = run(&daemon, args);
+        assert!(code == 0 && text.contains(expected), "{args}: {text}");
     }
     assert!(!run(&daemon, "query").1.contains("node9"));
     assert_eq!(run(&daemon, "query --all -I").1.lines().count(), 11);
 }
 
 #[test]
-fn expired_host_is_not_a_drain_reason() {
+fn expired_host_name_is_not_taken_as_drain_reason() {
     let (code, text) = run(&example::lab(12), "drain node9");
     assert!(code == 2 && text.contains("a reason is required to drain 'node9'"), "{text}");
 }
 
 #[test]
 fn expired_host_keeps_loopback_eligible() {
-    let local = HostView { address: [127, 0, 0, 2].into(), ..busy("node1", 0.0, 8, 64) };
-    let expired = HostView { address: [0; 4].into(), state: HostState::Dead, ..busy("node2", 0.0, 8, 64) };
-    assert_eq!(rank(&[local, expired], &Criteria::all(Policy::Balanced { delta: 0.0 }), 0).eligible.len(), 1);
+    let local = HostView { address: [127, 0, 0, 2].into(), ..host_with_load("node1", 0.0, 8, 64) };
+    let expired = HostView { address: [0; 4].into(), state: HostState::Dead, ..host_with_load("node2", 0.0, 8, 64) };
+    assert_eq!(rank(&[local, expired], &Criteria::any_host(Policy::Balanced { delta: 0.0 }), 0).eligible.len(), 1);
 }
 
 #[test]
@@ -330,34 +349,40 @@ fn options_select_rows() {
     let daemon = example::lab(12);
     let (_, text) = run(&daemon, "top --view gpus --gpu a100");
     assert_eq!((text.matches("A100").count(), text.lines().count()), (8, 10), "{text}");
-    for (words, expected) in [("top --group rom", "room, seat"), ("top --pool big", "unknown pool")] {
-        let (code, text) = run(&daemon, words);
-        assert!(code == 2 && text.contains(expected), "{words}: {text}");
+    for (args, expected) in [("top --group rom", "room, seat"), ("top --pool big", "unknown pool")] {
+        let (code, text) = run(&daemon, args);
+        assert!(code == 2 && text.contains(expected), "{args}: {text}");
     }
 }
 
 #[test]
-fn views_filters_and_scrolling() {
+fn keys_switch_views_filter_and_scroll() {
     let daemon = example::lab(40);
     let Some(pane) = Pane::open(80, 24, &daemon.socket(), "--sort name") else { return };
-    pane.expect("hosts", |lines| has(lines, "gpu1"));
+    pane.wait_for_screen("hosts", |lines| screen_contains(lines, "gpu1"));
     pane.press(&["s"]);
-    pane.expect("details", |lines| has(lines, "A100") && !has(lines, "History"));
+    pane.wait_for_screen("details", |lines| screen_contains(lines, "A100") && !screen_contains(lines, "History"));
     pane.press(&["Down", "End"]);
-    pane.expect("their end", |lines| has(lines, "History"));
+    pane.wait_for_screen("the end of the details", |lines| screen_contains(lines, "History"));
     pane.press(&["q", "Tab", "L"]);
-    pane.expect("GPUs by room", |lines| {
-        has(lines, "room=B10: 3 hosts") && has(lines, "RTX 4090") && has(lines, "MEM USED")
+    pane.wait_for_screen("GPUs by room", |lines| {
+        screen_contains(lines, "room=B10: 3 hosts")
+            && screen_contains(lines, "RTX 4090")
+            && screen_contains(lines, "MEM USED")
     });
     pane.send("\t/gpu_free>2\r");
-    pane.expect("the typo", |lines| {
-        has(lines, "Filter: gpu_free>2") && has(lines, "'gpus_free'") && has(lines, "node4")
+    pane.wait_for_screen("the typo", |lines| {
+        screen_contains(lines, "Filter: gpu_free>2")
+            && screen_contains(lines, "'gpus_free'")
+            && screen_contains(lines, "node4")
     });
     pane.press(&["Escape"]);
     pane.tmux(&["resize-window", "-x", "200", "-y", "50"]);
-    pane.expect("wide columns", |lines| has(lines, "Replacing a fan") && has(lines, "▃") && !has(lines, "Filter"));
+    pane.wait_for_screen("wide columns", |lines| {
+        screen_contains(lines, "Replacing a fan") && screen_contains(lines, "▃") && !screen_contains(lines, "Filter")
+    });
     pane.send("/b11\r");
-    pane.expect("one room", |lines| has(lines, "10 of 40 hosts"));
+    pane.wait_for_screen("one room", |lines| screen_contains(lines, "10 of 40 hosts"));
 }
 
 #[test]
@@ -390,8 +415,8 @@ fn exits_on_hangup_without_signal() {
     // Let it finish drawing and wait for a key.
     thread::sleep(Duration::from_millis(100));
     drop(master);
-    let begin = Instant::now();
-    while top.try_wait().unwrap().is_none() && begin.elapsed() < SOON {
+    let start = Instant::now();
+    while top.try_wait().unwrap().is_none() && start.elapsed() < TIMEOUT {
         thread::sleep(Duration::from_millis(20));
     }
     top.kill().unwrap();

@@ -2,52 +2,61 @@
 
 use std::collections::BTreeSet;
 
-use super::fleet::{REQUEST_TIMEOUT, SshOptions, ask_all, failures, report_failure, summarise_failures};
-use super::protocol::{AgentAnswer, AgentRequest};
+use super::fleet::{REQUEST_TIMEOUT, SshOptions, failures, report_failure, send_to_all, summarise_failures};
+use super::protocol::{AgentReply, AgentRequest};
 use super::remote::{RemoteReply, RemoteRequest};
 use super::store::DataDir;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::config::ssh_hosts::SshHost;
 
-/// Stops all daemons or, if `only` is not empty, stops those hosts and removes them from the network.
-pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Console) -> Result<Exit, Failure> {
-    let folder = DataDir::of_user()?;
-    if folder.network()?.hosts.is_empty() && only.is_empty() {
-        console.say("no network to stop");
-        return Ok(Exit::Done);
+/// Stops all daemons or, if `selected_hosts` is not empty, stops those hosts and removes them from the network.
+pub(crate) fn run(
+    selected_hosts: &[SshHost],
+    purge: bool,
+    ssh: &SshOptions,
+    console: &Console,
+) -> Result<Exit, Failure> {
+    let data_dir = DataDir::for_current_user()?;
+    if data_dir.load_network()?.hosts.is_empty() && selected_hosts.is_empty() {
+        console.info("no network to stop");
+        return Ok(Exit::Success);
     }
-    let turn = folder.lock()?;
+    let lock = data_dir.lock()?;
     // Reload: the previous lock holder may have changed it.
-    let mut network = folder.network()?;
-    let access = ssh.transport(&network);
-    let named = only.iter().map(|host| network.resolve(&host.clone().or_as(ssh.user.as_deref())));
+    let mut network = data_dir.load_network()?;
+    let transport = ssh.transport(&network);
+    let resolved =
+        selected_hosts.iter().map(|host| network.resolve(&host.clone().with_default_user(ssh.user.as_deref())));
     let mut seen = BTreeSet::new();
-    let named = named.filter(|host| seen.insert(host.to_string()));
-    let hosts: Vec<SshHost> = if only.is_empty() { network.hosts.clone() } else { named.collect() };
+    let resolved = resolved.filter(|host| seen.insert(host.to_string()));
+    let hosts: Vec<SshHost> = if selected_hosts.is_empty() { network.hosts.clone() } else { resolved.collect() };
     for host in hosts.iter().filter(|host| !network.hosts.contains(host)) {
-        console.say(format_args!("{host} is not in the network"));
+        console.info(format_args!("{host} is not in the network"));
     }
     let request = RemoteRequest::new(&AgentRequest::Down { client_port: network.client_port() }, REQUEST_TIMEOUT);
-    let asked = ask_all(&hosts, &request, &access, "stopping", console)?;
-    let failed = failures(&asked);
+    let outcomes = send_to_all(&hosts, &request, &transport, "stopping", console)?;
+    let failed = failures(&outcomes);
     for (host, error) in &failed {
         report_failure(console, host, error);
     }
     let has_failed = |host: &SshHost| failed.iter().any(|(other, _)| *other == host);
-    if !only.is_empty() {
+    if !selected_hosts.is_empty() {
         network.hosts.retain(|host| !hosts.contains(host) || has_failed(host));
-        folder.save(&network)?;
+        data_dir.save(&network)?;
     }
-    let has_ended = |said: &RemoteReply| said.answer == Some(AgentAnswer::Ended(true));
-    let ended = asked.iter().filter(|(_, said)| said.as_ref().is_ok_and(has_ended)).count();
-    let was = hosts.len() - failed.len() - ended;
-    let before = if was == 0 {
+    let was_stopped = |reply: &RemoteReply| reply.answer == Some(AgentReply::Ended(true));
+    let stopped_count = outcomes.iter().filter(|(_, reply)| reply.as_ref().is_ok_and(was_stopped)).count();
+    let already_down = hosts.len() - failed.len() - stopped_count;
+    let already_down_text = if already_down == 0 {
         String::new()
     } else {
-        format!(", {was} {} already down", if was == 1 { "was" } else { "were" })
+        format!(", {already_down} {} already down", if already_down == 1 { "was" } else { "were" })
     };
-    console.say(format_args!("stopped {ended} {}{before}", if ended == 1 { "daemon" } else { "daemons" }));
+    console.info(format_args!(
+        "stopped {stopped_count} {}{already_down_text}",
+        if stopped_count == 1 { "daemon" } else { "daemons" }
+    ));
     let hint = match failed.len() == hosts.len() {
         true => "fix the errors above and try again; nothing was stopped",
         false => "fix the errors above and try again; the other hosts are down",
@@ -57,23 +66,23 @@ pub(crate) fn run(only: &[SshHost], purge: bool, ssh: &SshOptions, console: &Con
     }
     if purge {
         // Purge last: hosts may share the executable, which is needed to stop the daemons.
-        let asked = ask_all(
+        let outcomes = send_to_all(
             &hosts,
             &RemoteRequest::new(&AgentRequest::Purge, REQUEST_TIMEOUT),
-            &access,
+            &transport,
             "removing files",
             console,
         )?;
-        let failed = failures(&asked);
+        let failed = failures(&outcomes);
         if let Some(failure) =
             summarise_failures(&failed, hosts.len(), "try again to remove the remaining files; the daemons are down")
         {
             failed.iter().for_each(|(host, error)| report_failure(console, host, error));
             return Err(failure);
         }
-        folder.purge();
-        console.say("removed the deployed program, the cluster key and the host list");
+        data_dir.purge();
+        console.info("removed the deployed program, the cluster key and the host list");
     }
-    drop(turn);
-    Ok(Exit::Done)
+    drop(lock);
+    Ok(Exit::Success)
 }

@@ -13,7 +13,7 @@ use crate::config::ssh_hosts::SshHost;
 use crate::config::values::Count;
 
 /// Default number of concurrent sessions: about one second of key exchanges on two cores.
-const JOBS: usize = 16;
+const DEFAULT_JOBS: usize = 16;
 
 /// Upper limit on concurrent sessions; each needs a process and its pipes.
 const JOBS_MAX: usize = 128;
@@ -37,14 +37,14 @@ impl SshOptions {
         SshTransport {
             program: self.program.clone(),
             args: if self.ssh_args.is_empty() { saved() } else { self.ssh_args.clone() },
-            jobs: self.jobs.map_or(JOBS, |Count(jobs)| (jobs as usize).min(JOBS_MAX)),
+            jobs: self.jobs.map_or(DEFAULT_JOBS, |Count(jobs)| (jobs as usize).min(JOBS_MAX)),
         }
     }
 }
 
 /// Loads the saved network, which must exist.
-pub(super) fn existing(folder: &DataDir) -> Result<SavedNetwork, Failure> {
-    let network = folder.network()?;
+pub(super) fn load_existing_network(data_dir: &DataDir) -> Result<SavedNetwork, Failure> {
+    let network = data_dir.load_network()?;
     if network.hosts.is_empty() {
         return Err(Failure::new(Exit::Usage, "there is no network yet", "create one with peermon net up HOST..."));
     }
@@ -54,40 +54,44 @@ pub(super) fn existing(folder: &DataDir) -> Result<SavedNetwork, Failure> {
 /// A host and the result of its request.
 type HostOutcome<'a> = (&'a SshHost, Result<RemoteReply, HostError>);
 
-/// Sends `request` to all `hosts`; `what` labels the progress line. Fails as a whole only if ssh cannot be started.
-pub(super) fn ask_all<'a>(
+/// Sends `request` to all `hosts`; `label` names the progress line. Fails as a whole only if ssh cannot be started.
+pub(super) fn send_to_all<'a>(
     hosts: &'a [SshHost],
     request: &RemoteRequest,
-    access: &SshTransport,
-    what: &str,
+    transport: &SshTransport,
+    label: &str,
     console: &Console,
 ) -> Result<Vec<HostOutcome<'a>>, Failure> {
-    let asked = parallel::each(hosts, access.jobs, (console, what), |host| access.ask(host, request));
-    if let Some(error) = asked.iter().filter_map(|answer| answer.as_ref().err()).find(|error| error.is_local()) {
-        return Err(Failure::new(Exit::Failed, error.what(), error.hint(&hosts[0])));
+    let outcomes = parallel::map(hosts, transport.jobs, (console, label), |host| transport.send(host, request));
+    if let Some(error) = outcomes.iter().filter_map(|result| result.as_ref().err()).find(|error| error.is_local()) {
+        return Err(Failure::new(Exit::Failed, error.message(), error.hint(&hosts[0])));
     }
-    Ok(hosts.iter().zip(asked).collect())
+    Ok(hosts.iter().zip(outcomes).collect())
 }
 
 /// The hosts that failed, with their errors.
-pub(super) fn failures<'a>(asked: &'a [HostOutcome<'a>]) -> Vec<(&'a SshHost, &'a HostError)> {
-    asked.iter().filter_map(|(host, answer)| Some((*host, answer.as_ref().err()?))).collect()
+pub(super) fn failures<'a>(outcomes: &'a [HostOutcome<'a>]) -> Vec<(&'a SshHost, &'a HostError)> {
+    outcomes.iter().filter_map(|(host, result)| Some((*host, result.as_ref().err()?))).collect()
 }
 
 /// Prints a host's error and hint.
 pub(super) fn report_failure(console: &Console, host: &SshHost, error: &HostError) {
-    console.fail(&Failure::new(Exit::NotAll, format_args!("{host}: {}", error.what()), error.hint(host)));
+    console.print_failure(&Failure::new(Exit::Partial, format_args!("{host}: {}", error.message()), error.hint(host)));
 }
 
-/// The command's summary error, if any of the `all` hosts failed.
-pub(super) fn summarise_failures(failed: &[(&SshHost, &HostError)], all: usize, hint: &str) -> Option<Failure> {
+/// The command's summary error, if any of the `total` hosts failed.
+pub(super) fn summarise_failures(failed: &[(&SshHost, &HostError)], total: usize, hint: &str) -> Option<Failure> {
     if failed.is_empty() {
         return None;
     }
-    let unreached = failed.iter().filter(|(_, error)| error.is_unreached()).count();
-    let exit = if unreached == all { Exit::Network } else { Exit::NotAll };
+    let unreachable_count = failed.iter().filter(|(_, error)| error.is_unreachable()).count();
+    let exit = if unreachable_count == total { Exit::Network } else { Exit::Partial };
     let names: Vec<String> = failed.iter().map(|(host, _)| host.to_string()).collect();
-    let what =
-        format!("{} of {all} {} failed: {}", failed.len(), if all == 1 { "host" } else { "hosts" }, names.join(", "));
-    Some(Failure::new(exit, what, hint))
+    let message = format!(
+        "{} of {total} {} failed: {}",
+        failed.len(),
+        if total == 1 { "host" } else { "hosts" },
+        names.join(", ")
+    );
+    Some(Failure::new(exit, message, hint))
 }

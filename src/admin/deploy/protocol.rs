@@ -16,7 +16,7 @@ pub(crate) enum AgentRequest {
     /// Report the running daemon. In all requests, `client_port` locates a daemon whose record was deleted.
     Look { client_port: Option<Port> },
     /// Ensure that a daemon runs with this configuration.
-    Start(WantedDaemon),
+    Start(DaemonSpec),
     /// Wait until the daemon sees all `members`, or until the timeout.
     Meet { client_port: Port, members: Vec<NamedHost>, patience_seconds: u64 },
     /// Show the last lines of the daemon's log.
@@ -29,7 +29,7 @@ pub(crate) enum AgentRequest {
 
 /// The desired configuration of a daemon. Its version is the agent's.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct WantedDaemon {
+pub(crate) struct DaemonSpec {
     pub ports: Ports,
     /// The text of the machines file.
     pub machines: String,
@@ -42,9 +42,9 @@ pub(crate) struct WantedDaemon {
 /// The agent's reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum AgentAnswer {
+pub(crate) enum AgentReply {
     /// The reply to `Look`.
-    Daemon(Option<NetDaemon>),
+    Daemon(Option<DeployedDaemon>),
     /// The reply to `Start`.
     Up(StatusSummary),
     /// The reply to `Meet`: the missing members and the formatted host table.
@@ -61,7 +61,7 @@ pub(crate) enum AgentAnswer {
 
 /// A deployed daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct NetDaemon {
+pub(crate) struct DeployedDaemon {
     pub version: String,
     pub ports: Ports,
     /// The fingerprint of the files that it has loaded; empty if unknown.

@@ -14,7 +14,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::error::HostError;
-use super::protocol::{AgentAnswer, AgentRequest};
+use super::protocol::{AgentReply, AgentRequest};
 use crate::config::ssh_hosts::SshHost;
 
 /// The script that runs on the remote host.
@@ -24,17 +24,17 @@ const BOOTSTRAP: &str = include_str!("bootstrap.sh");
 pub(crate) const FIRST_LINE: &str = "peermon-net";
 
 /// The second line. It stops a replacement shell that reads stdin directly.
-const GUARD: &str = "[ \"${as_sent-}\" = yes ] || exit 1";
+const GUARD_LINE: &str = "[ \"${as_sent-}\" = yes ] || exit 1";
 
 /// The placeholder for the request in the script.
-const QUESTION: &str = "QUESTION";
+const REQUEST_PLACEHOLDER: &str = "QUESTION";
 
 /// The prefix of every reply line.
-pub(crate) const MARK: &str = "peermon-net ";
+pub(crate) const REPLY_PREFIX: &str = "peermon-net ";
 
 /// Options that the user cannot override. Parallel sessions must not prompt, compete for forwarded ports or rewrite
 /// known_hosts. A persistent control master would hold the pipes open, and a banner would hide errors.
-const FIRST_OPTIONS: [&str; 13] = [
+const FORCED_OPTIONS: [&str; 13] = [
     "-T",
     "-x",
     "-a",
@@ -51,7 +51,7 @@ const FIRST_OPTIONS: [&str; 13] = [
 ];
 
 /// Defaults that the user can override: 10 s to connect, 15 s to detect a dead connection.
-const LAST_OPTIONS: [&str; 6] =
+const DEFAULT_OPTIONS: [&str; 6] =
     ["-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=3"];
 
 /// The exit code for ssh's own errors.
@@ -64,7 +64,7 @@ const STDOUT_MAX: u64 = 4 << 20;
 const STDERR_MAX: u64 = 64 << 10;
 
 /// Polling interval for ssh's exit after it closes stdout.
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long to wait for stderr after ssh exits; a ProxyCommand may keep it open.
 const STDERR_GRACE: Duration = Duration::from_secs(1);
@@ -83,10 +83,10 @@ pub(crate) struct SshTransport {
 /// An agent request with its bootstrap options. It may contain the key.
 #[derive(Clone)]
 pub(crate) struct RemoteRequest {
-    question: String,
+    request_json: String,
     /// Whether to collect the host profile too.
-    looks: bool,
-    program: Arc<Vec<u8>>,
+    collect_profile: bool,
+    executable: Arc<Vec<u8>>,
     timeout: Duration,
 }
 
@@ -94,32 +94,32 @@ pub(crate) struct RemoteRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RemoteReply {
     lines: Vec<(String, String)>,
-    pub answer: Option<AgentAnswer>,
+    pub answer: Option<AgentReply>,
 }
 
 impl RemoteRequest {
     /// A request that times out after `timeout`.
-    pub fn new(ask: &AgentRequest, timeout: Duration) -> Self {
-        let question = serde_json::to_string(ask).expect("strings, numbers and lists serialise");
-        Self { question, looks: false, program: Arc::default(), timeout }
+    pub fn new(request: &AgentRequest, timeout: Duration) -> Self {
+        let request_json = serde_json::to_string(request).expect("strings, numbers and lists serialise");
+        Self { request_json, collect_profile: false, executable: Arc::default(), timeout }
     }
 
     /// Also collects the host profile and creates the data directory.
     pub fn with_profile(self) -> Self {
-        Self { looks: true, ..self }
+        Self { collect_profile: true, ..self }
     }
 
-    /// Installs `program` first.
-    pub fn with_program(self, program: Arc<Vec<u8>>) -> Self {
-        Self { program, ..self }
+    /// Installs `executable` first.
+    pub fn with_executable(self, executable: Arc<Vec<u8>>) -> Self {
+        Self { executable, ..self }
     }
 
     /// The bootstrap script without comments and with the request filled in.
     fn script(&self) -> String {
-        let looks = if self.looks { "yes" } else { "no" };
-        let mut text = format!("{FIRST_LINE}\n{GUARD}\nlooks={looks}\nsize={}\n", self.program.len());
+        let collect_profile = if self.collect_profile { "yes" } else { "no" };
+        let mut text = format!("{FIRST_LINE}\n{GUARD_LINE}\nlooks={collect_profile}\nsize={}\n", self.executable.len());
         for line in BOOTSTRAP.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            text.push_str(if line == QUESTION { &self.question } else { line });
+            text.push_str(if line == REQUEST_PLACEHOLDER { &self.request_json } else { line });
             text.push('\n');
         }
         text
@@ -129,38 +129,38 @@ impl RemoteRequest {
 impl fmt::Debug for RemoteRequest {
     /// Omits the request, which may contain the key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut shown = f.debug_struct("Request");
-        shown.field("program", &self.program.len()).field("patience", &self.timeout).finish_non_exhaustive()
+        let mut debug = f.debug_struct("Request");
+        debug.field("program", &self.executable.len()).field("patience", &self.timeout).finish_non_exhaustive()
     }
 }
 
 impl RemoteReply {
     /// Parses a session's stdout.
-    pub fn read(stdout: &[u8]) -> Self {
+    pub fn parse(stdout: &[u8]) -> Self {
         let text = String::from_utf8_lossy(stdout);
-        let answers = text.lines().filter_map(|line| line.strip_prefix(MARK));
+        let reply_lines = text.lines().filter_map(|line| line.strip_prefix(REPLY_PREFIX));
         let split = |line: &str| {
-            let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
-            (word.to_owned(), rest.to_owned())
+            let (keyword, rest) = line.split_once(' ').unwrap_or((line, ""));
+            (keyword.to_owned(), rest.to_owned())
         };
-        let lines: Vec<(String, String)> = answers.map(split).collect();
-        let answer = lines.iter().find(|(word, _)| word == "answer");
+        let lines: Vec<(String, String)> = reply_lines.map(split).collect();
+        let answer = lines.iter().find(|(keyword, _)| keyword == "answer");
         Self { answer: answer.and_then(|(_, json)| serde_json::from_str(json).ok()), lines }
     }
 
-    /// The values of all lines with keyword `word`.
-    pub fn all<'a>(&'a self, word: &'a str) -> impl Iterator<Item = &'a str> {
-        self.lines.iter().filter(move |(found, _)| found == word).map(|(_, rest)| rest.as_str())
+    /// The values of all lines with `keyword`.
+    pub fn values<'a>(&'a self, keyword: &'a str) -> impl Iterator<Item = &'a str> {
+        self.lines.iter().filter(move |(line_keyword, _)| line_keyword == keyword).map(|(_, rest)| rest.as_str())
     }
 
-    /// The first non-empty value for `word`.
-    pub fn get<'a>(&'a self, word: &'a str) -> Option<&'a str> {
-        self.all(word).find(|rest| !rest.is_empty())
+    /// The first non-empty value for `keyword`.
+    pub fn get<'a>(&'a self, keyword: &'a str) -> Option<&'a str> {
+        self.values(keyword).find(|rest| !rest.is_empty())
     }
 
-    /// Whether a line has keyword `word`.
-    pub fn says(&self, word: &str) -> bool {
-        self.all(word).next().is_some()
+    /// Whether a line has `keyword`.
+    pub fn has_keyword(&self, keyword: &str) -> bool {
+        self.values(keyword).next().is_some()
     }
 
     /// The version of the installed executable.
@@ -170,77 +170,78 @@ impl RemoteReply {
 }
 
 /// The remote command: sh reads a script of `length` bytes, acknowledges it and runs it.
-fn command(length: usize) -> String {
-    let begins = format!("{FIRST_LINE}) echo \"as_sent=yes; echo {MARK}sh\"; cat;;");
-    let checks = format!("{{ read -r first; case $first in {begins} *) echo \"echo {MARK}cut\";; esac; }}");
-    format!("sh -c 'eval \"$(dd ibs=1 obs=65536 count={length} 2>/dev/null | {checks})\"'")
+fn remote_command(length: usize) -> String {
+    let success_case = format!("{FIRST_LINE}) echo \"as_sent=yes; echo {REPLY_PREFIX}sh\"; cat;;");
+    let first_line_check =
+        format!("{{ read -r first; case $first in {success_case} *) echo \"echo {REPLY_PREFIX}cut\";; esac; }}");
+    format!("sh -c 'eval \"$(dd ibs=1 obs=65536 count={length} 2>/dev/null | {first_line_check})\"'")
 }
 
 impl SshTransport {
     /// Runs `request` on `host`.
-    pub fn ask(&self, host: &SshHost, request: &RemoteRequest) -> Result<RemoteReply, HostError> {
+    pub fn send(&self, host: &SshHost, request: &RemoteRequest) -> Result<RemoteReply, HostError> {
         let script = request.script();
         let mut ssh = Command::new(&self.program)
-            .args(FIRST_OPTIONS)
+            .args(FORCED_OPTIONS)
             .args(&self.args)
-            .args(LAST_OPTIONS)
+            .args(DEFAULT_OPTIONS)
             .arg("--")
             .arg(host.to_string())
-            .arg(command(script.len()))
+            .arg(remote_command(script.len()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .map_err(|error| HostError::NotRun { program: self.program.to_string_lossy().into_owned(), error })?;
+            .map_err(|error| HostError::Spawn { program: self.program.to_string_lossy().into_owned(), error })?;
         if let Some(mut stdin) = ssh.stdin.take() {
-            let program = Arc::clone(&request.program);
+            let executable = Arc::clone(&request.executable);
             // Ignore write errors: the remote side reports why it stopped reading.
-            thread::spawn(move || stdin.write_all(script.as_bytes()).and_then(|()| stdin.write_all(&program)));
+            thread::spawn(move || stdin.write_all(script.as_bytes()).and_then(|()| stdin.write_all(&executable)));
         }
-        let stdout = collect(ssh.stdout.take(), STDOUT_MAX);
-        let stderr = collect(ssh.stderr.take(), STDERR_MAX);
+        let stdout = read_in_background(ssh.stdout.take(), STDOUT_MAX);
+        let stderr = read_in_background(ssh.stderr.take(), STDERR_MAX);
         let deadline = Instant::now() + request.timeout;
         let Some((stdout, status)) = wait(&mut ssh, &stdout, deadline) else {
             let _ = ssh.kill();
             let _ = ssh.wait();
             return Err(HostError::Timeout(request.timeout));
         };
-        let said = RemoteReply::read(&stdout);
-        if let Some(AgentAnswer::Failed { kind, words }) = said.answer {
-            return Err(HostError::Failed { kind, words });
+        let reply = RemoteReply::parse(&stdout);
+        if let Some(AgentReply::Failed { kind, words: lines }) = reply.answer {
+            return Err(HostError::Failed { kind, lines });
         }
-        if let Some(kind) = said.get("failed") {
-            let words = said.all("words").map(str::to_owned).collect();
-            return Err(HostError::Failed { kind: kind.to_owned(), words });
+        if let Some(kind) = reply.get("failed") {
+            let lines = reply.values("words").map(str::to_owned).collect();
+            return Err(HostError::Failed { kind: kind.to_owned(), lines });
         }
-        if said.says("answer") && said.answer.is_none() {
+        if reply.has_keyword("answer") && reply.answer.is_none() {
             return Err(HostError::BadReply("malformed reply from the agent"));
         }
-        if said.says("done") {
-            return Ok(said);
+        if reply.has_keyword("done") {
+            return Ok(reply);
         }
-        let words = stderr.recv_timeout(STDERR_GRACE).unwrap_or_default();
-        let words = String::from_utf8_lossy(&words).into_owned();
+        let error_text = stderr.recv_timeout(STDERR_GRACE).unwrap_or_default();
+        let error_text = String::from_utf8_lossy(&error_text).into_owned();
         Err(match status.code() {
-            Some(SSH_FAILED) => HostError::Ssh(words),
-            _ if said.says("cut") => HostError::Shell(String::new()),
-            _ if said.says("sh") => HostError::Shell(words),
-            _ => HostError::of_another_shell(if words.trim().is_empty() {
+            Some(SSH_FAILED) => HostError::Ssh(error_text),
+            _ if reply.has_keyword("cut") => HostError::Shell(String::new()),
+            _ if reply.has_keyword("sh") => HostError::Shell(error_text),
+            _ => HostError::from_unexpected_output(if error_text.trim().is_empty() {
                 String::from_utf8_lossy(&stdout).into_owned()
             } else {
-                words
+                error_text
             }),
         })
     }
 }
 
-/// Reads up to `most` bytes of `stream` on a thread.
-fn collect(stream: Option<impl Read + Send + 'static>, most: u64) -> Receiver<Vec<u8>> {
+/// Reads up to `max_bytes` bytes of `stream` on a thread.
+fn read_in_background(stream: Option<impl Read + Send + 'static>, max_bytes: u64) -> Receiver<Vec<u8>> {
     let (sender, receiver) = channel();
     thread::spawn(move || {
         let mut bytes = Vec::new();
         if let Some(mut stream) = stream {
-            let _ = stream.by_ref().take(most).read_to_end(&mut bytes);
+            let _ = stream.by_ref().take(max_bytes).read_to_end(&mut bytes);
             let _ = sender.send(bytes);
             // Drain the rest so that the writer does not block.
             let _ = io::copy(&mut stream, &mut io::sink());
@@ -251,16 +252,16 @@ fn collect(stream: Option<impl Read + Send + 'static>, most: u64) -> Receiver<Ve
 
 /// ssh's output and exit status, or `None` at the deadline.
 fn wait(ssh: &mut Child, stdout: &Receiver<Vec<u8>>, deadline: Instant) -> Option<(Vec<u8>, ExitStatus)> {
-    let left = deadline.saturating_duration_since(Instant::now());
-    let said = match stdout.recv_timeout(left) {
-        Ok(said) => said,
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    let output = match stdout.recv_timeout(remaining) {
+        Ok(output) => output,
         Err(RecvTimeoutError::Disconnected) => Vec::new(),
         Err(RecvTimeoutError::Timeout) => return None,
     };
     loop {
         match ssh.try_wait() {
-            Ok(Some(status)) => return Some((said, status)),
-            Ok(None) if Instant::now() < deadline => thread::sleep(PAUSE),
+            Ok(Some(status)) => return Some((output, status)),
+            Ok(None) if Instant::now() < deadline => thread::sleep(POLL_INTERVAL),
             Ok(None) | Err(_) => return None,
         }
     }
@@ -273,44 +274,44 @@ mod tests {
 
     use super::*;
     use crate::admin::deploy::ports::Ports;
-    use crate::admin::deploy::protocol::{NamedHost, WantedDaemon};
+    use crate::admin::deploy::protocol::{DaemonSpec, NamedHost};
     use crate::config::values::Port;
 
     #[test]
-    fn what_a_login_prints_is_nobodys_answer() {
-        let said = b"Welcome to node1!\npeermon-net system Linux x86_64\n\xff\npeermon-net kept\npeermon-net udp  a b\n$ \npeermon-net answer {\"ended\":true}\npeermon-net done\n";
-        let said = RemoteReply::read(said);
-        assert_eq!(said.get("system"), Some("Linux x86_64"));
-        assert!(said.says("kept") && said.says("done") && !said.says("Welcome"));
-        assert_eq!(said.all("udp").collect::<Vec<_>>(), [" a b"]);
-        assert_eq!((said.get("kept"), &said.answer), (None, &Some(AgentAnswer::Ended(true))));
+    fn ignores_login_banner_in_reply() {
+        let stdout = b"Welcome to node1!\npeermon-net system Linux x86_64\n\xff\npeermon-net kept\npeermon-net udp  a b\n$ \npeermon-net answer {\"ended\":true}\npeermon-net done\n";
+        let reply = RemoteReply::parse(stdout);
+        assert_eq!(reply.get("system"), Some("Linux x86_64"));
+        assert!(reply.has_keyword("kept") && reply.has_keyword("done") && !reply.has_keyword("Welcome"));
+        assert_eq!(reply.values("udp").collect::<Vec<_>>(), [" a b"]);
+        assert_eq!((reply.get("kept"), &reply.answer), (None, &Some(AgentReply::Ended(true))));
     }
 
     #[test]
-    fn what_is_shown_of_a_request_has_no_key_in_it() {
+    fn debug_output_omits_key() {
         let ports = Ports { gossip: "13000".parse().unwrap(), client: "13002".parse().unwrap() };
-        let wanted = WantedDaemon { ports, machines: String::new(), key: "5ec2e7".into(), files: String::new() };
-        let request = RemoteRequest::new(&AgentRequest::Start(wanted), Duration::ZERO);
+        let spec = DaemonSpec { ports, machines: String::new(), key: "5ec2e7".into(), files: String::new() };
+        let request = RemoteRequest::new(&AgentRequest::Start(spec), Duration::ZERO);
         assert!(request.script().contains(r#""key":"5ec2e7""#));
         assert!(!format!("{request:?}{request:#?}").contains("5ec2e7"));
     }
 
     #[test]
-    fn a_session_that_hangs_is_given_up_after_its_time() {
-        let folder = tempfile::tempdir().unwrap();
-        let program = folder.path().join("ssh");
+    fn hung_session_times_out() {
+        let dir = tempfile::tempdir().unwrap();
+        let program = dir.path().join("ssh");
         fs::write(&program, "#!/bin/sh\necho peermon-net system Linux\nexec sleep 60\n").unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
-        let access = SshTransport { program: program.into(), args: Vec::new(), jobs: 1 };
-        let begin = Instant::now();
-        let asked = access
-            .ask(&"node1".parse().unwrap(), &RemoteRequest::new(&AgentRequest::Purge, Duration::from_millis(300)));
-        assert!(matches!(asked, Err(HostError::Timeout(_))), "{asked:?}");
-        assert!(begin.elapsed() < Duration::from_secs(20), "{:?}", begin.elapsed());
+        let transport = SshTransport { program: program.into(), args: Vec::new(), jobs: 1 };
+        let start = Instant::now();
+        let result = transport
+            .send(&"node1".parse().unwrap(), &RemoteRequest::new(&AgentRequest::Purge, Duration::from_millis(300)));
+        assert!(matches!(result, Err(HostError::Timeout(_))), "{result:?}");
+        assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());
     }
 
     #[test]
-    fn the_agent_reads_what_was_asked_however_much_it_is_and_whatever_is_in_it() {
+    fn large_request_with_metacharacters_reaches_agent_intact() {
         let home = tempfile::tempdir().unwrap();
         let bin = home.path().join("peermon/net/bin");
         fs::create_dir_all(&bin).unwrap();
@@ -328,7 +329,7 @@ mod tests {
         let script = home.path().join("script");
         fs::write(&script, request.script().replacen(FIRST_LINE, "as_sent=yes", 1)).unwrap();
         let output = Command::new("sh").arg(&script).env("XDG_DATA_HOME", home.path()).output().unwrap();
-        assert!(RemoteReply::read(&output.stdout).says("done"), "{output:?}");
-        assert_eq!(fs::read_to_string(bin.join("asked")).unwrap(), request.question + "\n");
+        assert!(RemoteReply::parse(&output.stdout).has_keyword("done"), "{output:?}");
+        assert_eq!(fs::read_to_string(bin.join("asked")).unwrap(), request.request_json + "\n");
     }
 }

@@ -24,10 +24,10 @@ use crate::os::process::privileges;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Polling interval.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Attempts to read a key that another process is creating.
-const KEY_TRIES: u32 = 20;
+const KEY_READ_ATTEMPTS: u32 = 20;
 
 /// `~/.local/share/peermon/net`
 #[derive(Clone, Debug)]
@@ -46,7 +46,7 @@ pub(crate) struct SavedNetwork {
 
 /// The format of `network.json`.
 #[derive(serde::Serialize, serde::Deserialize)]
-struct Saved {
+struct NetworkFile {
     hosts: Vec<String>,
     #[serde(flatten)]
     ports: Ports,
@@ -55,31 +55,32 @@ struct Saved {
 
 impl DataDir {
     /// The current user's directory, which may not exist yet.
-    pub fn of_user() -> Result<Self, Failure> {
-        let data = dirs::data_dir().filter(|folder| folder.is_absolute());
-        data.map(|folder| Self(folder.join(deployment::DIRECTORY)))
+    pub fn for_current_user() -> Result<Self, Failure> {
+        let data_home = dirs::data_dir().filter(|dir| dir.is_absolute());
+        data_home
+            .map(|dir| Self(dir.join(deployment::DIRECTORY)))
             .ok_or_else(|| Failure::new(Exit::Failed, "cannot determine your home directory", "set HOME"))
     }
 
     /// Takes the deployment lock. Returns `None` if the file system does not support locks, which is safe because all
     /// writes are atomic.
     pub fn lock(&self) -> Result<Option<Lock>, Failure> {
-        let mut make = DirBuilder::new();
-        make.recursive(true).mode(0o700).create(self.key_folder()).map_err(|error| cannot_write(&self.0, &error))?;
+        let mut builder = DirBuilder::new();
+        builder.recursive(true).mode(0o700).create(self.config_dir()).map_err(|error| cannot_write(&self.0, &error))?;
         let path = self.0.join("lock");
-        let begin = Instant::now();
+        let start = Instant::now();
         loop {
-            match lock::take(&path) {
+            match lock::try_acquire(&path) {
                 Ok(Some(lock)) => return Ok(Some(lock)),
                 Err(error) if matches!(error.raw_os_error(), Some(libc::ENOLCK | libc::EOPNOTSUPP)) => return Ok(None),
                 Err(error) => return Err(cannot_write(&path, &error)),
-                Ok(None) if begin.elapsed() < LOCK_TIMEOUT => thread::sleep(PAUSE),
+                Ok(None) if start.elapsed() < LOCK_TIMEOUT => thread::sleep(POLL_INTERVAL),
                 Ok(None) => {
-                    let what =
+                    let message =
                         format!("timed out after {} s waiting for another peermon net command", LOCK_TIMEOUT.as_secs());
                     return Err(Failure::new(
                         Exit::Failed,
-                        what,
+                        message,
                         "wait for it or stop it; find it with ps -C peermon -f",
                     ));
                 }
@@ -88,21 +89,21 @@ impl DataDir {
     }
 
     /// Loads the saved network, or an empty one.
-    pub fn network(&self) -> Result<SavedNetwork, Failure> {
+    pub fn load_network(&self) -> Result<SavedNetwork, Failure> {
         let path = self.network_file();
         let text = match fs::read_to_string(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SavedNetwork::default()),
             Err(error) => {
-                let what = format!("cannot read {} ({error})", path.display());
-                return Err(Failure::new(Exit::Failed, what, "check the file's owner and permissions"));
+                let message = format!("cannot read {} ({error})", path.display());
+                return Err(Failure::new(Exit::Failed, message, "check the file's owner and permissions"));
             }
         };
-        SavedNetwork::read(&text).ok_or_else(|| {
-            let what = format!("{} is damaged", path.display());
+        SavedNetwork::from_json(&text).ok_or_else(|| {
+            let message = format!("{} is damaged", path.display());
             Failure::new(
                 Exit::Failed,
-                what,
+                message,
                 format_args!("rm {} and run peermon net up with your hosts again", path.display()),
             )
         })
@@ -110,7 +111,7 @@ impl DataDir {
 
     /// Saves the network.
     pub fn save(&self, network: &SavedNetwork) -> Result<(), Failure> {
-        let Some(text) = network.text() else { return Ok(()) };
+        let Some(text) = network.to_json() else { return Ok(()) };
         let path = self.network_file();
         if fs::read_to_string(&path).is_ok_and(|old| old == text) {
             return Ok(());
@@ -119,27 +120,27 @@ impl DataDir {
     }
 
     /// Reads the key file, creating it if necessary. Concurrent callers get the same key.
-    pub fn key(&self) -> Result<String, Failure> {
+    pub fn load_or_create_key(&self) -> Result<String, Failure> {
         let path = self.key_file();
-        let trusted = secret::Trusted { uid: privileges::own_uid(), gid: None };
-        for _ in 0..KEY_TRIES {
-            let read = secret::read(&path, trusted, |text| Keyring::parse(text).is_ok()).map_err(|error| {
+        let trusted = secret::TrustedOwners { uid: privileges::current_uid(), gid: None };
+        for _ in 0..KEY_READ_ATTEMPTS {
+            let contents = secret::read(&path, trusted, |text| Keyring::parse(text).is_ok()).map_err(|error| {
                 let hint = error.hint().unwrap_or_else(|| "check the file's owner and permissions".to_owned());
                 Failure::new(Exit::Usage, error, hint)
             })?;
-            if let Some(text) = read {
+            if let Some(text) = contents {
                 return match Keyring::parse(&text) {
                     Ok(_) => Ok(text.to_string()),
                     Err(error) => {
-                        let what = format!("{}: {error}", path.display());
-                        Err(Failure::new(Exit::Usage, what, error.hint()))
+                        let message = format!("{}: {error}", path.display());
+                        Err(Failure::new(Exit::Usage, message, error.hint()))
                     }
                 };
             }
-            match atomic_file::create(&path, &new_key_file(&entropy::draw_bytes()), None) {
+            match atomic_file::create(&path, &new_key_file(&entropy::random_bytes()), None) {
                 Ok(()) => {}
                 // Another host with the same home has just created it.
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => thread::sleep(PAUSE),
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => thread::sleep(POLL_INTERVAL),
                 Err(error) => return Err(cannot_write(&path, &error)),
             }
         }
@@ -148,14 +149,14 @@ impl DataDir {
 
     /// Removes the saved network and key. The lock file stays because other processes may be waiting on it.
     pub fn purge(&self) {
-        remove(&[self.network_file(), self.key_file()], &[self.key_folder()]);
+        remove(&[self.network_file(), self.key_file()], &[self.config_dir()]);
     }
 
     /// Removes the files that `peermon net up` installed on this host.
     pub fn purge_host(&self) {
-        let files = [self.program(), self.key_file(), self.machines_file(), self.0.join("home")];
-        let above = self.0.parent().unwrap_or(&self.0).to_owned();
-        remove(&files, &[self.0.join("bin"), self.key_folder(), self.0.clone(), above]);
+        let files = [self.executable(), self.key_file(), self.seed_file(), self.0.join("home")];
+        let parent = self.0.parent().unwrap_or(&self.0).to_owned();
+        remove(&files, &[self.0.join("bin"), self.config_dir(), self.0.clone(), parent]);
     }
 
     /// The directory's path.
@@ -164,21 +165,21 @@ impl DataDir {
     }
 
     /// The deployed executable.
-    pub fn program(&self) -> PathBuf {
+    pub fn executable(&self) -> PathBuf {
         self.0.join("bin/peermon")
     }
 
     /// The daemons' configuration directory.
-    pub fn key_folder(&self) -> PathBuf {
+    pub fn config_dir(&self) -> PathBuf {
         self.0.join("peermon")
     }
 
     pub fn key_file(&self) -> PathBuf {
-        self.key_folder().join("gossip.key")
+        self.config_dir().join("gossip.key")
     }
 
-    pub fn machines_file(&self) -> PathBuf {
-        self.key_folder().join("machines.txt")
+    pub fn seed_file(&self) -> PathBuf {
+        self.config_dir().join("machines.txt")
     }
 
     fn network_file(&self) -> PathBuf {
@@ -187,16 +188,16 @@ impl DataDir {
 }
 
 impl SavedNetwork {
-    fn read(text: &str) -> Option<Self> {
-        let Saved { hosts, ports, ssh_args } = serde_json::from_str(text).ok()?;
+    fn from_json(text: &str) -> Option<Self> {
+        let NetworkFile { hosts, ports, ssh_args } = serde_json::from_str(text).ok()?;
         let hosts = hosts.iter().map(|host| host.parse().ok()).collect::<Option<_>>()?;
         Some(Self { hosts, ports: Some(ports), ssh_args })
     }
 
     /// `None` if the network has never been deployed.
-    fn text(&self) -> Option<String> {
+    fn to_json(&self) -> Option<String> {
         let hosts = self.hosts.iter().map(ToString::to_string).collect();
-        let saved = Saved { hosts, ports: self.ports?, ssh_args: self.ssh_args.clone() };
+        let saved = NetworkFile { hosts, ports: self.ports?, ssh_args: self.ssh_args.clone() };
         Some(serde_json::to_string_pretty(&saved).ok()? + "\n")
     }
 
@@ -207,20 +208,20 @@ impl SavedNetwork {
 
     /// Resolves `host` to a saved entry; a bare host name also matches `user@host`.
     pub fn resolve(&self, host: &SshHost) -> SshHost {
-        let named = || self.hosts.iter().find(|known| known.host() == host.to_string());
-        self.hosts.iter().find(|known| *known == host).or_else(named).unwrap_or(host).clone()
+        let match_by_name = || self.hosts.iter().find(|known| known.host() == host.to_string());
+        self.hosts.iter().find(|known| *known == host).or_else(match_by_name).unwrap_or(host).clone()
     }
 }
 
 /// Removes the files, then those directories that are empty.
-fn remove(files: &[PathBuf], folders: &[PathBuf]) {
+fn remove(files: &[PathBuf], dirs: &[PathBuf]) {
     files.iter().for_each(|file| drop(fs::remove_file(file)));
-    folders.iter().for_each(|folder| drop(fs::remove_dir(folder)));
+    dirs.iter().for_each(|dir| drop(fs::remove_dir(dir)));
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {
-    let what = format!("cannot write {} ({error})", path.display());
-    Failure::new(Exit::Failed, what, "check the directory's permissions and free space")
+    let message = format!("cannot write {} ({error})", path.display());
+    Failure::new(Exit::Failed, message, "check the directory's permissions and free space")
 }
 
 #[cfg(test)]
@@ -231,59 +232,59 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_is_found_as_it_was_left() {
+    fn saved_network_round_trips() {
         let root = tempfile::tempdir().unwrap();
-        let folder = DataDir(root.path().join("peermon/net"));
-        assert_eq!(folder.network().unwrap(), SavedNetwork::default());
-        let turn = folder.lock().unwrap();
+        let data_dir = DataDir(root.path().join("peermon/net"));
+        assert_eq!(data_dir.load_network().unwrap(), SavedNetwork::default());
+        let guard = data_dir.lock().unwrap();
         let hosts = ["node1", "ada@node2"].map(|host| host.parse().unwrap()).to_vec();
         let ports = Some(Ports { gossip: "13000".parse().unwrap(), client: "13002".parse().unwrap() });
         let network = SavedNetwork { hosts, ports, ssh_args: vec!["-p".into(), "2222".into()] };
-        folder.save(&network).unwrap();
-        assert_eq!(folder.network().unwrap(), network);
+        data_dir.save(&network).unwrap();
+        assert_eq!(data_dir.load_network().unwrap(), network);
         assert_eq!(network.resolve(&"node2".parse().unwrap()).to_string(), "ada@node2");
         assert_eq!(network.resolve(&"bob@node2".parse().unwrap()).to_string(), "bob@node2");
-        let kept = fs::read_to_string(folder.network_file()).unwrap();
-        for damaged in ["{".to_owned(), kept.replace("13000", "65535"), kept.replace("13002", "0")] {
-            fs::write(folder.network_file(), damaged).unwrap();
-            assert!(folder.network().unwrap_err().hint.starts_with("rm "));
+        let saved_text = fs::read_to_string(data_dir.network_file()).unwrap();
+        for damaged in ["{".to_owned(), saved_text.replace("13000", "65535"), saved_text.replace("13002", "0")] {
+            fs::write(data_dir.network_file(), damaged).unwrap();
+            assert!(data_dir.load_network().unwrap_err().hint.starts_with("rm "));
         }
-        folder.key().unwrap();
-        folder.purge();
-        let left =
+        data_dir.load_or_create_key().unwrap();
+        data_dir.purge();
+        let list_files =
             |path: &Path| -> Vec<_> { fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name()).collect() };
-        assert_eq!(left(&folder.0), ["lock"]);
+        assert_eq!(list_files(&data_dir.0), ["lock"]);
         assert!(
-            turn.is_some() && lock::take(&folder.0.join("lock")).unwrap().is_none(),
-            "whoever comes now still waits"
+            guard.is_some() && lock::try_acquire(&data_dir.0.join("lock")).unwrap().is_none(),
+            "the lock must still be held after the purge"
         );
     }
 
     #[test]
-    fn a_key_file_that_holds_no_key_or_is_open_to_others_goes_to_no_host() {
+    fn rejects_invalid_or_world_readable_key_file() {
         let root = tempfile::tempdir().unwrap();
-        let folder = DataDir(root.path().join("net"));
-        drop(folder.lock().unwrap());
-        let path = folder.key_file();
-        folder.key().unwrap();
+        let data_dir = DataDir(root.path().join("net"));
+        drop(data_dir.lock().unwrap());
+        let path = data_dir.key_file();
+        data_dir.load_or_create_key().unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
-        assert!(folder.key().unwrap_err().hint.starts_with("chmod 600 "));
+        assert!(data_dir.load_or_create_key().unwrap_err().hint.starts_with("chmod 600 "));
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         fs::write(&path, "0123").unwrap();
-        assert_eq!(folder.key().unwrap_err().exit, Exit::Usage);
+        assert_eq!(data_dir.load_or_create_key().unwrap_err().exit, Exit::Usage);
     }
 
     #[test]
-    fn however_many_make_the_key_at_the_same_time_there_is_one_for_its_owner_alone() {
+    fn concurrent_callers_create_one_private_key() {
         let root = tempfile::tempdir().unwrap();
-        let folder = DataDir(root.path().join("net"));
-        drop(folder.lock().unwrap());
+        let data_dir = DataDir(root.path().join("net"));
+        drop(data_dir.lock().unwrap());
         let keys: BTreeSet<String> = thread::scope(|scope| {
-            let makers: Vec<_> = (0..8).map(|_| scope.spawn(|| folder.key().unwrap())).collect();
-            makers.into_iter().map(|maker| maker.join().unwrap()).collect()
+            let threads: Vec<_> = (0..8).map(|_| scope.spawn(|| data_dir.load_or_create_key().unwrap())).collect();
+            threads.into_iter().map(|handle| handle.join().unwrap()).collect()
         });
         assert_eq!(keys.len(), 1);
-        let mode = fs::metadata(folder.key_file()).unwrap().permissions().mode();
+        let mode = fs::metadata(data_dir.key_file()).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
     }
 }

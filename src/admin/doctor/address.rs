@@ -11,7 +11,7 @@ use crate::cli::render::doctor::Finding;
 use crate::config::DaemonSettings;
 use crate::daemon;
 use crate::model::NetworkList;
-use crate::os::net::addresses::{self, AddressNeeds, LocalAddress};
+use crate::os::net::addresses::{self, AddressRequirements, LocalAddress};
 use crate::os::net::links::LinkState;
 use crate::os::shell;
 
@@ -19,74 +19,80 @@ use crate::os::shell;
 struct AddressState<'a> {
     address: IpAddr,
     /// The user explicitly chose this loopback address.
-    is_wanted_loopback: bool,
+    is_configured_loopback: bool,
     /// The interface that has the address.
     interface: Option<LocalAddress>,
-    valid: Option<&'a NetworkList>,
+    allowed_networks: Option<&'a NetworkList>,
 }
 
 /// Timeout for resolving seed hosts. The `seeds` check reports resolver problems.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The fix for an address on a host-internal bridge.
-const FIX_BRIDGE: &str = "set interface = \"NAME\" under [host] in peermon.toml (see ip address), then";
+const BRIDGE_FIX: &str = "set interface = \"NAME\" under [host] in peermon.toml (see ip address), then";
 
 /// The address that the daemon advertises or would advertise; `None` if the settings are unreadable.
-pub(crate) fn own(facts: &CheckInput, read: &ConfigFiles) -> Option<Result<IpAddr, String>> {
-    match (&facts.running, &facts.settings) {
+pub(crate) fn advertised_address(input: &CheckInput, config_files: &ConfigFiles) -> Option<Result<IpAddr, String>> {
+    match (&input.running, &input.settings) {
         (Ok(running), _) => Some(Ok(running.status.address)),
-        (Err(_), Ok(settings)) => Some(would_advertise(settings, read)),
+        (Err(_), Ok(settings)) => Some(predict_address(settings, config_files)),
         (Err(_), Err(_)) => None,
     }
 }
 
-pub(crate) fn judge(facts: &CheckInput, read: &ConfigFiles) -> Finding {
-    if let Ok(running) = &facts.running
-        && let Some(why) = &running.status.waits_for
+pub(crate) fn check_address(input: &CheckInput, config_files: &ConfigFiles) -> Finding {
+    if let Ok(running) = &input.running
+        && let Some(reason) = &running.status.waits_for
     {
         return DoctorCheck::Address.fail(
-            format!("no address is advertised yet: {why}"),
+            format!("no address is advertised yet: {reason}"),
             "check that the network is up (ip address), or set advertise or interface under [host] in \
              peermon.toml",
         );
     }
-    let address = match own(facts, read) {
+    let address = match advertised_address(input, config_files) {
         Some(Ok(address)) => address,
-        Some(Err(why)) => {
+        Some(Err(reason)) => {
             return DoctorCheck::Address
-                .fail(why, "set advertise or interface under [host] in peermon.toml (see ip address)");
+                .fail(reason, "set advertise or interface under [host] in peermon.toml (see ip address)");
         }
         None => return DoctorCheck::Address.skip("cannot read the settings (see files)"),
     };
-    let bound = match (&facts.running, &facts.settings) {
+    let bound_address = match (&input.running, &input.settings) {
         (Ok(running), _) => running.checkup.as_ref().and_then(|checkup| checkup.bound),
         (Err(_), Ok(settings)) => settings.advertise.filter(IpAddr::is_loopback),
         (Err(_), Err(_)) => None,
     };
-    let locals = addresses::local();
-    let interface = locals.iter().find(|local| local.address == address).cloned();
-    let valid = read.valid_ips.as_ref().ok().map(|(list, _)| list);
-    let seen = AddressState { address, is_wanted_loopback: bound == Some(address), interface, valid };
-    judge_address(&seen, facts.files.valid_ips.path(), &facts.reload(), &facts.restart())
+    let local_addresses = addresses::local_addresses();
+    let interface = local_addresses.iter().find(|local| local.address == address).cloned();
+    let allowed_networks = config_files.valid_ips.as_ref().ok().map(|(list, _)| list);
+    let state =
+        AddressState { address, is_configured_loopback: bound_address == Some(address), interface, allowed_networks };
+    evaluate_address(&state, input.files.valid_ips.path(), &input.reload_command(), &input.restart_command())
 }
 
 /// The address that a daemon would choose if it started now.
-fn would_advertise(settings: &DaemonSettings, read: &ConfigFiles) -> Result<IpAddr, String> {
-    let machines = read.machines.as_ref().ok().and_then(|(machines, _)| machines.as_deref()).unwrap_or_default();
-    let (peers, is_unresolved) = daemon::look_up_within(machines.to_vec(), RESOLVE_TIMEOUT);
-    let valid = read.valid_ips.as_ref().map(|(list, _)| list.clone()).unwrap_or_default();
-    let purpose = AddressNeeds { peers: &peers, is_unresolved, valid, ..AddressNeeds::default() };
-    let told = addresses::choose(&daemon::wish(settings), &purpose, settings.port.get());
-    let told = told.map_err(|error| error.to_string())?;
-    Ok(told.address)
+fn predict_address(settings: &DaemonSettings, config_files: &ConfigFiles) -> Result<IpAddr, String> {
+    let seeds = config_files.seeds.as_ref().ok().and_then(|(seeds, _)| seeds.as_deref()).unwrap_or_default();
+    let (peers, is_unresolved) = daemon::resolve_with_timeout(seeds.to_vec(), RESOLVE_TIMEOUT);
+    let allowed_networks = config_files.valid_ips.as_ref().map(|(list, _)| list.clone()).unwrap_or_default();
+    let needs = AddressRequirements {
+        peers: &peers,
+        has_unresolved_seeds: is_unresolved,
+        allowlist: allowed_networks,
+        ..AddressRequirements::default()
+    };
+    let advertised = addresses::choose(&daemon::address_preference(settings), &needs, settings.port.get());
+    let advertised = advertised.map_err(|error| error.to_string())?;
+    Ok(advertised.address)
 }
 
-fn judge_address(seen: &AddressState<'_>, valid_ips: &Path, reload: &str, restart: &str) -> Finding {
-    let AddressState { address, is_wanted_loopback, interface, valid } = seen;
+fn evaluate_address(state: &AddressState<'_>, valid_ips: &Path, reload: &str, restart: &str) -> Finding {
+    let AddressState { address, is_configured_loopback, interface, allowed_networks } = state;
     if address.is_unspecified() {
         return DoctorCheck::Address.skip("no address is advertised yet");
     }
-    if address.is_loopback() && *is_wanted_loopback {
+    if address.is_loopback() && *is_configured_loopback {
         return DoctorCheck::Address.warn(
             format!("configured to use loopback address {address}: other hosts cannot connect"),
             format!("to reach other hosts, remove the advertise setting or option, then {restart}"),
@@ -104,26 +110,26 @@ fn judge_address(seen: &AddressState<'_>, valid_ips: &Path, reload: &str, restar
             format!("correct --advertise, or advertise under [host] in peermon.toml (see ip address), then {restart}"),
         );
     };
-    if valid.is_some_and(|list| !list.accepts(*address)) {
-        let valid_ips = shell::path(valid_ips);
+    if allowed_networks.is_some_and(|list| !list.accepts(*address)) {
+        let valid_ips = shell::quote_path(valid_ips);
         return DoctorCheck::Address.fail(
             format!("this host's own address {address} is not in {valid_ips}, so peers with the same file reject it"),
             format!("echo {address} >> {valid_ips} && {reload}; repeat on the other hosts"),
         );
     }
     let name = &interface.interface;
-    let inner = match interface.standing {
-        LinkState::Outward => None,
-        LinkState::Inward => Some("a bridge for containers or virtual machines"),
-        LinkState::Idle => Some("which has no carrier or no attached devices"),
+    let link_problem = match interface.link_state {
+        LinkState::External => None,
+        LinkState::HostInternal => Some("a bridge for containers or virtual machines"),
+        LinkState::Disconnected => Some("which has no carrier or no attached devices"),
     };
-    if let Some(inner) = inner {
+    if let Some(link_problem) = link_problem {
         return DoctorCheck::Address.warn(
-            format!("{address} is on {name}, {inner}; peers may be unable to reach it"),
-            format!("{FIX_BRIDGE} {restart}"),
+            format!("{address} is on {name}, {link_problem}; peers may be unable to reach it"),
+            format!("{BRIDGE_FIX} {restart}"),
         );
     }
-    let accepted = match valid {
+    let accepted = match allowed_networks {
         Some(list) if list.is_empty() => ", all addresses are accepted",
         Some(_) => ", accepted by valid_ips",
         None => "",
@@ -137,44 +143,58 @@ mod tests {
     use crate::cli::render::doctor::CheckVerdict;
 
     #[track_caller]
-    fn check(
+    fn assert_finding(
         address: &str,
-        wanted: bool,
+        is_configured: bool,
         interface: Option<&str>,
         prefix: Option<&str>,
         verdict: CheckVerdict,
-        says: &str,
+        expected_text: &str,
     ) {
         let list = NetworkList::new(prefix.map(|line| NetworkList::parse_line(line).unwrap()).into_iter().collect());
-        let seen = AddressState {
+        let state = AddressState {
             address: address.parse().unwrap(),
-            is_wanted_loopback: wanted,
+            is_configured_loopback: is_configured,
             interface: interface.map(|name| LocalAddress {
                 interface: name.to_owned(),
                 address: address.parse().unwrap(),
-                standing: match name {
-                    "docker0" => LinkState::Idle,
-                    "virbr0" => LinkState::Inward,
-                    _ => LinkState::Outward,
+                link_state: match name {
+                    "docker0" => LinkState::Disconnected,
+                    "virbr0" => LinkState::HostInternal,
+                    _ => LinkState::External,
                 },
             }),
-            valid: Some(&list),
+            allowed_networks: Some(&list),
         };
-        let found = judge_address(&seen, Path::new("v; x"), "reload", "restart");
-        assert_eq!(found.verdict, verdict, "{found:?}");
-        assert!(found.says.contains(says), "{found:?}");
+        let finding = evaluate_address(&state, Path::new("v; x"), "reload", "restart");
+        assert_eq!(finding.verdict, verdict, "{finding:?}");
+        assert!(finding.message.contains(expected_text), "{finding:?}");
     }
 
     #[test]
-    fn an_address_is_real_on_an_interface_and_accepted() {
-        check("192.0.2.1", false, Some("eth0"), None, CheckVerdict::Ok, "192.0.2.1 on eth0, all addresses");
-        check("192.0.2.1", false, Some("eth0"), Some("192.0.2"), CheckVerdict::Ok, "accepted by valid_ips");
-        check("192.0.2.1", false, Some("eth0"), Some("192.0.3"), CheckVerdict::Fail, "is not in 'v; x'");
-        check("172.17.0.1", false, Some("docker0"), None, CheckVerdict::Warn, "172.17.0.1 is on docker0, which has no");
-        check("192.168.122.1", false, Some("virbr0"), None, CheckVerdict::Warn, "on virbr0, a bridge for containers");
-        check("192.0.2.1", false, None, None, CheckVerdict::Fail, "no interface of this host has it");
-        check("127.0.0.1", false, Some("lo"), None, CheckVerdict::Fail, "no other address was available");
-        check("127.0.0.3", true, None, None, CheckVerdict::Warn, "configured to use loopback");
-        check("0.0.0.0", false, None, None, CheckVerdict::Skip, "no address is advertised");
+    fn address_must_be_on_an_interface_and_allowed() {
+        assert_finding("192.0.2.1", false, Some("eth0"), None, CheckVerdict::Ok, "192.0.2.1 on eth0, all addresses");
+        assert_finding("192.0.2.1", false, Some("eth0"), Some("192.0.2"), CheckVerdict::Ok, "accepted by valid_ips");
+        assert_finding("192.0.2.1", false, Some("eth0"), Some("192.0.3"), CheckVerdict::Fail, "is not in 'v; x'");
+        assert_finding(
+            "172.17.0.1",
+            false,
+            Some("docker0"),
+            None,
+            CheckVerdict::Warn,
+            "172.17.0.1 is on docker0, which has no",
+        );
+        assert_finding(
+            "192.168.122.1",
+            false,
+            Some("virbr0"),
+            None,
+            CheckVerdict::Warn,
+            "on virbr0, a bridge for containers",
+        );
+        assert_finding("192.0.2.1", false, None, None, CheckVerdict::Fail, "no interface of this host has it");
+        assert_finding("127.0.0.1", false, Some("lo"), None, CheckVerdict::Fail, "no other address was available");
+        assert_finding("127.0.0.3", true, None, None, CheckVerdict::Warn, "configured to use loopback");
+        assert_finding("0.0.0.0", false, None, None, CheckVerdict::Skip, "no address is advertised");
     }
 }

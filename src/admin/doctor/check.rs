@@ -12,17 +12,17 @@ pub enum DoctorCheck {
     /// The advertised address belongs to this host and is in the allowlist.
     Address,
     /// Peers can reach this host.
-    Reached,
+    Reachability,
     /// The seed hosts respond.
     Seeds,
     /// No host name or address is duplicated.
-    Twins,
+    Duplicates,
     /// All hosts use the same version and interval.
-    Mixture,
+    MixedVersions,
     /// The kernel is not dropping datagrams.
     Drops,
     /// Load, cores and memory are known and plausible.
-    Figures,
+    Metrics,
     /// GPU monitoring and the scripts in facts.d work.
     Sensors,
     /// sshd accepts connections.
@@ -39,12 +39,12 @@ impl DoctorCheck {
         Self::Daemon,
         Self::Files,
         Self::Address,
-        Self::Reached,
+        Self::Reachability,
         Self::Seeds,
-        Self::Twins,
-        Self::Mixture,
+        Self::Duplicates,
+        Self::MixedVersions,
         Self::Drops,
-        Self::Figures,
+        Self::Metrics,
         Self::Sensors,
         Self::Sshd,
         Self::Key,
@@ -58,12 +58,12 @@ impl DoctorCheck {
             Self::Daemon => "daemon",
             Self::Files => "files",
             Self::Address => "address",
-            Self::Reached => "reached",
+            Self::Reachability => "reached",
             Self::Seeds => "seeds",
-            Self::Twins => "twins",
-            Self::Mixture => "mixture",
+            Self::Duplicates => "twins",
+            Self::MixedVersions => "mixture",
             Self::Drops => "drops",
-            Self::Figures => "figures",
+            Self::Metrics => "figures",
             Self::Sensors => "sensors",
             Self::Sshd => "sshd",
             Self::Key => "key",
@@ -71,19 +71,19 @@ impl DoctorCheck {
         }
     }
 
-    pub(crate) fn ok(self, says: impl Into<String>) -> Finding {
-        Finding { check: self.name(), verdict: CheckVerdict::Ok, says: says.into(), fix: None }
+    pub(crate) fn ok(self, message: impl Into<String>) -> Finding {
+        Finding { check: self.name(), verdict: CheckVerdict::Ok, message: message.into(), fix: None }
     }
 
-    pub(crate) fn skip(self, why: impl Into<String>) -> Finding {
-        Finding { check: self.name(), verdict: CheckVerdict::Skip, says: why.into(), fix: None }
+    pub(crate) fn skip(self, reason: impl Into<String>) -> Finding {
+        Finding { check: self.name(), verdict: CheckVerdict::Skip, message: reason.into(), fix: None }
     }
 
-    pub(crate) fn warn(self, says: impl Into<String>, fix: impl Into<String>) -> Finding {
-        Finding { check: self.name(), verdict: CheckVerdict::Warn, says: says.into(), fix: Some(fix.into()) }
+    pub(crate) fn warn(self, message: impl Into<String>, fix: impl Into<String>) -> Finding {
+        Finding { check: self.name(), verdict: CheckVerdict::Warn, message: message.into(), fix: Some(fix.into()) }
     }
 
-    pub(crate) fn fail(self, says: impl Into<String>, fix: impl Into<String>) -> Finding {
-        Finding { check: self.name(), verdict: CheckVerdict::Fail, says: says.into(), fix: Some(fix.into()) }
+    pub(crate) fn fail(self, message: impl Into<String>, fix: impl Into<String>) -> Finding {
+        Finding { check: self.name(), verdict: CheckVerdict::Fail, message: message.into(), fix: Some(fix.into()) }
     }
 }

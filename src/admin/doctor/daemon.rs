@@ -14,9 +14,9 @@ use super::check::DoctorCheck;
 use super::input::{CheckInput, RunningDaemon, has_systemd};
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
-use crate::client::{ClientError, Daemon};
+use crate::client::{ClientError, DaemonSelector};
 use crate::config::deployment;
-use crate::config::paths::{Candidate, Realm, candidates};
+use crate::config::paths::{DaemonEndpoint, DaemonScope, candidate_endpoints};
 use crate::model::HostName;
 use crate::os::net::listeners;
 use crate::os::net::udp::{self, UdpSocket};
@@ -30,86 +30,89 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 const INIT_SCRIPT: &str = "/etc/init.d/peermon";
 
 /// Bytes read from the end of a log.
-const LOG_TAIL: u64 = 64 << 10;
+const LOG_TAIL_BYTES: u64 = 64 << 10;
 
-pub(crate) fn answers(facts: &CheckInput) -> Finding {
-    let mut finding = diagnose(facts);
-    if let (Err(ClientError::NoDaemon(_)), Daemon::OfPort(port)) = (&facts.running, &facts.wanted)
-        && let Some(deployed) = deployment::client_port(&facts.environment).filter(|deployed| deployed != port)
+pub(crate) fn check_daemon(input: &CheckInput) -> Finding {
+    let mut finding = diagnose(input);
+    if let (Err(ClientError::NoDaemon(_)), DaemonSelector::OfPort(port)) = (&input.running, &input.selected_daemon)
+        && let Some(deployed_port) =
+            deployment::client_port(&input.environment).filter(|deployed_port| deployed_port != port)
     {
-        let select = deployment::selection_hint(deployed);
+        let selection_hint = deployment::selection_hint(deployed_port);
         finding.fix = Some(match finding.fix {
-            Some(fix) if facts.deployment.is_none() => format!("{fix} (or, {select})"),
-            Some(_) | None => select,
+            Some(fix) if input.deployment.is_none() => format!("{fix} (or, {selection_hint})"),
+            Some(_) | None => selection_hint,
         });
     }
     finding
 }
 
-fn no_deployed_daemon(facts: &CheckInput) -> Finding {
-    let log = last_error(facts).map_or(String::new(), |line| format!("; last error in the log: {line}"));
+fn no_deployed_daemon(input: &CheckInput) -> Finding {
+    let log = last_error(input).map_or(String::new(), |line| format!("; last error in the log: {line}"));
     DoctorCheck::Daemon.fail(
-        format!("no daemon answers at client port {}{log}", facts.client_port()),
+        format!("no daemon answers at client port {}{log}", input.client_port()),
         "run peermon net up on the machine where you created the network",
     )
 }
 
-fn diagnose(facts: &CheckInput) -> Finding {
-    match &facts.running {
-        Ok(running) => well(facts, running),
+fn diagnose(input: &CheckInput) -> Finding {
+    match &input.running {
+        Ok(running) => check_running_daemon(input, running),
         // The user named a socket, so the default daemon's files and ports are irrelevant.
-        Err(error @ ClientError::NoDaemon(_)) if matches!(facts.wanted, Daemon::At(_)) => {
+        Err(error @ ClientError::NoDaemon(_)) if matches!(input.selected_daemon, DaemonSelector::At(_)) => {
             DoctorCheck::Daemon.fail(error.to_string(), "specify the socket or HOST:PORT of a running daemon")
         }
-        Err(ClientError::NoDaemon(_)) if facts.deployment.is_some() => no_deployed_daemon(facts),
-        Err(ClientError::NoDaemon(_)) if facts.is_other_network() => DoctorCheck::Daemon.fail(
-            format!("no daemon answers at client port {}", facts.client_port()),
+        Err(ClientError::NoDaemon(_)) if input.deployment.is_some() => no_deployed_daemon(input),
+        Err(ClientError::NoDaemon(_)) if input.is_other_network() => DoctorCheck::Daemon.fail(
+            format!("no daemon answers at client port {}", input.client_port()),
             format!(
                 "start a daemon with -l {}, or run peermon net up if you created the network that way",
-                facts.client_port()
+                input.client_port()
             ),
         ),
-        Err(ClientError::NoDaemon(_)) => why_none(facts, "no daemon answers"),
+        Err(ClientError::NoDaemon(_)) => diagnose_missing_daemon(input, "no daemon answers"),
         Err(ClientError::Untrusted(_)) => {
-            why_none(facts, "no daemon run by root, peermon or you answers (see client-port)")
+            diagnose_missing_daemon(input, "no daemon run by root, peermon or you answers (see client-port)")
         }
-        Err(error @ ClientError::Timeout(_)) => hangs(facts, error),
+        Err(error @ ClientError::Timeout(_)) => diagnose_hang(input, error),
         Err(error @ (ClientError::Protocol { .. } | ClientError::OtherReply(_) | ClientError::Refused(_))) => {
-            DoctorCheck::Daemon
-                .fail(error.to_string(), format!("restart the daemon if peermon was upgraded: {}", facts.restart()))
+            DoctorCheck::Daemon.fail(
+                error.to_string(),
+                format!("restart the daemon if peermon was upgraded: {}", input.restart_command()),
+            )
         }
         Err(error @ (ClientError::Io { .. } | ClientError::Settings(_))) => DoctorCheck::Daemon
             .fail(error.to_string(), "run peermon doctor again; the daemon may be restarting".to_owned()),
     }
 }
 
-fn well(facts: &CheckInput, running: &RunningDaemon) -> Finding {
-    let RunningDaemon { at, status, checkup, .. } = running;
-    if status.core_has_stopped() {
+fn check_running_daemon(input: &CheckInput, running: &RunningDaemon) -> Finding {
+    let RunningDaemon { endpoint, status, checkup, .. } = running;
+    if status.is_gossip_stalled() {
         return DoctorCheck::Daemon.fail(
             format!(
-                "answers at {at}, but gossip has been stalled for {}, so peers consider this host dead",
-                units::age(status.core_moved_hundredths)
+                "answers at {endpoint}, but gossip has been stalled for {}, so peers consider this host dead",
+                units::format_age(status.core_moved_hundredths)
             ),
-            facts.restart(),
+            input.restart_command(),
         );
     }
-    let given = checkup.as_ref().map(|checkup| checkup.given.name);
-    if let (Some(false), Some(name)) = (given, own_name())
+    let is_name_configured = checkup.as_ref().map(|checkup| checkup.given.name);
+    if let (Some(false), Some(name)) = (is_name_configured, system_host_name())
         && name != status.name
         && running.table.hosts.iter().any(|host| host.id == running.table.own)
     {
         return DoctorCheck::Daemon.warn(
-            format!("answers at {at} and advertises the name {}, but the host name is now {name}", status.name),
-            format!("wait two intervals, or apply the new name now: {}", facts.reload()),
+            format!("answers at {endpoint} and advertises the name {}, but the host name is now {name}", status.name),
+            format!("wait two intervals, or apply the new name now: {}", input.reload_command()),
         );
     }
-    if let Some(hanging) = status.hanging.iter().find(|hanging| hanging.what.starts_with("writing ")) {
+    if let Some(stall) = status.hanging.iter().find(|stall| stall.what.starts_with("writing ")) {
         return DoctorCheck::Daemon.warn(
             format!(
-                "answers at {at}, but {} has been blocked for {}; {} log lines dropped",
-                hanging.what,
-                units::age(hanging.since_hundredths),
+                "answers at {endpoint}, but {} has been blocked for {}; {} log lines dropped",
+                stall.what,
+                units::format_age(stall.since_hundredths),
                 status.log_lines_dropped
             ),
             "resume the terminal (Ctrl-Q) or program that reads the daemon's stderr, or redirect stderr and \
@@ -117,114 +120,122 @@ fn well(facts: &CheckInput, running: &RunningDaemon) -> Finding {
         );
     }
     DoctorCheck::Daemon.ok(format!(
-        "answers at {at}: peermon {}, process {}, up {}",
+        "answers at {endpoint}: peermon {}, process {}, up {}",
         status.software,
         status.pid,
-        units::span(status.up_seconds)
+        units::format_duration(status.up_seconds)
     ))
 }
 
 /// The system host name, if it is valid for advertising.
-fn own_name() -> Option<HostName> {
+fn system_host_name() -> Option<HostName> {
     let name = gethostname().ok()?;
-    HostName::typed(name.to_str()?).ok()
+    HostName::parse_user_input(name.to_str()?).ok()
 }
 
 /// Diagnoses a daemon that accepts connections but does not reply.
-fn hangs(facts: &CheckInput, error: &ClientError) -> Finding {
+fn diagnose_hang(input: &CheckInput, error: &ClientError) -> Finding {
     // A daemon named with --socket need not be the process that holds the gossip port.
-    let is_the_hosts = matches!(facts.wanted, Daemon::OfPort(_));
-    let holder = || Some(processes::holder_of_socket(holder(facts.port()).filter(|_| is_the_hosts)?.inode)?.pid);
-    match noted_beside_socket(error).or_else(holder) {
+    let is_default_daemon = matches!(input.selected_daemon, DaemonSelector::OfPort(_));
+    let port_holder_pid = || {
+        Some(processes::find_socket_holder(find_gossip_socket(input.port()).filter(|_| is_default_daemon)?.inode)?.pid)
+    };
+    match read_pid_file(error).or_else(port_holder_pid) {
         Some(pid) if processes::is_stopped(pid) => {
             DoctorCheck::Daemon.fail(format!("{error}: its process {pid} is suspended"), format!("kill -CONT {pid}"))
         }
         Some(pid) => DoctorCheck::Daemon.fail(
             format!("{error}: its process {pid} is hung, or the host is out of memory"),
-            format!("check free -h, then kill -9 {pid} and {}", facts.restart()),
+            format!("check free -h, then kill -9 {pid} and {}", input.restart_command()),
         ),
         None => DoctorCheck::Daemon.fail(
             format!("{error}: it may be suspended, or the host may be out of memory"),
-            format!("check ps -o pid,stat,user,cmd -C peermon, then {}", facts.restart()),
+            format!("check ps -o pid,stat,user,cmd -C peermon, then {}", input.restart_command()),
         ),
     }
 }
 
 /// Reads the pid file next to the socket, if no other user could have written it.
-fn noted_beside_socket(error: &ClientError) -> Option<u32> {
-    let ClientError::Timeout(Candidate::Unix(socket)) = error else { return None };
+fn read_pid_file(error: &ClientError) -> Option<u32> {
+    let ClientError::Timeout(DaemonEndpoint::Unix(socket)) = error else { return None };
     let path = socket.with_extension("pid");
-    if !privileges::owns(&path) || !path.parent().is_some_and(privileges::owns) {
+    if !privileges::is_owned_by_current_user(&path) || !path.parent().is_some_and(privileges::is_owned_by_current_user)
+    {
         return None;
     }
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
 /// The socket bound to `port` or `port + 1`.
-fn holder(port: u16) -> Option<UdpSocket> {
+fn find_gossip_socket(port: u16) -> Option<UdpSocket> {
     udp::sockets().into_iter().find(|socket| socket.port == port || socket.port == port + 1)
 }
 
 /// Explains a missing daemon from port conflicts, the unit state and the log, in that order.
-fn why_none(facts: &CheckInput, what: &str) -> Finding {
-    let port = facts.port();
-    if let Some(holder) = holder(port) {
-        return taken(what, &holder);
+fn diagnose_missing_daemon(input: &CheckInput, symptom: &str) -> Finding {
+    let port = input.port();
+    if let Some(socket) = find_gossip_socket(port) {
+        return port_conflict(symptom, &socket);
     }
-    let log = last_error(facts).map_or(String::new(), |line| format!("; last error in the log: {line}"));
-    match unit(facts.realm) {
+    let log = last_error(input).map_or(String::new(), |line| format!("; last error in the log: {line}"));
+    match unit_state(input.realm) {
         UnitState::Unknown => {
-            let start = match facts.realm {
-                Realm::System if Path::new(INIT_SCRIPT).exists() => services::typed("start", "peermon"),
-                Realm::System => {
+            let start = match input.realm {
+                DaemonScope::System if Path::new(INIT_SCRIPT).exists() => services::service_command("start", "peermon"),
+                DaemonScope::System => {
                     "sudo peermon daemon --detach, or peermon daemon --user --detach for a private network".to_owned()
                 }
-                Realm::User => "peermon daemon --user --detach".to_owned(),
+                DaemonScope::User => "peermon daemon --user --detach".to_owned(),
             };
-            DoctorCheck::Daemon.fail(format!("{what}, and UDP port {port} is not in use{log}"), start)
+            DoctorCheck::Daemon.fail(format!("{symptom}, and UDP port {port} is not in use{log}"), start)
         }
-        UnitState::Stopped => DoctorCheck::Daemon
-            .fail(format!("{what}: peermon.service is stopped{log}"), systemctl(facts.realm, "enable --now peermon")),
-        UnitState::Failed(result) => DoctorCheck::Daemon.fail(
-            format!("{what}: peermon.service has failed ({result}){log}"),
-            format!("check journalctl -u peermon -n 20, then {}", systemctl(facts.realm, "restart peermon")),
+        UnitState::Stopped => DoctorCheck::Daemon.fail(
+            format!("{symptom}: peermon.service is stopped{log}"),
+            systemctl_command(input.realm, "enable --now peermon"),
         ),
-        UnitState::Runs => DoctorCheck::Daemon.fail(
+        UnitState::Failed(result) => DoctorCheck::Daemon.fail(
+            format!("{symptom}: peermon.service has failed ({result}){log}"),
+            format!("check journalctl -u peermon -n 20, then {}", systemctl_command(input.realm, "restart peermon")),
+        ),
+        UnitState::Running => DoctorCheck::Daemon.fail(
             format!(
-                "{what}, although peermon.service is running; its client port may not be {}{log}",
-                facts.client_port()
+                "{symptom}, although peermon.service is running; its client port may not be {}{log}",
+                input.client_port()
             ),
             "find the client port in peermon.toml or systemctl cat peermon, then run peermon doctor -p PORT".to_owned(),
         ),
     }
 }
 
-fn taken(what: &str, holder: &UdpSocket) -> Finding {
-    let user = processes::user_name(holder.uid);
-    let port = holder.port;
-    let is_private_to_another = ![0, privileges::own_uid()].contains(&holder.uid) && user != privileges::USER;
-    match processes::holder_of_socket(holder.inode) {
+fn port_conflict(symptom: &str, socket: &UdpSocket) -> Finding {
+    let user = processes::user_name(socket.uid);
+    let port = socket.port;
+    let is_private_to_another = ![0, privileges::current_uid()].contains(&socket.uid) && user != privileges::USER;
+    match processes::find_socket_holder(socket.inode) {
         Some(process) if process.name == "peermon" && is_private_to_another => DoctorCheck::Daemon.fail(
-            format!("{what}, but a private daemon of {user} (process {}) holds UDP port {port}", process.pid),
+            format!("{symptom}, but a private daemon of {user} (process {}) holds UDP port {port}", process.pid),
             format!("to check that daemon, run peermon doctor as {user}"),
         ),
         Some(process) if process.name == "peermon" => DoctorCheck::Daemon.fail(
             format!(
-                "{what}, but a peermon run by {user} (process {}) holds UDP port {port}; it may use a different \
+                "{symptom}, but a peermon run by {user} (process {}) holds UDP port {port}; it may use a different \
                  client port",
                 process.pid
             ),
             format!("find its -l option with ps -fp {}, then run peermon doctor -p PORT", process.pid),
         ),
         Some(process) => DoctorCheck::Daemon.fail(
-            format!("{what}: UDP port {port} is in use by {} (process {}), owned by {user}", process.name, process.pid),
+            format!(
+                "{symptom}: UDP port {port} is in use by {} (process {}), owned by {user}",
+                process.name, process.pid
+            ),
             format!(
                 "kill {}, or change the port on every host (-p, or port under [gossip] in peermon.toml)",
                 process.pid
             ),
         ),
         None => DoctorCheck::Daemon.fail(
-            format!("{what}: UDP port {port} is in use by a process owned by {user}"),
+            format!("{symptom}: UDP port {port} is in use by a process owned by {user}"),
             format!("identify the process with sudo ss -ulpn 'sport = :{port}'"),
         ),
     }
@@ -237,97 +248,100 @@ enum UnitState {
     Unknown,
     Stopped,
     Failed(String),
-    Runs,
+    Running,
 }
 
-fn unit(realm: Realm) -> UnitState {
+fn unit_state(realm: DaemonScope) -> UnitState {
     if !has_systemd() {
         return UnitState::Unknown;
     }
     let show = ["show", "peermon", "--property=LoadState,ActiveState,Result"];
-    let words: Vec<&str> = match realm {
-        Realm::System => show.to_vec(),
-        Realm::User => ["--user"].into_iter().chain(show).collect(),
+    let args: Vec<&str> = match realm {
+        DaemonScope::System => show.to_vec(),
+        DaemonScope::User => ["--user"].into_iter().chain(show).collect(),
     };
-    tool::ask("systemctl", &words, TIMEOUT).map_or(UnitState::Unknown, |said| unit_in(&said))
+    tool::capture_output("systemctl", &args, TIMEOUT).map_or(UnitState::Unknown, |output| parse_unit_state(&output))
 }
 
-fn unit_in(said: &str) -> UnitState {
-    let value = |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or("");
+fn parse_unit_state(output: &str) -> UnitState {
+    let value = |name: &str| output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or("");
     match (value("LoadState"), value("ActiveState")) {
         ("loaded", "failed") => UnitState::Failed(value("Result").to_owned()),
-        ("loaded", "active" | "activating" | "reloading") => UnitState::Runs,
+        ("loaded", "active" | "activating" | "reloading") => UnitState::Running,
         ("loaded", _) => UnitState::Stopped,
         _ => UnitState::Unknown,
     }
 }
 
-fn systemctl(realm: Realm, what: &str) -> String {
+fn systemctl_command(realm: DaemonScope, args: &str) -> String {
     match realm {
-        Realm::System => format!("systemctl {what}"),
-        Realm::User => format!("systemctl --user {what}"),
+        DaemonScope::System => format!("systemctl {args}"),
+        DaemonScope::User => format!("systemctl --user {args}"),
     }
 }
 
 /// The last error in a detached daemon's log file or, failing that, in the journal.
-fn last_error(facts: &CheckInput) -> Option<String> {
-    let socket = |candidate: Candidate| match candidate {
-        Candidate::Unix(path) => Some(path),
-        Candidate::Tcp(_) => None,
+fn last_error(input: &CheckInput) -> Option<String> {
+    let socket = |candidate: DaemonEndpoint| match candidate {
+        DaemonEndpoint::Unix(path) => Some(path),
+        DaemonEndpoint::Tcp(_) => None,
     };
-    let places =
-        candidates(&facts.environment, privileges::own_uid(), facts.client_port()).into_iter().filter_map(socket);
-    let logs: Vec<PathBuf> = places.map(|path| path.with_extension("log")).collect();
-    let from_file = logs.iter().find_map(|log| error_in(&String::from_utf8_lossy(&tail_of(log, facts.uid)?)));
+    let socket_paths = candidate_endpoints(&input.environment, privileges::current_uid(), input.client_port())
+        .into_iter()
+        .filter_map(socket);
+    let logs: Vec<PathBuf> = socket_paths.map(|path| path.with_extension("log")).collect();
+    let from_file =
+        logs.iter().find_map(|log| find_last_error(&String::from_utf8_lossy(&read_log_tail(log, input.uid)?)));
     from_file.or_else(|| {
-        let words = ["-u", "peermon", "-n", "50", "-o", "cat", "--no-pager", "-q"];
-        (has_systemd() && facts.deployment.is_none())
-            .then(|| tool::ask("journalctl", &words, TIMEOUT))?
-            .and_then(|said| error_in(&said))
+        let args = ["-u", "peermon", "-n", "50", "-o", "cat", "--no-pager", "-q"];
+        (has_systemd() && input.deployment.is_none())
+            .then(|| tool::capture_output("journalctl", &args, TIMEOUT))?
+            .and_then(|output| find_last_error(&output))
     })
 }
 
 /// The end of a log owned by this user or `uid`. Any user can plant files under /tmp, so the directory and the file
 /// must have the same trusted owner, and the file must be a regular file.
-fn tail_of(log: &Path, uid: u32) -> Option<Vec<u8>> {
-    let folder = fs::symlink_metadata(log.parent()?).ok()?;
-    if !folder.is_dir() || ![privileges::own_uid(), uid].contains(&folder.uid()) {
+fn read_log_tail(log: &Path, uid: u32) -> Option<Vec<u8>> {
+    let dir = fs::symlink_metadata(log.parent()?).ok()?;
+    if !dir.is_dir() || ![privileges::current_uid(), uid].contains(&dir.uid()) {
         return None;
     }
     // Opening a FIFO would block without O_NONBLOCK.
     let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK | libc::O_NOCTTY | libc::O_CLOEXEC;
     let mut file = OpenOptions::new().read(true).custom_flags(flags).open(log).ok()?;
     let metadata = file.metadata().ok()?;
-    if !metadata.is_file() || metadata.uid() != folder.uid() {
+    if !metadata.is_file() || metadata.uid() != dir.uid() {
         return None;
     }
-    file.seek(SeekFrom::Start(metadata.len().saturating_sub(LOG_TAIL))).ok()?;
+    file.seek(SeekFrom::Start(metadata.len().saturating_sub(LOG_TAIL_BYTES))).ok()?;
     let mut bytes = Vec::new();
-    file.take(LOG_TAIL).read_to_end(&mut bytes).ok()?;
+    file.take(LOG_TAIL_BYTES).read_to_end(&mut bytes).ok()?;
     Some(bytes)
 }
 
 /// Finds the last runtime error (`ERROR …`) or startup error (`peermon daemon: …`).
-fn error_in(log: &str) -> Option<String> {
+fn find_last_error(log: &str) -> Option<String> {
     log.lines().rev().find_map(|line| {
-        let place = line.find("ERROR ").map(|place| place + "ERROR ".len());
-        let place = place.or_else(|| line.find("peermon daemon: ").map(|place| place + "peermon daemon: ".len()))?;
-        Some(line[place..].trim().to_owned()).filter(|text| !text.is_empty())
+        let offset = line.find("ERROR ").map(|offset| offset + "ERROR ".len());
+        let offset =
+            offset.or_else(|| line.find("peermon daemon: ").map(|offset| offset + "peermon daemon: ".len()))?;
+        Some(line[offset..].trim().to_owned()).filter(|text| !text.is_empty())
     })
 }
 
 /// Checks who owns the loopback client port and the client sockets.
-pub(crate) fn client_port(facts: &CheckInput) -> Finding {
-    let port = facts.client_port();
-    let trusted = |uid: u32| {
+pub(crate) fn check_client_port(input: &CheckInput) -> Finding {
+    let port = input.client_port();
+    let is_trusted = |uid: u32| {
         uid == 0
-            || uid == privileges::own_uid()
-            || (facts.running.is_ok() && uid == facts.uid)
-            || privileges::account().is_some_and(|account| account.uid == uid)
+            || uid == privileges::current_uid()
+            || (input.running.is_ok() && uid == input.uid)
+            || privileges::daemon_account().is_some_and(|account| account.uid == uid)
     };
-    let listening = listeners::uids(SocketAddr::from((Ipv4Addr::LOCALHOST, port.get()))).unwrap_or_default();
-    if let Some(stranger) = listening.iter().copied().find(|uid| !trusted(*uid)) {
-        let user = processes::user_name(stranger);
+    let listener_uids = listeners::uids(SocketAddr::from((Ipv4Addr::LOCALHOST, port.get()))).unwrap_or_default();
+    if let Some(untrusted_uid) = listener_uids.iter().copied().find(|uid| !is_trusted(*uid)) {
+        let user = processes::user_name(untrusted_uid);
         return DoctorCheck::ClientPort.fail(
             format!(
                 "a process owned by {user} listens on TCP 127.0.0.1:{port}, the client port; clients do not trust it"
@@ -338,7 +352,7 @@ pub(crate) fn client_port(facts: &CheckInput) -> Finding {
             ),
         );
     }
-    if let Err(ClientError::Untrusted(attempts)) = &facts.running
+    if let Err(ClientError::Untrusted(attempts)) = &input.running
         && let Some(attempt) = attempts.iter().find(|attempt| attempt.why.is_untrusted())
     {
         return DoctorCheck::ClientPort.fail(
@@ -346,14 +360,14 @@ pub(crate) fn client_port(facts: &CheckInput) -> Finding {
             "ask its owner to stop it, or use --socket to connect anyway".to_owned(),
         );
     }
-    match (&facts.wanted, listening.is_empty()) {
-        (Daemon::At(place), _) => {
-            DoctorCheck::ClientPort.ok(format!("using {place}; no untrusted listener on 127.0.0.1:{port}"))
+    match (&input.selected_daemon, listener_uids.is_empty()) {
+        (DaemonSelector::At(location), _) => {
+            DoctorCheck::ClientPort.ok(format!("using {location}; no untrusted listener on 127.0.0.1:{port}"))
         }
-        (Daemon::OfPort(_), true) => {
+        (DaemonSelector::OfPort(_), true) => {
             DoctorCheck::ClientPort.ok(format!("no untrusted listener on TCP 127.0.0.1:{port}"))
         }
-        (Daemon::OfPort(_), false) => {
+        (DaemonSelector::OfPort(_), false) => {
             DoctorCheck::ClientPort.ok(format!("TCP 127.0.0.1:{port} belongs to a trusted user"))
         }
     }
@@ -366,60 +380,61 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_systemd_says_is_read() {
-        let said = |load, active| unit_in(&format!("Result=exit-code\nLoadState={load}\nActiveState={active}\n"));
-        assert_eq!(said("loaded", "failed"), UnitState::Failed("exit-code".into()));
-        assert_eq!(said("loaded", "inactive"), UnitState::Stopped);
-        assert_eq!(said("loaded", "active"), UnitState::Runs);
-        assert_eq!(said("not-found", "inactive"), UnitState::Unknown);
-        assert_eq!(unit_in(""), UnitState::Unknown);
+    fn parses_systemd_unit_state() {
+        let parse =
+            |load, active| parse_unit_state(&format!("Result=exit-code\nLoadState={load}\nActiveState={active}\n"));
+        assert_eq!(parse("loaded", "failed"), UnitState::Failed("exit-code".into()));
+        assert_eq!(parse("loaded", "inactive"), UnitState::Stopped);
+        assert_eq!(parse("loaded", "active"), UnitState::Running);
+        assert_eq!(parse("not-found", "inactive"), UnitState::Unknown);
+        assert_eq!(parse_unit_state(""), UnitState::Unknown);
     }
 
     #[test]
-    fn the_last_error_of_a_log_is_found_and_other_lines_are_not() {
+    fn finds_last_error_in_log() {
         let log = "2026-01-01T00:00:00Z ERROR first\n2026-01-01T00:00:01Z ERROR HUP changes nothing: no key\n\
                    2026-01-01T00:00:02Z  INFO joined: a\nhint: chmod\n";
-        assert_eq!(error_in(log).as_deref(), Some("HUP changes nothing: no key"));
+        assert_eq!(find_last_error(log).as_deref(), Some("HUP changes nothing: no key"));
         assert_eq!(
-            error_in("peermon daemon: there is no user peermon\nhint: x\n").as_deref(),
+            find_last_error("peermon daemon: there is no user peermon\nhint: x\n").as_deref(),
             Some("there is no user peermon")
         );
-        assert_eq!(error_in(" INFO well\n"), None);
+        assert_eq!(find_last_error(" INFO well\n"), None);
     }
 
     #[test]
-    fn the_end_of_an_own_log_is_read_and_nothing_that_somebody_else_has_put_there() {
-        let own = privileges::own_uid();
+    fn reads_log_tail_only_from_trusted_regular_files() {
+        let own_uid = privileges::current_uid();
         let base = tempfile::tempdir().unwrap();
-        let folder = base.path().join("peermon-0");
-        fs::create_dir(&folder).unwrap();
-        let log = folder.join("1981.log");
-        let tail = |log: &Path| tail_of(log, own);
+        let dir = base.path().join("peermon-0");
+        fs::create_dir(&dir).unwrap();
+        let log = dir.join("1981.log");
+        let tail = |log: &Path| read_log_tail(log, own_uid);
         assert_eq!(tail(&log), None);
         fs::write(&log, [vec![b'x'; 100_000], b"end".to_vec()].concat()).unwrap();
-        let read = tail(&log).unwrap();
-        assert_eq!((read.len(), read.ends_with(b"xend")), (64 << 10, true));
+        let bytes = tail(&log).unwrap();
+        assert_eq!((bytes.len(), bytes.ends_with(b"xend")), (64 << 10, true));
 
-        let aside = base.path().join("peermon-1");
-        symlink(&folder, &aside).unwrap();
-        assert_eq!(tail(&aside.join("1981.log")), None, "the folder is a link");
-        let link = folder.join("1982.log");
-        for to in [Path::new("/dev/zero"), &log] {
-            symlink(to, &link).unwrap();
-            assert_eq!(tail(&link), None, "{}", to.display());
+        let linked_dir = base.path().join("peermon-1");
+        symlink(&dir, &linked_dir).unwrap();
+        assert_eq!(tail(&linked_dir.join("1981.log")), None, "the directory is a symlink");
+        let link = dir.join("1982.log");
+        for target in [Path::new("/dev/zero"), &log] {
+            symlink(target, &link).unwrap();
+            assert_eq!(tail(&link), None, "{}", target.display());
             fs::remove_file(&link).unwrap();
         }
-        let pipe = folder.join("1983.log");
+        let pipe = dir.join("1983.log");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         assert_eq!(tail(&pipe), None);
-        if own == 0 {
-            chown(&folder, Some(12_345), None).unwrap();
-            assert_eq!(tail(&log), None, "the folder is somebody else's");
+        if own_uid == 0 {
+            chown(&dir, Some(12_345), None).unwrap();
+            assert_eq!(tail(&log), None, "another user owns the directory");
             chown(&log, Some(12_345), None).unwrap();
-            assert_eq!(tail(&log), None, "both are");
-            assert!(tail_of(&log, 12_345).is_some());
-            chown(&folder, Some(0), None).unwrap();
-            assert_eq!(tail(&log), None, "the file is");
+            assert_eq!(tail(&log), None, "another user owns the directory and the file");
+            assert!(read_log_tail(&log, 12_345).is_some());
+            chown(&dir, Some(0), None).unwrap();
+            assert_eq!(tail(&log), None, "another user owns the file");
         }
     }
 }

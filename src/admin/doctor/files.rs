@@ -9,31 +9,31 @@ use super::check::DoctorCheck;
 use super::input::{CheckInput, FilePaths, RunningDaemon};
 use super::timeout::with_timeout;
 use crate::cli::render::doctor::Finding;
-use crate::config::paths::Realm;
-use crate::config::seeds::Machine;
+use crate::config::paths::DaemonScope;
+use crate::config::seeds::HostAddress;
 use crate::config::valid_ips::ValidIpsError;
 use crate::config::values::Port;
-use crate::config::{FileSource, FileWarning, NoFile, TextSource};
+use crate::config::{AllowedFiles, FileSource, FileWarning, NotRegularFile};
 use crate::daemon::{self, FilesError, files_hint, settings_hint};
 use crate::model::NetworkList;
 use crate::os::fs::fuse;
-use crate::os::fs::secret::{SecretError, Trusted};
+use crate::os::fs::secret::{SecretError, TrustedOwners};
 use crate::os::process::privileges;
 use crate::os::shell;
 
 /// Paths that resolve differently in each process.
-const DIFFERENT: [&str; 4] = ["/dev/fd", "/dev/stdin", "/proc/self", "/proc/thread-self"];
+const PER_PROCESS_PATHS: [&str; 4] = ["/dev/fd", "/dev/stdin", "/proc/self", "/proc/thread-self"];
 
 /// The configuration files, parsed by the daemon's own readers.
 #[derive(Debug)]
 pub(crate) struct ConfigFiles {
-    pub machines: Result<(Option<Vec<Machine>>, Vec<FileWarning>), FilesError>,
+    pub seeds: Result<(Option<Vec<HostAddress>>, Vec<FileWarning>), FilesError>,
     pub valid_ips: Result<(NetworkList, Vec<FileWarning>), FilesError>,
     pub key: Result<KeyStatus, FilesError>,
     /// A pipe or device that was skipped.
-    pub unread: Option<PathBuf>,
+    pub skipped_path: Option<PathBuf>,
     /// Describes the blocked read, if reading timed out.
-    pub hangs: Option<String>,
+    pub stall: Option<String>,
 }
 
 /// The state of the key file.
@@ -48,59 +48,61 @@ pub(crate) enum KeyStatus {
 }
 
 /// Reads the files with a timeout.
-pub(crate) fn read(facts: &CheckInput) -> ConfigFiles {
-    let FilePaths { settings, machines, valid_ips, key } = &facts.files;
-    let paths = [settings, machines.path(), valid_ips.path(), key.path()];
-    let said = |running: &RunningDaemon| paths.iter().find_map(|path| running.hangs_at(path));
-    let hangs = facts.running.as_ref().ok().and_then(said);
-    let (files, realm, uid) = (facts.files.clone(), facts.realm, facts.uid);
-    let read = if hangs.is_some() { None } else { with_timeout(move || read_all(&files, realm, uid)) };
-    read.unwrap_or_else(|| {
-        let folder = machines.path().parent().unwrap_or(Path::new("/")).display();
+pub(crate) fn read(input: &CheckInput) -> ConfigFiles {
+    let FilePaths { settings, seed_file, valid_ips, key } = &input.files;
+    let paths = [settings, seed_file.path(), valid_ips.path(), key.path()];
+    let find_stall = |running: &RunningDaemon| paths.iter().find_map(|path| running.stalled_reads_under(path));
+    let stall = input.running.as_ref().ok().and_then(find_stall);
+    let (files, realm, uid) = (input.files.clone(), input.realm, input.uid);
+    let result = if stall.is_some() { None } else { with_timeout(move || read_all(&files, realm, uid)) };
+    result.unwrap_or_else(|| {
+        let dir = seed_file.path().parent().unwrap_or(Path::new("/")).display();
         ConfigFiles {
-            machines: Ok((None, Vec::new())),
+            seeds: Ok((None, Vec::new())),
             valid_ips: Ok(Default::default()),
             key: Ok(KeyStatus::Unreadable),
-            unread: None,
-            hangs: hangs.or_else(|| Some(format!("reading files in {folder} timed out"))),
+            skipped_path: None,
+            stall: stall.or_else(|| Some(format!("reading files in {dir} timed out"))),
         }
     })
 }
 
-fn read_all(files: &FilePaths, realm: Realm, uid: u32) -> ConfigFiles {
-    for path in [files.machines.path(), files.valid_ips.path(), files.key.path()] {
-        fuse::wait_for(path);
+fn read_all(files: &FilePaths, realm: DaemonScope, uid: u32) -> ConfigFiles {
+    for path in [files.seed_file.path(), files.valid_ips.path(), files.key.path()] {
+        fuse::trial_read_if_fuse(path);
     }
     let port = Port::GOSSIP;
-    let key = match daemon::keyring_in(&files.key, daemon::trusted(realm, uid)) {
+    let key = match daemon::load_keyring(&files.key, daemon::trusted_owners(realm, uid)) {
         Ok(Some(keyring)) => Ok(KeyStatus::Keys(keyring.key_ids().len())),
         Ok(None) => Ok(KeyStatus::None),
         Err(error) if is_expected_denial(&error, uid) => Ok(KeyStatus::Unreadable),
         Err(error) => Err(error),
     };
-    let FilePaths { machines, valid_ips, .. } = files;
-    let mut unread = None;
-    let machines_read = unless_left(machines, &mut unread, |source| daemon::machines_in(machines, source, port));
-    let valid_ips_read = unless_left(valid_ips, &mut unread, |source| daemon::valid_ips_in(valid_ips, source));
-    ConfigFiles { machines: machines_read, valid_ips: valid_ips_read, key, unread, hangs: None }
+    let FilePaths { seed_file, valid_ips, .. } = files;
+    let mut skipped_path = None;
+    let seeds_result =
+        read_if_regular(seed_file, &mut skipped_path, |source| daemon::load_seeds(seed_file, source, port));
+    let valid_ips_result =
+        read_if_regular(valid_ips, &mut skipped_path, |source| daemon::load_valid_ips(valid_ips, source));
+    ConfigFiles { seeds: seeds_result, valid_ips: valid_ips_result, key, skipped_path, stall: None }
 }
 
-/// Reads a regular file. A pipe or device is recorded in `left` instead, because reading it could block or consume the
+/// Reads a regular file. A pipe or device is recorded in `skipped`, because reading it could block or consume the
 /// daemon's input.
-fn unless_left<T: Default>(
+fn read_if_regular<T: Default>(
     file: &FileSource,
-    left: &mut Option<PathBuf>,
-    read: impl FnOnce(TextSource) -> Result<T, FilesError>,
+    skipped: &mut Option<PathBuf>,
+    read: impl FnOnce(AllowedFiles) -> Result<T, FilesError>,
 ) -> Result<T, FilesError> {
     let path = file.path();
     // /dev/null explicitly means an empty list.
-    let source = if path == Path::new("/dev/null") { TextSource::Anything } else { TextSource::FilesOnly };
-    let is_different = DIFFERENT.iter().any(|folder| path.starts_with(folder));
-    let read = if is_different { None } else { Some(read(source)) };
-    match read {
-        Some(read) if !read.as_ref().err().and_then(io_error).is_some_and(NoFile::is_why) => read,
+    let source = if path == Path::new("/dev/null") { AllowedFiles::Any } else { AllowedFiles::RegularOnly };
+    let is_per_process = PER_PROCESS_PATHS.iter().any(|dir| path.starts_with(dir));
+    let result = if is_per_process { None } else { Some(read(source)) };
+    match result {
+        Some(result) if !result.as_ref().err().and_then(io_error).is_some_and(NotRegularFile::is_cause_of) => result,
         Some(_) | None => {
-            left.get_or_insert_with(|| path.to_owned());
+            skipped.get_or_insert_with(|| path.to_owned());
             Ok(T::default())
         }
     }
@@ -110,7 +112,7 @@ fn unless_left<T: Default>(
 fn io_error(error: &FilesError) -> Option<&io::Error> {
     match error {
         FilesError::Secret(SecretError::Unreadable { error, .. })
-        | FilesError::Machines { error, .. }
+        | FilesError::SeedFile { error, .. }
         | FilesError::ValidIps(ValidIpsError::Unreadable { error, .. }) => Some(error),
         FilesError::Secret(_)
         | FilesError::ValidIps(_)
@@ -122,13 +124,13 @@ fn io_error(error: &FilesError) -> Option<&io::Error> {
 
 /// Whether the error is an expected denial: only root and the daemon's user need access.
 fn is_expected_denial(error: &FilesError, uid: u32) -> bool {
-    let asks_for_others = privileges::own_uid() != 0 && privileges::own_uid() != uid;
-    asks_for_others && io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+    let is_other_user = privileges::current_uid() != 0 && privileges::current_uid() != uid;
+    is_other_user && io_error(error).is_some_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
 
 /// The problem and its fix, if root can read a file but the daemon's user cannot.
-fn closed_to_daemon(path: &Path, is_key: bool, trusted: Trusted) -> Option<(String, String)> {
-    let lacks = |file: &fs::Metadata, bit: u32| {
+fn unreadable_by_daemon(path: &Path, is_key: bool, trusted: TrustedOwners) -> Option<(String, String)> {
+    let lacks_permission = |file: &fs::Metadata, bit: u32| {
         let shift = match file {
             file if file.uid() == trusted.uid => 6,
             file if trusted.gid == Some(file.gid()) => 3,
@@ -136,162 +138,172 @@ fn closed_to_daemon(path: &Path, is_key: bool, trusted: Trusted) -> Option<(Stri
         };
         file.mode() >> shift & bit == 0
     };
-    if privileges::own_uid() != 0 || trusted.uid == 0 {
+    if privileges::current_uid() != 0 || trusted.uid == 0 {
         return None;
     }
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
-    let shut = path.ancestors().skip(1).find(|folder| fs::metadata(folder).is_ok_and(|folder| lacks(&folder, 1)));
-    let fix = match shut {
-        Some(folder) => format!("chmod o+x {}", shell::path(folder)),
-        None if !lacks(&file, 4) => return None,
-        None if is_key => format!("chown {} {}", trusted.uid, shell::path(path)),
-        None => format!("chmod o+r {}", shell::path(path)),
+    let blocking_dir =
+        path.ancestors().skip(1).find(|dir| fs::metadata(dir).is_ok_and(|dir| lacks_permission(&dir, 1)));
+    let fix = match blocking_dir {
+        Some(dir) => format!("chmod o+x {}", shell::quote_path(dir)),
+        None if !lacks_permission(&file, 4) => return None,
+        None if is_key => format!("chown {} {}", trusted.uid, shell::quote_path(path)),
+        None => format!("chmod o+r {}", shell::quote_path(path)),
     };
     let user = crate::os::process::processes::user_name(trusted.uid);
     Some((format!("{} cannot be read by {user}, the daemon's user", path.display()), fix))
 }
 
-pub(crate) fn judge(facts: &CheckInput, read: &ConfigFiles) -> Finding {
-    let reload = facts.reload();
-    if let Some(hangs) = &read.hangs {
+pub(crate) fn check_files(input: &CheckInput, config_files: &ConfigFiles) -> Finding {
+    let reload = input.reload_command();
+    if let Some(stall) = &config_files.stall {
         return DoctorCheck::Files.fail(
-            format!("{hangs}: a running daemon keeps its current configuration but cannot restart"),
+            format!("{stall}: a running daemon keeps its current configuration but cannot restart"),
             "check that the file server responds (df; mount | grep nfs)",
         );
     }
     // Report errors that would prevent a restart first.
-    if let Err(error) = &facts.settings {
+    if let Err(error) = &input.settings {
         return DoctorCheck::Files.fail(error.to_string(), settings_hint(error));
     }
-    if let Err(error) = &facts.client_settings {
+    if let Err(error) = &input.client_settings {
         return DoctorCheck::Files.fail(
             format!("{error}: your peermon commands will fail"),
             "fix that line or remove it; see man peermon-daemon for the settings",
         );
     }
-    let errors = [read.machines.as_ref().err(), read.valid_ips.as_ref().err(), read.key.as_ref().err()];
+    let errors =
+        [config_files.seeds.as_ref().err(), config_files.valid_ips.as_ref().err(), config_files.key.as_ref().err()];
     if let Some(error) = errors.into_iter().flatten().next() {
-        return match is_expected_denial(error, facts.uid) {
+        return match is_expected_denial(error, input.uid) {
             true => DoctorCheck::Files.skip(format!("{error}; run sudo peermon doctor to check it")),
             false => DoctorCheck::Files.fail(error.to_string(), files_hint(error)),
         };
     }
-    let trusted = daemon::trusted(facts.realm, facts.uid);
-    let whole = |source: &FileSource, is_key| closed_to_daemon(source.path(), is_key, trusted);
-    let FilePaths { machines, valid_ips, key, settings } = &facts.files;
-    let closed = || closed_to_daemon(settings, false, trusted);
-    if let Some((what, fix)) =
-        closed().or_else(|| whole(machines, false)).or_else(|| whole(valid_ips, false)).or_else(|| whole(key, true))
+    let trusted = daemon::trusted_owners(input.realm, input.uid);
+    let check_readable = |source: &FileSource, is_key| unreadable_by_daemon(source.path(), is_key, trusted);
+    let FilePaths { seed_file, valid_ips, key, settings } = &input.files;
+    let check_settings_readable = || unreadable_by_daemon(settings, false, trusted);
+    if let Some((problem, fix)) = check_settings_readable()
+        .or_else(|| check_readable(seed_file, false))
+        .or_else(|| check_readable(valid_ips, false))
+        .or_else(|| check_readable(key, true))
     {
-        return DoctorCheck::Files.fail(what, fix);
+        return DoctorCheck::Files.fail(problem, fix);
     }
-    if let (Ok(KeyStatus::None), Ok(settings)) = (&read.key, &facts.settings)
+    if let (Ok(KeyStatus::None), Ok(settings)) = (&config_files.key, &input.settings)
         && settings.require_key
     {
-        let error = FilesError::KeyRequired(facts.files.key.path().into());
+        let error = FilesError::KeyRequired(input.files.key.path().into());
         return DoctorCheck::Files.fail(error.to_string(), files_hint(&error));
     }
-    let files = &facts.files;
-    let changeable = [&files.settings, files.machines.path(), files.valid_ips.path()];
-    if let Some((what, fix)) = changeable.into_iter().find_map(|path| open_to_others(path, facts.uid)) {
-        return DoctorCheck::Files.fail(what, fix);
+    let files = &input.files;
+    let protected_paths = [&files.settings, files.seed_file.path(), files.valid_ips.path()];
+    if let Some((problem, fix)) = protected_paths.into_iter().find_map(|path| writable_by_others(path, input.uid)) {
+        return DoctorCheck::Files.fail(problem, fix);
     }
-    let odd = |read: Option<&Vec<FileWarning>>| read.and_then(|odd| odd.first()).cloned();
-    let machines = odd(read.machines.as_ref().ok().map(|(_, odd)| odd));
-    let valid_ips = odd(read.valid_ips.as_ref().ok().map(|(_, odd)| odd));
-    if let Some(line) = machines.or(valid_ips) {
-        let fix = format!("fix line {} of {}, then {reload}", line.line, shell::path(&line.file));
-        let says = if may_show(&line.file, facts) { line.to_string() } else { unshown(&line) };
-        return DoctorCheck::Files.warn(says, fix);
+    let first_warning = |warnings: Option<&Vec<FileWarning>>| warnings.and_then(|list| list.first()).cloned();
+    let seed_warning = first_warning(config_files.seeds.as_ref().ok().map(|(_, warnings)| warnings));
+    let valid_ips_warning = first_warning(config_files.valid_ips.as_ref().ok().map(|(_, warnings)| warnings));
+    if let Some(warning) = seed_warning.or(valid_ips_warning) {
+        let fix = format!("fix line {} of {}, then {reload}", warning.line, shell::quote_path(&warning.file));
+        let message =
+            if is_safe_to_quote(&warning.file, input) { warning.to_string() } else { redacted_warning(&warning) };
+        return DoctorCheck::Files.warn(message, fix);
     }
-    if let Some(line) = facts.client_settings.as_ref().ok().and_then(|odd| odd.first()) {
+    if let Some(warning) = input.client_settings.as_ref().ok().and_then(|warnings| warnings.first()) {
         return DoctorCheck::Files
-            .warn(line.to_string(), format!("fix line {} of {}", line.line, shell::path(&line.file)));
+            .warn(warning.to_string(), format!("fix line {} of {}", warning.line, shell::quote_path(&warning.file)));
     }
-    if let Some(path) = &read.unread {
+    if let Some(path) = &config_files.skipped_path {
         return DoctorCheck::Files
             .skip(format!("{} is a pipe or a device, which only the daemon reads", path.display()));
     }
-    DoctorCheck::Files.ok(said(facts, read))
+    DoctorCheck::Files.ok(summary(input, config_files))
 }
 
 /// Whether a line's text is safe to print. A compromised daemon could name any file to make root disclose it, so root
 /// quotes only files named by its own daemon or settings.
-fn may_show(path: &Path, facts: &CheckInput) -> bool {
-    let known = [facts.known.machines.path(), facts.known.valid_ips.path()];
-    let is_roots =
-        |folder: &Path| fs::symlink_metadata(folder).is_ok_and(|folder| folder.is_dir() && folder.uid() == 0);
-    privileges::own_uid() != 0 || facts.is_own_daemon() || known.contains(&path) && path.parent().is_some_and(is_roots)
+fn is_safe_to_quote(path: &Path, input: &CheckInput) -> bool {
+    let known = [input.configured_files.seed_file.path(), input.configured_files.valid_ips.path()];
+    let is_root_owned = |dir: &Path| fs::symlink_metadata(dir).is_ok_and(|dir| dir.is_dir() && dir.uid() == 0);
+    privileges::current_uid() != 0
+        || input.is_own_daemon()
+        || known.contains(&path) && path.parent().is_some_and(is_root_owned)
 }
 
-fn unshown(odd: &FileWarning) -> String {
+fn redacted_warning(warning: &FileWarning) -> String {
     format!(
         "{}:{}: invalid line ignored (not shown, because the daemon's user may not be allowed to read it)",
-        odd.file.display(),
-        odd.line
+        warning.file.display(),
+        warning.line
     )
 }
 
-fn said(facts: &CheckInput, read: &ConfigFiles) -> String {
-    let machines = match &read.machines {
-        Ok((Some(machines), _)) if machines.len() == 1 => "1 seed host".to_owned(),
-        Ok((Some(machines), _)) => format!("{} seed hosts", machines.len()),
+fn summary(input: &CheckInput, config_files: &ConfigFiles) -> String {
+    let seeds = match &config_files.seeds {
+        Ok((Some(seeds), _)) if seeds.len() == 1 => "1 seed host".to_owned(),
+        Ok((Some(seeds), _)) => format!("{} seed hosts", seeds.len()),
         Ok((None, _)) | Err(_) => "no machines file".to_owned(),
     };
-    let prefixes = match &read.valid_ips {
+    let prefixes = match &config_files.valid_ips {
         Ok((list, _)) if !list.is_empty() => "valid_ips",
         Ok(_) | Err(_) => "no valid_ips (all are accepted)",
     };
-    let key = match &read.key {
+    let key = match &config_files.key {
         Ok(KeyStatus::Keys(1)) => "a key",
         Ok(KeyStatus::Keys(_)) => "several keys",
         Ok(KeyStatus::Unreadable) => "a key that only the daemon may read",
         Ok(KeyStatus::None) | Err(_) => "no key",
     };
-    let folder = facts.files.settings.parent().unwrap_or(Path::new("/"));
-    format!("{}: {machines}, {prefixes}, {key}", folder.display())
+    let dir = input.files.settings.parent().unwrap_or(Path::new("/"));
+    format!("{}: {seeds}, {prefixes}, {key}", dir.display())
 }
 
 /// The problem and its fix, if other users can modify or replace the file.
-fn open_to_others(path: &Path, uid: u32) -> Option<(String, String)> {
-    let is_stranger = |owner: u32| owner != 0 && owner != uid && owner != privileges::own_uid();
-    let shown = path.display();
+fn writable_by_others(path: &Path, uid: u32) -> Option<(String, String)> {
+    let is_untrusted = |owner: u32| owner != 0 && owner != uid && owner != privileges::current_uid();
+    let display_path = path.display();
     // World-writable devices such as /dev/null are harmless.
     let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
-    if is_stranger(file.uid()) {
+    if is_untrusted(file.uid()) {
         let owner = crate::os::process::processes::user_name(file.uid());
         return Some((
-            format!("{shown} is owned by {owner}, who can therefore control which hosts join"),
-            format!("chown root {}", shell::path(path)),
+            format!("{display_path} is owned by {owner}, who can therefore control which hosts join"),
+            format!("chown root {}", shell::quote_path(path)),
         ));
     }
     if file.mode() & 0o002 != 0 {
         let mode = file.mode() & 0o7777;
-        let what = format!("{shown} is world-writable (mode {mode:04o})");
-        return Some((what, format!("chmod go-w {}", shell::path(path))));
+        let problem = format!("{display_path} is world-writable (mode {mode:04o})");
+        return Some((problem, format!("chmod go-w {}", shell::quote_path(path))));
     }
-    let folder = path.parent()?;
-    let above = fs::metadata(folder).ok()?;
+    let dir = path.parent()?;
+    let dir_metadata = fs::metadata(dir).ok()?;
     // The sticky bit protects files in a world-writable directory.
-    if above.mode() & 0o1002 == 0o002 {
-        let what = format!("any user can replace the files in {}", folder.display());
-        return Some((what, format!("chmod go-w {}", shell::path(folder))));
+    if dir_metadata.mode() & 0o1002 == 0o002 {
+        let problem = format!("any user can replace the files in {}", dir.display());
+        return Some((problem, format!("chmod go-w {}", shell::quote_path(dir))));
     }
     None
 }
 
-pub(crate) fn key(facts: &CheckInput, read: &ConfigFiles) -> Finding {
-    let make = shell::path(facts.files.key.path());
-    let close = || format!("peermon keygen {make}; copy that file to every host; then {} on each", facts.reload());
-    match (&facts.running, &read.key) {
+pub(crate) fn check_key(input: &CheckInput, config_files: &ConfigFiles) -> Finding {
+    let key_path = shell::quote_path(input.files.key.path());
+    let keygen_fix =
+        || format!("peermon keygen {key_path}; copy that file to every host; then {} on each", input.reload_command());
+    match (&input.running, &config_files.key) {
         (Ok(running), _) if running.status.keyed && running.status.lacking_first_key > 0 => DoctorCheck::Key.warn(
             format!("{} peers do not have this host's primary key", running.status.lacking_first_key),
-            format!("before removing an older key, copy {make} to them and reload each one ({})", facts.reload()),
+            format!(
+                "before removing an older key, copy {key_path} to them and reload each one ({})",
+                input.reload_command()
+            ),
         ),
         (Ok(running), _) if running.status.keyed => {
             DoctorCheck::Key.ok("traffic is encrypted and authenticated with a cluster key")
         }
-        (_, Ok(KeyStatus::Unreadable)) if read.hangs.is_some() => {
+        (_, Ok(KeyStatus::Unreadable)) if config_files.stall.is_some() => {
             DoctorCheck::Key.skip("cannot read the key file (see files)")
         }
         (Ok(running), Ok(KeyStatus::Keys(_) | KeyStatus::Unreadable)) => DoctorCheck::Key.warn(
@@ -299,7 +311,7 @@ pub(crate) fn key(facts: &CheckInput, read: &ConfigFiles) -> Finding {
                 "the network {} is open: a key file exists, but the daemon has not loaded it",
                 running.status.network
             ),
-            facts.reload(),
+            input.reload_command(),
         ),
         (Ok(running), Ok(KeyStatus::None) | Err(_)) => DoctorCheck::Key.warn(
             format!(
@@ -307,12 +319,12 @@ pub(crate) fn key(facts: &CheckInput, read: &ConfigFiles) -> Finding {
                  them",
                 running.status.network, running.status.port
             ),
-            close(),
+            keygen_fix(),
         ),
         (Err(_), Ok(KeyStatus::Keys(_) | KeyStatus::Unreadable)) => DoctorCheck::Key.ok("a cluster key is configured"),
         (Err(_), Ok(KeyStatus::None)) => DoctorCheck::Key.warn(
             "no cluster key is configured: the network will be open to any host that can reach it".to_owned(),
-            close(),
+            keygen_fix(),
         ),
         (Err(_), Err(_)) => DoctorCheck::Key.skip("the key file cannot be used (see files)"),
     }
@@ -326,52 +338,52 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_others_can_change_or_replace_is_found() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("machines.txt");
+    fn detects_files_writable_by_others() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("machines.txt");
         fs::write(&file, "").unwrap();
-        let own = privileges::own_uid();
-        let set = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
-        for (file_mode, folder_mode, says) in [
+        let own_uid = privileges::current_uid();
+        let set_mode = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+        for (file_mode, dir_mode, expected_text) in [
             (0o644, 0o755, None),
             (0o664, 0o775, None),
             (0o644, 0o1777, None),
             (0o666, 0o755, Some("is world-writable (mode 0666)")),
             (0o644, 0o777, Some("any user can replace the files in")),
         ] {
-            set(&file, file_mode);
-            set(folder.path(), folder_mode);
-            let found = open_to_others(&file, own);
-            assert_eq!(found.is_some(), says.is_some(), "{found:?}");
-            if let (Some((what, fix)), Some(says)) = (found, says) {
-                assert!(what.contains(says) && fix.starts_with("chmod go-w "), "{what}, {fix}");
+            set_mode(&file, file_mode);
+            set_mode(dir.path(), dir_mode);
+            let finding = writable_by_others(&file, own_uid);
+            assert_eq!(finding.is_some(), expected_text.is_some(), "{finding:?}");
+            if let (Some((problem, fix)), Some(expected_text)) = (finding, expected_text) {
+                assert!(problem.contains(expected_text) && fix.starts_with("chmod go-w "), "{problem}, {fix}");
             }
         }
-        assert_eq!(open_to_others(&folder.path().join("none"), own), None);
+        assert_eq!(writable_by_others(&dir.path().join("none"), own_uid), None);
     }
 
     #[test]
-    fn what_is_no_file_is_left_to_the_daemon() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("machines.txt");
-        let is_left = |path: &Path| {
-            let (mut left, source) = (None, FileSource::Usual(path.to_owned()));
-            let read = |text| daemon::machines_in(&source, text, Port::GOSSIP);
-            unless_left(&source, &mut left, read).unwrap();
-            left.is_some()
+    fn skips_pipes_and_devices() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("machines.txt");
+        let is_skipped = |path: &Path| {
+            let (mut skipped, source) = (None, FileSource::Default(path.to_owned()));
+            let read = |text| daemon::load_seeds(&source, text, Port::GOSSIP);
+            read_if_regular(&source, &mut skipped, read).unwrap();
+            skipped.is_some()
         };
-        assert!(!is_left(&file));
+        assert!(!is_skipped(&file));
         fs::write(&file, "").unwrap();
-        assert!(!is_left(&file));
-        let pipe = folder.path().join("pipe");
+        assert!(!is_skipped(&file));
+        let pipe = dir.path().join("pipe");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
-        let link = folder.path().join("link");
+        let link = dir.path().join("link");
         std::os::unix::fs::symlink(&pipe, &link).unwrap();
         let others = ["/dev/zero", "/dev/fd/63", "/proc/self/fd/63"].map(PathBuf::from);
         for path in others.iter().chain([&pipe, &link]) {
-            assert!(is_left(path), "{}", path.display());
+            assert!(is_skipped(path), "{}", path.display());
         }
         // /dev/null explicitly means an empty list.
-        assert!(!is_left(Path::new("/dev/null")));
+        assert!(!is_skipped(Path::new("/dev/null")));
     }
 }

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::config::paths::Realm;
+use crate::config::paths::DaemonScope;
 use crate::os::process::{privileges, tool};
 
 /// Timeout for firewall tools.
@@ -14,40 +14,44 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 const IPTABLES: [&str; 2] = ["iptables", "iptables-legacy"];
 
 /// The command that opens `port` and `port + 1`.
-pub(crate) fn how_to_open(port: u16, realm: Realm) -> String {
-    let above = port + 1;
+pub(crate) fn open_ports_command(port: u16, realm: DaemonScope) -> String {
+    let second_port = port + 1;
     if fs::read_to_string("/etc/ufw/ufw.conf").is_ok_and(|text| text.lines().any(|line| line.trim() == "ENABLED=yes")) {
-        return format!("ufw allow {port}:{above}/udp");
+        return format!("ufw allow {port}:{second_port}/udp");
     }
-    if Path::new("/usr/bin/firewall-cmd").exists() && tool::ask("firewall-cmd", &["--state"], TIMEOUT).is_some() {
-        return format!("firewall-cmd --permanent --add-port={port}-{above}/udp && firewall-cmd --reload");
+    if Path::new("/usr/bin/firewall-cmd").exists()
+        && tool::capture_output("firewall-cmd", &["--state"], TIMEOUT).is_some()
+    {
+        return format!("firewall-cmd --permanent --add-port={port}-{second_port}/udp && firewall-cmd --reload");
     }
-    let accept = format!("udp dport {port}-{above} accept");
-    let rules = tool::ask("nft", &["list", "ruleset"], TIMEOUT);
+    let accept = format!("udp dport {port}-{second_port} accept");
+    let rules = tool::capture_output("nft", &["list", "ruleset"], TIMEOUT);
     if let Some(chain) = rules.as_deref().and_then(blocking_chain) {
         return format!("nft insert rule {chain} {accept}");
     }
     // nft does not list legacy iptables rules. Only root can list either kind.
-    let iptables = IPTABLES.iter().filter(|_| privileges::own_uid() == 0);
-    let iptables = iptables.filter_map(|program| Some((program, tool::ask(program, &["-S"], TIMEOUT)?)));
-    let mut seen = rules.is_some();
-    for (program, said) in iptables {
-        if keeps_out(&said) {
-            return format!("{program} -I INPUT -p udp --dport {port}:{above} -j ACCEPT");
+    let iptables = IPTABLES.iter().filter(|_| privileges::current_uid() == 0);
+    let iptables = iptables.filter_map(|program| Some((program, tool::capture_output(program, &["-S"], TIMEOUT)?)));
+    let mut has_listed_rules = rules.is_some();
+    for (program, output) in iptables {
+        if iptables_blocks_input(&output) {
+            return format!("{program} -I INPUT -p udp --dport {port}:{second_port} -j ACCEPT");
         }
-        seen = true;
+        has_listed_rules = true;
     }
-    if seen {
+    if has_listed_rules {
         return format!(
-            "open UDP {port}-{above} in the firewall between the hosts; no local rule blocks incoming traffic"
+            "open UDP {port}-{second_port} in the firewall between the hosts; no local rule blocks incoming traffic"
         );
     }
     match realm {
-        Realm::System => {
+        DaemonScope::System => {
             format!("sudo nft insert rule inet filter input {accept}; run sudo peermon doctor to find the exact chain")
         }
         // Under sudo, doctor would check the system daemon instead.
-        Realm::User => format!("ask an administrator to allow incoming UDP ports {port} and {above} on this host"),
+        DaemonScope::User => {
+            format!("ask an administrator to allow incoming UDP ports {port} and {second_port} on this host")
+        }
     }
 }
 
@@ -66,17 +70,19 @@ struct Chain<'a> {
 }
 
 /// The first input chain that drops packets, directly or through a jump.
-fn blocking<'a, 'b>(chains: &'b [Chain<'a>]) -> Option<&'b Chain<'a>> {
-    chains.iter().filter(|chain| chain.is_input_hook).find(|entrance| {
-        let mut passed = vec![*entrance];
+fn find_blocking_input<'a, 'b>(chains: &'b [Chain<'a>]) -> Option<&'b Chain<'a>> {
+    chains.iter().filter(|chain| chain.is_input_hook).find(|entry_chain| {
+        let mut reachable = vec![*entry_chain];
         let mut next = 0;
-        while let Some(chain) = passed.get(next).copied() {
-            let ahead = chains.iter().filter(|to| to.table == chain.table && chain.jumps.contains(&to.name));
-            let ahead: Vec<_> = ahead.filter(|to| passed.iter().all(|one| one.name != to.name)).collect();
-            passed.extend(ahead);
+        while let Some(chain) = reachable.get(next).copied() {
+            let targets =
+                chains.iter().filter(|target| target.table == chain.table && chain.jumps.contains(&target.name));
+            let targets: Vec<_> =
+                targets.filter(|target| reachable.iter().all(|visited| visited.name != target.name)).collect();
+            reachable.extend(targets);
             next += 1;
         }
-        passed.iter().any(|chain| chain.drops)
+        reachable.iter().any(|chain| chain.drops)
     })
 }
 
@@ -95,23 +101,23 @@ fn blocking_chain(rules: &str) -> Option<String> {
         } else if let Some(chain) = chains.last_mut() {
             chain.is_input_hook |= line.contains("hook input") && line.contains("type filter");
             let unquoted = line.split('"').step_by(2);
-            let words: Vec<&str> = unquoted.flat_map(|text| text.split([' ', ';', ',', ':'])).collect();
+            let tokens: Vec<&str> = unquoted.flat_map(|text| text.split([' ', ';', ',', ':'])).collect();
             // TCP-only rules, such as fail2ban's, do not affect gossip.
-            let is_other = words.contains(&"tcp") && !words.contains(&"udp");
-            chain.drops |= !is_other && words.iter().any(|word| matches!(*word, "drop" | "reject"));
-            let jumps = words.windows(2).filter(|pair| !is_other && matches!(pair[0], "jump" | "goto"));
+            let is_tcp_only = tokens.contains(&"tcp") && !tokens.contains(&"udp");
+            chain.drops |= !is_tcp_only && tokens.iter().any(|token| matches!(*token, "drop" | "reject"));
+            let jumps = tokens.windows(2).filter(|pair| !is_tcp_only && matches!(pair[0], "jump" | "goto"));
             chain.jumps.extend(jumps.map(|pair| pair[1]));
         }
     }
-    blocking(&chains).map(|chain| format!("{} {}", chain.table, chain.name))
+    find_blocking_input(&chains).map(|chain| format!("{} {}", chain.table, chain.name))
 }
 
 /// Whether the output of `iptables -S` drops or rejects incoming packets.
-fn keeps_out(rules: &str) -> bool {
+fn iptables_blocks_input(rules: &str) -> bool {
     let mut chains: Vec<Chain<'_>> = Vec::new();
     for line in rules.lines() {
-        let words: Vec<&str> = line.split(' ').collect();
-        match words[..] {
+        let tokens: Vec<&str> = line.split(' ').collect();
+        match tokens[..] {
             ["-P", name, policy, ..] => {
                 chains.push(Chain {
                     name,
@@ -122,7 +128,7 @@ fn keeps_out(rules: &str) -> bool {
             }
             ["-N", name] => chains.push(Chain { name, ..Chain::default() }),
             ["-A", name, ..] if !line.contains(" -p tcp ") => {
-                let jumps = words.windows(2).filter(|pair| matches!(pair[0], "-j" | "-g")).map(|pair| pair[1]);
+                let jumps = tokens.windows(2).filter(|pair| matches!(pair[0], "-j" | "-g")).map(|pair| pair[1]);
                 let Some(chain) = chains.iter_mut().find(|chain| chain.name == name) else { continue };
                 chain.jumps.extend(jumps);
                 chain.drops |= ["DROP", "REJECT"].iter().any(|target| chain.jumps.contains(target));
@@ -130,7 +136,7 @@ fn keeps_out(rules: &str) -> bool {
             _ => {}
         }
     }
-    blocking(&chains).is_some()
+    find_blocking_input(&chains).is_some()
 }
 
 #[cfg(test)]
@@ -138,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_chain_is_named_that_keeps_datagrams_out() {
+    fn finds_blocking_nft_chain() {
         let open = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy accept;\n\t}\n}\n";
         assert_eq!(blocking_chain(open), None);
         assert_eq!(blocking_chain(""), None);
@@ -149,10 +155,11 @@ mod tests {
                      \t\ttype filter hook input priority 0; policy accept;\n\t\tjump refuse\n\t}\n}\n";
         assert_eq!(blocking_chain(&format!("{open}{jumps}")).as_deref(), Some("ip lab in"));
         // Drops on another hook, for TCP only, or inside a comment.
-        let elsewhere = "\ttype filter hook output priority 0; policy drop;\n";
-        for harmless in [elsewhere, "\ttcp dport 22 drop\n", "\tudp dport 53 accept comment \"or drop\"\n"] {
-            let chain = if harmless == elsewhere { "output" } else { "input" };
-            let hook = if harmless == elsewhere { "" } else { "\ttype filter hook input priority 0; policy accept;\n" };
+        let output_hook = "\ttype filter hook output priority 0; policy drop;\n";
+        for harmless in [output_hook, "\ttcp dport 22 drop\n", "\tudp dport 53 accept comment \"or drop\"\n"] {
+            let chain = if harmless == output_hook { "output" } else { "input" };
+            let hook =
+                if harmless == output_hook { "" } else { "\ttype filter hook input priority 0; policy accept;\n" };
             let rules = format!("table inet lab {{\n\tchain {chain} {{\n\t{hook}\t{harmless}\t}}\n}}\n");
             assert_eq!(blocking_chain(&rules), None, "{rules}");
         }
@@ -197,7 +204,7 @@ table ip filter {
 ";
 
     #[test]
-    fn what_docker_does_not_forward_is_not_taken_for_what_is_kept_out() {
+    fn ignores_docker_forward_rules() {
         assert_eq!(blocking_chain(DOCKER), None);
         let rule = "\t\ttcp dport 22";
         let strict = DOCKER.replace(rule, &format!("\t\tudp dport 1-65535 drop\n{rule}"));
@@ -205,10 +212,10 @@ table ip filter {
     }
 
     #[test]
-    fn iptables_keeps_datagrams_out_with_its_policy_a_rule_or_where_one_leads() {
+    fn detects_iptables_blocking_by_policy_rule_or_jump() {
         let docker = "-P INPUT ACCEPT\n-P FORWARD DROP\n-P OUTPUT ACCEPT\n-N DOCKER\n-N lab\n\
                       -A FORWARD -o docker0 -j DOCKER\n-A DOCKER ! -i docker0 -o docker0 -j DROP\n";
-        for (rules, keeps) in [
+        for (rules, is_blocked) in [
             ("", false),
             ("-A INPUT -p tcp -m tcp --dport 25 -j DROP\n", false),
             ("-A lab -j DROP\n", false),
@@ -216,9 +223,9 @@ table ip filter {
             ("-A INPUT -j lab\n-A lab -j lab\n", false),
             ("-A INPUT -p udp -j DROP\n", true),
         ] {
-            assert_eq!(keeps_out(&format!("{docker}{rules}")), keeps, "{rules}");
+            assert_eq!(iptables_blocks_input(&format!("{docker}{rules}")), is_blocked, "{rules}");
         }
-        assert!(keeps_out(&docker.replace("INPUT ACCEPT", "INPUT DROP")));
-        assert!(!keeps_out(""));
+        assert!(iptables_blocks_input(&docker.replace("INPUT ACCEPT", "INPUT DROP")));
+        assert!(!iptables_blocks_input(""));
     }
 }

@@ -20,10 +20,10 @@ use super::input::{CheckInput, RunningDaemon, has_systemd};
 use super::timeout::with_timeout;
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
-use crate::config::paths::Realm;
+use crate::config::paths::DaemonScope;
 use crate::facts::HostFacts;
-use crate::launch::ssh::effective::Effective;
-use crate::model::{Given, HostView};
+use crate::launch::ssh::effective::EffectiveConfig;
+use crate::model::{ConfiguredProperties, HostView};
 use crate::os::net::listeners::{self, Listener};
 use crate::os::net::udp::{self, UdpCounters};
 use crate::os::process::processes::Process;
@@ -44,18 +44,19 @@ const LOAD_PER_CORE_MAX: u64 = 100;
 const MEMORY_MIN_MIB: u32 = 32;
 
 /// A healthy sshd empties its accept queue within this time.
-const ACCEPTS_WITHIN: Duration = Duration::from_millis(250);
+const SSHD_ACCEPT_TIMEOUT: Duration = Duration::from_millis(250);
 
-pub(crate) fn drops(facts: &CheckInput) -> Finding {
-    let Ok(running) = &facts.running else { return DoctorCheck::Drops.skip(NO_DAEMON) };
+pub(crate) fn check_drops(input: &CheckInput) -> Finding {
+    let Ok(running) = &input.running else { return DoctorCheck::Drops.skip(NO_DAEMON) };
     let port = running.status.port;
-    let bound = running.checkup.as_ref().and_then(|checkup| checkup.bound);
-    let is_ours = |socket: &udp::UdpSocket| {
-        (socket.port == port || socket.port == port + 1) && bound.is_none_or(|bound| bound == socket.address)
+    let bound_address = running.checkup.as_ref().and_then(|checkup| checkup.bound);
+    let is_gossip_socket = |socket: &udp::UdpSocket| {
+        (socket.port == port || socket.port == port + 1)
+            && bound_address.is_none_or(|bound_address| bound_address == socket.address)
     };
-    let dropped: u64 = udp::sockets().iter().filter(|socket| is_ours(socket)).map(|socket| socket.drops).sum();
+    let dropped: u64 = udp::sockets().iter().filter(|socket| is_gossip_socket(socket)).map(|socket| socket.drops).sum();
     let dropped = dropped.max(running.status.kernel_drops);
-    judge_drops(
+    evaluate_drops(
         dropped,
         running.status.datagrams_in,
         running.status.send_errors,
@@ -64,9 +65,9 @@ pub(crate) fn drops(facts: &CheckInput) -> Finding {
     )
 }
 
-fn judge_drops(dropped: u64, received: u64, unsent: u64, sent: u64, host: UdpCounters) -> Finding {
-    let is_much = |lost: u64, of: u64| lost >= LOSSES_MIN && lost > of / LOSS_RATIO;
-    if is_much(dropped, received) {
+fn evaluate_drops(dropped: u64, received: u64, send_errors: u64, sent: u64, host: UdpCounters) -> Finding {
+    let is_significant = |lost: u64, total: u64| lost >= LOSSES_MIN && lost > total / LOSS_RATIO;
+    if is_significant(dropped, received) {
         return DoctorCheck::Drops.warn(
             format!(
                 "the kernel dropped {dropped} datagrams because the daemon did not read in time ({received} \
@@ -77,16 +78,16 @@ fn judge_drops(dropped: u64, received: u64, unsent: u64, sent: u64, host: UdpCou
         );
     }
     // Some send errors are normal: neighbour discovery fails for hosts that are down.
-    if unsent >= LOSSES_MIN && unsent > sent {
+    if send_errors >= LOSSES_MIN && send_errors > sent {
         return DoctorCheck::Drops.warn(
             format!(
-                "failed to send {unsent} datagrams ({sent} sent): a route is missing or a local firewall blocks \
+                "failed to send {send_errors} datagrams ({sent} sent): a route is missing or a local firewall blocks \
              outgoing traffic"
             ),
             "check ip route and nft list ruleset",
         );
     }
-    if is_much(host.damaged, host.received) {
+    if is_significant(host.damaged, host.received) {
         return DoctorCheck::Drops.warn(
             format!(
                 "{} of {} UDP datagrams arrived damaged: suspect a cable or checksum offloading",
@@ -95,80 +96,83 @@ fn judge_drops(dropped: u64, received: u64, unsent: u64, sent: u64, host: UdpCou
             "check ethtool -S INTERFACE; disable offloading with ethtool -K INTERFACE rx off",
         );
     }
-    let few = if dropped == 0 { "none".to_owned() } else { format!("only {dropped}") };
-    let others = match host.overflowed {
+    let dropped_text = if dropped == 0 { "none".to_owned() } else { format!("only {dropped}") };
+    let system_wide_text = match host.overflowed {
         0 => String::new(),
-        all => format!("; {all} system-wide since boot"),
+        total => format!("; {total} system-wide since boot"),
     };
-    DoctorCheck::Drops.ok(format!("{few} of {received} datagrams dropped by the kernel{others}"))
+    DoctorCheck::Drops.ok(format!("{dropped_text} of {received} datagrams dropped by the kernel{system_wide_text}"))
 }
 
-pub(crate) fn judge(facts: &CheckInput) -> Finding {
-    let running = facts.running.as_ref().ok();
+pub(crate) fn check_metrics(input: &CheckInput) -> Finding {
+    let running = input.running.as_ref().ok();
     let checkup = running.and_then(|running| running.checkup.as_ref());
     let root = checkup.map_or_else(|| "/proc".into(), |checkup| PathBuf::from(OsStr::from_bytes(&checkup.proc_root)));
-    let is_elsewhere = root != Path::new("/proc");
-    let elsewhere =
-        |why: &str| DoctorCheck::Figures.skip(format!("the daemon reads metrics from {}, which {why}", root.display()));
-    if is_elsewhere && running.is_some_and(|running| !running.is_trusted) {
-        return elsewhere("is not checked because the daemon is untrusted");
+    let is_custom_root = root != Path::new("/proc");
+    let skip = |reason: &str| {
+        DoctorCheck::Metrics.skip(format!("the daemon reads metrics from {}, which {reason}", root.display()))
+    };
+    if is_custom_root && running.is_some_and(|running| !running.is_trusted) {
+        return skip("is not checked because the daemon is untrusted");
     }
     // Hold the directory open so that it cannot be swapped for one that contains FIFOs or devices.
-    let hold = || OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(&root).ok();
-    let held = if is_elsewhere { hold() } else { None };
-    if let Some(why) = held.as_ref().and_then(|held| why_not_read(&held.metadata().ok()?)) {
-        return elsewhere(&why);
+    let open_root = || OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(&root).ok();
+    let root_dir = if is_custom_root { open_root() } else { None };
+    if let Some(reason) = root_dir.as_ref().and_then(|root_dir| unsafe_dir_reason(&root_dir.metadata().ok()?)) {
+        return skip(&reason);
     }
-    let slice = match facts.realm {
-        Realm::System => Slice::Host,
-        Realm::User => Slice::User,
+    let slice = match input.realm {
+        DaemonScope::System => Slice::Host,
+        DaemonScope::User => Slice::User,
     };
-    let hangs = running.and_then(|running| running.hangs_at(&root));
-    let from = root.clone();
-    let sample = move || match &held {
-        Some(held) => sensors::sample(Path::new(&format!("/proc/self/fd/{}", held.as_raw_fd())), slice),
-        None => sensors::sample(&from, slice),
+    let stall = running.and_then(|running| running.stalled_reads_under(&root));
+    let root_path = root.clone();
+    let take_sample = move || match &root_dir {
+        Some(root_dir) => sensors::sample(Path::new(&format!("/proc/self/fd/{}", root_dir.as_raw_fd())), slice),
+        None => sensors::sample(&root_path, slice),
     };
-    let read = if hangs.is_some() { None } else { with_timeout(sample) };
-    let Some(sample) = read else {
-        let hangs = hangs.unwrap_or_else(|| format!("reading {} timed out", root.display()));
-        return DoctorCheck::Figures.fail(
-            format!("{hangs}: a host with unknown load or core count receives no work"),
+    let result = if stall.is_some() { None } else { with_timeout(take_sample) };
+    let Some(sample) = result else {
+        let stall = stall.unwrap_or_else(|| format!("reading {} timed out", root.display()));
+        return DoctorCheck::Metrics.fail(
+            format!("{stall}: a host with unknown load or core count receives no work"),
             format!(
                 "check grep {} /proc/self/mounts; if it shows lxcfs, restart lxcfs outside the container",
-                shell::path(&root)
+                shell::quote_path(&root)
             ),
         );
     };
-    let given = checkup.map(|checkup| checkup.given).unwrap_or_default();
-    judge_metrics(&sample, running.and_then(own_row).map(|row| (row, given)), &shell::path(&root))
+    let configured = checkup.map(|checkup| checkup.given).unwrap_or_default();
+    evaluate_metrics(&sample, running.and_then(local_row).map(|row| (row, configured)), &shell::quote_path(&root))
 }
 
 /// Why a directory named by the daemon is unsafe to read, if another user can write to it.
-fn why_not_read(folder: &Metadata) -> Option<String> {
-    if ![0, privileges::own_uid()].contains(&folder.uid()) {
-        return Some(format!("belongs to {}", processes::user_name(folder.uid())));
+fn unsafe_dir_reason(dir: &Metadata) -> Option<String> {
+    if ![0, privileges::current_uid()].contains(&dir.uid()) {
+        return Some(format!("belongs to {}", processes::user_name(dir.uid())));
     }
-    (folder.mode() & 0o002 != 0).then(|| "is world-writable".to_owned())
+    (dir.mode() & 0o002 != 0).then(|| "is world-writable".to_owned())
 }
 
-fn own_row(running: &RunningDaemon) -> Option<&HostView> {
+fn local_row(running: &RunningDaemon) -> Option<&HostView> {
     running.table.hosts.iter().find(|host| host.id == running.table.own)
 }
 
 /// Compares this process's `sample` with the metrics that the daemon advertises.
-fn judge_metrics(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &str) -> Finding {
-    let row = told.map(|(row, _)| row);
+fn evaluate_metrics(sample: &HostFacts, advertised: Option<(&HostView, ConfiguredProperties)>, root: &str) -> Finding {
+    let row = advertised.map(|(row, _)| row);
     // Configured values need not be readable from /proc.
-    let given = told.map(|(_, given)| given).unwrap_or_default();
+    let configured = advertised.map(|(_, configured)| configured).unwrap_or_default();
     let sample = &HostFacts {
-        cores: sample.cores.or(row.filter(|_| given.cores).and_then(|row| row.cores)),
-        memory_total_mib: sample.memory_total_mib.or(row.filter(|_| given.memory).and_then(|row| row.memory_total_mib)),
+        cores: sample.cores.or(row.filter(|_| configured.cores).and_then(|row| row.cores)),
+        memory_total_mib: sample
+            .memory_total_mib
+            .or(row.filter(|_| configured.memory).and_then(|row| row.memory_total_mib)),
         ..sample.clone()
     };
     const NO_WORK: &str = "the host receives no work";
-    const LAST: &str = "the host ranks last by memory";
-    let figures = [
+    const RANKS_LAST: &str = "the host ranks last by memory";
+    let metrics = [
         (
             "load",
             "loadavg",
@@ -177,19 +181,25 @@ fn judge_metrics(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &st
             row.map(|row| row.load1_hundredths.is_some()),
         ),
         ("cores", "cpuinfo", NO_WORK, sample.cores.is_some(), row.map(|row| row.cores.is_some())),
-        ("memory", "meminfo", LAST, sample.memory_total_mib.is_some(), row.map(|row| row.memory_total_mib.is_some())),
+        (
+            "memory",
+            "meminfo",
+            RANKS_LAST,
+            sample.memory_total_mib.is_some(),
+            row.map(|row| row.memory_total_mib.is_some()),
+        ),
     ];
-    for (figure, file, follows, is_read, is_told) in figures {
-        match (is_read, is_told) {
+    for (metric, file, consequence, is_readable, is_advertised) in metrics {
+        match (is_readable, is_advertised) {
             (false, _) => {
-                return DoctorCheck::Figures.fail(
-                    format!("{root}/{file} does not report this host's {figure}: {follows}"),
+                return DoctorCheck::Metrics.fail(
+                    format!("{root}/{file} does not report this host's {metric}: {consequence}"),
                     format!("cat {root}/{file} to inspect it; in a container, mount /proc or lxcfs"),
                 );
             }
             (true, Some(false)) => {
-                return DoctorCheck::Figures.fail(
-                    format!("the daemon cannot read this host's {figure}, although you can: {follows}"),
+                return DoctorCheck::Metrics.fail(
+                    format!("the daemon cannot read this host's {metric}, although you can: {consequence}"),
                     format!(
                         "give it access to {root}/{file}: check for hidepid on the /proc mount and ProcSubset=pid in \
                      its unit"
@@ -200,19 +210,19 @@ fn judge_metrics(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &st
         }
     }
     let (Some(load), Some(cores)) = (sample.load.load1_hundredths, sample.cores) else {
-        return DoctorCheck::Figures.skip("unknown");
+        return DoctorCheck::Metrics.skip("unknown");
     };
-    let memory = |mib: Option<u32>| mib.map_or("unknown".to_owned(), units::memory);
+    let memory = |mib: Option<u32>| mib.map_or("unknown".to_owned(), units::format_mib);
     let (available, total) = (sample.load.memory_available_mib, sample.memory_total_mib);
-    let seen = format!(
+    let summary = format!(
         "load {}, {cores} cores, {} of {} available",
-        units::hundredths(load.into()),
+        units::format_hundredths(load.into()),
         memory(available),
         memory(total)
     );
-    if let Some(says) = told.and_then(|(row, given)| contradiction(sample, row, given)) {
-        return DoctorCheck::Figures.fail(
-            format!("{says}: the daemon sees a different {root}, so this host may be ranked wrongly"),
+    if let Some(message) = advertised.and_then(|(row, configured)| find_mismatch(sample, row, configured)) {
+        return DoctorCheck::Metrics.fail(
+            format!("{message}: the daemon sees a different {root}, so this host may be ranked wrongly"),
             if has_systemd() {
                 "with lxcfs, check that BindReadOnlyPaths in systemctl cat peermon lists its files; then restart \
                  the daemon"
@@ -223,24 +233,24 @@ fn judge_metrics(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &st
     }
     // Such a host is still eligible.
     if available.is_none() {
-        return DoctorCheck::Figures.warn(
-            format!("{seen}: {root}/meminfo does not report available memory, so the host ranks last by memory"),
+        return DoctorCheck::Metrics.warn(
+            format!("{summary}: {root}/meminfo does not report available memory, so the host ranks last by memory"),
             format!("check {root}/meminfo, or set the size with memory = \"16G\" under [host] in peermon.toml"),
         );
     }
     let total = total.unwrap_or(0);
     if u64::from(load) > LOAD_PER_CORE_MAX * 100 * u64::from(cores) {
-        return DoctorCheck::Figures.warn(
+        return DoctorCheck::Metrics.warn(
             format!(
-                "{seen}: extremely high load for {cores} cores; processes may be waiting for a hung disk or file \
+                "{summary}: extremely high load for {cores} cores; processes may be waiting for a hung disk or file \
              server"
             ),
             "ps -eo state,pid,user,wchan:20,cmd | grep '^D'",
         );
     }
     if total < MEMORY_MIN_MIB {
-        return DoctorCheck::Figures.warn(
-            format!("{seen}: implausibly little memory; a cgroup limit may apply"),
+        return DoctorCheck::Metrics.warn(
+            format!("{summary}: implausibly little memory; a cgroup limit may apply"),
             if has_systemd() {
                 "cat /sys/fs/cgroup/memory.max; systemctl show peermon --property=MemoryMax"
             } else {
@@ -248,98 +258,104 @@ fn judge_metrics(sample: &HostFacts, told: Option<(&HostView, Given)>, root: &st
             },
         );
     }
-    DoctorCheck::Figures.ok(seen)
+    DoctorCheck::Metrics.ok(summary)
 }
 
 /// Tolerated relative difference in total memory, which can change at runtime.
-const MEMORY_DIFFERS: f64 = 0.1;
+const MEMORY_TOLERANCE: f64 = 0.1;
 
 /// Describes an advertised metric that is inconsistent with the local sample.
-fn contradiction(sample: &HostFacts, row: &HostView, given: Given) -> Option<String> {
-    if let (Some(told), Some(read), false) = (row.cores, sample.cores, given.cores)
-        && told != read
+fn find_mismatch(sample: &HostFacts, row: &HostView, configured: ConfiguredProperties) -> Option<String> {
+    if let (Some(advertised), Some(measured), false) = (row.cores, sample.cores, configured.cores)
+        && advertised != measured
     {
-        return Some(format!("the daemon reports {told} cores, but doctor sees {read}"));
+        return Some(format!("the daemon reports {advertised} cores, but doctor sees {measured}"));
     }
-    if let (Some(told), Some(read), false) = (row.memory_total_mib, sample.memory_total_mib, given.memory)
-        && f64::from(told.abs_diff(read)) > MEMORY_DIFFERS * f64::from(told.max(read))
+    if let (Some(advertised), Some(measured), false) =
+        (row.memory_total_mib, sample.memory_total_mib, configured.memory)
+        && f64::from(advertised.abs_diff(measured)) > MEMORY_TOLERANCE * f64::from(advertised.max(measured))
     {
         return Some(format!(
             "the daemon reports {} of memory, but doctor sees {}",
-            units::memory(told),
-            units::memory(read)
+            units::format_mib(advertised),
+            units::format_mib(measured)
         ));
     }
-    let (told, read) = (row.load1_hundredths?, sample.load.load1_hundredths?);
-    let least = least_load_after(told, row.age_hundredths);
-    (f64::from(read) < least).then(|| {
-        let (told, read) = (units::hundredths(told.into()), units::hundredths(read.into()));
-        format!("the daemon recently reported a load of {told}, but doctor sees {read}")
+    let (advertised, measured) = (row.load1_hundredths?, sample.load.load1_hundredths?);
+    let min_load = min_load_after(advertised, row.age_hundredths);
+    (f64::from(measured) < min_load).then(|| {
+        let (advertised, measured) =
+            (units::format_hundredths(advertised.into()), units::format_hundredths(measured.into()));
+        format!("the daemon recently reported a load of {advertised}, but doctor sees {measured}")
     })
 }
 
 /// Per-second decay of the load average, e^(-1/60). Integer powers avoid linking libm, which would add about a
 /// sixteenth to the daemon's resident memory.
-const LEFT_AFTER_A_SECOND: f64 = 0.983_471_453_821_617_4;
+const LOAD_DECAY_PER_SECOND: f64 = 0.983_471_453_821_617_4;
 
 /// The lowest value, in hundredths, to which the load average can decay in the given time. The margin covers the
 /// kernel's 5 s sampling period.
-fn least_load_after(told_hundredths: u32, age_hundredths: u64) -> f64 {
+fn min_load_after(advertised_hundredths: u32, age_hundredths: u64) -> f64 {
     let seconds = i32::try_from(age_hundredths / 100 + 10).unwrap_or(i32::MAX);
-    f64::from(told_hundredths) * LEFT_AFTER_A_SECOND.powi(seconds) * 0.8 - 50.0
+    f64::from(advertised_hundredths) * LOAD_DECAY_PER_SECOND.powi(seconds) * 0.8 - 50.0
 }
 
 /// Looks for a listener on the advertised address and ssh's port for this host. It does not connect, because sshd
 /// penalises sources that disconnect without logging in (PerSourcePenalties in sshd_config(5)).
-pub(crate) fn sshd(facts: &CheckInput, read: &ConfigFiles) -> Finding {
-    let running = facts.running.as_ref().ok();
-    if running.and_then(own_row).is_some_and(|row| row.collector) {
+pub(crate) fn check_sshd(input: &CheckInput, config_files: &ConfigFiles) -> Finding {
+    let running = input.running.as_ref().ok();
+    if running.and_then(local_row).is_some_and(|row| row.collector) {
         return DoctorCheck::Sshd.ok("not required on a collector");
     }
-    let address = address::own(facts, read).and_then(Result::ok).filter(|address| !address.is_unspecified());
+    let address = address::advertised_address(input, config_files)
+        .and_then(Result::ok)
+        .filter(|address| !address.is_unspecified());
     let name = running.map_or_else(|| "localhost".to_owned(), |running| running.status.name.to_string());
-    let port = Effective::ask(OsStr::new("ssh"), &[], &name).port;
+    let port = EffectiveConfig::for_destination(OsStr::new("ssh"), &[], &name).port;
     let address = SocketAddr::new(address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)), port);
-    let look = || Some(listeners::at(address).ok()?.first().copied());
-    let Some(mut listener) = look() else {
+    let find_listener = || Some(listeners::find(address).ok()?.first().copied());
+    let Some(mut listener) = find_listener() else {
         return DoctorCheck::Sshd.skip("cannot read /proc/net/tcp");
     };
-    if listener.is_some_and(|listener| listener.waiting > 0) {
+    if listener.is_some_and(|listener| listener.pending_connections > 0) {
         // The queued connection may have only just arrived.
-        thread::sleep(ACCEPTS_WITHIN);
-        listener = look().flatten();
+        thread::sleep(SSHD_ACCEPT_TIMEOUT);
+        listener = find_listener().flatten();
     }
-    let holder = listener.and_then(|listener| processes::holder_of_socket(listener.inode));
-    judge_sshd(address, listener, holder)
+    let holder = listener.and_then(|listener| processes::find_socket_holder(listener.inode));
+    evaluate_sshd(address, listener, holder)
 }
 
-fn judge_sshd(address: SocketAddr, listener: Option<Listener>, holder: Option<Process>) -> Finding {
-    let Some(Listener { uid, waiting, .. }) = listener else {
-        let says = format!("sshd is not listening at {address}, so smarterSSH skips this host");
-        return DoctorCheck::Sshd.fail(says, start_sshd());
+fn evaluate_sshd(address: SocketAddr, listener: Option<Listener>, holder: Option<Process>) -> Finding {
+    let Some(Listener { uid, pending_connections: queued, .. }) = listener else {
+        let message = format!("sshd is not listening at {address}, so smarterSSH skips this host");
+        return DoctorCheck::Sshd.fail(message, start_sshd_fix());
     };
     let user = processes::user_name(uid);
-    let who =
+    let process_label =
         holder.map_or_else(|| "a process".to_owned(), |process| format!("{} (process {})", process.name, process.pid));
-    if waiting > 0 {
-        let says = format!("{who} listens at {address} but is not accepting connections ({waiting} queued)");
-        return DoctorCheck::Sshd.fail(says, start_sshd());
+    if queued > 0 {
+        let message =
+            format!("{process_label} listens at {address} but is not accepting connections ({queued} queued)");
+        return DoctorCheck::Sshd.fail(message, start_sshd_fix());
     }
     if uid != 0 {
-        let says = format!("{who} listens at {address} as {user}, not as root, so other users cannot log in");
-        return DoctorCheck::Sshd.warn(says, start_sshd());
+        let message =
+            format!("{process_label} listens at {address} as {user}, not as root, so other users cannot log in");
+        return DoctorCheck::Sshd.warn(message, start_sshd_fix());
     }
-    DoctorCheck::Sshd.ok(format!("{who} listens at {address}"))
+    DoctorCheck::Sshd.ok(format!("{process_label} listens at {address}"))
 }
 
 /// The service is named ssh on Debian and sshd elsewhere.
-fn start_sshd() -> String {
+fn start_sshd_fix() -> String {
     if !Path::new("/usr/sbin/sshd").exists() {
         return "apt-get install openssh-server (dnf on Red Hat)".to_owned();
     }
     let is_debian =
         ["/usr/lib/systemd/system/ssh.service", "/etc/init.d/ssh"].iter().any(|file| Path::new(file).exists());
-    let start = services::typed("start", if is_debian { "ssh" } else { "sshd" });
+    let start = services::service_command("start", if is_debian { "ssh" } else { "sshd" });
     format!("{start}; check its configuration with sshd -t")
 }
 
@@ -350,41 +366,44 @@ mod tests {
     use crate::facts::Load;
 
     #[test]
-    fn a_few_lost_datagrams_are_no_trouble_and_many_are() {
-        let judge = |dropped, received, unsent, damaged| {
+    fn warns_only_about_significant_datagram_loss() {
+        let evaluate = |dropped, received, send_errors, damaged| {
             let host = UdpCounters { received: 100_000, overflowed: 3, damaged };
-            judge_drops(dropped, received, unsent, 100_000, host)
+            evaluate_drops(dropped, received, send_errors, 100_000, host)
         };
-        assert_eq!(judge(0, 0, 0, 0).verdict, CheckVerdict::Ok);
-        assert_eq!(judge(9, 10, 0, 0).verdict, CheckVerdict::Ok);
-        assert_eq!(judge(99, 100_000, 99, 99).verdict, CheckVerdict::Ok);
-        assert!(judge(500, 100_000, 0, 0).says.starts_with("the kernel dropped 500"));
-        assert_eq!(judge(0, 100_000, 99_000, 0).verdict, CheckVerdict::Ok);
-        assert!(judge(0, 100_000, 100_500, 0).says.starts_with("failed to send 100500"));
-        assert!(judge(0, 100_000, 0, 500).says.starts_with("500 of 100000 UDP datagrams arrived damaged"));
+        assert_eq!(evaluate(0, 0, 0, 0).verdict, CheckVerdict::Ok);
+        assert_eq!(evaluate(9, 10, 0, 0).verdict, CheckVerdict::Ok);
+        assert_eq!(evaluate(99, 100_000, 99, 99).verdict, CheckVerdict::Ok);
+        assert!(evaluate(500, 100_000, 0, 0).message.starts_with("the kernel dropped 500"));
+        assert_eq!(evaluate(0, 100_000, 99_000, 0).verdict, CheckVerdict::Ok);
+        assert!(evaluate(0, 100_000, 100_500, 0).message.starts_with("failed to send 100500"));
+        assert!(evaluate(0, 100_000, 0, 500).message.starts_with("500 of 100000 UDP datagrams arrived damaged"));
     }
 
     #[test]
-    fn who_listens_where_sshd_should_is_told_and_nobody_is_a_failure() {
+    fn reports_sshd_listener_state() {
         let address = "192.0.2.1:22".parse().unwrap();
-        let listener = |uid, waiting| Some(Listener { uid, waiting, inode: 7 });
-        let judge = |listener| judge_sshd(address, listener, None);
-        assert_eq!(judge(listener(0, 0)).verdict, CheckVerdict::Ok);
+        let listener = |uid, queued| Some(Listener { uid, pending_connections: queued, inode: 7 });
+        let evaluate = |listener| evaluate_sshd(address, listener, None);
+        assert_eq!(evaluate(listener(0, 0)).verdict, CheckVerdict::Ok);
         let sshd = Process { pid: 7, name: "sshd".to_owned() };
-        assert_eq!(judge_sshd(address, listener(0, 0), Some(sshd)).says, "sshd (process 7) listens at 192.0.2.1:22");
-        for (found, verdict, says) in [
+        assert_eq!(
+            evaluate_sshd(address, listener(0, 0), Some(sshd)).message,
+            "sshd (process 7) listens at 192.0.2.1:22"
+        );
+        for (sshd_listener, verdict, expected_text) in [
             (None, CheckVerdict::Fail, "sshd is not listening at 192.0.2.1:22"),
             (listener(0, 3), CheckVerdict::Fail, "not accepting connections (3 queued)"),
             (listener(4_000_000_000, 0), CheckVerdict::Warn, "as user 4000000000, not as root"),
         ] {
-            let found = judge(found);
-            assert_eq!(found.verdict, verdict, "{found:?}");
-            assert!(found.says.contains(says) && found.fix.is_some(), "{found:?}");
+            let finding = evaluate(sshd_listener);
+            assert_eq!(finding.verdict, verdict, "{finding:?}");
+            assert!(finding.message.contains(expected_text) && finding.fix.is_some(), "{finding:?}");
         }
     }
 
     #[track_caller]
-    fn check_figures(change: impl FnOnce(&mut HostFacts), verdict: CheckVerdict, says: &str) {
+    fn assert_metrics_finding(change: impl FnOnce(&mut HostFacts), verdict: CheckVerdict, expected_text: &str) {
         let mut sample = HostFacts {
             load: Load { load1_hundredths: Some(150), memory_available_mib: Some(1_024) },
             cores: Some(4),
@@ -392,65 +411,68 @@ mod tests {
             ..HostFacts::default()
         };
         change(&mut sample);
-        let found = judge_metrics(&sample, None, "/proc");
-        assert_eq!(found.verdict, verdict, "{found:?}");
-        assert!(found.says.contains(says), "{found:?}");
+        let finding = evaluate_metrics(&sample, None, "/proc");
+        assert_eq!(finding.verdict, verdict, "{finding:?}");
+        assert!(finding.message.contains(expected_text), "{finding:?}");
     }
 
     #[test]
-    fn figures_are_there_and_plausible() {
-        check_figures(|_| {}, CheckVerdict::Ok, "load 1.50, 4 cores, 1.0 GiB of 2.0 GiB available");
-        check_figures(|sample| sample.load.load1_hundredths = None, CheckVerdict::Fail, "/proc/loadavg");
-        check_figures(|sample| sample.cores = None, CheckVerdict::Fail, "/proc/cpuinfo");
-        check_figures(
+    fn flags_missing_or_implausible_metrics() {
+        assert_metrics_finding(|_| {}, CheckVerdict::Ok, "load 1.50, 4 cores, 1.0 GiB of 2.0 GiB available");
+        assert_metrics_finding(|sample| sample.load.load1_hundredths = None, CheckVerdict::Fail, "/proc/loadavg");
+        assert_metrics_finding(|sample| sample.cores = None, CheckVerdict::Fail, "/proc/cpuinfo");
+        assert_metrics_finding(
             |sample| sample.memory_total_mib = None,
             CheckVerdict::Fail,
             "/proc/meminfo does not report this host's memory",
         );
-        check_figures(
+        assert_metrics_finding(
             |sample| sample.load.memory_available_mib = None,
             CheckVerdict::Warn,
             "/proc/meminfo does not report",
         );
-        check_figures(|sample| sample.load.load1_hundredths = Some(50_000), CheckVerdict::Warn, "wait");
-        check_figures(|sample| sample.memory_total_mib = Some(8), CheckVerdict::Warn, "little memory");
+        assert_metrics_finding(|sample| sample.load.load1_hundredths = Some(50_000), CheckVerdict::Warn, "wait");
+        assert_metrics_finding(|sample| sample.memory_total_mib = Some(8), CheckVerdict::Warn, "little memory");
     }
     #[test]
-    fn a_daemon_that_tells_other_figures_than_are_seen_is_found_out_and_one_that_was_given_them_is_not() {
-        let seen = HostFacts {
+    fn detects_metric_mismatch_unless_configured() {
+        let sample = HostFacts {
             load: Load { load1_hundredths: Some(725), memory_available_mib: Some(3_072) },
             cores: Some(4),
             memory_total_mib: Some(4_096),
             ..HostFacts::default()
         };
         let same = HostView { load1_hundredths: Some(725), cores: Some(4), memory_total_mib: Some(4_096), ..row() };
-        let given = |cores, memory| Given { cores, memory, name: false };
-        let none = Given::default();
-        let rows = [
-            (same.clone(), none, ""),
+        let configured_flags = |cores, memory| ConfiguredProperties { cores, memory, name: false };
+        let unconfigured = ConfiguredProperties::default();
+        let cases = [
+            (same.clone(), unconfigured, ""),
             (
                 HostView { memory_total_mib: Some(24_105), ..same.clone() },
-                none,
+                unconfigured,
                 "reports 23.5 GiB of memory, but doctor sees 4.0 GiB",
             ),
-            (HostView { memory_total_mib: Some(24_105), ..same.clone() }, given(false, true), ""),
-            (HostView { memory_total_mib: Some(4_200), ..same.clone() }, none, ""),
-            (HostView { cores: Some(64), ..same.clone() }, none, "reports 64 cores, but doctor sees 4"),
-            (HostView { cores: Some(64), ..same.clone() }, given(true, false), ""),
+            (HostView { memory_total_mib: Some(24_105), ..same.clone() }, configured_flags(false, true), ""),
+            (HostView { memory_total_mib: Some(4_200), ..same.clone() }, unconfigured, ""),
+            (HostView { cores: Some(64), ..same.clone() }, unconfigured, "reports 64 cores, but doctor sees 4"),
+            (HostView { cores: Some(64), ..same.clone() }, configured_flags(true, false), ""),
             (
                 HostView { load1_hundredths: Some(69_200), ..same.clone() },
-                none,
+                unconfigured,
                 "a load of 692.00, but doctor sees 7.25",
             ),
             // Load can rise at any rate but decays slowly.
-            (HostView { load1_hundredths: Some(0), ..same.clone() }, none, ""),
-            (HostView { load1_hundredths: Some(1_000), ..same.clone() }, none, ""),
-            (HostView { load1_hundredths: Some(69_200), age_hundredths: 60_000, ..same.clone() }, none, ""),
-            (HostView { load1_hundredths: None, cores: None, memory_total_mib: None, ..same }, none, ""),
+            (HostView { load1_hundredths: Some(0), ..same.clone() }, unconfigured, ""),
+            (HostView { load1_hundredths: Some(1_000), ..same.clone() }, unconfigured, ""),
+            (HostView { load1_hundredths: Some(69_200), age_hundredths: 60_000, ..same.clone() }, unconfigured, ""),
+            (HostView { load1_hundredths: None, cores: None, memory_total_mib: None, ..same }, unconfigured, ""),
         ];
-        for (row, given, says) in rows {
-            let found = contradiction(&seen, &row, given).unwrap_or_default();
-            assert!(found.contains(says) && found.is_empty() == says.is_empty(), "{says:?}: {found:?} of {row:?}");
+        for (row, configured, expected_text) in cases {
+            let mismatch = find_mismatch(&sample, &row, configured).unwrap_or_default();
+            assert!(
+                mismatch.contains(expected_text) && mismatch.is_empty() == expected_text.is_empty(),
+                "{expected_text:?}: {mismatch:?} of {row:?}"
+            );
         }
     }
 

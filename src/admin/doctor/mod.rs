@@ -41,27 +41,27 @@ pub(crate) struct Report {
 /// Runs all checks on the daemon that `target` selects. If none answers, `private` selects the user's configuration
 /// instead of the system's.
 pub(crate) fn diagnose(target: ClientLayer, private: bool) -> Result<Report, VariableError> {
-    let (mut facts, client) = CheckInput::collect(target, private)?;
+    let (mut input, client) = CheckInput::collect(target, private)?;
     // Run the slow checks while the daemon probes its peers.
-    let read = files::read(&facts);
-    let sshd = metrics::sshd(&facts, &read);
-    let client_port = daemon::client_port(&facts);
-    facts.finish(client);
+    let config_files = files::read(&input);
+    let sshd = metrics::check_sshd(&input, &config_files);
+    let client_port = daemon::check_client_port(&input);
+    input.wait_for_probe(client);
     let findings = DoctorCheck::ALL.into_iter().map(|check| match check {
-        DoctorCheck::Daemon => daemon::answers(&facts),
-        DoctorCheck::Files => files::judge(&facts, &read),
-        DoctorCheck::Address => address::judge(&facts, &read),
-        DoctorCheck::Reached => reachability::reached(&facts),
-        DoctorCheck::Seeds => reachability::seeds(&facts),
-        DoctorCheck::Twins => hosts::twins(&facts),
-        DoctorCheck::Mixture => hosts::mixture(&facts),
-        DoctorCheck::Drops => metrics::drops(&facts),
-        DoctorCheck::Figures => metrics::judge(&facts),
-        DoctorCheck::Sensors => sensors::judge(&facts),
+        DoctorCheck::Daemon => daemon::check_daemon(&input),
+        DoctorCheck::Files => files::check_files(&input, &config_files),
+        DoctorCheck::Address => address::check_address(&input, &config_files),
+        DoctorCheck::Reachability => reachability::check_reachability(&input),
+        DoctorCheck::Seeds => reachability::check_seeds(&input),
+        DoctorCheck::Duplicates => hosts::check_duplicates(&input),
+        DoctorCheck::MixedVersions => hosts::check_mixed_versions(&input),
+        DoctorCheck::Drops => metrics::check_drops(&input),
+        DoctorCheck::Metrics => metrics::check_metrics(&input),
+        DoctorCheck::Sensors => sensors::check_sensors(&input),
         DoctorCheck::Sshd => sshd.clone(),
-        DoctorCheck::Key => files::key(&facts, &read),
+        DoctorCheck::Key => files::check_key(&input, &config_files),
         DoctorCheck::ClientPort => client_port.clone(),
     });
-    let findings = findings.chain(libc::judge()).collect();
-    Ok(Report { host: facts.running.ok().map(|running| running.status.name), findings })
+    let findings = findings.chain(libc::check_libc()).collect();
+    Ok(Report { host: input.running.ok().map(|running| running.status.name), findings })
 }

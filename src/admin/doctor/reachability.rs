@@ -9,120 +9,127 @@ use super::{NO_DAEMON, OLD_DAEMON, OLDER_VERSION, firewall, hosts};
 use crate::cli::render::doctor::Finding;
 use crate::cli::render::units;
 use crate::cluster::session::Reject;
-use crate::model::{Checkup, DaemonStatus, PeerFinding, Reach, RejectCount, SeedFinding, SeedState};
+use crate::model::{Checkup, DaemonStatus, PeerFinding, Reachability, RejectCount, SeedFinding, SeedState};
 use crate::os::{services, shell};
 
 /// A new daemon normally discovers its peers well within this time.
 const JOINING_SECONDS: u64 = 3;
 
 /// Hosts listed in a message; the rest are only counted.
-const NAMED_MAX: usize = 3;
+const LISTED_MAX: usize = 3;
 
-pub(crate) fn reached(facts: &CheckInput) -> Finding {
-    let Ok(running) = &facts.running else { return DoctorCheck::Reached.skip(NO_DAEMON) };
-    if let Some(peer) = hosts::taken_for_another(running) {
-        return DoctorCheck::Reached
+pub(crate) fn check_reachability(input: &CheckInput) -> Finding {
+    let Ok(running) = &input.running else { return DoctorCheck::Reachability.skip(NO_DAEMON) };
+    if let Some(peer) = hosts::peer_addressing_duplicate(running) {
+        return DoctorCheck::Reachability
             .skip(format!("traffic from {peer} arrives but is meant for another daemon (see duplicates)"));
     }
     match &running.checkup {
-        Some(checkup) => judge_reached(checkup, &running.status, |port| firewall::how_to_open(port, facts.realm)),
-        None => DoctorCheck::Reached.skip(OLD_DAEMON),
+        Some(checkup) => {
+            evaluate_reachability(checkup, &running.status, |port| firewall::open_ports_command(port, input.realm))
+        }
+        None => DoctorCheck::Reachability.skip(OLD_DAEMON),
     }
 }
 
-/// `how_to_open` returns the firewall command for a gossip port.
-fn judge_reached(checkup: &Checkup, status: &DaemonStatus, how_to_open: impl Fn(u16) -> String) -> Finding {
+/// `open_ports_command` returns the firewall command for a gossip port.
+fn evaluate_reachability(
+    checkup: &Checkup,
+    status: &DaemonStatus,
+    open_ports_command: impl Fn(u16) -> String,
+) -> Finding {
     let (port, peers) = (status.port, &checkup.peers);
-    let of = |reach| peers.iter().filter(move |peer| peer.reach == reach);
-    let names = |reach| listed(of(reach).map(|peer| peer.name.to_string()).collect());
-    let [reaching, answering, silent] =
-        [Reach::Reaches, Reach::OnlyAnswers, Reach::Silent].map(|reach| of(reach).count());
-    match (reaching, answering, silent) {
+    let peers_with = |reach| peers.iter().filter(move |peer| peer.reach == reach);
+    let names = |reach| abbreviated_list(peers_with(reach).map(|peer| peer.name.to_string()).collect());
+    let [reachable_count, responding_count, silent] =
+        [Reachability::Reaches, Reachability::OnlyAnswers, Reachability::Silent].map(|reach| peers_with(reach).count());
+    match (reachable_count, responding_count, silent) {
         (0, 0, 0) => match status.last_heard_hundredths {
-            Some(age) if status.isolated => DoctorCheck::Reached.fail(
-                format!("isolated: the last datagram from a peer arrived {} ago", units::age(age)),
-                how_to_open(port),
+            Some(age) if status.isolated => DoctorCheck::Reachability.fail(
+                format!("isolated: the last datagram from a peer arrived {} ago", units::format_age(age)),
+                open_ports_command(port),
             ),
-            None if hears_only_answers(checkup, status) => DoctorCheck::Reached.fail(
+            None if receives_only_replies(checkup, status) => DoctorCheck::Reachability.fail(
                 format!(
                     "seed hosts reply, but traffic they initiate does not arrive: UDP port {port} is blocked on \
                      this host"
                 ),
-                how_to_open(port),
+                open_ports_command(port),
             ),
-            Some(_) | None => DoctorCheck::Reached.skip("no peers are known, so reachability cannot be tested"),
+            Some(_) | None => DoctorCheck::Reachability.skip("no peers are known, so reachability cannot be tested"),
         },
-        (0, 0, _) if checkup.peers.iter().all(|peer| refuses(peer, &checkup.seeds)) => {
-            DoctorCheck::Reached.skip(format!("no daemon is running on {} (see seeds)", names(Reach::Silent)))
+        (0, 0, _) if checkup.peers.iter().all(|peer| is_refusing_seed(peer, &checkup.seeds)) => {
+            DoctorCheck::Reachability
+                .skip(format!("no daemon is running on {} (see seeds)", names(Reachability::Silent)))
         }
-        (0, 0, _) => DoctorCheck::Reached.fail(
-            format!("no reply from {}: a firewall or a missing route blocks traffic", names(Reach::Silent)),
-            how_to_open(port),
+        (0, 0, _) => DoctorCheck::Reachability.fail(
+            format!("no reply from {}: a firewall or a missing route blocks traffic", names(Reachability::Silent)),
+            open_ports_command(port),
         ),
         (0, _, _) => {
-            let (answer, they_send) =
-                if answering == 1 { ("replies", "it initiates") } else { ("reply", "they initiate") };
-            let names = names(Reach::OnlyAnswers);
-            DoctorCheck::Reached.fail(
+            let (reply_verb, initiate_phrase) =
+                if responding_count == 1 { ("replies", "it initiates") } else { ("reply", "they initiate") };
+            let names = names(Reachability::OnlyAnswers);
+            DoctorCheck::Reachability.fail(
                 format!(
-                    "{names} {answer}, but traffic {they_send} does not arrive: UDP port {port} is blocked on this \
+                    "{names} {reply_verb}, but traffic {initiate_phrase} does not arrive: UDP port {port} is blocked on this \
                  host"
                 ),
-                how_to_open(port),
+                open_ports_command(port),
             )
         }
         (_, 0, _) => {
             let silent = match silent {
                 0 => String::new(),
-                _ => format!(" ({} did not answer)", names(Reach::Silent)),
+                _ => format!(" ({} did not answer)", names(Reachability::Silent)),
             };
-            DoctorCheck::Reached.ok(format!(
+            DoctorCheck::Reachability.ok(format!(
                 "{} of {} probed peers can reach UDP port {port}{silent}",
-                reaching,
+                reachable_count,
                 peers.len()
             ))
         }
-        (..) => DoctorCheck::Reached.warn(
+        (..) => DoctorCheck::Reachability.warn(
             format!(
                 "{} can reach UDP port {port}, but traffic from {} is dropped",
-                names(Reach::Reaches),
-                names(Reach::OnlyAnswers)
+                names(Reachability::Reaches),
+                names(Reachability::OnlyAnswers)
             ),
-            how_to_open(port),
+            open_ports_command(port),
         ),
     }
 }
 
 /// Detects a stateful firewall: it admits the welcome, which is a reply, but blocks all later traffic to the gossip
 /// port.
-fn hears_only_answers(checkup: &Checkup, status: &DaemonStatus) -> bool {
-    let is_answered = checkup.seeds.iter().any(|seed| seed.state == SeedState::Answers);
-    is_answered && (status.isolated || status.up_seconds >= JOINING_SECONDS)
+fn receives_only_replies(checkup: &Checkup, status: &DaemonStatus) -> bool {
+    let has_seed_reply = checkup.seeds.iter().any(|seed| seed.state == SeedState::Answers);
+    has_seed_reply && (status.isolated || status.up_seconds >= JOINING_SECONDS)
 }
 
 /// Whether `peer` is a seed host whose gossip port is closed.
-fn refuses(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
+fn is_refusing_seed(peer: &PeerFinding, seeds: &[SeedFinding]) -> bool {
     let (name, address) = (peer.name.to_string(), peer.address.to_string());
     seeds.iter().any(|seed| seed.state == SeedState::Refuses && [&*name, &*address].contains(&host_of(&seed.machine)))
 }
 
-pub(crate) fn seeds(facts: &CheckInput) -> Finding {
-    let Ok(running) = &facts.running else { return DoctorCheck::Seeds.skip(NO_DAEMON) };
+pub(crate) fn check_seeds(input: &CheckInput) -> Finding {
+    let Ok(running) = &input.running else { return DoctorCheck::Seeds.skip(NO_DAEMON) };
     let Some(checkup) = &running.checkup else { return DoctorCheck::Seeds.skip(OLD_DAEMON) };
-    let words = FixContext {
-        file: facts.files.machines.path(),
-        reload: &facts.reload(),
-        start: &services::typed("start", "peermon"),
-        doctor: &facts.remote_doctor(),
+    let context = FixContext {
+        file: input.files.seed_file.path(),
+        reload: &input.reload_command(),
+        start: &services::service_command("start", "peermon"),
+        doctor: &input.remote_doctor_command(),
         private: checkup.private,
-        deployed: facts.deployment.is_some(),
+        deployed: input.deployment.is_some(),
     };
-    judge_seeds(checkup, &running.status, &words, |port| firewall::how_to_open(port, facts.realm))
+    evaluate_seeds(checkup, &running.status, &context, |port| firewall::open_ports_command(port, input.realm))
 }
 
 /// The paths and commands used in suggested fixes.
 struct FixContext<'a> {
-    /// The machines file.
+    /// The seed list.
     file: &'a Path,
     /// The command that reloads the daemon.
     reload: &'a str,
@@ -137,81 +144,89 @@ struct FixContext<'a> {
 }
 
 /// A `mkdir` prefix for the fix, if the file's directory is missing.
-fn make_folder_of(file: &Path) -> String {
-    let missing = file.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.exists());
-    missing.map_or_else(String::new, |folder| format!("mkdir -p {} && ", shell::path(folder)))
+fn mkdir_prefix(file: &Path) -> String {
+    let missing = file.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
+    missing.map_or_else(String::new, |dir| format!("mkdir -p {} && ", shell::quote_path(dir)))
 }
 
-fn judge_seeds(
+fn evaluate_seeds(
     checkup: &Checkup,
     status: &DaemonStatus,
-    words: &FixContext<'_>,
-    how_to_open: impl Fn(u16) -> String,
+    context: &FixContext<'_>,
+    open_ports_command: impl Fn(u16) -> String,
 ) -> Finding {
-    let (file, reload) = (shell::path(words.file), words.reload);
+    let (file, reload) = (shell::quote_path(context.file), context.reload);
     let rejects = &status.rejects;
-    let others: Vec<&SeedFinding> = checkup.seeds.iter().filter(|seed| seed.state != SeedState::Own).collect();
-    if others.is_empty() {
+    let remote_seeds: Vec<&SeedFinding> = checkup.seeds.iter().filter(|seed| seed.state != SeedState::Own).collect();
+    if remote_seeds.is_empty() {
         return DoctorCheck::Seeds.warn(
             format!("{file} lists no other host: after a restart, this host is isolated until a peer contacts it"),
-            format!("{}echo HOST >> {file} && {reload}", make_folder_of(words.file)),
+            format!("{}echo HOST >> {file} && {reload}", mkdir_prefix(context.file)),
         );
     }
-    let asked: Vec<&SeedFinding> = others.iter().copied().filter(|seed| seed.state != SeedState::NotAsked).collect();
-    let bad: Vec<&SeedFinding> = asked.iter().copied().filter(|seed| seed.state != SeedState::Answers).collect();
-    let answering = asked.len() - bad.len();
-    let counted = match others.len() - asked.len() {
-        0 => format!("{answering} of {} seed hosts respond", asked.len()),
-        more => format!("{answering} of {} seed hosts respond; {more} more were not probed", asked.len()),
+    let probed: Vec<&SeedFinding> =
+        remote_seeds.iter().copied().filter(|seed| seed.state != SeedState::NotAsked).collect();
+    let failing: Vec<&SeedFinding> = probed.iter().copied().filter(|seed| seed.state != SeedState::Answers).collect();
+    let responding_count = probed.len() - failing.len();
+    let summary = match remote_seeds.len() - probed.len() {
+        0 => format!("{responding_count} of {} seed hosts respond", probed.len()),
+        remaining => {
+            format!("{responding_count} of {} seed hosts respond; {remaining} more were not probed", probed.len())
+        }
     };
-    let Some(first) = bad.first() else { return DoctorCheck::Seeds.ok(counted) };
-    let is_all_silent = answering == 0 && bad.iter().all(|seed| seed.state == SeedState::Silent);
-    if is_all_silent && checkup.peers.iter().any(|peer| peer.reach == Reach::Reaches) {
-        let (port, above) = (status.port, status.port.saturating_add(1));
+    let Some(first) = failing.first() else { return DoctorCheck::Seeds.ok(summary) };
+    let is_all_silent = responding_count == 0 && failing.iter().all(|seed| seed.state == SeedState::Silent);
+    if is_all_silent && checkup.peers.iter().any(|peer| peer.reach == Reachability::Reaches) {
+        let (port, second_port) = (status.port, status.port.saturating_add(1));
         return DoctorCheck::Seeds.fail(
-            format!("{counted}, although peers can reach UDP port {port}: replies to port {above} are blocked"),
-            how_to_open(port),
+            format!("{summary}, although peers can reach UDP port {port}: replies to port {second_port} are blocked"),
+            open_ports_command(port),
         );
     }
-    let troubles = listed(bad.iter().map(|seed| format!("{} {}", seed.machine, trouble(seed, rejects))).collect());
-    let (says, fix) = (format!("{counted}: {troubles}"), fix_for(first, words));
-    if answering > 0 { DoctorCheck::Seeds.warn(says, fix) } else { DoctorCheck::Seeds.fail(says, fix) }
+    let problems = abbreviated_list(
+        failing.iter().map(|seed| format!("{} {}", seed.machine, describe_problem(seed, rejects))).collect(),
+    );
+    let (message, fix) = (format!("{summary}: {problems}"), fix_for(first, context));
+    if responding_count > 0 { DoctorCheck::Seeds.warn(message, fix) } else { DoctorCheck::Seeds.fail(message, fix) }
 }
 
-fn trouble(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
+fn describe_problem(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
     match seed.state {
         SeedState::Answers | SeedState::Own | SeedState::NotAsked => "answers".to_owned(),
         SeedState::Unresolved => "does not resolve".to_owned(),
         SeedState::Refuses => "has no daemon listening".to_owned(),
-        SeedState::Silent => silence(seed, rejects),
+        SeedState::Silent => explain_silence(seed, rejects),
     }
 }
 
 /// Explains a seed's silence. A seed with a different key shows up in the reject counters.
-fn silence(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
-    let key = Reject::UnknownKey.as_str();
-    let stranger = rejects.iter().find(|reject| reject.reason == key).and_then(|reject| reject.last_sender);
+fn explain_silence(seed: &SeedFinding, rejects: &[RejectCount]) -> String {
+    let unknown_key_reason = Reject::UnknownKey.as_str();
+    let unknown_key_sender =
+        rejects.iter().find(|reject| reject.reason == unknown_key_reason).and_then(|reject| reject.last_sender);
     let address = seed.machine.parse::<SocketAddr>().ok().map(|address| address.ip());
     if address.is_some() && rejects.iter().any(|reject| reject.reason == OLDER_VERSION && reject.last_sender == address)
     {
         return "runs an older peermon".to_owned();
     }
-    match (stranger, address) {
-        (Some(stranger), Some(address)) if stranger == address => {
+    match (unknown_key_sender, address) {
+        (Some(unknown_key_sender), Some(address)) if unknown_key_sender == address => {
             "does not respond (it has a different key, or none)".to_owned()
         }
         // The seed is given by name, so it may or may not be that sender.
-        (Some(stranger), None) => {
-            format!("does not respond (firewall, host down, or a different key; {stranger} uses an unknown key)")
+        (Some(unknown_key_sender), None) => {
+            format!(
+                "does not respond (firewall, host down, or a different key; {unknown_key_sender} uses an unknown key)"
+            )
         }
         (Some(_) | None, _) => "does not respond (firewall, host down, or a different key or network name)".to_owned(),
     }
 }
 
-fn fix_for(seed: &SeedFinding, words: &FixContext<'_>) -> String {
-    let FixContext { reload, start, private, deployed, doctor, .. } = words;
-    let file = shell::path(words.file);
-    let host = shell::word(host_of(&seed.machine));
+fn fix_for(seed: &SeedFinding, context: &FixContext<'_>) -> String {
+    let FixContext { reload, start, private, deployed, doctor, .. } = context;
+    let file = shell::quote_path(context.file);
+    let host = shell::quote(host_of(&seed.machine));
     match seed.state {
         SeedState::Answers | SeedState::Own | SeedState::NotAsked => String::new(),
         SeedState::Unresolved => {
@@ -230,15 +245,15 @@ fn fix_for(seed: &SeedFinding, words: &FixContext<'_>) -> String {
 }
 
 /// Strips the port and any IPv6 brackets.
-fn host_of(machine: &str) -> &str {
-    let host = machine.rsplit_once(':').map_or(machine, |(host, _)| host);
+fn host_of(seed_address: &str) -> &str {
+    let host = seed_address.rsplit_once(':').map_or(seed_address, |(host, _)| host);
     host.trim_start_matches('[').trim_end_matches(']')
 }
 
-fn listed(all: Vec<String>) -> String {
-    match all.len().saturating_sub(NAMED_MAX) {
-        0 => all.join(", "),
-        more => format!("{} and {more} more", all[..NAMED_MAX].join(", ")),
+fn abbreviated_list(items: Vec<String>) -> String {
+    match items.len().saturating_sub(LISTED_MAX) {
+        0 => items.join(", "),
+        remaining => format!("{} and {remaining} more", items[..LISTED_MAX].join(", ")),
     }
 }
 
@@ -279,7 +294,7 @@ mod tests {
         }
     }
 
-    fn words_of(file: &str) -> FixContext<'_> {
+    fn fix_context(file: &str) -> FixContext<'_> {
         FixContext {
             file: Path::new(file),
             reload: "reload",
@@ -291,7 +306,10 @@ mod tests {
     }
 
     fn checkup(peers: Vec<PeerFinding>, seeds: &[(&str, SeedState)]) -> Checkup {
-        let seed = |(machine, state): &(&str, SeedState)| SeedFinding { machine: (*machine).to_owned(), state: *state };
+        let seed = |(seed_address, state): &(&str, SeedState)| SeedFinding {
+            machine: (*seed_address).to_owned(),
+            state: *state,
+        };
         Checkup {
             private: false,
             settings: Default::default(),
@@ -310,92 +328,101 @@ mod tests {
     }
 
     #[track_caller]
-    fn check_reached(reaches: &[Reach], verdict: CheckVerdict, says: &str) {
-        let peer = |(number, reach): (usize, &Reach)| PeerFinding {
+    fn assert_reachability_finding(reaches: &[Reachability], verdict: CheckVerdict, expected_text: &str) {
+        let peer = |(number, reach): (usize, &Reachability)| PeerFinding {
             name: format!("node-{number}").parse().unwrap(),
             address: [192, 0, 2, 9].into(),
             reach: *reach,
         };
         let peers: Vec<PeerFinding> = reaches.iter().enumerate().map(peer).collect();
-        let found = judge_reached(&checkup(peers, &[]), &status(), |port| format!("open {port}"));
-        assert_eq!(found.verdict, verdict, "{found:?}");
-        assert!(found.says.contains(says), "{found:?}");
+        let finding = evaluate_reachability(&checkup(peers, &[]), &status(), |port| format!("open {port}"));
+        assert_eq!(finding.verdict, verdict, "{finding:?}");
+        assert!(finding.message.contains(expected_text), "{finding:?}");
         assert_eq!(
-            found.fix.is_some_and(|fix| fix == "open 1288"),
+            finding.fix.is_some_and(|fix| fix == "open 1288"),
             !matches!(verdict, CheckVerdict::Ok | CheckVerdict::Skip)
         );
     }
 
     #[test]
-    fn whether_a_peer_reaches_this_host_is_told_from_whether_it_answers() {
-        use Reach::{OnlyAnswers, Reaches, Silent};
-        check_reached(&[Reaches, Reaches, Reaches], CheckVerdict::Ok, "3 of 3 probed peers can reach UDP port 1288");
-        check_reached(&[Reaches, Silent], CheckVerdict::Ok, "(node-1 did not answer)");
-        check_reached(
+    fn distinguishes_reachable_from_reply_only_peers() {
+        use Reachability::{OnlyAnswers, Reaches, Silent};
+        assert_reachability_finding(
+            &[Reaches, Reaches, Reaches],
+            CheckVerdict::Ok,
+            "3 of 3 probed peers can reach UDP port 1288",
+        );
+        assert_reachability_finding(&[Reaches, Silent], CheckVerdict::Ok, "(node-1 did not answer)");
+        assert_reachability_finding(
             &[OnlyAnswers],
             CheckVerdict::Fail,
             "node-0 replies, but traffic it initiates does not arrive: UDP port 1288 is blocked",
         );
-        check_reached(
+        assert_reachability_finding(
             &[OnlyAnswers, OnlyAnswers, Silent],
             CheckVerdict::Fail,
             "node-0, node-1 reply, but traffic they initiate",
         );
-        check_reached(
+        assert_reachability_finding(
             &[OnlyAnswers, Reaches],
             CheckVerdict::Warn,
             "node-1 can reach UDP port 1288, but traffic from node-0",
         );
-        check_reached(&[Silent, Silent], CheckVerdict::Fail, "no reply from node-0, node-1");
-        check_reached(&[], CheckVerdict::Skip, "no peers are known");
+        assert_reachability_finding(&[Silent, Silent], CheckVerdict::Fail, "no reply from node-0, node-1");
+        assert_reachability_finding(&[], CheckVerdict::Skip, "no peers are known");
         let isolated = DaemonStatus { isolated: true, last_heard_hundredths: Some(1_234), ..status() };
-        let found = judge_reached(&checkup(Vec::new(), &[]), &isolated, |_| String::new());
-        assert_eq!((found.verdict, found.says.contains("12.4 s ago")), (CheckVerdict::Fail, true), "{found:?}");
+        let finding = evaluate_reachability(&checkup(Vec::new(), &[]), &isolated, |_| String::new());
+        assert_eq!(
+            (finding.verdict, finding.message.contains("12.4 s ago")),
+            (CheckVerdict::Fail, true),
+            "{finding:?}"
+        );
     }
 
     #[test]
-    fn a_newcomer_that_hears_only_answers_has_a_closed_port_and_one_that_has_just_begun_may_not_have() {
+    fn replies_only_means_blocked_port_after_grace_period() {
         let answered = checkup(Vec::new(), &[("a:1", SeedState::Answers)]);
-        let judge = |up_seconds, checkup: &Checkup| {
-            judge_reached(checkup, &DaemonStatus { up_seconds, ..status() }, |port| format!("open {port}"))
+        let evaluate = |up_seconds, checkup: &Checkup| {
+            evaluate_reachability(checkup, &DaemonStatus { up_seconds, ..status() }, |port| format!("open {port}"))
         };
-        let found = judge(3, &answered);
-        assert_eq!((found.verdict, found.fix.as_deref()), (CheckVerdict::Fail, Some("open 1288")), "{found:?}");
-        assert!(found.says.contains("UDP port 1288 is blocked"), "{found:?}");
-        assert_eq!(judge(2, &answered).verdict, CheckVerdict::Skip);
-        assert_eq!(judge(100, &checkup(Vec::new(), &[("a:1", SeedState::Refuses)])).verdict, CheckVerdict::Skip);
+        let finding = evaluate(3, &answered);
+        assert_eq!((finding.verdict, finding.fix.as_deref()), (CheckVerdict::Fail, Some("open 1288")), "{finding:?}");
+        assert!(finding.message.contains("UDP port 1288 is blocked"), "{finding:?}");
+        assert_eq!(evaluate(2, &answered).verdict, CheckVerdict::Skip);
+        assert_eq!(evaluate(100, &checkup(Vec::new(), &[("a:1", SeedState::Refuses)])).verdict, CheckVerdict::Skip);
     }
 
-    fn peer(reach: Reach) -> Vec<PeerFinding> {
+    fn peer(reach: Reachability) -> Vec<PeerFinding> {
         vec![PeerFinding { name: "node-0".parse().unwrap(), address: [192, 0, 2, 9].into(), reach }]
     }
 
     #[test]
-    fn a_peer_whose_daemon_is_gone_is_no_firewall() {
-        for machine in ["node-0:1288", "192.0.2.9:1288"] {
-            let gone = checkup(peer(Reach::Silent), &[(machine, SeedState::Refuses)]);
-            let found = judge_reached(&gone, &status(), |_| String::new());
-            assert_eq!(found.verdict, CheckVerdict::Skip, "{found:?}");
+    fn stopped_peer_is_not_reported_as_firewall() {
+        for seed_address in ["node-0:1288", "192.0.2.9:1288"] {
+            let stopped = checkup(peer(Reachability::Silent), &[(seed_address, SeedState::Refuses)]);
+            let finding = evaluate_reachability(&stopped, &status(), |_| String::new());
+            assert_eq!(finding.verdict, CheckVerdict::Skip, "{finding:?}");
         }
-        let silent = checkup(peer(Reach::Silent), &[("node-0:1288", SeedState::Silent)]);
-        assert_eq!(judge_reached(&silent, &status(), |_| String::new()).verdict, CheckVerdict::Fail);
+        let silent = checkup(peer(Reachability::Silent), &[("node-0:1288", SeedState::Silent)]);
+        assert_eq!(evaluate_reachability(&silent, &status(), |_| String::new()).verdict, CheckVerdict::Fail);
     }
 
     #[test]
-    fn seeds_that_all_are_silent_beside_peers_that_reach_this_host_show_that_the_second_port_is_closed() {
-        let closed = checkup(peer(Reach::Reaches), &[("a:1", SeedState::Silent)]);
-        let found = judge_seeds(&closed, &status(), &words_of("m.txt"), |port| format!("open {port}"));
-        assert_eq!((found.verdict, found.fix.as_deref()), (CheckVerdict::Fail, Some("open 1288")), "{found:?}");
-        assert!(found.says.contains("port 1289 are blocked"), "{found:?}");
-        let refused = checkup(peer(Reach::Reaches), &[("a:1", SeedState::Refuses)]);
-        let found = judge_seeds(&refused, &status(), &words_of("m.txt"), |port| format!("open {port}"));
-        assert_ne!(found.fix.as_deref(), Some("open 1288"), "{found:?}");
+    fn silent_seeds_with_reachable_peers_mean_blocked_reply_port() {
+        let closed = checkup(peer(Reachability::Reaches), &[("a:1", SeedState::Silent)]);
+        let finding = evaluate_seeds(&closed, &status(), &fix_context("m.txt"), |port| format!("open {port}"));
+        assert_eq!((finding.verdict, finding.fix.as_deref()), (CheckVerdict::Fail, Some("open 1288")), "{finding:?}");
+        assert!(finding.message.contains("port 1289 are blocked"), "{finding:?}");
+        let refused = checkup(peer(Reachability::Reaches), &[("a:1", SeedState::Refuses)]);
+        let finding = evaluate_seeds(&refused, &status(), &fix_context("m.txt"), |port| format!("open {port}"));
+        assert_ne!(finding.fix.as_deref(), Some("open 1288"), "{finding:?}");
     }
 
     #[test]
-    fn what_is_to_be_typed_has_files_and_machines_as_single_words_whatever_they_are_called() {
-        let words = words_of("x; touch pwned");
-        let fix = |seeds| judge_seeds(&checkup(Vec::new(), seeds), &status(), &words, |_| String::new()).fix.unwrap();
+    fn suggested_commands_quote_paths_and_hosts() {
+        let context = fix_context("x; touch pwned");
+        let fix =
+            |seeds| evaluate_seeds(&checkup(Vec::new(), seeds), &status(), &context, |_| String::new()).fix.unwrap();
         assert_eq!(fix(&[]), "echo HOST >> 'x; touch pwned' && reload");
         assert_eq!(
             fix(&[("$(touch pwned):1", SeedState::Silent)]),
@@ -404,47 +431,69 @@ mod tests {
     }
 
     #[track_caller]
-    fn check_seeds(states: &[(&str, SeedState)], verdict: CheckVerdict, says: &str, fix: &str) {
+    fn assert_seeds_finding(states: &[(&str, SeedState)], verdict: CheckVerdict, expected_text: &str, fix: &str) {
         let reason = Reject::UnknownKey.as_str().to_owned();
         let rejects = vec![RejectCount { reason, count: 1, last_sender: Some([192, 0, 2, 5].into()) }];
         let status = DaemonStatus { rejects, ..status() };
-        let found = judge_seeds(&checkup(Vec::new(), states), &status, &words_of("m.txt"), |_| String::new());
-        assert_eq!(found.verdict, verdict, "{found:?}");
-        assert!(found.says.contains(says), "{found:?}");
-        assert!(found.fix.clone().unwrap_or_default().starts_with(fix), "{found:?}");
+        let finding = evaluate_seeds(&checkup(Vec::new(), states), &status, &fix_context("m.txt"), |_| String::new());
+        assert_eq!(finding.verdict, verdict, "{finding:?}");
+        assert!(finding.message.contains(expected_text), "{finding:?}");
+        assert!(finding.fix.clone().unwrap_or_default().starts_with(fix), "{finding:?}");
     }
 
     #[test]
-    fn each_way_in_which_a_seed_does_not_answer_has_words_of_its_own() {
+    fn each_seed_failure_has_distinct_message() {
         use SeedState::{Answers, NotAsked, Own, Refuses, Silent, Unresolved};
-        check_seeds(&[("a:1", Answers), ("b:1", Own), ("c:1", Answers)], CheckVerdict::Ok, "2 of 2 seed hosts", "");
-        check_seeds(&[("a:1", Answers), ("b:1", NotAsked)], CheckVerdict::Ok, "1 of 1 seed hosts respond; 1 more", "");
-        check_seeds(&[("b:1", Own)], CheckVerdict::Warn, "m.txt lists no other host", "echo HOST >> m.txt && reload");
-        check_seeds(&[], CheckVerdict::Warn, "m.txt lists no other host", "echo");
-        check_seeds(
+        assert_seeds_finding(
+            &[("a:1", Answers), ("b:1", Own), ("c:1", Answers)],
+            CheckVerdict::Ok,
+            "2 of 2 seed hosts",
+            "",
+        );
+        assert_seeds_finding(
+            &[("a:1", Answers), ("b:1", NotAsked)],
+            CheckVerdict::Ok,
+            "1 of 1 seed hosts respond; 1 more",
+            "",
+        );
+        assert_seeds_finding(
+            &[("b:1", Own)],
+            CheckVerdict::Warn,
+            "m.txt lists no other host",
+            "echo HOST >> m.txt && reload",
+        );
+        assert_seeds_finding(&[], CheckVerdict::Warn, "m.txt lists no other host", "echo");
+        assert_seeds_finding(
             &[("a:1", Answers), ("b:1", Unresolved)],
             CheckVerdict::Warn,
             "b:1 does not resolve",
             "getent hosts b;",
         );
-        check_seeds(&[("b:1", Refuses)], CheckVerdict::Fail, "b:1 has no daemon", "ssh b start it; or");
+        assert_seeds_finding(&[("b:1", Refuses)], CheckVerdict::Fail, "b:1 has no daemon", "ssh b start it; or");
         let refused = checkup(Vec::new(), &[("b:1", Refuses)]);
-        let found =
-            judge_seeds(&refused, &status(), &FixContext { private: true, ..words_of("m.txt") }, |_| String::new());
-        assert!(found.fix.as_ref().unwrap().starts_with("on b: "), "{found:?}");
-        check_seeds(
+        let finding =
+            evaluate_seeds(&refused, &status(), &FixContext { private: true, ..fix_context("m.txt") }, |_| {
+                String::new()
+            });
+        assert!(finding.fix.as_ref().unwrap().starts_with("on b: "), "{finding:?}");
+        assert_seeds_finding(
             &[("[::1]:9", Silent)],
             CheckVerdict::Fail,
             "[::1]:9 does not respond (firewall",
             "ssh ::1 peermon doctor",
         );
-        check_seeds(&[("192.0.2.5:1", Silent)], CheckVerdict::Fail, "a different key, or none", "ssh 192.0.2.5 ");
-        check_seeds(
+        assert_seeds_finding(
+            &[("192.0.2.5:1", Silent)],
+            CheckVerdict::Fail,
+            "a different key, or none",
+            "ssh 192.0.2.5 ",
+        );
+        assert_seeds_finding(
             &[("192.0.2.6:1", Silent)],
             CheckVerdict::Fail,
             "a different key or network name",
             "ssh 192.0.2.6 ",
         );
-        check_seeds(&[("a:1", Silent)], CheckVerdict::Fail, "192.0.2.5 uses an unknown key", "ssh a ");
+        assert_seeds_finding(&[("a:1", Silent)], CheckVerdict::Fail, "192.0.2.5 uses an unknown key", "ssh a ");
     }
 }

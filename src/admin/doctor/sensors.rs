@@ -6,11 +6,11 @@ use super::NO_DAEMON;
 use super::check::DoctorCheck;
 use super::input::{CheckInput, has_systemd};
 use crate::cli::render::doctor::Finding;
-use crate::config::paths::Realm;
-use crate::facts::{GpuTrouble, Gpus};
+use crate::config::paths::DaemonScope;
+use crate::facts::{DriverFault, Gpus};
 use crate::os::process::processes;
 use crate::sensors::programs::{self, FactProgram};
-use crate::sensors::{Slice, ThisMachine, gpu};
+use crate::sensors::{LocalMachine, Slice, gpu};
 
 /// nvidia-persistenced, as the kernel truncates its process name.
 const PERSISTENCED: &str = "nvidia-persiste";
@@ -21,7 +21,7 @@ struct SensorState {
     /// This machine has GPUs.
     has_gpus: bool,
     /// The GPUs that the daemon advertises.
-    told: Option<Gpus>,
+    advertised: Option<Gpus>,
     /// The cards that have failed.
     failure: Option<String>,
     /// Everything that keeps GPUs out of use.
@@ -29,7 +29,7 @@ struct SensorState {
     /// NVIDIA's driver is loaded without the persistence daemon.
     lacks_persistence: bool,
     /// Scripts that are not run, with the reason.
-    refused: Vec<(PathBuf, String)>,
+    rejected_scripts: Vec<(PathBuf, String)>,
     /// The first problem that the daemon reports for the programs that do run.
     facts_error: Option<String>,
     /// The helpers run as systemd units.
@@ -38,37 +38,37 @@ struct SensorState {
     is_private: bool,
 }
 
-pub(crate) fn judge(facts: &CheckInput) -> Finding {
-    let Ok(running) = &facts.running else { return DoctorCheck::Sensors.skip(NO_DAEMON) };
-    let own = running.table.hosts.iter().find(|host| host.id == running.table.own);
-    let machine = ThisMachine::at(Path::new("/proc"), Slice::Host);
-    let folder = facts.files.settings.with_file_name("facts.d");
-    let refused = |path: PathBuf| FactProgram::open(&path, facts.uid).err().map(|why| (path, why.to_string()));
-    let is_elsewhere = running.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
-    judge_state(&SensorState {
-        has_gpus: gpu::is_there(&machine) && !is_elsewhere,
-        told: own.and_then(Gpus::of),
-        failure: own.and_then(Gpus::failure),
-        problems: own.map(Gpus::problems).unwrap_or_default(),
+pub(crate) fn check_sensors(input: &CheckInput) -> Finding {
+    let Ok(running) = &input.running else { return DoctorCheck::Sensors.skip(NO_DAEMON) };
+    let local_host = running.table.hosts.iter().find(|host| host.id == running.table.own);
+    let machine = LocalMachine::new(Path::new("/proc"), Slice::Host);
+    let dir = input.files.settings.with_file_name("facts.d");
+    let rejection = |path: PathBuf| FactProgram::open(&path, input.uid).err().map(|reason| (path, reason.to_string()));
+    let is_custom_root = running.checkup.as_ref().is_some_and(|checkup| checkup.proc_root != b"/proc"[..].into());
+    evaluate_sensors(&SensorState {
+        has_gpus: gpu::has_discrete_gpu(&machine) && !is_custom_root,
+        advertised: local_host.and_then(Gpus::from_host),
+        failure: local_host.and_then(Gpus::failure),
+        problems: local_host.map(Gpus::problems).unwrap_or_default(),
         lacks_persistence: Path::new("/proc/driver/nvidia/version").exists() && !processes::is_running(PERSISTENCED),
-        refused: programs::list(&folder).into_iter().filter_map(refused).collect(),
-        facts_error: own.and_then(crate::facts::own_error_of),
-        is_service: facts.realm == Realm::System && has_systemd(),
-        is_private: facts.realm == Realm::User,
+        rejected_scripts: programs::list(&dir).into_iter().filter_map(rejection).collect(),
+        facts_error: local_host.and_then(crate::facts::custom_error_of),
+        is_service: input.realm == DaemonScope::System && has_systemd(),
+        is_private: input.realm == DaemonScope::User,
     })
 }
 
-fn judge_state(state: &SensorState) -> Finding {
+fn evaluate_sensors(state: &SensorState) -> Finding {
     let check = DoctorCheck::Sensors;
-    let told = state.told.clone().unwrap_or_default();
-    match told.trouble {
-        Some(GpuTrouble::Stuck) => {
+    let advertised = state.advertised.clone().unwrap_or_default();
+    match advertised.trouble {
+        Some(DriverFault::Stuck) => {
             return check.fail(
                 "a GPU driver is not responding, so GPU availability is unknown",
                 "identify the GPU with dmesg | tail; reboot if it has fallen off the bus",
             );
         }
-        Some(GpuTrouble::NeedsReboot) => {
+        Some(DriverFault::NeedsReboot) => {
             return check.fail(
                 "NVIDIA driver/library version mismatch: the old driver is still loaded after an upgrade",
                 "reboot this host",
@@ -85,7 +85,7 @@ fn judge_state(state: &SensorState) -> Finding {
             "list the MIG instances with nvidia-smi -L and change them with nvidia-smi mig",
         );
     }
-    if state.has_gpus && told.list.is_empty() {
+    if state.has_gpus && advertised.list.is_empty() {
         let fix = if state.is_service {
             "systemctl start peermon-sense; if it fails, see journalctl -u peermon-sense -n 20"
         } else if !state.is_private {
@@ -95,9 +95,9 @@ fn judge_state(state: &SensorState) -> Finding {
         };
         return check.warn("this host has GPUs, but the daemon reports none", fix);
     }
-    if let Some((path, why)) = state.refused.first() {
-        let fix = format!("check the owner and permissions: ls -ld {}", crate::os::shell::path(path));
-        return check.warn(format!("a script in facts.d is not run: {why}"), fix);
+    if let Some((path, reason)) = state.rejected_scripts.first() {
+        let fix = format!("check the owner and permissions: ls -ld {}", crate::os::shell::quote_path(path));
+        return check.warn(format!("a script in facts.d is not run: {reason}"), fix);
     }
     if let Some(error) = &state.facts_error {
         return check.warn(
@@ -111,13 +111,13 @@ fn judge_state(state: &SensorState) -> Finding {
             "systemctl enable --now nvidia-persistenced",
         );
     }
-    if told.list.is_empty() {
+    if advertised.list.is_empty() {
         return check.ok("no GPUs detected");
     }
-    let asleep = told.list.iter().filter(|gpu| gpu.asleep).count();
+    let asleep = advertised.list.iter().filter(|gpu| gpu.asleep).count();
     let asleep = if asleep > 0 { format!(", {asleep} suspended") } else { String::new() };
-    let free = told.free().map_or("an unknown number".to_owned(), |free| free.to_string());
-    check.ok(format!("{free} of {} GPUs free{asleep}", told.list.len()))
+    let free = advertised.free_count().map_or("an unknown number".to_owned(), |free| free.to_string());
+    check.ok(format!("{free} of {} GPUs free{asleep}", advertised.list.len()))
 }
 
 #[cfg(test)]
@@ -127,37 +127,45 @@ mod tests {
     use crate::facts::Gpu;
 
     #[track_caller]
-    fn check(state: SensorState, verdict: CheckVerdict, says: &str) {
-        let finding = judge_state(&state);
-        assert!(finding.verdict == verdict && finding.says.contains(says), "{finding:?}");
+    fn assert_finding(state: SensorState, verdict: CheckVerdict, expected_text: &str) {
+        let finding = evaluate_sensors(&state);
+        assert!(finding.verdict == verdict && finding.message.contains(expected_text), "{finding:?}");
         assert_eq!(finding.fix.is_none(), verdict == CheckVerdict::Ok);
     }
 
-    fn well() -> SensorState {
+    fn healthy_state() -> SensorState {
         let gpu = Gpu { free: Some(true), asleep: true, ..Gpu::default() };
-        SensorState { has_gpus: true, told: Some(Gpus { trouble: None, list: vec![gpu] }), ..SensorState::default() }
+        SensorState {
+            has_gpus: true,
+            advertised: Some(Gpus { trouble: None, list: vec![gpu] }),
+            ..SensorState::default()
+        }
     }
 
     #[test]
     fn fix_names_the_sensor_command_without_systemd() {
-        let fix = |is_private| judge_state(&SensorState { told: None, is_private, ..well() }).fix.unwrap();
+        let fix = |is_private| {
+            evaluate_sensors(&SensorState { advertised: None, is_private, ..healthy_state() }).fix.unwrap()
+        };
         assert!(fix(false).contains("peermon sense") && !fix(true).contains("peermon sense"));
     }
 
     #[test]
-    fn each_thing_that_is_amiss_with_sensors_is_said_and_nothing_else() {
+    fn reports_each_sensor_problem() {
         use CheckVerdict::{Fail, Ok, Warn};
-        check(SensorState::default(), Ok, "no GPUs detected");
-        check(well(), Ok, "1 of 1 GPUs free, 1 suspended");
-        check(SensorState { told: None, ..well() }, Warn, "reports none");
-        let trouble =
-            |trouble| SensorState { told: Some(Gpus { trouble: Some(trouble), ..Gpus::default() }), ..well() };
-        check(trouble(GpuTrouble::Stuck), Fail, "not responding");
-        check(trouble(GpuTrouble::NeedsReboot), Fail, "version mismatch");
-        check(SensorState { failure: Some("GPU 1: failed".to_owned()), ..well() }, Fail, "GPU 1");
-        check(SensorState { problems: vec!["GPU 0: MIG enabled".to_owned()], ..well() }, Warn, "MIG");
-        check(SensorState { lacks_persistence: true, ..well() }, Warn, "nvidia-persistenced");
-        let refused = vec![("/etc/peermon/facts.d/x".into(), "others may write it".to_owned())];
-        check(SensorState { refused, ..well() }, Warn, "others may write it");
+        assert_finding(SensorState::default(), Ok, "no GPUs detected");
+        assert_finding(healthy_state(), Ok, "1 of 1 GPUs free, 1 suspended");
+        assert_finding(SensorState { advertised: None, ..healthy_state() }, Warn, "reports none");
+        let with_fault = |fault| SensorState {
+            advertised: Some(Gpus { trouble: Some(fault), ..Gpus::default() }),
+            ..healthy_state()
+        };
+        assert_finding(with_fault(DriverFault::Stuck), Fail, "not responding");
+        assert_finding(with_fault(DriverFault::NeedsReboot), Fail, "version mismatch");
+        assert_finding(SensorState { failure: Some("GPU 1: failed".to_owned()), ..healthy_state() }, Fail, "GPU 1");
+        assert_finding(SensorState { problems: vec!["GPU 0: MIG enabled".to_owned()], ..healthy_state() }, Warn, "MIG");
+        assert_finding(SensorState { lacks_persistence: true, ..healthy_state() }, Warn, "nvidia-persistenced");
+        let rejected_scripts = vec![("/etc/peermon/facts.d/x".into(), "others may write it".to_owned())];
+        assert_finding(SensorState { rejected_scripts, ..healthy_state() }, Warn, "others may write it");
     }
 }

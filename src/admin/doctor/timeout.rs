@@ -9,7 +9,7 @@ const TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Runs `read` on a thread. On timeout, returns `None` and abandons the thread.
 pub(crate) fn with_timeout<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    let (done, is_done) = mpsc::channel();
-    thread::Builder::new().spawn(move || done.send(read())).ok()?;
-    is_done.recv_timeout(TIMEOUT).ok()
+    let (sender, receiver) = mpsc::channel();
+    thread::Builder::new().spawn(move || sender.send(read())).ok()?;
+    receiver.recv_timeout(TIMEOUT).ok()
 }

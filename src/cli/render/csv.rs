@@ -1,33 +1,33 @@
 //! CSV output: a header and one line per host, quoted as in RFC 4180 but with Unix line endings.
 
-use super::{one_line, safe};
-use crate::facts::{DRAIN_REASON, Field, Gpu, OwnValue, Value};
+use super::{escape_to_ascii, one_line};
+use crate::facts::{CustomValue, DRAIN_REASON, Field, Gpu, Value};
 use crate::model::HostView;
 
 /// Formats these columns of `hosts`. Unknown values are empty, and lists are space-separated.
 #[must_use]
 pub fn hosts(hosts: &[&HostView], fields: &[Field]) -> String {
-    let mut text = line(fields.iter().map(|field| field.name.to_owned()));
+    let mut text = format_line(fields.iter().map(|field| field.name.to_owned()));
     for host in hosts {
-        text += &line(fields.iter().map(|field| cell(field, host)));
+        text += &format_line(fields.iter().map(|field| cell(field, host)));
     }
     text
 }
 
 /// The machine-readable value of `field` on `host`.
 pub(super) fn cell(field: &Field, host: &HostView) -> String {
-    match field.of(host) {
+    match field.value(host) {
         Value::Unknown => String::new(),
         // A reason may be in any script; other text is ASCII unless a peer is faulty.
         Value::Text(text) if field.name == DRAIN_REASON => one_line(&text),
-        Value::Text(text) => safe(&text),
-        Value::Texts(texts) => texts.join(" "),
+        Value::Text(text) => escape_to_ascii(&text),
+        Value::TextList(texts) => texts.join(" "),
         Value::Labels(labels) => labels.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
-        Value::Amounts(amounts) => amounts_of(amounts, |bytes| bytes.to_string()),
-        Value::Devices(gpus) => gpus.iter().map(device).collect::<Vec<_>>().join(" "),
-        Value::Facts(facts) => facts.iter().map(fact).collect::<Vec<_>>().join(" "),
+        Value::Amounts(amounts) => format_amounts(amounts, |bytes| bytes.to_string()),
+        Value::Devices(gpus) => gpus.iter().map(format_gpu).collect::<Vec<_>>().join(" "),
+        Value::Facts(facts) => facts.iter().map(format_fact).collect::<Vec<_>>().join(" "),
         Value::Flag(flag) => flag.to_string(),
-        Value::Number(number) => match field.unit.steps() {
+        Value::Number(number) => match field.unit.scale() {
             1 => number.to_string(),
             steps => (number as f64 / f64::from(steps)).to_string(),
         },
@@ -35,37 +35,37 @@ pub(super) fn cell(field: &Field, host: &HostView) -> String {
 }
 
 /// `free`, `taken` or `unknown`, and the bytes of its memory that are free.
-fn device(gpu: &Gpu) -> String {
+fn format_gpu(gpu: &Gpu) -> String {
     let state = gpu.free.map_or("unknown", |free| if free { "free" } else { "taken" });
     gpu.memory_free_bytes.map_or(state.to_owned(), |bytes| format!("{state}={bytes}"))
 }
 
 /// `licenses=12`, `room=B12`.
-pub(super) fn fact((key, value): &(String, Option<OwnValue>)) -> String {
+pub(super) fn format_fact((key, value): &(String, Option<CustomValue>)) -> String {
     match value {
-        Some(OwnValue::Number(number)) => format!("{key}={number}"),
-        Some(OwnValue::Text(text)) => format!("{key}={text}"),
+        Some(CustomValue::Number(number)) => format!("{key}={number}"),
+        Some(CustomValue::Text(text)) => format!("{key}={text}"),
         None => format!("{key}="),
     }
 }
 
 /// `scratch=NUMBER` for each entry. An unknown value has no number.
-pub(super) fn amounts_of(amounts: Vec<(String, Option<u64>)>, number: impl Fn(u64) -> String) -> String {
+pub(super) fn format_amounts(amounts: Vec<(String, Option<u64>)>, format_number: impl Fn(u64) -> String) -> String {
     let amounts =
-        amounts.into_iter().map(|(name, amount)| format!("{name}={}", amount.map(&number).unwrap_or_default()));
+        amounts.into_iter().map(|(name, amount)| format!("{name}={}", amount.map(&format_number).unwrap_or_default()));
     amounts.collect::<Vec<_>>().join(" ")
 }
 
-fn line(cells: impl Iterator<Item = String>) -> String {
-    let quoted: Vec<String> = cells.map(as_text).map(quoted).collect();
+fn format_line(cells: impl Iterator<Item = String>) -> String {
+    let quoted: Vec<String> = cells.map(escape_formula).map(quote_if_needed).collect();
     quoted.join(",") + "\n"
 }
 
 /// Keeps a spreadsheet from evaluating the cell as a formula. Numeric fields are never negative, so only text is affected.
-fn as_text(cell: String) -> String {
+fn escape_formula(cell: String) -> String {
     if cell.trim_start().starts_with(['=', '+', '-', '@']) { format!("'{cell}") } else { cell }
 }
 
-fn quoted(cell: String) -> String {
+fn quote_if_needed(cell: String) -> String {
     if cell.contains([',', '"', '\r', '\n']) { format!("\"{}\"", cell.replace('"', "\"\"")) } else { cell }
 }

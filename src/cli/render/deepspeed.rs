@@ -3,7 +3,7 @@
 //! `slots=N` in a host file means devices 0 to N − 1. Any other set needs a slot count that covers its highest device, and
 //! `--include` on DeepSpeed's command line.
 
-use crate::facts::{Gpu, GpuVendor, GpuWish, Gpus};
+use crate::facts::{Gpu, GpuRequest, GpuVendor, Gpus};
 use crate::model::HostView;
 
 /// The devices that a job uses on one host.
@@ -18,9 +18,9 @@ pub struct Selection {
 impl Selection {
     /// Selects `count` free GPUs that match `request`, or all of them. Those in the slot mask `granted` come first.
     #[must_use]
-    pub fn new(host: &HostView, request: Option<&GpuWish>, count: Option<usize>, granted: u32) -> Self {
-        let gpus = Gpus::slots(host).unwrap_or_default().list;
-        let matching = request.map_or(u32::MAX, |request| request.places(host));
+    pub fn new(host: &HostView, request: Option<&GpuRequest>, count: Option<usize>, granted: u32) -> Self {
+        let gpus = Gpus::all_slots(host).unwrap_or_default().list;
+        let matching = request.map_or(u32::MAX, |request| request.slot_mask(host));
         let is_in = |mask: u32, gpu: &Gpu| mask & (1 << gpu.slot) != 0;
         let is_usable = |gpu: &&Gpu| is_in(granted, gpu) || is_in(matching, gpu) && gpu.free == Some(true);
         let mut usable: Vec<&Gpu> = gpus.iter().filter(is_usable).collect();
@@ -57,7 +57,7 @@ impl Selection {
 }
 
 /// The value of `--include`, such as `a:2,3@b:1`. Fails with the first name that this syntax cannot express.
-pub fn include<'a>(names: &'a [String], selections: &[Selection]) -> Result<String, &'a str> {
+pub fn include_argument<'a>(names: &'a [String], selections: &[Selection]) -> Result<String, &'a str> {
     let entry = |(name, selection): (&'a String, &Selection)| {
         let devices: Vec<String> = selection.devices.iter().map(usize::to_string).collect();
         if name.contains(':') { Err(name.as_str()) } else { Ok(format!("{name}:{}", devices.join(","))) }

@@ -1,7 +1,7 @@
 //! Text output of `peermon doctor`: one line per check, followed by a suggested fix.
 
-use super::table::{Cell, Side, Tone, lines};
-use super::{Style, safe};
+use super::table::{Alignment, Cell, Emphasis, format_rows};
+use super::{Style, escape_to_ascii};
 
 /// The outcome of a check, ordered by severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,12 +28,12 @@ impl CheckVerdict {
         }
     }
 
-    fn tone(self) -> Tone {
+    fn tone(self) -> Emphasis {
         match self {
-            Self::Ok => Tone::Plain,
-            Self::Skip => Tone::Faint,
-            Self::Warn => Tone::Caution,
-            Self::Fail => Tone::Alarm,
+            Self::Ok => Emphasis::Plain,
+            Self::Skip => Emphasis::Dim,
+            Self::Warn => Emphasis::Warning,
+            Self::Fail => Emphasis::Error,
         }
     }
 }
@@ -46,7 +46,7 @@ pub struct Finding {
     /// The outcome.
     pub verdict: CheckVerdict,
     /// A one-line description.
-    pub says: String,
+    pub message: String,
     /// The suggested fix, as a command if possible.
     pub fix: Option<String>,
 }
@@ -67,14 +67,18 @@ pub fn label(check: &str) -> &str {
 pub fn findings(findings: &[Finding], style: Style) -> String {
     let mut rows = Vec::new();
     for finding in findings {
-        let Finding { check, verdict, says, fix } = finding;
-        let word = Cell { text: verdict.as_str().to_owned(), tone: verdict.tone() };
-        rows.push(vec![word, Cell::from(label(check).to_owned()), Cell::from(safe(says))]);
+        let Finding { check, verdict, message, fix } = finding;
+        let verdict_cell = Cell { text: verdict.as_str().to_owned(), emphasis: verdict.tone() };
+        rows.push(vec![verdict_cell, Cell::from(label(check).to_owned()), Cell::from(escape_to_ascii(message))]);
         if let Some(fix) = fix {
-            rows.push(vec![String::new().into(), String::new().into(), Cell::from(format!("fix: {}", safe(fix)))]);
+            rows.push(vec![
+                String::new().into(),
+                String::new().into(),
+                Cell::from(format!("fix: {}", escape_to_ascii(fix))),
+            ]);
         }
     }
-    lines(&rows, &[Side::Left; 3], style)
+    format_rows(&rows, &[Alignment::Left; 3], style)
 }
 
 #[cfg(test)]
@@ -82,25 +86,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_for_each_check_and_how_to_fix_it_below() {
-        let finding = |check, verdict, says: &str, fix: Option<&str>| Finding {
+    fn prints_one_line_per_check_with_fix_below() {
+        let finding = |check, verdict, message: &str, fix: Option<&str>| Finding {
             check,
             verdict,
-            says: says.to_owned(),
+            message: message.to_owned(),
             fix: fix.map(str::to_owned),
         };
-        let found = [
+        let results = [
             finding("daemon", CheckVerdict::Ok, "answers", None),
             finding("client-port", CheckVerdict::Fail, "belongs to \x1b[2J", Some("kill 7")),
             finding("seeds", CheckVerdict::Skip, "no daemon", None),
         ];
         assert_eq!(
-            findings(&found, Style::Plain),
+            findings(&results, Style::Plain),
             "ok    daemon       answers\n\
              FAIL  client-port  belongs to \\u{1b}[2J\n\
              \x20                  fix: kill 7\n\
              skip  seeds        no daemon\n"
         );
-        assert!(findings(&found, Style::Colour).contains("\x1b[31mFAIL\x1b[0m"));
+        assert!(findings(&results, Style::Colour).contains("\x1b[31mFAIL\x1b[0m"));
     }
 }

@@ -1,7 +1,7 @@
 //! The output of `--explain`: each host's cost and its terms, or why the host is excluded.
 
 use super::names::Naming;
-use super::table::{Cell, Side, Tone, lines};
+use super::table::{Alignment, Cell, Emphasis, format_rows};
 use super::{Style, units};
 use crate::facts::{Presence, recent_load};
 use crate::model::parse::hostlist::natural_order;
@@ -11,56 +11,59 @@ use crate::scheduler::placement::{ClassicKey, Cost, Policy, Ranked, Ranking};
 /// order.
 #[must_use]
 pub fn ranking(ranking: &Ranking<'_>, policy: &Policy, seed: u64, naming: Naming, style: Style) -> String {
-    let heading = |text: &str| Cell { text: text.to_owned(), tone: Tone::Heading };
+    let heading = |text: &str| Cell { text: text.to_owned(), emphasis: Emphasis::Heading };
     let mut rows = vec![["RANK", "NAME", "COST", "WHY"].map(heading).to_vec()];
-    for (place, ranked) in ranking.eligible.iter().enumerate() {
-        let size =
-            uncounted(ranked).map(|told| format!("; {told} cores capped at {} (8 times the median)", ranked.cores));
-        let blocked = recent_load::explanation(ranked.host).map(|why| format!("; {why}"));
-        let notes: String = size.into_iter().chain(blocked).collect();
+    for (index, ranked) in ranking.eligible.iter().enumerate() {
+        let cap_note = reported_cores_if_capped(ranked)
+            .map(|reported_cores| format!("; {reported_cores} cores capped at {} (8 times the median)", ranked.cores));
+        let load_note = recent_load::explanation(ranked.host).map(|reason| format!("; {reason}"));
+        let notes: String = cap_note.into_iter().chain(load_note).collect();
         rows.push(vec![
-            (place + 1).to_string().into(),
-            naming.of(ranked.host).into(),
-            number(&ranked.cost).into(),
-            (terms(ranked, policy) + &notes).into(),
+            (index + 1).to_string().into(),
+            naming.format_host(ranked.host).into(),
+            format_cost(&ranked.cost).into(),
+            (format_terms(ranked, policy) + &notes).into(),
         ]);
     }
-    let mut excluded: Vec<_> = ranking.left_out.iter().collect();
+    let mut excluded: Vec<_> = ranking.excluded.iter().collect();
     excluded
         .sort_by(|(a, _), (b, _)| a.state.cmp(&b.state).then_with(|| natural_order(a.name.as_str(), b.name.as_str())));
-    for (host, why) in excluded {
-        let rank = Cell { text: "excluded".to_owned(), tone: Tone::Faint };
-        rows.push(vec![rank, naming.of(host).into(), String::new().into(), why.to_string().into()]);
+    for (host, reason) in excluded {
+        let rank = Cell { text: "excluded".to_owned(), emphasis: Emphasis::Dim };
+        rows.push(vec![rank, naming.format_host(host).into(), String::new().into(), reason.to_string().into()]);
     }
-    let table = lines(&rows, &[Side::Right, Side::Left, Side::Right, Side::Left], style);
-    format!("{table}\n{}\n--seed {seed} reproduces this order.\n", rule(policy))
+    let table = format_rows(&rows, &[Alignment::Right, Alignment::Left, Alignment::Right, Alignment::Left], style);
+    format!("{table}\n{}\n--seed {seed} reproduces this order.\n", describe_policy(policy))
 }
 
 /// The total cost in a readable unit.
-fn number(cost: &Cost) -> String {
+fn format_cost(cost: &Cost) -> String {
     match cost {
         Cost::Balanced { .. } | Cost::Cpu { .. } => format!("{:.3}", cost.total()),
-        Cost::Memory { available_mib } => format!("-{}", units::memory(*available_mib)),
+        Cost::Memory { available_mib } => format!("-{}", units::format_mib(*available_mib)),
         Cost::Random => "0".to_owned(),
         Cost::Classic { .. } => cost.total().to_string(),
     }
 }
 
 /// The formula with the host's values filled in.
-pub(super) fn terms(ranked: &Ranked<'_>, policy: &Policy) -> String {
+pub(super) fn format_terms(ranked: &Ranked<'_>, policy: &Policy) -> String {
     let Ranked { host, cost, cores } = ranked;
-    let load = host.load1_hundredths.map_or("?".to_owned(), |load| units::hundredths(load.into()));
-    let load = uncounted(ranked).map_or(load.clone(), |told| format!("{load} * {cores}/{told}"));
-    let pending = units::hundredths(host.pending_hundredths.into());
-    let sits = if Presence::is_avoided_at(host) { " + 1 (console in use)" } else { "" };
+    let load = host.load1_hundredths.map_or("?".to_owned(), |load| units::format_hundredths(load.into()));
+    let load = reported_cores_if_capped(ranked)
+        .map_or(load.clone(), |reported_cores| format!("{load} * {cores}/{reported_cores}"));
+    let pending = units::format_hundredths(host.pending_hundredths.into());
+    let console_penalty = if Presence::is_avoided_at(host) { " + 1 (console in use)" } else { "" };
     let memory = host.memory_available_mib;
     match *cost {
         Cost::Balanced { crowding, scarcity } => {
             let gib =
                 memory.map_or("memory unknown: 1".to_owned(), |mib| format!("1 / {:.2}", f64::from(mib) / 1024.0));
-            format!("crowding {crowding:.3} = ({load} + {pending} + 1) / {cores}{sits}; memory {scarcity:.3} = {gib}")
+            format!(
+                "crowding {crowding:.3} = ({load} + {pending} + 1) / {cores}{console_penalty}; memory {scarcity:.3} = {gib}"
+            )
         }
-        Cost::Cpu { load_per_core } => format!("{load_per_core:.3} = ({load} + {pending}) / {cores}{sits}"),
+        Cost::Cpu { load_per_core } => format!("{load_per_core:.3} = ({load} + {pending}) / {cores}{console_penalty}"),
         Cost::Memory { .. } => memory.map_or("memory unknown".to_owned(), |mib| format!("{mib} MiB available")),
         Cost::Random => "all hosts are equal".to_owned(),
         Cost::Classic { cpu, memory: steps, .. } => {
@@ -77,36 +80,36 @@ pub(super) fn terms(ranked: &Ranked<'_>, policy: &Policy) -> String {
 }
 
 /// The core count that a host reports, if it was capped.
-fn uncounted(ranked: &Ranked<'_>) -> Option<u32> {
-    ranked.host.cores.filter(|told| *told > ranked.cores)
+fn reported_cores_if_capped(ranked: &Ranked<'_>) -> Option<u32> {
+    ranked.host.cores.filter(|reported_cores| *reported_cores > ranked.cores)
 }
 
 /// One line with the formula and, if it applies, a second about the limit on large hosts.
-fn rule(policy: &Policy) -> String {
-    let equal = "are tied and ordered at random";
+fn describe_policy(policy: &Policy) -> String {
+    let tie_text = "are tied and ordered at random";
     match *policy {
         Policy::Balanced { delta } => {
-            let size = "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.";
-            let size = if delta > 0.0 { size } else { "" };
+            let size_note = "\nAmong equally idle hosts, a large host's chance of coming first is limited to its share of their cores.";
+            let size_note = if delta > 0.0 { size_note } else { "" };
             format!(
-                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} {equal}.{size}"
+                "balanced: (load + pending + 1) / cores + 1 / GiB of available memory; lower is better; costs within {delta} {tie_text}.{size_note}"
             )
         }
         Policy::Cpu { delta } => {
-            format!("cpu: (load + pending) / cores; lower is better; costs within {delta} {equal}.")
+            format!("cpu: (load + pending) / cores; lower is better; costs within {delta} {tie_text}.")
         }
         Policy::Memory { delta_bytes } => {
-            let delta = units::data(delta_bytes);
-            format!("mem: available memory; more is better; amounts within {delta} {equal}.")
+            let delta = units::format_bytes(delta_bytes);
+            format!("mem: available memory; more is better; amounts within {delta} {tie_text}.")
         }
-        Policy::Random => format!("random: all hosts {equal}."),
+        Policy::Random => format!("random: all hosts {tie_text}."),
         Policy::Classic { key, .. } => {
             let key = match key {
                 ClassicKey::Cpu => "cpu",
                 ClassicKey::Memory => "mem",
                 ClassicKey::Both => "floor(mem / (1 + cpu))",
             };
-            format!("classic: {key}, as in PeerMon 1.1; lower is better; equal costs {equal}.")
+            format!("classic: {key}, as in PeerMon 1.1; lower is better; equal costs {tie_text}.")
         }
     }
 }

@@ -8,17 +8,17 @@ const DIGITS_MAX: usize = 18;
 
 /// A name split before its trailing number. Slurm accepts nothing after a bracket, so no other number is folded.
 #[derive(Clone, Copy)]
-struct Numbered<'a> {
-    before: &'a str,
+struct NumberedName<'a> {
+    prefix: &'a str,
     digits: &'a str,
 }
 
-impl<'a> Numbered<'a> {
+impl<'a> NumberedName<'a> {
     /// Returns `None` if `name` does not end in a number.
-    fn of(name: &'a str) -> Option<Self> {
-        let number = name.len() - name.trim_end_matches(is_digit).len();
-        let (before, digits) = name.split_at(name.len() - number.min(DIGITS_MAX));
-        (!digits.is_empty()).then_some(Self { before, digits })
+    fn parse(name: &'a str) -> Option<Self> {
+        let digit_count = name.len() - name.trim_end_matches(is_digit).len();
+        let (prefix, digits) = name.split_at(name.len() - digit_count.min(DIGITS_MAX));
+        (!digits.is_empty()).then_some(Self { prefix, digits })
     }
 
     /// The width of the number, if it is zero-padded.
@@ -27,8 +27,8 @@ impl<'a> Numbered<'a> {
     }
 }
 
-fn is_digit(letter: char) -> bool {
-    letter.is_ascii_digit()
+fn is_digit(character: char) -> bool {
+    character.is_ascii_digit()
 }
 
 /// Folds `names` into one comma-separated line without duplicates. Numbers of different widths are kept apart, so that
@@ -37,20 +37,20 @@ fn is_digit(letter: char) -> bool {
 pub fn fold<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let names: BTreeSet<&str> = names.into_iter().collect();
     let mut folded = Vec::new();
-    let mut groups: BTreeMap<&str, Vec<Numbered<'_>>> = BTreeMap::new();
+    let mut groups: BTreeMap<&str, Vec<NumberedName<'_>>> = BTreeMap::new();
     for name in names {
-        match Numbered::of(name) {
-            Some(numbered) => groups.entry(numbered.before).or_default().push(numbered),
+        match NumberedName::parse(name) {
+            Some(numbered) => groups.entry(numbered.prefix).or_default().push(numbered),
             None => folded.push(name.to_owned()),
         }
     }
-    folded.extend(groups.into_iter().flat_map(|(before, numbers)| fold_group(before, &numbers)));
+    folded.extend(groups.into_iter().flat_map(|(prefix, numbers)| fold_group(prefix, &numbers)));
     folded.join(",")
 }
 
 /// One folded name for each width.
-fn fold_group(before: &str, names: &[Numbered<'_>]) -> Vec<String> {
-    let widths: BTreeSet<usize> = names.iter().filter_map(Numbered::padding).collect();
+fn fold_group(prefix: &str, names: &[NumberedName<'_>]) -> Vec<String> {
+    let widths: BTreeSet<usize> = names.iter().filter_map(NumberedName::padding).collect();
     let mut by_width: BTreeMap<usize, BTreeSet<u64>> = BTreeMap::new();
     for name in names {
         // 10 belongs with 01 to 09. Width 0 means unpadded.
@@ -59,15 +59,19 @@ fn fold_group(before: &str, names: &[Numbered<'_>]) -> Vec<String> {
         by_width.entry(width).or_default().insert(number);
     }
     let folded = by_width.into_iter().map(|(width, numbers)| {
-        let ranges = ranges(&numbers, width);
-        let fits = !before.ends_with(is_digit);
-        if numbers.len() == 1 && fits { format!("{before}{ranges}") } else { format!("{before}[{ranges}]") }
+        let ranges = format_ranges(&numbers, width);
+        let can_omit_brackets = !prefix.ends_with(is_digit);
+        if numbers.len() == 1 && can_omit_brackets {
+            format!("{prefix}{ranges}")
+        } else {
+            format!("{prefix}[{ranges}]")
+        }
     });
     folded.collect()
 }
 
 /// `1-3,7`
-fn ranges(numbers: &BTreeSet<u64>, width: usize) -> String {
+fn format_ranges(numbers: &BTreeSet<u64>, width: usize) -> String {
     let mut ranges: Vec<(u64, u64)> = Vec::new();
     for number in numbers {
         match ranges.last_mut() {
@@ -93,41 +97,44 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check_fold(names: &[&str], folded: &str) {
+    fn assert_folds_to(names: &[&str], folded: &str) {
         assert_eq!(fold(names.iter().copied()), folded, "{names:?}");
     }
 
     #[test]
     fn numbers_fold_into_ranges() {
-        check_fold(&[], "");
-        check_fold(&["node7"], "node7");
-        check_fold(&["node7", "node2", "node1", "node3"], "node[1-3,7]");
-        check_fold(&["node1", "node2", "node1"], "node[1-2]");
-        check_fold(&["login", "node9", "node10", "db"], "db,login,node[9-10]");
+        assert_folds_to(&[], "");
+        assert_folds_to(&["node7"], "node7");
+        assert_folds_to(&["node7", "node2", "node1", "node3"], "node[1-3,7]");
+        assert_folds_to(&["node1", "node2", "node1"], "node[1-2]");
+        assert_folds_to(&["login", "node9", "node10", "db"], "db,login,node[9-10]");
     }
 
     #[test]
-    fn filled_numbers_keep_their_width_and_stay_apart_from_others() {
-        check_fold(&["node01", "node02", "node09", "node10"], "node[01-02,09-10]");
-        check_fold(&["node1", "node01", "node001"], "node1,node01,node001");
-        check_fold(&["node01", "node99", "node100"], "node100,node[01,99]");
-        check_fold(&["node0", "node1"], "node[0-1]");
+    fn zero_padded_numbers_keep_their_width() {
+        assert_folds_to(&["node01", "node02", "node09", "node10"], "node[01-02,09-10]");
+        assert_folds_to(&["node1", "node01", "node001"], "node1,node01,node001");
+        assert_folds_to(&["node01", "node99", "node100"], "node100,node[01,99]");
+        assert_folds_to(&["node0", "node1"], "node[0-1]");
     }
 
     #[test]
-    fn nothing_stands_after_a_bracket() {
-        check_fold(&["node1.a.edu", "node2.a.edu"], "node1.a.edu,node2.a.edu");
-        check_fold(&["node1-ib", "node2-ib", "n3"], "node1-ib,node2-ib,n3");
-        check_fold(&["rack1-n1", "rack1-n2", "rack2-n1"], "rack1-n[1-2],rack2-n1");
-        check_fold(&["10.0.1.9", "10.0.1.10", "10.0.2.9"], "10.0.1.[9-10],10.0.2.9");
-        check_fold(&["fd77::9", "fd77::a", "fd77::10"], "fd77::a,fd77::[9-10]");
-        check_fold(&["7", "8", "10"], "[7-8,10]");
+    fn folds_only_trailing_numbers() {
+        assert_folds_to(&["node1.a.edu", "node2.a.edu"], "node1.a.edu,node2.a.edu");
+        assert_folds_to(&["node1-ib", "node2-ib", "n3"], "node1-ib,node2-ib,n3");
+        assert_folds_to(&["rack1-n1", "rack1-n2", "rack2-n1"], "rack1-n[1-2],rack2-n1");
+        assert_folds_to(&["10.0.1.9", "10.0.1.10", "10.0.2.9"], "10.0.1.[9-10],10.0.2.9");
+        assert_folds_to(&["fd77::9", "fd77::a", "fd77::10"], "fd77::a,fd77::[9-10]");
+        assert_folds_to(&["7", "8", "10"], "[7-8,10]");
     }
 
     #[test]
-    fn of_a_number_too_large_to_count_the_last_digits_are_folded() {
-        check_fold(&["n99999999999999999999", "n99999999999999999998"], "n99[999999999999999998-999999999999999999]");
-        check_fold(&["n7200000000000000000001"], "n7200[000000000000000001]");
+    fn folds_last_digits_of_oversized_numbers() {
+        assert_folds_to(
+            &["n99999999999999999999", "n99999999999999999998"],
+            "n99[999999999999999998-999999999999999999]",
+        );
+        assert_folds_to(&["n7200000000000000000001"], "n7200[000000000000000001]");
     }
 
     /// Expands a folded list as ClusterShell and Slurm do.
@@ -144,7 +151,7 @@ mod tests {
             let item = &rest[..end];
             match bracket {
                 Some(bracket) => {
-                    let inside = item[bracket + 1..].strip_suffix(']').expect("nothing stands after a bracket");
+                    let inside = item[bracket + 1..].strip_suffix(']').expect("the bracket ends the name");
                     for range in inside.split(',') {
                         let (first, last) = range.split_once('-').unwrap_or((range, range));
                         let width = if first.starts_with('0') { first.len() } else { 0 };
@@ -164,7 +171,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(1000))]
 
         #[test]
-        fn unfolding_gives_the_same_names_again(
+        fn fold_round_trips(
             names in prop::collection::btree_set("[a-c]{0,1}[0-9]{0,3}-?[a-b]?[0-9]{0,2}(\\.[a-b][0-2])?", 0..40),
         ) {
             let names: BTreeSet<String> = names.into_iter().filter(|name| !name.is_empty()).collect();

@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
-use super::table::{Cell, Side, Tone, lines};
+use super::table::{Alignment, Cell, Emphasis, format_rows};
 use super::{Style, units};
-use crate::facts::{Gpu, GpuState, GpuTrouble, GpuUnusable, GpuVendor, Gpus, drain_of};
+use crate::facts::{DriverFault, Gpu, GpuState, GpuUnusable, GpuVendor, Gpus, drain_of};
 use crate::model::{HostState, HostView};
 
 /// The headings of [`GpuRow::cells`].
@@ -53,16 +53,16 @@ pub fn rows(host: &HostView) -> Vec<GpuRow> {
     rows_where(host, |_| true)
 }
 
-/// The rows of those GPUs of `host` that `is_wanted` accepts.
+/// The rows of those GPUs of `host` that `predicate` accepts.
 #[must_use]
-pub fn rows_where(host: &HostView, is_wanted: impl Fn(&Gpu) -> bool) -> Vec<GpuRow> {
+pub fn rows_where(host: &HostView, predicate: impl Fn(&Gpu) -> bool) -> Vec<GpuRow> {
     let is_up = !matches!(host.state, HostState::Dead | HostState::Left);
-    let Gpus { trouble, list } = Gpus::slots(host).filter(|_| is_up).unwrap_or_default();
-    let listed = list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusable::Integrated) && is_wanted(gpu));
-    listed.map(|gpu| GpuRow::new(host, trouble, gpu)).collect()
+    let Gpus { trouble: fault, list } = Gpus::all_slots(host).filter(|_| is_up).unwrap_or_default();
+    let listed = list.into_iter().filter(|gpu| gpu.unusable != Some(GpuUnusable::Integrated) && predicate(gpu));
+    listed.map(|gpu| GpuRow::new(host, fault, gpu)).collect()
 }
 
-fn why_no_work(host: &HostView) -> Option<&'static str> {
+fn unavailable_reason(host: &HostView) -> Option<&'static str> {
     if host.state == HostState::Suspect {
         Some("host not responding")
     } else if host.not_offered && drain_of(host).is_some() {
@@ -73,13 +73,13 @@ fn why_no_work(host: &HostView) -> Option<&'static str> {
 }
 
 impl GpuRow {
-    fn new(host: &HostView, trouble: Option<GpuTrouble>, gpu: Gpu) -> Self {
-        let (state, note) = match (trouble, gpu.state(), why_no_work(host)) {
-            (Some(GpuTrouble::Stuck), ..) => (GpuState::Failed, Some("driver not responding")),
-            (Some(GpuTrouble::NeedsReboot), ..) => (GpuState::Failed, Some("driver upgraded; reboot needed")),
+    fn new(host: &HostView, fault: Option<DriverFault>, gpu: Gpu) -> Self {
+        let (state, note) = match (fault, gpu.state(), unavailable_reason(host)) {
+            (Some(DriverFault::Stuck), ..) => (GpuState::Failed, Some("driver not responding")),
+            (Some(DriverFault::NeedsReboot), ..) => (GpuState::Failed, Some("driver upgraded; reboot needed")),
             (None, GpuState::Unavailable, _) => (GpuState::Unavailable, gpu.unusable.map(GpuUnusable::as_str)),
-            (None, GpuState::Free, Some(why)) => (GpuState::Unavailable, Some(why)),
-            (None, state, why) => (state, why.or(gpu.asleep.then_some("asleep"))),
+            (None, GpuState::Free, Some(reason)) => (GpuState::Unavailable, Some(reason)),
+            (None, state, reason) => (state, reason.or(gpu.asleep.then_some("asleep"))),
         };
         let state_seconds = gpu.state_seconds.filter(|_| state == gpu.state());
         Self {
@@ -95,7 +95,7 @@ impl GpuRow {
             state,
             state_seconds: state_seconds.map(|seconds| seconds + host.age_hundredths / 100),
             user_names: gpu.user_names,
-            host_waiting: Gpus::waiting(host),
+            host_waiting: Gpus::queue_len(host),
             note,
         }
     }
@@ -103,18 +103,18 @@ impl GpuRow {
     /// The printable ASCII text under each of [`HEADINGS`]: `-` if unknown, empty if there is nothing to show.
     #[must_use]
     pub fn cells(&self) -> [String; HEADINGS.len()] {
-        let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+        let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         let gib = |bytes: u64| format!("{:.1}", bytes as f64 / f64::from(1 << 30));
-        let used = known(self.memory_used_bytes.map(gib));
+        let used = or_dash(self.memory_used_bytes.map(gib));
         [
             self.host.clone(),
             self.index.to_string(),
             self.model.clone(),
-            known(self.memory_total_bytes.map(|total| format!("{used}/{} GiB", gib(total)))),
-            known(self.utilization_percent.map(|percent| format!("{percent}%"))),
-            known(self.temperature_celsius.map(|celsius| format!("{celsius} C"))),
+            or_dash(self.memory_total_bytes.map(|total| format!("{used}/{} GiB", gib(total)))),
+            or_dash(self.utilization_percent.map(|percent| format!("{percent}%"))),
+            or_dash(self.temperature_celsius.map(|celsius| format!("{celsius} C"))),
             self.state.as_str().to_owned(),
-            known(self.state_seconds.map(units::span)),
+            or_dash(self.state_seconds.map(units::format_duration)),
             self.user_names.join(","),
             self.host_waiting.filter(|count| *count > 0).map(|count| count.to_string()).unwrap_or_default(),
             self.note.unwrap_or_default().to_owned(),
@@ -131,25 +131,27 @@ pub fn table(rows: &[GpuRow], style: Style) -> String {
     let texts: Vec<_> = rows.iter().map(GpuRow::cells).collect();
     let columns: Vec<usize> =
         (0..HEADINGS.len()).filter(|column| texts.iter().any(|row| !row[*column].is_empty())).collect();
-    let heading = |column: &usize| Cell { text: HEADINGS[*column].to_owned(), tone: Tone::Heading };
+    let heading = |column: &usize| Cell { text: HEADINGS[*column].to_owned(), emphasis: Emphasis::Heading };
     let mut cells: Vec<Vec<Cell>> = vec![columns.iter().map(heading).collect()];
     for (row, texts) in rows.iter().zip(&texts) {
-        let tone = |column: usize| if HEADINGS[column] == "STATE" { state_tone(row.state) } else { Tone::Plain };
-        cells.push(columns.iter().map(|column| Cell { text: texts[*column].clone(), tone: tone(*column) }).collect());
+        let tone = |column: usize| if HEADINGS[column] == "STATE" { state_tone(row.state) } else { Emphasis::Plain };
+        cells.push(
+            columns.iter().map(|column| Cell { text: texts[*column].clone(), emphasis: tone(*column) }).collect(),
+        );
     }
-    let side = |column: &usize| match HEADINGS[*column] {
-        "HOST" | "MODEL" | "STATE" | "USER" | "NOTE" => Side::Left,
-        _ => Side::Right,
+    let alignment = |column: &usize| match HEADINGS[*column] {
+        "HOST" | "MODEL" | "STATE" | "USER" | "NOTE" => Alignment::Left,
+        _ => Alignment::Right,
     };
-    lines(&cells, &columns.iter().map(side).collect::<Vec<_>>(), style)
+    format_rows(&cells, &columns.iter().map(alignment).collect::<Vec<_>>(), style)
 }
 
-fn state_tone(state: GpuState) -> Tone {
+fn state_tone(state: GpuState) -> Emphasis {
     match state {
-        GpuState::Free => Tone::Plain,
-        GpuState::Reserved | GpuState::Busy => Tone::Caution,
-        GpuState::Failed => Tone::Alarm,
-        GpuState::Unavailable | GpuState::Unknown => Tone::Faint,
+        GpuState::Free => Emphasis::Plain,
+        GpuState::Reserved | GpuState::Busy => Emphasis::Warning,
+        GpuState::Failed => Emphasis::Error,
+        GpuState::Unavailable | GpuState::Unknown => Emphasis::Dim,
     }
 }
 

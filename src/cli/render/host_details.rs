@@ -1,6 +1,6 @@
 //! The details of one host, for `peermon show` and `top`.
 
-use super::table::{Cell, Side, Tone, cell, lines};
+use super::table::{Alignment, Cell, Emphasis, cell, format_rows};
 use super::{Style, explain, gpus, units};
 use crate::facts::{DRAINED_UNTIL, FIELDS, Field, Section, Value};
 use crate::model::HostView;
@@ -18,23 +18,35 @@ const SECTIONS: [(Section, &str); 8] = [
     (Section::System, "System"),
 ];
 
-/// Renders `host` as labelled sections, omitting unknown values. `date` formats a Unix time.
+/// Renders `host` as labelled sections, omitting unknown values. `format_date` formats a Unix time.
 #[must_use]
-pub fn host(host: &HostView, ranking: &Ranking<'_>, policy: &Policy, date: fn(u64) -> String, style: Style) -> String {
+pub fn host(
+    host: &HostView,
+    ranking: &Ranking<'_>,
+    policy: &Policy,
+    format_date: fn(u64) -> String,
+    style: Style,
+) -> String {
     let section = |title: &str, body: String| {
-        let title = lines(&[vec![Cell { text: title.to_owned(), tone: Tone::Heading }]], &[Side::Left], style);
+        let title = format_rows(
+            &[vec![Cell { text: title.to_owned(), emphasis: Emphasis::Heading }]],
+            &[Alignment::Left],
+            style,
+        );
         (!body.is_empty()).then(|| body.lines().fold(title, |text, line| text + "  " + line + "\n"))
     };
-    let row = |label: &str, value: Cell| lines(&[vec![format!("{label:<15}").into(), value]], &[Side::Left; 2], style);
-    let fields = |wanted: Section| -> String {
+    let row = |label: &str, value: Cell| {
+        format_rows(&[vec![format!("{label:<15}").into(), value]], &[Alignment::Left; 2], style)
+    };
+    let fields = |target_section: Section| -> String {
         let line = |field: &Field| {
-            let (_, label) = field.detail.filter(|(section, _)| *section == wanted)?;
-            Some(row(label, value(host, field, date)?))
+            let (_, label) = field.detail_row.filter(|(section, _)| *section == target_section)?;
+            Some(row(label, value_cell(host, field, format_date)?))
         };
         FIELDS.iter().filter_map(line).collect()
     };
-    let summary = row("State", state(host))
-        + &row("Last seen", format!("{} ago", units::age(host.age_hundredths)).into())
+    let summary = row("State", state_cell(host))
+        + &row("Last seen", format!("{} ago", units::format_age(host.age_hundredths)).into())
         + &row("Eligible", eligibility(host, ranking, policy).into());
     let mut sections =
         vec![section(host.name.as_str(), summary), section("GPUs", gpus::table(&gpus::rows(host), style))];
@@ -45,7 +57,7 @@ pub fn host(host: &HostView, ranking: &Ranking<'_>, policy: &Policy, date: fn(u6
     sections.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
-fn state(host: &HostView) -> Cell {
+fn state_cell(host: &HostView) -> Cell {
     let cell = cell(&"state".parse().expect("state is a field"), host);
     match cell.text.as_str() {
         "fresh" => Cell { text: "up".to_owned(), ..cell },
@@ -54,10 +66,10 @@ fn state(host: &HostView) -> Cell {
     }
 }
 
-fn value(host: &HostView, field: &Field, date: fn(u64) -> String) -> Option<Cell> {
-    match field.of(host) {
+fn value_cell(host: &HostView, field: &Field, format_date: fn(u64) -> String) -> Option<Cell> {
+    match field.value(host) {
         Value::Unknown => None,
-        Value::Number(at) if field.name == DRAINED_UNTIL => Some(date(at).into()),
+        Value::Number(unix_seconds) if field.name == DRAINED_UNTIL => Some(format_date(unix_seconds).into()),
         Value::Number(_) if field.name.ends_with("_percent") => Some(format!("{}%", cell(field, host).text).into()),
         _ => Some(cell(field, host)).filter(|cell| !cell.text.is_empty()),
     }
@@ -65,7 +77,7 @@ fn value(host: &HostView, field: &Field, date: fn(u64) -> String) -> Option<Cell
 
 fn eligibility(host: &HostView, ranking: &Ranking<'_>, policy: &Policy) -> String {
     if let Some(index) = ranking.eligible.iter().position(|ranked| ranked.host.id == host.id) {
-        let terms = explain::terms(&ranking.eligible[index], policy);
+        let terms = explain::format_terms(&ranking.eligible[index], policy);
         return format!(
             "yes, rank {} of {}: {}",
             index + 1,
@@ -73,6 +85,6 @@ fn eligibility(host: &HostView, ranking: &Ranking<'_>, policy: &Policy) -> Strin
             terms.trim_end_matches([';', ' '])
         );
     }
-    let excluded = ranking.left_out.iter().find(|(other, _)| other.id == host.id);
-    excluded.map_or_else(String::new, |(_, why)| format!("no: {why}"))
+    let excluded = ranking.excluded.iter().find(|(other, _)| other.id == host.id);
+    excluded.map_or_else(String::new, |(_, reason)| format!("no: {reason}"))
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::scheduler::placement::Share;
+use crate::scheduler::placement::HostSlots;
 
 /// A launcher's host file format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -36,7 +36,7 @@ pub enum HostfileFormat {
 /// An unknown format name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a host file format (openmpi, mpich, intel, slurm, pbs, hosts, deepspeed, torchrun, ray, dask, parallel)")]
-pub struct NoSuchFormat;
+pub struct UnknownFormat;
 
 impl HostfileFormat {
     /// All formats.
@@ -74,10 +74,10 @@ impl HostfileFormat {
 }
 
 impl FromStr for HostfileFormat {
-    type Err = NoSuchFormat;
+    type Err = UnknownFormat;
 
-    fn from_str(text: &str) -> Result<Self, NoSuchFormat> {
-        Self::ALL.into_iter().find(|format| format.as_str().eq_ignore_ascii_case(text.trim())).ok_or(NoSuchFormat)
+    fn from_str(text: &str) -> Result<Self, UnknownFormat> {
+        Self::ALL.into_iter().find(|format| format.as_str().eq_ignore_ascii_case(text.trim())).ok_or(UnknownFormat)
     }
 }
 
@@ -90,40 +90,40 @@ impl fmt::Display for HostfileFormat {
 /// torchrun's default rendezvous port.
 const TORCHRUN_PORT: u16 = 29_400;
 
-/// Formats `shares` in `format`, using the given text for each host.
+/// Formats `shares` in `format`, using the given name for each host.
 #[must_use]
-pub fn lines(shares: &[Share<'_>], texts: &[String], format: HostfileFormat) -> String {
+pub fn format_hostfile(shares: &[HostSlots<'_>], host_names: &[String], format: HostfileFormat) -> String {
     match format {
-        HostfileFormat::Torchrun => return torchrun(shares, texts),
-        HostfileFormat::Ray => return ray(texts),
+        HostfileFormat::Torchrun => return torchrun_args(shares, host_names),
+        HostfileFormat::Ray => return ray_config(host_names),
         _ => {}
     }
-    let line = |(share, text): (&Share<'_>, &String)| match (format, share.slots) {
-        (HostfileFormat::OpenMpi, Some(slots)) => format!("{text} slots={slots}\n"),
-        (HostfileFormat::DeepSpeed, slots) => format!("{text} slots={}\n", slots.unwrap_or(1)),
-        (HostfileFormat::Mpich | HostfileFormat::Intel, Some(slots)) => format!("{text}:{slots}\n"),
-        (HostfileFormat::Slurm | HostfileFormat::Pbs, Some(slots)) => format!("{text}\n").repeat(slots as usize),
-        (HostfileFormat::Parallel, Some(slots)) => format!("{slots}/{text}\n"),
-        _ => format!("{text}\n"),
+    let line = |(share, host_name): (&HostSlots<'_>, &String)| match (format, share.slots) {
+        (HostfileFormat::OpenMpi, Some(slots)) => format!("{host_name} slots={slots}\n"),
+        (HostfileFormat::DeepSpeed, slots) => format!("{host_name} slots={}\n", slots.unwrap_or(1)),
+        (HostfileFormat::Mpich | HostfileFormat::Intel, Some(slots)) => format!("{host_name}:{slots}\n"),
+        (HostfileFormat::Slurm | HostfileFormat::Pbs, Some(slots)) => format!("{host_name}\n").repeat(slots as usize),
+        (HostfileFormat::Parallel, Some(slots)) => format!("{slots}/{host_name}\n"),
+        _ => format!("{host_name}\n"),
     };
-    shares.iter().zip(texts).map(line).collect()
+    shares.iter().zip(host_names).map(line).collect()
 }
 
 /// Every host runs the same command, and the first one hosts the rendezvous.
-fn torchrun(shares: &[Share<'_>], texts: &[String]) -> String {
-    let Some(first) = texts.first() else { return String::new() };
+fn torchrun_args(shares: &[HostSlots<'_>], host_names: &[String]) -> String {
+    let Some(first) = host_names.first() else { return String::new() };
     let first = if first.contains(':') { format!("[{first}]") } else { first.clone() };
     // torchrun needs the same number of processes on each host.
     let processes = shares.iter().map(|share| share.slots.unwrap_or(1)).min().unwrap_or(1);
-    let count = texts.len();
+    let count = host_names.len();
     format!(
         "--nnodes={count} --nproc-per-node={processes} --rdzv-backend=c10d --rdzv-endpoint={first}:{TORCHRUN_PORT}\n"
     )
 }
 
 /// The first one is the head.
-fn ray(texts: &[String]) -> String {
-    let Some((head, workers)) = texts.split_first() else { return String::new() };
-    let quoted: Vec<String> = workers.iter().map(|text| format!("\"{text}\"")).collect();
+fn ray_config(host_names: &[String]) -> String {
+    let Some((head, workers)) = host_names.split_first() else { return String::new() };
+    let quoted: Vec<String> = workers.iter().map(|host_name| format!("\"{host_name}\"")).collect();
     format!("provider:\n    type: local\n    head_ip: \"{head}\"\n    worker_ips: [{}]\n", quoted.join(", "))
 }

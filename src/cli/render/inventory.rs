@@ -38,9 +38,9 @@ pub fn list(hosts: &[HostView]) -> String {
     }
     let variables: Map<String, Value> =
         hosts.iter().map(|host| (host.name.to_string(), variables(host).into())).collect();
-    let mut all = Map::from_iter([("_meta".to_owned(), json!({ "hostvars": variables }))]);
-    all.extend(groups.into_iter().map(|(name, hosts)| (name, json!({ "hosts": hosts }))));
-    Value::from(all).to_string() + "\n"
+    let mut inventory = Map::from_iter([("_meta".to_owned(), json!({ "hostvars": variables }))]);
+    inventory.extend(groups.into_iter().map(|(name, hosts)| (name, json!({ "hosts": hosts }))));
+    Value::from(inventory).to_string() + "\n"
 }
 
 /// The variables of one host, or none if the host is unknown.
@@ -50,19 +50,19 @@ pub fn host(host: Option<&HostView>) -> String {
 }
 
 fn variables(host: &HostView) -> Map<String, Value> {
-    node(host).into_iter().map(|(name, value)| (PREFIX.to_owned() + &name, as_written(value))).collect()
+    node(host).into_iter().map(|(name, value)| (PREFIX.to_owned() + &name, mark_unsafe(value))).collect()
 }
 
 /// Marks text as unsafe (ansible.parsing.ajson). Ansible evaluates variables as templates, which can run commands, and
 /// drain reasons, labels and facts are untrusted.
-fn as_written(value: Value) -> Value {
+fn mark_unsafe(value: Value) -> Value {
     match value {
         Value::String(text) => json!({ "__ansible_unsafe": text }),
-        Value::Array(values) => values.into_iter().map(as_written).collect(),
+        Value::Array(values) => values.into_iter().map(mark_unsafe).collect(),
         Value::Object(members) => members
             .into_iter()
             .filter(|(name, _)| !name.starts_with(RESERVED_PREFIX))
-            .map(|(name, value)| (name, as_written(value)))
+            .map(|(name, value)| (name, mark_unsafe(value)))
             .collect(),
         value => value,
     }
@@ -70,19 +70,19 @@ fn as_written(value: Value) -> Value {
 
 fn groups_of(host: &HostView) -> Vec<String> {
     let mut groups = vec![format!("state_{}", host.state.as_str())];
-    let gpus = Gpus::of(host).filter(|gpus| !gpus.list.is_empty());
-    let named = [
-        ("offered", host.is_offered()),
+    let gpus = Gpus::from_host(host).filter(|gpus| !gpus.list.is_empty());
+    let memberships = [
+        ("offered", host.is_available()),
         ("drained", drain_of(host).is_some()),
         ("gpu", gpus.is_some()),
-        ("gpu_free", gpus.and_then(|gpus| gpus.free()).is_some_and(|free| free > 0)),
+        ("gpu_free", gpus.and_then(|gpus| gpus.free_count()).is_some_and(|free| free > 0)),
     ];
-    groups.extend(named.into_iter().filter(|(_, is_in)| *is_in).map(|(name, _)| name.to_owned()));
+    groups.extend(memberships.into_iter().filter(|(_, is_member)| *is_member).map(|(name, _)| name.to_owned()));
     groups.extend(host.labels.iter().map(|label| group_name(&format!("label_{}_{}", label.key(), label.value()))));
     groups
 }
 
 /// Ansible allows only letters, digits and `_`.
 fn group_name(text: &str) -> String {
-    text.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' }).collect()
+    text.chars().map(|character| if character.is_ascii_alphanumeric() { character } else { '_' }).collect()
 }

@@ -4,22 +4,24 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Map, json};
 
 use super::doctor::{CheckVerdict, Finding};
-use super::safe;
+use super::escape_to_ascii;
 use crate::facts::{DRAIN_REASON, FIELDS, Field, Value};
-use crate::model::{DaemonStatus, HostName, HostView, LabPast};
+use crate::model::{DaemonStatus, HistoryReply, HostName, HostView};
 
 /// Incremented when a name or a meaning changes, but not when a name is added.
 const SCHEMA: u32 = 1;
 
-/// `{"schema":1,"self":NAME,"interval_seconds":T,"nodes":[…]}`, with nodes in the order of `hosts`. `own` is `null` if
+/// `{"schema":1,"self":NAME,"interval_seconds":T,"nodes":[…]}`, with nodes in the order of `hosts`. `self` is `null` if
 /// the daemon's own host is not in its table.
 #[must_use]
-pub fn hosts(own: Option<&HostName>, interval_hundredths: u32, hosts: &[&HostView], fields: &[Field]) -> String {
+pub fn hosts(local_name: Option<&HostName>, interval_hundredths: u32, hosts: &[&HostView], fields: &[Field]) -> String {
     // Field names are most of the output, so they are encoded once instead of once per host.
     let key = |(index, field): (usize, &Field)| format!("{}{}:", if index == 0 { "" } else { "," }, json!(field.name));
     let keys: Vec<String> = fields.iter().enumerate().map(key).collect();
-    let (own, interval) = (json!(own.map(HostName::as_str)), json!(seconds(interval_hundredths.into())));
-    let mut out = format!(r#"{{"schema":{SCHEMA},"self":{own},"interval_seconds":{interval},"nodes":["#).into_bytes();
+    let (local_name, interval) =
+        (json!(local_name.map(HostName::as_str)), json!(hundredths_to_seconds(interval_hundredths.into())));
+    let mut out =
+        format!(r#"{{"schema":{SCHEMA},"self":{local_name},"interval_seconds":{interval},"nodes":["#).into_bytes();
     for (index, host) in hosts.iter().enumerate() {
         out.extend_from_slice(if index == 0 { b"{" } else { b",{" });
         for (key, field) in keys.iter().zip(fields) {
@@ -41,25 +43,25 @@ pub fn status(status: &DaemonStatus) -> String {
         #[serde(flatten)]
         status: &'a DaemonStatus,
     }
-    line(&StatusObject { schema: SCHEMA, status })
+    to_json_line(&StatusObject { schema: SCHEMA, status })
 }
 
 /// The result of a history query.
 #[must_use]
-pub fn past(past: &LabPast) -> String {
+pub fn history(history: &HistoryReply) -> String {
     #[derive(serde::Serialize)]
-    struct PastObject<'a> {
+    struct HistoryObject<'a> {
         schema: u32,
         #[serde(flatten)]
-        past: &'a LabPast,
+        past: &'a HistoryReply,
     }
-    line(&PastObject { schema: SCHEMA, past })
+    to_json_line(&HistoryObject { schema: SCHEMA, past: history })
 }
 
 /// The output of `peermon doctor --json`: `{"schema":1,"self":NAME,"ok":…,"checks":[…]}`. `ok` is false if a check
-/// failed. `own` is `null` if no daemon answers.
+/// failed. `self` is `null` if no daemon answers.
 #[must_use]
-pub fn findings(own: Option<&HostName>, findings: &[Finding]) -> String {
+pub fn findings(local_name: Option<&HostName>, findings: &[Finding]) -> String {
     #[derive(serde::Serialize)]
     struct CheckupObject<'a> {
         schema: u32,
@@ -78,12 +80,12 @@ pub fn findings(own: Option<&HostName>, findings: &[Finding]) -> String {
     let checks = findings.iter().map(|finding| CheckObject {
         check: finding.check,
         verdict: finding.verdict.as_str(),
-        says: safe(&finding.says),
-        fix: finding.fix.as_deref().map(safe),
+        says: escape_to_ascii(&finding.message),
+        fix: finding.fix.as_deref().map(escape_to_ascii),
     });
     let checks = checks.collect();
     let ok = findings.iter().all(|finding| finding.verdict != CheckVerdict::Fail);
-    line(&CheckupObject { schema: SCHEMA, own: own.map(HostName::as_str), ok, checks })
+    to_json_line(&CheckupObject { schema: SCHEMA, own: local_name.map(HostName::as_str), ok, checks })
 }
 
 /// A host, as an object with these members.
@@ -119,12 +121,12 @@ struct FieldObject<'a> {
 
 impl Serialize for FieldObject<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match (self.field.of(self.host), self.field.unit.steps()) {
+        match (self.field.value(self.host), self.field.unit.scale()) {
             (Value::Unknown, _) => serializer.serialize_unit(),
             // A reason may be in any script. Control characters were rejected when it was decoded.
             (Value::Text(text), _) if self.field.name == DRAIN_REASON => serializer.serialize_str(&text),
-            (Value::Text(text), _) => serializer.serialize_str(&safe(&text)),
-            (Value::Texts(texts), _) => serializer.collect_seq(texts),
+            (Value::Text(text), _) => serializer.serialize_str(&escape_to_ascii(&text)),
+            (Value::TextList(texts), _) => serializer.collect_seq(texts),
             (Value::Labels(labels), _) => {
                 serializer.collect_map(labels.iter().map(|label| (label.key(), label.value())))
             }
@@ -138,10 +140,10 @@ impl Serialize for FieldObject<'_> {
     }
 }
 
-fn seconds(hundredths: u64) -> f64 {
+fn hundredths_to_seconds(hundredths: u64) -> f64 {
     hundredths as f64 / 100.0
 }
 
-fn line(value: &impl Serialize) -> String {
+fn to_json_line(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("numbers and strings serialise, and every key is a string") + "\n"
 }

@@ -1,7 +1,7 @@
 //! Formats output: tables, JSON, CSV, host lists, ranking explanations and daemon status. This module does no I/O.
 //!
 //! Every function returns the complete text, including the final newline; the caller knows whether it goes to a
-//! terminal. Text from other hosts is either safe by its type (`HostName`, `Label`) or passes through [`safe`].
+//! terminal. Text from other hosts is either safe by its type (`HostName`, `Label`) or passes through [`escape_to_ascii`].
 
 pub mod csv;
 pub mod deepspeed;
@@ -36,15 +36,15 @@ pub enum Style {
 /// Escapes control characters and all non-ASCII characters in `text`, which could control a terminal or mislead the
 /// reader.
 #[must_use]
-pub fn safe(text: &str) -> String {
-    let mut safe = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
-            ' '..='~' => safe.push(letter),
-            _ => safe.extend(letter.escape_default()),
+pub fn escape_to_ascii(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            ' '..='~' => escaped.push(character),
+            _ => escaped.extend(character.escape_default()),
         }
     }
-    safe
+    escaped
 }
 
 /// Makes untrusted `text` one line, without characters that control a terminal or reorder text. Letters of all scripts
@@ -52,29 +52,33 @@ pub fn safe(text: &str) -> String {
 #[must_use]
 pub fn one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
-    for letter in text.chars() {
-        if letter.is_control() || is_format(letter) { line.extend(letter.escape_default()) } else { line.push(letter) }
+    for character in text.chars() {
+        if character.is_control() || is_format_char(character) {
+            line.extend(character.escape_default())
+        } else {
+            line.push(character)
+        }
     }
     line
 }
 
 /// Invisible characters, including the bidirectional controls (Unicode, annex 9).
-fn is_format(letter: char) -> bool {
-    matches!(letter, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
+fn is_format_char(character: char) -> bool {
+    matches!(character, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
 /// The longest line that includes untrusted text: four terminal lines, so that it cannot push the program's own output
 /// off the screen.
-pub const OTHERS_LINE_MAX: usize = 300;
+pub const UNTRUSTED_LINE_MAX: usize = 300;
 
-/// Truncates untrusted text to one line of at most `room` characters.
+/// Truncates untrusted text to one line of at most `max_chars` characters.
 #[must_use]
-pub fn excerpt(text: &str, room: usize) -> String {
-    const CUT: &str = "...";
+pub fn excerpt(text: &str, max_chars: usize) -> String {
+    const ELLIPSIS: &str = "...";
     let line = one_line(text);
-    match line.char_indices().nth(room) {
+    match line.char_indices().nth(max_chars) {
         None => line,
-        Some(_) => line.chars().take(room.saturating_sub(CUT.len())).chain(CUT.chars()).collect(),
+        Some(_) => line.chars().take(max_chars.saturating_sub(ELLIPSIS.len())).chain(ELLIPSIS.chars()).collect(),
     }
 }
 
@@ -83,17 +87,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_others_say_is_one_line_of_letters_in_their_order_and_no_longer_than_there_is_room() {
+    fn untrusted_text_is_escaped_and_truncated() {
         assert_eq!(one_line("Größe\n\u{202e}gnp.x\u{2069}\u{1b}[2J"), "Größe\\n\\u{202e}gnp.x\\u{2069}\\u{1b}[2J");
         assert_eq!(excerpt("größer", 6), "größer");
         assert_eq!(excerpt("größere", 6), "grö...");
         // Escapes count at their full length.
-        assert_eq!(excerpt(&"\u{202e}".repeat(100), OTHERS_LINE_MAX).len(), OTHERS_LINE_MAX);
+        assert_eq!(excerpt(&"\u{202e}".repeat(100), UNTRUSTED_LINE_MAX).len(), UNTRUSTED_LINE_MAX);
     }
 
     #[test]
-    fn what_a_terminal_would_act_on_is_escaped() {
-        assert_eq!(safe("2.0.0 (dev)"), "2.0.0 (dev)");
-        assert_eq!(safe("\x1b[31m\n\u{202e}\u{9b}ä"), "\\u{1b}[31m\\n\\u{202e}\\u{9b}\\u{e4}");
+    fn escapes_terminal_control_characters() {
+        assert_eq!(escape_to_ascii("2.0.0 (dev)"), "2.0.0 (dev)");
+        assert_eq!(escape_to_ascii("\x1b[31m\n\u{202e}\u{9b}ä"), "\\u{1b}[31m\\n\\u{202e}\\u{9b}\\u{e4}");
     }
 }

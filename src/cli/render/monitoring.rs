@@ -4,7 +4,7 @@
 use super::one_line;
 
 /// Maximum hosts named, since the line may be sent as a phone alert.
-const NAMED_MAX: usize = 5;
+const LISTED_MAX: usize = 5;
 
 /// A plugin state. Its number is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,35 +32,41 @@ pub enum MonitoringFormat {
 /// A host count and its thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CountedHosts {
-    what: &'static str,
-    found: usize,
-    all: usize,
+    label: &'static str,
+    count: usize,
+    total: usize,
     /// A lower count is a warning.
-    warning: usize,
+    warning_threshold: usize,
     /// A lower count is critical.
-    critical: usize,
+    critical_threshold: usize,
 }
 
 impl CountedHosts {
     /// Counts live hosts among the known ones. A twentieth may be down, and in a small network one down host is only a
     /// warning.
     #[must_use]
-    pub fn living(found: usize, all: usize) -> Self {
-        Self { what: "fresh", found, all, warning: (all * 95).div_ceil(100), critical: all * 90 / 100 }
+    pub fn for_liveness(count: usize, total: usize) -> Self {
+        Self {
+            label: "fresh",
+            count,
+            total,
+            warning_threshold: (total * 95).div_ceil(100),
+            critical_threshold: total * 90 / 100,
+        }
     }
 
     /// Counts eligible hosts against a required number.
     #[must_use]
-    pub fn offered(found: usize, all: usize, wanted: usize) -> Self {
-        Self { what: "offered", found, all, warning: wanted, critical: wanted }
+    pub fn for_availability(count: usize, total: usize, required: usize) -> Self {
+        Self { label: "offered", count, total, warning_threshold: required, critical_threshold: required }
     }
 
     /// The resulting state.
     #[must_use]
     pub fn state(&self) -> MonitoringState {
-        if self.found < self.critical {
+        if self.count < self.critical_threshold {
             MonitoringState::Critical
-        } else if self.found < self.warning {
+        } else if self.count < self.warning_threshold {
             MonitoringState::Warning
         } else {
             MonitoringState::Ok
@@ -69,31 +75,41 @@ impl CountedHosts {
 
     /// Formats the result line.
     #[must_use]
-    pub fn line(&self, format: MonitoringFormat, missing: &[&str]) -> String {
-        let Self { what, found, all, warning, critical } = self;
-        let figures = format!("{what}={found};{warning}:;{critical}:;0;{all}");
-        let named = missing[..missing.len().min(NAMED_MAX)].join(", ");
-        let more = missing.len().saturating_sub(NAMED_MAX);
-        let missing = match (named.is_empty(), more) {
+    pub fn format_line(&self, format: MonitoringFormat, missing: &[&str]) -> String {
+        let Self { label, count, total, warning_threshold, critical_threshold } = self;
+        let perf_data = format!("{label}={count};{warning_threshold}:;{critical_threshold}:;0;{total}");
+        let listed = missing[..missing.len().min(LISTED_MAX)].join(", ");
+        let remaining = missing.len().saturating_sub(LISTED_MAX);
+        let missing = match (listed.is_empty(), remaining) {
             (true, _) => String::new(),
-            (false, 0) => format!("; down: {named}"),
-            (false, more) => format!("; down: {named} and {more} more"),
+            (false, 0) => format!("; down: {listed}"),
+            (false, remaining) => format!("; down: {listed} and {remaining} more"),
         };
-        line(format, self.state(), &format!("{found} of {all} hosts {what}{missing}"), Some(&figures))
+        format_status_line(
+            format,
+            self.state(),
+            &format!("{count} of {total} hosts {label}{missing}"),
+            Some(&perf_data),
+        )
     }
 }
 
-/// `figures` is the performance data. `text` is untrusted.
+/// Formats a result line. `text` is untrusted.
 #[must_use]
-pub fn line(format: MonitoringFormat, state: MonitoringState, text: &str, figures: Option<&str>) -> String {
+pub fn format_status_line(
+    format: MonitoringFormat,
+    state: MonitoringState,
+    text: &str,
+    perf_data: Option<&str>,
+) -> String {
     // This character starts the performance data.
     let text = one_line(text).replace('|', "/");
     match format {
         MonitoringFormat::Nagios => {
-            let figures = figures.map(|figures| format!("|{figures}")).unwrap_or_default();
-            format!("PEERMON {} - {text}{figures}\n", format!("{state:?}").to_uppercase())
+            let perf_data = perf_data.map(|perf_data| format!("|{perf_data}")).unwrap_or_default();
+            format!("PEERMON {} - {text}{perf_data}\n", format!("{state:?}").to_uppercase())
         }
-        MonitoringFormat::Checkmk => format!("{} \"peermon hosts\" {} {text}\n", state as u8, figures.unwrap_or("-")),
+        MonitoringFormat::Checkmk => format!("{} \"peermon hosts\" {} {text}\n", state as u8, perf_data.unwrap_or("-")),
     }
 }
 
@@ -102,9 +118,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_of_a_few_is_worth_a_warning_and_a_tenth_of_many_a_call() {
-        let state = |found, all| CountedHosts::living(found, all).state();
-        for (found, all, expected) in [
+    fn thresholds_scale_with_host_count() {
+        let state = |count, total| CountedHosts::for_liveness(count, total).state();
+        for (count, total, expected) in [
             (1, 1, MonitoringState::Ok),
             (3, 4, MonitoringState::Warning),
             (2, 4, MonitoringState::Critical),
@@ -112,21 +128,21 @@ mod tests {
             (94, 100, MonitoringState::Warning),
             (89, 100, MonitoringState::Critical),
         ] {
-            assert_eq!(state(found, all), expected, "{found} of {all}");
+            assert_eq!(state(count, total), expected, "{count} of {total}");
         }
-        assert_eq!(CountedHosts::offered(1, 9, 2).state(), MonitoringState::Critical);
+        assert_eq!(CountedHosts::for_availability(1, 9, 2).state(), MonitoringState::Critical);
     }
 
     #[test]
-    fn each_reads_the_line_that_it_knows() {
-        let hosts = CountedHosts::living(98, 100);
+    fn formats_nagios_and_checkmk_lines() {
+        let hosts = CountedHosts::for_liveness(98, 100);
         assert_eq!(
-            hosts.line(MonitoringFormat::Nagios, &["node7", "node9"]),
+            hosts.format_line(MonitoringFormat::Nagios, &["node7", "node9"]),
             "PEERMON OK - 98 of 100 hosts fresh; down: node7, node9|fresh=98;95:;90:;0;100\n"
         );
         let checkmk = "0 \"peermon hosts\" fresh=98;95:;90:;0;100 98 of 100 hosts fresh\n";
-        assert_eq!(hosts.line(MonitoringFormat::Checkmk, &[]), checkmk);
-        let odd = line(MonitoringFormat::Nagios, MonitoringState::Unknown, "no|pipe\nhere", None);
-        assert_eq!(odd, "PEERMON UNKNOWN - no/pipe\\nhere\n");
+        assert_eq!(hosts.format_line(MonitoringFormat::Checkmk, &[]), checkmk);
+        let escaped = format_status_line(MonitoringFormat::Nagios, MonitoringState::Unknown, "no|pipe\nhere", None);
+        assert_eq!(escaped, "PEERMON UNKNOWN - no/pipe\\nhere\n");
     }
 }

@@ -14,7 +14,7 @@ pub enum Naming {
 impl Naming {
     /// The name or address of `host`.
     #[must_use]
-    pub fn of(self, host: &HostView) -> String {
+    pub fn format_host(self, host: &HostView) -> String {
         match self {
             Self::Names => host.name.to_string(),
             Self::Addresses => host.address.to_string(),
@@ -25,5 +25,5 @@ impl Naming {
 /// Formats `hosts`, one per line.
 #[must_use]
 pub fn hosts(hosts: &[&HostView], naming: Naming) -> String {
-    hosts.iter().map(|host| naming.of(host) + "\n").collect()
+    hosts.iter().map(|host| naming.format_host(host) + "\n").collect()
 }

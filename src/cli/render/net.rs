@@ -1,8 +1,8 @@
 //! `peermon net status`: the hosts of a private network.
 
 use super::Style;
-use super::table::{Cell, Side, Tone, lines};
-use super::{excerpt, safe, units};
+use super::table::{Alignment, Cell, Emphasis, format_rows};
+use super::{escape_to_ascii, excerpt, units};
 
 /// Longer version strings are truncated.
 const VERSION_MAX: usize = 40;
@@ -13,7 +13,7 @@ pub enum DeployState {
     /// Its daemon answers.
     Up,
     /// Its daemon answers but sees no peers.
-    Alone,
+    Isolated,
     /// Its daemon is not running or does not respond.
     Down,
     /// The host could not be queried.
@@ -32,32 +32,32 @@ pub struct NetRow {
     /// The daemon's uptime.
     pub up_seconds: Option<u64>,
     /// The peer count or an error message.
-    pub says: String,
+    pub details: String,
 }
 
 /// Formats the table.
 #[must_use]
-pub fn network(rows: &[NetRow], style: Style) -> String {
-    let head = ["HOST", "STATE", "VERSION", "UP", "DETAILS"];
-    let head = head.map(|text| Cell { text: text.to_owned(), tone: Tone::Heading }).to_vec();
+pub fn format_table(rows: &[NetRow], style: Style) -> String {
+    let header = ["HOST", "STATE", "VERSION", "UP", "DETAILS"];
+    let header = header.map(|text| Cell { text: text.to_owned(), emphasis: Emphasis::Heading }).to_vec();
     let cells = |row: &NetRow| {
         let (text, tone) = match row.state {
-            DeployState::Up => ("up", Tone::Plain),
-            DeployState::Alone => ("up", Tone::Caution),
-            DeployState::Down => ("down", Tone::Alarm),
-            DeployState::Unknown => ("?", Tone::Caution),
+            DeployState::Up => ("up", Emphasis::Plain),
+            DeployState::Isolated => ("up", Emphasis::Warning),
+            DeployState::Down => ("down", Emphasis::Error),
+            DeployState::Unknown => ("?", Emphasis::Warning),
         };
-        let up = row.up_seconds.map(units::span);
+        let uptime = row.up_seconds.map(units::format_duration);
         vec![
             Cell::from(row.host.clone()),
-            Cell { text: text.to_owned(), tone },
-            Cell::from(excerpt(&safe(row.version.as_deref().unwrap_or_default()), VERSION_MAX)),
-            Cell::from(up.unwrap_or_default()),
-            Cell::from(safe(&row.says)),
+            Cell { text: text.to_owned(), emphasis: tone },
+            Cell::from(excerpt(&escape_to_ascii(row.version.as_deref().unwrap_or_default()), VERSION_MAX)),
+            Cell::from(uptime.unwrap_or_default()),
+            Cell::from(escape_to_ascii(&row.details)),
         ]
     };
-    let rows: Vec<Vec<Cell>> = std::iter::once(head).chain(rows.iter().map(cells)).collect();
-    lines(&rows, &[Side::Left, Side::Left, Side::Left, Side::Right, Side::Left], style)
+    let rows: Vec<Vec<Cell>> = std::iter::once(header).chain(rows.iter().map(cells)).collect();
+    format_rows(&rows, &[Alignment::Left, Alignment::Left, Alignment::Left, Alignment::Right, Alignment::Left], style)
 }
 
 #[cfg(test)]
@@ -65,13 +65,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_host_is_a_line_and_nothing_reaches_the_terminal_as_it_came() {
-        let row = |host: &str, state, up_seconds: Option<u64>, says: &str| NetRow {
+    fn prints_one_escaped_line_per_host() {
+        let row = |host: &str, state, up_seconds: Option<u64>, details: &str| NetRow {
             host: host.to_owned(),
             state,
             version: up_seconds.map(|_| "2.0.0".to_owned()),
             up_seconds,
-            says: says.to_owned(),
+            details: details.to_owned(),
         };
         let rows = [
             row("node1", DeployState::Up, Some(65), "sees 2 hosts"),
@@ -82,6 +82,6 @@ mod tests {
                         node1      up     2.0.0    1 min 5 s  sees 2 hosts\n\
                         ada@node2  ?                          ssh: \\u{1b}[31m\n\
                         node3      down\n";
-        assert_eq!(network(&rows, Style::Plain), expected);
+        assert_eq!(format_table(&rows, Style::Plain), expected);
     }
 }

@@ -1,37 +1,42 @@
 //! The text of `peermon query --status`: problems and their fixes first, then the counters.
 
-use super::table::{Cell, Side, Tone, lines};
-use super::{Style, safe, units};
+use super::table::{Alignment, Cell, Emphasis, format_rows};
+use super::{Style, escape_to_ascii, units};
 use crate::model::{DaemonStatus, RejectCount, StateCounts};
 
 /// The commands that secure a network which has no cluster key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HowToClose {
+pub struct KeySetupCommands {
     /// Generates the key.
-    pub make_key: String,
+    pub generate_key: String,
     /// Reloads the daemon.
-    pub read_key: String,
+    pub reload_daemon: String,
 }
 
 /// Renders the status. `explain` describes a rejection reason, given its name.
 #[must_use]
 pub fn status(
     status: &DaemonStatus,
-    how_to_close: &HowToClose,
+    key_setup: &KeySetupCommands,
     explain: impl Fn(&str) -> Option<&'static str>,
     style: Style,
 ) -> String {
     let mut rows = vec![row(
         &format!("{}:", status.name),
-        &format!("peermon {}, process {}, up {}", safe(&status.software), status.pid, units::span(status.up_seconds)),
+        &format!(
+            "peermon {}, process {}, up {}",
+            escape_to_ascii(&status.software),
+            status.pid,
+            units::format_duration(status.up_seconds)
+        ),
     )];
     for warning in warnings(status) {
         rows.push(vec![
-            Cell { text: warning.name.to_owned(), tone: Tone::Alarm },
-            Cell::from(format!("{} {}", warning.what, warning.hint)),
+            Cell { text: warning.name.to_owned(), emphasis: Emphasis::Error },
+            Cell::from(format!("{} {}", warning.message, warning.hint)),
         ]);
     }
-    rows.extend(network(status, how_to_close));
+    rows.extend(network_rows(status, key_setup));
     let address = match &status.waits_for {
         Some(_) => "none yet".to_owned(),
         None => status.address.to_string(),
@@ -45,23 +50,24 @@ pub fn status(
             f64::from(status.interval_hundredths) / 100.0
         ),
     ));
-    rows.push(row("hosts", &hosts(status.hosts)));
-    rows.push(row("last heard", &last_heard(status)));
-    let traffic = |datagrams: u64, bytes: u64| format!("{datagrams} datagrams, {}", units::data(bytes));
+    rows.push(row("hosts", &format_state_counts(status.hosts)));
+    rows.push(row("last heard", &last_contact(status)));
+    let traffic = |datagrams: u64, bytes: u64| format!("{datagrams} datagrams, {}", units::format_bytes(bytes));
     rows.push(row("received", &traffic(status.datagrams_in, status.bytes_in)));
     rows.push(row("sent", &traffic(status.datagrams_out, status.bytes_out)));
-    let count =
-        |count: u64, zero: &str, more: &str| if count == 0 { zero.to_owned() } else { format!("{count} {more}") };
+    let describe_count = |count: u64, if_zero: &str, suffix: &str| {
+        if count == 0 { if_zero.to_owned() } else { format!("{count} {suffix}") }
+    };
     rows.push(row(
         "lost",
         &format!(
             "{}; {}",
-            count(
+            describe_count(
                 status.kernel_drops,
                 "nothing dropped by the kernel",
                 "dropped by the kernel, because this daemon did not read in time (is the host short of CPU?)"
             ),
-            count(status.send_errors, "no send errors", "send errors (check this host's routes and firewall)")
+            describe_count(status.send_errors, "no send errors", "send errors (check this host's routes and firewall)")
         ),
     ));
     if status.log_lines_dropped > 0 {
@@ -70,76 +76,80 @@ pub fn status(
             &format!("{} lines dropped because the log output was blocked", status.log_lines_dropped),
         ));
     }
-    rows.extend(refused(&status.rejects, explain));
-    lines(&rows, &[Side::Left, Side::Left], style)
+    rows.extend(reject_rows(&status.rejects, explain));
+    format_rows(&rows, &[Alignment::Left, Alignment::Left], style)
 }
 
 /// Something that an administrator should fix.
 struct StatusWarning {
     name: &'static str,
-    what: String,
+    message: String,
     hint: &'static str,
 }
 
 fn warnings(status: &DaemonStatus) -> Vec<StatusWarning> {
     let mut warnings = Vec::new();
-    if status.core_has_stopped() {
+    if status.is_gossip_stalled() {
         warnings.push(StatusWarning {
             name: "STALLED",
-            what: format!(
+            message: format!(
                 "the gossip loop has not run for {}: peers consider this host dead.",
-                units::age(status.core_moved_hundredths)
+                units::format_age(status.core_moved_hundredths)
             ),
             hint: "Restart the daemon.",
         });
     }
-    for hanging in &status.hanging {
+    for stall in &status.hanging {
         warnings.push(StatusWarning {
             name: "BLOCKED",
-            what: format!("{}, for {}.", safe(&hanging.what), units::age(hanging.since_hundredths)),
+            message: format!("{}, for {}.", escape_to_ascii(&stall.what), units::format_age(stall.since_hundredths)),
             hint: "Some metrics may be missing. Check the file server, lxcfs or terminal involved.",
         });
     }
-    if let Some(why) = &status.waits_for {
+    if let Some(reason) = &status.waits_for {
         warnings.push(StatusWarning {
             name: "NO ADDRESS",
-            what: format!("this host is not advertised yet: {}.", safe(why)),
+            message: format!("this host is not advertised yet: {}.", escape_to_ascii(reason)),
             hint: "Check that the network is up, or set the address with --advertise, --interface or [host] in peermon.toml.",
         });
     }
     if let Some(family) = &status.silent_family {
         warnings.push(StatusWarning {
             name: "NO ANSWER",
-            what: format!("no peer answers over {}, so this host advertises {}.", safe(family), status.address),
+            message: format!(
+                "no peer answers over {}, so this host advertises {}.",
+                escape_to_ascii(family),
+                status.address
+            ),
             hint: "Check routes and firewalls.",
         });
     }
     if status.isolated && status.waits_for.is_none() {
         warnings.push(StatusWarning {
             name: "ISOLATED",
-            what: format!("no contact with peers (last heard: {}); the host list is going stale.", last_heard(status)),
+            message: format!("no contact with peers (last heard: {}); the host list is going stale.", last_contact(status)),
             hint: "Check that the UDP ports are open, that the key and network name match, and that machines.txt lists a running host.",
         });
     }
     if status.twin {
         warnings.push(StatusWarning {
             name: "DUPLICATE",
-            what: "another daemon appears to use this host's address and port.".to_owned(),
+            message: "another daemon appears to use this host's address and port.".to_owned(),
             hint: "If the machine was cloned, give the clone its own address.",
         });
     }
     if status.lacking_first_key > 0 {
         warnings.push(StatusWarning {
             name: "KEY MISSING",
-            what: format!("{} peers do not have this host's primary key.", status.lacking_first_key),
+            message: format!("{} peers do not have this host's primary key.", status.lacking_first_key),
             hint: "Copy the key file to them before you remove an older key.",
         });
     }
     warnings
 }
 
-fn network(status: &DaemonStatus, how_to_close: &HowToClose) -> Vec<Vec<Cell>> {
-    let name = safe(&status.network);
+fn network_rows(status: &DaemonStatus, key_setup: &KeySetupCommands) -> Vec<Vec<Cell>> {
+    let name = escape_to_ascii(&status.network);
     if status.keyed {
         return vec![row("network", &format!("{name}, protected by a cluster key"))];
     }
@@ -151,38 +161,38 @@ fn network(status: &DaemonStatus, how_to_close: &HowToClose) -> Vec<Vec<Cell>> {
                     "{name}, OPEN: anyone who can reach UDP port {} can join, read metrics and send false ones. To secure it:",
                     status.port
                 ),
-                tone: Tone::Caution,
+                emphasis: Emphasis::Warning,
             },
         ],
-        row("", &format!("  {}    run once, then copy the file to every host", how_to_close.make_key)),
-        row("", &format!("  {}    reload the daemon; repeat on every host", how_to_close.read_key)),
+        row("", &format!("  {}    run once, then copy the file to every host", key_setup.generate_key)),
+        row("", &format!("  {}    reload the daemon; repeat on every host", key_setup.reload_daemon)),
     ]
 }
 
-fn hosts(counts: StateCounts) -> String {
+fn format_state_counts(counts: StateCounts) -> String {
     let StateCounts { fresh, late, suspect, left, dead } = counts;
     format!("{fresh} fresh, {late} late, {suspect} suspect, {left} left, {dead} dead")
 }
 
-fn last_heard(status: &DaemonStatus) -> String {
-    let heard = |hundredths| format!("{} ago", units::age(hundredths));
-    status.last_heard_hundredths.map_or("never".to_owned(), heard)
+fn last_contact(status: &DaemonStatus) -> String {
+    let format_ago = |hundredths| format!("{} ago", units::format_age(hundredths));
+    status.last_heard_hundredths.map_or("never".to_owned(), format_ago)
 }
 
-fn refused(rejects: &[RejectCount], explain: impl Fn(&str) -> Option<&'static str>) -> Vec<Vec<Cell>> {
+fn reject_rows(rejects: &[RejectCount], explain: impl Fn(&str) -> Option<&'static str>) -> Vec<Vec<Cell>> {
     if rejects.is_empty() {
         return vec![row("refused", "nothing")];
     }
     let mut rows = Vec::new();
     for RejectCount { reason, count, last_sender } in rejects {
-        let first = if rows.is_empty() { "refused" } else { "" };
+        let label = if rows.is_empty() { "refused" } else { "" };
         let sender = last_sender.map_or(String::new(), |sender| format!(", last from {sender}"));
-        let why = explain(reason).map_or(String::new(), |why| format!(": {why}"));
-        rows.push(row(first, &format!("{count} {}{sender}{why}", safe(reason))));
+        let explanation = explain(reason).map_or(String::new(), |explanation| format!(": {explanation}"));
+        rows.push(row(label, &format!("{count} {}{sender}{explanation}", escape_to_ascii(reason))));
     }
     rows
 }
 
-fn row(name: &str, what: &str) -> Vec<Cell> {
-    vec![name.to_owned().into(), what.to_owned().into()]
+fn row(name: &str, value: &str) -> Vec<Cell> {
+    vec![name.to_owned().into(), value.to_owned().into()]
 }

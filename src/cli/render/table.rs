@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use super::fold::fold;
 use super::names::Naming;
 use super::{Style, csv, units};
-use crate::facts::{FIELDS, Field, Gpus, Unit, Value, drain_of, own_text_of};
+use crate::facts::{FIELDS, Field, Gpus, Unit, Value, custom_text_of, drain_of};
 use crate::model::{HostState, HostView};
 
-/// The chosen columns, or the defaults for these `hosts`. With `-I`, addresses replace names.
+/// The selected columns, or the defaults for these `hosts`. With `-I`, addresses replace names.
 #[must_use]
-pub fn columns(chosen: &[Field], naming: Naming, hosts: &[HostView]) -> Vec<Field> {
-    let mut columns = if chosen.is_empty() { usual(hosts) } else { chosen.to_vec() };
+pub fn columns(selected: &[Field], naming: Naming, hosts: &[HostView]) -> Vec<Field> {
+    let mut columns = if selected.is_empty() { default_columns(hosts) } else { selected.to_vec() };
     if naming == Naming::Addresses {
         columns.iter_mut().filter(|field| field.name == Field::NAME.name).for_each(|field| *field = Field::ADDRESS);
     }
@@ -20,15 +20,16 @@ pub fn columns(chosen: &[Field], naming: Naming, hosts: &[HostView]) -> Vec<Fiel
 }
 
 /// GPU and user columns replace the last default ones, so that the table stays within 80 columns.
-fn usual(hosts: &[HostView]) -> Vec<Field> {
-    let is_something = |value: Value<'_>| match value {
+fn default_columns(hosts: &[HostView]) -> Vec<Field> {
+    let is_nonzero = |value: Value<'_>| match value {
         Value::Number(number) => number > 0,
         Value::Devices(devices) => !devices.is_empty(),
         _ => false,
     };
-    let is_there = |field: &Field| field.is_occasional && hosts.iter().any(|host| is_something(field.of(host)));
-    let occasional: Vec<Field> = FIELDS.iter().filter(|field| is_there(field)).copied().collect();
-    let mut columns: Vec<Field> = FIELDS.iter().filter(|field| field.is_usual).copied().collect();
+    let has_values =
+        |field: &Field| field.is_conditional_column && hosts.iter().any(|host| is_nonzero(field.value(host)));
+    let occasional: Vec<Field> = FIELDS.iter().filter(|field| has_values(field)).copied().collect();
+    let mut columns: Vec<Field> = FIELDS.iter().filter(|field| field.is_default_column).copied().collect();
     columns.truncate(columns.len() - occasional.len());
     columns.extend(occasional);
     columns
@@ -41,10 +42,11 @@ const GAP: &str = "  ";
 #[must_use]
 pub fn hosts(hosts: &[&HostView], fields: &[Field], style: Style) -> String {
     let rows = hosts.iter().map(|host| fields.iter().map(|field| cell(field, host)).collect());
-    let header = fields.iter().map(|field| Cell { text: field.heading.to_owned(), tone: Tone::Heading }).collect();
+    let header =
+        fields.iter().map(|field| Cell { text: field.heading.to_owned(), emphasis: Emphasis::Heading }).collect();
     let rows: Vec<Vec<Cell>> = std::iter::once(header).chain(rows).collect();
-    let sides: Vec<Side> = fields.iter().map(|field| side(field.unit)).collect();
-    lines(&rows, &sides, style)
+    let alignments: Vec<Alignment> = fields.iter().map(|field| alignment_for(field.unit)).collect();
+    format_rows(&rows, &alignments, style)
 }
 
 /// One line for each state with the hosts in it, as `sinfo` prints.
@@ -52,20 +54,20 @@ pub fn hosts(hosts: &[&HostView], fields: &[Field], style: Style) -> String {
 pub fn by_state(hosts: &[HostView], style: Style) -> String {
     let mut groups: BTreeMap<String, Vec<&HostView>> = BTreeMap::new();
     for host in hosts {
-        groups.entry(state(host).text).or_default().push(host);
+        groups.entry(state_cell(host).text).or_default().push(host);
     }
-    let header = ["STATE", "HOSTS", "NODELIST"].map(|text| Cell { text: text.to_owned(), tone: Tone::Heading });
+    let header = ["STATE", "HOSTS", "NODELIST"].map(|text| Cell { text: text.to_owned(), emphasis: Emphasis::Heading });
     let mut rows = vec![header.to_vec()];
     for group in groups.values() {
         let names = fold(group.iter().map(|host| host.name.as_str()));
-        rows.push(vec![state(group[0]), group.len().to_string().into(), names.into()]);
+        rows.push(vec![state_cell(group[0]), group.len().to_string().into(), names.into()]);
     }
-    lines(&rows, &[Side::Left, Side::Right, Side::Left], style)
+    format_rows(&rows, &[Alignment::Left, Alignment::Right, Alignment::Left], style)
 }
 
 /// A column's alignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
+pub(super) enum Alignment {
     /// For text.
     Left,
     /// For numbers.
@@ -74,24 +76,24 @@ pub(super) enum Side {
 
 /// The visual style of a cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tone {
+pub(super) enum Emphasis {
     /// A column heading.
     Heading,
     /// Normal text.
     Plain,
     /// A warning.
-    Caution,
+    Warning,
     /// An error.
-    Alarm,
+    Error,
     /// Outdated information.
-    Faint,
+    Dim,
 }
 
 /// A text and its style.
 #[derive(Clone, Debug)]
 pub(super) struct Cell {
     pub text: String,
-    pub tone: Tone,
+    pub emphasis: Emphasis,
 }
 
 impl Cell {
@@ -103,82 +105,84 @@ impl Cell {
 
 impl From<String> for Cell {
     fn from(text: String) -> Self {
-        Self { text, tone: Tone::Plain }
+        Self { text, emphasis: Emphasis::Plain }
     }
 }
 
 /// Aligns text in columns. The first row is the heading.
 #[must_use]
-pub fn plain(rows: &[Vec<String>]) -> String {
+pub fn format_plain(rows: &[Vec<String>]) -> String {
     let rows: Vec<Vec<Cell>> = rows.iter().map(|row| row.iter().cloned().map(Cell::from).collect()).collect();
-    let sides = vec![Side::Left; rows.first().map_or(0, Vec::len)];
-    lines(&rows, &sides, Style::Plain)
+    let alignments = vec![Alignment::Left; rows.first().map_or(0, Vec::len)];
+    format_rows(&rows, &alignments, Style::Plain)
 }
 
 /// Aligns rows of cells in columns, without trailing spaces.
-pub(super) fn lines(rows: &[Vec<Cell>], sides: &[Side], style: Style) -> String {
+pub(super) fn format_rows(rows: &[Vec<Cell>], alignments: &[Alignment], style: Style) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].width()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..sides.len()).map(width).collect();
+    let widths: Vec<usize> = (0..alignments.len()).map(width).collect();
     let mut text = String::new();
     for row in rows {
         // Defer the padding until something follows it.
-        let mut owed = 0;
-        for ((cell, side), width) in row.iter().zip(sides).zip(&widths) {
-            let fill = width - cell.width();
-            let (before, after) = match side {
-                Side::Left => (0, fill),
-                Side::Right => (fill, 0),
+        let mut pending_spaces = 0;
+        for ((cell, alignment), width) in row.iter().zip(alignments).zip(&widths) {
+            let padding = width - cell.width();
+            let (before, after) = match alignment {
+                Alignment::Left => (0, padding),
+                Alignment::Right => (padding, 0),
             };
             if !cell.text.is_empty() {
-                text.extend(std::iter::repeat_n(' ', owed + before));
-                text += &toned(cell, style);
-                owed = 0;
+                text.extend(std::iter::repeat_n(' ', pending_spaces + before));
+                text += &styled_text(cell, style);
+                pending_spaces = 0;
             } else {
-                owed += before;
+                pending_spaces += before;
             }
-            owed += after + GAP.len();
+            pending_spaces += after + GAP.len();
         }
         text.push('\n');
     }
     text
 }
 
-fn toned(cell: &Cell, style: Style) -> Cow<'_, str> {
-    let code = match (style, cell.tone) {
-        (Style::Plain, _) | (Style::Colour, Tone::Plain) => return Cow::Borrowed(&cell.text),
-        (Style::Colour, Tone::Heading) => 1,
-        (Style::Colour, Tone::Faint) => 2,
-        (Style::Colour, Tone::Caution) => 33,
-        (Style::Colour, Tone::Alarm) => 31,
+fn styled_text(cell: &Cell, style: Style) -> Cow<'_, str> {
+    let code = match (style, cell.emphasis) {
+        (Style::Plain, _) | (Style::Colour, Emphasis::Plain) => return Cow::Borrowed(&cell.text),
+        (Style::Colour, Emphasis::Heading) => 1,
+        (Style::Colour, Emphasis::Dim) => 2,
+        (Style::Colour, Emphasis::Warning) => 33,
+        (Style::Colour, Emphasis::Error) => 31,
     };
     format!("\x1b[{code}m{}\x1b[0m", cell.text).into()
 }
 
-fn side(unit: Unit) -> Side {
+fn alignment_for(unit: Unit) -> Alignment {
     match unit {
-        Unit::Text | Unit::State | Unit::Texts | Unit::Labels | Unit::Flag | Unit::Amounts | Unit::Facts => Side::Left,
-        Unit::Count | Unit::Jobs | Unit::JobsPerCore | Unit::Bytes | Unit::Age | Unit::Span | Unit::Devices => {
-            Side::Right
+        Unit::Text | Unit::State | Unit::TextList | Unit::Labels | Unit::Flag | Unit::Amounts | Unit::Facts => {
+            Alignment::Left
+        }
+        Unit::Count | Unit::Jobs | Unit::JobsPerCore | Unit::Bytes | Unit::Age | Unit::Seconds | Unit::Devices => {
+            Alignment::Right
         }
     }
 }
 
 pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
     if field.unit == Unit::State {
-        return state(host);
+        return state_cell(host);
     }
-    let text = match field.of(host) {
+    let text = match field.value(host) {
         Value::Unknown => "?".to_owned(),
         Value::Flag(flag) => (if flag { "yes" } else { "no" }).to_owned(),
         Value::Number(number) => match field.unit {
-            Unit::Jobs => units::hundredths(number),
-            Unit::JobsPerCore => format!("{:.2}", number as f64 / f64::from(field.unit.steps())),
-            Unit::Bytes => units::data(number),
-            Unit::Age => units::age(number),
-            Unit::Span => units::span(number),
+            Unit::Jobs => units::format_hundredths(number),
+            Unit::JobsPerCore => format!("{:.2}", number as f64 / f64::from(field.unit.scale())),
+            Unit::Bytes => units::format_bytes(number),
+            Unit::Age => units::format_age(number),
+            Unit::Seconds => units::format_duration(number),
             Unit::Text
             | Unit::State
-            | Unit::Texts
+            | Unit::TextList
             | Unit::Labels
             | Unit::Flag
             | Unit::Count
@@ -187,39 +191,39 @@ pub(super) fn cell(field: &Field, host: &HostView) -> Cell {
             | Unit::Facts => number.to_string(),
         },
         // No space, because spaces separate the entries.
-        Value::Amounts(amounts) => csv::amounts_of(amounts, |bytes| units::data(bytes).replace(' ', "")),
-        Value::Devices(_) => gpus(host),
-        Value::Text(_) | Value::Texts(_) | Value::Labels(_) => csv::cell(field, host),
-        Value::Facts(_) => own_text_of(host).iter().map(csv::fact).collect::<Vec<_>>().join(" "),
+        Value::Amounts(amounts) => csv::format_amounts(amounts, |bytes| units::format_bytes(bytes).replace(' ', "")),
+        Value::Devices(_) => format_gpu_counts(host),
+        Value::Text(_) | Value::TextList(_) | Value::Labels(_) => csv::cell(field, host),
+        Value::Facts(_) => custom_text_of(host).iter().map(csv::format_fact).collect::<Vec<_>>().join(" "),
     };
     text.into()
 }
 
 /// Free and total, as in `3/8`.
-fn gpus(host: &HostView) -> String {
-    match Gpus::of(host) {
+fn format_gpu_counts(host: &HostView) -> String {
+    match Gpus::from_host(host) {
         None => "?".to_owned(),
         Some(gpus) if gpus.list.is_empty() => Gpus::failure(host).map_or_else(String::new, |_| "failed".to_owned()),
-        Some(Gpus { trouble: Some(trouble), .. }) => trouble.as_str().to_owned(),
+        Some(Gpus { trouble: Some(fault), .. }) => fault.as_str().to_owned(),
         Some(gpus) => {
-            let free = gpus.free().map_or("?".to_owned(), |free| free.to_string());
+            let free = gpus.free_count().map_or("?".to_owned(), |free| free.to_string());
             format!("{free}/{}", gpus.list.len())
         }
     }
 }
 
 /// The state. A live collector is shown as a collector, since it is never eligible.
-fn state(host: &HostView) -> Cell {
-    let tone = match host.state {
-        HostState::Fresh => Tone::Plain,
-        HostState::Late => Tone::Caution,
-        HostState::Suspect => Tone::Alarm,
-        HostState::Left | HostState::Dead => Tone::Faint,
+fn state_cell(host: &HostView) -> Cell {
+    let emphasis = match host.state {
+        HostState::Fresh => Emphasis::Plain,
+        HostState::Late => Emphasis::Warning,
+        HostState::Suspect => Emphasis::Error,
+        HostState::Left | HostState::Dead => Emphasis::Dim,
     };
-    let (text, tone) = match host.state.is_offered() {
-        true if host.collector => ("collector", tone),
-        true if drain_of(host).is_some() => ("drained", Tone::Caution),
-        _ => (host.state.as_str(), tone),
+    let (text, emphasis) = match host.state.is_available() {
+        true if host.collector => ("collector", emphasis),
+        true if drain_of(host).is_some() => ("drained", Emphasis::Warning),
+        _ => (host.state.as_str(), emphasis),
     };
-    Cell { text: text.to_owned(), tone }
+    Cell { text: text.to_owned(), emphasis }
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::fold::fold;
-use super::table::plain;
+use super::table::format_plain;
 use crate::model::HostView;
 
 /// A version and the hosts that run it.
@@ -17,44 +17,45 @@ pub struct RunningVersion {
 
 /// Groups hosts by version, newest first.
 #[must_use]
-pub fn by_version(hosts: &[&HostView]) -> Vec<RunningVersion> {
-    let mut found: Vec<RunningVersion> = Vec::new();
+pub fn group_by_version(hosts: &[&HostView]) -> Vec<RunningVersion> {
+    let mut versions: Vec<RunningVersion> = Vec::new();
     for host in hosts {
         let (software, name) = (host.software.to_string(), host.name.to_string());
-        match found.iter_mut().find(|version| version.software == software) {
+        match versions.iter_mut().find(|version| version.software == software) {
             Some(version) => version.hosts.push(name),
-            None => found.push(RunningVersion { software, hosts: vec![name] }),
+            None => versions.push(RunningVersion { software, hosts: vec![name] }),
         }
     }
-    found.iter_mut().for_each(|version| version.hosts.sort());
-    found.sort_by_cached_key(|version| Reverse(order(&version.software)));
-    found
+    versions.iter_mut().for_each(|version| version.hosts.sort());
+    versions.sort_by_cached_key(|version| Reverse(version_sort_key(&version.software)));
+    versions
 }
 
 /// A sort key that approximates Semantic Versioning: parts compare numerically, and pre-releases sort first.
-fn order(version: &str) -> (Vec<u64>, bool, Vec<(u64, String)>) {
-    let (numbers, before) = version.split_once(['-', '~']).unwrap_or((version, ""));
+fn version_sort_key(version: &str) -> (Vec<u64>, bool, Vec<(u64, String)>) {
+    let (numbers, pre_release) = version.split_once(['-', '~']).unwrap_or((version, ""));
     let number = |part: &str| part.parse().unwrap_or(0);
-    let parts = before.split('.').map(|part| (number(part), part.to_owned())).collect();
-    (numbers.split('.').map(number).collect(), before.is_empty(), parts)
+    let parts = pre_release.split('.').map(|part| (number(part), part.to_owned())).collect();
+    (numbers.split('.').map(number).collect(), pre_release.is_empty(), parts)
 }
 
 /// A line for each version.
 #[must_use]
-pub fn table(found: &[RunningVersion]) -> String {
+pub fn table(versions: &[RunningVersion]) -> String {
     let mut rows = vec![["VERSION", "HOSTS", ""].map(str::to_owned).to_vec()];
-    rows.extend(found.iter().map(|version| {
+    rows.extend(versions.iter().map(|version| {
         let names = fold(version.hosts.iter().map(String::as_str));
         vec![version.software.clone(), version.hosts.len().to_string(), names]
     }));
-    plain(&rows)
+    format_plain(&rows)
 }
 
 /// `{"versions": [{"software": …, "hosts": […]}]}`.
 #[must_use]
-pub fn json(found: &[RunningVersion]) -> String {
-    let one = |version: &RunningVersion| serde_json::json!({ "software": version.software, "hosts": version.hosts });
-    let value = serde_json::json!({ "schema": 1, "versions": found.iter().map(one).collect::<Vec<_>>() });
+pub fn json(versions: &[RunningVersion]) -> String {
+    let to_json =
+        |version: &RunningVersion| serde_json::json!({ "software": version.software, "hosts": version.hosts });
+    let value = serde_json::json!({ "schema": 1, "versions": versions.iter().map(to_json).collect::<Vec<_>>() });
     format!("{value:#}\n")
 }
 
@@ -63,9 +64,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_ordered_as_they_were_released() {
+    fn sorts_versions_in_release_order() {
         let mut versions = ["2.0.0", "2.0.0-rc.2", "2.10.0", "2.0.0-rc.10", "2.9.1", "2.0.0-dev"];
-        versions.sort_by_cached_key(|version| order(version));
+        versions.sort_by_cached_key(|version| version_sort_key(version));
         assert_eq!(versions, ["2.0.0-dev", "2.0.0-rc.2", "2.0.0-rc.10", "2.0.0", "2.9.1", "2.10.0"]);
     }
 }

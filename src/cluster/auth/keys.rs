@@ -30,13 +30,13 @@ pub struct SharedSecret([u8; 32]);
 
 impl SessionKeys {
     /// Generates the keys from system entropy, never from a generator that a clone of this process could repeat.
-    /// `is_authentic` enables record signing.
+    /// `signs_records` enables record signing.
     #[must_use]
-    pub fn draw(entropy: [u8; 32], is_authentic: bool) -> Self {
-        let signing = is_authentic.then(|| SigningKey::from_bytes(&entropy));
+    pub fn generate(entropy: [u8; 32], signs_records: bool) -> Self {
+        let signing = signs_records.then(|| SigningKey::from_bytes(&entropy));
         let session = match &signing {
-            Some(signing) => SessionId::of_key(signing.verifying_key().as_bytes()),
-            None => SessionId::from_entropy(number(&hash(&[b"peermon plain session 1", &entropy]))),
+            Some(signing) => SessionId::from_public_key(signing.verifying_key().as_bytes()),
+            None => SessionId::from_entropy(leading_u64(&hash(&[b"peermon plain session 1", &entropy]))),
         };
         Self { session, secret: Arc::new(Secret { bytes: Zeroizing::new(entropy), signing }) }
     }
@@ -49,33 +49,37 @@ impl SessionKeys {
 
     /// The public key, if this host signs its records.
     #[must_use]
-    pub fn public(&self) -> Option<PublicKey> {
+    pub fn public_key(&self) -> Option<PublicKey> {
         self.secret.signing.as_ref().map(|signing| signing.verifying_key().to_bytes())
     }
 
     /// Derives a secret for `purpose` that only this host knows. The result is deterministic.
     #[must_use]
-    pub fn derive(&self, purpose: &[u8], of: &[u8]) -> [u8; 32] {
-        hash(&[purpose, &*self.secret.bytes, of])
+    pub fn derive(&self, purpose: &[u8], context: &[u8]) -> [u8; 32] {
+        hash(&[purpose, &*self.secret.bytes, context])
     }
 
     /// The secret shared with the owner of a public key (X25519, RFC 7748). The Ed25519 key serves for both signing and
     /// key agreement, through the birational map; Thormarker showed that this is safe (IACR ePrint 2021/509).
     #[must_use]
-    pub fn agree(&self, key: &PublicKey) -> Option<SharedSecret> {
-        let own = self.secret.signing.as_ref()?;
-        let shared = sim_cache::secret(own.verifying_key().as_bytes(), key, || match VerifyingKey::from_bytes(key) {
-            // This gives the same point as the Montgomery ladder, is also constant-time, and uses vector instructions
-            // if available.
-            Ok(theirs) => theirs.to_edwards().mul_clamped(own.to_scalar_bytes()).to_montgomery().to_bytes(),
-            Err(_) => [0; 32],
+    pub fn shared_secret(&self, key: &PublicKey) -> Option<SharedSecret> {
+        let signing_key = self.secret.signing.as_ref()?;
+        let shared = sim_cache::cached_secret(signing_key.verifying_key().as_bytes(), key, || {
+            match VerifyingKey::from_bytes(key) {
+                // This gives the same point as the Montgomery ladder, is also constant-time, and uses vector instructions
+                // if available.
+                Ok(peer_key) => {
+                    peer_key.to_edwards().mul_clamped(signing_key.to_scalar_bytes()).to_montgomery().to_bytes()
+                }
+                Err(_) => [0; 32],
+            }
         });
         // An invalid or small-order key would make the secret public.
         (shared != [0; 32]).then_some(SharedSecret(shared))
     }
 
-    pub(super) fn sign(&self, words: &[u8]) -> Option<Signature> {
-        self.secret.signing.as_ref().map(|signing| signing.sign(words).to_bytes())
+    pub(super) fn sign(&self, message: &[u8]) -> Option<Signature> {
+        self.secret.signing.as_ref().map(|signing| signing.sign(message).to_bytes())
     }
 }
 
@@ -113,11 +117,11 @@ impl fmt::Debug for SharedSecret {
     }
 }
 
-/// Whether the owner of `key` signed `words`.
-pub(super) fn has_signed(key: &PublicKey, words: &[u8], signature: &Signature) -> bool {
-    sim_cache::signature(key, words, signature, || {
+/// Whether the owner of `key` signed `message`.
+pub(super) fn is_valid_signature(key: &PublicKey, message: &[u8], signature: &Signature) -> bool {
+    sim_cache::signature(key, message, signature, || {
         let signature = ed25519_dalek::Signature::from_bytes(signature);
-        VerifyingKey::from_bytes(key).is_ok_and(|key| key.verify_strict(words, &signature).is_ok())
+        VerifyingKey::from_bytes(key).is_ok_and(|key| key.verify_strict(message, &signature).is_ok())
     })
 }
 
@@ -126,7 +130,7 @@ pub(super) fn hash(parts: &[&[u8]]) -> [u8; 32] {
     parts.iter().fold(Sha256::new(), |hash, part| hash.chain_update(part)).finalize().into()
 }
 
-fn number(bytes: &[u8; 32]) -> u64 {
+fn leading_u64(bytes: &[u8; 32]) -> u64 {
     bytes[..8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
@@ -135,19 +139,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_hosts_share_a_secret_that_depends_on_both() {
-        let [a, b, c] = [1, 2, 3].map(|seed| SessionKeys::draw([seed; 32], true));
-        let shared = a.agree(&b.public().unwrap());
-        assert!(shared.is_some() && shared == b.agree(&a.public().unwrap()));
-        assert!(shared != c.agree(&a.public().unwrap()) && shared != c.agree(&b.public().unwrap()));
-        assert_eq!(a.agree(&[0; 32]), None, "of small order");
+    fn shared_secret_is_symmetric_and_unique_per_pair() {
+        let [a, b, c] = [1, 2, 3].map(|seed| SessionKeys::generate([seed; 32], true));
+        let shared = a.shared_secret(&b.public_key().unwrap());
+        assert!(shared.is_some() && shared == b.shared_secret(&a.public_key().unwrap()));
+        assert!(
+            shared != c.shared_secret(&a.public_key().unwrap()) && shared != c.shared_secret(&b.public_key().unwrap())
+        );
+        assert_eq!(a.shared_secret(&[0; 32]), None, "small-order keys are rejected");
         assert!(a.session().has_key() && a.session() != b.session());
     }
 
     #[test]
-    fn who_proves_nothing_has_a_session_without_a_key() {
-        let plain = SessionKeys::draw([1; 32], false);
-        assert!(!plain.session().has_key() && plain.public().is_none() && plain.sign(b"words").is_none());
-        assert_ne!(plain.session(), SessionKeys::draw([2; 32], false).session());
+    fn unsigned_session_has_no_key() {
+        let unsigned = SessionKeys::generate([1; 32], false);
+        assert!(!unsigned.session().has_key() && unsigned.public_key().is_none() && unsigned.sign(b"words").is_none());
+        assert_ne!(unsigned.session(), SessionKeys::generate([2; 32], false).session());
     }
 }

@@ -4,8 +4,8 @@
 //! and never stores it. The session id is a hash of the public key.
 //!
 //! - [`SessionKeys`]: pairwise key agreement (X25519) and signatures (Ed25519).
-//! - [`sign_card`] and [`is_its_owners`] sign and verify host metadata; [`sign_suspicion`] and [`is_its_accusers`] do
-//!   the same for suspicions.
+//! - [`sign_metadata`] and [`verify_metadata`] sign and verify host metadata; [`sign_suspicion`] and
+//!   [`verify_suspicion`] do the same for suspicions.
 //! - [`HashChain`]: reports are too frequent to sign. Each discloses one link of a hash chain and carries a MAC keyed
 //!   with the next, as in TESLA (RFC 4082). The last link authenticates the host's departure.
 //!
@@ -16,7 +16,7 @@ mod keys;
 mod signed_bytes;
 mod sim_cache;
 
-pub use chain::{CHAIN_LINKS, HashChain, ShownLink, report_code};
+pub use chain::{CHAIN_LINKS, DisclosedLink, HashChain, report_mac};
 pub use keys::{SessionKeys, SharedSecret};
-pub use signed_bytes::{is_its_accusers, is_its_owners, sign_card, sign_suspicion};
-pub use sim_cache::compute_once;
+pub use signed_bytes::{sign_metadata, sign_suspicion, verify_metadata, verify_suspicion};
+pub use sim_cache::enable_cache;

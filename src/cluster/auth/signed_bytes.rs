@@ -2,66 +2,69 @@
 
 use std::net::IpAddr;
 
-use super::keys::{SessionKeys, has_signed};
-use crate::model::{Card, PublicKey, Signed, Suspicion};
+use super::keys::{SessionKeys, is_valid_signature};
+use crate::model::{HostMetadata, OriginProof, PublicKey, Suspicion};
 
-/// Signs `card`, which must carry this session's public key.
-pub fn sign_card(keys: &SessionKeys, card: &mut Card) {
-    let words = card.signed.as_ref().map(|signed| of_card(card, signed));
-    let signature = words.and_then(|words| keys.sign(&words));
-    if let Some((signed, signature)) = card.signed.as_mut().zip(signature) {
-        signed.signature = signature;
+/// Signs `metadata`, which must carry this session's public key.
+pub fn sign_metadata(keys: &SessionKeys, metadata: &mut HostMetadata) {
+    let bytes = metadata.signed.as_ref().map(|proof| metadata_bytes(metadata, proof));
+    let signature = bytes.and_then(|bytes| keys.sign(&bytes));
+    if let Some((proof, signature)) = metadata.signed.as_mut().zip(signature) {
+        proof.signature = signature;
     }
 }
 
-/// Whether `signed`, the proof on `card`, shows that the card comes from its owner.
+/// Whether `proof`, taken from `metadata`, shows that the record comes from its owner.
 #[must_use]
-pub fn is_its_owners(card: &Card, signed: &Signed) -> bool {
-    has_signed(&signed.key, &of_card(card, signed), &signed.signature)
+pub fn verify_metadata(metadata: &HostMetadata, proof: &OriginProof) -> bool {
+    is_valid_signature(&proof.key, &metadata_bytes(metadata, proof), &proof.signature)
 }
 
 /// Signs a suspicion that this host raises.
 pub fn sign_suspicion(keys: &SessionKeys, suspicion: &mut Suspicion) {
-    suspicion.signature = keys.sign(&of_suspicion(suspicion)).map(Box::new);
+    suspicion.signature = keys.sign(&suspicion_bytes(suspicion)).map(Box::new);
 }
 
 /// Whether the owner of `key` raised the suspicion.
 #[must_use]
-pub fn is_its_accusers(suspicion: &Suspicion, key: &PublicKey) -> bool {
-    suspicion.signature.as_ref().is_some_and(|signature| has_signed(key, &of_suspicion(suspicion), signature))
+pub fn verify_suspicion(suspicion: &Suspicion, key: &PublicKey) -> bool {
+    suspicion
+        .signature
+        .as_ref()
+        .is_some_and(|signature| is_valid_signature(key, &suspicion_bytes(suspicion), signature))
 }
 
-fn of_card(card: &Card, signed: &Signed) -> Vec<u8> {
-    let mut words = b"peermon card 1".to_vec();
-    words.extend(card.id.as_bytes());
-    words.extend(card.version.incarnation.to_be_bytes());
-    words.extend(card.version.sequence.to_be_bytes());
-    words.extend(card.endpoint.port.to_be_bytes());
-    words.extend(card.endpoint.salt.to_be_bytes());
-    words.extend(card.session.get().to_be_bytes());
-    words.extend(card.interval.as_hundredths().to_be_bytes());
-    words.push(u8::from(card.collector));
-    words.extend(signed.key);
-    words.extend(signed.base.to_be_bytes());
-    words.extend(signed.anchor);
-    for part in [card.name.as_str().as_bytes(), &card.key_ids, &card.slow.0] {
-        words.extend((part.len() as u64).to_be_bytes());
-        words.extend(part);
+fn metadata_bytes(metadata: &HostMetadata, proof: &OriginProof) -> Vec<u8> {
+    let mut bytes = b"peermon card 1".to_vec();
+    bytes.extend(metadata.id.as_bytes());
+    bytes.extend(metadata.version.incarnation.to_be_bytes());
+    bytes.extend(metadata.version.sequence.to_be_bytes());
+    bytes.extend(metadata.endpoint.port.to_be_bytes());
+    bytes.extend(metadata.endpoint.salt.to_be_bytes());
+    bytes.extend(metadata.session.get().to_be_bytes());
+    bytes.extend(metadata.interval.as_hundredths().to_be_bytes());
+    bytes.push(u8::from(metadata.collector));
+    bytes.extend(proof.key);
+    bytes.extend(proof.base.to_be_bytes());
+    bytes.extend(proof.anchor);
+    for part in [metadata.name.as_str().as_bytes(), &metadata.key_ids, &metadata.slow.0] {
+        bytes.extend((part.len() as u64).to_be_bytes());
+        bytes.extend(part);
     }
-    for address in std::iter::once(&card.endpoint.address).chain(&card.more_addresses) {
+    for address in std::iter::once(&metadata.endpoint.address).chain(&metadata.more_addresses) {
         match address {
-            IpAddr::V4(v4) => words.extend([&[4][..], &v4.octets()].concat()),
-            IpAddr::V6(v6) => words.extend([&[6][..], &v6.octets()].concat()),
+            IpAddr::V4(v4) => bytes.extend([&[4][..], &v4.octets()].concat()),
+            IpAddr::V6(v6) => bytes.extend([&[6][..], &v6.octets()].concat()),
         }
     }
-    words
+    bytes
 }
 
-fn of_suspicion(suspicion: &Suspicion) -> Vec<u8> {
-    let mut words = b"peermon suspicion 1".to_vec();
-    words.extend(suspicion.id.as_bytes());
-    words.extend(suspicion.version.incarnation.to_be_bytes());
-    words.extend(suspicion.version.sequence.to_be_bytes());
-    words.extend(suspicion.by.as_bytes());
-    words
+fn suspicion_bytes(suspicion: &Suspicion) -> Vec<u8> {
+    let mut bytes = b"peermon suspicion 1".to_vec();
+    bytes.extend(suspicion.id.as_bytes());
+    bytes.extend(suspicion.version.incarnation.to_be_bytes());
+    bytes.extend(suspicion.version.sequence.to_be_bytes());
+    bytes.extend(suspicion.by.as_bytes());
+    bytes
 }

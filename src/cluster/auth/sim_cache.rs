@@ -26,29 +26,29 @@ thread_local! {
 }
 
 /// Enables the cache on this thread, which simulates all hosts of a fleet.
-pub fn compute_once() {
+pub fn enable_cache() {
     RESULTS.with_borrow_mut(|results| *results = Some(Results::default()));
 }
 
 /// Whether the signature is valid. Calls `check` unless the result is cached.
-pub(super) fn signature(key: &PublicKey, words: &[u8], signature: &Signature, check: impl FnOnce() -> bool) -> bool {
+pub(super) fn signature(key: &PublicKey, message: &[u8], signature: &Signature, check: impl FnOnce() -> bool) -> bool {
     RESULTS.with_borrow_mut(|results| {
         let Some(Results { signatures, .. }) = results else { return check() };
         if signatures.len() >= RESULTS_MAX {
             signatures.clear();
         }
-        *signatures.entry(hash(&[key, signature, words])).or_insert_with(check)
+        *signatures.entry(hash(&[key, signature, message])).or_insert_with(check)
     })
 }
 
 /// The shared secret of two keys. Calls `agree` unless either side has already computed it.
-pub(super) fn secret(own: &PublicKey, theirs: &PublicKey, agree: impl FnOnce() -> [u8; 32]) -> [u8; 32] {
+pub(super) fn cached_secret(local_key: &PublicKey, peer_key: &PublicKey, agree: impl FnOnce() -> [u8; 32]) -> [u8; 32] {
     RESULTS.with_borrow_mut(|results| {
         let Some(Results { secrets, .. }) = results else { return agree() };
         if secrets.len() >= RESULTS_MAX {
             secrets.clear();
         }
-        *secrets.entry([*own.min(theirs), *own.max(theirs)]).or_insert_with(agree)
+        *secrets.entry([*local_key.min(peer_key), *local_key.max(peer_key)]).or_insert_with(agree)
     })
 }
 
@@ -59,23 +59,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_computed_is_not_computed_again_and_only_the_same_counts_as_that() {
+    fn cache_reuses_results_only_for_identical_inputs() {
         let computed = Cell::new(0);
-        let check = |key: u8, words: &[u8], good| {
-            signature(&[key; 32], words, &[0; 64], || {
+        let check = |key: u8, message: &[u8], is_valid| {
+            signature(&[key; 32], message, &[0; 64], || {
                 computed.set(computed.get() + 1);
-                good
+                is_valid
             })
         };
         assert_eq!([check(1, b"a", true), check(1, b"a", false)], [true, false], "a daemon checks each time");
-        compute_once();
+        enable_cache();
         assert_eq!(
             [check(1, b"a", true), check(1, b"a", false), check(2, b"a", false), check(1, b"b", false)],
             [true, true, false, false]
         );
         assert_eq!(computed.get(), 5);
 
-        let share = |own: u8, theirs: u8, agreed: u8| secret(&[own; 32], &[theirs; 32], || [agreed; 32])[0];
-        assert_eq!([share(1, 2, 3), share(2, 1, 4), share(1, 3, 5)], [3, 3, 5]);
+        let shared_secret = |local_key: u8, peer_key: u8, agreed: u8| {
+            cached_secret(&[local_key; 32], &[peer_key; 32], || [agreed; 32])[0]
+        };
+        assert_eq!([shared_secret(1, 2, 3), shared_secret(2, 1, 4), shared_secret(1, 3, 5)], [3, 3, 5]);
     }
 }

@@ -3,55 +3,74 @@
 //!
 //! A handshake with every host would cost a key agreement and an ARP lookup each, and overflow the kernel's 1,024-entry
 //! neighbour table. Group members have already validated each other, even in a cold start. One contact therefore
-//! supplies its group's cards and the other their reports, which corroborates every host.
+//! supplies its group's metadata records and the other their reports, which corroborates every host.
 
-use crate::model::{Dice, NodeId};
+use crate::model::{NodeId, SeededRng};
 
 use crate::cluster::gossip::context::Context;
 use crate::cluster::gossip::state::groups;
 use crate::cluster::gossip::state::roster::Host;
 
 /// Contacts in each other group.
-const CONTACTS: usize = 2;
+const CONTACTS_PER_GROUP: usize = 2;
 
 /// Up to this many hosts are treated as one group, since contacts and relays would cover most of them anyway.
-const ONE_GROUP_MAX: usize = 32;
+const SINGLE_GROUP_HOSTS_MAX: usize = 32;
 
-/// Whether to handshake with `id` immediately. `is_asked` identifies handshakes in progress.
-pub(crate) fn is_wanted(cx: &Context, id: NodeId, is_asked: impl Fn(NodeId) -> bool) -> bool {
-    let mut contacts = group(cx, id).filter(|(other, host)| is_contact(host) || !host.is_proven() && is_asked(*other));
-    share_group(cx, id, cx.me) || contacts.nth(CONTACTS - 1).is_none()
+/// Whether to handshake with `id` immediately. `is_handshake_pending` identifies handshakes in progress.
+pub(crate) fn should_handshake(cx: &Context, id: NodeId, is_handshake_pending: impl Fn(NodeId) -> bool) -> bool {
+    let mut contacts = group_members(cx, id)
+        .filter(|(other, host)| is_contact(host) || !host.is_verified() && is_handshake_pending(*other));
+    in_same_group(cx, id, cx.local_id) || contacts.nth(CONTACTS_PER_GROUP - 1).is_none()
 }
 
-pub(crate) fn share_group(cx: &Context, one: NodeId, other: NodeId) -> bool {
-    groups::shared_bits(one, other) >= bits(cx)
+pub(crate) fn in_same_group(cx: &Context, first: NodeId, second: NodeId) -> bool {
+    groups::shared_bits(first, second) >= prefix_bits(cx)
 }
 
-/// A random contact in the group of `id` that matches `fits`.
-pub(crate) fn near(cx: &Context, dice: &mut Dice, id: NodeId, fits: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-    let contacts = group(cx, id).filter(|(id, host)| is_contact(host) && cx.state_of(*id, host).is_offered());
-    let is_lost = |id| cx.live_set.is_living(id) && cx.live_set.ring.binary_search(&id).is_err();
-    let contacts: Vec<NodeId> = contacts.map(|(id, _)| id).filter(|id| !is_lost(*id) && fits(*id)).collect();
-    dice.pick(&contacts).copied()
+/// A random contact in the group of `id` that matches `predicate`.
+pub(crate) fn pick_in_group(
+    cx: &Context,
+    rng: &mut SeededRng,
+    id: NodeId,
+    predicate: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
+    let contacts = group_members(cx, id).filter(|(id, host)| is_contact(host) && cx.state_of(*id, host).is_available());
+    let is_unreachable = |id| cx.live_set.is_live(id) && cx.live_set.ring.binary_search(&id).is_err();
+    let contacts: Vec<NodeId> =
+        contacts.map(|(id, _)| id).filter(|id| !is_unreachable(*id) && predicate(*id)).collect();
+    rng.choose(&contacts).copied()
 }
 
 /// A contact for a random point in an id range, or for our own id if the range contains it.
-pub(crate) fn between(cx: &Context, dice: &mut Dice, from: NodeId, to: NodeId) -> Option<NodeId> {
-    let any = NodeId::from_u64(from.as_u64() + dice.number() % (to.as_u64().saturating_sub(from.as_u64()) + 1));
-    near(cx, dice, if (from..=to).contains(&cx.me) { cx.me } else { any }, |_| true)
+pub(crate) fn pick_in_range(
+    cx: &Context,
+    rng: &mut SeededRng,
+    range_start: NodeId,
+    range_end: NodeId,
+) -> Option<NodeId> {
+    let random_id = NodeId::from_u64(
+        range_start.as_u64() + rng.next_u64() % (range_end.as_u64().saturating_sub(range_start.as_u64()) + 1),
+    );
+    pick_in_group(
+        cx,
+        rng,
+        if (range_start..=range_end).contains(&cx.local_id) { cx.local_id } else { random_id },
+        |_| true,
+    )
 }
 
 fn is_contact(host: &Host) -> bool {
-    host.is_proven() && host.heard.is_some()
+    host.is_verified() && host.last_heard.is_some()
 }
 
 /// Group prefix length, counting unverified hosts because few are verified during a join.
-fn bits(cx: &Context) -> u8 {
-    if cx.roster.len() > ONE_GROUP_MAX { groups::group_bits(cx.roster.len()) } else { 0 }
+fn prefix_bits(cx: &Context) -> u8 {
+    if cx.roster.len() > SINGLE_GROUP_HOSTS_MAX { groups::group_bits(cx.roster.len()) } else { 0 }
 }
 
-fn group<'a>(cx: &Context<'a>, id: NodeId) -> impl Iterator<Item = (NodeId, &'a Host)> {
-    let (first, last) = groups::bounds(id, bits(cx));
+fn group_members<'a>(cx: &Context<'a>, id: NodeId) -> impl Iterator<Item = (NodeId, &'a Host)> {
+    let (first, last) = groups::bounds(id, prefix_bits(cx));
     cx.roster.range(first, last)
 }
 
@@ -61,42 +80,43 @@ mod tests {
     use crate::cluster::gossip::context::fixture::Fixture;
 
     /// A cluster in which no host has been heard directly.
-    fn strangers(hosts: u8) -> Fixture {
+    fn cluster_without_contacts(hosts: u8) -> Fixture {
         let mut fixture = Fixture::new(hosts);
-        for id in fixture.live_set.living.clone() {
-            fixture.roster.get_mut(id).unwrap().heard = None;
+        for id in fixture.live_set.live_ids.clone() {
+            fixture.roster.get_mut(id).unwrap().last_heard = None;
         }
         fixture
     }
 
     /// Completes the handshakes that a joining host would start.
-    fn greet(fixture: &mut Fixture) -> Vec<NodeId> {
-        let mut greeted = Vec::new();
+    fn complete_handshakes(fixture: &mut Fixture) -> Vec<NodeId> {
+        let mut contacted = Vec::new();
         for host in 1..fixture.roster.len() {
-            if is_wanted(&fixture.context(), fixture.id(host), |_| false) {
-                fixture.hears(host);
-                greeted.push(fixture.id(host));
+            if should_handshake(&fixture.context(), fixture.id(host), |_| false) {
+                fixture.receive_from(host);
+                contacted.push(fixture.id(host));
             }
         }
-        greeted
+        contacted
     }
 
     #[test]
-    fn a_newcomer_greets_all_of_few_and_of_many_its_own_group_and_two_of_each_other() {
-        assert_eq!(greet(&mut strangers(32)).len(), 31);
-        let mut fixture = strangers(160);
-        let own = groups::members(&fixture.live_set.living, fixture.id(0), 4).len() - 1;
-        assert_eq!(greet(&mut fixture).len(), own + 2 * 15);
+    fn joining_host_contacts_its_group_and_two_per_other_group() {
+        assert_eq!(complete_handshakes(&mut cluster_without_contacts(32)).len(), 31);
+        let mut fixture = cluster_without_contacts(160);
+        let local_group_peers = groups::members(&fixture.live_set.live_ids, fixture.id(0), 4).len() - 1;
+        assert_eq!(complete_handshakes(&mut fixture).len(), local_group_peers + 2 * 15);
     }
 
     #[test]
-    fn a_question_goes_to_a_contact_in_the_group_that_it_is_about_and_to_none_that_is_suspect() {
-        let (mut fixture, mut dice) = (strangers(160), Dice::new(1));
-        let (from, to) = groups::bounds(fixture.id(100), 4);
-        assert_eq!(between(&fixture.context(), &mut dice, from, to), None);
-        let there: Vec<NodeId> = greet(&mut fixture).into_iter().filter(|id| (from..=to).contains(id)).collect();
-        fixture.accuse(there[0], fixture.id(1));
-        fixture.pass(1_000);
-        assert!((0..20).all(|_| between(&fixture.context(), &mut dice, from, to) == Some(there[1])));
+    fn range_request_goes_to_unsuspected_contact_in_range() {
+        let (mut fixture, mut rng) = (cluster_without_contacts(160), SeededRng::new(1));
+        let (range_start, range_end) = groups::bounds(fixture.id(100), 4);
+        assert_eq!(pick_in_range(&fixture.context(), &mut rng, range_start, range_end), None);
+        let group_contacts: Vec<NodeId> =
+            complete_handshakes(&mut fixture).into_iter().filter(|id| (range_start..=range_end).contains(id)).collect();
+        fixture.accuse(group_contacts[0], fixture.id(1));
+        fixture.advance_millis(1_000);
+        assert!((0..20).all(|_| pick_in_range(&fixture.context(), &mut rng, range_start, range_end) == Some(group_contacts[1])));
     }
 }

@@ -18,14 +18,14 @@ use super::state::roster::{Host, Roster};
 use super::{Event, Settings};
 
 /// Silence threshold as a percentage of T, allowing for a slightly late report.
-const UNHEARD_PERCENT: u32 = 125;
+const SILENCE_THRESHOLD_PERCENT: u32 = 125;
 
 /// A read-only view of the node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Context<'a> {
     pub now: Timestamp,
     /// The local host's id.
-    pub me: NodeId,
+    pub local_id: NodeId,
     /// The local host's advertised endpoint.
     pub endpoint: Endpoint,
     pub settings: &'a Settings,
@@ -34,27 +34,27 @@ pub(crate) struct Context<'a> {
     /// No member has been heard recently, so silence is no evidence of a peer's failure.
     pub is_isolated: bool,
     /// Whether the initial sync is still running.
-    pub is_newcomer: bool,
+    pub is_joining: bool,
     pub roster: &'a Roster,
     pub live_set: &'a LiveSet,
 }
 
 impl Context<'_> {
     /// When an authenticated datagram last arrived from `id`.
-    pub fn heard(&self, id: NodeId) -> Option<Timestamp> {
-        self.roster.get(id)?.heard
+    pub fn last_heard(&self, id: NodeId) -> Option<Timestamp> {
+        self.roster.get(id)?.last_heard
     }
 
-    /// Whether `id` has been silent for longer than both 1.25 T and `least`. In direct mode every host is heard once
-    /// per T.
-    pub fn was_not_heard_for(&self, id: NodeId, least: Duration) -> bool {
-        let long = (self.expiry_of(id).interval * UNHEARD_PERCENT / 100).max(least);
-        self.heard(id).is_none_or(|heard| self.now.since(heard) > long)
+    /// Whether `id` has been silent for longer than both 1.25 T and `min_silence`. In direct mode every host is heard
+    /// once per T.
+    pub fn is_silent_for(&self, id: NodeId, min_silence: Duration) -> bool {
+        let threshold = (self.expiry_of(id).interval * SILENCE_THRESHOLD_PERCENT / 100).max(min_silence);
+        self.last_heard(id).is_none_or(|last_heard| self.now.since(last_heard) > threshold)
     }
 
     /// The state of a host. The local host is always fresh.
     pub fn state_of(&self, id: NodeId, host: &Host) -> HostState {
-        self.live_set.state_of(self.now, host, id == self.me)
+        self.live_set.state_of(self.now, host, id == self.local_id)
     }
 
     /// Whether `id` is in the suspect state.
@@ -65,18 +65,21 @@ impl Context<'_> {
 
     /// The age thresholds for `id`, which need not be in the table.
     pub fn expiry_of(&self, id: NodeId) -> Expiry {
-        self.roster.get(id).map_or(Expiry { interval: self.live_set.median }, |host| self.live_set.expiry(host))
+        self.roster
+            .get(id)
+            .map_or(Expiry { interval: self.live_set.median_interval }, |host| self.live_set.expiry(host))
     }
 
     /// Hosts at `address`, excluding `id` and the local host.
-    pub fn others_at(&self, address: SocketAddr, id: NodeId) -> impl Iterator<Item = NodeId> {
-        let there = self.roster.at_address(address.ip());
-        there.filter(move |other| ![id, self.me].contains(other) && self.roster.socket_of(*other) == Some(address))
+    pub fn other_hosts_at(&self, address: SocketAddr, id: NodeId) -> impl Iterator<Item = NodeId> {
+        let hosts_at_ip = self.roster.hosts_at(address.ip());
+        hosts_at_ip
+            .filter(move |other| ![id, self.local_id].contains(other) && self.roster.socket_of(*other) == Some(address))
     }
 
-    /// The destination for a reply. A sender whose session differs from its card's can only decrypt replies for the
-    /// session that it used.
-    pub fn reply_to(&self, sender: &Sender) -> Destination {
+    /// The destination for a reply. A sender whose session differs from the one in its metadata can only decrypt
+    /// replies for the session that it used.
+    pub fn reply_destination(&self, sender: &Sender) -> Destination {
         match sender.member.filter(|id| self.roster.session_of(*id) == Some(sender.session)) {
             Some(id) => Destination::Member(id),
             None => Destination::Stranger { address: sender.address, session: sender.session },
@@ -84,11 +87,12 @@ impl Context<'_> {
     }
 
     /// The live member at `address`.
-    pub fn living_at(&self, address: SocketAddr) -> Option<NodeId> {
-        let others = self.roster.at_address(address.ip());
-        let me = (self.endpoint.socket() == address).then_some(self.me);
-        let is_there = |id: &NodeId| self.roster.socket_of(*id) == Some(address) && self.live_set.is_living(*id);
-        me.into_iter().chain(others).find(is_there)
+    pub fn live_host_at(&self, address: SocketAddr) -> Option<NodeId> {
+        let others = self.roster.hosts_at(address.ip());
+        let local_id = (self.endpoint.socket() == address).then_some(self.local_id);
+        let is_live_at_address =
+            |id: &NodeId| self.roster.socket_of(*id) == Some(address) && self.live_set.is_live(*id);
+        local_id.into_iter().chain(others).find(is_live_at_address)
     }
 }
 
@@ -98,11 +102,11 @@ pub(crate) enum Effect {
     /// Send a message immediately.
     Send(Destination, Message),
     /// Send a potentially large response through the outbox.
-    Answer(Destination, Vec<Aged<Record>>),
+    SendResponse(Destination, Vec<Aged<Record>>),
     /// Start a handshake.
-    Hello(SocketAddr),
+    SendHello(SocketAddr),
     /// Log an event.
-    Event(Event),
+    LogEvent(Event),
     /// Another host may have used up our session's counters.
     SessionAtRisk,
     /// Replace the exhausted session, subject to a rate limit.
@@ -112,36 +116,36 @@ pub(crate) enum Effect {
     /// Invalidate the live set because reachability changed.
     InvalidateLiveSet,
     /// Raise a suspicion against a host.
-    Suspect(NodeId),
+    RaiseSuspicion(NodeId),
     /// A host has answered no ping since the given time.
-    Unanswered(NodeId, Timestamp),
+    PingsUnanswered(NodeId, Timestamp),
     /// A host is known to be alive, though perhaps unreachable.
-    Alive(NodeId),
+    MarkAlive(NodeId),
     /// Check whether a host is reachable.
     CheckReachability(NodeId),
     /// Discard our last contact with a suspect that responded but never refuted.
     ExpireContact(NodeId),
     /// A live host may be unable to hear us.
-    NotHeardBy(NodeId),
+    PeerMayNotHearUs(NodeId),
     /// Sample the local metrics.
-    Measure,
+    TakeSample,
     /// Generate a new session.
-    DrawSession,
-    /// Store a new local report or card.
+    GenerateSession,
+    /// Store a new local report or metadata.
     StoreLocal(Record),
     /// Broadcast the local report routinely.
-    HandOver,
+    BroadcastRoutineReport,
     /// Broadcast the local record of this kind urgently.
     BroadcastLocal(RecordKind),
     /// Broadcast the local report as a refutation.
-    Refute,
+    BroadcastRefutation,
     /// Send the local report to these peers and to our watchers. A report unknown to the watchers could later refute a
     /// correct suspicion.
     SendReport(Vec<NodeId>),
     /// Broadcast the local host's departure.
-    Depart(Departure),
+    BroadcastDeparture(Departure),
     /// The local id changed from the given one.
-    Renamed(NodeId),
+    LocalIdChanged(NodeId),
     /// Restart the initial sync.
     StartInitialSync,
 }
@@ -155,7 +159,7 @@ pub(crate) mod fixture {
 
     use super::*;
     use crate::cluster::gossip::HOSTS_MAX;
-    use crate::cluster::gossip::test_records::{card, endpoint, report, settings};
+    use crate::cluster::gossip::test_records::{endpoint, metadata, report, settings};
     use crate::model::{Body, Suspicion, Version};
 
     /// Owns the state behind a [`Context`]. Hosts are indexed in ring order; the local host is 0.
@@ -183,11 +187,11 @@ pub(crate) mod fixture {
                 settings: settings(HOSTS_MAX),
                 ring,
             };
-            fixture.live_set.living = fixture.ring.iter().map(|(id, _)| *id).collect();
-            fixture.live_set.ring.clone_from(&fixture.live_set.living);
+            fixture.live_set.live_ids = fixture.ring.iter().map(|(id, _)| *id).collect();
+            fixture.live_set.ring.clone_from(&fixture.live_set.live_ids);
             for host in 0..usize::from(hosts) {
-                fixture.publishes(host);
-                fixture.hears(host);
+                fixture.publish_report(host);
+                fixture.receive_from(host);
             }
             fixture
         }
@@ -196,70 +200,70 @@ pub(crate) mod fixture {
             self.ring[host].0
         }
 
-        /// Converts a ring index to the number used by [`card`] and [`report`].
-        pub fn number(&self, host: usize) -> u8 {
+        /// Converts a ring index to the number used by [`metadata`] and [`report`].
+        pub fn host_number(&self, host: usize) -> u8 {
             self.ring[host].1
         }
 
         /// Advances the clock.
-        pub fn pass(&mut self, millis: u64) {
+        pub fn advance_millis(&mut self, millis: u64) {
             self.now = self.now.after(Duration::from_millis(millis));
         }
 
         /// Records a datagram from `host`.
-        pub fn hears(&mut self, host: usize) {
+        pub fn receive_from(&mut self, host: usize) {
             let (id, now) = (self.id(host), self.now);
-            self.roster.get_mut(id).unwrap().heard = Some(now);
+            self.roster.get_mut(id).unwrap().last_heard = Some(now);
         }
 
         /// Merges a new report from `host`.
-        pub fn publishes(&mut self, host: usize) {
-            let (id, number) = self.ring[host];
-            let sequence = self.roster.get(id).map_or(0, |held| held.version().sequence) + 1;
+        pub fn publish_report(&mut self, host: usize) {
+            let (id, host_number) = self.ring[host];
+            let sequence = self.roster.get(id).map_or(0, |stored| stored.version().sequence) + 1;
             let version = Version { incarnation: 1, sequence };
             if sequence == 1 {
-                let card = Record::Card(Box::new(card(number, version, Body::default())));
-                self.roster.merge(self.now, self.now, card);
-                self.roster.prove(id);
+                let metadata = Record::Card(Box::new(metadata(host_number, version, Body::default())));
+                self.roster.merge(self.now, self.now, metadata);
+                self.roster.mark_verified(id);
             }
-            self.roster.merge(self.now, self.now, Record::Report(report(number, version, 0, Body::default())));
+            self.roster.merge(self.now, self.now, Record::Report(report(host_number, version, 0, Body::default())));
         }
 
-        /// Simulates a restart whose first report arrives before the new card.
-        pub fn starts_again(&mut self, host: usize) {
+        /// Simulates a restart whose first report arrives before the new metadata record.
+        pub fn restart_host(&mut self, host: usize) {
             let version = Version { incarnation: 2, sequence: 1 };
             let report = Record::Report(report(self.ring[host].1, version, 0, Body::default()));
             self.roster.merge(self.now, self.now, report);
         }
 
-        /// Merges a suspicion of `id` raised by `by`.
-        pub fn accuse(&mut self, id: NodeId, by: NodeId) {
+        /// Merges a suspicion of `id` raised by `accuser`.
+        pub fn accuse(&mut self, id: NodeId, accuser: NodeId) {
             let version = self.roster.get(id).map(Host::version).unwrap_or_default();
-            let suspicion = Suspicion { id, version, by, signature: None, tail: Body::default() };
+            let suspicion = Suspicion { id, version, by: accuser, signature: None, tail: Body::default() };
             self.roster.merge(self.now, self.now, Record::Suspicion(suspicion));
         }
 
         pub fn context(&self) -> Context<'_> {
             Context {
                 now: self.now,
-                me: self.id(0),
+                local_id: self.id(0),
                 endpoint: endpoint(self.ring[0].1),
                 settings: &self.settings,
                 clock: IncarnationClock::new(self.now, 1),
                 is_isolated: self.is_isolated,
-                is_newcomer: false,
+                is_joining: false,
                 roster: &self.roster,
                 live_set: &self.live_set,
             }
         }
     }
 
-    /// Recipients of the messages that match `fits`.
-    pub fn sent_to(effects: &[Effect], fits: impl Fn(&Message) -> bool) -> Vec<NodeId> {
-        let to = |effect: &Effect| match effect {
-            Effect::Send(Destination::Member(id), message) if fits(message) => Some(*id),
+    /// Recipients of the messages that match `predicate`.
+    pub fn recipients(effects: &[Effect], predicate: impl Fn(&Message) -> bool) -> Vec<NodeId> {
+        let recipient = |effect: &Effect| match effect {
+            Effect::Send(Destination::Member(id), message) if predicate(message) => Some(*id),
             _ => None,
         };
-        effects.iter().filter_map(to).collect()
+        effects.iter().filter_map(recipient).collect()
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::settings::Identity;
 use crate::cluster::auth::SessionKeys;
 use crate::model::{
-    Body, Destination, HostName, Member, Message, NetworkList, NodeId, Sender, SessionId, StateCounts, Statement,
+    Body, Destination, HostName, LocalSample, Member, Message, NetworkList, NodeId, Sender, SessionId, StateCounts,
 };
 
 /// An input to the state machine.
@@ -14,62 +14,62 @@ use crate::model::{
 pub enum Input {
     /// A deadline expired. Extra ticks are harmless.
     Tick,
-    /// The response to [`Output::Measure`].
-    Measured(Statement),
+    /// The response to [`Output::TakeSample`].
+    SampleTaken(LocalSample),
     /// An authenticated datagram arrived.
     Received {
         /// Its sender.
         sender: Sender,
         /// Time spent in the socket buffer.
-        lag: Duration,
+        queue_delay: Duration,
         /// The payload.
         message: Message,
     },
     /// A peer answered our hello.
-    Welcomed {
+    WelcomeReceived {
         /// The peer's address.
         address: SocketAddr,
         /// The peer's session.
         session: SessionId,
     },
     /// An ICMP port unreachable error arrived.
-    Refused {
+    PortUnreachable {
         /// The destination of the rejected datagram.
         address: SocketAddr,
     },
     /// A datagram with one of our key ids failed to decrypt, and was large enough to answer with hellos without
-    /// amplification (`session::Session::take_stray`).
-    Strayed {
+    /// amplification (`session::Session::should_greet_stray`).
+    StrayDatagram {
         /// The source address, which may be spoofed.
-        from: SocketAddr,
+        source: SocketAddr,
     },
     /// The complete list of resolved seed addresses.
     Seeds(Vec<SocketAddr>),
     /// The configuration was reloaded.
     Reload {
         /// The allowed addresses.
-        valid: NetworkList,
+        allowed_networks: NetworkList,
         /// The host metadata that comes from the configuration.
-        slow: Body,
+        metadata_facts: Body,
         /// Ids (first hash byte) of the cluster keys, in order of preference.
         key_ids: Vec<u8>,
     },
     /// The local state changed and must be broadcast immediately.
-    Restate,
+    LocalStateChanged,
     /// The local addresses changed. A new advertised address causes a departure and a join.
-    Moved(Identity),
+    AddressChanged(Identity),
     /// The wall clock jumped relative to the boot clock, as after a snapshot restore. The node responds with
-    /// [`Output::DrawSession`].
+    /// [`Output::GenerateSession`].
     ClockJumped {
         /// The Unix time, as a hint for the next incarnation.
         wall_seconds: u64,
     },
-    /// The session is exhausted (`session::Session::is_spent`). The node responds with [`Output::DrawSession`].
-    SessionSpent,
-    /// The response to [`Output::DrawSession`]. The session layer already has these keys.
-    SessionDrawn(SessionKeys),
-    /// Start a connectivity check for `peermon doctor`. [`super::Node::examination`] returns the results.
-    Examine,
+    /// The session is exhausted (`session::Session::is_exhausted`). The node responds with [`Output::GenerateSession`].
+    SessionExhausted,
+    /// The response to [`Output::GenerateSession`]. The session layer already has these keys.
+    SessionGenerated(SessionKeys),
+    /// Start a connectivity check for `peermon doctor`. [`super::Node::connectivity_test_results`] returns the results.
+    StartConnectivityTest,
     /// Leave the cluster. This is the last step.
     Leave,
 }
@@ -90,15 +90,15 @@ pub enum Output {
         to: SocketAddr,
     },
     /// Add a member, or update its address, session or keys.
-    Admit(Member),
+    AddMember(Member),
     /// Remove a member.
-    Dismiss(NodeId),
+    RemoveMember(NodeId),
     /// Count a forged record from this address.
-    Forged(IpAddr),
-    /// Sample the local metrics and respond with [`Input::Measured`].
-    Measure,
-    /// Generate a session from system entropy and respond with [`Input::SessionDrawn`].
-    DrawSession,
+    ReportForgery(IpAddr),
+    /// Sample the local metrics and respond with [`Input::SampleTaken`].
+    TakeSample,
+    /// Generate a session from system entropy and respond with [`Input::SessionGenerated`].
+    GenerateSession,
     /// Log an event.
     Event(Event),
 }
@@ -112,7 +112,7 @@ pub enum Event {
     /// A host announced its departure.
     Left { name: HostName, address: SocketAddr },
     /// A watcher suspects that a host has crashed.
-    Suspected { name: HostName, address: SocketAddr, by: NodeId },
+    Suspected { name: HostName, address: SocketAddr, accuser: NodeId },
     /// A suspicion was refuted.
     Recovered { name: HostName, address: SocketAddr },
     /// A host has not reported for 6 T.
@@ -122,20 +122,20 @@ pub enum Event {
     /// A member was heard again.
     Reconnected,
     /// Another host appears to use our id, for example a cloned machine.
-    Twin,
+    DuplicateId,
 }
 
 /// Membership status for `--status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Summary {
+pub struct MembershipSummary {
     /// Host counts by state, including the local host.
     pub hosts: StateCounts,
     /// Time since a member was last heard.
     pub last_heard: Option<Duration>,
     /// No member has been heard for 10 s.
     pub isolated: bool,
-    /// See [`Event::Twin`].
-    pub twin: bool,
+    /// See [`Event::DuplicateId`].
+    pub has_duplicate_id: bool,
     /// Live members that lack our preferred key.
-    pub lacking_first_key: u32,
+    pub members_without_preferred_key: u32,
 }

@@ -1,14 +1,14 @@
-//! The local host's records: its card, periodic and early reports, and refutations.
+//! The local host's records: its metadata, periodic and early reports, and refutations.
 //!
 //! Only a host raises its own version. If it sees a higher one under its id, it supersedes it with a new incarnation.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::cluster::auth::{CHAIN_LINKS, HashChain, SessionKeys, report_code, sign_card, sign_suspicion};
+use crate::cluster::auth::{CHAIN_LINKS, HashChain, SessionKeys, report_mac, sign_metadata, sign_suspicion};
 use crate::model::{
-    Age, Body, Card, ChainLink, Departure, Dice, Endpoint, NodeId, Record, RecordKind, Report, Signed, Statement,
-    Suspicion, Timestamp, Version,
+    Age, Body, ChainLink, Departure, Endpoint, HostMetadata, LocalSample, NodeId, OriginProof, Record, RecordKind,
+    Report, SeededRng, Suspicion, Timestamp, Version,
 };
 
 use super::context::{Context, Effect, Effects};
@@ -18,35 +18,35 @@ use super::state::incarnation::IncarnationClock;
 use super::{Event, Identity};
 
 /// Longest time between samples, so that a job start is detected within seconds.
-const EARLY_LOOK_MAX: Duration = Duration::from_secs(2);
+const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// With a short T, the longest time between samples as a percentage of T. It leaves one sample between two reports.
-const EARLY_LOOK_PERCENT: u32 = 60;
+const SAMPLE_INTERVAL_PERCENT: u32 = 60;
 
 /// Burst limit for early reports, refilled at one per T.
-const EARLY_BURST: u32 = 3;
+const EARLY_REPORT_BURST: u32 = 3;
 
 /// Rate limit for refutations and incarnation increases. The burst covers several accusers; the rate stops a forger
 /// from forcing continuous broadcasts.
 const REFUTATION_BURST: u32 = 3;
-const REFUTATION_PAUSE: Duration = Duration::from_secs(1);
+const REFUTATION_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// This many forced incarnation increases within [`TWIN_INTERVALS`] indicate another host with our id.
-const TWIN_RISES: usize = 3;
-const TWIN_INTERVALS: u32 = 10;
+/// This many forced incarnation increases within [`DUPLICATE_ID_WINDOW_INTERVALS`] indicate another host with our id.
+const DUPLICATE_ID_THRESHOLD: usize = 3;
+const DUPLICATE_ID_WINDOW_INTERVALS: u32 = 10;
 
 /// Minimum window for duplicate detection. Two machines at one address are heard alternately, and the unheard one
 /// resumes contact only once it detects isolation.
-const TWIN_SPAN_MIN: Duration = Duration::from_secs(300);
+const DUPLICATE_ID_WINDOW_MIN: Duration = Duration::from_secs(300);
 
-/// Minimum time between session changes, each of which broadcasts a new card.
-const SESSION_PAUSE: Duration = Duration::from_secs(5);
+/// Minimum time between session changes, each of which broadcasts a new metadata record.
+const SESSION_CHANGE_COOLDOWN: Duration = Duration::from_secs(5);
 
 /// The reason for a sample, in ascending priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Purpose {
+enum SampleReason {
     Early,
-    Witness,
+    LivenessRequest,
     Routine,
     Refutation,
 }
@@ -58,29 +58,29 @@ pub(crate) struct LocalHost {
     keys: SessionKeys,
     /// The hash chain for reports, with its incarnation. `None` if record authentication is off.
     chain: Option<(u64, HashChain)>,
-    is_twin: bool,
+    has_duplicate_id: bool,
     identity: Identity,
     /// Version of the latest report.
     version: Version,
-    /// Version of the latest card.
-    card_version: Version,
-    /// Contents of the latest report and card.
-    said: Option<Statement>,
-    measuring: Option<Purpose>,
-    /// The card changed and will be broadcast with the next sample.
-    card_untold: bool,
-    report_due: Timestamp,
+    /// Version of the latest metadata record.
+    metadata_version: Version,
+    /// Contents of the latest report and metadata.
+    last_sample: Option<LocalSample>,
+    pending_sample: Option<SampleReason>,
+    /// The metadata changed and will be broadcast with the next sample.
+    is_metadata_pending: bool,
+    next_report_at: Timestamp,
     /// The next sample between reports is taken in this window.
-    early_ready: Timestamp,
-    early_due: Timestamp,
-    early_budget: TokenBucket,
-    refutations: TokenBucket,
-    witnesses: LivenessRequests,
+    sample_window_start: Timestamp,
+    sample_window_end: Timestamp,
+    early_report_limit: TokenBucket,
+    refutation_limit: TokenBucket,
+    liveness_requests: LivenessRequests,
     /// When a pending refutation may be sent.
-    refutation_due: Option<Timestamp>,
-    rises: VecDeque<Timestamp>,
-    session_drawn: Timestamp,
-    id_drawn: Option<Timestamp>,
+    refutation_deadline: Option<Timestamp>,
+    incarnation_bumps: VecDeque<Timestamp>,
+    session_changed_at: Timestamp,
+    id_changed_at: Option<Timestamp>,
 }
 
 impl LocalHost {
@@ -89,33 +89,33 @@ impl LocalHost {
             id: identity.endpoint.id(),
             keys,
             chain: None,
-            is_twin: false,
+            has_duplicate_id: false,
             identity,
             version: Version { incarnation: wall_seconds, sequence: 0 },
-            card_version: Version { incarnation: wall_seconds, sequence: 0 },
-            said: None,
-            measuring: None,
-            card_untold: false,
-            report_due: now,
-            early_ready: now,
-            early_due: now,
-            early_budget: TokenBucket::new(now, EARLY_BURST, interval),
-            refutations: TokenBucket::new(now, REFUTATION_BURST, REFUTATION_PAUSE),
-            witnesses: LivenessRequests::new(now),
-            refutation_due: None,
-            rises: VecDeque::new(),
-            session_drawn: now,
-            id_drawn: None,
+            metadata_version: Version { incarnation: wall_seconds, sequence: 0 },
+            last_sample: None,
+            pending_sample: None,
+            is_metadata_pending: false,
+            next_report_at: now,
+            sample_window_start: now,
+            sample_window_end: now,
+            early_report_limit: TokenBucket::new(now, EARLY_REPORT_BURST, interval),
+            refutation_limit: TokenBucket::new(now, REFUTATION_BURST, REFUTATION_REFILL_INTERVAL),
+            liveness_requests: LivenessRequests::new(now),
+            refutation_deadline: None,
+            incarnation_bumps: VecDeque::new(),
+            session_changed_at: now,
+            id_changed_at: None,
         }
     }
 
     /// From this time, any tick takes a sample.
-    pub fn ready(&self) -> Timestamp {
-        self.early_ready
+    pub fn ready_at(&self) -> Timestamp {
+        self.sample_window_start
     }
 
-    pub fn due(&self) -> Timestamp {
-        self.refutation_due.into_iter().fold(self.report_due.min(self.early_due), Timestamp::min)
+    pub fn deadline(&self) -> Timestamp {
+        self.refutation_deadline.into_iter().fold(self.next_report_at.min(self.sample_window_end), Timestamp::min)
     }
 
     pub fn id(&self) -> NodeId {
@@ -128,225 +128,247 @@ impl LocalHost {
     }
 
     /// Whether another host appears to use our id.
-    pub fn is_twin(&self) -> bool {
-        self.is_twin
+    pub fn has_duplicate_id(&self) -> bool {
+        self.has_duplicate_id
     }
 
-    /// Contents of the latest local report and card. `None` before the first sample.
-    pub fn said(&self) -> Option<&Statement> {
-        self.said.as_ref()
+    /// Contents of the latest local report and metadata. `None` before the first sample.
+    pub fn last_sample(&self) -> Option<&LocalSample> {
+        self.last_sample.as_ref()
     }
 
     /// The host metadata that comes from the configuration.
-    pub fn as_set(&self) -> &Body {
-        &self.identity.slow
+    pub fn configured_metadata(&self) -> &Body {
+        &self.identity.metadata_facts
     }
 
     /// Id of the preferred cluster key.
-    pub fn first_key(&self) -> Option<u8> {
+    pub fn preferred_key_id(&self) -> Option<u8> {
         self.identity.key_ids.first().copied()
     }
 
     /// Requests a sample if one is due.
-    pub fn tick(&mut self, cx: &Context, dice: &mut Dice, out: &mut Effects) {
+    pub fn tick(&mut self, cx: &Context, rng: &mut SeededRng, out: &mut Effects) {
         let interval = cx.settings.interval;
-        if self.report_due <= cx.now {
+        if self.next_report_at <= cx.now {
             // A random first delay desynchronises hosts that start together.
-            let pause = match self.said {
-                None => dice.within(interval),
-                Some(_) => dice.jitter(interval, 5),
+            let delay = match self.last_sample {
+                None => rng.duration_below(interval),
+                Some(_) => rng.jitter(interval, 5),
             };
-            self.report_due = cx.now.after(pause);
-            self.plan_sample(cx);
-            self.measure(Purpose::Routine, out);
+            self.next_report_at = cx.now.after(delay);
+            self.schedule_sample(cx);
+            self.request_sample(SampleReason::Routine, out);
         }
-        if self.early_ready <= cx.now {
-            self.plan_sample(cx);
-            self.measure(Purpose::Early, out);
+        if self.sample_window_start <= cx.now {
+            self.schedule_sample(cx);
+            self.request_sample(SampleReason::Early, out);
         }
-        if self.refutation_due.is_some_and(|due| due <= cx.now) && self.refutations.take(cx.now) {
-            self.refutation_due = None;
-            self.measure(Purpose::Refutation, out);
+        if self.refutation_deadline.is_some_and(|deadline| deadline <= cx.now) && self.refutation_limit.try_take(cx.now)
+        {
+            self.refutation_deadline = None;
+            self.request_sample(SampleReason::Refutation, out);
         }
-        let quiet = (interval * TWIN_INTERVALS).max(TWIN_SPAN_MIN);
-        while self.rises.front().is_some_and(|rise| cx.now.since(*rise) > quiet) {
-            self.rises.pop_front();
+        let window = (interval * DUPLICATE_ID_WINDOW_INTERVALS).max(DUPLICATE_ID_WINDOW_MIN);
+        while self.incarnation_bumps.front().is_some_and(|bumped_at| cx.now.since(*bumped_at) > window) {
+            self.incarnation_bumps.pop_front();
         }
-        if self.rises.is_empty() {
-            self.is_twin = false;
+        if self.incarnation_bumps.is_empty() {
+            self.has_duplicate_id = false;
         }
     }
 
     /// Schedules the next sample. It may be up to a quarter early, unless that adds a sample before the next report.
-    fn plan_sample(&mut self, cx: &Context) {
-        let gap = (cx.settings.interval * EARLY_LOOK_PERCENT / 100).min(EARLY_LOOK_MAX);
-        let left = self.report_due.since(cx.now).as_micros();
-        let remainder = left.saturating_sub(1) % gap.as_micros().max(1) + 1;
-        let remainder = u64::try_from(remainder).map_or(gap, Duration::from_micros);
-        (self.early_ready, self.early_due) = (cx.now.after(remainder.max(gap - gap / 4)), cx.now.after(gap));
+    fn schedule_sample(&mut self, cx: &Context) {
+        let sample_interval = (cx.settings.interval * SAMPLE_INTERVAL_PERCENT / 100).min(SAMPLE_INTERVAL_MAX);
+        let remaining = self.next_report_at.since(cx.now).as_micros();
+        let remainder = remaining.saturating_sub(1) % sample_interval.as_micros().max(1) + 1;
+        let remainder = u64::try_from(remainder).map_or(sample_interval, Duration::from_micros);
+        (self.sample_window_start, self.sample_window_end) =
+            (cx.now.after(remainder.max(sample_interval - sample_interval / 4)), cx.now.after(sample_interval));
     }
 
     /// Samples and broadcasts immediately because the local state changed.
-    pub fn restate(&mut self, out: &mut Effects) {
-        self.measure(Purpose::Refutation, out);
+    pub fn broadcast_state_change(&mut self, out: &mut Effects) {
+        self.request_sample(SampleReason::Refutation, out);
     }
 
-    fn measure(&mut self, purpose: Purpose, out: &mut Effects) {
-        if self.measuring.is_none() {
-            out.push(Effect::Measure);
+    fn request_sample(&mut self, reason: SampleReason, out: &mut Effects) {
+        if self.pending_sample.is_none() {
+            out.push(Effect::TakeSample);
         }
-        self.measuring = self.measuring.max(Some(purpose));
+        self.pending_sample = self.pending_sample.max(Some(reason));
     }
 
     /// Handles a completed sample.
-    pub fn take_statement(&mut self, cx: &Context, statement: Statement, out: &mut Effects) {
-        let is_urgent = statement.is_urgent;
-        match self.measuring.take() {
-            Some(Purpose::Routine) => {
+    pub fn handle_sample(&mut self, cx: &Context, sample: LocalSample, out: &mut Effects) {
+        let is_urgent = sample.is_urgent;
+        match self.pending_sample.take() {
+            Some(SampleReason::Routine) => {
                 // A routine sample can also reveal an urgent change.
-                let early = self.said.is_some() && is_urgent && self.early_budget.take(cx.now);
-                self.publish(cx, statement, out);
-                out.push(if early { Effect::BroadcastLocal(RecordKind::Report) } else { Effect::HandOver });
+                let is_early = self.last_sample.is_some() && is_urgent && self.early_report_limit.try_take(cx.now);
+                self.publish(cx, sample, out);
+                out.push(if is_early {
+                    Effect::BroadcastLocal(RecordKind::Report)
+                } else {
+                    Effect::BroadcastRoutineReport
+                });
             }
-            Some(Purpose::Refutation) => {
-                self.publish(cx, statement, out);
-                // A pending card broadcast already includes the report.
-                if !self.card_untold {
-                    out.push(Effect::Refute);
+            Some(SampleReason::Refutation) => {
+                self.publish(cx, sample, out);
+                // A pending metadata broadcast already includes the report.
+                if !self.is_metadata_pending {
+                    out.push(Effect::BroadcastRefutation);
                 }
             }
-            Some(Purpose::Witness) => self.publish(cx, statement, out),
-            Some(Purpose::Early) if is_urgent && self.early_budget.take(cx.now) => {
-                self.publish(cx, statement, out);
+            Some(SampleReason::LivenessRequest) => self.publish(cx, sample, out),
+            Some(SampleReason::Early) if is_urgent && self.early_report_limit.try_take(cx.now) => {
+                self.publish(cx, sample, out);
                 // Postpone the routine report only halfway, so that a cluster-wide job start does not synchronise the
                 // hosts.
-                self.report_due = cx.now.after((cx.settings.interval + self.report_due.since(cx.now)) / 2);
+                self.next_report_at = cx.now.after((cx.settings.interval + self.next_report_at.since(cx.now)) / 2);
                 out.push(Effect::BroadcastLocal(RecordKind::Report));
             }
-            Some(Purpose::Early) | None => {}
+            Some(SampleReason::Early) | None => {}
         }
-        let is_read = self.said.is_some() && self.measuring.is_none();
-        if is_read && std::mem::take(&mut self.card_untold) {
+        let is_sampled = self.last_sample.is_some() && self.pending_sample.is_none();
+        if is_sampled && std::mem::take(&mut self.is_metadata_pending) {
             out.push(Effect::BroadcastLocal(RecordKind::Card));
         }
     }
 
-    /// Stores a new report, and a new card if the metadata changed.
-    fn publish(&mut self, cx: &Context, statement: Statement, out: &mut Effects) {
-        let outdates_card = statement.outdates_card;
-        let is_first = self.said.replace(statement).is_none();
-        if is_first || outdates_card {
-            self.renew_card(cx, out);
-            self.card_untold |= !is_first;
+    /// Stores a new report, and a new metadata record if the metadata changed.
+    fn publish(&mut self, cx: &Context, sample: LocalSample, out: &mut Effects) {
+        let is_metadata_changed = sample.outdates_card;
+        let is_first = self.last_sample.replace(sample).is_none();
+        if is_first || is_metadata_changed {
+            self.renew_metadata(cx, out);
+            self.is_metadata_pending |= !is_first;
         }
-        self.raise_report(cx, out);
+        self.build_report(cx, out);
     }
 
     /// Builds a report from the latest sample. The version increases even if the metrics are unchanged, because it
     /// signals liveness.
-    fn raise_report(&mut self, cx: &Context, out: &mut Effects) {
-        self.refutation_due = None;
-        let Some(said) = &self.said else { return };
-        let (quick, not_offered) = (said.quick.clone(), said.not_offered);
-        let Some(version) = self.version.next() else { return self.take_new_salt(cx, out) };
-        if version.incarnation != self.version.incarnation || self.is_used_up(version) {
+    fn build_report(&mut self, cx: &Context, out: &mut Effects) {
+        self.refutation_deadline = None;
+        let Some(last_sample) = &self.last_sample else { return };
+        let (report_facts, not_offered) = (last_sample.quick.clone(), last_sample.not_offered);
+        let Some(version) = self.version.next() else { return self.change_id(cx, out) };
+        if version.incarnation != self.version.incarnation || self.is_chain_exhausted(version) {
             self.version = Version { sequence: version.sequence - 1, ..version };
-            self.renew_card(cx, out);
-            self.card_untold = true;
+            self.renew_metadata(cx, out);
+            self.is_metadata_pending = true;
         }
         self.version = version;
-        let card = self.card_version.sequence;
-        let mut report = Report { id: self.id, version, card, not_offered, link: None, quick };
-        let shown = self.chain.as_ref().and_then(|(_, chain)| chain.at(version.sequence));
-        report.link = shown.map(|(link, next)| ChainLink { link, mac: report_code(&next, &report) });
+        let metadata_sequence = self.metadata_version.sequence;
+        let mut report =
+            Report { id: self.id, version, card: metadata_sequence, not_offered, link: None, quick: report_facts };
+        let links = self.chain.as_ref().and_then(|(_, chain)| chain.links_for(version.sequence));
+        report.link = links.map(|(link, next_link)| ChainLink { link, mac: report_mac(&next_link, &report) });
         out.push(Effect::StoreLocal(Record::Report(report)));
-        out.extend(Some(self.witnesses.take()).filter(|waiting| !waiting.is_empty()).map(Effect::SendReport));
+        out.extend(
+            Some(self.liveness_requests.take_waiting()).filter(|waiting| !waiting.is_empty()).map(Effect::SendReport),
+        );
     }
 
     /// Gives `witness` a current report to forward to a watcher that cannot hear us.
-    pub fn show_life(&mut self, cx: &Context, witness: NodeId, out: &mut Effects) {
-        match self.witnesses.ask(cx, witness) {
-            LivenessReply::Nothing => {}
-            LivenessReply::Newest => out.push(Effect::SendReport(vec![witness])),
-            LivenessReply::Next => self.measure(Purpose::Witness, out),
+    pub fn handle_liveness_request(&mut self, cx: &Context, witness: NodeId, out: &mut Effects) {
+        match self.liveness_requests.handle_request(cx, witness) {
+            LivenessReply::RateLimited => {}
+            LivenessReply::CurrentReport => out.push(Effect::SendReport(vec![witness])),
+            LivenessReply::NextReport => self.request_sample(SampleReason::LivenessRequest, out),
         }
     }
 
     /// Whether the hash chain has no link for `version`.
-    fn is_used_up(&self, version: Version) -> bool {
-        self.chain.as_ref().is_some_and(|(_, chain)| chain.at(version.sequence).is_none())
+    fn is_chain_exhausted(&self, version: Version) -> bool {
+        self.chain.as_ref().is_some_and(|(_, chain)| chain.links_for(version.sequence).is_none())
     }
 
-    /// Builds the next version of the card in the current incarnation.
-    pub fn renew_card(&mut self, cx: &Context, out: &mut Effects) {
+    /// Builds the next version of the metadata in the current incarnation.
+    pub fn renew_metadata(&mut self, cx: &Context, out: &mut Effects) {
         let incarnation = self.version.incarnation;
-        let sequence =
-            if self.card_version.incarnation == incarnation { self.card_version.sequence.saturating_add(1) } else { 1 };
-        self.card_version = Version { incarnation, sequence };
+        let sequence = if self.metadata_version.incarnation == incarnation {
+            self.metadata_version.sequence.saturating_add(1)
+        } else {
+            1
+        };
+        self.metadata_version = Version { incarnation, sequence };
         let next = Version { sequence: self.version.sequence.saturating_add(1), incarnation };
-        if self.chain.as_ref().is_none_or(|(life, _)| *life != incarnation) || self.is_used_up(next) {
-            let new = || (incarnation, HashChain::new(&self.keys, incarnation, self.version.sequence));
-            self.chain = self.keys.public().map(|_| new());
+        if self.chain.as_ref().is_none_or(|(chain_incarnation, _)| *chain_incarnation != incarnation)
+            || self.is_chain_exhausted(next)
+        {
+            let new_chain = || (incarnation, HashChain::new(&self.keys, incarnation, self.version.sequence));
+            self.chain = self.keys.public_key().map(|_| new_chain());
         }
-        let signed = self.keys.public().zip(self.chain.as_ref()).map(|(key, (_, chain))| {
+        let signed = self.keys.public_key().zip(self.chain.as_ref()).map(|(key, (_, chain))| {
             let (base, anchor) = chain.anchor();
-            Box::new(Signed { key, base, anchor, signature: [0; 64] })
+            Box::new(OriginProof { key, base, anchor, signature: [0; 64] })
         });
         let identity = &self.identity;
-        let mut card = Card {
+        let mut metadata = HostMetadata {
             id: self.id,
-            version: self.card_version,
+            version: self.metadata_version,
             name: identity.name.clone(),
             endpoint: identity.endpoint,
-            more_addresses: identity.more_addresses.clone(),
+            more_addresses: identity.extra_addresses.clone(),
             session: self.keys.session(),
             key_ids: identity.key_ids.clone(),
             interval: Age::from_duration(cx.settings.interval),
             collector: cx.settings.collector,
             signed,
-            slow: self.said.as_ref().map_or(&identity.slow, |said| &said.slow).clone(),
+            slow: self.last_sample.as_ref().map_or(&identity.metadata_facts, |last_sample| &last_sample.slow).clone(),
         };
-        sign_card(&self.keys, &mut card);
-        out.push(Effect::StoreLocal(Record::Card(Box::new(card))));
+        sign_metadata(&self.keys, &mut metadata);
+        out.push(Effect::StoreLocal(Record::Card(Box::new(metadata))));
     }
 
     /// Handles a received record about the local host.
-    pub fn hear(&mut self, cx: &Context, dice: &mut Dice, made: Timestamp, record: &Record, out: &mut Effects) {
-        let held = cx.roster.get(self.id);
+    pub fn handle_local_record(
+        &mut self,
+        cx: &Context,
+        rng: &mut SeededRng,
+        created_at: Timestamp,
+        record: &Record,
+        out: &mut Effects,
+    ) {
+        let stored = cx.roster.get(self.id);
         match record {
-            Record::Card(card) if card.endpoint != self.identity.endpoint => {
-                let (theirs, mine) = (&card.endpoint, &self.identity.endpoint);
-                if (theirs.address, theirs.port) < (mine.address, mine.port) {
-                    self.take_new_salt(cx, out);
+            Record::Card(metadata) if metadata.endpoint != self.identity.endpoint => {
+                let (remote_endpoint, local_endpoint) = (&metadata.endpoint, &self.identity.endpoint);
+                if (remote_endpoint.address, remote_endpoint.port) < (local_endpoint.address, local_endpoint.port) {
+                    self.change_id(cx, out);
                 }
             }
-            Record::Card(card) => {
-                let own = held.and_then(|host| host.card.as_ref());
-                let foreign = card.version == self.card_version && own.is_some_and(|own| *own.record != **card);
-                if card.version > self.card_version || foreign {
-                    self.supersede(cx, card.version, out);
+            Record::Card(metadata) => {
+                let local_metadata = stored.and_then(|host| host.metadata.as_ref());
+                let is_conflicting = metadata.version == self.metadata_version
+                    && local_metadata.is_some_and(|local_metadata| *local_metadata.record != **metadata);
+                if metadata.version > self.metadata_version || is_conflicting {
+                    self.supersede(cx, metadata.version, out);
                 }
             }
-            Record::Report(report) => self.hear_version(cx, report.version, out),
-            Record::Unknown(unknown) => self.hear_version(cx, unknown.version, out),
+            Record::Report(report) => self.handle_reported_version(cx, report.version, out),
+            Record::Unknown(unknown) => self.handle_reported_version(cx, unknown.version, out),
             Record::Departure(departure) => {
                 if departure.version >= self.version {
                     self.supersede(cx, departure.version, out);
                 }
             }
             Record::Suspicion(suspicion) => {
-                let newest = held.and_then(|host| host.report.as_ref()).map(|held| held.made);
-                if newest.is_none_or(|newest| newest <= made) {
-                    self.refutation_due = Some(self.refutations.ready().max(cx.now));
-                    self.tick(cx, dice, out);
-                    out.push(Effect::NotHeardBy(suspicion.by));
+                let last_report_at = stored.and_then(|host| host.report.as_ref()).map(|stored| stored.created_at);
+                if last_report_at.is_none_or(|highest_peer_incarnation| highest_peer_incarnation <= created_at) {
+                    self.refutation_deadline = Some(self.refutation_limit.ready_at().max(cx.now));
+                    self.tick(cx, rng, out);
+                    out.push(Effect::PeerMayNotHearUs(suspicion.by));
                 }
             }
         }
     }
 
     /// Handles a version that a peer holds for the local host.
-    pub fn hear_version(&mut self, cx: &Context, version: Version, out: &mut Effects) {
+    pub fn handle_reported_version(&mut self, cx: &Context, version: Version, out: &mut Effects) {
         if version > self.version {
             self.supersede(cx, version, out);
         }
@@ -354,31 +376,34 @@ impl LocalHost {
 
     /// Starts an incarnation above `version`, which came from an earlier run, a forger or a duplicate host.
     fn supersede(&mut self, cx: &Context, version: Version, out: &mut Effects) {
-        if cx.clock.is_implausible(cx.now, version.incarnation) || !self.refutations.take(cx.now) {
+        if cx.clock.is_implausible(cx.now, version.incarnation) || !self.refutation_limit.try_take(cx.now) {
             return;
         }
-        let latest = cx.clock.max_own_incarnation(cx.now);
-        let above = version.max(self.version).next_life().filter(|above| above.incarnation <= latest);
-        let Some(above) = above else { return self.take_new_salt(cx, out) };
-        self.version = Version { sequence: 0, ..above };
-        self.note_rise(cx, out);
-        self.change_card(cx, out);
+        let max_incarnation = cx.clock.max_local_incarnation(cx.now);
+        let next_version = version
+            .max(self.version)
+            .next_incarnation()
+            .filter(|next_version| next_version.incarnation <= max_incarnation);
+        let Some(next_version) = next_version else { return self.change_id(cx, out) };
+        self.version = Version { sequence: 0, ..next_version };
+        self.record_incarnation_bump(cx, out);
+        self.renew_and_broadcast_metadata(cx, out);
     }
 
-    fn note_rise(&mut self, cx: &Context, out: &mut Effects) {
-        self.rises.push_back(cx.now);
-        if self.rises.len() < TWIN_RISES {
+    fn record_incarnation_bump(&mut self, cx: &Context, out: &mut Effects) {
+        self.incarnation_bumps.push_back(cx.now);
+        if self.incarnation_bumps.len() < DUPLICATE_ID_THRESHOLD {
             return;
         }
-        if !std::mem::replace(&mut self.is_twin, true) {
-            out.push(Effect::Event(Event::Twin));
+        if !std::mem::replace(&mut self.has_duplicate_id, true) {
+            out.push(Effect::LogEvent(Event::DuplicateId));
         }
-        self.rises.truncate(TWIN_RISES);
-        self.draw_session_after(cx, cx.settings.interval, out);
+        self.incarnation_bumps.truncate(DUPLICATE_ID_THRESHOLD);
+        self.request_session(cx, cx.settings.interval, out);
     }
 
     /// Replaces a session whose counters another host may have used. A session with its own key is immune.
-    pub fn session_at_risk(&mut self, cx: &Context, out: &mut Effects) {
+    pub fn replace_session_if_at_risk(&mut self, cx: &Context, out: &mut Effects) {
         if !self.keys.session().has_key() {
             self.replace_session(cx, out);
         }
@@ -386,126 +411,135 @@ impl LocalHost {
 
     /// Replaces an exhausted session.
     pub fn replace_session(&mut self, cx: &Context, out: &mut Effects) {
-        self.draw_session_after(cx, SESSION_PAUSE, out);
+        self.request_session(cx, SESSION_CHANGE_COOLDOWN, out);
     }
 
-    /// Requests a new session at most once per `pause`, so that a forger cannot force repeated card broadcasts.
-    fn draw_session_after(&mut self, cx: &Context, pause: Duration, out: &mut Effects) {
-        if cx.now.since(self.session_drawn) >= pause {
-            self.session_drawn = cx.now;
-            out.push(Effect::DrawSession);
+    /// Requests a new session at most once per `cooldown`, so that a forger cannot force repeated metadata broadcasts.
+    fn request_session(&mut self, cx: &Context, cooldown: Duration, out: &mut Effects) {
+        if cx.now.since(self.session_changed_at) >= cooldown {
+            self.session_changed_at = cx.now;
+            out.push(Effect::GenerateSession);
         }
     }
 
-    /// Renews the card and broadcasts it with a new sample. The last report is older and may belong to another
+    /// Renews the metadata and broadcasts it with a new sample. The last report is older and may belong to another
     /// incarnation.
-    fn change_card(&mut self, cx: &Context, out: &mut Effects) {
-        self.renew_card(cx, out);
-        self.card_untold = true;
-        self.measure(Purpose::Refutation, out);
+    fn renew_and_broadcast_metadata(&mut self, cx: &Context, out: &mut Effects) {
+        self.renew_metadata(cx, out);
+        self.is_metadata_pending = true;
+        self.request_sample(SampleReason::Refutation, out);
     }
 
     /// Changes the id because it collides or its version cannot be superseded.
-    fn take_new_salt(&mut self, cx: &Context, out: &mut Effects) {
-        if self.id_drawn.is_some_and(|drawn| cx.now.since(drawn) < SESSION_PAUSE) {
+    fn change_id(&mut self, cx: &Context, out: &mut Effects) {
+        if self.id_changed_at.is_some_and(|changed_at| cx.now.since(changed_at) < SESSION_CHANGE_COOLDOWN) {
             return;
         }
-        self.id_drawn = Some(cx.now);
+        self.id_changed_at = Some(cx.now);
         // A new id has no history, so exhausted incarnations can restart at zero.
-        if self.version.next_life().is_none() {
+        if self.version.next_incarnation().is_none() {
             self.version = Version::default();
         }
         self.identity.endpoint.salt = self.identity.endpoint.salt.wrapping_add(1);
-        self.take_id(cx, out);
+        self.adopt_endpoint_id(cx, out);
         // The new session shows peers validating this address that the old id is gone.
-        out.push(Effect::DrawSession);
+        out.push(Effect::GenerateSession);
     }
 
     /// Recovers from a start with the wall clock far ahead, which makes peers reject our records. Takes a new id and an
     /// incarnation in line with theirs.
     pub fn align_incarnation(&mut self, cx: &Context, out: &mut Effects) {
         let others = cx.roster.iter().filter(|(id, _)| *id != self.id);
-        let newest = others.map(|(_, host)| host.card_version().incarnation).max().filter(|newest| *newest > 0);
-        let latest = newest.map(|newest| IncarnationClock::new(cx.now, newest).max_own_incarnation(cx.now));
-        if latest.is_some_and(|latest| latest < self.version.incarnation) {
-            self.version = Version { incarnation: newest.unwrap_or_default(), sequence: 0 };
-            self.take_new_salt(cx, out);
+        let highest_peer_incarnation = others
+            .map(|(_, host)| host.metadata_version().incarnation)
+            .max()
+            .filter(|highest_peer_incarnation| *highest_peer_incarnation > 0);
+        let max_incarnation = highest_peer_incarnation.map(|highest_peer_incarnation| {
+            IncarnationClock::new(cx.now, highest_peer_incarnation).max_local_incarnation(cx.now)
+        });
+        if max_incarnation.is_some_and(|max_incarnation| max_incarnation < self.version.incarnation) {
+            self.version = Version { incarnation: highest_peer_incarnation.unwrap_or_default(), sequence: 0 };
+            self.change_id(cx, out);
         }
     }
 
     /// Sets the version to simulate a long uptime.
     #[cfg(test)]
-    pub fn wear_out(&mut self, version: Version) {
+    pub fn set_version(&mut self, version: Version) {
         self.version = version;
     }
 
     /// Adopts the id derived from the current endpoint.
-    fn take_id(&mut self, cx: &Context, out: &mut Effects) {
-        let before = std::mem::replace(&mut self.id, self.identity.endpoint.id());
-        out.push(Effect::Renamed(before));
-        self.change_card(cx, out);
+    fn adopt_endpoint_id(&mut self, cx: &Context, out: &mut Effects) {
+        let old_id = std::mem::replace(&mut self.id, self.identity.endpoint.id());
+        out.push(Effect::LocalIdChanged(old_id));
+        self.renew_and_broadcast_metadata(cx, out);
         out.push(Effect::StartInitialSync);
     }
 
     /// Whether `identity` has the current address and port.
-    pub fn is_at(&self, identity: &Identity) -> bool {
+    pub fn has_same_socket(&self, identity: &Identity) -> bool {
         identity.endpoint.socket() == self.identity.endpoint.socket()
     }
 
     /// Applies a changed identity. A new advertised address means joining as a new host.
-    pub fn take_identity(&mut self, cx: &Context, mut identity: Identity, out: &mut Effects) {
-        if self.is_at(&identity) {
+    pub fn set_identity(&mut self, cx: &Context, mut identity: Identity, out: &mut Effects) {
+        if self.has_same_socket(&identity) {
             identity.endpoint.salt = self.identity.endpoint.salt;
             self.identity = identity;
-            self.renew_card(cx, out);
+            self.renew_metadata(cx, out);
             return out.push(Effect::BroadcastLocal(RecordKind::Card));
         }
         self.identity = identity;
-        self.take_id(cx, out);
+        self.adopt_endpoint_id(cx, out);
         // A clone that moves would share its session with the original, and their counters would look like replays.
-        out.push(Effect::DrawSession);
+        out.push(Effect::GenerateSession);
     }
 
     /// Applies reloaded settings and keys.
-    pub fn take_settings_and_keys(&mut self, cx: &Context, slow: Body, key_ids: Vec<u8>, out: &mut Effects) {
-        if (&self.identity.slow, &self.identity.key_ids) != (&slow, &key_ids) {
-            self.identity.slow = slow;
+    pub fn apply_reload(&mut self, cx: &Context, metadata_facts: Body, key_ids: Vec<u8>, out: &mut Effects) {
+        if (&self.identity.metadata_facts, &self.identity.key_ids) != (&metadata_facts, &key_ids) {
+            self.identity.metadata_facts = metadata_facts;
             self.identity.key_ids = key_ids;
-            self.change_card(cx, out);
+            self.renew_and_broadcast_metadata(cx, out);
         }
     }
 
     /// Switches to a new session.
-    pub fn take_session(&mut self, cx: &Context, keys: SessionKeys, out: &mut Effects) {
+    pub fn set_session(&mut self, cx: &Context, keys: SessionKeys, out: &mut Effects) {
         (self.keys, self.chain) = (keys, None);
-        self.session_drawn = cx.now;
-        self.change_card(cx, out);
+        self.session_changed_at = cx.now;
+        self.renew_and_broadcast_metadata(cx, out);
     }
 
     /// Starts an incarnation of at least `hint`, so that a machine restored from a snapshot supersedes the records that
     /// it published after the snapshot.
     pub fn begin_incarnation(&mut self, hint: u64, out: &mut Effects) {
-        if let Some(next) = self.version.next_life() {
+        if let Some(next) = self.version.next_incarnation() {
             self.version = Version { incarnation: next.incarnation.max(hint), sequence: 0 };
         }
-        out.push(Effect::DrawSession);
+        out.push(Effect::GenerateSession);
     }
 
     /// Broadcast the local host's departure.
     pub fn depart(&mut self, out: &mut Effects) {
         let Some(mut version) = self.version.next() else { return };
         // Revealing the last link lets any peer extend the chain, so it must not be used again.
-        let chain = self.chain.take().filter(|(life, _)| *life == version.incarnation).map(|(_, chain)| chain);
+        let chain = self
+            .chain
+            .take()
+            .filter(|(chain_incarnation, _)| *chain_incarnation == version.incarnation)
+            .map(|(_, chain)| chain);
         let end = chain.map(|chain| {
             version.sequence = chain.anchor().0.saturating_add(CHAIN_LINKS);
-            chain.end()
+            chain.last_link()
         });
         self.version = version;
-        out.push(Effect::Depart(Departure { id: self.id, version, end, tail: Body::default() }));
+        out.push(Effect::BroadcastDeparture(Departure { id: self.id, version, end, tail: Body::default() }));
     }
 
     /// Builds a signed suspicion of `id` at `version`.
-    pub fn accuse(&self, id: NodeId, version: Version) -> Suspicion {
+    pub fn build_suspicion(&self, id: NodeId, version: Version) -> Suspicion {
         let mut suspicion = Suspicion { id, version, by: self.id, signature: None, tail: Body::default() };
         sign_suspicion(&self.keys, &mut suspicion);
         suspicion

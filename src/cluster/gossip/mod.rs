@@ -3,8 +3,8 @@
 //! [`Node::step`] processes one [`Input`], and [`Node::next_deadline`] returns the time of the next [`Input::Tick`].
 //! Encoding, encryption and sockets belong to other modules. docs/internals/gossip.md explains the design.
 //!
-//! N is the number of hosts and T the report interval. A *card* is a host's metadata record, and a *report* is its
-//! periodic metrics record.
+//! N is the number of hosts and T the report interval. A host publishes a *metadata* record, which rarely changes, and
+//! a *report*, its periodic metrics record.
 //!
 //! # Layout
 //!
@@ -14,7 +14,7 @@
 //! - `failure`: heartbeats, SWIM-style probes, suspicion and reachability.
 //! - `broadcast`: two-hop dissemination through one relay per group.
 //! - `validate`: admission, address validation, corroboration and signatures.
-//! - `repair`: anti-entropy for reports and cards.
+//! - `repair`: anti-entropy for reports and metadata.
 //! - `join`: seeds, initial sync and reconnection.
 //! - `node`: [`Node`], which owns the table and connects the components.
 //!
@@ -47,8 +47,8 @@ mod state;
 mod test_records;
 mod validate;
 
-pub use diagnostics::EXAMINATION_PAUSE;
-pub use interface::{Event, Input, Output, Summary};
+pub use diagnostics::CONNECTIVITY_TEST_COOLDOWN;
+pub use interface::{Event, Input, MembershipSummary, Output};
 pub use node::Node;
-pub use settings::{HOSTS_MAX, Identity, Omission, Settings};
+pub use settings::{HOSTS_MAX, Identity, Mechanism, Settings};
 pub use state::groups::group_bits;

@@ -4,55 +4,55 @@ use std::time::Duration;
 
 use crate::model::Timestamp;
 
-/// Holds up to `burst` tokens and gains one every `pause`.
+/// Holds up to `burst` tokens and gains one every `refill_interval`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TokenBucket {
     burst: u32,
-    pause: Duration,
-    left: u32,
-    counted: Timestamp,
+    refill_interval: Duration,
+    tokens: u32,
+    refilled_at: Timestamp,
 }
 
 impl TokenBucket {
-    pub fn new(now: Timestamp, burst: u32, pause: Duration) -> Self {
-        Self { burst, pause, left: burst, counted: now }
+    pub fn new(now: Timestamp, burst: u32, refill_interval: Duration) -> Self {
+        Self { burst, refill_interval, tokens: burst, refilled_at: now }
     }
 
     /// Takes one token if available.
-    pub fn take(&mut self, now: Timestamp) -> bool {
-        self.take_many(now, 1)
+    pub fn try_take(&mut self, now: Timestamp) -> bool {
+        self.try_take_many(now, 1)
     }
 
     /// Takes `count` tokens if available, capped at the burst size.
-    pub fn take_many(&mut self, now: Timestamp, count: u32) -> bool {
+    pub fn try_take_many(&mut self, now: Timestamp, count: u32) -> bool {
         self.refill(now);
         let count = count.min(self.burst);
-        let is_granted = self.left >= count;
-        self.left -= if is_granted { count } else { 0 };
+        let is_granted = self.tokens >= count;
+        self.tokens -= if is_granted { count } else { 0 };
         is_granted
     }
 
     /// Whether the bucket is full, and so equivalent to a new one.
     pub fn is_full(&mut self, now: Timestamp) -> bool {
         self.refill(now);
-        self.left == self.burst
+        self.tokens == self.burst
     }
 
     /// When the next token is available.
-    pub fn ready(&self) -> Timestamp {
-        if self.left > 0 { self.counted } else { self.counted.after(self.pause) }
+    pub fn ready_at(&self) -> Timestamp {
+        if self.tokens > 0 { self.refilled_at } else { self.refilled_at.after(self.refill_interval) }
     }
 
     fn refill(&mut self, now: Timestamp) {
-        let pause = self.pause.as_micros().max(1);
-        let earned = now.since(self.counted).as_micros() / pause;
-        let earned = u32::try_from(earned).unwrap_or(u32::MAX);
-        if self.left.saturating_add(earned) >= self.burst {
-            self.left = self.burst;
-            self.counted = now;
-        } else if earned > 0 {
-            self.left += earned;
-            self.counted = self.counted.after(self.pause * earned);
+        let refill_micros = self.refill_interval.as_micros().max(1);
+        let new_tokens = now.since(self.refilled_at).as_micros() / refill_micros;
+        let new_tokens = u32::try_from(new_tokens).unwrap_or(u32::MAX);
+        if self.tokens.saturating_add(new_tokens) >= self.burst {
+            self.tokens = self.burst;
+            self.refilled_at = now;
+        } else if new_tokens > 0 {
+            self.tokens += new_tokens;
+            self.refilled_at = self.refilled_at.after(self.refill_interval * new_tokens);
         }
     }
 }
@@ -62,16 +62,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_grants_its_burst_and_then_one_a_pause() {
+    fn allows_burst_then_one_token_per_interval() {
         let start = Timestamp::ZERO;
-        let at = |millis| start.after(Duration::from_millis(millis));
-        let mut budget = TokenBucket::new(start, 3, Duration::from_millis(500));
-        assert!((0..3).all(|_| budget.take(start)));
-        assert!(!budget.take(at(499)));
-        assert_eq!(budget.ready(), at(500));
-        assert!(budget.take(at(500)));
-        assert!(!budget.take(at(900)));
-        assert!(budget.take(at(1000)));
-        assert_eq!((0..9).filter(|_| budget.take(at(60_000))).count(), 3);
+        let at_millis = |millis| start.after(Duration::from_millis(millis));
+        let mut bucket = TokenBucket::new(start, 3, Duration::from_millis(500));
+        assert!((0..3).all(|_| bucket.try_take(start)));
+        assert!(!bucket.try_take(at_millis(499)));
+        assert_eq!(bucket.ready_at(), at_millis(500));
+        assert!(bucket.try_take(at_millis(500)));
+        assert!(!bucket.try_take(at_millis(900)));
+        assert!(bucket.try_take(at_millis(1000)));
+        assert_eq!((0..9).filter(|_| bucket.try_take(at_millis(60_000))).count(), 3);
     }
 }

@@ -16,9 +16,9 @@ pub struct Identity {
     /// The advertised endpoint. Pass salt 0; the node changes it when needed.
     pub endpoint: Endpoint,
     /// Additional addresses.
-    pub more_addresses: Vec<IpAddr>,
+    pub extra_addresses: Vec<IpAddr>,
     /// Metadata from the configuration. Each sample adds the measured values.
-    pub slow: Body,
+    pub metadata_facts: Body,
     /// Ids (first hash byte) of the cluster keys, in order of preference.
     pub key_ids: Vec<u8>,
 }
@@ -31,18 +31,18 @@ pub struct Settings {
     /// Whether the host only collects data and accepts no work.
     pub collector: bool,
     /// The addresses allowed to participate.
-    pub valid: NetworkList,
+    pub allowed_networks: NetworkList,
     /// Maximum table size.
     pub hosts_max: usize,
     /// Maximum UDP payload in bytes.
     pub max_datagram: usize,
     /// A mechanism disabled for benchmarking. Always `None` in a daemon.
-    pub without: Option<Omission>,
+    pub disabled_mechanism: Option<Mechanism>,
 }
 
 /// A mechanism that the ablation benchmark can disable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Omission {
+pub enum Mechanism {
     /// Send directly to every host, without relays.
     Groups,
     /// Relay without batching.
@@ -60,7 +60,7 @@ pub enum Omission {
 }
 
 impl Settings {
-    pub(super) fn is_without(&self, omission: Omission) -> bool {
-        self.without == Some(omission)
+    pub(super) fn is_disabled(&self, mechanism: Mechanism) -> bool {
+        self.disabled_mechanism == Some(mechanism)
     }
 }

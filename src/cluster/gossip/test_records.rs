@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use super::settings::{Identity, Settings};
-use crate::model::{Age, Body, Card, Endpoint, NetworkList, Report, SessionId, Version};
+use crate::model::{Age, Body, Endpoint, HostMetadata, NetworkList, Report, SessionId, Version};
 
 pub(crate) fn endpoint(host: u8) -> Endpoint {
     Endpoint { address: IpAddr::V4(Ipv4Addr::new(192, 0, 2, host)), port: 1288, salt: 0 }
@@ -18,14 +18,14 @@ pub(crate) fn identity(host: u8) -> Identity {
     Identity {
         name: format!("h{host}").parse().unwrap(),
         endpoint: endpoint(host),
-        more_addresses: Vec::new(),
-        slow: Body::default(),
+        extra_addresses: Vec::new(),
+        metadata_facts: Body::default(),
         key_ids: vec![7],
     }
 }
 
-pub(crate) fn card(host: u8, version: Version, tail: Body) -> Card {
-    Card {
+pub(crate) fn metadata(host: u8, version: Version, tail: Body) -> HostMetadata {
+    HostMetadata {
         id: endpoint(host).id(),
         version,
         name: identity(host).name,
@@ -49,9 +49,9 @@ pub(crate) fn settings(hosts_max: usize) -> Settings {
     Settings {
         interval: Duration::from_secs(20),
         collector: false,
-        valid: NetworkList::default(),
+        allowed_networks: NetworkList::default(),
         hosts_max,
         max_datagram: 1200,
-        without: None,
+        disabled_mechanism: None,
     }
 }

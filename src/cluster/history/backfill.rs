@@ -9,10 +9,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::metric::GAP;
-use super::ring::{HostRing, place};
-use super::{CELL, HOSTS_MAX, History, Metric, RecordedState, STEP, StateChange, keep};
-use crate::model::cbor::{Fault, Reader, Writer};
-use crate::model::{HostName, NodeId, PastHearsay, PastTalk, Timestamp};
+use super::ring::{HostRing, ring_index};
+use super::{HOSTS_MAX, History, Metric, RecordedState, STEP, STEPS_PER_CELL, StateChange, push_event};
+use crate::model::cbor::{CborError, Reader, Writer};
+use crate::model::{BackfillMessage, BackfilledPeriod, HostName, NodeId, Timestamp};
 
 /// A piece fits the smallest datagram.
 const PIECE_MAX: usize = 900;
@@ -21,11 +21,11 @@ const PIECE_MAX: usize = 900;
 const PIECES_MAX: usize = 8;
 
 /// Unanswered requests after which a peer counts as silent, and silent peers after which backfill stops.
-const SILENCE_MAX: u8 = 3;
+const UNANSWERED_MAX: u8 = 3;
 const SILENT_PEERS_MAX: u8 = 5;
 
 /// Complete answers after which backfill stops. A gap that is still open then was probably a cluster-wide outage.
-const ANSWERS_MAX: usize = 32;
+const COMPLETE_REPLIES_MAX: usize = 32;
 
 /// Maximum number of backfilled ranges. Further gaps stay unfilled.
 const RANGES_MAX: usize = 16;
@@ -34,27 +34,27 @@ const RANGES_MAX: usize = 16;
 const SHARED_METRICS: [Metric; 3] = [Metric::Load, Metric::Memory, Metric::Gpus];
 
 /// A cursor: the next host and the index of its next metric.
-type Position = (NodeId, u8);
+type Cursor = (NodeId, u8);
 
-const FIRST: Position = (NodeId::from_bytes([0; 6]), 0);
+const START_CURSOR: Cursor = (NodeId::from_bytes([0; 6]), 0);
 
 /// A range of steps without samples, and the progress of its backfill.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Gap {
     pub from: u64,
     pub to: u64,
-    of: Option<NodeId>,
-    next: Position,
+    peer: Option<NodeId>,
+    cursor: Cursor,
     /// Whether the current peer has sent new data since the last request.
     has_new_data: bool,
     /// Whether the current peer has sent any new data.
-    is_of_use: bool,
+    is_useful: bool,
     /// Whether the current peer has sent its last piece.
     is_finished: bool,
-    silence: u8,
-    given_up: u8,
+    unanswered: u8,
+    silent_peers: u8,
     /// Peers that have sent all they have.
-    answers: usize,
+    complete_replies: usize,
 }
 
 /// A backfilled range of steps and its source.
@@ -67,90 +67,91 @@ pub(super) struct BackfilledRange {
 
 /// A request for a range, in seconds ago, starting at a cursor.
 struct BackfillRequest {
-    from: u32,
-    until: u32,
-    next: Position,
+    from_seconds_ago: u32,
+    until_seconds_ago: u32,
+    cursor: Cursor,
 }
 
 /// One metric of one host.
 struct ReceivedColumn<'a> {
     host: NodeId,
     name: HostName,
-    /// 1 if the host left, 2 if it died, otherwise 0. `heard` is the age of its last sample in seconds.
-    gone: u8,
-    heard: u32,
-    figure: Metric,
+    /// 1 if the host left, 2 if it died, otherwise 0. `last_sample_age` is the age of its last sample in seconds.
+    departure_code: u8,
+    last_sample_age: u32,
+    metric: Metric,
     /// How long ago the last cell ended.
-    ended: u32,
+    end_age: u32,
     /// Two bytes each.
     cells: &'a [u8],
 }
 
 impl BackfilledRange {
     /// The first step of the range.
-    pub fn from(&self) -> u64 {
+    pub fn first_step(&self) -> u64 {
         self.from
     }
 
-    pub fn is_newer(&self, step: u64) -> bool {
+    pub fn ends_after(&self, step: u64) -> bool {
         self.to > step
     }
 }
 
 impl Gap {
     /// Returns `None` if the range holds no complete cell or too many ranges are backfilled already.
-    pub fn between(from: u64, to: u64, hearsay: &[BackfilledRange]) -> Option<Self> {
-        let has_cell = (to / CELL as u64) > from.div_ceil(CELL as u64);
-        (has_cell && hearsay.len() < RANGES_MAX).then_some(Self {
+    pub fn between(from: u64, to: u64, backfilled: &[BackfilledRange]) -> Option<Self> {
+        let has_cell = (to / STEPS_PER_CELL as u64) > from.div_ceil(STEPS_PER_CELL as u64);
+        (has_cell && backfilled.len() < RANGES_MAX).then_some(Self {
             from,
             to,
-            of: None,
-            next: FIRST,
+            peer: None,
+            cursor: START_CURSOR,
             has_new_data: false,
-            is_of_use: false,
+            is_useful: false,
             is_finished: false,
-            silence: 0,
-            given_up: 0,
-            answers: 0,
+            unanswered: 0,
+            silent_peers: 0,
+            complete_replies: 0,
         })
     }
 }
 
 impl History {
-    /// The next request and its recipient. `living` lists the live peers, sorted by id.
-    pub fn ask(
+    /// The next request and its recipient. `live_peers` lists the live peers, sorted by id.
+    pub fn next_backfill_request(
         &mut self,
         now: Timestamp,
-        own: NodeId,
-        living: impl FnOnce() -> Vec<NodeId>,
-    ) -> Option<(NodeId, PastTalk)> {
-        let mut gap = self.gap.filter(|_| self.step >= self.quiet_until)?;
-        let living = living();
-        let first = living.first()?;
-        gap.silence = if std::mem::take(&mut gap.has_new_data) { 0 } else { gap.silence + 1 };
-        if gap.of.is_none() || gap.is_finished || gap.silence > SILENCE_MAX {
+        local_id: NodeId,
+        live_peers: impl FnOnce() -> Vec<NodeId>,
+    ) -> Option<(NodeId, BackfillMessage)> {
+        let mut gap = self.gap.filter(|_| self.step >= self.startup_end_step)?;
+        let live_peers = live_peers();
+        let first = live_peers.first()?;
+        gap.unanswered = if std::mem::take(&mut gap.has_new_data) { 0 } else { gap.unanswered + 1 };
+        if gap.peer.is_none() || gap.is_finished || gap.unanswered > UNANSWERED_MAX {
             // Ask the successor on the ring, which spreads the requests after a power failure.
-            let before = gap.of.unwrap_or(own);
-            let next = living.iter().find(|id| **id > before).unwrap_or(first);
+            let previous_peer = gap.peer.unwrap_or(local_id);
+            let next = live_peers.iter().find(|id| **id > previous_peer).unwrap_or(first);
             gap = Gap {
-                of: Some(*next),
-                next: FIRST,
-                silence: 0,
-                is_of_use: false,
+                peer: Some(*next),
+                cursor: START_CURSOR,
+                unanswered: 0,
+                is_useful: false,
                 is_finished: false,
-                given_up: gap.given_up + 1,
+                silent_peers: gap.silent_peers + 1,
                 ..gap
             };
         }
-        self.gap =
-            Some(gap).filter(|gap| gap.given_up <= SILENT_PEERS_MAX && gap.answers < living.len().min(ANSWERS_MAX));
+        self.gap = Some(gap).filter(|gap| {
+            gap.silent_peers <= SILENT_PEERS_MAX && gap.complete_replies < live_peers.len().min(COMPLETE_REPLIES_MAX)
+        });
         self.gap?;
         let mut out = Writer::default();
         out.array(3);
         out.uint(self.seconds_since(now, gap.from));
         out.uint(self.seconds_since(now, gap.to));
-        write_position(&mut out, gap.next);
-        Some((gap.of?, PastTalk::Asked(out.into_bytes().into())))
+        write_cursor(&mut out, gap.cursor);
+        Some((gap.peer?, BackfillMessage::Asked(out.into_bytes().into())))
     }
 
     fn seconds_since(&self, now: Timestamp, step: u64) -> u32 {
@@ -158,40 +159,46 @@ impl History {
     }
 
     fn step_ago(&self, now: Timestamp, seconds: u32) -> u64 {
-        now.before(Duration::from_secs(seconds.into())).since(self.began).as_secs() / STEP.as_secs()
+        now.before(Duration::from_secs(seconds.into())).since(self.origin).as_secs() / STEP.as_secs()
     }
 
-    /// Handles a message from `by` and returns the replies. `answered` counts the pieces sent in this interval.
-    pub fn hear(&mut self, now: Timestamp, by: NodeId, talk: &PastTalk, answered: &mut usize) -> Vec<PastTalk> {
-        match talk {
-            PastTalk::Asked(question) => {
-                let Ok(wanted) = read_wanted(question) else { return Vec::new() };
-                let pieces = self.pieces(now, &wanted, PIECES_MAX.saturating_sub(*answered));
-                *answered += pieces.len();
-                pieces.into_iter().map(|piece| PastTalk::Told(piece.into())).collect()
+    /// Handles a message from `sender` and returns the replies. `pieces_sent` counts the pieces sent in this interval.
+    pub fn handle_backfill(
+        &mut self,
+        now: Timestamp,
+        sender: NodeId,
+        message: &BackfillMessage,
+        pieces_sent: &mut usize,
+    ) -> Vec<BackfillMessage> {
+        match message {
+            BackfillMessage::Asked(payload) => {
+                let Ok(request) = read_request(payload) else { return Vec::new() };
+                let pieces = self.encode_pieces(now, &request, PIECES_MAX.saturating_sub(*pieces_sent));
+                *pieces_sent += pieces.len();
+                pieces.into_iter().map(|piece| BackfillMessage::Told(piece.into())).collect()
             }
-            PastTalk::Told(piece) => {
+            BackfillMessage::Told(piece) => {
                 // The rest of a malformed piece is ignored.
-                let _ = self.take(now, by, piece);
+                let _ = self.merge_piece(now, sender, piece);
                 Vec::new()
             }
         }
     }
 
-    fn pieces(&self, now: Timestamp, wanted: &BackfillRequest, most: usize) -> Vec<Vec<u8>> {
-        let begun = self.step / CELL as u64;
-        let from = self.step_ago(now, wanted.from).div_ceil(CELL as u64);
-        let from = from.max((begun + 1).saturating_sub(self.cells as u64));
-        let until = (self.step_ago(now, wanted.until) / CELL as u64).min(begun);
-        let (mut next, mut pieces) = (Some(wanted.next), Vec::new());
-        while let Some(position) = next.filter(|_| pieces.len() < most) {
-            let (columns, behind) = self.columns(now, position, from..until);
-            next = behind;
+    fn encode_pieces(&self, now: Timestamp, request: &BackfillRequest, max_pieces: usize) -> Vec<Vec<u8>> {
+        let current_cell = self.step / STEPS_PER_CELL as u64;
+        let from = self.step_ago(now, request.from_seconds_ago).div_ceil(STEPS_PER_CELL as u64);
+        let from = from.max((current_cell + 1).saturating_sub(self.cells as u64));
+        let until = (self.step_ago(now, request.until_seconds_ago) / STEPS_PER_CELL as u64).min(current_cell);
+        let (mut next, mut pieces) = (Some(request.cursor), Vec::new());
+        while let Some(cursor) = next.filter(|_| pieces.len() < max_pieces) {
+            let (columns, next_cursor) = self.encode_columns(now, cursor, from..until);
+            next = next_cursor;
             let mut out = Writer::default();
             out.array(4);
-            write_position(&mut out, position);
+            write_cursor(&mut out, cursor);
             out.bool(next.is_none());
-            write_position(&mut out, next.unwrap_or(position));
+            write_cursor(&mut out, next.unwrap_or(cursor));
             out.raw(&columns);
             pieces.push(out.into_bytes());
         }
@@ -199,98 +206,101 @@ impl History {
     }
 
     /// The columns that fit in one piece, and the cursor for the next piece.
-    fn columns(&self, now: Timestamp, from: Position, cells: std::ops::Range<u64>) -> (Vec<u8>, Option<Position>) {
+    fn encode_columns(&self, now: Timestamp, from: Cursor, cells: std::ops::Range<u64>) -> (Vec<u8>, Option<Cursor>) {
         let mut columns = Vec::new();
         let mut length = 0;
         for (id, ring) in self.hosts.range(from.0..) {
-            let begin = if *id == from.0 { from.1 } else { 0 };
-            for (number, figure) in (0..).zip(SHARED_METRICS).filter(|(number, _)| *number >= begin) {
-                let Some(column) = self.column(now, *id, ring, figure, cells.clone()) else { continue };
+            let first_metric = if *id == from.0 { from.1 } else { 0 };
+            for (number, metric) in (0..).zip(SHARED_METRICS).filter(|(number, _)| *number >= first_metric) {
+                let Some(column) = self.encode_column(now, *id, ring, metric, cells.clone()) else { continue };
                 if length + column.len() > PIECE_MAX {
-                    return (listed(&columns), Some((*id, number)));
+                    return (encode_array(&columns), Some((*id, number)));
                 }
                 length += column.len();
                 columns.push(column);
             }
         }
-        (listed(&columns), None)
+        (encode_array(&columns), None)
     }
 
-    fn column(
+    fn encode_column(
         &self,
         now: Timestamp,
         id: NodeId,
         ring: &HostRing,
-        figure: Metric,
+        metric: Metric,
         cells: std::ops::Range<u64>,
     ) -> Option<Vec<u8>> {
-        let kept = &ring.columns[figure as usize].as_ref()?.cells;
-        let is_hearsay =
-            |cell: u64| self.hearsay.iter().any(|told| (told.from..told.to).contains(&(cell * CELL as u64)));
-        let known = |cell: u64| {
-            kept.get(place(cell, self.cells.max(1)))
-                .copied()
-                .filter(|_| cell >= ring.since / CELL as u64 && !is_hearsay(cell))
+        let stored = &ring.columns[metric as usize].as_ref()?.cells;
+        let is_backfilled = |cell: u64| {
+            self.backfilled.iter().any(|range| (range.from..range.to).contains(&(cell * STEPS_PER_CELL as u64)))
         };
-        let is_known = |cell: &u64| known(*cell).is_some_and(|(mean, _)| mean != GAP);
+        let local_cell = |cell: u64| {
+            stored
+                .get(ring_index(cell, self.cells.max(1)))
+                .copied()
+                .filter(|_| cell >= ring.first_step / STEPS_PER_CELL as u64 && !is_backfilled(cell))
+        };
+        let is_known = |cell: &u64| local_cell(*cell).is_some_and(|(mean, _)| mean != GAP);
         let (first, last) = (cells.clone().find(is_known)?, cells.rev().find(is_known)?);
-        let gone = match ring.condition {
+        let departure_code = match ring.state {
             RecordedState::Left => 1_u8,
             RecordedState::Dead => 2,
             RecordedState::Up | RecordedState::Drained(_) | RecordedState::Suspected => 0,
         };
-        let bytes_of = |cell| known(cell).map_or([GAP, GAP], |(mean, greatest)| [mean, greatest]);
-        let bytes: Vec<u8> = (first..=last).flat_map(bytes_of).collect();
+        let cell_bytes = |cell| local_cell(cell).map_or([GAP, GAP], |(mean, max)| [mean, max]);
+        let bytes: Vec<u8> = (first..=last).flat_map(cell_bytes).collect();
         let mut out = Writer::default();
         out.array(7);
         out.id(id);
         out.text(ring.name.as_str());
-        out.uint(gone);
-        out.uint(self.seconds_since(now, ring.heard));
-        out.uint(figure as u8);
-        out.uint(self.seconds_since(now, (last + 1) * CELL as u64));
+        out.uint(departure_code);
+        out.uint(self.seconds_since(now, ring.last_step));
+        out.uint(metric as u8);
+        out.uint(self.seconds_since(now, (last + 1) * STEPS_PER_CELL as u64));
         out.bytes(&bytes);
         Some(out.into_bytes())
     }
 
-    fn take(&mut self, now: Timestamp, by: NodeId, piece: &[u8]) -> Result<(), Fault> {
-        let Some(gap) = self.gap.filter(|gap| gap.of == Some(by) && !gap.is_finished) else {
+    fn merge_piece(&mut self, now: Timestamp, sender: NodeId, piece: &[u8]) -> Result<(), CborError> {
+        let Some(gap) = self.gap.filter(|gap| gap.peer == Some(sender) && !gap.is_finished) else {
             return Ok(());
         };
-        let Some(teller) = self.hosts.get(&by).map(|ring| ring.name.clone()) else { return Ok(()) };
+        let Some(sender_name) = self.hosts.get(&sender).map(|ring| ring.name.clone()) else { return Ok(()) };
         let mut reader = Reader::new(piece);
-        reader.array_of(4)?;
-        let position = read_position(&mut reader)?;
+        reader.expect_array(4)?;
+        let cursor = read_cursor(&mut reader)?;
         // A piece was lost. The next request resumes from it.
-        if position != gap.next {
+        if cursor != gap.cursor {
             return Ok(());
         }
-        let (is_last, next) = (reader.bool()?, read_position(&mut reader)?);
+        let (is_last, next) = (reader.bool()?, read_cursor(&mut reader)?);
         let mut has_new_data = false;
         for _ in 0..reader.array()? {
             let column = read_column(&mut reader)?;
-            if let Some(from) = self.fill(now, gap, &column) {
+            if let Some(from) = self.fill_from_column(now, gap, &column) {
                 has_new_data = true;
-                let known = self.hearsay.iter_mut().find(|told| told.to == gap.to && told.by == teller.as_str());
-                match known {
-                    Some(told) => told.from = told.from.min(from),
-                    None => self.hearsay.push(BackfilledRange { by: teller.to_string(), from, to: gap.to }),
+                let existing =
+                    self.backfilled.iter_mut().find(|range| range.to == gap.to && range.by == sender_name.as_str());
+                match existing {
+                    Some(range) => range.from = range.from.min(from),
+                    None => self.backfilled.push(BackfilledRange { by: sender_name.to_string(), from, to: gap.to }),
                 }
             }
         }
-        let (is_over, is_of_use) = (is_last || next <= position, gap.is_of_use || has_new_data);
+        let (is_complete, is_useful) = (is_last || next <= cursor, gap.is_useful || has_new_data);
         let has_new_data = gap.has_new_data || has_new_data;
-        self.gap = if is_over {
-            let remaining = if is_of_use { self.uncovered(gap) } else { Some(gap) };
+        self.gap = if is_complete {
+            let remaining = if is_useful { self.uncovered(gap) } else { Some(gap) };
             // Move on to the next peer without counting this one as silent.
             remaining.map(|remaining| Gap {
                 is_finished: true,
-                given_up: gap.given_up.saturating_sub(1),
-                answers: gap.answers + 1,
+                silent_peers: gap.silent_peers.saturating_sub(1),
+                complete_replies: gap.complete_replies + 1,
                 ..remaining
             })
         } else {
-            Some(Gap { next, has_new_data, is_of_use, ..gap })
+            Some(Gap { cursor: next, has_new_data, is_useful, ..gap })
         };
         Ok(())
     }
@@ -298,41 +308,43 @@ impl History {
     /// Narrows `gap` to the cells for which no host has data. One cell at either end does not count, because the
     /// cell boundaries of two daemons differ.
     fn uncovered(&self, gap: Gap) -> Option<Gap> {
-        const STEPS: u64 = CELL as u64;
+        const STEPS: u64 = STEPS_PER_CELL as u64;
         let oldest = (self.step / STEPS + 1).saturating_sub(self.cells as u64);
         let cells = gap.from.div_ceil(STEPS).max(oldest) + 1..(gap.to / STEPS).saturating_sub(1);
         let is_empty = |cell: &u64| {
             let mut columns = self.hosts.values().flat_map(|ring| ring.columns.iter().flatten());
-            columns.all(|column| column.cells.get(place(*cell, self.cells)).is_none_or(|(mean, _)| *mean == GAP))
+            columns.all(|column| column.cells.get(ring_index(*cell, self.cells)).is_none_or(|(mean, _)| *mean == GAP))
         };
         let (first, last) = (cells.clone().find(is_empty)?, cells.rev().find(is_empty)?);
-        Gap::between((first - 1) * STEPS, (last + 2) * STEPS, &self.hearsay)
-            .map(|remaining| Gap { of: gap.of, ..remaining })
+        Gap::between((first - 1) * STEPS, (last + 2) * STEPS, &self.backfilled)
+            .map(|remaining| Gap { peer: gap.peer, ..remaining })
     }
 
     /// Fills gaps from `column`. Returns the first step covered, or `None` if nothing was new.
-    fn fill(&mut self, now: Timestamp, gap: Gap, column: &ReceivedColumn) -> Option<u64> {
-        let (begun, cells) = (self.step / CELL as u64, self.cells);
-        let middle = STEP.as_secs() as u32 * CELL as u32 / 2;
-        let step = |back: u32| self.step_ago(now, column.ended.saturating_add(middle + back * 2 * middle));
-        let places: Vec<(u64, (u8, u8))> = (0_u32..)
+    fn fill_from_column(&mut self, now: Timestamp, gap: Gap, column: &ReceivedColumn) -> Option<u64> {
+        let (current_cell, cells) = (self.step / STEPS_PER_CELL as u64, self.cells);
+        let half_cell_seconds = STEP.as_secs() as u32 * STEPS_PER_CELL as u32 / 2;
+        let step = |cells_back: u32| {
+            self.step_ago(now, column.end_age.saturating_add(half_cell_seconds + cells_back * 2 * half_cell_seconds))
+        };
+        let new_cells: Vec<(u64, (u8, u8))> = (0_u32..)
             .zip(column.cells.chunks_exact(2).rev())
             .filter(|(_, cell)| cell[0] != GAP)
-            .map(|(back, cell)| (step(back), (cell[0], cell[1])))
+            .map(|(cells_back, cell)| (step(cells_back), (cell[0], cell[1])))
             .filter(|(step, _)| (gap.from..gap.to).contains(step))
-            .map(|(step, cell)| (step / CELL as u64, cell))
-            .filter(|(cell, _)| *cell < begun && cell + cells as u64 > begun)
+            .map(|(step, cell)| (step / STEPS_PER_CELL as u64, cell))
+            .filter(|(cell, _)| *cell < current_cell && cell + cells as u64 > current_cell)
             .collect();
-        let first = places.iter().map(|(cell, _)| cell * CELL as u64).min()?;
-        if !self.hosts.contains_key(&column.host) && !self.add_gone(now, column) {
+        let first = new_cells.iter().map(|(cell, _)| cell * STEPS_PER_CELL as u64).min()?;
+        if !self.hosts.contains_key(&column.host) && !self.add_departed_host(now, column) {
             return None;
         }
         let ring = self.hosts.get_mut(&column.host)?;
-        ring.since = ring.since.min(first);
-        let (kept, mut is_new) = (ring.cells_of(column.figure, self.step, cells), false);
-        for (cell, (mean, max)) in places {
-            if let Some(kept) = kept.get_mut(place(cell, cells)).filter(|kept| kept.0 == GAP) {
-                (*kept, is_new) = ((mean, max.max(mean)), true);
+        ring.first_step = ring.first_step.min(first);
+        let (stored, mut is_new) = (ring.cells_mut(column.metric, self.step, cells), false);
+        for (cell, (mean, max)) in new_cells {
+            if let Some(stored) = stored.get_mut(ring_index(cell, cells)).filter(|stored| stored.0 == GAP) {
+                (*stored, is_new) = ((mean, max.max(mean)), true);
             }
         }
         is_new.then_some(first)
@@ -340,65 +352,76 @@ impl History {
 
     /// Adds a host that left or died during the gap. A peer could invent these, so they may not outnumber the live
     /// hosts.
-    fn add_gone(&mut self, now: Timestamp, column: &ReceivedColumn) -> bool {
-        let gone = self.hosts.values().filter(|ring| !ring.condition.is_heard()).count();
-        if column.gone == 0 || gone * 2 >= self.hosts.len() || self.hosts.len() >= HOSTS_MAX / 2 {
+    fn add_departed_host(&mut self, now: Timestamp, column: &ReceivedColumn) -> bool {
+        let departed_count = self.hosts.values().filter(|ring| !ring.state.is_alive()).count();
+        if column.departure_code == 0 || departed_count * 2 >= self.hosts.len() || self.hosts.len() >= HOSTS_MAX / 2 {
             return false;
         }
-        let condition = if column.gone == 1 { RecordedState::Left } else { RecordedState::Dead };
-        let step = self.step_ago(now, column.heard).min(self.step);
-        self.hosts.insert(column.host, HostRing::new(column.name.clone(), step, condition.clone()));
+        let state = if column.departure_code == 1 { RecordedState::Left } else { RecordedState::Dead };
+        let step = self.step_ago(now, column.last_sample_age).min(self.step);
+        self.hosts.insert(column.host, HostRing::new(column.name.clone(), step, state.clone()));
         let (host, name) = (column.host, column.name.clone());
-        keep(&mut self.events, StateChange { step, host, name, before: Some(RecordedState::Up), now: condition });
+        push_event(
+            &mut self.events,
+            StateChange { step, host, name, old_state: Some(RecordedState::Up), new_state: state },
+        );
         self.events.make_contiguous().sort_by_key(|event| event.step);
         true
     }
 
     /// The backfilled ranges and their sources.
-    pub(super) fn heard_from(&self, now: Timestamp) -> Vec<PastHearsay> {
-        let ago = |step: u64| now.since(self.time_of(step)).as_secs();
-        let told = |told: &BackfilledRange| {
-            Some(PastHearsay { name: told.by.parse().ok()?, from_seconds: ago(told.from), until_seconds: ago(told.to) })
+    pub(super) fn backfilled_periods(&self, now: Timestamp) -> Vec<BackfilledPeriod> {
+        let seconds_ago = |step: u64| now.since(self.time_of(step)).as_secs();
+        let to_period = |to_period: &BackfilledRange| {
+            Some(BackfilledPeriod {
+                name: to_period.by.parse().ok()?,
+                from_seconds: seconds_ago(to_period.from),
+                until_seconds: seconds_ago(to_period.to),
+            })
         };
-        self.hearsay.iter().filter_map(told).collect()
+        self.backfilled.iter().filter_map(to_period).collect()
     }
 }
 
-fn listed(columns: &[Vec<u8>]) -> Vec<u8> {
+fn encode_array(columns: &[Vec<u8>]) -> Vec<u8> {
     let mut out = Writer::default();
     out.array(columns.len());
     columns.iter().for_each(|column| out.raw(column));
     out.into_bytes()
 }
 
-fn write_position(out: &mut Writer, (id, figure): Position) {
+fn write_cursor(out: &mut Writer, (id, metric): Cursor) {
     out.array(2);
     out.id(id);
-    out.uint(figure);
+    out.uint(metric);
 }
 
-fn read_position(reader: &mut Reader<'_>) -> Result<Position, Fault> {
-    reader.array_of(2)?;
+fn read_cursor(reader: &mut Reader<'_>) -> Result<Cursor, CborError> {
+    reader.expect_array(2)?;
     Ok((reader.id()?, reader.uint()?))
 }
 
-fn read_wanted(question: &[u8]) -> Result<BackfillRequest, Fault> {
-    let mut reader = Reader::new(question);
-    reader.array_of(3)?;
-    let wanted = BackfillRequest { from: reader.uint()?, until: reader.uint()?, next: read_position(&mut reader)? };
+fn read_request(payload: &[u8]) -> Result<BackfillRequest, CborError> {
+    let mut reader = Reader::new(payload);
+    reader.expect_array(3)?;
+    let request = BackfillRequest {
+        from_seconds_ago: reader.uint()?,
+        until_seconds_ago: reader.uint()?,
+        cursor: read_cursor(&mut reader)?,
+    };
     reader.finish()?;
-    Ok(wanted)
+    Ok(request)
 }
 
-fn read_column<'a>(reader: &mut Reader<'a>) -> Result<ReceivedColumn<'a>, Fault> {
-    reader.array_of(7)?;
+fn read_column<'a>(reader: &mut Reader<'a>) -> Result<ReceivedColumn<'a>, CborError> {
+    reader.expect_array(7)?;
     Ok(ReceivedColumn {
         host: reader.id()?,
         name: reader.name()?,
-        gone: reader.uint()?,
-        heard: reader.uint()?,
-        figure: *SHARED_METRICS.get(reader.uint::<usize>()?).ok_or(Fault::OutOfRange)?,
-        ended: reader.uint()?,
+        departure_code: reader.uint()?,
+        last_sample_age: reader.uint()?,
+        metric: *SHARED_METRICS.get(reader.uint::<usize>()?).ok_or(CborError::OutOfRange)?,
+        end_age: reader.uint()?,
         cells: reader.bytes()?,
     })
 }

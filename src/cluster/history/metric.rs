@@ -14,22 +14,22 @@ const BYTE_MAX: f64 = 254.0;
 const LOAD_KNEE: f64 = 6.25;
 const LOAD_STEP: f64 = 1.021_897_148_654_116_6;
 
-fn load_of(byte: u8) -> f64 {
+fn decode_load(byte: u8) -> f64 {
     LOAD_KNEE * (LOAD_STEP.powi(byte.into()) - 1.0)
 }
 
 /// The byte that encodes the nearest load.
-fn byte_of(load: f64) -> u8 {
+fn encode_load(load: f64) -> u8 {
     let (mut low, mut high) = (0, GAP - 1);
     while low < high {
         let middle = low + (high - low) / 2;
-        if load_of(middle) < load {
+        if decode_load(middle) < load {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    if low > 0 && load - load_of(low - 1) < load_of(low) - load { low - 1 } else { low }
+    if low > 0 && load - decode_load(low - 1) < decode_load(low) - load { low - 1 } else { low }
 }
 
 /// A recorded metric.
@@ -61,29 +61,29 @@ impl Metric {
     }
 
     /// The current value on `host`, if known.
-    pub(super) fn of(self, host: &HostView) -> Option<f64> {
-        let share = |part: f64, all: f64| (all > 0.0).then(|| 100.0 * part / all);
+    pub(super) fn sample(self, host: &HostView) -> Option<f64> {
+        let percent = |part: f64, total: f64| (total > 0.0).then(|| 100.0 * part / total);
         match self {
             Self::Load => {
-                share(f64::from(recent_load::of(host).or(host.load1_hundredths)?) / 100.0, host.cores?.into())
+                percent(f64::from(recent_load::from_host(host).or(host.load1_hundredths)?) / 100.0, host.cores?.into())
             }
             Self::Memory => {
                 let (available, total) = (host.memory_available_mib?, host.memory_total_mib?);
-                share(total.saturating_sub(available).into(), total.into())
+                percent(total.saturating_sub(available).into(), total.into())
             }
             Self::Gpus => {
-                let gpus = Gpus::of(host).filter(|gpus| !gpus.list.is_empty())?;
-                let all = gpus.list.len() as f64;
-                share(all - gpus.free()? as f64, all)
+                let gpus = Gpus::from_host(host).filter(|gpus| !gpus.list.is_empty())?;
+                let total = gpus.list.len() as f64;
+                percent(total - gpus.free_count()? as f64, total)
             }
-            Self::Users => Presence::of(host).map(|there| there.users.into()),
+            Self::Users => Presence::from_host(host).map(|presence| presence.users.into()),
         }
     }
 
     /// Encodes a value.
-    pub(super) fn byte(self, value: f64) -> u8 {
+    pub(super) fn encode(self, value: f64) -> u8 {
         let byte = match self {
-            Self::Load => return byte_of(value),
+            Self::Load => return encode_load(value),
             Self::Memory | Self::Gpus => value * 2.0,
             Self::Users => value,
         };
@@ -91,18 +91,18 @@ impl Metric {
     }
 
     /// Decodes a value.
-    pub(super) fn value(self, byte: u8) -> Option<f64> {
+    pub(super) fn decode(self, byte: u8) -> Option<f64> {
         let byte = Some(byte).filter(|byte| *byte != GAP)?;
         let scaled = f64::from(byte);
         Some(match self {
-            Self::Load => load_of(byte),
+            Self::Load => decode_load(byte),
             Self::Memory | Self::Gpus => scaled / 2.0,
             Self::Users => scaled,
         })
     }
 
     /// Decodes a value and rounds it for clients.
-    pub(super) fn told(self, byte: u8) -> Option<u16> {
-        self.value(byte).map(|value| value.round() as u16)
+    pub(super) fn decode_rounded(self, byte: u8) -> Option<u16> {
+        self.decode(byte).map(|value| value.round() as u16)
     }
 }

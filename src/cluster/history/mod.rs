@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::facts::drain_of;
 use crate::model::{
-    HostName, HostPast, HostState, HostView, LabEvent, LabPast, NodeId, PastQuestion, PastSpan, Timestamp,
+    HistoryQuery, HistoryReply, HistorySpan, HostHistory, HostName, HostState, HostView, LabEvent, NodeId, Timestamp,
 };
 use backfill::{BackfilledRange, Gap};
 pub use metric::Metric;
@@ -28,13 +28,13 @@ use ring::{HostRing, RING_BYTES_MAX};
 pub const STEP: Duration = Duration::from_secs(5);
 
 /// Samples kept at full resolution: ten minutes.
-const RECENT: usize = 120;
+const RECENT_SAMPLES: usize = 120;
 
 /// Samples per cell: five minutes.
-const CELL: usize = 60;
+const STEPS_PER_CELL: usize = 60;
 
 /// Cells per hour.
-const CELLS_OF_HOUR: usize = 12;
+const CELLS_PER_HOUR: usize = 12;
 
 /// Memory limit for all hosts together. At the limit, new hosts get no history.
 const BYTES_MAX: usize = 16 << 20;
@@ -43,10 +43,10 @@ const HOSTS_MAX: usize = BYTES_MAX / RING_BYTES_MAX;
 
 /// Limits on events in total and per host, so that a flapping host cannot evict the others' events.
 const EVENTS_MAX: usize = 2_000;
-const EVENTS_OF_ONE_MAX: usize = 40;
+const EVENTS_PER_HOST_MAX: usize = 40;
 
 /// Steps after startup by which all live hosts are known.
-const STEPS_OF_START: u64 = 6;
+const STARTUP_STEPS: u64 = 6;
 
 /// The recorded state of a host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ enum RecordedState {
 }
 
 impl RecordedState {
-    fn of(host: &HostView) -> Self {
+    fn from_host(host: &HostView) -> Self {
         match host.state {
             HostState::Fresh | HostState::Late => drain_of(host).map_or(Self::Up, |drain| Self::Drained(drain.reason)),
             HostState::Suspect => Self::Suspected,
@@ -69,7 +69,7 @@ impl RecordedState {
         }
     }
 
-    fn is_heard(&self) -> bool {
+    fn is_alive(&self) -> bool {
         matches!(self, Self::Up | Self::Drained(_))
     }
 
@@ -90,17 +90,17 @@ struct StateChange {
     host: NodeId,
     name: HostName,
     /// `None` if the host is new.
-    before: Option<RecordedState>,
-    now: RecordedState,
+    old_state: Option<RecordedState>,
+    new_state: RecordedState,
 }
 
 impl StateChange {
-    fn what(&self) -> &'static str {
-        match (&self.before, &self.now) {
+    fn event_name(&self) -> &'static str {
+        match (&self.old_state, &self.new_state) {
             (None, _) => "joined",
             (Some(RecordedState::Drained(_)), RecordedState::Up) => "undrained",
             (Some(_), RecordedState::Up) => "back",
-            (Some(_), now) => now.as_str(),
+            (Some(_), new_state) => new_state.as_str(),
         }
     }
 }
@@ -109,41 +109,41 @@ impl StateChange {
 #[derive(Clone, Debug)]
 pub struct History {
     /// The time of step 0.
-    began: Timestamp,
+    origin: Timestamp,
     /// The step of the first sample.
-    first: u64,
+    first_step: u64,
     /// The step of the latest sample.
     step: u64,
     cells: usize,
-    has_people: bool,
+    records_users: bool,
     hosts: BTreeMap<NodeId, HostRing>,
     events: VecDeque<StateChange>,
-    without: u32,
+    unrecorded_hosts: u32,
     /// Hosts first seen before this step were already running and get no "joined" event.
-    quiet_until: u64,
+    startup_end_step: u64,
     /// The gap that is being backfilled.
     gap: Option<Gap>,
-    hearsay: Vec<BackfilledRange>,
+    backfilled: Vec<BackfilledRange>,
 }
 
 impl History {
-    /// An empty history that retains `hours`. User counts are recorded only if `has_people` is set.
+    /// An empty history that retains `hours`. User counts are recorded only if `records_users` is set.
     #[must_use]
-    pub fn new(now: Timestamp, hours: u8, has_people: bool) -> Self {
-        let cells = usize::from(hours) * CELLS_OF_HOUR;
-        let first = (cells * CELL) as u64;
+    pub fn new(now: Timestamp, hours: u8, records_users: bool) -> Self {
+        let cells = usize::from(hours) * CELLS_PER_HOUR;
+        let first_step = (cells * STEPS_PER_CELL) as u64;
         Self {
-            began: now.before(STEP * u32::try_from(first).unwrap_or(u32::MAX)),
-            first,
-            step: first,
+            origin: now.before(STEP * u32::try_from(first_step).unwrap_or(u32::MAX)),
+            first_step,
+            step: first_step,
             cells,
-            has_people,
+            records_users,
             hosts: BTreeMap::new(),
             events: VecDeque::new(),
-            without: 0,
-            quiet_until: first + STEPS_OF_START,
-            gap: Gap::between(0, first, &[]),
-            hearsay: Vec::new(),
+            unrecorded_hosts: 0,
+            startup_end_step: first_step + STARTUP_STEPS,
+            gap: Gap::between(0, first_step, &[]),
+            backfilled: Vec::new(),
         }
     }
 
@@ -154,159 +154,164 @@ impl History {
     }
 
     fn time_of(&self, step: u64) -> Timestamp {
-        self.began.after(STEP * u32::try_from(step).unwrap_or(u32::MAX))
+        self.origin.after(STEP * u32::try_from(step).unwrap_or(u32::MAX))
     }
 
     /// Records a sample of all hosts.
-    pub fn note(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
-        self.advance(now.since(self.began).as_secs() / STEP.as_secs());
-        self.without = 0;
+    pub fn record(&mut self, now: Timestamp, hosts: impl Iterator<Item = HostView>) {
+        self.advance(now.since(self.origin).as_secs() / STEP.as_secs());
+        self.unrecorded_hosts = 0;
         for host in hosts {
-            self.note_host(&host);
+            self.record_host(&host);
         }
-        self.miss();
-        let oldest = self.step.saturating_sub((self.cells * CELL) as u64);
+        self.mark_missing_dead();
+        let oldest = self.step.saturating_sub((self.cells * STEPS_PER_CELL) as u64);
         // Short-lived hosts may be fake, so they expire early.
-        let newest = self.step.saturating_sub(RECENT as u64);
-        self.hosts.retain(|_, ring| ring.heard >= if ring.is_proven() { oldest } else { newest });
+        let newest = self.step.saturating_sub(RECENT_SAMPLES as u64);
+        self.hosts.retain(|_, ring| ring.last_step >= if ring.is_established() { oldest } else { newest });
         while self.events.front().is_some_and(|event| event.step < oldest) {
             self.events.pop_front();
         }
-        self.hearsay.retain(|told| told.is_newer(oldest));
+        self.backfilled.retain(|range| range.ends_after(oldest));
     }
 
     /// Marks hosts as dead that vanished while this daemon was down.
-    fn miss(&mut self) {
-        if self.step < self.quiet_until {
+    fn mark_missing_dead(&mut self) {
+        if self.step < self.startup_end_step {
             return;
         }
-        let latest = self.step.saturating_sub(STEPS_OF_START);
-        for (id, ring) in self.hosts.iter_mut().filter(|(_, ring)| ring.condition.is_heard() && ring.heard < latest) {
-            let before = std::mem::replace(&mut ring.condition, RecordedState::Dead);
+        let latest = self.step.saturating_sub(STARTUP_STEPS);
+        for (id, ring) in self.hosts.iter_mut().filter(|(_, ring)| ring.state.is_alive() && ring.last_step < latest) {
+            let old_state = std::mem::replace(&mut ring.state, RecordedState::Dead);
             let (step, name) = (self.step, ring.name.clone());
-            keep(
+            push_event(
                 &mut self.events,
-                StateChange { step, host: *id, name, before: Some(before), now: RecordedState::Dead },
+                StateChange { step, host: *id, name, old_state: Some(old_state), new_state: RecordedState::Dead },
             );
         }
     }
 
-    /// Advances the ring buffers to step `to`, leaving gaps for skipped steps.
-    fn advance(&mut self, to: u64) {
-        let kept = ((self.cells + 1) * CELL) as u64;
-        for step in (self.step + 1).max(to.saturating_sub(kept))..=to {
+    /// Advances the ring buffers to `target_step`, leaving gaps for skipped steps.
+    fn advance(&mut self, target_step: u64) {
+        let retained_steps = ((self.cells + 1) * STEPS_PER_CELL) as u64;
+        for step in (self.step + 1).max(target_step.saturating_sub(retained_steps))..=target_step {
             for ring in self.hosts.values_mut() {
-                ring.turn(step, self.cells);
+                ring.start_step(step, self.cells);
             }
         }
-        self.step = self.step.max(to);
+        self.step = self.step.max(target_step);
     }
 
-    fn note_host(&mut self, host: &HostView) {
-        let condition = RecordedState::of(host);
-        let room = self.hosts.len() < HOSTS_MAX;
+    fn record_host(&mut self, host: &HostView) {
+        let state = RecordedState::from_host(host);
+        let has_room = self.hosts.len() < HOSTS_MAX;
         let ring = match self.hosts.entry(host.id) {
             Entry::Occupied(ring) => ring.into_mut(),
             // A host that was never seen alive has no history.
-            Entry::Vacant(_) if !condition.is_heard() => return,
-            Entry::Vacant(_) if !room => {
-                self.without += 1;
+            Entry::Vacant(_) if !state.is_alive() => return,
+            Entry::Vacant(_) if !has_room => {
+                self.unrecorded_hosts += 1;
                 return;
             }
-            Entry::Vacant(place) => {
-                let ring = place.insert(HostRing::new(host.name.clone(), self.step, condition.clone()));
-                if self.step >= self.quiet_until {
+            Entry::Vacant(entry) => {
+                let ring = entry.insert(HostRing::new(host.name.clone(), self.step, state.clone()));
+                if self.step >= self.startup_end_step {
                     let event = StateChange {
                         step: self.step,
                         host: host.id,
                         name: host.name.clone(),
-                        before: None,
-                        now: condition.clone(),
+                        old_state: None,
+                        new_state: state.clone(),
                     };
-                    keep(&mut self.events, event);
+                    push_event(&mut self.events, event);
                 }
                 ring
             }
         };
-        if ring.condition != condition {
-            let before = std::mem::replace(&mut ring.condition, condition.clone());
+        if ring.state != state {
+            let old_state = std::mem::replace(&mut ring.state, state.clone());
             let event = StateChange {
                 step: self.step,
                 host: host.id,
                 name: host.name.clone(),
-                before: Some(before),
-                now: condition,
+                old_state: Some(old_state),
+                new_state: state,
             };
-            keep(&mut self.events, event);
+            push_event(&mut self.events, event);
         }
-        if ring.condition.is_heard() {
+        if ring.state.is_alive() {
             ring.name.clone_from(&host.name);
-            ring.heard = self.step;
-            for figure in Metric::ALL.into_iter().filter(|figure| self.has_people || *figure != Metric::Users) {
-                ring.put(self.step, figure, figure.of(host));
+            ring.last_step = self.step;
+            for metric in Metric::ALL.into_iter().filter(|metric| self.records_users || *metric != Metric::Users) {
+                ring.record(self.step, metric, metric.sample(host));
             }
         }
     }
 
     /// Answers a client's query.
     #[must_use]
-    pub fn tell(&self, now: Timestamp, question: &PastQuestion) -> LabPast {
-        let ended = |step: u64| now.since(self.time_of(step)).as_secs();
-        let mut past = LabPast {
-            since_seconds: ended(self.hearsay.iter().map(BackfilledRange::from).fold(self.first, u64::min)),
-            without: self.without,
+    pub fn query(&self, now: Timestamp, query: &HistoryQuery) -> HistoryReply {
+        let seconds_ago = |step: u64| now.since(self.time_of(step)).as_secs();
+        let mut reply = HistoryReply {
+            since_seconds: seconds_ago(
+                self.backfilled.iter().map(BackfilledRange::first_step).fold(self.first_step, u64::min),
+            ),
+            without: self.unrecorded_hosts,
             hosts: Vec::new(),
             events: Vec::new(),
-            heard_from: self.heard_from(now),
+            heard_from: self.backfilled_periods(now),
         };
         let mut events: Vec<&StateChange> = self.events.iter().collect();
-        match question {
-            PastQuestion::Events => {}
-            PastQuestion::Host(name) => {
+        match query {
+            HistoryQuery::Events => {}
+            HistoryQuery::Host(name) => {
                 // A host that changed its address has several ids.
                 let mut rings: Vec<&HostRing> = self.hosts.values().filter(|ring| ring.name == *name).collect();
-                rings.sort_by_key(|ring| std::cmp::Reverse(ring.heard));
-                past.hosts = rings.into_iter().map(|ring| ring.tell(self.step, self.cells, ended)).collect();
+                rings.sort_by_key(|ring| std::cmp::Reverse(ring.last_step));
+                reply.hosts =
+                    rings.into_iter().map(|ring| ring.to_host_history(self.step, self.cells, seconds_ago)).collect();
                 // Events from before a rename carry the old name.
                 let is_renamed = |id: &NodeId| self.hosts.get(id).is_some_and(|ring| ring.name == *name);
                 events.retain(|event| event.name == *name || is_renamed(&event.host));
             }
-            PastQuestion::Then(ago) => {
-                let then = now.before(Duration::from_secs((*ago).into())).since(self.began).as_secs() / STEP.as_secs();
-                let then = then.min(self.step);
+            HistoryQuery::Then(age_seconds) => {
+                let step = now.before(Duration::from_secs((*age_seconds).into())).since(self.origin).as_secs()
+                    / STEP.as_secs();
+                let step = step.min(self.step);
                 // Older cells have been overwritten.
-                if self.step.saturating_sub(then) <= (self.cells * CELL) as u64 {
-                    past.hosts = self.then(then, ended(then));
+                if self.step.saturating_sub(step) <= (self.cells * STEPS_PER_CELL) as u64 {
+                    reply.hosts = self.snapshot_at(step, seconds_ago(step));
                 }
                 events.clear();
             }
         }
-        past.events = events.into_iter().map(|event| told(event, ended(event.step))).collect();
-        past
+        reply.events = events.into_iter().map(|event| to_lab_event(event, seconds_ago(event.step))).collect();
+        reply
     }
 
     /// All hosts known at `step`.
-    fn then(&self, step: u64, ended_seconds: u64) -> Vec<HostPast> {
-        let condition = |host: &NodeId| self.events.iter().rfind(|event| event.host == *host && event.step <= step);
-        let known = self.hosts.iter().filter(|(_, ring)| ring.since <= step);
+    fn snapshot_at(&self, step: u64, ended_seconds: u64) -> Vec<HostHistory> {
+        let last_event = |host: &NodeId| self.events.iter().rfind(|event| event.host == *host && event.step <= step);
+        let known = self.hosts.iter().filter(|(_, ring)| ring.first_step <= step);
         let host = |(id, ring): (&NodeId, &HostRing)| {
             // Before its first event, a host was in that event's previous state.
-            let later = self
+            let earliest_state = self
                 .events
                 .iter()
                 .find(|event| event.host == *id)
-                .and_then(|event| event.before.as_ref())
+                .and_then(|event| event.old_state.as_ref())
                 .map(RecordedState::as_str);
-            let state = condition(id).map(|event| event.now.as_str()).or(later).unwrap_or(ring.condition.as_str());
-            let figures = ring.then(step, self.step, self.cells);
-            let is_heard = figures.iter().any(|series| series.mean.iter().any(Option::is_some));
+            let state =
+                last_event(id).map(|event| event.new_state.as_str()).or(earliest_state).unwrap_or(ring.state.as_str());
+            let series = ring.values_at(step, self.step, self.cells);
+            let has_samples = series.iter().any(|series| series.mean.iter().any(Option::is_some));
             // There is no sample for that time.
-            let state = if matches!(state, "up" | "drained") && !is_heard { "unknown" } else { state };
-            HostPast {
+            let state = if matches!(state, "up" | "drained") && !has_samples { "unknown" } else { state };
+            HostHistory {
                 name: ring.name.clone(),
                 state: state.to_owned(),
-                recent: PastSpan { step_seconds: 0, ended_seconds, figures },
-                day: PastSpan::default(),
+                recent: HistorySpan { step_seconds: 0, ended_seconds, figures: series },
+                day: HistorySpan::default(),
             }
         };
         known.map(host).collect()
@@ -314,24 +319,24 @@ impl History {
 }
 
 /// Appends an event. At a limit, evicts the oldest event of the same host, or else the oldest of all.
-fn keep(events: &mut VecDeque<StateChange>, event: StateChange) {
-    let own = events.iter().filter(|other| other.host == event.host).count();
-    if own >= EVENTS_OF_ONE_MAX
-        && let Some(place) = events.iter().position(|other| other.host == event.host)
+fn push_event(events: &mut VecDeque<StateChange>, event: StateChange) {
+    let host_event_count = events.iter().filter(|other| other.host == event.host).count();
+    if host_event_count >= EVENTS_PER_HOST_MAX
+        && let Some(index) = events.iter().position(|other| other.host == event.host)
     {
-        events.remove(place);
+        events.remove(index);
     } else if events.len() >= EVENTS_MAX {
         events.pop_front();
     }
     events.push_back(event);
 }
 
-fn told(event: &StateChange, ago_seconds: u64) -> LabEvent {
-    let reason = match &event.now {
+fn to_lab_event(event: &StateChange, ago_seconds: u64) -> LabEvent {
+    let reason = match &event.new_state {
         RecordedState::Drained(reason) => reason.clone(),
         _ => String::new(),
     };
-    LabEvent { ago_seconds, name: event.name.clone(), what: event.what().to_owned(), reason }
+    LabEvent { ago_seconds, name: event.name.clone(), what: event.event_name().to_owned(), reason }
 }
 
 #[cfg(test)]

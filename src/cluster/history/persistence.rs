@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use super::backfill::{BackfilledRange, Gap};
 use super::metric::GAP;
-use super::ring::{HostRing, MetricRing, place};
-use super::{CELL, History, Metric, RECENT, RecordedState, STEP, StateChange};
+use super::ring::{HostRing, MetricRing, ring_index};
+use super::{History, Metric, RECENT_SAMPLES, RecordedState, STEP, STEPS_PER_CELL, StateChange};
 use crate::model::cbor::{Reader, Writer};
 use crate::model::{NodeId, Timestamp};
 
 /// Version of the file format.
-const FORM: u8 = 2;
+const FORMAT_VERSION: u8 = 2;
 
 /// Why saved history cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,7 +22,7 @@ pub enum RestoreError {
     #[error("the file is damaged")]
     Damaged,
     /// Another version of peermon wrote the data.
-    #[error("the file has format {0}, but this version of peermon reads format {FORM}")]
+    #[error("the file has format {0}, but this version of peermon reads format {FORMAT_VERSION}")]
     Format(u64),
 }
 
@@ -80,49 +80,49 @@ impl History {
         let host = |(id, ring): (&NodeId, &HostRing)| SavedHost {
             id: *id.as_bytes(),
             name: ring.name.to_string(),
-            since: ring.since,
-            heard: ring.heard,
-            condition: ring.condition.clone(),
-            columns: ring.columns.iter().map(|one| one.as_deref().map(column)).collect(),
+            since: ring.first_step,
+            heard: ring.last_step,
+            condition: ring.state.clone(),
+            columns: ring.columns.iter().map(|metric_ring| metric_ring.as_deref().map(column)).collect(),
         };
         let event = |event: &StateChange| SavedEvent {
             step: event.step,
             host: *event.host.as_bytes(),
             name: event.name.to_string(),
-            before: event.before.clone(),
-            now: event.now.clone(),
+            before: event.old_state.clone(),
+            now: event.new_state.clone(),
         };
         let mut out = Writer::default();
         out.object(&SavedHistory {
-            form: FORM,
+            form: FORMAT_VERSION,
             step: self.step,
             cells: self.cells,
             hosts: self.hosts.iter().map(host).collect(),
             events: self.events.iter().map(event).collect(),
-            first: self.first,
+            first: self.first_step,
             absent_from: self.gap.map(|gap| gap.from),
-            hearsay: self.hearsay.clone(),
+            hearsay: self.backfilled.clone(),
         });
         out.into_bytes()
     }
 
-    /// Restores history that was saved `ago`, keeping what fits the current retention. The time since is a gap.
-    pub fn restored(self, now: Timestamp, bytes: &[u8], ago: Duration) -> Result<Self, RestoreError> {
-        let Header { form } = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
-        if form != u64::from(FORM) {
-            return Err(RestoreError::Format(form));
+    /// Restores history that was saved `age` ago, keeping what fits the current retention. The time since is a gap.
+    pub fn restored(self, now: Timestamp, bytes: &[u8], age: Duration) -> Result<Self, RestoreError> {
+        let Header { form: version } = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
+        if version != u64::from(FORMAT_VERSION) {
+            return Err(RestoreError::Format(version));
         }
         let saved: SavedHistory = Reader::new(bytes).object().map_err(|_| RestoreError::Damaged)?;
-        if ago.as_secs() >= STEP.as_secs() * (self.cells * CELL) as u64 {
+        if age.as_secs() >= STEP.as_secs() * (self.cells * STEPS_PER_CELL) as u64 {
             return Ok(self);
         }
-        self.with_saved(now, saved, ago).ok_or(RestoreError::Damaged)
+        self.with_saved(now, saved, age).ok_or(RestoreError::Damaged)
     }
 
     /// Returns `None` if `saved` is inconsistent.
-    fn with_saved(mut self, now: Timestamp, saved: SavedHistory, ago: Duration) -> Option<Self> {
+    fn with_saved(mut self, now: Timestamp, saved: SavedHistory, age: Duration) -> Option<Self> {
         let column = |SavedColumn(bytes): SavedColumn| {
-            let (recent, cells) = bytes.split_at_checked(RECENT)?;
+            let (recent, cells) = bytes.split_at_checked(RECENT_SAMPLES)?;
             let cells: Box<[(u8, u8)]> = cells.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
             let fits = cells.is_empty() || cells.len() == saved.cells;
             let cells = resized(&cells, saved.step, self.cells);
@@ -130,11 +130,11 @@ impl History {
         };
         let host = |host: SavedHost| {
             let mut ring = HostRing::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
-            ring.heard = host.heard.clamp(ring.since, saved.step);
+            ring.last_step = host.heard.clamp(ring.first_step, saved.step);
             let columns = ring.columns.iter_mut().zip(host.columns).zip(Metric::ALL);
-            for ((place, saved), _) in columns.filter(|(_, figure)| self.has_people || *figure != Metric::Users) {
+            for ((slot, saved), _) in columns.filter(|(_, metric)| self.records_users || *metric != Metric::Users) {
                 if let Some(saved) = saved {
-                    *place = Some(column(saved)?);
+                    *slot = Some(column(saved)?);
                 }
             }
             Some((NodeId::from_bytes(host.id), ring))
@@ -145,18 +145,18 @@ impl History {
                 step: event.step,
                 host: NodeId::from_bytes(event.host),
                 name,
-                before: event.before,
-                now: event.now,
+                old_state: event.before,
+                new_state: event.now,
             })
         };
         self.hosts = saved.hosts.into_iter().take(super::HOSTS_MAX).map(host).collect::<Option<BTreeMap<_, _>>>()?;
         self.events = saved.events.into_iter().take(super::EVENTS_MAX).map(event).collect::<Option<_>>()?;
-        (self.step, self.first, self.hearsay) = (saved.step, saved.first, saved.hearsay);
-        self.began = now.before(ago + STEP * u32::try_from(saved.step).ok()?);
+        (self.step, self.first_step, self.backfilled) = (saved.step, saved.first, saved.hearsay);
+        self.origin = now.before(age + STEP * u32::try_from(saved.step).ok()?);
         // Hosts in the first samples after a restart have not newly joined.
-        let again = saved.step + ago.as_secs() / STEP.as_secs();
-        self.quiet_until = again + super::STEPS_OF_START;
-        self.gap = Gap::between(saved.absent_from.unwrap_or(saved.step + 1), again, &self.hearsay);
+        let restart_step = saved.step + age.as_secs() / STEP.as_secs();
+        self.startup_end_step = restart_step + super::STARTUP_STEPS;
+        self.gap = Gap::between(saved.absent_from.unwrap_or(saved.step + 1), restart_step, &self.backfilled);
         Some(self)
     }
 }
@@ -167,8 +167,8 @@ fn resized(old: &[(u8, u8)], step: u64, len: usize) -> Box<[(u8, u8)]> {
         return Box::default();
     }
     let mut new = vec![(GAP, GAP); len];
-    for cell in (0..step / CELL as u64).rev().take(len.min(old.len())) {
-        new[place(cell, len)] = old[place(cell, old.len())];
+    for cell in (0..step / STEPS_PER_CELL as u64).rev().take(len.min(old.len())) {
+        new[ring_index(cell, len)] = old[ring_index(cell, old.len())];
     }
     new.into()
 }

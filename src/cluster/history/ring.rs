@@ -1,12 +1,12 @@
 //! The ring buffers of one host.
 
 use super::metric::GAP;
-use super::{CELL, Metric, RECENT, RecordedState, STEP};
-use crate::model::{HostName, HostPast, PastSeries, PastSpan};
+use super::{Metric, RECENT_SAMPLES, RecordedState, STEP, STEPS_PER_CELL};
+use crate::model::{HistorySpan, HostHistory, HostName, MetricSeries};
 
 /// Steps before a host gets cells, which limits the cost of fake hosts. Until then, the recent samples hold all its
 /// data.
-const STEPS_PROVEN: u64 = CELL as u64;
+const ESTABLISHED_STEPS: u64 = STEPS_PER_CELL as u64;
 
 /// Size of one host over 24 hours: four metrics of 696 bytes, plus overhead.
 pub(super) const RING_BYTES_MAX: usize = 3 << 10;
@@ -14,14 +14,14 @@ pub(super) const RING_BYTES_MAX: usize = 3 << 10;
 /// The samples of one metric.
 #[derive(Clone, Debug)]
 pub(super) struct MetricRing {
-    pub recent: [u8; RECENT],
+    pub recent: [u8; RECENT_SAMPLES],
     /// Mean and maximum of each cell. Empty for a new host.
     pub cells: Box<[(u8, u8)]>,
 }
 
 impl Default for MetricRing {
     fn default() -> Self {
-        Self { recent: [GAP; RECENT], cells: Box::default() }
+        Self { recent: [GAP; RECENT_SAMPLES], cells: Box::default() }
     }
 }
 
@@ -29,87 +29,91 @@ impl Default for MetricRing {
 pub(super) struct HostRing {
     pub name: HostName,
     /// The steps of the first and the latest sample.
-    pub since: u64,
-    pub heard: u64,
-    pub condition: RecordedState,
+    pub first_step: u64,
+    pub last_step: u64,
+    pub state: RecordedState,
     /// In the order of [`Metric::ALL`]; `None` for metrics that the host never reported.
     pub columns: [Option<Box<MetricRing>>; Metric::ALL.len()],
 }
 
-pub(super) fn place(step: u64, places: usize) -> usize {
-    (step % places as u64) as usize
+pub(super) fn ring_index(step: u64, ring_len: usize) -> usize {
+    (step % ring_len as u64) as usize
 }
 
 impl HostRing {
-    pub fn new(name: HostName, step: u64, condition: RecordedState) -> Self {
-        Self { name, since: step, heard: step, condition, columns: Default::default() }
+    pub fn new(name: HostName, step: u64, state: RecordedState) -> Self {
+        Self { name, first_step: step, last_step: step, state, columns: Default::default() }
     }
 
     /// Whether the host has lived long enough to get cells.
-    pub fn is_proven(&self) -> bool {
-        self.heard - self.since >= STEPS_PROVEN
+    pub fn is_established(&self) -> bool {
+        self.last_step - self.first_step >= ESTABLISHED_STEPS
     }
 
     /// Starts an empty step. At a cell boundary, aggregates the finished cell.
-    pub fn turn(&mut self, step: u64, cells: usize) {
-        let is_proven = self.is_proven();
-        for (figure, column) in Metric::ALL.into_iter().zip(&mut self.columns) {
+    pub fn start_step(&mut self, step: u64, cells: usize) {
+        let is_established = self.is_established();
+        for (metric, column) in Metric::ALL.into_iter().zip(&mut self.columns) {
             let Some(column) = column else { continue };
-            if step.is_multiple_of(CELL as u64) && cells > 0 {
-                let is_new = column.cells.is_empty() && is_proven;
+            if step.is_multiple_of(STEPS_PER_CELL as u64) && cells > 0 {
+                let is_new = column.cells.is_empty() && is_established;
                 if is_new {
                     column.cells = vec![(GAP, GAP); cells].into();
                 }
                 // For a new host, aggregate all recent samples.
-                for back in 1..=if is_new { (RECENT / CELL) as u64 } else { 1 } {
-                    let Some(cell) = (step / CELL as u64).checked_sub(back) else { break };
-                    let known = column.cell(figure, cell * CELL as u64, (cell + 1) * CELL as u64);
-                    if let Some(kept) = column.cells.get_mut(place(cell, cells)) {
-                        *kept = known;
+                for cells_back in 1..=if is_new { (RECENT_SAMPLES / STEPS_PER_CELL) as u64 } else { 1 } {
+                    let Some(cell) = (step / STEPS_PER_CELL as u64).checked_sub(cells_back) else { break };
+                    let aggregated =
+                        column.aggregate(metric, cell * STEPS_PER_CELL as u64, (cell + 1) * STEPS_PER_CELL as u64);
+                    if let Some(stored) = column.cells.get_mut(ring_index(cell, cells)) {
+                        *stored = aggregated;
                     }
                 }
             }
-            column.recent[place(step, RECENT)] = GAP;
+            column.recent[ring_index(step, RECENT_SAMPLES)] = GAP;
         }
     }
 
-    pub fn put(&mut self, step: u64, figure: Metric, value: Option<f64>) {
-        let column = &mut self.columns[figure as usize];
+    pub fn record(&mut self, step: u64, metric: Metric, value: Option<f64>) {
+        let column = &mut self.columns[metric as usize];
         if let Some(value) = value {
-            column.get_or_insert_with(Box::default).recent[place(step, RECENT)] = figure.byte(value);
+            column.get_or_insert_with(Box::default).recent[ring_index(step, RECENT_SAMPLES)] = metric.encode(value);
         }
     }
 
     /// The cells of a metric at `step`. If they must be allocated, only the last finished cell is filled.
-    pub fn cells_of(&mut self, figure: Metric, step: u64, cells: usize) -> &mut [(u8, u8)] {
-        let column = self.columns[figure as usize].get_or_insert_with(Box::default);
+    pub fn cells_mut(&mut self, metric: Metric, step: u64, cells: usize) -> &mut [(u8, u8)] {
+        let column = self.columns[metric as usize].get_or_insert_with(Box::default);
         if column.cells.is_empty() {
             column.cells = vec![(GAP, GAP); cells].into();
-            let begun = step / CELL as u64 * CELL as u64;
-            if let Some(ended) = begun.checked_sub(CELL as u64) {
-                column.cells[place(ended / CELL as u64, cells)] = column.cell(figure, ended, begun);
+            let current_cell_start = step / STEPS_PER_CELL as u64 * STEPS_PER_CELL as u64;
+            if let Some(previous_cell_start) = current_cell_start.checked_sub(STEPS_PER_CELL as u64) {
+                column.cells[ring_index(previous_cell_start / STEPS_PER_CELL as u64, cells)] =
+                    column.aggregate(metric, previous_cell_start, current_cell_start);
             }
         }
         &mut column.cells
     }
 
     /// The full history up to `step`.
-    pub fn tell(&self, step: u64, cells: usize, ended: impl Fn(u64) -> u64) -> HostPast {
-        let first = self.since.max((step + 1).saturating_sub(RECENT as u64));
-        let begun = step / CELL as u64;
-        let first_cell = (self.since / CELL as u64).max((begun + 1).saturating_sub(cells as u64));
-        HostPast {
+    pub fn to_host_history(&self, step: u64, cells: usize, seconds_ago: impl Fn(u64) -> u64) -> HostHistory {
+        let first = self.first_step.max((step + 1).saturating_sub(RECENT_SAMPLES as u64));
+        let current_cell = step / STEPS_PER_CELL as u64;
+        let first_cell = (self.first_step / STEPS_PER_CELL as u64).max((current_cell + 1).saturating_sub(cells as u64));
+        HostHistory {
             name: self.name.clone(),
-            state: self.condition.as_str().to_owned(),
-            recent: self.span(STEP.as_secs() as u32, ended(step), |figure, column| PastSeries {
-                figure: figure.name().to_owned(),
-                mean: (first..=step).map(|step| figure.told(column.recent[place(step, RECENT)])).collect(),
+            state: self.state.as_str().to_owned(),
+            recent: self.span(STEP.as_secs() as u32, seconds_ago(step), |metric, column| MetricSeries {
+                figure: metric.name().to_owned(),
+                mean: (first..=step)
+                    .map(|step| metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLES)]))
+                    .collect(),
                 max: Vec::new(),
             }),
-            day: self.span((STEP.as_secs() * CELL as u64) as u32, ended(step), |figure, column| {
-                let cell = |cell: u64| column.cell_of(figure, cell, step, cells);
-                let (mean, max) = (first_cell..=begun).map(cell).unzip();
-                PastSeries { figure: figure.name().to_owned(), mean, max }
+            day: self.span((STEP.as_secs() * STEPS_PER_CELL as u64) as u32, seconds_ago(step), |metric, column| {
+                let cell = |cell: u64| column.decode_cell(metric, cell, step, cells);
+                let (mean, max) = (first_cell..=current_cell).map(cell).unzip();
+                MetricSeries { figure: metric.name().to_owned(), mean, max }
             }),
         }
     }
@@ -118,23 +122,27 @@ impl HostRing {
         &self,
         step_seconds: u32,
         ended_seconds: u64,
-        series: impl Fn(Metric, &MetricRing) -> PastSeries,
-    ) -> PastSpan {
+        series: impl Fn(Metric, &MetricRing) -> MetricSeries,
+    ) -> HistorySpan {
         let columns = Metric::ALL.into_iter().zip(&self.columns);
-        let figures = columns.filter_map(|(figure, column)| Some(series(figure, column.as_deref()?))).collect();
-        PastSpan { step_seconds, ended_seconds, figures }
+        let all_series = columns.filter_map(|(metric, column)| Some(series(metric, column.as_deref()?))).collect();
+        HistorySpan { step_seconds, ended_seconds, figures: all_series }
     }
 
-    /// The values at `step`. `now` is the latest step.
-    pub fn then(&self, step: u64, now: u64, cells: usize) -> Vec<PastSeries> {
-        let is_recent = now.saturating_sub(step) < RECENT as u64;
-        let series = |figure: Metric, column: &MetricRing| {
+    /// The values at `step`. `latest_step` is the step of the newest sample.
+    pub fn values_at(&self, step: u64, latest_step: u64, cells: usize) -> Vec<MetricSeries> {
+        let is_recent = latest_step.saturating_sub(step) < RECENT_SAMPLES as u64;
+        let series = |metric: Metric, column: &MetricRing| {
             let (mean, max) = if is_recent {
-                (figure.told(column.recent[place(step, RECENT)]), None)
+                (metric.decode_rounded(column.recent[ring_index(step, RECENT_SAMPLES)]), None)
             } else {
-                column.cell_of(figure, step / CELL as u64, now, cells)
+                column.decode_cell(metric, step / STEPS_PER_CELL as u64, latest_step, cells)
             };
-            PastSeries { figure: figure.name().to_owned(), mean: vec![mean], max: max.into_iter().map(Some).collect() }
+            MetricSeries {
+                figure: metric.name().to_owned(),
+                mean: vec![mean],
+                max: max.into_iter().map(Some).collect(),
+            }
         };
         self.span(0, 0, series).figures
     }
@@ -142,24 +150,24 @@ impl HostRing {
 
 impl MetricRing {
     /// Mean and maximum of a range of recent steps.
-    fn cell(&self, figure: Metric, from: u64, to: u64) -> (u8, u8) {
-        let bytes = (from..to).map(|step| self.recent[place(step, RECENT)]).filter(|byte| *byte != GAP);
-        let values: Vec<f64> = bytes.clone().filter_map(|byte| figure.value(byte)).collect();
+    fn aggregate(&self, metric: Metric, from: u64, to: u64) -> (u8, u8) {
+        let bytes = (from..to).map(|step| self.recent[ring_index(step, RECENT_SAMPLES)]).filter(|byte| *byte != GAP);
+        let values: Vec<f64> = bytes.clone().filter_map(|byte| metric.decode(byte)).collect();
         if values.is_empty() {
             return (GAP, GAP);
         }
-        (figure.byte(values.iter().sum::<f64>() / values.len() as f64), bytes.max().unwrap_or(GAP))
+        (metric.encode(values.iter().sum::<f64>() / values.len() as f64), bytes.max().unwrap_or(GAP))
     }
 
     /// Decoded mean and maximum of a cell. The cell may still be open at `step`, the latest step.
-    fn cell_of(&self, figure: Metric, cell: u64, step: u64, cells: usize) -> (Option<u16>, Option<u16>) {
-        let (from, to) = (cell * CELL as u64, ((cell + 1) * CELL as u64).min(step + 1));
-        let kept = self.cells.get(place(cell, cells.max(1))).copied();
-        let (mean, max) = match kept.filter(|_| (cell + 1) * CELL as u64 <= step) {
-            Some(kept) => kept,
-            None if step - from < RECENT as u64 => self.cell(figure, from, to),
+    fn decode_cell(&self, metric: Metric, cell: u64, step: u64, cells: usize) -> (Option<u16>, Option<u16>) {
+        let (from, to) = (cell * STEPS_PER_CELL as u64, ((cell + 1) * STEPS_PER_CELL as u64).min(step + 1));
+        let stored = self.cells.get(ring_index(cell, cells.max(1))).copied();
+        let (mean, max) = match stored.filter(|_| (cell + 1) * STEPS_PER_CELL as u64 <= step) {
+            Some(stored) => stored,
+            None if step - from < RECENT_SAMPLES as u64 => self.aggregate(metric, from, to),
             None => (GAP, GAP),
         };
-        (figure.told(mean), figure.told(max))
+        (metric.decode_rounded(mean), metric.decode_rounded(max))
     }
 }

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::facts::{Drain, HostFacts};
-use crate::model::{Further, HostName, PastTalk};
+use crate::model::{BackfillMessage, HostName, OptionalFacts};
 
 fn host(name: &str, load: f64) -> HostView {
     let address = [10, 0, name.len() as u8, name.as_bytes()[0]].into();
@@ -24,120 +24,122 @@ fn host(name: &str, load: f64) -> HostView {
         labels: Vec::new(),
         software: "2".into(),
         not_offered: false,
-        further: Further::default(),
+        further: OptionalFacts::default(),
     }
 }
 
-const BEGIN: Timestamp = Timestamp::from_micros(77);
+const START: Timestamp = Timestamp::from_micros(77);
 
 /// Samples these hosts in each of `steps`.
-fn look(history: &mut History, steps: std::ops::RangeInclusive<u32>, hosts: &[HostView]) -> Timestamp {
+fn record_steps(history: &mut History, steps: std::ops::RangeInclusive<u32>, hosts: &[HostView]) -> Timestamp {
     for step in steps.clone() {
-        history.note(BEGIN.after(STEP * step), hosts.iter().cloned());
+        history.record(START.after(STEP * step), hosts.iter().cloned());
     }
-    BEGIN.after(STEP * *steps.end())
+    START.after(STEP * *steps.end())
 }
 
-fn of(history: &History, now: Timestamp, name: &str) -> HostPast {
-    history.tell(now, &PastQuestion::Host(name.parse().unwrap())).hosts.remove(0)
+fn host_history(history: &History, now: Timestamp, name: &str) -> HostHistory {
+    history.query(now, &HistoryQuery::Host(name.parse().unwrap())).hosts.remove(0)
 }
 
 #[test]
-fn the_last_minutes_are_kept_one_by_one_and_the_day_in_cells() {
-    let mut history = History::new(BEGIN, 24, false);
-    look(&mut history, 0..=180, &[host("a", 0.5)]);
-    let now = look(&mut history, 181..=240, &[host("a", 2.0)]);
-    let past = of(&history, now, "a");
-    let load = &past.recent.figures[0];
+fn keeps_recent_samples_and_downsamples_the_day() {
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 0..=180, &[host("a", 0.5)]);
+    let now = record_steps(&mut history, 181..=240, &[host("a", 2.0)]);
+    let reply = host_history(&history, now, "a");
+    let load = &reply.recent.figures[0];
     assert_eq!(
         (load.figure.as_str(), load.mean.len(), load.mean[0], load.mean[119]),
         ("load_percent", 120, Some(49), Some(198))
     );
-    let day = &past.day.figures[0];
+    let day = &reply.day.figures[0];
     assert_eq!(day.mean, [Some(49), Some(49), Some(49), Some(194), Some(198)], "the last one has just begun");
     assert_eq!(day.max, [Some(49), Some(49), Some(49), Some(198), Some(198)]);
-    assert_eq!((past.day.step_seconds, past.day.ended_seconds, past.recent.step_seconds), (300, 0, 5));
-    assert_eq!(past.recent.figures.len(), 2, "no GPUs, and no people");
+    assert_eq!((reply.day.step_seconds, reply.day.ended_seconds, reply.recent.step_seconds), (300, 0, 5));
+    assert_eq!(reply.recent.figures.len(), 2, "no GPUs and no users");
 }
 
 #[test]
-fn what_was_not_heard_is_a_gap_and_a_sleep_of_days_leaves_nothing_else() {
-    let mut history = History::new(BEGIN, 24, false);
-    look(&mut history, 0..=150, &[host("a", 0.5)]);
-    let now = look(&mut history, 160..=160, &[host("a", 0.5)]);
-    let recent = &of(&history, now, "a").recent.figures[0].mean;
+fn missing_samples_leave_gaps_and_old_hosts_expire() {
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 0..=150, &[host("a", 0.5)]);
+    let now = record_steps(&mut history, 160..=160, &[host("a", 0.5)]);
+    let recent = &host_history(&history, now, "a").recent.figures[0].mean;
     assert_eq!(recent.iter().filter(|value| value.is_none()).count(), 9);
     let dead = HostView { state: HostState::Dead, ..host("a", 0.5) };
-    let now = look(&mut history, 161..=170, std::slice::from_ref(&dead));
-    let past = of(&history, now, "a");
-    assert_eq!((past.state.as_str(), past.recent.figures[0].mean.last()), ("dead", Some(&None)));
+    let now = record_steps(&mut history, 161..=170, std::slice::from_ref(&dead));
+    let reply = host_history(&history, now, "a");
+    assert_eq!((reply.state.as_str(), reply.recent.figures[0].mean.last()), ("dead", Some(&None)));
     // The host expires after a day and an hour, even if the daemon was suspended.
-    let now = look(&mut history, 18_100..=18_100, &[host("b", 0.5)]);
-    assert!(history.tell(now, &PastQuestion::Host("a".parse().unwrap())).hosts.is_empty());
-    assert_eq!(of(&history, now, "b").recent.figures[0].mean, [Some(49)]);
+    let now = record_steps(&mut history, 18_100..=18_100, &[host("b", 0.5)]);
+    assert!(history.query(now, &HistoryQuery::Host("a".parse().unwrap())).hosts.is_empty());
+    assert_eq!(host_history(&history, now, "b").recent.figures[0].mean, [Some(49)]);
 }
 
 #[test]
-fn who_came_and_went_stands_in_the_diary_with_the_reason() {
-    let mut history = History::new(BEGIN, 24, false);
-    look(&mut history, 0..=10, &[host("a", 0.5)]);
+fn state_changes_are_logged_with_reasons() {
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 0..=10, &[host("a", 0.5)]);
     let mut facts = HostFacts::default();
-    Drain::new("ada", "new disk", 60, Some(100)).tell(&mut facts);
-    let drained = HostView { not_offered: true, further: facts.more_slow, ..host("a", 0.5) };
-    look(&mut history, 11..=20, &[drained]);
-    look(&mut history, 21..=30, &[host("a", 0.5), host("b", 1.0)]);
-    let now = look(&mut history, 31..=40, &[host("a", 0.5), HostView { state: HostState::Left, ..host("b", 1.0) }]);
-    let events = history.tell(now, &PastQuestion::Events).events;
+    Drain::new("ada", "new disk", 60, Some(100)).add_to(&mut facts);
+    let drained = HostView { not_offered: true, further: facts.metadata_facts, ..host("a", 0.5) };
+    record_steps(&mut history, 11..=20, &[drained]);
+    record_steps(&mut history, 21..=30, &[host("a", 0.5), host("b", 1.0)]);
+    let now =
+        record_steps(&mut history, 31..=40, &[host("a", 0.5), HostView { state: HostState::Left, ..host("b", 1.0) }]);
+    let events = history.query(now, &HistoryQuery::Events).events;
     let events: Vec<String> = events
         .iter()
         .map(|event| format!("{} {} {} {}", event.ago_seconds, event.name, event.what, event.reason))
         .collect();
     assert_eq!(events, ["145 a drained new disk", "95 a undrained ", "95 b joined ", "45 b left "]);
     // The state a moment ago, and earlier.
-    let then = |ago| {
-        let hosts = history.tell(now, &PastQuestion::Then(ago)).hosts;
+    let states_ago = |seconds_ago| {
+        let hosts = history.query(now, &HistoryQuery::Then(seconds_ago)).hosts;
         hosts.iter().map(|host| format!("{} {}", host.name, host.state)).collect::<Vec<_>>()
     };
     assert_eq!(
-        (then(60), then(120), then(180)),
+        (states_ago(60), states_ago(120), states_ago(180)),
         (vec!["a up".to_owned(), "b up".to_owned()], vec!["a drained".to_owned()], vec!["a up".to_owned()])
     );
 }
 
 #[test]
-fn who_is_started_again_has_the_past_and_a_gap() {
-    let mut history = History::new(BEGIN, 24, false);
-    look(&mut history, 0..=130, &[host("a", 0.5), host("b", 1.0)]);
-    let now = look(&mut history, 131..=140, &[host("a", 0.5), HostView { state: HostState::Dead, ..host("b", 1.0) }]);
-    let before = (of(&history, now, "a"), history.tell(now, &PastQuestion::Events).events);
+fn restart_restores_history_with_downtime_gap() {
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 0..=130, &[host("a", 0.5), host("b", 1.0)]);
+    let now =
+        record_steps(&mut history, 131..=140, &[host("a", 0.5), HostView { state: HostState::Dead, ..host("b", 1.0) }]);
+    let before = (host_history(&history, now, "a"), history.query(now, &HistoryQuery::Events).events);
     // After a reboot, the boot clock differs.
     let start = Timestamp::from_micros(3_000_000);
-    let new = || History::new(start, 24, false);
-    let again = new().restored(start, &history.save(), Duration::ZERO).unwrap();
-    assert_eq!((of(&again, start, "a"), again.tell(start, &PastQuestion::Events).events), before);
-    let mut later = new().restored(start, &history.save(), STEP * 20).unwrap();
-    later.note(start, [host("a", 0.5), host("b", 1.0), host("c", 0.0)].into_iter());
-    let recent = &of(&later, start, "a").recent.figures[0].mean;
+    let new_history = || History::new(start, 24, false);
+    let restored = new_history().restored(start, &history.save(), Duration::ZERO).unwrap();
+    assert_eq!((host_history(&restored, start, "a"), restored.query(start, &HistoryQuery::Events).events), before);
+    let mut later = new_history().restored(start, &history.save(), STEP * 20).unwrap();
+    later.record(start, [host("a", 0.5), host("b", 1.0), host("c", 0.0)].into_iter());
+    let recent = &host_history(&later, start, "a").recent.figures[0].mean;
     assert_eq!(recent[99..], [vec![Some(49)], vec![None; 19], vec![Some(49)]].concat()[..21]);
-    let events = later.tell(start, &PastQuestion::Events).events;
+    let events = later.query(start, &HistoryQuery::Events).events;
     let events: Vec<&str> = events.iter().map(|event| event.what.as_str()).collect();
-    assert_eq!(events, ["dead", "back"], "c may have been there for long");
-    assert!(new().restored(start, &history.save(), Duration::from_secs(90_000)).unwrap().hosts.is_empty());
-    let error = |bytes: &[u8]| new().restored(start, bytes, Duration::ZERO).unwrap_err();
+    assert_eq!(events, ["dead", "back"], "c may have joined before the restart");
+    assert!(new_history().restored(start, &history.save(), Duration::from_secs(90_000)).unwrap().hosts.is_empty());
+    let error = |bytes: &[u8]| new_history().restored(start, bytes, Duration::ZERO).unwrap_err();
     assert_eq!(error(&history.save()[..900]), RestoreError::Damaged);
     assert_eq!(error(b"nonsense"), RestoreError::Damaged);
     assert_eq!(error(b"\xa1\x64form\x03"), RestoreError::Format(3));
 }
 
 #[test]
-fn changed_retention_keeps_what_fits() {
-    let mut history = History::new(BEGIN, 2, false);
-    let mut now = BEGIN;
+fn restore_adapts_to_changed_retention() {
+    let mut history = History::new(START, 2, false);
+    let mut now = START;
     for cell in 0..31 {
-        now = look(&mut history, cell * 60..=cell * 60 + 59, &[host("a", f64::from(cell) / 10.0)]);
+        now = record_steps(&mut history, cell * 60..=cell * 60 + 59, &[host("a", f64::from(cell) / 10.0)]);
     }
     let day = |history: &History| -> Vec<u16> {
-        of(history, now, "a").day.figures[0].mean.iter().flatten().copied().collect()
+        host_history(history, now, "a").day.figures[0].mean.iter().flatten().copied().collect()
     };
     let restored = |hours| History::new(now, hours, false).restored(now, &history.save(), Duration::ZERO).unwrap();
     assert_eq!(day(&restored(1)), day(&history)[12..]);
@@ -146,11 +148,11 @@ fn changed_retention_keeps_what_fits() {
 
 #[test]
 fn events_survive_a_rename() {
-    let mut history = History::new(BEGIN, 24, false);
-    look(&mut history, 10..=20, &[host("a", 0.5)]);
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 10..=20, &[host("a", 0.5)]);
     let name: HostName = "a.example.edu".parse().unwrap();
-    let now = look(&mut history, 21..=22, &[HostView { name: name.clone(), ..host("a", 0.5) }]);
-    assert_eq!(history.tell(now, &PastQuestion::Host(name)).events[0].what, "joined");
+    let now = record_steps(&mut history, 21..=22, &[HostView { name: name.clone(), ..host("a", 0.5) }]);
+    assert_eq!(history.query(now, &HistoryQuery::Host(name)).events[0].what, "joined");
 }
 
 #[test]
@@ -159,67 +161,72 @@ fn backfill_continues_until_the_gap_is_covered() {
     hosts.sort_by_key(|host| host.id);
     // Seven peers have the last ten minutes; the eighth has the whole hour, so the ninth is not needed.
     let mut peers = [600, 600, 600, 600, 600, 600, 600, 0, 0].map(|first| {
-        let mut peer = History::new(BEGIN.after(STEP * first), 1, false);
-        look(&mut peer, first..=720, &hosts);
+        let mut peer = History::new(START.after(STEP * first), 1, false);
+        record_steps(&mut peer, first..=720, &hosts);
         peer
     });
-    let (mut history, own) = (History::new(BEGIN.after(STEP * 720), 1, false), NodeId::from_bytes([0; 6]));
-    let mut asked = Vec::new();
+    let (mut history, local_id) = (History::new(START.after(STEP * 720), 1, false), NodeId::from_bytes([0; 6]));
+    let mut queried_peers = Vec::new();
     for step in 720..=770 {
-        let now = look(&mut history, step..=step, &hosts);
-        let Some((to, request)) = history.ask(now, own, || hosts.iter().map(|host| host.id).collect()) else {
+        let now = record_steps(&mut history, step..=step, &hosts);
+        let Some((to, request)) =
+            history.next_backfill_request(now, local_id, || hosts.iter().map(|host| host.id).collect())
+        else {
             continue;
         };
         let peer = hosts.iter().position(|host| host.id == to).unwrap();
-        asked.push(peer);
-        for piece in peers[peer].hear(now, own, &request, &mut 0) {
-            history.hear(now, to, &piece, &mut 0);
+        queried_peers.push(peer);
+        for piece in peers[peer].handle_backfill(now, local_id, &request, &mut 0) {
+            history.handle_backfill(now, to, &piece, &mut 0);
         }
     }
-    assert_eq!(asked, [0, 1, 2, 3, 4, 5, 6, 7]);
-    assert_eq!(of(&history, BEGIN.after(STEP * 770), "a").day.figures[0].mean, [Some(49); 12]);
+    assert_eq!(queried_peers, [0, 1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(host_history(&history, START.after(STEP * 770), "a").day.figures[0].mean, [Some(49); 12]);
 }
 
 #[test]
-fn who_died_while_nobody_looked_is_dead_and_then_nobody_knew() {
-    let mut history = History::new(BEGIN, 24, false);
-    look(&mut history, 1..=130, &[host("a", 0.5), host("b", 1.0)]);
+fn host_lost_during_downtime_is_marked_dead() {
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 1..=130, &[host("a", 0.5), host("b", 1.0)]);
     let start = Timestamp::from_micros(3_000_000);
-    let new = History::new(start, 24, false);
-    let mut again = new.restored(start, &history.save(), STEP * 20).unwrap();
+    let empty = History::new(start, 24, false);
+    let mut restored = empty.restored(start, &history.save(), STEP * 20).unwrap();
     for step in 0..20 {
-        again.note(start.after(STEP * step), [host("a", 0.5)].into_iter());
+        restored.record(start.after(STEP * step), [host("a", 0.5)].into_iter());
     }
     let now = start.after(STEP * 19);
-    assert_eq!((of(&again, now, "a").state.as_str(), of(&again, now, "b").state.as_str()), ("up", "dead"));
-    let events = again.tell(now, &PastQuestion::Events).events;
+    assert_eq!(
+        (host_history(&restored, now, "a").state.as_str(), host_history(&restored, now, "b").state.as_str()),
+        ("up", "dead")
+    );
+    let events = restored.query(now, &HistoryQuery::Events).events;
     assert_eq!(events.iter().map(|event| event.what.as_str()).collect::<Vec<_>>(), ["dead"]);
-    let then = again.tell(now, &PastQuestion::Then(145)).hosts;
-    assert!(then.len() == 2 && then.iter().all(|host| host.state == "unknown"), "{then:?}");
+    let snapshot = restored.query(now, &HistoryQuery::Then(145)).hosts;
+    assert!(snapshot.len() == 2 && snapshot.iter().all(|host| host.state == "unknown"), "{snapshot:?}");
     // The first minutes are kept as well.
-    assert_eq!(of(&again, now, "a").day.figures[0].mean[0], Some(49));
+    assert_eq!(host_history(&restored, now, "a").day.figures[0].mean[0], Some(49));
 }
 
 /// Runs backfill between two daemons that sample the same hosts. Returns the number of pieces and the end time.
-fn meet(
-    asker: &mut History,
-    teller: &mut History,
+fn run_backfill(
+    requester: &mut History,
+    responder: &mut History,
     start: Timestamp,
     steps: u32,
     hosts: &[HostView],
 ) -> (usize, Timestamp) {
-    let (own, neighbour) = (host("b", 0.0).id, host("a", 0.0).id);
+    let (local_id, neighbour) = (host("b", 0.0).id, host("a", 0.0).id);
     let mut pieces = 0;
     for step in 0..steps {
         let now = start.after(STEP * step);
-        teller.note(now, hosts.iter().cloned());
-        asker.note(now, hosts.iter().cloned());
-        let Some((to, question)) = asker.ask(now, own, || vec![neighbour]) else { continue };
+        responder.record(now, hosts.iter().cloned());
+        requester.record(now, hosts.iter().cloned());
+        let Some((to, request)) = requester.next_backfill_request(now, local_id, || vec![neighbour]) else { continue };
         assert_eq!(to, neighbour);
-        let mut answered = 0;
-        for piece in teller.hear(now, own, &question, &mut answered) {
-            assert!(piece.as_bytes().len() <= 950 && answered <= 8);
-            assert!(asker.hear(now, neighbour, &piece, &mut 0).is_empty());
+        let mut pieces_sent = 0;
+        for piece in responder.handle_backfill(now, local_id, &request, &mut pieces_sent) {
+            assert!(piece.as_bytes().len() <= 950 && pieces_sent <= 8);
+            assert!(requester.handle_backfill(now, neighbour, &piece, &mut 0).is_empty());
             pieces += 1;
         }
     }
@@ -227,115 +234,119 @@ fn meet(
 }
 
 #[test]
-fn a_new_machine_is_told_the_last_day_by_one_neighbour_and_says_so() {
-    let mut teller = History::new(BEGIN, 24, false);
-    let there = |load| vec![host("a", load), host("b", 0.0), host("cc", load)];
+fn new_host_backfills_history_and_records_source() {
+    let mut responder = History::new(START, 24, false);
+    let hosts_with_load = |load| vec![host("a", load), host("b", 0.0), host("cc", load)];
     let dead = HostView { state: HostState::Dead, ..host("ddd", 1.0) };
-    look(&mut teller, 0..=1_799, &[there(0.5), vec![host("ddd", 1.0)]].concat());
-    look(&mut teller, 1_800..=3_599, &[there(2.0), vec![dead]].concat());
+    record_steps(&mut responder, 0..=1_799, &[hosts_with_load(0.5), vec![host("ddd", 1.0)]].concat());
+    record_steps(&mut responder, 1_800..=3_599, &[hosts_with_load(2.0), vec![dead]].concat());
     // Start two minutes into one of the peer's cells.
-    let start = BEGIN.after(STEP * 3_624);
-    let mut asker = History::new(start, 24, false);
-    let (pieces, now) = meet(&mut asker, &mut teller, start, 60, &there(2.0));
+    let start = START.after(STEP * 3_624);
+    let mut requester = History::new(start, 24, false);
+    let (pieces, now) = run_backfill(&mut requester, &mut responder, start, 60, &hosts_with_load(2.0));
     assert!(pieces <= 8, "{pieces} for 4 hosts over 5 hours");
 
-    let lab = asker.tell(now, &PastQuestion::Host("a".parse().unwrap()));
-    assert_eq!((lab.heard_from.len(), lab.heard_from[0].name.as_str(), lab.since_seconds), (1, "a", 18_000 + 295));
-    let told = &of(&teller, now, "a").day.figures[0];
-    let heard = &lab.hosts[0].day.figures[0];
+    let reply = requester.query(now, &HistoryQuery::Host("a".parse().unwrap()));
+    assert_eq!(
+        (reply.heard_from.len(), reply.heard_from[0].name.as_str(), reply.since_seconds),
+        (1, "a", 18_000 + 295)
+    );
+    let source_series = &host_history(&responder, now, "a").day.figures[0];
+    let backfilled_series = &reply.hosts[0].day.figures[0];
     // All cells except the first partial one and the current one.
-    assert_eq!(heard.mean[..60], told.mean[..60]);
-    assert_eq!(heard.max[..60], told.max[..60]);
-    let gone = of(&asker, now, "ddd");
-    assert_eq!((gone.state.as_str(), gone.day.figures[0].mean[3]), ("dead", Some(100)));
-    let events = asker.tell(now, &PastQuestion::Events).events;
+    assert_eq!(backfilled_series.mean[..60], source_series.mean[..60]);
+    assert_eq!(backfilled_series.max[..60], source_series.max[..60]);
+    let departed = host_history(&requester, now, "ddd");
+    assert_eq!((departed.state.as_str(), departed.day.figures[0].mean[3]), ("dead", Some(100)));
+    let events = requester.query(now, &HistoryQuery::Events).events;
     assert_eq!(
         events.iter().map(|event| (event.name.as_str(), event.what.as_str())).collect::<Vec<_>>(),
         [("ddd", "dead")]
     );
     // Backfilled data is not recent data, and is not passed on.
-    assert_eq!(lab.hosts[0].recent.figures[0].mean.iter().flatten().count(), 60);
+    assert_eq!(reply.hosts[0].recent.figures[0].mean.iter().flatten().count(), 60);
     let later = now.after(STEP);
     let mut third = History::new(later, 24, false);
-    let (_, now) = meet(&mut third, &mut asker, later, 60, &there(2.0));
-    let known = of(&third, now, "a").day.figures[0].mean.iter().flatten().count();
-    assert!(known <= 3, "five minutes of the second, and its own: {known}");
+    let (_, now) = run_backfill(&mut third, &mut requester, later, 60, &hosts_with_load(2.0));
+    let known = host_history(&third, now, "a").day.figures[0].mean.iter().flatten().count();
+    assert!(known <= 3, "only first-hand cells expected: {known}");
     // The source is saved too.
-    let again = History::new(now, 24, false).restored(now, &asker.save(), Duration::ZERO).unwrap();
-    assert_eq!(again.tell(now, &PastQuestion::Events).heard_from.len(), 1);
+    let restored = History::new(now, 24, false).restored(now, &requester.save(), Duration::ZERO).unwrap();
+    assert_eq!(restored.query(now, &HistoryQuery::Events).heard_from.len(), 1);
 }
 
 #[test]
-fn who_was_away_for_hours_is_told_of_them_and_keeps_what_it_knew() {
-    let (mut teller, mut before) = (History::new(BEGIN, 24, false), History::new(BEGIN, 24, false));
-    let there = |load| vec![host("a", load), host("b", 0.0)];
-    look(&mut before, 0..=600, &there(0.5));
-    look(&mut teller, 0..=600, &there(4.0));
-    look(&mut teller, 601..=1_200, &there(1.0));
-    let start = BEGIN.after(STEP * 1_201);
-    let mut asker = History::new(start, 24, false).restored(start, &before.save(), STEP * 601).unwrap();
-    let (_, now) = meet(&mut asker, &mut teller, start, 120, &there(2.0));
-    let day = &of(&asker, now, "a").day.figures[0].mean;
+fn backfill_fills_downtime_and_keeps_local_data() {
+    let (mut responder, mut earlier_history) = (History::new(START, 24, false), History::new(START, 24, false));
+    let hosts_with_load = |load| vec![host("a", load), host("b", 0.0)];
+    record_steps(&mut earlier_history, 0..=600, &hosts_with_load(0.5));
+    record_steps(&mut responder, 0..=600, &hosts_with_load(4.0));
+    record_steps(&mut responder, 601..=1_200, &hosts_with_load(1.0));
+    let start = START.after(STEP * 1_201);
+    let mut requester = History::new(start, 24, false).restored(start, &earlier_history.save(), STEP * 601).unwrap();
+    let (_, now) = run_backfill(&mut requester, &mut responder, start, 120, &hosts_with_load(2.0));
+    let day = &host_history(&requester, now, "a").day.figures[0].mean;
     assert_eq!((day[3], day[15], day[21]), (Some(49), Some(100), Some(198)), "{day:?}");
     // A short restart needs no backfill.
     let start = now.after(STEP);
-    let mut upgraded = History::new(start, 24, false).restored(start, &asker.save(), STEP).unwrap();
-    assert_eq!(meet(&mut upgraded, &mut teller, start, 60, &there(2.0)).0, 0);
+    let mut upgraded = History::new(start, 24, false).restored(start, &requester.save(), STEP).unwrap();
+    assert_eq!(run_backfill(&mut upgraded, &mut responder, start, 60, &hosts_with_load(2.0)).0, 0);
 }
 
 #[test]
-fn who_asks_another_newcomer_asks_the_next_one_too_and_who_is_alone_waits() {
-    let (newcomer, old) = (host("a", 0.0).id, host("cc", 0.0).id);
-    let there = [host("a", 0.5), host("b", 0.0), host("cc", 0.5)];
-    let mut teller = History::new(BEGIN, 24, false);
-    look(&mut teller, 0..=1_200, &there);
-    let start = BEGIN.after(STEP * 1_200);
-    let mut both = [History::new(start, 24, false), History::new(start, 24, false)];
+fn backfill_waits_for_peers_and_skips_empty_ones() {
+    let (new_peer_id, old_peer_id) = (host("a", 0.0).id, host("cc", 0.0).id);
+    let hosts = [host("a", 0.5), host("b", 0.0), host("cc", 0.5)];
+    let mut responder = History::new(START, 24, false);
+    record_steps(&mut responder, 0..=1_200, &hosts);
+    let start = START.after(STEP * 1_200);
+    let mut new_histories = [History::new(start, 24, false), History::new(start, 24, false)];
     for step in 0..120 {
         let now = start.after(STEP * step);
-        both.iter_mut().for_each(|one| one.note(now, there.iter().cloned()));
-        teller.note(now, there.iter().cloned());
-        let [asker, new] = &mut both;
+        new_histories.iter_mut().for_each(|history| history.record(now, hosts.iter().cloned()));
+        responder.record(now, hosts.iter().cloned());
+        let [requester, new_peer] = &mut new_histories;
         // No peer is available for over a minute.
-        let living = || if step < 30 { Vec::new() } else { vec![newcomer, old] };
-        let Some((to, question)) = asker.ask(now, host("b", 0.0).id, living) else { continue };
-        let told = if to == old { &mut teller } else { &mut *new };
-        for piece in told.hear(now, to, &question, &mut 0) {
-            asker.hear(now, to, &piece, &mut 0);
+        let live_peers = || if step < 30 { Vec::new() } else { vec![new_peer_id, old_peer_id] };
+        let Some((to, request)) = requester.next_backfill_request(now, host("b", 0.0).id, live_peers) else { continue };
+        let peer = if to == old_peer_id { &mut responder } else { &mut *new_peer };
+        for piece in peer.handle_backfill(now, to, &request, &mut 0) {
+            requester.handle_backfill(now, to, &piece, &mut 0);
         }
     }
-    let told = both[0].tell(start.after(STEP * 119), &PastQuestion::Events).heard_from;
-    assert_eq!(told.iter().map(|told| told.name.as_str()).collect::<Vec<_>>(), ["cc"]);
+    let periods = new_histories[0].query(start.after(STEP * 119), &HistoryQuery::Events).heard_from;
+    assert_eq!(periods.iter().map(|period| period.name.as_str()).collect::<Vec<_>>(), ["cc"]);
 }
 
 #[test]
-fn a_neighbour_that_is_silent_is_left_for_the_next_one_and_after_five_nobody_is_asked() {
-    let mut history = History::new(BEGIN, 24, false);
+fn backfill_stops_after_five_silent_peers() {
+    let mut history = History::new(START, 24, false);
     let ids: Vec<NodeId> = (1..=9).map(|id| NodeId::from_bytes([id; 6])).collect();
-    let mut asked = Vec::new();
+    let mut queried_peers = Vec::new();
     for step in 0..100 {
-        let now = BEGIN.after(STEP * step);
-        history.note(now, [host("a", 0.5)].into_iter());
-        asked.extend(history.ask(now, ids[7], || ids.clone()).map(|(id, _)| id.as_bytes()[0]));
+        let now = START.after(STEP * step);
+        history.record(now, [host("a", 0.5)].into_iter());
+        queried_peers
+            .extend(history.next_backfill_request(now, ids[7], || ids.clone()).map(|(id, _)| id.as_bytes()[0]));
     }
-    asked.dedup();
-    assert_eq!(asked, [9, 1, 2, 3, 4]);
+    queried_peers.dedup();
+    assert_eq!(queried_peers, [9, 1, 2, 3, 4]);
 }
 
 /// A new daemon that has sent a request to a malicious peer.
-fn beside_a_liar() -> (History, Timestamp, NodeId) {
-    let mut history = History::new(BEGIN.after(STEP * 200), 24, false);
-    let now = look(&mut history, 200..=210, &[host("a", 0.5), host("b", 0.5)]);
-    let liar = host("a", 0.5).id;
-    history.ask(now, host("b", 0.5).id, || vec![liar]).unwrap();
-    (history, now, liar)
+fn with_malicious_peer() -> (History, Timestamp, NodeId) {
+    let mut history = History::new(START.after(STEP * 200), 24, false);
+    let now = record_steps(&mut history, 200..=210, &[host("a", 0.5), host("b", 0.5)]);
+    let malicious_peer = host("a", 0.5).id;
+    history.next_backfill_request(now, host("b", 0.5).id, || vec![malicious_peer]).unwrap();
+    (history, now, malicious_peer)
 }
 
 #[test]
-fn a_neighbour_that_invents_dead_hosts_is_believed_no_more_of_them_than_there_are_hosts() {
-    let (mut history, now, liar) = beside_a_liar();
-    let mut teller = History::new(BEGIN, 24, false);
-    let invented = |state| {
+fn backfilled_dead_hosts_cannot_outnumber_live_hosts() {
+    let (mut history, now, malicious_peer) = with_malicious_peer();
+    let mut responder = History::new(START, 24, false);
+    let fake_hosts = |state| {
         (0..200_u32).map(move |id| HostView {
             id: NodeId::derive(id.to_be_bytes().into(), 9, 0),
             name: format!("x{id}").parse().unwrap(),
@@ -343,63 +354,63 @@ fn a_neighbour_that_invents_dead_hosts_is_believed_no_more_of_them_than_there_ar
             ..host("x", 1.0)
         })
     };
-    look(&mut teller, 0..=120, &invented(HostState::Fresh).collect::<Vec<_>>());
-    look(&mut teller, 121..=210, &invented(HostState::Dead).collect::<Vec<_>>());
-    while let Some((_, question)) = history.ask(now, host("b", 0.5).id, || vec![liar]) {
-        for piece in teller.hear(now, liar, &question, &mut 0) {
-            history.hear(now, liar, &piece, &mut 0);
+    record_steps(&mut responder, 0..=120, &fake_hosts(HostState::Fresh).collect::<Vec<_>>());
+    record_steps(&mut responder, 121..=210, &fake_hosts(HostState::Dead).collect::<Vec<_>>());
+    while let Some((_, request)) = history.next_backfill_request(now, host("b", 0.5).id, || vec![malicious_peer]) {
+        for piece in responder.handle_backfill(now, malicious_peer, &request, &mut 0) {
+            history.handle_backfill(now, malicious_peer, &piece, &mut 0);
         }
     }
     assert_eq!(history.hosts.len(), 4);
 }
 
 #[test]
-fn a_host_that_has_moved_shows_what_it_does_now() {
-    let mut history = History::new(BEGIN, 24, false);
-    look(&mut history, 1..=10, &[host("a", 0.5)]);
+fn latest_series_comes_first_after_address_change() {
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 1..=10, &[host("a", 0.5)]);
     let moved = |id: u8| HostView { id: NodeId::from_bytes([id; 6]), ..host("a", 2.0) };
     for id in [0, 255] {
-        let now = look(&mut history, 11 + u32::from(id)..=12 + u32::from(id), &[moved(id)]);
-        assert_eq!(of(&history, now, "a").recent.figures[0].mean.last(), Some(&Some(198)));
+        let now = record_steps(&mut history, 11 + u32::from(id)..=12 + u32::from(id), &[moved(id)]);
+        assert_eq!(host_history(&history, now, "a").recent.figures[0].mean.last(), Some(&Some(198)));
     }
 }
 
 #[test]
-fn invented_hosts_take_no_room_from_those_who_were_there() {
-    let mut history = History::new(BEGIN, 24, false);
-    look(&mut history, 0..=130, &[host("a", 0.5)]);
-    let invented = (0..16_384_u32).map(|number| HostView {
+fn fake_hosts_do_not_evict_existing_history() {
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 0..=130, &[host("a", 0.5)]);
+    let fake_hosts = (0..16_384_u32).map(|number| HostView {
         id: NodeId::derive(number.to_be_bytes().into(), 9, 0),
         name: format!("x{number}").parse().unwrap(),
         ..host("x", 0.5)
     });
-    history.note(BEGIN.after(STEP * 131), invented.chain([host("a", 0.5)]));
+    history.record(START.after(STEP * 131), fake_hosts.chain([host("a", 0.5)]));
     assert_eq!(history.hosts.len(), HOSTS_MAX);
-    let now = BEGIN.after(STEP * 131);
-    assert_eq!(history.tell(now, &PastQuestion::Events).without, 16_384 - HOSTS_MAX as u32 + 1);
-    assert_eq!(of(&history, now, "a").recent.figures[0].mean.len(), 120);
+    let now = START.after(STEP * 131);
+    assert_eq!(history.query(now, &HistoryQuery::Events).without, 16_384 - HOSTS_MAX as u32 + 1);
+    assert_eq!(host_history(&history, now, "a").recent.figures[0].mean.len(), 120);
     // Ten minutes later there is room for new hosts.
-    let now = look(&mut history, 132..=260, &[host("a", 0.5), host("b", 0.5)]);
-    assert_eq!((history.hosts.len(), history.tell(now, &PastQuestion::Events).without), (2, 0));
+    let now = record_steps(&mut history, 132..=260, &[host("a", 0.5), host("b", 0.5)]);
+    assert_eq!((history.hosts.len(), history.query(now, &HistoryQuery::Events).without), (2, 0));
 }
 
 proptest! {
     #[test]
-    fn each_value_comes_back_within_what_its_scale_promises(value in 0.0_f64..1_500.0) {
-        let back = |figure: Metric, value| figure.value(figure.byte(value)).unwrap();
-        prop_assert!((back(Metric::Load, value) - value).abs() <= 0.011 * value + 0.07);
-        let share = value / 15.0;
-        prop_assert!((back(Metric::Memory, share) - share).abs() <= 0.25);
+    fn metric_encoding_error_is_bounded(value in 0.0_f64..1_500.0) {
+        let round_trip = |metric: Metric, value| metric.decode(metric.encode(value)).unwrap();
+        prop_assert!((round_trip(Metric::Load, value) - value).abs() <= 0.011 * value + 0.07);
+        let percent = value / 15.0;
+        prop_assert!((round_trip(Metric::Memory, percent) - percent).abs() <= 0.25);
     }
 
     #[test]
-    fn what_no_daemon_of_ours_says_changes_nothing(pieces in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..60), 1..9)) {
-        let (mut history, now, liar) = beside_a_liar();
+    fn malformed_backfill_messages_are_ignored(pieces in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..60), 1..9)) {
+        let (mut history, now, malicious_peer) = with_malicious_peer();
         for piece in pieces {
-            history.hear(now, liar, &PastTalk::Told(piece.clone().into()), &mut 0);
-            history.hear(now, liar, &PastTalk::Asked(piece.into()), &mut 0);
+            history.handle_backfill(now, malicious_peer, &BackfillMessage::Told(piece.clone().into()), &mut 0);
+            history.handle_backfill(now, malicious_peer, &BackfillMessage::Asked(piece.into()), &mut 0);
         }
-        prop_assert!(history.hosts.len() == 2 && history.events.is_empty() && history.hearsay.is_empty());
+        prop_assert!(history.hosts.len() == 2 && history.events.is_empty() && history.backfilled.is_empty());
     }
 
     #[test]
@@ -409,8 +420,8 @@ proptest! {
             0..9,
         ),
     ) {
-        let (mut history, now, liar) = beside_a_liar();
-        let before = of(&history, now, "a").recent.figures;
+        let (mut history, now, malicious_peer) = with_malicious_peer();
+        let before = host_history(&history, now, "a").recent.figures;
         let mut out = crate::model::cbor::Writer::default();
         let first_position = |out: &mut crate::model::cbor::Writer| {
             out.array(2);
@@ -424,41 +435,41 @@ proptest! {
         out.array(columns.len() + 1);
         // One valid column proves that the piece gets past the header.
         let valid = (true, 0, 0, 0, 600, vec![9, 9]);
-        for (is_known, gone, heard, metric, ended, cells) in [valid].into_iter().chain(columns) {
+        for (is_known, departure_code, last_sample_age, metric, end_age, cells) in [valid].into_iter().chain(columns) {
             out.array(7);
-            out.id(if is_known { liar } else { NodeId::from_bytes([heard as u8; 6]) });
+            out.id(if is_known { malicious_peer } else { NodeId::from_bytes([last_sample_age as u8; 6]) });
             out.text("x");
-            for number in [gone.into(), heard, metric.into(), ended] {
+            for number in [departure_code.into(), last_sample_age, metric.into(), end_age] {
                 out.uint(number);
             }
             out.bytes(&cells);
         }
-        history.hear(now, liar, &PastTalk::Told(out.into_bytes().into()), &mut 0);
-        prop_assert!(history.hearsay.len() == 1 && history.hosts.len() <= 4);
-        for (old, new) in before.iter().zip(of(&history, now, "a").recent.figures) {
-            prop_assert!(old.mean.iter().flatten().eq(new.mean.iter().flatten()));
+        history.handle_backfill(now, malicious_peer, &BackfillMessage::Told(out.into_bytes().into()), &mut 0);
+        prop_assert!(history.backfilled.len() == 1 && history.hosts.len() <= 4);
+        for (old_peer_id, new) in before.iter().zip(host_history(&history, now, "a").recent.figures) {
+            prop_assert!(old_peer_id.mean.iter().flatten().eq(new.mean.iter().flatten()));
         }
     }
 
     #[test]
-    fn a_day_of_cells_is_within_a_step_of_the_truth(loads in proptest::collection::vec(0.0_f64..8.0, 300..400)) {
-        let mut history = History::new(BEGIN, 24, false);
+    fn cell_means_match_samples_within_tolerance(loads in proptest::collection::vec(0.0_f64..8.0, 300..400)) {
+        let mut history = History::new(START, 24, false);
         for (step, load) in loads.iter().enumerate() {
-            history.note(BEGIN.after(STEP * step as u32), [host("a", *load)].into_iter());
+            history.record(START.after(STEP * step as u32), [host("a", *load)].into_iter());
         }
-        let now = BEGIN.after(STEP * (loads.len() as u32 - 1));
-        let day = &of(&history, now, "a").day.figures[0].mean;
-        for (cell, told) in day.iter().enumerate() {
-            let truth = &loads[cell * CELL..loads.len().min((cell + 1) * CELL)];
-            let mean = 100.0 * truth.iter().sum::<f64>() / truth.len() as f64;
-            let told = f64::from(told.unwrap());
-            prop_assert!((told - mean).abs() <= 0.034 * mean + 1.5, "{told} {mean}");
+        let now = START.after(STEP * (loads.len() as u32 - 1));
+        let day = &host_history(&history, now, "a").day.figures[0].mean;
+        for (cell, recorded) in day.iter().enumerate() {
+            let samples = &loads[cell * STEPS_PER_CELL..loads.len().min((cell + 1) * STEPS_PER_CELL)];
+            let mean = 100.0 * samples.iter().sum::<f64>() / samples.len() as f64;
+            let recorded = f64::from(recorded.unwrap());
+            prop_assert!((recorded - mean).abs() <= 0.034 * mean + 1.5, "{recorded} {mean}");
         }
     }
 }
 
 #[test]
-fn after_a_day_and_more_each_cell_of_each_host_is_within_a_step_of_the_truth() {
+fn cell_means_stay_accurate_after_ring_wraps() {
     const DAY: u32 = 17_280;
     // The test also passes with 500 hosts, but takes ten times as long.
     let hosts = 50;
@@ -470,25 +481,26 @@ fn after_a_day_and_more_each_cell_of_each_host_is_within_a_step_of_the_truth() {
         })
         .collect();
     // Jobs start and end at a different rate on each host.
-    let load = |name: usize, step: u32| f64::from((step / (37 + 11 * name as u32)) % 7) * 0.4;
-    let mut history = History::new(BEGIN, 24, false);
-    let last = DAY + 5 * CELL as u32 - 1;
+    let load = |index: usize, step: u32| f64::from((step / (37 + 11 * index as u32)) % 7) * 0.4;
+    let mut history = History::new(START, 24, false);
+    let last = DAY + 5 * STEPS_PER_CELL as u32 - 1;
     for step in 0..=last {
-        let now = views.iter().enumerate().map(|(name, view)| HostView {
-            load1_hundredths: Some((load(name, step) * 100.0).round() as u32),
+        let samples = views.iter().enumerate().map(|(index, view)| HostView {
+            load1_hundredths: Some((load(index, step) * 100.0).round() as u32),
             ..view.clone()
         });
-        history.note(BEGIN.after(STEP * step), now);
+        history.record(START.after(STEP * step), samples);
     }
-    for (name, view) in views.iter().enumerate() {
+    for (index, view) in views.iter().enumerate() {
         let text = view.name.as_str();
-        let day = &of(&history, BEGIN.after(STEP * last), text).day.figures[0].mean;
+        let day = &host_history(&history, START.after(STEP * last), text).day.figures[0].mean;
         assert_eq!(day.len(), 288);
-        for (cell, told) in day.iter().rev().enumerate() {
-            let end = last + 1 - cell as u32 * CELL as u32;
-            let mean = 100.0 * (end - CELL as u32..end).map(|step| load(name, step)).sum::<f64>() / CELL as f64;
-            let told = f64::from(told.unwrap());
-            assert!((told - mean).abs() <= 0.034 * mean + 1.5, "{text}, cell {cell}: {told}, and it was {mean}");
+        for (cell, recorded) in day.iter().rev().enumerate() {
+            let end = last + 1 - cell as u32 * STEPS_PER_CELL as u32;
+            let mean = 100.0 * (end - STEPS_PER_CELL as u32..end).map(|step| load(index, step)).sum::<f64>()
+                / STEPS_PER_CELL as f64;
+            let recorded = f64::from(recorded.unwrap());
+            assert!((recorded - mean).abs() <= 0.034 * mean + 1.5, "{text}, cell {cell}: {recorded}, expected {mean}");
         }
     }
 }

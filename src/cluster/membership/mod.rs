@@ -27,7 +27,8 @@ use crate::cluster::gossip::{Event, Identity, Input, Node, Output, Settings};
 use crate::cluster::session::{Keyring, Opened, Reject, Sealed, Session};
 use crate::facts::{self, GpuPublisher, GpuReservation, Gpus, HostFacts};
 use crate::model::{
-    Body, Claim, ClaimAnswer, Destination, Family, HostView, Member, Message, NetworkList, NodeId, PastTalk, Timestamp,
+    BackfillMessage, Body, Claim, ClaimAnswer, Destination, Family, HostView, Member, Message, NetworkList, NodeId,
+    Timestamp,
 };
 
 use crate::model::reservation::Topic;
@@ -40,7 +41,7 @@ const LAG_MAX: Duration = Duration::from_secs(1);
 
 /// The values that the I/O layer supplies at each start.
 #[derive(Clone, Debug)]
-pub struct Life {
+pub struct StartParams {
     /// The session keys, from system entropy.
     pub keys: SessionKeys,
     /// The Unix time, as a hint for the incarnation.
@@ -53,11 +54,11 @@ pub struct Life {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
     /// It was encrypted for this host and was decrypted.
-    Ours,
+    Accepted,
     /// A hello, which any listener at this address may answer.
     Hello,
     /// It was rejected and counted in [`Session::rejects`].
-    Refused(Reject),
+    Rejected(Reject),
 }
 
 /// An action for the I/O layer.
@@ -67,12 +68,12 @@ pub enum Action {
     Transmit(Transmit),
     /// Sample this host's metrics and respond with [`Membership::publish`].
     Measure,
-    /// Generate a session from system entropy and respond with [`Membership::begin`].
-    DrawSession,
+    /// Generate a session from system entropy and respond with [`Membership::start_session`].
+    GenerateSession,
     /// Log an event.
     Event(Event),
-    /// A history backfill message arrived. History is kept outside the membership; reply with [`Membership::speak`].
-    Past(NodeId, PastTalk),
+    /// A history backfill message arrived. History is kept outside the membership; reply with [`Membership::send`].
+    Backfill(NodeId, BackfillMessage),
 }
 
 /// Encrypted datagrams to send.
@@ -92,9 +93,9 @@ pub struct Transmit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// A reply, sent from the port and, if known, the address that received the request.
-    Asked(Option<IpAddr>),
+    Reply(Option<IpAddr>),
     /// An unsolicited message, sent from the next port up.
-    Above,
+    NextPort,
 }
 
 /// The content of outgoing datagrams.
@@ -106,19 +107,19 @@ pub enum Content {
     Hello,
     /// The response to a hello.
     Welcome,
-    /// A notice that a counter was reused; see [`Session::notices`].
+    /// A notice that a counter was reused; see [`Session::take_notices`].
     Notice,
 }
 
 /// An entry in the action queue.
 #[derive(Clone, Debug)]
-enum Todo {
+enum QueuedAction {
     Transmit(Transmit),
     /// An output of the state machine, with the local address that received the request.
     Output(Option<IpAddr>, Output),
     /// The session is exhausted.
-    LeaveSession,
-    Past(NodeId, PastTalk),
+    SessionExhausted,
+    Backfill(NodeId, BackfillMessage),
 }
 
 /// One host's part in the network.
@@ -126,14 +127,14 @@ enum Todo {
 pub struct Membership {
     node: Node,
     session: Session,
-    todo: VecDeque<Todo>,
-    held: UnsentMessages,
+    queue: VecDeque<QueuedAction>,
+    unsent: UnsentMessages,
     /// The outputs of the current step.
     outputs: Vec<Output>,
     is_mute: bool,
     /// Whether the host is leaving, so that no message can wait for a handshake.
     is_leaving: bool,
-    silent: Option<Family>,
+    silent_family: Option<Family>,
     reservations: Endpoint,
     gpus: GpuPublisher,
 }
@@ -147,20 +148,21 @@ impl Membership {
         identity: Identity,
         network: &str,
         keyring: Keyring,
-        life: Life,
+        params: StartParams,
     ) -> Self {
-        let Life { keys, wall_seconds, seed } = life;
-        let session = Session::new(now, network, keyring, settings.valid.clone(), settings.max_datagram, keys.clone());
+        let StartParams { keys, wall_seconds, seed } = params;
+        let session =
+            Session::new(now, network, keyring, settings.allowed_networks.clone(), settings.max_datagram, keys.clone());
         let node = Node::new(now, settings, identity, keys, wall_seconds, seed);
         Self {
             node,
             session,
-            todo: VecDeque::new(),
-            held: UnsentMessages::default(),
+            queue: VecDeque::new(),
+            unsent: UnsentMessages::default(),
             outputs: Vec::new(),
             is_mute: false,
             is_leaving: false,
-            silent: None,
+            silent_family: None,
             reservations: Endpoint::new(now),
             gpus: GpuPublisher::default(),
         }
@@ -181,7 +183,7 @@ impl Membership {
     /// The latest time for the next [`Membership::tick`].
     #[must_use]
     pub fn deadline(&self) -> Timestamp {
-        self.held.due().into_iter().fold(self.node.next_deadline(), Timestamp::min)
+        self.unsent.due().into_iter().fold(self.node.next_deadline(), Timestamp::min)
     }
 
     /// Handles the deadline. Receive all queued datagrams first, so that they are not mistaken for silence.
@@ -199,88 +201,96 @@ impl Membership {
         bytes: &[u8],
     ) -> Receipt {
         if lag > LAG_MAX {
-            return Receipt::Refused(self.session.refuse_late(from));
+            return Receipt::Rejected(self.session.reject_late(from));
         }
         let opened = self.session.open(now, from, bytes);
-        let (spent, notices) = (self.session.is_spent(), self.session.notices());
+        let (is_exhausted, notices) = (self.session.is_exhausted(), self.session.take_notices());
         if self.is_mute {
             return match opened {
-                Ok(Opened::Message { .. } | Opened::Welcome { .. }) => Receipt::Ours,
+                Ok(Opened::Message { .. } | Opened::Welcome { .. }) => Receipt::Accepted,
                 Ok(Opened::Hello { .. }) => Receipt::Hello,
-                Err(reason) => Receipt::Refused(reason),
+                Err(reason) => Receipt::Rejected(reason),
             };
         }
-        let notice = |(to, notice)| transmit(Source::Above, to, vec![notice], Content::Notice);
-        self.todo.extend(notices.into_iter().map(notice));
+        let notice = |(to, notice)| transmit(Source::NextPort, to, vec![notice], Content::Notice);
+        self.queue.extend(notices.into_iter().map(notice));
         let receipt = match opened {
             Ok(Opened::Message { sender, message }) => {
-                self.take_question(now, to, sender.member, &message);
-                self.step_asked(now, to, Input::Received { sender, lag, message });
-                Receipt::Ours
+                self.handle_request(now, to, sender.member, &message);
+                self.step_with_local_address(now, to, Input::Received { sender, queue_delay: lag, message });
+                Receipt::Accepted
             }
-            Ok(Opened::Welcome { address, session, proven }) => {
-                self.step_asked(now, to, Input::Welcomed { address, session });
-                for id in proven {
-                    let ready = self.held.take(now, id).into_iter();
+            Ok(Opened::Welcome { address, session, verified }) => {
+                self.step_with_local_address(now, to, Input::WelcomeReceived { address, session });
+                for id in verified {
+                    let ready = self.unsent.take(now, id).into_iter();
                     let send = |message| Output::Send { to: Destination::Member(id), message };
-                    self.todo.extend(ready.map(|(asked, message)| Todo::Output(asked, send(message))));
+                    self.queue.extend(
+                        ready.map(|(local_address, message)| QueuedAction::Output(local_address, send(message))),
+                    );
                 }
-                Receipt::Ours
+                Receipt::Accepted
             }
             Ok(Opened::Hello { reply }) => {
-                self.todo.push_back(transmit(Source::Asked(to), from, vec![reply], Content::Welcome));
+                self.queue.push_back(transmit(Source::Reply(to), from, vec![reply], Content::Welcome));
                 Receipt::Hello
             }
             Err(reason) => {
-                if reason == Reject::DoesNotOpen && self.session.take_stray(now, from, bytes) {
-                    self.step(now, Input::Strayed { from });
+                if reason == Reject::DoesNotOpen && self.session.should_greet_stray(now, from, bytes) {
+                    self.step(now, Input::StrayDatagram { source: from });
                 }
-                Receipt::Refused(reason)
+                Receipt::Rejected(reason)
             }
         };
-        if spent {
-            self.todo.push_back(Todo::LeaveSession);
+        if is_exhausted {
+            self.queue.push_back(QueuedAction::SessionExhausted);
         }
         receipt
     }
 
     /// Handles any other input.
     pub fn step(&mut self, now: Timestamp, input: Input) {
-        self.step_asked(now, None, input);
+        self.step_with_local_address(now, None, input);
     }
 
     /// The response to [`Action::Measure`]: this host's metrics. Labels and version come from its identity.
-    pub fn publish(&mut self, now: Timestamp, read: &HostFacts) {
-        let (HostFacts { labels, software, .. }, _) = HostFacts::heard(None, self.node.as_set());
-        let mut facts = HostFacts { labels, software, ..read.clone() };
+    pub fn publish(&mut self, now: Timestamp, sample: &HostFacts) {
+        let (HostFacts { labels, software, .. }, _) = HostFacts::decode(None, self.node.configured_metadata());
+        let mut facts = HostFacts { labels, software, ..sample.clone() };
         let ledger = &self.reservations.ledger;
-        let reserved =
-            ledger.reserved().map(|(gpus, since, user)| GpuReservation { gpus, since, user: user.map(str::to_owned) });
-        self.gpus.publish(now, &mut facts, &reserved.collect::<Vec<_>>(), ledger.waiting());
-        let told = self.node.said().map(|said| {
-            // Compare with the published values, not the last sample, so that gradual changes are noticed.
-            let (told, _) = HostFacts::heard(Some(&said.quick), self.node.on_card().unwrap_or(&said.slow));
-            HostFacts { not_offered: said.not_offered, ..told }
+        let reserved = ledger.reservations().map(|(gpus, since, user)| GpuReservation {
+            gpus,
+            since,
+            user: user.map(str::to_owned),
         });
-        self.step(now, Input::Measured(facts.statement(&told.unwrap_or_default())));
+        self.gpus.publish(now, &mut facts, &reserved.collect::<Vec<_>>(), ledger.waiting_count());
+        let published = self.node.last_sample().map(|last_sample| {
+            // Compare with the published values, not the last sample, so that gradual changes are noticed.
+            let (published, _) = HostFacts::decode(
+                Some(&last_sample.quick),
+                self.node.advertised_metadata().unwrap_or(&last_sample.slow),
+            );
+            HostFacts { refuses_work: last_sample.not_offered, ..published }
+        });
+        self.step(now, Input::SampleTaken(facts.to_sample(&published.unwrap_or_default())));
     }
 
     /// Records a sample from the GPU sensor. Unlike [`Membership::publish`], it must not be given a cached one.
     pub fn observe_gpus(&mut self, now: Timestamp, sample: &HostFacts) {
-        self.reserve(now, |endpoint| endpoint.ledger.observe(now, Gpus::places(sample)));
+        self.update_reservations(now, |endpoint| endpoint.ledger.observe(now, Gpus::slot_masks(sample)));
     }
 
     /// Sends a claim to `host` and returns the answer, if one has arrived.
     pub fn claim(&mut self, now: Timestamp, host: NodeId, claim: Claim) -> Option<ClaimAnswer> {
-        let own = self.node.id();
-        self.reserve(now, |endpoint| endpoint.claim(now, own, host, claim, None))
+        let local_id = self.node.id();
+        self.update_reservations(now, |endpoint| endpoint.claim(now, local_id, host, claim, None))
     }
 
     /// Changes the reservation state and queues the resulting messages.
-    pub fn reserve<T>(&mut self, now: Timestamp, change: impl FnOnce(&mut Endpoint) -> T) -> T {
+    pub fn update_reservations<T>(&mut self, now: Timestamp, change: impl FnOnce(&mut Endpoint) -> T) -> T {
         let result = change(&mut self.reservations);
         for (host, message) in self.reservations.flush(now, self.node.id()) {
-            self.speak(Destination::Member(host), message);
+            self.send(Destination::Member(host), message);
         }
         result
     }
@@ -297,17 +307,29 @@ impl Membership {
     }
 
     /// Handles the requests that are not part of gossip.
-    fn take_question(&mut self, now: Timestamp, asked: Option<IpAddr>, sender: Option<NodeId>, message: &Message) {
+    fn handle_request(
+        &mut self,
+        now: Timestamp,
+        local_address: Option<IpAddr>,
+        sender: Option<NodeId>,
+        message: &Message,
+    ) {
         match (sender, message) {
-            (Some(by), Message::Claim(claim)) => {
-                let answer = self.reserve(now, |endpoint| endpoint.ledger.answer(now, by, *claim));
+            (Some(sender_id), Message::Claim(claim)) => {
+                let answer =
+                    self.update_reservations(now, |endpoint| endpoint.ledger.answer_claim(now, sender_id, *claim));
                 let message = Message::Claimed { request: claim.request, answer };
-                self.todo.push_back(Todo::Output(asked, Output::Send { to: Destination::Member(by), message }));
+                self.queue.push_back(QueuedAction::Output(
+                    local_address,
+                    Output::Send { to: Destination::Member(sender_id), message },
+                ));
             }
-            (Some(by), Message::Claimed { request, answer }) => {
-                self.reservations.receive_answer(by, *request, *answer);
+            (Some(sender_id), Message::Claimed { request, answer }) => {
+                self.reservations.receive_answer(sender_id, *request, *answer);
             }
-            (Some(by), Message::Past(talk)) => self.todo.push_back(Todo::Past(by, talk.clone())),
+            (Some(sender_id), Message::Past(backfill)) => {
+                self.queue.push_back(QueuedAction::Backfill(sender_id, backfill.clone()))
+            }
             _ => {}
         }
     }
@@ -318,19 +340,19 @@ impl Membership {
         self.node.rows(now, &[]).iter().map(|row| facts::view(row, now)).collect()
     }
 
-    /// The response to [`Action::DrawSession`].
-    pub fn begin(&mut self, now: Timestamp, keys: SessionKeys) {
-        self.session.begin(now, keys.clone());
-        self.node.members().into_iter().for_each(|member| self.admit(now, member));
-        self.step(now, Input::SessionDrawn(keys));
+    /// The response to [`Action::GenerateSession`].
+    pub fn start_session(&mut self, now: Timestamp, keys: SessionKeys) {
+        self.session.start_session(now, keys.clone());
+        self.node.members().into_iter().for_each(|member| self.add_member(now, member));
+        self.step(now, Input::SessionGenerated(keys));
     }
 
     /// Applies a reloaded configuration.
-    pub fn reload(&mut self, now: Timestamp, keyring: Keyring, valid: NetworkList, slow: Body) {
+    pub fn reload(&mut self, now: Timestamp, keyring: Keyring, allowlist: NetworkList, metadata_body: Body) {
         let key_ids = keyring.key_ids();
-        self.session.set_valid(valid.clone());
+        self.session.set_allowlist(allowlist.clone());
         self.session.set_keyring(keyring);
-        self.step(now, Input::Reload { valid, slow, key_ids });
+        self.step(now, Input::Reload { allowed_networks: allowlist, metadata_facts: metadata_body, key_ids });
     }
 
     /// Whether the host has no address to advertise. Until it has one, it neither sends nor accepts messages.
@@ -346,10 +368,10 @@ impl Membership {
 
     /// Switches to members' addresses in the other family, where they have one, because this host gets no replies in
     /// the current one. Other hosts may still reach each other in it.
-    pub fn avoid(&mut self, now: Timestamp, silent: Option<Family>) {
-        if self.silent != silent {
-            self.silent = silent;
-            self.node.members().into_iter().for_each(|member| self.admit(now, member));
+    pub fn avoid_family(&mut self, now: Timestamp, silent_family: Option<Family>) {
+        if self.silent_family != silent_family {
+            self.silent_family = silent_family;
+            self.node.members().into_iter().for_each(|member| self.add_member(now, member));
         }
     }
 
@@ -359,82 +381,93 @@ impl Membership {
     }
 
     /// Sends `message` outside the gossip protocol's own rules.
-    pub fn speak(&mut self, to: Destination, message: Message) {
-        self.todo.push_back(Todo::Output(None, Output::Send { to, message }));
+    pub fn send(&mut self, to: Destination, message: Message) {
+        self.queue.push_back(QueuedAction::Output(None, Output::Send { to, message }));
     }
 
     /// Returns the next action, if any.
     pub fn poll(&mut self, now: Timestamp) -> Option<Action> {
-        self.poll_saying(now, |_, message| message)
+        self.poll_with_rewrite(now, |_, message| message)
     }
 
-    /// Like [`Membership::poll`], but `say` can rewrite each outgoing message, given this host's id. This simulates
+    /// Like [`Membership::poll`], but `rewrite` can rewrite each outgoing message, given this host's id. This simulates
     /// another version.
-    pub fn poll_saying(&mut self, now: Timestamp, say: impl Fn(NodeId, Message) -> Message) -> Option<Action> {
+    pub fn poll_with_rewrite(
+        &mut self,
+        now: Timestamp,
+        rewrite: impl Fn(NodeId, Message) -> Message,
+    ) -> Option<Action> {
         loop {
-            match self.todo.pop_front()? {
-                Todo::Transmit(transmit) if !self.is_mute => return Some(Action::Transmit(transmit)),
-                Todo::Transmit(_) => {}
-                Todo::LeaveSession => self.step(now, Input::SessionSpent),
-                Todo::Past(by, talk) => return Some(Action::Past(by, talk)),
-                Todo::Output(asked, output) => match output {
+            match self.queue.pop_front()? {
+                QueuedAction::Transmit(transmit) if !self.is_mute => return Some(Action::Transmit(transmit)),
+                QueuedAction::Transmit(_) => {}
+                QueuedAction::SessionExhausted => self.step(now, Input::SessionExhausted),
+                QueuedAction::Backfill(sender_id, backfill) => return Some(Action::Backfill(sender_id, backfill)),
+                QueuedAction::Output(local_address, output) => match output {
                     Output::Send { .. } | Output::Hello { .. } if self.is_mute => {}
                     Output::Send { to, message } => {
-                        let message = say(self.node.id(), message);
-                        if let Some(sealed) = self.seal(now, asked, &to, message) {
+                        let message = rewrite(self.node.id(), message);
+                        if let Some(sealed) = self.seal(now, local_address, &to, message) {
                             return Some(Action::Transmit(sealed));
                         }
                     }
-                    Output::Hello { to } => return Some(Action::Transmit(hello(self.session.hello(now, to)))),
-                    Output::Admit(member) => self.admit(now, member),
-                    Output::Dismiss(id) => self.session.dismiss(id),
-                    Output::Forged(from) => self.session.note_forged(from),
-                    Output::Measure => return Some(Action::Measure),
-                    Output::DrawSession => return Some(Action::DrawSession),
+                    Output::Hello { to } => return Some(Action::Transmit(hello_transmit(self.session.hello(now, to)))),
+                    Output::AddMember(member) => self.add_member(now, member),
+                    Output::RemoveMember(id) => self.session.remove_member(id),
+                    Output::ReportForgery(from) => self.session.count_forged(from),
+                    Output::TakeSample => return Some(Action::Measure),
+                    Output::GenerateSession => return Some(Action::GenerateSession),
                     Output::Event(event) => return Some(Action::Event(event)),
                 },
             }
         }
     }
 
-    fn step_asked(&mut self, now: Timestamp, asked: Option<IpAddr>, input: Input) {
+    fn step_with_local_address(&mut self, now: Timestamp, local_address: Option<IpAddr>, input: Input) {
         self.is_leaving |= matches!(input, Input::Leave);
-        for id in self.held.take_due(now) {
-            self.todo.extend(self.session.greet(now, id).map(hello).map(Todo::Transmit));
+        for id in self.unsent.take_due(now) {
+            self.queue.extend(self.session.hello_to_member(now, id).map(hello_transmit).map(QueuedAction::Transmit));
         }
         self.node.step(now, input, &mut self.outputs);
-        self.todo.extend(self.outputs.drain(..).map(|output| Todo::Output(asked, output)));
+        self.queue.extend(self.outputs.drain(..).map(|output| QueuedAction::Output(local_address, output)));
     }
 
-    fn seal(&mut self, now: Timestamp, asked: Option<IpAddr>, to: &Destination, message: Message) -> Option<Transmit> {
+    fn seal(
+        &mut self,
+        now: Timestamp,
+        local_address: Option<IpAddr>,
+        to: &Destination,
+        message: Message,
+    ) -> Option<Transmit> {
         let sealed = self.session.seal(now, to, &message)?;
         if let Destination::Member(id) = to
             && !self.is_leaving
             && !self.session.may_send(*id, &sealed)
         {
-            let is_due = self.held.push(now, *id, asked, message);
-            return if is_due { self.session.greet(now, *id).map(hello) } else { None };
+            let is_due = self.unsent.push(now, *id, local_address, message);
+            return if is_due { self.session.hello_to_member(now, *id).map(hello_transmit) } else { None };
         }
-        let source = if message.is_answer() { Source::Asked(asked) } else { Source::Above };
+        let source = if message.is_reply() { Source::Reply(local_address) } else { Source::NextPort };
         Some(Transmit { source, to: sealed.to, datagrams: sealed.datagrams, content: Content::Message(message) })
     }
 
     /// Passes a member and its address to the session layer.
-    fn admit(&mut self, now: Timestamp, mut member: Member) {
-        if self.silent == Some(Family::of(member.address.ip()))
+    fn add_member(&mut self, now: Timestamp, mut member: Member) {
+        if self.silent_family == Some(Family::from_address(member.address.ip()))
             && let Some(row) = self.node.row(now, member.id)
-            && let Some(other) = row.card.more_addresses.iter().find(|other| self.silent != Some(Family::of(**other)))
+            && let Some(other) =
+                row.card.more_addresses.iter().find(|other| self.silent_family != Some(Family::from_address(**other)))
         {
             member.address.set_ip(*other);
         }
-        self.session.admit(now, member);
+        self.session.add_member(now, member);
     }
 }
 
-fn hello(sealed: Sealed) -> Transmit {
-    Transmit { source: Source::Above, to: sealed.to, datagrams: sealed.datagrams, content: Content::Hello }
+fn hello_transmit(sealed: Sealed) -> Transmit {
+    Transmit { source: Source::NextPort, to: sealed.to, datagrams: sealed.datagrams, content: Content::Hello }
 }
 
-fn transmit(source: Source, to: SocketAddr, datagrams: Vec<Vec<u8>>, content: Content) -> Todo {
-    Todo::Transmit(Transmit { source, to, datagrams, content })
+fn transmit(source: Source, to: SocketAddr, datagrams: Vec<Vec<u8>>, content: Content) -> QueuedAction {
+    QueuedAction::Transmit(Transmit { source, to, datagrams, content })
 }

@@ -7,14 +7,14 @@ use std::time::Duration;
 use crate::model::{Message, NodeId, Timestamp};
 
 /// The time before a hello is repeated, which allows for a round trip.
-const HELLO_PAUSE: Duration = Duration::from_millis(150);
+const HELLO_RETRY_INTERVAL: Duration = Duration::from_millis(150);
 
 /// Messages that have waited longer are stale and are dropped.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Memory limit of the queue in bytes, enough for a relay's bundles in the largest network. Overflow is dropped and
 /// recovered by repair.
-const WAITING_MAX: usize = 1 << 20;
+const QUEUE_BYTES_MAX: usize = 1 << 20;
 
 /// The queued messages by recipient.
 #[derive(Clone, Debug, Default)]
@@ -34,24 +34,24 @@ struct HostQueue {
 /// A message and, for a reply, the local address that received the request.
 #[derive(Clone, Debug)]
 struct QueuedMessage {
-    since: Timestamp,
-    asked: Option<IpAddr>,
+    queued_at: Timestamp,
+    local_address: Option<IpAddr>,
     message: Message,
 }
 
 impl UnsentMessages {
     /// Queues a message. Returns whether to send `id` a hello now.
-    pub fn push(&mut self, now: Timestamp, id: NodeId, asked: Option<IpAddr>, message: Message) -> bool {
-        let size = message.memory();
-        if self.size + size > WAITING_MAX {
+    pub fn push(&mut self, now: Timestamp, id: NodeId, local_address: Option<IpAddr>, message: Message) -> bool {
+        let size = message.memory_usage();
+        if self.size + size > QUEUE_BYTES_MAX {
             return false;
         }
         self.size += size;
         let is_first = !self.hosts.contains_key(&id);
-        let hello_due = now.after(HELLO_PAUSE);
+        let hello_due = now.after(HELLO_RETRY_INTERVAL);
         self.due = Some(self.due.map_or(hello_due, |due| due.min(hello_due)));
         let host = self.hosts.entry(id).or_insert(HostQueue { messages: Vec::new(), hello_due });
-        host.messages.push(QueuedMessage { since: now, asked, message });
+        host.messages.push(QueuedMessage { queued_at: now, local_address, message });
         is_first
     }
 
@@ -67,10 +67,10 @@ impl UnsentMessages {
         }
         let mut size = 0;
         self.hosts.retain(|id, host| {
-            host.messages.retain(|waiting| now.since(waiting.since) < WAIT_MAX);
-            size += host.messages.iter().map(|waiting| waiting.message.memory()).sum::<usize>();
+            host.messages.retain(|queued| now.since(queued.queued_at) < WAIT_MAX);
+            size += host.messages.iter().map(|queued| queued.message.memory_usage()).sum::<usize>();
             if host.hello_due <= now && !host.messages.is_empty() {
-                host.hello_due = now.after(HELLO_PAUSE);
+                host.hello_due = now.after(HELLO_RETRY_INTERVAL);
                 due.push(*id);
             }
             !host.messages.is_empty()
@@ -82,9 +82,12 @@ impl UnsentMessages {
 
     /// Returns the messages for `id`, which has now responded, with their ages updated.
     pub fn take(&mut self, now: Timestamp, id: NodeId) -> Vec<(Option<IpAddr>, Message)> {
-        let waiting = self.hosts.remove(&id).map(|host| host.messages).unwrap_or_default();
-        self.size -= waiting.iter().map(|waiting| waiting.message.memory()).sum::<usize>();
-        waiting.into_iter().map(|waiting| (waiting.asked, waiting.message.grown_older(now, waiting.since))).collect()
+        let queued = self.hosts.remove(&id).map(|host| host.messages).unwrap_or_default();
+        self.size -= queued.iter().map(|queued| queued.message.memory_usage()).sum::<usize>();
+        queued
+            .into_iter()
+            .map(|queued| (queued.local_address, queued.message.with_added_age(now, queued.queued_at)))
+            .collect()
     }
 }
 
@@ -94,33 +97,37 @@ mod tests {
 
     const PING: Message = Message::Ping { token: 7 };
 
-    fn at(millis: u64) -> Timestamp {
+    fn at_millis(millis: u64) -> Timestamp {
         Timestamp::ZERO.after(Duration::from_millis(millis))
     }
 
     #[test]
-    fn who_does_not_answer_is_greeted_again_as_long_as_something_waits() {
-        let mut held = UnsentMessages::default();
+    fn hello_repeats_until_queued_messages_expire() {
+        let mut unsent = UnsentMessages::default();
         let id = NodeId::from_bytes([1; 6]);
-        assert!(held.push(at(0), id, None, PING));
-        assert!(!held.push(at(10), id, None, PING), "one hello is on its way");
-        let greeted: Vec<u64> =
-            (0..2_000).step_by(10).filter(|millis| !held.take_due(at(*millis)).is_empty()).collect();
-        assert_eq!(greeted, [150, 300, 450, 600, 750, 900]);
-        assert_eq!((held.due(), held.size, held.take(at(2_000), id).len()), (None, 0, 0), "old news is dropped");
+        assert!(unsent.push(at_millis(0), id, None, PING));
+        assert!(!unsent.push(at_millis(10), id, None, PING), "one hello is on its way");
+        let hello_times: Vec<u64> =
+            (0..2_000).step_by(10).filter(|millis| !unsent.take_due(at_millis(*millis)).is_empty()).collect();
+        assert_eq!(hello_times, [150, 300, 450, 600, 750, 900]);
+        assert_eq!(
+            (unsent.due(), unsent.size, unsent.take(at_millis(2_000), id).len()),
+            (None, 0, 0),
+            "expired messages are dropped"
+        );
     }
 
     #[test]
-    fn what_waits_leaves_when_its_host_answers_and_has_a_bound() {
-        let mut held = UnsentMessages::default();
-        let [one, other] = [1, 2].map(|id| NodeId::from_bytes([id; 6]));
-        held.push(at(0), other, None, PING);
-        while held.size + PING.memory() <= WAITING_MAX {
-            held.push(at(0), one, None, PING);
+    fn queue_is_bounded_and_drains_per_host() {
+        let mut unsent = UnsentMessages::default();
+        let [first_id, second_id] = [1, 2].map(|id| NodeId::from_bytes([id; 6]));
+        unsent.push(at_millis(0), second_id, None, PING);
+        while unsent.size + PING.memory_usage() <= QUEUE_BYTES_MAX {
+            unsent.push(at_millis(0), first_id, None, PING);
         }
-        assert!(!held.push(at(0), NodeId::from_bytes([3; 6]), None, PING), "there is no room");
-        assert_eq!(held.take(at(1), other), [(None, PING)]);
-        assert!(held.take(at(1), one).len() > 1_000);
-        assert_eq!(held.size, 0);
+        assert!(!unsent.push(at_millis(0), NodeId::from_bytes([3; 6]), None, PING), "there is no room");
+        assert_eq!(unsent.take(at_millis(1), second_id), [(None, PING)]);
+        assert!(unsent.take(at_millis(1), first_id).len() > 1_000);
+        assert_eq!(unsent.size, 0);
     }
 }

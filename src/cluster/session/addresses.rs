@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::budget::{Rate, TokenBucket};
-use super::lru::Recent;
+use super::lru::LruMap;
 use crate::model::Timestamp;
 use crate::wire::limits::DATAGRAM_MAX;
 
@@ -13,22 +13,22 @@ use crate::wire::limits::DATAGRAM_MAX;
 pub(super) const ADDRESSES_MAX: usize = 4_096;
 
 /// The hello rate per address: eight hosts, each sending one a second with each of four keys. The burst is twice that.
-const HELLOS: Rate = Rate { burst: 64, pause: Duration::from_micros(31_250) };
+const HELLO_RATE: Rate = Rate { burst: 64, refill_interval: Duration::from_micros(31_250) };
 
 /// The rate per address for non-members and for members that have not completed a handshake. A host is in that state
-/// only for the few datagrams until its card arrives and its address responds.
-const QUESTIONS: Rate = Rate { burst: 128, pause: Duration::from_micros(15_625) };
+/// only for the few datagrams until its metadata arrives and its address responds.
+const REQUEST_RATE: Rate = Rate { burst: 128, refill_interval: Duration::from_micros(15_625) };
 
 /// The maximum credit of an address.
 const CREDIT_MAX: Credit = Credit { datagrams: 128, bytes: 64 << 10 };
 
-/// The credit of an address that answered our hello: enough for our card, our digest and one request. The welcome
+/// The credit of an address that answered our hello: enough for our metadata, our digest and one request. The welcome
 /// proves that the peer receives traffic there and wants it.
 const WELCOME_CREDIT: Credit = Credit { datagrams: 4, bytes: 2 * DATAGRAM_MAX };
 
 /// The addresses from which a non-member's datagram was decrypted.
 #[derive(Clone, Debug)]
-pub(super) struct Addresses(Recent<IpAddr, AddressState>);
+pub(super) struct AddressLimits(LruMap<IpAddr, AddressState>);
 
 /// Traffic received and not yet answered. Both datagrams and bytes are counted, so that no reply exceeds its request
 /// whatever headers the network adds.
@@ -42,72 +42,74 @@ struct Credit {
 #[derive(Clone, Copy, Debug)]
 struct AddressState {
     hellos: TokenBucket,
-    questions: TokenBucket,
+    requests: TokenBucket,
     credit: Credit,
     /// The id of the key that decrypted the last datagram, which the peer therefore holds.
     key_id: u8,
 }
 
-impl Addresses {
+impl AddressLimits {
     pub fn new() -> Self {
-        Self(Recent::new(ADDRESSES_MAX))
+        Self(LruMap::new(ADDRESSES_MAX))
     }
 
     /// Whether a hello from this address may be answered.
-    pub fn take_hello(&mut self, now: Timestamp, address: IpAddr) -> bool {
-        self.place(now, address).hellos.take(now, HELLOS)
+    pub fn allow_hello(&mut self, now: Timestamp, address: IpAddr) -> bool {
+        self.state_mut(now, address).hellos.try_take(now, HELLO_RATE)
     }
 
     /// Whether a datagram from a non-member at this address may be accepted.
-    pub fn take_question(&mut self, now: Timestamp, address: IpAddr) -> bool {
-        self.place(now, address).questions.take(now, QUESTIONS)
+    pub fn allow_request(&mut self, now: Timestamp, address: IpAddr) -> bool {
+        self.state_mut(now, address).requests.try_take(now, REQUEST_RATE)
     }
 
     /// Credits the address with one datagram of this size from a non-member.
-    pub fn receive(&mut self, now: Timestamp, address: IpAddr, bytes: usize, key_id: u8) {
-        let place = self.place(now, address);
-        let Credit { datagrams, bytes: saved } = place.credit;
-        place.credit = Credit {
+    pub fn record_received(&mut self, now: Timestamp, address: IpAddr, bytes: usize, key_id: u8) {
+        let state = self.state_mut(now, address);
+        let Credit { datagrams, bytes: credit_bytes } = state.credit;
+        state.credit = Credit {
             datagrams: (datagrams + 1).min(CREDIT_MAX.datagrams),
-            bytes: (saved + bytes).min(CREDIT_MAX.bytes),
+            bytes: (credit_bytes + bytes).min(CREDIT_MAX.bytes),
         };
-        place.key_id = key_id;
+        state.key_id = key_id;
     }
 
     /// Records that the address answered our hello.
-    pub fn welcome(&mut self, now: Timestamp, address: IpAddr, key_id: u8) {
-        let place = self.place(now, address);
-        place.credit = Credit {
-            datagrams: place.credit.datagrams.max(WELCOME_CREDIT.datagrams),
-            bytes: place.credit.bytes.max(WELCOME_CREDIT.bytes),
+    pub fn record_welcome(&mut self, now: Timestamp, address: IpAddr, key_id: u8) {
+        let state = self.state_mut(now, address);
+        state.credit = Credit {
+            datagrams: state.credit.datagrams.max(WELCOME_CREDIT.datagrams),
+            bytes: state.credit.bytes.max(WELCOME_CREDIT.bytes),
         };
-        place.key_id = key_id;
+        state.key_id = key_id;
     }
 
     /// Whether a datagram of this size may be sent to the address. If so, it is charged.
-    pub fn spend(&mut self, address: IpAddr, bytes: usize) -> bool {
-        let Some(place) = self.0.touch(address.to_canonical()) else { return false };
-        let Credit { datagrams, bytes: saved } = place.credit;
-        let (Some(datagrams), Some(bytes)) = (datagrams.checked_sub(1), saved.checked_sub(bytes)) else { return false };
-        place.credit = Credit { datagrams, bytes };
+    pub fn try_spend(&mut self, address: IpAddr, bytes: usize) -> bool {
+        let Some(state) = self.0.touch(address.to_canonical()) else { return false };
+        let Credit { datagrams, bytes: credit_bytes } = state.credit;
+        let (Some(datagrams), Some(bytes)) = (datagrams.checked_sub(1), credit_bytes.checked_sub(bytes)) else {
+            return false;
+        };
+        state.credit = Credit { datagrams, bytes };
         true
     }
 
     /// The key that the peer at this address holds.
     pub fn key_id(&self, address: IpAddr) -> Option<u8> {
-        self.0.get(address.to_canonical()).map(|place| place.key_id)
+        self.0.get(address.to_canonical()).map(|state| state.key_id)
     }
 
-    fn place(&mut self, now: Timestamp, address: IpAddr) -> &mut AddressState {
+    fn state_mut(&mut self, now: Timestamp, address: IpAddr) -> &mut AddressState {
         let address = address.to_canonical();
         if self.0.get(address).is_none() {
-            let new = AddressState {
-                hellos: TokenBucket::full(now, HELLOS),
-                questions: TokenBucket::full(now, QUESTIONS),
+            let initial = AddressState {
+                hellos: TokenBucket::full(now, HELLO_RATE),
+                requests: TokenBucket::full(now, REQUEST_RATE),
                 credit: Credit::default(),
                 key_id: 0,
             };
-            self.0.insert(address, new);
+            self.0.insert(address, initial);
         }
         self.0.touch(address).expect("inserted above")
     }

@@ -10,34 +10,34 @@ pub(super) struct Rate {
     /// The burst size.
     pub burst: u32,
     /// The time to gain one token.
-    pub pause: Duration,
+    pub refill_interval: Duration,
 }
 
 /// One sender's remaining allowance under a [`Rate`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TokenBucket {
-    left: u32,
-    counted: Timestamp,
+    tokens: u32,
+    refilled_at: Timestamp,
 }
 
 impl TokenBucket {
     /// A full bucket.
     pub fn full(now: Timestamp, rate: Rate) -> Self {
-        Self { left: rate.burst, counted: now }
+        Self { tokens: rate.burst, refilled_at: now }
     }
 
     /// Takes a token if one is available.
-    pub fn take(&mut self, now: Timestamp, rate: Rate) -> bool {
-        let earned = now.since(self.counted).as_micros() / rate.pause.as_micros().max(1);
+    pub fn try_take(&mut self, now: Timestamp, rate: Rate) -> bool {
+        let earned = now.since(self.refilled_at).as_micros() / rate.refill_interval.as_micros().max(1);
         let earned = u32::try_from(earned).unwrap_or(u32::MAX);
-        if self.left.saturating_add(earned) >= rate.burst {
+        if self.tokens.saturating_add(earned) >= rate.burst {
             *self = Self::full(now, rate);
         } else {
-            self.left += earned;
-            self.counted = self.counted.after(rate.pause * earned);
+            self.tokens += earned;
+            self.refilled_at = self.refilled_at.after(rate.refill_interval * earned);
         }
-        let granted = self.left > 0;
-        self.left = self.left.saturating_sub(1);
+        let granted = self.tokens > 0;
+        self.tokens = self.tokens.saturating_sub(1);
         granted
     }
 }
@@ -47,11 +47,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_grants_its_burst_and_then_one_a_pause() {
-        let rate = Rate { burst: 3, pause: Duration::from_millis(500) };
-        let at = |millis| Timestamp::ZERO.after(Duration::from_millis(millis));
-        let mut budget = TokenBucket::full(at(0), rate);
-        let granted = |budget: &mut TokenBucket, millis| (0..9).filter(|_| budget.take(at(millis), rate)).count();
+    fn bucket_allows_burst_then_refills_at_rate() {
+        let rate = Rate { burst: 3, refill_interval: Duration::from_millis(500) };
+        let at_millis = |millis| Timestamp::ZERO.after(Duration::from_millis(millis));
+        let mut budget = TokenBucket::full(at_millis(0), rate);
+        let granted =
+            |budget: &mut TokenBucket, millis| (0..9).filter(|_| budget.try_take(at_millis(millis), rate)).count();
         assert_eq!(granted(&mut budget, 0), 3);
         assert_eq!(granted(&mut budget, 499), 0);
         assert_eq!(granted(&mut budget, 1_200), 2);

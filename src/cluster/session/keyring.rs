@@ -34,7 +34,7 @@ pub(super) struct Key {
     hash: [u8; 32],
     cipher: Aes256GcmSiv,
     /// The material from which pairwise keys are derived.
-    pairs: Zeroizing<[u8; 32]>,
+    pairwise_salt: Zeroizing<[u8; 32]>,
 }
 
 impl Key {
@@ -43,24 +43,29 @@ impl Key {
         hash.update(b"peermon key id 1");
         hash.update(bytes);
         let hash: [u8; 32] = hash.finalize().into();
-        let pairs = Sha256::new().chain_update(b"peermon pairs 1").chain_update(bytes).finalize().into();
-        Self { id: hash[0], hash, cipher: Aes256GcmSiv::new(bytes.into()), pairs: Zeroizing::new(pairs) }
+        let pairwise_salt = Sha256::new().chain_update(b"peermon pairs 1").chain_update(bytes).finalize().into();
+        Self {
+            id: hash[0],
+            hash,
+            cipher: Aes256GcmSiv::new(bytes.into()),
+            pairwise_salt: Zeroizing::new(pairwise_salt),
+        }
     }
 
     /// The cipher for two sessions whose hosts share `secret`. Deriving it needs both the cluster key and one of the
     /// two session keys (HKDF, RFC 5869).
-    pub fn for_pair(&self, secret: &SharedSecret, sessions: [SessionId; 2]) -> Cipher {
+    pub fn pairwise_cipher(&self, secret: &SharedSecret, sessions: [SessionId; 2]) -> Cipher {
         let [first, second] = if sessions[0] < sessions[1] { sessions } else { [sessions[1], sessions[0]] };
         let mut key = Zeroizing::new([0; KEY_BYTES]);
         let purpose = [&b"peermon pair 1"[..], &first.get().to_be_bytes(), &second.get().to_be_bytes()];
-        Hkdf::<Sha256>::new(Some(&*self.pairs), secret.as_bytes())
+        Hkdf::<Sha256>::new(Some(&*self.pairwise_salt), secret.as_bytes())
             .expand_multi_info(&purpose, &mut *key)
             .expect("HKDF can always produce one block");
         Cipher { key_id: self.id, cipher: Aes256GcmSiv::new((&*key).into()) }
     }
 
     /// The cipher that all holders of the cluster key share.
-    pub fn for_all(&self) -> Cipher {
+    pub fn cluster_cipher(&self) -> Cipher {
         Cipher { key_id: self.id, cipher: self.cipher.clone() }
     }
 
@@ -78,7 +83,7 @@ pub(super) struct Cipher {
     pub cipher: Aes256GcmSiv,
 }
 
-/// Up to four 32-byte keys. All of them decrypt; the first one that a member's card lists encrypts.
+/// Up to four 32-byte keys. All of them decrypt; the first one that a member's metadata lists encrypts.
 #[derive(Clone)]
 pub struct Keyring {
     keys: Vec<Key>,
@@ -154,24 +159,24 @@ impl Keyring {
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         // Allocate enough at once, because reallocation would leave a copy of the keys behind.
         let mut keys: Vec<Key> = Vec::with_capacity(KEYS_MAX);
-        let mut read: Vec<(usize, Zeroizing<[u8; KEY_BYTES]>)> = Vec::with_capacity(KEYS_MAX);
+        let mut parsed: Vec<(usize, Zeroizing<[u8; KEY_BYTES]>)> = Vec::with_capacity(KEYS_MAX);
         for (line, content) in (1..).zip(text.lines()) {
             let digits = content.split('#').next().unwrap_or_default().trim();
             if digits.is_empty() {
                 continue;
             }
             let bytes = key_bytes(line, digits)?;
-            if let Some((first, _)) = read.iter().find(|(_, other)| *other == bytes) {
+            if let Some((first, _)) = parsed.iter().find(|(_, other)| *other == bytes) {
                 return Err(KeyError::Twice { line, first: *first });
             }
-            if read.len() >= KEYS_MAX {
+            if parsed.len() >= KEYS_MAX {
                 return Err(KeyError::TooMany { line });
             }
             let key = Key::new(&bytes);
-            if let Some(place) = keys.iter().position(|other| other.id == key.id) {
-                return Err(KeyError::SameId { line, first: read[place].0 });
+            if let Some(index) = keys.iter().position(|other| other.id == key.id) {
+                return Err(KeyError::SameId { line, first: parsed[index].0 });
             }
-            read.push((line, bytes));
+            parsed.push((line, bytes));
             keys.push(key);
         }
         if keys.is_empty() { Err(KeyError::Empty) } else { Ok(Self { keys, is_keyed: true }) }
@@ -201,7 +206,7 @@ impl Keyring {
 
     /// Whether the keyrings share a key, so that their owners can communicate.
     #[must_use]
-    pub fn has_key_of(&self, other: &Self) -> bool {
+    pub fn shares_key_with(&self, other: &Self) -> bool {
         self.keys.iter().any(|key| other.keys.iter().any(|other| other.hash == key.hash))
     }
 
@@ -211,7 +216,7 @@ impl Keyring {
     }
 
     /// Our first key that a host with these key ids holds, or else our first key.
-    pub(super) fn for_holder_of(&self, ids: &[u8]) -> &Key {
+    pub(super) fn preferred_key(&self, ids: &[u8]) -> &Key {
         self.keys.iter().find(|key| ids.contains(&key.id)).unwrap_or(&self.keys[0])
     }
 
@@ -266,51 +271,51 @@ mod tests {
     }
 
     #[track_caller]
-    fn check_refused(text: &str, expected: KeyError, words: &str) {
+    fn assert_rejected(text: &str, expected: KeyError, expected_text: &str) {
         let error = Keyring::parse(text).unwrap_err();
         assert_eq!(error, expected, "{text:?}");
-        assert!(error.to_string().contains(words), "{error}");
+        assert!(error.to_string().contains(expected_text), "{error}");
         assert!(!error.hint().is_empty());
     }
 
     #[test]
-    fn a_key_file_has_comments_up_to_four_keys_and_either_case() {
+    fn key_file_accepts_comments_mixed_case_and_four_keys() {
         let text = format!("# lab\n\n  {} # new\r\n\t{}\n", digits(1).to_uppercase(), digits(2));
         let ring = Keyring::parse(&text).unwrap();
         assert!(ring.is_keyed());
-        let alone = |number| Keyring::parse(&digits(number)).unwrap().key_ids()[0];
-        assert_eq!(ring.key_ids(), [alone(1), alone(2)]);
+        let key_id = |number| Keyring::parse(&digits(number)).unwrap().key_ids()[0];
+        assert_eq!(ring.key_ids(), [key_id(1), key_id(2)]);
         let four = (1..=4).map(digits).collect::<Vec<_>>().join("\n");
         assert_eq!(Keyring::parse(&four).unwrap().key_ids().len(), 4);
     }
 
     #[test]
-    fn what_is_no_key_file_is_told_apart_by_line() {
+    fn invalid_key_file_reports_error_and_line() {
         let key = digits(1);
-        check_refused("", KeyError::Empty, "no key");
-        check_refused("# nothing\n\n", KeyError::Empty, "64 hex digits");
-        check_refused(&key[1..], KeyError::Length { line: 1, found: 63 }, "found 63");
-        check_refused(&format!("#\n{key}00"), KeyError::Length { line: 2, found: 66 }, "line 2");
-        check_refused("{\"k\": 1}", KeyError::Length { line: 1, found: 8 }, "hex digits");
-        check_refused(&format!("{}g", &key[1..]), KeyError::Digit { line: 1 }, "non-hex");
-        check_refused(&format!("{}é", &key[1..]), KeyError::Digit { line: 1 }, "non-hex");
-        check_refused(&"0".repeat(64), KeyError::Guessable { line: 1 }, "not random");
-        check_refused(&format!("{key}\n\n{key}"), KeyError::Twice { line: 3, first: 1 }, "line 1");
+        assert_rejected("", KeyError::Empty, "no key");
+        assert_rejected("# nothing\n\n", KeyError::Empty, "64 hex digits");
+        assert_rejected(&key[1..], KeyError::Length { line: 1, found: 63 }, "found 63");
+        assert_rejected(&format!("#\n{key}00"), KeyError::Length { line: 2, found: 66 }, "line 2");
+        assert_rejected("{\"k\": 1}", KeyError::Length { line: 1, found: 8 }, "hex digits");
+        assert_rejected(&format!("{}g", &key[1..]), KeyError::Digit { line: 1 }, "non-hex");
+        assert_rejected(&format!("{}é", &key[1..]), KeyError::Digit { line: 1 }, "non-hex");
+        assert_rejected(&"0".repeat(64), KeyError::Guessable { line: 1 }, "not random");
+        assert_rejected(&format!("{key}\n\n{key}"), KeyError::Twice { line: 3, first: 1 }, "line 1");
         let five = (1..=5).map(digits).collect::<Vec<_>>().join("\n");
-        check_refused(&five, KeyError::TooMany { line: 5 }, "more than 4");
+        assert_rejected(&five, KeyError::TooMany { line: 5 }, "more than 4");
     }
 
     #[test]
-    fn two_keys_with_one_id_are_refused() {
+    fn colliding_key_ids_are_rejected() {
         let id = |number| Key::new(&key_bytes(1, &digits(number)).unwrap()).id;
         let clash = (1..=u8::MAX).find_map(|b| (0..b).find(|a| id(*a) == id(b)).map(|a| (a, b)));
-        let (a, b) = clash.expect("256 keys have two with one id of 256");
+        let (a, b) = clash.expect("two of 256 keys share a one-byte id");
         let text = format!("{}\n{}", digits(a), digits(b));
-        check_refused(&text, KeyError::SameId { line: 2, first: 1 }, "id");
+        assert_rejected(&text, KeyError::SameId { line: 2, first: 1 }, "id");
     }
 
     #[test]
-    fn an_open_network_has_a_key_of_its_own_name() {
+    fn open_network_key_derives_from_name() {
         let (lab, other) = (Keyring::open("lab"), Keyring::open("other"));
         assert!(!lab.is_keyed());
         assert_eq!(lab.key_ids(), Keyring::open("lab").key_ids());
@@ -318,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_key_file_is_read_again() {
+    fn generated_key_file_parses() {
         let mut entropy = [0; KEY_BYTES];
         entropy.iter_mut().zip(1..).for_each(|(byte, number)| *byte = number);
         let ring = Keyring::parse(&new_key_file(&entropy)).unwrap();
@@ -329,7 +334,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(1_000))]
 
         #[test]
-        fn no_error_and_no_debug_text_shows_a_key(entropy: [u8; KEY_BYTES], cut in 0usize..64, junk in "[g-z]{1,4}") {
+        fn errors_and_debug_output_never_leak_keys(entropy: [u8; KEY_BYTES], cut in 0usize..64, junk in "[g-z]{1,4}") {
             let digits: String = entropy.iter().map(|byte| format!("{byte:02x}")).collect();
             let texts = [
                 digits.clone(),
@@ -339,18 +344,18 @@ mod tests {
                 format!("{digits}\n{digits}"),
             ];
             for text in texts {
-                let shown = match Keyring::parse(&text) {
+                let output = match Keyring::parse(&text) {
                     Ok(ring) => format!("{ring:?}"),
                     Err(error) => format!("{error} {error:?} {}", error.hint()),
                 };
                 prop_assert!(digits.as_bytes().windows(6).all(|part| {
-                    !shown.contains(std::str::from_utf8(part).unwrap())
-                }), "{}", shown);
+                    !output.contains(std::str::from_utf8(part).unwrap())
+                }), "{}", output);
             }
         }
 
         #[test]
-        fn any_text_is_read_or_refused(text in "\\PC{0,80}|([0-9a-f]{64}\n){0,6}|(#?[0-9a-fA-F]{63,65}\n?){0,6}") {
+        fn parsing_arbitrary_text_never_panics(text in "\\PC{0,80}|([0-9a-f]{64}\n){0,6}|(#?[0-9a-fA-F]{63,65}\n?){0,6}") {
             if let Ok(ring) = Keyring::parse(&text) {
                 prop_assert!((1..=KEYS_MAX).contains(&ring.key_ids().len()));
             }

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 
-/// Holds at most `max` values and evicts the least recently used.
+/// Holds at most `capacity` values and evicts the least recently used.
 #[derive(Clone, Debug)]
-pub(super) struct Recent<K, V> {
-    max: usize,
-    uses: u64,
+pub(super) struct LruMap<K, V> {
+    capacity: usize,
+    use_counter: u64,
     values: BTreeMap<K, (u64, V)>,
     /// Keys in the order of their last use.
     order: BTreeMap<u64, K>,
 }
 
-impl<K: Ord + Copy, V> Recent<K, V> {
-    /// Creates an empty map for at most `max` values.
-    pub fn new(max: usize) -> Self {
-        Self { max, uses: 0, values: BTreeMap::new(), order: BTreeMap::new() }
+impl<K: Ord + Copy, V> LruMap<K, V> {
+    /// Creates an empty map for at most `capacity` values.
+    pub fn new(capacity: usize) -> Self {
+        Self { capacity, use_counter: 0, values: BTreeMap::new(), order: BTreeMap::new() }
     }
 
     pub fn get(&self, key: K) -> Option<&V> {
@@ -28,28 +28,28 @@ impl<K: Ord + Copy, V> Recent<K, V> {
 
     /// The value at `key`, which is now the most recently used.
     pub fn touch(&mut self, key: K) -> Option<&mut V> {
-        let (used, value) = self.values.get_mut(&key)?;
-        self.order.remove(used);
-        self.uses += 1;
-        *used = self.uses;
-        self.order.insert(self.uses, key);
+        let (last_use, value) = self.values.get_mut(&key)?;
+        self.order.remove(last_use);
+        self.use_counter += 1;
+        *last_use = self.use_counter;
+        self.order.insert(self.use_counter, key);
         Some(value)
     }
 
     /// Inserts `value` at the new `key` and returns the evicted entry, if any.
     pub fn insert(&mut self, key: K, value: V) -> Option<(K, V)> {
         self.remove(key);
-        let oldest = if self.values.len() >= self.max { self.order.pop_first() } else { None };
-        let gone = oldest.and_then(|(_, key)| self.values.remove(&key).map(|(_, value)| (key, value)));
-        self.uses += 1;
-        self.order.insert(self.uses, key);
-        self.values.insert(key, (self.uses, value));
-        gone
+        let oldest = if self.values.len() >= self.capacity { self.order.pop_first() } else { None };
+        let evicted = oldest.and_then(|(_, key)| self.values.remove(&key).map(|(_, value)| (key, value)));
+        self.use_counter += 1;
+        self.order.insert(self.use_counter, key);
+        self.values.insert(key, (self.use_counter, value));
+        evicted
     }
 
     pub fn remove(&mut self, key: K) -> Option<V> {
-        let (used, value) = self.values.remove(&key)?;
-        self.order.remove(&used);
+        let (last_use, value) = self.values.remove(&key)?;
+        self.order.remove(&last_use);
         Some(value)
     }
 
@@ -70,15 +70,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_recently_used_makes_room() {
-        let mut recent = Recent::new(2);
-        assert_eq!(recent.insert('a', 1), None);
-        assert_eq!(recent.insert('b', 2), None);
-        assert_eq!(recent.touch('a'), Some(&mut 1));
-        assert_eq!(recent.insert('c', 3), Some(('b', 2)));
-        assert_eq!((recent.get('a'), recent.get('b'), recent.get('c')), (Some(&1), None, Some(&3)));
-        assert_eq!(recent.remove('a'), Some(1));
-        assert_eq!(recent.insert('d', 4), None);
-        assert_eq!(recent.len(), 2);
+    fn evicts_least_recently_used() {
+        let mut map = LruMap::new(2);
+        assert_eq!(map.insert('a', 1), None);
+        assert_eq!(map.insert('b', 2), None);
+        assert_eq!(map.touch('a'), Some(&mut 1));
+        assert_eq!(map.insert('c', 3), Some(('b', 2)));
+        assert_eq!((map.get('a'), map.get('b'), map.get('c')), (Some(&1), None, Some(&3)));
+        assert_eq!(map.remove('a'), Some(1));
+        assert_eq!(map.insert('d', 4), None);
+        assert_eq!(map.len(), 2);
     }
 }

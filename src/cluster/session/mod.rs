@@ -38,16 +38,16 @@ use crate::wire::datagram::{self, DecodeError};
 use crate::wire::limits::SEAL_OVERHEAD;
 use crate::wire::notice;
 
-use addresses::Addresses;
+use addresses::AddressLimits;
 use budget::TokenBucket;
 use hellos::{Challenge, Hellos};
 use keyring::{Cipher, Key};
-use lru::Recent;
-use pairs::{AGREEMENTS, PairKey, answer};
+use lru::LruMap;
+use pairs::{AGREEMENT_RATE, PairKey, challenge_response};
 use rejects::Rejects;
-use seal::{DatagramKind, Header, NOBODY, Sealer};
+use seal::{DatagramKind, Header, Sealer, UNKNOWN_RECEIVER};
 use senders::Senders;
-use strays::Strays;
+use strays::StraySenders;
 
 pub use crate::wire::limits::{DATAGRAM_DEFAULT, DATAGRAM_MAX, DATAGRAM_MIN};
 pub use keyring::{KEYS_MAX, KeyError, Keyring, new_key_file};
@@ -58,7 +58,7 @@ const LAST_COUNTER: u32 = u32::MAX - (1 << 20);
 
 /// The plaintext length of a hello and of a welcome, which is no larger. A hello holds a challenge, and a welcome the
 /// hello's counter and the answer. Both end with the public key of the sender's session, or zeros if it has none.
-const HELLO: usize = size_of::<Challenge>() + size_of::<PublicKey>();
+const HELLO_LEN: usize = size_of::<Challenge>() + size_of::<PublicKey>();
 
 /// The content of a decrypted datagram.
 #[derive(Clone, Debug, PartialEq)]
@@ -76,14 +76,14 @@ pub enum Opened {
         /// The encrypted welcome.
         reply: Vec<u8>,
     },
-    /// A hello of ours was answered: [`crate::cluster::gossip::Input::Welcomed`].
+    /// A hello of ours was answered: [`crate::cluster::gossip::Input::WelcomeReceived`].
     Welcome {
         /// The address to which the hello was sent.
         address: SocketAddr,
         /// The session to encrypt for.
         session: SessionId,
-        /// The members whose cards have this address and session.
-        proven: Vec<NodeId>,
+        /// The members whose metadata has this address and session.
+        verified: Vec<NodeId>,
     },
 }
 
@@ -105,18 +105,18 @@ pub struct Session {
     keys: SessionKeys,
     sealer: Sealer,
     keyring: Keyring,
-    valid: NetworkList,
+    allowlist: NetworkList,
     max_datagram: usize,
     senders: Senders,
     hellos: Hellos,
-    addresses: Addresses,
-    /// The sessions in which addresses without a known card have responded.
-    answered: Recent<SocketAddr, SessionId>,
-    /// The public keys of peers without a known card.
-    met: Recent<SessionId, PairKey>,
+    addresses: AddressLimits,
+    /// The sessions in which addresses without known metadata have responded.
+    verified_sessions: LruMap<SocketAddr, SessionId>,
+    /// The public keys of peers without known metadata.
+    peer_keys: LruMap<SessionId, PairKey>,
     /// Separate limits for members and others, so that a flood of new keys cannot block key agreement with members.
-    agreements: [TokenBucket; 2],
-    strays: Strays,
+    agreement_budgets: [TokenBucket; 2],
+    strays: StraySenders,
     rejects: Rejects,
     notices: Vec<(SocketAddr, Vec<u8>)>,
     /// Another host is using this host's session, with a higher counter.
@@ -130,7 +130,7 @@ impl Session {
         now: Timestamp,
         network: &str,
         keyring: Keyring,
-        valid: NetworkList,
+        allowlist: NetworkList,
         max_datagram: usize,
         keys: impl Into<SessionKeys>,
     ) -> Self {
@@ -139,15 +139,15 @@ impl Session {
             sealer: Sealer::new(network, keys.session()),
             keys,
             keyring,
-            valid,
+            allowlist,
             max_datagram: max_datagram.clamp(DATAGRAM_MIN, DATAGRAM_MAX),
             senders: Senders::new(),
             hellos: Hellos::default(),
-            addresses: Addresses::new(),
-            answered: Recent::new(addresses::ADDRESSES_MAX),
-            met: Recent::new(addresses::ADDRESSES_MAX),
-            agreements: [TokenBucket::full(now, AGREEMENTS); 2],
-            strays: Strays::new(),
+            addresses: AddressLimits::new(),
+            verified_sessions: LruMap::new(addresses::ADDRESSES_MAX),
+            peer_keys: LruMap::new(addresses::ADDRESSES_MAX),
+            agreement_budgets: [TokenBucket::full(now, AGREEMENT_RATE); 2],
+            strays: StraySenders::new(),
             rejects: Rejects::default(),
             notices: Vec::new(),
             is_overtaken: false,
@@ -156,32 +156,32 @@ impl Session {
 
     /// Checks and decrypts one datagram, in the order given in docs/security.md. Rejections are counted.
     pub fn open(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> Result<Opened, Reject> {
-        let opened = self.check(now, from, bytes);
+        let opened = self.check_and_open(now, from, bytes);
         if let Err(reason) = opened {
-            self.rejects.count(reason, from.ip());
+            self.rejects.record(reason, from.ip());
         }
         opened
     }
 
     /// Counts a datagram from `from` that was queued too long to be processed.
-    pub fn refuse_late(&mut self, from: SocketAddr) -> Reject {
-        self.rejects.count(Reject::Late, from.ip());
+    pub fn reject_late(&mut self, from: SocketAddr) -> Reject {
+        self.rejects.record(Reject::Late, from.ip());
         Reject::Late
     }
 
     /// Whether the undecryptable `bytes` were encrypted for another session, and a hello to `from` would not amplify
-    /// traffic. If so, the caller delivers [`crate::cluster::gossip::Input::Strayed`].
-    pub fn take_stray(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> bool {
+    /// traffic. If so, the caller delivers [`crate::cluster::gossip::Input::StrayDatagram`].
+    pub fn should_greet_stray(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> bool {
         let is_data = Header::read(bytes).is_ok_and(|header| header.kind == DatagramKind::Data);
-        let hellos = (SEAL_OVERHEAD + HELLO) * self.keyring.keys().len();
-        is_data && self.strays.take(now, from.ip(), bytes.len(), hellos)
+        let hellos_len = (SEAL_OVERHEAD + HELLO_LEN) * self.keyring.keys().len();
+        is_data && self.strays.allow_reply(now, from.ip(), bytes.len(), hellos_len)
     }
 
     /// The notices queued since the last call, ready to send, with their destinations. Each tells a peer that one of
     /// its counters was seen before. The peer compares it with its own counter, so a replay is harmless and a session
     /// that another host has used up is detected quickly.
     #[must_use]
-    pub fn notices(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
+    pub fn take_notices(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
         std::mem::take(&mut self.notices)
     }
 
@@ -196,82 +196,82 @@ impl Session {
                 (peer.address, peer.session, peer.key_ids().to_vec())
             }
             Destination::Stranger { address, session } => {
-                plaintexts.retain(|text| self.addresses.spend(address.ip(), SEAL_OVERHEAD + text.len()));
+                plaintexts.retain(|text| self.addresses.try_spend(address.ip(), SEAL_OVERHEAD + text.len()));
                 (*address, *session, self.addresses.key_id(address.ip()).into_iter().collect())
             }
         };
         let secret = self.secret_with(now, session).ok()?;
-        let with = self.cipher(self.keyring.for_holder_of(&key_ids), secret, session);
-        let seal = |text: &Vec<u8>| self.sealer.seal(&with, DatagramKind::Data, session.get(), text);
+        let cipher = self.cipher(self.keyring.preferred_key(&key_ids), secret, session);
+        let seal = |text: &Vec<u8>| self.sealer.seal(&cipher, DatagramKind::Data, session.get(), text);
         let datagrams: Vec<Vec<u8>> = plaintexts.iter().map_while(seal).collect();
         (!datagrams.is_empty()).then_some(Sealed { to, datagrams })
     }
 
     /// Hellos for any listener at `to`, one for each of our keys.
     pub fn hello(&mut self, now: Timestamp, to: SocketAddr) -> Sealed {
-        let with: Vec<Cipher> = self.keyring.keys().iter().map(Key::for_all).collect();
-        Sealed { to, datagrams: with.iter().filter_map(|with| self.seal_hello(with, now, to)).collect() }
+        let ciphers: Vec<Cipher> = self.keyring.keys().iter().map(Key::cluster_cipher).collect();
+        Sealed { to, datagrams: ciphers.iter().filter_map(|cipher| self.seal_hello(cipher, now, to)).collect() }
     }
 
     /// Whether data for member `id` may be sent to its advertised address: either that address answered our hello in
     /// the member's session, or the data does not exceed what came from there. Otherwise a key holder could direct the
     /// whole network's traffic at any address.
     pub fn may_send(&mut self, id: NodeId, sealed: &Sealed) -> bool {
-        let is_proven = self.senders.member(id).is_some_and(|peer| peer.is_proven);
-        is_proven || sealed.datagrams.iter().all(|datagram| self.addresses.spend(sealed.to.ip(), datagram.len()))
+        let is_verified = self.senders.member(id).is_some_and(|peer| peer.is_verified);
+        is_verified || sealed.datagrams.iter().all(|datagram| self.addresses.try_spend(sealed.to.ip(), datagram.len()))
     }
 
     /// A hello for member `id` with a key that it holds, if the rate limit allows one.
-    pub fn greet(&mut self, now: Timestamp, id: NodeId) -> Option<Sealed> {
-        if !self.senders.may_greet(now, id) {
+    pub fn hello_to_member(&mut self, now: Timestamp, id: NodeId) -> Option<Sealed> {
+        if !self.senders.allow_hello(now, id) {
             return None;
         }
         let peer = self.senders.member(id)?;
-        let (to, with) = (peer.address, self.keyring.for_holder_of(peer.key_ids()).for_all());
-        Some(Sealed { to, datagrams: vec![self.seal_hello(&with, now, to)?] })
+        let (to, cipher) = (peer.address, self.keyring.preferred_key(peer.key_ids()).cluster_cipher());
+        Some(Sealed { to, datagrams: vec![self.seal_hello(&cipher, now, to)?] })
     }
 
     /// Adds `member`, or updates its address, session or keys.
-    pub fn admit(&mut self, now: Timestamp, member: Member) {
-        let is_proven = self.answered.get(member.address) == Some(&member.session);
+    pub fn add_member(&mut self, now: Timestamp, member: Member) {
+        let is_verified = self.verified_sessions.get(member.address) == Some(&member.session);
         // Datagrams of its previous session may be in flight, or that session may turn out to be the real one.
-        if let Some((session, pair)) = self.senders.pairing_before(&member) {
-            self.met.insert(session, pair);
+        if let Some((session, pair)) = self.senders.previous_pair_key(&member) {
+            self.peer_keys.insert(session, pair);
         }
-        self.senders.admit(now, &member, is_proven);
+        self.senders.add_member(now, &member, is_verified);
     }
 
     /// Removes a member.
-    pub fn dismiss(&mut self, id: NodeId) {
-        self.senders.dismiss(id);
+    pub fn remove_member(&mut self, id: NodeId) {
+        self.senders.remove_member(id);
     }
 
     /// Starts a new session, generated from system entropy. Datagrams for the old one are no longer accepted.
     ///
     /// There is no grace period: a machine restored from a snapshot has outdated replay windows, so captured datagrams
     /// would be accepted again. Repair recovers what is lost until peers learn the new session, and this host's next
-    /// message makes them request its card.
-    pub fn begin(&mut self, _now: Timestamp, keys: impl Into<SessionKeys>) {
+    /// message makes them request its metadata.
+    pub fn start_session(&mut self, _now: Timestamp, keys: impl Into<SessionKeys>) {
         self.keys = keys.into();
-        self.sealer.begin(self.keys.session());
+        self.sealer.start_session(self.keys.session());
         self.is_overtaken = false;
-        self.answered.clear();
-        self.met.clear();
+        self.verified_sessions.clear();
+        self.peer_keys.clear();
         // Those peers do not know the new key, so their credit is useless.
-        self.addresses = Addresses::new();
-        self.senders.forget_heard();
-        self.hellos.forget_asked();
+        self.addresses = AddressLimits::new();
+        self.senders.clear_windows();
+        self.hellos.clear_outstanding();
     }
 
     /// The public key of the current session, if this host signs its records.
     #[must_use]
     pub fn public_key(&self) -> Option<PublicKey> {
-        self.keys.public()
+        self.keys.public_key()
     }
 
     /// Counts a forged record from `from`.
-    pub fn note_forged(&mut self, from: IpAddr) {
-        self.rejects.count(Reject::Forged, from);
+    pub fn count_forged(&mut self, from: IpAddr) {
+        self.rejects.record(Reject::Forged, from);
     }
 
     /// The current session.
@@ -281,9 +281,9 @@ impl Session {
     }
 
     /// Whether the counter or a table is exhausted, or another host has used up the counter at peers. If so, the caller
-    /// delivers [`crate::cluster::gossip::Input::SessionSpent`].
+    /// delivers [`crate::cluster::gossip::Input::SessionExhausted`].
     #[must_use]
-    pub fn is_spent(&self) -> bool {
+    pub fn is_exhausted(&self) -> bool {
         self.sealer.counter().is_none_or(|counter| counter > LAST_COUNTER)
             || self.is_overtaken
             || self.senders.is_full()
@@ -301,8 +301,8 @@ impl Session {
     }
 
     /// Applies a reloaded valid_ips.
-    pub fn set_valid(&mut self, valid: NetworkList) {
-        self.valid = valid;
+    pub fn set_allowlist(&mut self, allowlist: NetworkList) {
+        self.allowlist = allowlist;
     }
 
     /// Rejected datagrams by reason, most frequent first.
@@ -316,8 +316,8 @@ impl Session {
         self.sealer.skip_to(counter);
     }
 
-    fn check(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> Result<Opened, Reject> {
-        if !self.valid.accepts(from.ip()) {
+    fn check_and_open(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) -> Result<Opened, Reject> {
+        if !self.allowlist.accepts(from.ip()) {
             return Err(Reject::Address);
         }
         let header = Header::read(bytes)?;
@@ -345,16 +345,17 @@ impl Session {
         if self.hellos.has_answered(tag) {
             return Err(Reject::Replay);
         }
-        let (with, plaintext) = self.unseal(header, None, NOBODY, bytes)?;
-        self.hellos.remember(tag);
-        if !self.addresses.take_hello(now, from.ip()) {
+        let (cipher, plaintext) = self.unseal(header, None, UNKNOWN_RECEIVER, bytes)?;
+        self.hellos.record_answered(tag);
+        if !self.addresses.allow_hello(now, from.ip()) {
             return Err(Reject::HelloBudget);
         }
-        let challenge = self.meet(header.session, &plaintext)?;
+        let challenge = self.store_peer_key(header.session, &plaintext)?;
         let secret = self.secret_with(now, header.session)?;
-        let answer = answer(secret, challenge);
-        let welcome = [&header.counter.to_be_bytes()[..], &answer, &self.keys.public().unwrap_or_default()].concat();
-        let reply = self.sealer.seal(&with, DatagramKind::Welcome, header.session.get(), &welcome);
+        let answer = challenge_response(secret, challenge);
+        let welcome =
+            [&header.counter.to_be_bytes()[..], &answer, &self.keys.public_key().unwrap_or_default()].concat();
+        let reply = self.sealer.seal(&cipher, DatagramKind::Welcome, header.session.get(), &welcome);
         reply.map(|reply| Opened::Hello { reply }).ok_or(Reject::Crowded)
     }
 
@@ -366,46 +367,46 @@ impl Session {
         bytes: &[u8],
     ) -> Result<Opened, Reject> {
         let (_, plaintext) = self.unseal(header, None, self.id().get(), bytes)?;
-        let [c0, c1, c2, c3, given @ ..] = self.meet(header.session, &plaintext)?;
+        let [c0, c1, c2, c3, response @ ..] = self.store_peer_key(header.session, &plaintext)?;
         let counter = u32::from_be_bytes([c0, c1, c2, c3]);
         let challenge = self.hellos.challenge(now, counter, from).ok_or(Reject::Unasked)?;
         // A peer that does not really hold that session's key gives a wrong answer.
-        if given != answer(self.secret_with(now, header.session)?, challenge) {
+        if response != challenge_response(self.secret_with(now, header.session)?, challenge) {
             return Err(Reject::Unasked);
         }
-        let address = self.hellos.take(counter).ok_or(Reject::Unasked)?;
-        self.addresses.welcome(now, from.ip(), header.key_id);
-        self.answered.insert(address, header.session);
-        let proven = self.senders.prove(address, header.session);
-        Ok(Opened::Welcome { address, session: header.session, proven })
+        let address = self.hellos.complete(counter).ok_or(Reject::Unasked)?;
+        self.addresses.record_welcome(now, from.ip(), header.key_id);
+        self.verified_sessions.insert(address, header.session);
+        let verified = self.senders.mark_verified(address, header.session);
+        Ok(Opened::Welcome { address, session: header.session, verified })
     }
 
     fn open_data(&mut self, now: Timestamp, from: SocketAddr, header: &Header, bytes: &[u8]) -> Result<Opened, Reject> {
         let Header { session, counter, .. } = *header;
         if self.senders.has_seen(session, counter) {
-            return Err(self.refuse_counter(now, from, header, bytes));
+            return Err(self.reject_repeated_counter(now, from, header, bytes));
         }
         let secret = self.secret_with(now, session)?;
         let (_, plaintext) = self.unseal(header, secret, self.id().get(), bytes)?;
         if let Some(counter) = notice::decode(&plaintext) {
-            return Err(self.take_notice(counter));
+            return Err(self.handle_notice(counter));
         }
         let member = self.senders.owner(now, session, from.ip());
-        let is_proven = |id| self.senders.member(id).is_some_and(|peer| peer.session == session && peer.is_proven);
-        let is_proven = member.is_some_and(is_proven);
+        let is_verified = |id| self.senders.member(id).is_some_and(|peer| peer.session == session && peer.is_verified);
+        let is_verified = member.is_some_and(is_verified);
         // An unverified member shares its address's budget with non-members, because members are easy to invent. A
         // non-member over its budget leaves no state, so it cannot evict others from the table.
-        if !is_proven && !self.addresses.take_question(now, from.ip()) {
+        if !is_verified && !self.addresses.allow_request(now, from.ip()) {
             return Err(Reject::StrangerBudget);
         }
         if !self.senders.mark(session, counter) {
             return Err(Reject::Crowded);
         }
         match member {
-            Some(id) if !self.senders.take_budget(now, id) => return Err(Reject::MemberBudget),
-            Some(_) if is_proven => {}
-            // A member whose session differs from its card's is answered like a non-member.
-            Some(_) | None => self.addresses.receive(now, from.ip(), bytes.len(), header.key_id),
+            Some(id) if !self.senders.allow_datagram(now, id) => return Err(Reject::MemberBudget),
+            Some(_) if is_verified => {}
+            // A member whose session differs from the one in its metadata is answered like a non-member.
+            Some(_) | None => self.addresses.record_received(now, from.ip(), bytes.len(), header.key_id),
         }
         let message = datagram::decode(&plaintext).map_err(|error| match error {
             DecodeError::Malformed | DecodeError::OutOfRange => Reject::Malformed,
@@ -417,43 +418,46 @@ impl Session {
 
 impl Session {
     /// A repeated counter is either a replay, or the real owner after another host has used its session.
-    fn refuse_counter(&mut self, now: Timestamp, from: SocketAddr, header: &Header, bytes: &[u8]) -> Reject {
+    fn reject_repeated_counter(&mut self, now: Timestamp, from: SocketAddr, header: &Header, bytes: &[u8]) -> Reject {
         let opened = self.secret_with(now, header.session);
         let opened = opened.and_then(|secret| self.unseal(header, secret, self.id().get(), bytes));
-        let Ok((with, plaintext)) = opened else { return Reject::Replay };
+        let Ok((cipher, plaintext)) = opened else { return Reject::Replay };
         // If two hosts have each other's sessions marked as used up, nothing else would get through.
         if let Some(counter) = notice::decode(&plaintext) {
-            return self.take_notice(counter);
+            return self.handle_notice(counter);
         }
-        let Some(highest) = self.senders.refuse(now, header.session, header.counter) else { return Reject::Replay };
+        let Some(highest) = self.senders.record_rejected(now, header.session, header.counter) else {
+            return Reject::Replay;
+        };
         let owner = self.senders.owner(now, header.session, from.ip()).and_then(|id| self.senders.member(id));
         let to = owner.filter(|peer| peer.session == header.session).map(|peer| peer.address);
-        let told = self.sealer.seal(&with, DatagramKind::Data, header.session.get(), &notice::encode(highest));
+        let sealed_notice =
+            self.sealer.seal(&cipher, DatagramKind::Data, header.session.get(), &notice::encode(highest));
         // A non-member never gets more than it sent.
-        let told = told.filter(|told| to.is_some() || told.len() <= bytes.len());
+        let sealed_notice = sealed_notice.filter(|sealed_notice| to.is_some() || sealed_notice.len() <= bytes.len());
         if self.notices.len() < NOTICES_MAX {
-            self.notices.extend(told.map(|told| (to.unwrap_or(from), told)));
+            self.notices.extend(sealed_notice.map(|sealed_notice| (to.unwrap_or(from), sealed_notice)));
         }
         Reject::Replay
     }
 
     /// Handles a notice that a peer has seen `counter` as the highest in this host's session. This host has used only
     /// those below its own counter.
-    fn take_notice(&mut self, counter: u32) -> Reject {
-        if self.sealer.counter().is_some_and(|own| counter < own) {
+    fn handle_notice(&mut self, counter: u32) -> Reject {
+        if self.sealer.counter().is_some_and(|next_counter| counter < next_counter) {
             return Reject::Replay;
         }
         self.is_overtaken = true;
         Reject::Overtaken
     }
 
-    fn seal_hello(&mut self, with: &Cipher, now: Timestamp, to: SocketAddr) -> Option<Vec<u8>> {
+    fn seal_hello(&mut self, cipher: &Cipher, now: Timestamp, to: SocketAddr) -> Option<Vec<u8>> {
         let counter = self.sealer.counter()?;
-        let drawn = self.keys.derive(b"peermon challenge 1", &counter.to_be_bytes());
+        let derived = self.keys.derive(b"peermon challenge 1", &counter.to_be_bytes());
         let mut challenge = Challenge::default();
-        challenge.copy_from_slice(&drawn[..size_of::<Challenge>()]);
-        self.hellos.ask(now, counter, to, challenge);
-        let hello = [&challenge[..], &self.keys.public().unwrap_or_default()].concat();
-        self.sealer.seal(with, DatagramKind::Hello, NOBODY, &hello)
+        challenge.copy_from_slice(&derived[..size_of::<Challenge>()]);
+        self.hellos.record_sent(now, counter, to, challenge);
+        let hello = [&challenge[..], &self.keys.public_key().unwrap_or_default()].concat();
+        self.sealer.seal(cipher, DatagramKind::Hello, UNKNOWN_RECEIVER, &hello)
     }
 }

@@ -30,7 +30,7 @@ pub const PROOF_LEN: usize = 32;
 const CODE_DIGITS: usize = 9;
 
 /// The number of possible codes. Three guesses succeed once in 33 million invitations.
-const CODES: u64 = 100_000_000;
+const CODE_COUNT: u64 = 100_000_000;
 
 /// An invitation code. By design, only [`fmt::Display`] prints it.
 #[derive(Clone, PartialEq, Eq)]
@@ -44,16 +44,16 @@ pub enum JoinCodeError {
     Digits,
     /// The check digit is wrong.
     #[error("the code is mistyped: a digit is wrong or two are swapped")]
-    Slip,
+    CheckDigit,
 }
 
 impl JoinCode {
     /// Generates a code from system entropy.
     #[must_use]
-    pub fn draw(entropy: u64) -> Self {
-        let drawn = format!("{:08}", entropy % CODES);
-        let check = check_digit(&drawn);
-        Self(format!("{drawn}{check}"))
+    pub fn generate(entropy: u64) -> Self {
+        let payload = format!("{:08}", entropy % CODE_COUNT);
+        let check = check_digit(&payload);
+        Self(format!("{payload}{check}"))
     }
 }
 
@@ -71,13 +71,13 @@ impl FromStr for JoinCode {
 
     /// Separators between the digits are ignored.
     fn from_str(text: &str) -> Result<Self, JoinCodeError> {
-        let digits: String = text.chars().filter(|letter| !matches!(letter, ' ' | '-' | '\t')).collect();
+        let digits: String = text.chars().filter(|char| !matches!(char, ' ' | '-' | '\t')).collect();
         if digits.len() != CODE_DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err(JoinCodeError::Digits);
         }
-        let (drawn, check) = digits.split_at(CODE_DIGITS - 1);
-        if check_digit(drawn).to_string() != check {
-            return Err(JoinCodeError::Slip);
+        let (payload, check) = digits.split_at(CODE_DIGITS - 1);
+        if check_digit(payload).to_string() != check {
+            return Err(JoinCodeError::CheckDigit);
         }
         Ok(Self(digits))
     }
@@ -99,23 +99,23 @@ impl fmt::Debug for JoinCode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PairingRole {
     /// Has the key and generated the code.
-    Invites,
+    Inviter,
     /// Was given the code.
-    Joins,
+    Joiner,
 }
 
 impl PairingRole {
     fn other(self) -> Self {
         match self {
-            Self::Invites => Self::Joins,
-            Self::Joins => Self::Invites,
+            Self::Inviter => Self::Joiner,
+            Self::Joiner => Self::Inviter,
         }
     }
 
     fn name(self) -> &'static [u8] {
         match self {
-            Self::Invites => b"peermon join 1: invites",
-            Self::Joins => b"peermon join 1: joins",
+            Self::Inviter => b"peermon join 1: invites",
+            Self::Joiner => b"peermon join 1: joins",
         }
     }
 }
@@ -140,12 +140,12 @@ pub struct Pairing {
 
 impl Pairing {
     /// Starts the protocol and returns the message for the peer.
-    pub fn begin(role: PairingRole, code: &JoinCode, entropy: impl CryptoRng) -> (Self, [u8; OPENING_LEN]) {
+    pub fn start(role: PairingRole, code: &JoinCode, entropy: impl CryptoRng) -> (Self, [u8; OPENING_LEN]) {
         let password = Password::new(code.0.as_bytes());
-        let [joins, invites] = [PairingRole::Joins, PairingRole::Invites].map(|role| Identity::new(role.name()));
+        let [joiner, inviter] = [PairingRole::Joiner, PairingRole::Inviter].map(|role| Identity::new(role.name()));
         let (exchange, element) = match role {
-            PairingRole::Joins => Spake2::start_a_with_rng(&password, &joins, &invites, entropy),
-            PairingRole::Invites => Spake2::start_b_with_rng(&password, &joins, &invites, entropy),
+            PairingRole::Joiner => Spake2::start_a_with_rng(&password, &joiner, &inviter, entropy),
+            PairingRole::Inviter => Spake2::start_b_with_rng(&password, &joiner, &inviter, entropy),
         };
         let mut opening = [0; OPENING_LEN];
         opening[..GREETING.len()].copy_from_slice(GREETING);
@@ -154,7 +154,7 @@ impl Pairing {
     }
 
     /// Processes the peer's opening message. This does not yet show whether the peer knows the code.
-    pub fn meet(self, opening: &[u8; OPENING_LEN]) -> Result<Paired, PairingError> {
+    pub fn finish(self, opening: &[u8; OPENING_LEN]) -> Result<Paired, PairingError> {
         let element = opening.strip_prefix(GREETING).ok_or(PairingError::Greeting)?;
         let secret = self.exchange.finish(element).map_err(|_| PairingError::Element)?;
         Ok(Paired { role: self.role, secret: Hkdf::new(None, &secret) })
@@ -182,7 +182,7 @@ impl Paired {
 
     /// Whether the peer knows the code. The timing reveals nothing, because each secret is checked only once.
     #[must_use]
-    pub fn is_proof(&self, proof: &[u8; PROOF_LEN]) -> bool {
+    pub fn verify_proof(&self, proof: &[u8; PROOF_LEN]) -> bool {
         *proof == self.derive(self.role.other(), b"knows the code")
     }
 
@@ -221,9 +221,9 @@ mod tests {
     use super::*;
 
     /// A deterministic generator for tests.
-    struct Repeatable(Pcg64);
+    struct DeterministicRng(Pcg64);
 
-    impl TryRng for Repeatable {
+    impl TryRng for DeterministicRng {
         type Error = std::convert::Infallible;
 
         fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
@@ -240,80 +240,80 @@ mod tests {
         }
     }
 
-    impl TryCryptoRng for Repeatable {}
+    impl TryCryptoRng for DeterministicRng {}
 
-    fn begin(role: PairingRole, code: u64, seed: u64) -> (Pairing, [u8; OPENING_LEN]) {
-        Pairing::begin(role, &JoinCode::draw(code), Repeatable(Pcg64::seed_from_u64(seed)))
+    fn start(role: PairingRole, code: u64, seed: u64) -> (Pairing, [u8; OPENING_LEN]) {
+        Pairing::start(role, &JoinCode::generate(code), DeterministicRng(Pcg64::seed_from_u64(seed)))
     }
 
     /// Runs both sides, each with its own code.
     fn pair(codes: [u64; 2]) -> [Paired; 2] {
-        let (invites, to_joiner) = begin(PairingRole::Invites, codes[0], 1);
-        let (joins, to_inviter) = begin(PairingRole::Joins, codes[1], 2);
-        [invites.meet(&to_inviter).unwrap(), joins.meet(&to_joiner).unwrap()]
+        let (inviter, to_joiner) = start(PairingRole::Inviter, codes[0], 1);
+        let (joiner, to_inviter) = start(PairingRole::Joiner, codes[1], 2);
+        [inviter.finish(&to_inviter).unwrap(), joiner.finish(&to_joiner).unwrap()]
     }
 
     #[test]
-    fn who_knows_the_code_is_believed_and_understood() {
-        let [invites, joins] = pair([7, 7]);
-        assert!(invites.is_proof(&joins.proof()) && joins.is_proof(&invites.proof()));
-        assert_eq!(joins.open(&invites.seal(b"the key")).as_deref(), Some(&b"the key"[..]));
-        assert_eq!(invites.open(&joins.seal(b"node2")).as_deref(), Some(&b"node2"[..]));
+    fn matching_codes_authenticate_and_decrypt() {
+        let [inviter, joiner] = pair([7, 7]);
+        assert!(inviter.verify_proof(&joiner.proof()) && joiner.verify_proof(&inviter.proof()));
+        assert_eq!(joiner.open(&inviter.seal(b"the key")).as_deref(), Some(&b"the key"[..]));
+        assert_eq!(inviter.open(&joiner.seal(b"node2")).as_deref(), Some(&b"node2"[..]));
         // A side's own messages are not accepted as the peer's.
-        assert!(!joins.is_proof(&joins.proof()) && joins.open(&joins.seal(b"node2")).is_none());
+        assert!(!joiner.verify_proof(&joiner.proof()) && joiner.open(&joiner.seal(b"node2")).is_none());
     }
 
     #[test]
-    fn who_does_not_know_it_is_neither_believed_nor_told_anything() {
-        let [invites, joins] = pair([7, 8]);
-        assert!(!invites.is_proof(&joins.proof()) && !joins.is_proof(&invites.proof()));
-        assert_eq!(joins.open(&invites.seal(b"the key")), None);
+    fn wrong_code_fails_proof_and_decryption() {
+        let [inviter, joiner] = pair([7, 8]);
+        assert!(!inviter.verify_proof(&joiner.proof()) && !joiner.verify_proof(&inviter.proof()));
+        assert_eq!(joiner.open(&inviter.seal(b"the key")), None);
     }
 
     #[test]
-    fn whoever_answers_with_ones_own_words_is_no_other_side() {
-        for role in [PairingRole::Invites, PairingRole::Joins] {
-            let (pairing, opening) = begin(role, 7, 1);
-            assert_eq!(pairing.meet(&opening).err(), Some(PairingError::Element));
+    fn reflected_or_invalid_opening_is_rejected() {
+        for role in [PairingRole::Inviter, PairingRole::Joiner] {
+            let (pairing, opening) = start(role, 7, 1);
+            assert_eq!(pairing.finish(&opening).err(), Some(PairingError::Element));
         }
-        let (pairing, _) = begin(PairingRole::Joins, 7, 1);
-        assert_eq!(pairing.meet(&[b'x'; OPENING_LEN]).err(), Some(PairingError::Greeting));
+        let (pairing, _) = start(PairingRole::Joiner, 7, 1);
+        assert_eq!(pairing.finish(&[b'x'; OPENING_LEN]).err(), Some(PairingError::Greeting));
     }
 
     #[test]
-    fn a_slip_of_one_digit_is_found_before_it_counts_as_a_guess() {
-        let code = JoinCode::draw(12_345_678).to_string();
-        for (place, digit) in code.char_indices().filter(|(_, letter)| letter.is_ascii_digit()) {
+    fn check_digit_detects_single_digit_errors() {
+        let code = JoinCode::generate(12_345_678).to_string();
+        for (index, digit) in code.char_indices().filter(|(_, char)| char.is_ascii_digit()) {
             for other in ('0'..='9').filter(|other| *other != digit) {
-                let mut slip = code.clone();
-                slip.replace_range(place..=place, &other.to_string());
-                assert_eq!(slip.parse::<JoinCode>(), Err(JoinCodeError::Slip), "{slip}");
+                let mut mistyped = code.clone();
+                mistyped.replace_range(index..=index, &other.to_string());
+                assert_eq!(mistyped.parse::<JoinCode>(), Err(JoinCodeError::CheckDigit), "{mistyped}");
             }
         }
     }
 
     proptest! {
         #[test]
-        fn a_code_is_read_however_it_is_typed(entropy: u64) {
-            let code = JoinCode::draw(entropy);
-            let shown = code.to_string();
-            prop_assert_eq!(shown.len(), 11);
-            for typed in [shown.clone(), shown.replace('-', ""), shown.replace('-', " ")] {
+        fn code_parses_with_any_separator(entropy: u64) {
+            let code = JoinCode::generate(entropy);
+            let displayed = code.to_string();
+            prop_assert_eq!(displayed.len(), 11);
+            for typed in [displayed.clone(), displayed.replace('-', ""), displayed.replace('-', " ")] {
                 prop_assert_eq!(&typed.parse::<JoinCode>().unwrap(), &code);
             }
-            prop_assert!(shown[..10].parse::<JoinCode>().is_err());
+            prop_assert!(displayed[..10].parse::<JoinCode>().is_err());
             prop_assert_eq!(format!("{code:?}"), "JoinCode");
         }
 
         #[test]
-        fn each_byte_that_is_changed_on_its_way_ends_it(place in 0..OPENING_LEN, change in 1u8..) {
-            let (invites, to_joiner) = begin(PairingRole::Invites, 7, 1);
-            let (joins, mut to_inviter) = begin(PairingRole::Joins, 7, 2);
-            to_inviter[place] ^= change;
-            let joins = joins.meet(&to_joiner).unwrap();
-            if let Ok(invites) = invites.meet(&to_inviter) {
-                prop_assert!(!invites.is_proof(&joins.proof()) && !joins.is_proof(&invites.proof()));
-                prop_assert_eq!(joins.open(&invites.seal(b"the key")), None);
+        fn tampered_opening_fails_pairing(index in 0..OPENING_LEN, change in 1u8..) {
+            let (inviter, to_joiner) = start(PairingRole::Inviter, 7, 1);
+            let (joiner, mut to_inviter) = start(PairingRole::Joiner, 7, 2);
+            to_inviter[index] ^= change;
+            let joiner = joiner.finish(&to_joiner).unwrap();
+            if let Ok(inviter) = inviter.finish(&to_inviter) {
+                prop_assert!(!inviter.verify_proof(&joiner.proof()) && !joiner.verify_proof(&inviter.proof()));
+                prop_assert_eq!(joiner.open(&inviter.seal(b"the key")), None);
             }
         }
     }

@@ -14,28 +14,28 @@ use crate::model::{PublicKey, SessionId, Timestamp};
 
 /// The rate limit for key agreements: a burst, then 500 a second, which is a fortieth of a CPU. In a cold start of two
 /// thousand hosts, each meets all others in the first seconds, which takes a tenth of a CPU second.
-pub(super) const AGREEMENTS: Rate = Rate { burst: 2_048, pause: Duration::from_millis(2) };
+pub(super) const AGREEMENT_RATE: Rate = Rate { burst: 2_048, refill_interval: Duration::from_millis(2) };
 
 /// The state of the pairwise secret with a host that has a public key.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PairKey {
     /// The secret has not been computed yet; this is the peer's key.
-    Met(PublicKey),
+    Pending(PublicKey),
     /// The computed secret.
     Agreed(SharedSecret),
 }
 
 impl Session {
     /// Stores the public key in a hello or welcome, which must match its session. Returns the rest of the plaintext.
-    pub(super) fn meet(&mut self, session: SessionId, plaintext: &[u8]) -> Result<Challenge, Reject> {
+    pub(super) fn store_peer_key(&mut self, session: SessionId, plaintext: &[u8]) -> Result<Challenge, Reject> {
         let (challenge, key) = plaintext.split_first_chunk().ok_or(Reject::Malformed)?;
         let key: PublicKey = key.try_into().map_err(|_| Reject::Malformed)?;
         let has_key = key != PublicKey::default();
-        if has_key != session.has_key() || has_key && SessionId::of_key(&key) != session {
+        if has_key != session.has_key() || has_key && SessionId::from_public_key(&key) != session {
             return Err(Reject::Malformed);
         }
-        if has_key && self.senders.pairing(session).is_none() && self.met.touch(session).is_none() {
-            self.met.insert(session, PairKey::Met(key));
+        if has_key && self.senders.pair_key_mut(session).is_none() && self.peer_keys.touch(session).is_none() {
+            self.peer_keys.insert(session, PairKey::Pending(key));
         }
         Ok(*challenge)
     }
@@ -46,24 +46,24 @@ impl Session {
         if !self.id().has_key() || !session.has_key() {
             return Ok(None);
         }
-        let (pair, budget) = match self.senders.pairing(session) {
-            Some(pair) => (pair, &mut self.agreements[0]),
-            None => (self.met.touch(session).ok_or(Reject::DoesNotOpen)?, &mut self.agreements[1]),
+        let (pair, budget) = match self.senders.pair_key_mut(session) {
+            Some(pair) => (pair, &mut self.agreement_budgets[0]),
+            None => (self.peer_keys.touch(session).ok_or(Reject::DoesNotOpen)?, &mut self.agreement_budgets[1]),
         };
         let key = match pair {
             PairKey::Agreed(secret) => return Ok(Some(*secret)),
-            PairKey::Met(key) => key,
+            PairKey::Pending(key) => key,
         };
-        if !budget.take(now, AGREEMENTS) {
+        if !budget.try_take(now, AGREEMENT_RATE) {
             return Err(Reject::StrangerBudget);
         }
-        let secret = self.keys.agree(key).ok_or(Reject::Malformed)?;
+        let secret = self.keys.shared_secret(key).ok_or(Reject::Malformed)?;
         *pair = PairKey::Agreed(secret);
         Ok(Some(secret))
     }
 
     pub(super) fn cipher(&self, key: &Key, secret: Option<SharedSecret>, session: SessionId) -> Cipher {
-        secret.map_or_else(|| key.for_all(), |secret| key.for_pair(&secret, [self.id(), session]))
+        secret.map_or_else(|| key.cluster_cipher(), |secret| key.pairwise_cipher(&secret, [self.id(), session]))
     }
 
     /// Decrypts a datagram. Returns the plaintext, the cluster key that was used and the secret shared with the sender.
@@ -77,9 +77,9 @@ impl Session {
         let keys = self.keyring.with_id(header.key_id);
         let mut ciphers = keys.map(|key| self.cipher(key, secret, header.session));
         ciphers
-            .find_map(|with| {
-                let plaintext = self.sealer.open(&with, header, receiver, bytes)?;
-                Some((with, plaintext))
+            .find_map(|cipher| {
+                let plaintext = self.sealer.open(&cipher, header, receiver, bytes)?;
+                Some((cipher, plaintext))
             })
             .ok_or(Reject::DoesNotOpen)
     }
@@ -87,14 +87,14 @@ impl Session {
 
 /// The answer to a challenge. Only the holder of the welcome's session key can compute it for the hello's session key.
 /// Without keys it proves only that the hello was received.
-pub(super) fn answer(secret: Option<SharedSecret>, challenge: Challenge) -> [u8; 8] {
-    let mut answer = [0; 8];
+pub(super) fn challenge_response(secret: Option<SharedSecret>, challenge: Challenge) -> [u8; 8] {
+    let mut response = [0; 8];
     match secret {
         Some(secret) => {
             let hash = Sha256::new().chain_update(b"peermon answer 1").chain_update(secret.as_bytes());
-            answer.copy_from_slice(&hash.chain_update(challenge).finalize()[..8]);
+            response.copy_from_slice(&hash.chain_update(challenge).finalize()[..8]);
         }
-        None => answer.copy_from_slice(&challenge[..8]),
+        None => response.copy_from_slice(&challenge[..8]),
     }
-    answer
+    response
 }

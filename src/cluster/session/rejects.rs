@@ -95,13 +95,13 @@ impl Reject {
 
     /// Looks up a reason by name.
     #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|reason| reason.as_str() == name)
     }
 
     /// The explanation shown by `--status`.
     #[must_use]
-    pub const fn explain(self) -> &'static str {
+    pub const fn explanation(self) -> &'static str {
         match self {
             Self::Late => "queued for over a second because this host was overloaded or suspended",
             Self::Address => "the sender's address is not in valid_ips",
@@ -135,25 +135,25 @@ pub(super) struct Rejects {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct RejectTally {
-    times: u64,
+    count: u64,
     last_sender: Option<IpAddr>,
 }
 
 impl Rejects {
-    pub fn count(&mut self, reason: Reject, sender: IpAddr) {
-        let count = &mut self.counts[reason as usize];
-        count.times = count.times.saturating_add(1);
-        count.last_sender = Some(sender);
+    pub fn record(&mut self, reason: Reject, sender: IpAddr) {
+        let tally = &mut self.counts[reason as usize];
+        tally.count = tally.count.saturating_add(1);
+        tally.last_sender = Some(sender);
     }
 
     /// The reasons that occurred, most frequent first.
     pub fn list(&self) -> Vec<RejectCount> {
-        let met = Reject::ALL.into_iter().zip(&self.counts).filter(|(_, count)| count.times > 0);
-        let mut list: Vec<RejectCount> = met
-            .map(|(reason, count)| RejectCount {
+        let occurred = Reject::ALL.into_iter().zip(&self.counts).filter(|(_, tally)| tally.count > 0);
+        let mut list: Vec<RejectCount> = occurred
+            .map(|(reason, tally)| RejectCount {
                 reason: reason.as_str().to_owned(),
-                count: count.times,
-                last_sender: count.last_sender,
+                count: tally.count,
+                last_sender: tally.last_sender,
             })
             .collect();
         list.sort_by_key(|reject| std::cmp::Reverse(reject.count));
@@ -166,28 +166,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_reason_has_a_name_of_its_own_by_which_it_is_found_again() {
-        for (place, reason) in Reject::ALL.into_iter().enumerate() {
-            assert_eq!(reason as usize, place);
-            assert_eq!(Reject::named(reason.as_str()), Some(reason));
+    fn reason_names_are_unique_and_round_trip() {
+        for (index, reason) in Reject::ALL.into_iter().enumerate() {
+            assert_eq!(reason as usize, index);
+            assert_eq!(Reject::from_name(reason.as_str()), Some(reason));
             assert!(reason.as_str().bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_'));
-            assert!(!reason.explain().is_empty());
+            assert!(!reason.explanation().is_empty());
         }
-        assert_eq!(Reject::named("bad luck"), None);
+        assert_eq!(Reject::from_name("bad luck"), None);
     }
 
     #[test]
-    fn the_most_frequent_reason_comes_first_with_its_last_sender_and_never_wraps() {
+    fn counts_sort_by_frequency_and_saturate() {
         let sender = |host| IpAddr::from([192, 0, 2, host]);
         let mut rejects = Rejects::default();
-        rejects.count(Reject::Replay, sender(1));
-        rejects.count(Reject::NotOurs, sender(2));
-        rejects.count(Reject::NotOurs, sender(3));
-        let listed: Vec<_> = rejects.list().into_iter().map(|r| (r.reason, r.count, r.last_sender)).collect();
+        rejects.record(Reject::Replay, sender(1));
+        rejects.record(Reject::NotOurs, sender(2));
+        rejects.record(Reject::NotOurs, sender(3));
+        let listed: Vec<_> =
+            rejects.list().into_iter().map(|reject| (reject.reason, reject.count, reject.last_sender)).collect();
         let expected = [("not_ours", 2, sender(3)), ("replay", 1, sender(1))];
         assert_eq!(listed, expected.map(|(reason, count, last)| (reason.to_owned(), count, Some(last))));
-        rejects.counts[Reject::Replay as usize].times = u64::MAX;
-        rejects.count(Reject::Replay, sender(1));
+        rejects.counts[Reject::Replay as usize].count = u64::MAX;
+        rejects.record(Reject::Replay, sender(1));
         assert_eq!(rejects.list()[0].count, u64::MAX);
     }
 }

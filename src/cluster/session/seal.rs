@@ -15,17 +15,17 @@ const MAGIC: u8 = 0xb5;
 const VERSION: u8 = 2;
 
 /// The highest version that is attributed to a newer peermon. Higher values are noise.
-const VERSIONS_TO_COME: u8 = 16;
+const FUTURE_VERSIONS_MAX: u8 = 16;
 
 /// Magic, version, kind, key id, session, counter.
-const HEADER: usize = 16;
+const HEADER_LEN: usize = 16;
 
-const TAG: usize = 16;
+const TAG_LEN: usize = 16;
 
-const _: () = assert!(HEADER + TAG == SEAL_OVERHEAD, "wire reserves room for this");
+const _: () = assert!(HEADER_LEN + TAG_LEN == SEAL_OVERHEAD, "wire reserves room for this");
 
 /// The placeholder for an unknown receiver session. Only hellos use it.
-pub(super) const NOBODY: u64 = 0;
+pub(super) const UNKNOWN_RECEIVER: u64 = 0;
 
 /// The type of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,8 @@ pub(super) struct Header {
 impl Header {
     /// Parses the header of `datagram` if it is well-formed.
     pub fn read(datagram: &[u8]) -> Result<Self, Reject> {
-        let (Some((header, _)), true) = (datagram.split_first_chunk::<HEADER>(), datagram.len() <= DATAGRAM_MAX) else {
+        let (Some((header, _)), true) = (datagram.split_first_chunk::<HEADER_LEN>(), datagram.len() <= DATAGRAM_MAX)
+        else {
             return Err(Reject::NotOurs);
         };
         let [magic, version, kind, key_id, rest @ ..] = *header;
@@ -64,7 +65,7 @@ impl Header {
             return Err(Reject::OlderVersion);
         }
         if version != VERSION {
-            let is_newer = (VERSION + 1..=VERSION + VERSIONS_TO_COME).contains(&version);
+            let is_newer = (VERSION + 1..=VERSION + FUTURE_VERSIONS_MAX).contains(&version);
             return Err(if is_newer { Reject::NewerVersion } else { Reject::NotOurs });
         }
         let kind = match kind {
@@ -78,8 +79,8 @@ impl Header {
         Ok(Self { kind, key_id, session, counter: u32::from_be_bytes([c0, c1, c2, c3]) })
     }
 
-    fn write(&self) -> [u8; HEADER] {
-        let mut bytes = [0; HEADER];
+    fn write(&self) -> [u8; HEADER_LEN] {
+        let mut bytes = [0; HEADER_LEN];
         bytes[..4].copy_from_slice(&[MAGIC, VERSION, self.kind as u8, self.key_id]);
         bytes[4..12].copy_from_slice(&self.session.get().to_be_bytes());
         bytes[12..].copy_from_slice(&self.counter.to_be_bytes());
@@ -111,7 +112,7 @@ impl Sealer {
     }
 
     /// Begins a new session.
-    pub fn begin(&mut self, session: SessionId) {
+    pub fn start_session(&mut self, session: SessionId) {
         self.session = session;
         self.counter = 0;
     }
@@ -131,18 +132,18 @@ impl Sealer {
     }
 
     /// Encrypts `plaintext` for the session `receiver`. Returns `None` if this session is exhausted.
-    pub fn seal(&mut self, with: &Cipher, kind: DatagramKind, receiver: u64, plaintext: &[u8]) -> Option<Vec<u8>> {
-        let header = Header { kind, key_id: with.key_id, session: self.session, counter: self.counter()? };
+    pub fn seal(&mut self, cipher: &Cipher, kind: DatagramKind, receiver: u64, plaintext: &[u8]) -> Option<Vec<u8>> {
+        let header = Header { kind, key_id: cipher.key_id, session: self.session, counter: self.counter()? };
         self.counter += 1;
         let mut datagram = Vec::with_capacity(SEAL_OVERHEAD + plaintext.len());
         datagram.extend(header.write());
         datagram.extend(plaintext);
-        let tag = with
+        let tag = cipher
             .cipher
             .encrypt_inout_detached(
                 &header.nonce(),
                 &self.associated_data(&header, receiver),
-                (&mut datagram[HEADER..]).into(),
+                (&mut datagram[HEADER_LEN..]).into(),
             )
             .expect("a datagram is shorter than the 64 GiB of RFC 8452");
         datagram.extend(tag);
@@ -150,10 +151,11 @@ impl Sealer {
     }
 
     /// Decrypts `datagram`, whose header is `header`, if it was encrypted with this cipher for `receiver`.
-    pub fn open(&self, with: &Cipher, header: &Header, receiver: u64, datagram: &[u8]) -> Option<Vec<u8>> {
-        let (ciphertext, tag) = datagram.get(HEADER..)?.split_last_chunk::<TAG>()?;
+    pub fn open(&self, cipher: &Cipher, header: &Header, receiver: u64, datagram: &[u8]) -> Option<Vec<u8>> {
+        let (ciphertext, tag) = datagram.get(HEADER_LEN..)?.split_last_chunk::<TAG_LEN>()?;
         let mut text = ciphertext.to_vec();
-        with.cipher
+        cipher
+            .cipher
             .decrypt_inout_detached(
                 &header.nonce(),
                 &self.associated_data(header, receiver),

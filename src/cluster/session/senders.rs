@@ -10,47 +10,47 @@ use std::time::Duration;
 
 use super::budget::{Rate, TokenBucket};
 use super::keyring::KEYS_MAX;
-use super::lru::Recent;
+use super::lru::LruMap;
 use super::pairs::PairKey;
 use super::window::{ReplayWindow, WINDOW};
 use crate::model::{IdMap, Member, NodeId, SessionId, Timestamp};
 use crate::wire::limits::HOSTS_MAX;
 
 /// Maximum non-member sessions with a replay window, enough for a mass join. The most recently heard are kept.
-pub(super) const STRANGERS_MAX: usize = 1_024;
+pub(super) const NON_MEMBERS_MAX: usize = 1_024;
 
 /// Maximum sessions for which only the highest counter is kept: an hour of a large lab's restarts, in 2 MiB. Beyond
 /// this the host starts a new session, which invalidates all earlier datagrams.
-pub(super) const ASIDE_MAX: usize = 65_536;
+pub(super) const EVICTED_MAX: usize = 65_536;
 
 /// How long a member's previous session stays valid: 2 T at the default interval. Datagrams in flight need only
-/// milliseconds, but the victim of a forged card needs time to respond.
-const FORMER_SPAN: Duration = Duration::from_secs(40);
+/// milliseconds, but the victim of forged metadata needs time to respond.
+const PREVIOUS_SESSION_GRACE: Duration = Duration::from_secs(40);
 
 /// Maximum members considered for one session. A cloned machine makes two.
-const CLAIMS_ASKED: usize = 8;
+const CLAIMANTS_MAX: usize = 8;
 
 /// The datagram rate limit per member. A relay in the largest network, or a full table transfer, needs a tenth of it.
-const MEMBER: Rate = Rate { burst: 512, pause: Duration::from_micros(3_906) };
+const MEMBER_RATE: Rate = Rate { burst: 512, refill_interval: Duration::from_micros(3_906) };
 
 /// The rate limit for hellos to a member whose address has not responded in its current session. Responses can be lost,
-/// but a card may also name a victim's address.
-const GREETINGS: Rate = Rate { burst: 4, pause: Duration::from_secs(5) };
+/// but metadata may also name a victim's address.
+const HELLO_RATE: Rate = Rate { burst: 4, refill_interval: Duration::from_secs(5) };
 
 /// Maximum sessions whose rejected counters are tracked. An attack on more at once cannot be countered anyway.
-const REFUSED_MAX: usize = 1_024;
+const REJECTED_MAX: usize = 1_024;
 
 /// This many consecutive repeated counters cannot be network duplicates, each of which follows an accepted original.
-const COPIES_MAX: u32 = 2;
+const DUPLICATES_MAX: u32 = 2;
 
 /// Minimum time between notices to a session's owner.
-const TOLD_PAUSE: Duration = Duration::from_secs(1);
+const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The counters of one session that were rejected since the last accepted one.
 #[derive(Clone, Copy, Debug, Default)]
-struct Refused {
-    in_a_row: u32,
-    told: Option<Timestamp>,
+struct RejectedCounters {
+    consecutive: u32,
+    notified_at: Option<Timestamp>,
 }
 
 /// All senders.
@@ -60,14 +60,14 @@ pub(super) struct Senders {
     /// The members that claim each session.
     claims: BTreeSet<(SessionId, NodeId)>,
     /// The windows of claimed sessions.
-    claimed: BTreeMap<SessionId, ReplayWindow>,
+    member_windows: BTreeMap<SessionId, ReplayWindow>,
     /// The windows of other sessions.
-    strangers: Recent<SessionId, ReplayWindow>,
-    /// The highest counter of each session evicted from `strangers`.
-    aside: BTreeMap<SessionId, u32>,
-    /// Whether `aside` has overflowed, so that an unknown session may have been heard before.
+    non_member_windows: LruMap<SessionId, ReplayWindow>,
+    /// The highest counter of each session evicted from `non_member_windows`.
+    evicted_counters: BTreeMap<SessionId, u32>,
+    /// Whether `evicted_counters` has overflowed, so that an unknown session may have been heard before.
     is_full: bool,
-    refused: Recent<SessionId, Refused>,
+    rejected: LruMap<SessionId, RejectedCounters>,
 }
 
 /// A member.
@@ -75,20 +75,20 @@ pub(super) struct Senders {
 pub(super) struct Peer {
     pub address: SocketAddr,
     pub session: SessionId,
-    former: Option<Former>,
+    previous: Option<PreviousSession>,
     key_ids: [u8; KEYS_MAX],
-    keys: u8,
+    key_count: u8,
     /// The pairwise secret of its current session.
-    pub pairing: Option<PairKey>,
+    pub pair_key: Option<PairKey>,
     budget: TokenBucket,
     /// Whether its address answered our hello in its session.
-    pub is_proven: bool,
-    greetings: TokenBucket,
+    pub is_verified: bool,
+    hello_budget: TokenBucket,
 }
 
 /// A member's previous session.
 #[derive(Clone, Copy, Debug)]
-struct Former {
+struct PreviousSession {
     session: SessionId,
     until: Timestamp,
 }
@@ -96,19 +96,20 @@ struct Former {
 impl Peer {
     /// The keys that it holds, in its order of preference.
     pub fn key_ids(&self) -> &[u8] {
-        &self.key_ids[..usize::from(self.keys)]
+        &self.key_ids[..usize::from(self.key_count)]
     }
 
-    fn is_where(&self, member: &Member) -> bool {
+    fn has_address_and_session(&self, member: &Member) -> bool {
         (self.address, self.session) == (member.address, member.session)
     }
 
-    fn claims(&self, session: SessionId) -> bool {
-        self.session == session || self.former.is_some_and(|former| former.session == session)
+    fn claims_session(&self, session: SessionId) -> bool {
+        self.session == session || self.previous.is_some_and(|previous| previous.session == session)
     }
 
-    fn speaks_in(&self, now: Timestamp, session: SessionId) -> bool {
-        self.session == session || self.former.is_some_and(|former| former.session == session && now <= former.until)
+    fn is_valid_session(&self, now: Timestamp, session: SessionId) -> bool {
+        self.session == session
+            || self.previous.is_some_and(|previous| previous.session == session && now <= previous.until)
     }
 }
 
@@ -117,11 +118,11 @@ impl Senders {
         Self {
             members: IdMap::default(),
             claims: BTreeSet::new(),
-            claimed: BTreeMap::new(),
-            strangers: Recent::new(STRANGERS_MAX),
-            aside: BTreeMap::new(),
+            member_windows: BTreeMap::new(),
+            non_member_windows: LruMap::new(NON_MEMBERS_MAX),
+            evicted_counters: BTreeMap::new(),
             is_full: false,
-            refused: Recent::new(REFUSED_MAX),
+            rejected: LruMap::new(REJECTED_MAX),
         }
     }
 
@@ -131,41 +132,42 @@ impl Senders {
 
     /// The member that owns `session`. If several claim it, the one at this address.
     pub fn owner(&self, now: Timestamp, session: SessionId, address: IpAddr) -> Option<NodeId> {
-        let claims = self.claims_on(session).take(CLAIMS_ASKED);
-        let mut owners = claims.filter(|id| self.members.get(*id).is_some_and(|peer| peer.speaks_in(now, session)));
+        let claims = self.claimants_of(session).take(CLAIMANTS_MAX);
+        let mut owners =
+            claims.filter(|id| self.members.get(*id).is_some_and(|peer| peer.is_valid_session(now, session)));
         let first = owners.next()?;
-        let lives_there = |id: &NodeId| {
-            let address_on_card = self.members.get(*id).map(|peer| peer.address.ip().to_canonical());
-            address_on_card == Some(address.to_canonical())
+        let has_address = |id: &NodeId| {
+            let advertised = self.members.get(*id).map(|peer| peer.address.ip().to_canonical());
+            advertised == Some(address.to_canonical())
         };
-        if lives_there(&first) { Some(first) } else { owners.find(lives_there).or(Some(first)) }
+        if has_address(&first) { Some(first) } else { owners.find(has_address).or(Some(first)) }
     }
 
     /// Whether a member's rate limit allows another datagram.
-    pub fn take_budget(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.members.get_mut(id).is_some_and(|peer| peer.budget.take(now, MEMBER))
+    pub fn allow_datagram(&mut self, now: Timestamp, id: NodeId) -> bool {
+        self.members.get_mut(id).is_some_and(|peer| peer.budget.try_take(now, MEMBER_RATE))
     }
 
     /// Whether `counter` was, or may have been, seen before in `session`.
     pub fn has_seen(&self, session: SessionId, counter: u32) -> bool {
-        match self.claimed.get(&session).or_else(|| self.strangers.get(session)) {
+        match self.member_windows.get(&session).or_else(|| self.non_member_windows.get(session)) {
             Some(window) => window.has_seen(counter),
-            None => self.aside.get(&session).is_some_and(|highest| counter <= *highest),
+            None => self.evicted_counters.get(&session).is_some_and(|highest| counter <= *highest),
         }
     }
 
     /// Records an authenticated `counter` in `session`. Returns false if an unknown session cannot be distinguished
     /// from a forgotten one, in which case the datagram must be rejected.
     pub fn mark(&mut self, session: SessionId, counter: u32) -> bool {
-        self.refused.get_mut(session).into_iter().for_each(|refused| refused.in_a_row = 0);
-        if let Some(window) = self.claimed.get_mut(&session) {
+        self.rejected.get_mut(session).into_iter().for_each(|rejected| rejected.consecutive = 0);
+        if let Some(window) = self.member_windows.get_mut(&session) {
             window.mark(counter);
-        } else if let Some(window) = self.strangers.touch(session) {
+        } else if let Some(window) = self.non_member_windows.touch(session) {
             window.mark(counter);
         } else {
             let Some(mut window) = self.unclaimed_window(session) else { return false };
             window.mark(counter);
-            self.keep_stranger(session, window);
+            self.keep_non_member_window(session, window);
         }
         true
     }
@@ -173,94 +175,95 @@ impl Senders {
     /// Records an authenticated `counter` of `session` that is repeated or too old. If that cannot be a network
     /// duplicate and the owner was not just notified, returns the highest counter seen, for the owner to compare with
     /// its own.
-    pub fn refuse(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
-        let window = self.claimed.get(&session).or_else(|| self.strangers.get(session));
-        let highest = window.map_or_else(|| self.aside.get(&session).copied(), ReplayWindow::highest)?;
-        if self.refused.touch(session).is_none() {
-            self.refused.insert(session, Refused::default());
+    pub fn record_rejected(&mut self, now: Timestamp, session: SessionId, counter: u32) -> Option<u32> {
+        let window = self.member_windows.get(&session).or_else(|| self.non_member_windows.get(session));
+        let highest = window.map_or_else(|| self.evicted_counters.get(&session).copied(), ReplayWindow::highest)?;
+        if self.rejected.touch(session).is_none() {
+            self.rejected.insert(session, RejectedCounters::default());
         }
-        let refused = self.refused.get_mut(session)?;
-        refused.in_a_row += 1;
-        let is_copy = u64::from(counter) + WINDOW > u64::from(highest) && refused.in_a_row < COPIES_MAX;
-        if is_copy || refused.told.is_some_and(|told| now.since(told) < TOLD_PAUSE) {
+        let rejected = self.rejected.get_mut(session)?;
+        rejected.consecutive += 1;
+        let is_duplicate = u64::from(counter) + WINDOW > u64::from(highest) && rejected.consecutive < DUPLICATES_MAX;
+        if is_duplicate || rejected.notified_at.is_some_and(|notified_at| now.since(notified_at) < NOTICE_INTERVAL) {
             return None;
         }
-        refused.told = Some(now);
+        rejected.notified_at = Some(now);
         Some(highest)
     }
 
     /// Whether a hello may be sent to an unverified member.
-    pub fn may_greet(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.members.get_mut(id).is_some_and(|peer| peer.greetings.take(now, GREETINGS))
+    pub fn allow_hello(&mut self, now: Timestamp, id: NodeId) -> bool {
+        self.members.get_mut(id).is_some_and(|peer| peer.hello_budget.try_take(now, HELLO_RATE))
     }
 
     /// Records that `address` answered our hello in `session`. Returns the members that this verifies.
-    pub fn prove(&mut self, address: SocketAddr, session: SessionId) -> Vec<NodeId> {
-        let there: Vec<NodeId> = self.claims_on(session).take(CLAIMS_ASKED).collect();
-        let mut is_there = |id: &NodeId| {
+    pub fn mark_verified(&mut self, address: SocketAddr, session: SessionId) -> Vec<NodeId> {
+        let claimants: Vec<NodeId> = self.claimants_of(session).take(CLAIMANTS_MAX).collect();
+        let mut try_verify = |id: &NodeId| {
             let peer = self.members.get_mut(*id).filter(|peer| (peer.address, peer.session) == (address, session));
-            peer.map(|peer| peer.is_proven = true).is_some()
+            peer.map(|peer| peer.is_verified = true).is_some()
         };
-        there.into_iter().filter(|id| is_there(id)).collect()
+        claimants.into_iter().filter(|id| try_verify(id)).collect()
     }
 
-    /// Adds or updates `member`. `is_proven` means that its address has answered our hello.
-    pub fn admit(&mut self, now: Timestamp, member: &Member, is_proven: bool) {
-        let before = self.members.get(member.id).copied();
-        if before.is_none() && self.members.len() >= HOSTS_MAX {
+    /// Adds or updates `member`. `is_verified` means that its address has answered our hello.
+    pub fn add_member(&mut self, now: Timestamp, member: &Member, is_verified: bool) {
+        let existing = self.members.get(member.id).copied();
+        if existing.is_none() && self.members.len() >= HOSTS_MAX {
             return;
         }
         let mut key_ids = [0; KEYS_MAX];
-        let keys = member.key_ids.len().min(KEYS_MAX);
-        key_ids[..keys].copy_from_slice(&member.key_ids[..keys]);
-        let former = match before {
+        let key_count = member.key_ids.len().min(KEYS_MAX);
+        key_ids[..key_count].copy_from_slice(&member.key_ids[..key_count]);
+        let previous = match existing {
             Some(peer) if peer.session != member.session => {
-                Some(Former { session: peer.session, until: now.after(FORMER_SPAN) })
+                Some(PreviousSession { session: peer.session, until: now.after(PREVIOUS_SESSION_GRACE) })
             }
-            Some(peer) => peer.former,
+            Some(peer) => peer.previous,
             None => None,
         };
         let peer = Peer {
             address: member.address,
             session: member.session,
-            former,
+            previous,
             key_ids,
-            keys: u8::try_from(keys).unwrap_or_default(),
-            pairing: before
+            key_count: u8::try_from(key_count).unwrap_or_default(),
+            pair_key: existing
                 .filter(|peer| peer.session == member.session)
-                .and_then(|peer| peer.pairing)
-                .or(member.key.map(PairKey::Met)),
-            budget: before.map_or_else(|| TokenBucket::full(now, MEMBER), |peer| peer.budget),
-            is_proven: is_proven || before.is_some_and(|peer| peer.is_proven && peer.is_where(member)),
-            greetings: before.map_or_else(|| TokenBucket::full(now, GREETINGS), |peer| peer.greetings),
+                .and_then(|peer| peer.pair_key)
+                .or(member.key.map(PairKey::Pending)),
+            budget: existing.map_or_else(|| TokenBucket::full(now, MEMBER_RATE), |peer| peer.budget),
+            is_verified: is_verified
+                || existing.is_some_and(|peer| peer.is_verified && peer.has_address_and_session(member)),
+            hello_budget: existing.map_or_else(|| TokenBucket::full(now, HELLO_RATE), |peer| peer.hello_budget),
         };
         self.members.insert(member.id, peer);
         self.claim(member.session, member.id);
-        let forgotten = before.and_then(|peer| peer.former).map(|former| former.session);
-        if let Some(session) = forgotten.filter(|session| !peer.claims(*session)) {
+        let expired_session = existing.and_then(|peer| peer.previous).map(|previous| previous.session);
+        if let Some(session) = expired_session.filter(|session| !peer.claims_session(*session)) {
             self.release(session, member.id);
         }
     }
 
     /// Removes a member.
-    pub fn dismiss(&mut self, id: NodeId) {
+    pub fn remove_member(&mut self, id: NodeId) {
         if let Some(peer) = self.members.remove(id) {
-            for session in peer.former.map(|former| former.session).into_iter().chain([peer.session]) {
+            for session in peer.previous.map(|previous| previous.session).into_iter().chain([peer.session]) {
                 self.release(session, id);
             }
         }
     }
 
     /// Clears the windows after this host starts a new session, in which no earlier datagram can be decrypted.
-    pub fn forget_heard(&mut self) {
+    pub fn clear_windows(&mut self) {
         for peer in self.members.values_mut() {
             // Members do not know the new session's key yet, so a handshake comes first.
-            (peer.pairing, peer.is_proven) = (None, false);
+            (peer.pair_key, peer.is_verified) = (None, false);
         }
-        self.claimed = self.claims.iter().map(|(session, _)| (*session, ReplayWindow::EMPTY)).collect();
-        self.strangers.clear();
-        self.refused.clear();
-        self.aside.clear();
+        self.member_windows = self.claims.iter().map(|(session, _)| (*session, ReplayWindow::EMPTY)).collect();
+        self.non_member_windows.clear();
+        self.rejected.clear();
+        self.evicted_counters.clear();
         self.is_full = false;
     }
 
@@ -270,69 +273,79 @@ impl Senders {
     }
 
     /// The previous session and key of `member`, if they have changed.
-    pub fn pairing_before(&self, member: &Member) -> Option<(SessionId, PairKey)> {
+    pub fn previous_pair_key(&self, member: &Member) -> Option<(SessionId, PairKey)> {
         let peer = self.members.get(member.id).filter(|peer| peer.session != member.session)?;
-        Some((peer.session, peer.pairing?))
+        Some((peer.session, peer.pair_key?))
     }
 
     /// The pairwise secret of `session`, if it belongs to a member.
-    pub fn pairing(&mut self, session: SessionId) -> Option<&mut PairKey> {
+    pub fn pair_key_mut(&mut self, session: SessionId) -> Option<&mut PairKey> {
         let id =
-            self.claims_on(session).find(|id| self.members.get(*id).is_some_and(|peer| peer.session == session))?;
-        self.members.get_mut(id)?.pairing.as_mut()
+            self.claimants_of(session).find(|id| self.members.get(*id).is_some_and(|peer| peer.session == session))?;
+        self.members.get_mut(id)?.pair_key.as_mut()
     }
 
-    fn claims_on(&self, session: SessionId) -> impl Iterator<Item = NodeId> {
+    fn claimants_of(&self, session: SessionId) -> impl Iterator<Item = NodeId> {
         let (first, last) = (NodeId::from_bytes([0; 6]), NodeId::from_bytes([u8::MAX; 6]));
         self.claims.range((session, first)..=(session, last)).map(|(_, id)| *id)
     }
 
     fn claim(&mut self, session: SessionId, id: NodeId) {
         self.claims.insert((session, id));
-        if !self.claimed.contains_key(&session)
+        if !self.member_windows.contains_key(&session)
             && let Some(window) = self.unclaimed_window(session)
         {
-            self.claimed.insert(session, window);
+            self.member_windows.insert(session, window);
         }
     }
 
     /// Removes and returns the window of an unclaimed session. `None` means that its state may have been forgotten.
     fn unclaimed_window(&mut self, session: SessionId) -> Option<ReplayWindow> {
-        let known = self.strangers.remove(session).or_else(|| self.aside.remove(&session).map(ReplayWindow::above));
+        let known = self
+            .non_member_windows
+            .remove(session)
+            .or_else(|| self.evicted_counters.remove(&session).map(ReplayWindow::from_highest));
         known.or_else(|| (!self.is_full).then_some(ReplayWindow::EMPTY))
     }
 
     fn release(&mut self, session: SessionId, id: NodeId) {
         self.claims.remove(&(session, id));
-        if self.claims_on(session).next().is_none()
-            && let Some(window) = self.claimed.remove(&session)
+        if self.claimants_of(session).next().is_none()
+            && let Some(window) = self.member_windows.remove(&session)
         {
-            self.keep_stranger(session, window);
+            self.keep_non_member_window(session, window);
         }
     }
 
-    fn keep_stranger(&mut self, session: SessionId, window: ReplayWindow) {
+    fn keep_non_member_window(&mut self, session: SessionId, window: ReplayWindow) {
         if window.highest().is_none() {
             return;
         }
-        let pushed_out = self.strangers.insert(session, window);
-        let Some((session, Some(highest))) = pushed_out.map(|(session, window)| (session, window.highest())) else {
+        let evicted = self.non_member_windows.insert(session, window);
+        let Some((session, Some(highest))) = evicted.map(|(session, window)| (session, window.highest())) else {
             return;
         };
-        if self.aside.len() < ASIDE_MAX {
-            self.aside.insert(session, highest);
+        if self.evicted_counters.len() < EVICTED_MAX {
+            self.evicted_counters.insert(session, highest);
         }
         // After an overflow, an entry may be missing.
-        self.is_full |= self.aside.len() >= ASIDE_MAX;
+        self.is_full |= self.evicted_counters.len() >= EVICTED_MAX;
     }
 
     /// The usage of each table. Exactly the members' sessions must be claimed.
     #[cfg(test)]
     pub fn sizes(&self) -> [usize; 5] {
-        let sessions = |peer: &Peer| peer.former.map(|former| former.session).into_iter().chain([peer.session]);
-        let said = self.members.iter().flat_map(|(id, peer)| sessions(peer).map(move |session| (session, id)));
-        assert_eq!(self.claims, said.collect());
-        assert!(self.claimed.keys().all(|session| self.claims_on(*session).next().is_some()));
-        [self.members.len(), self.claims.len(), self.claimed.len(), self.strangers.len(), self.aside.len()]
+        let sessions = |peer: &Peer| peer.previous.map(|previous| previous.session).into_iter().chain([peer.session]);
+        let expected_claims =
+            self.members.iter().flat_map(|(id, peer)| sessions(peer).map(move |session| (session, id)));
+        assert_eq!(self.claims, expected_claims.collect());
+        assert!(self.member_windows.keys().all(|session| self.claimants_of(*session).next().is_some()));
+        [
+            self.members.len(),
+            self.claims.len(),
+            self.member_windows.len(),
+            self.non_member_windows.len(),
+            self.evicted_counters.len(),
+        ]
     }
 }

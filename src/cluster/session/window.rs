@@ -22,7 +22,7 @@ impl ReplayWindow {
     pub const EMPTY: Self = Self { next: 0, seen: None };
 
     /// The window of a sender for which only the highest counter is known.
-    pub fn above(highest: u32) -> Self {
+    pub fn from_highest(highest: u32) -> Self {
         Self { next: u64::from(highest) + 1, seen: Some(Box::new([u64::MAX; WORDS])) }
     }
 
@@ -61,15 +61,15 @@ impl ReplayWindow {
     }
 
     fn word(&self, counter: u64) -> u64 {
-        self.seen.as_ref().map_or(0, |seen| seen[place(counter)])
+        self.seen.as_ref().map_or(0, |seen| seen[word_index(counter)])
     }
 
     fn word_mut(&mut self, counter: u64) -> &mut u64 {
-        &mut self.seen.get_or_insert_default()[place(counter)]
+        &mut self.seen.get_or_insert_default()[word_index(counter)]
     }
 }
 
-fn place(counter: u64) -> usize {
+fn word_index(counter: u64) -> usize {
     (counter % WINDOW / WORD) as usize
 }
 
@@ -97,22 +97,22 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(1_000))]
 
         #[test]
-        fn the_window_says_what_a_set_of_all_counters_says(counters in counters()) {
+        fn window_matches_set_model(counters in counters()) {
             let mut window = ReplayWindow::EMPTY;
-            let mut came = BTreeSet::new();
+            let mut seen = BTreeSet::new();
             for counter in counters {
-                let too_old = came.last().is_some_and(|last: &u32| u64::from(*last - counter.min(*last)) >= WINDOW);
-                prop_assert_eq!(window.has_seen(counter), too_old || came.contains(&counter), "{}", counter);
+                let too_old = seen.last().is_some_and(|last: &u32| u64::from(*last - counter.min(*last)) >= WINDOW);
+                prop_assert_eq!(window.has_seen(counter), too_old || seen.contains(&counter), "{}", counter);
                 window.mark(counter);
                 prop_assert!(window.has_seen(counter));
-                came.insert(counter);
-                prop_assert_eq!(window.highest(), came.last().copied());
+                seen.insert(counter);
+                prop_assert_eq!(window.highest(), seen.last().copied());
             }
         }
     }
 
     #[test]
-    fn a_datagram_may_come_1023_counters_late_and_no_later() {
+    fn accepts_counters_up_to_1023_behind() {
         let mut window = ReplayWindow::EMPTY;
         window.mark(5_000);
         assert!(!window.has_seen(5_000 - 1_023));
@@ -120,12 +120,12 @@ mod tests {
     }
 
     #[test]
-    fn of_a_sender_that_was_put_aside_only_higher_counters_are_new() {
-        let mut window = ReplayWindow::above(7);
+    fn restored_window_accepts_only_higher_counters() {
+        let mut window = ReplayWindow::from_highest(7);
         assert!((0..=7).all(|counter| window.has_seen(counter)));
         assert!(!window.has_seen(8));
         window.mark(9);
         assert!(!window.has_seen(8) && window.has_seen(7));
-        assert!(ReplayWindow::above(u32::MAX).has_seen(u32::MAX));
+        assert!(ReplayWindow::from_highest(u32::MAX).has_seen(u32::MAX));
     }
 }

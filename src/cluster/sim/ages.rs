@@ -14,48 +14,49 @@ use super::world::World;
 
 /// One sample.
 #[derive(Clone, Debug)]
-pub(super) struct Measured {
-    at: Timestamp,
-    by: HostName,
+pub(super) struct SampleOrigin {
+    taken_at: Timestamp,
+    host: HostName,
 }
 
 impl World {
-    /// Records a sample that host `by` takes now.
-    pub fn number(&mut self, read: HostFacts, by: &SimHost) -> HostFacts {
-        let Some(measured) = &mut self.measured else { return read };
-        let number = u32::try_from(measured.len()).unwrap_or(u32::MAX);
-        measured.push(Measured { at: self.now, by: by.name() });
-        HostFacts { load: Load { memory_available_mib: Some(number), ..read.load }, ..read }
+    /// Records a sample that `host` takes now.
+    pub fn tag_sample(&mut self, facts: HostFacts, host: &SimHost) -> HostFacts {
+        let Some(samples) = &mut self.samples else { return facts };
+        let sample_id = u32::try_from(samples.len()).unwrap_or(u32::MAX);
+        samples.push(SampleOrigin { taken_at: self.now, host: host.name() });
+        HostFacts { load: Load { memory_available_mib: Some(sample_id), ..facts.load }, ..facts }
     }
 }
 
 impl Fleet {
     /// Starts numbering the samples of all hosts.
     #[must_use]
-    pub fn numbered(mut self) -> Self {
-        self.world.measured.get_or_insert_default();
+    pub fn with_tagged_samples(mut self) -> Self {
+        self.world.samples.get_or_insert_default();
         self
     }
 
-    /// Finds rows that understate their age by more than `wire` or show another host's metrics, with the size of each
-    /// error.
+    /// Finds rows that understate their age by more than `transit_time` or show another host's metrics, with the size
+    /// of each error.
     #[must_use]
-    pub fn untrue_rows(&self, wire: Duration) -> Vec<String> {
-        let Some(measured) = &self.world.measured else { return Vec::new() };
-        let mut untrue = Vec::new();
-        for who in self.living() {
-            for row in self.table(who) {
-                let number = row.memory_available_mib.and_then(|number| usize::try_from(number).ok());
-                let Some(reading) = number.and_then(|number| measured.get(number)) else { continue };
-                let (age, truth) = (Duration::from_millis(row.age_hundredths * 10), self.world.now.since(reading.at));
-                if age + wire < truth {
-                    untrue.push(format!("{who} shows {} at {age:?}, which is {truth:?} old", row.name));
+    pub fn incorrect_rows(&self, transit_time: Duration) -> Vec<String> {
+        let Some(samples) = &self.world.samples else { return Vec::new() };
+        let mut errors = Vec::new();
+        for observer in self.live_hosts() {
+            for row in self.table(observer) {
+                let sample_id = row.memory_available_mib.and_then(|sample_id| usize::try_from(sample_id).ok());
+                let Some(sample) = sample_id.and_then(|sample_id| samples.get(sample_id)) else { continue };
+                let (age, true_age) =
+                    (Duration::from_millis(row.age_hundredths * 10), self.world.now.since(sample.taken_at));
+                if age + transit_time < true_age {
+                    errors.push(format!("{observer} shows {} at {age:?}, which is {true_age:?} old", row.name));
                 }
-                if row.name != reading.by {
-                    untrue.push(format!("{who} shows the metrics of {} as those of {}", reading.by, row.name));
+                if row.name != sample.host {
+                    errors.push(format!("{observer} shows the metrics of {} as those of {}", sample.host, row.name));
                 }
             }
         }
-        untrue
+        errors
     }
 }

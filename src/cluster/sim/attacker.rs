@@ -6,12 +6,12 @@ use std::time::Duration;
 use crate::cluster::session::{Keyring, Reject, Session};
 use crate::model::{Aged, Destination, Member, Message, NetworkList, NodeId, Record, SessionId};
 
-use super::byzantine::Manner;
+use super::byzantine::RelayBehaviour;
 use super::fleet::Fleet;
-use super::world::Happening;
+use super::world::SimEvent;
 
 /// The delay of an attacker's datagrams, which are never lost.
-const DELAY: Duration = Duration::from_micros(200);
+const INJECTION_DELAY: Duration = Duration::from_micros(200);
 
 /// One datagram and the addresses on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ impl Fleet {
 
     /// Reloads the key file of a running host.
     pub fn reload_keys(&mut self, host: usize, keys: Keyring) -> &mut Self {
-        self.hosts[host].plan.keys = Some(keys);
+        self.hosts[host].config.keys = Some(keys);
         self.hosts[host].reload(&mut self.world);
         self
     }
@@ -53,65 +53,65 @@ impl Fleet {
     /// Injects a datagram that appears to come from `datagram.from`. It is not counted as any host's traffic.
     pub fn inject(&mut self, datagram: Datagram) -> &mut Self {
         let Datagram { from, to, bytes } = datagram;
-        if let Some(host) = self.world.addresses.get(&to.ip()).and_then(|there| there.first()).copied() {
-            let at = self.world.now.after(DELAY);
-            self.world.schedule(at, host, Happening::Arrival { from, to, bytes });
+        if let Some(host) = self.world.addresses.get(&to.ip()).and_then(|hosts_at_ip| hosts_at_ip.first()).copied() {
+            let arrival_time = self.world.now.after(INJECTION_DELAY);
+            self.world.schedule(arrival_time, host, SimEvent::Arrival { from, to, bytes });
         }
         self
     }
 
     /// Makes a malicious member send `message` to all others, from its own session and address.
-    pub fn speak(&mut self, host: usize, message: &Message) -> &mut Self {
-        let others = self.living().filter(|other| *other != host).filter_map(|other| self.member(other));
+    pub fn broadcast_raw(&mut self, host: usize, message: &Message) -> &mut Self {
+        let others = self.live_hosts().filter(|other| *other != host).filter_map(|other| self.member(other));
         let others: Vec<NodeId> = others.map(|member| member.id).collect();
         for id in others {
-            self.hosts[host].speak(&mut self.world, Destination::Member(id), message.clone());
+            self.hosts[host].send_raw(&mut self.world, Destination::Member(id), message.clone());
         }
         self
     }
 
-    /// A host's current card and report.
+    /// A host's current metadata and report.
     #[must_use]
-    pub fn introduction(&self, host: usize) -> Vec<Aged<Record>> {
+    pub fn local_records(&self, host: usize) -> Vec<Aged<Record>> {
         let machine = &self.hosts[host];
         let now = machine.clock(self.world.now);
-        machine.daemon.as_ref().map(|daemon| daemon.node().introduction(now)).unwrap_or_default()
+        machine.daemon.as_ref().map(|daemon| daemon.node().local_records(now)).unwrap_or_default()
     }
 
-    /// A false suspicion of `about`, correctly signed by `liar`.
+    /// A false suspicion of `subject`, correctly signed by `attacker`.
     #[must_use]
-    pub fn accusation(&self, liar: usize, about: usize) -> Option<Record> {
-        Some(self.hosts[liar].daemon.as_ref()?.node().accusation(self.member(about)?.id))
+    pub fn false_suspicion(&self, attacker: usize, subject: usize) -> Option<Record> {
+        Some(self.hosts[attacker].daemon.as_ref()?.node().signed_suspicion(self.member(subject)?.id))
     }
 
     /// Makes this host claim that all others are alive and idle.
-    pub fn lie_about_others(&mut self, liar: usize) -> &mut Self {
-        self.hosts[liar].plan.manner = Manner::SaysThatAllAreIdle;
+    pub fn forge_idle_reports(&mut self, attacker: usize) -> &mut Self {
+        self.hosts[attacker].config.behaviour = RelayBehaviour::ForgesIdleReports;
         self
     }
 
     /// Makes this host accept handovers without forwarding them.
-    pub fn keep_news_to_itself(&mut self, mute: usize) -> &mut Self {
-        self.hosts[mute].plan.manner = Manner::TellsNothing;
+    pub fn drop_handovers(&mut self, attacker: usize) -> &mut Self {
+        self.hosts[attacker].config.behaviour = RelayBehaviour::DropsRecords;
         self
     }
 
     /// A session with this network's name and the keys for new hosts, as an attacker who stole the key would have. It
     /// knows no host yet.
     #[must_use]
-    pub fn forger(&mut self) -> Session {
-        let id = SessionId::from_entropy(self.world.dice.number());
-        let plan = &self.plan;
-        Session::new(self.world.now, &plan.network, plan.keyring(), NetworkList::default(), plan.max_datagram, id)
+    pub fn attacker_session(&mut self) -> Session {
+        let id = SessionId::from_entropy(self.world.rng.next_u64());
+        let config = &self.plan;
+        Session::new(self.world.now, &config.network, config.keyring(), NetworkList::default(), config.max_datagram, id)
     }
 
-    /// What the session layer needs to reach a host, which an attacker with the key learns from cards. `None` if the
-    /// host is not running.
+    /// What the session layer needs to reach a host, which an attacker with the key learns from metadata records.
+    /// `None` if the host is not running.
     #[must_use]
     pub fn member(&self, host: usize) -> Option<Member> {
         let machine = &self.hosts[host];
         let daemon = machine.daemon.as_ref()?;
-        let key_ids = machine.plan.keyring().key_ids();
+        let key_ids = machine.config.keyring().key_ids();
         let (session, key) = (daemon.session().id(), daemon.session().public_key());
         Some(Member { id: daemon.node().id(), address: machine.address, session, key_ids, key })
     }
@@ -132,7 +132,7 @@ impl Fleet {
         Some((forged.count, forged.last_sender?))
     }
 
-    /// How many entries the table of a host has, those without a card too.
+    /// The number of entries in a host's table, including those without metadata.
     #[must_use]
     pub fn table_size(&self, host: usize) -> usize {
         self.hosts[host].daemon.as_ref().map_or(0, |daemon| daemon.node().table_size())

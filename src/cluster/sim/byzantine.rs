@@ -5,34 +5,34 @@ use crate::model::{Message, NodeId, Record, Verdict};
 
 /// How a member treats other hosts' records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Manner {
+pub(super) enum RelayBehaviour {
     /// It relays them faithfully.
     Honest,
     /// It alters them.
-    SaysThatAllAreIdle,
+    ForgesIdleReports,
     /// It withholds them.
-    TellsNothing,
+    DropsRecords,
 }
 
-impl Manner {
+impl RelayBehaviour {
     /// Applies the behaviour to a message from the host with this id.
-    pub fn says(self) -> fn(NodeId, Message) -> Message {
+    pub fn rewriter(self) -> fn(NodeId, Message) -> Message {
         match self {
             Self::Honest => |_, message| message,
-            Self::SaysThatAllAreIdle => say_that_all_are_idle,
-            Self::TellsNothing => say_nothing_of_others,
+            Self::ForgesIdleReports => forge_idle_reports,
+            Self::DropsRecords => drop_foreign_records,
         }
     }
 }
 
 /// Rewrites a message to claim that every host is alive and idle.
-fn say_that_all_are_idle(own: NodeId, mut message: Message) -> Message {
+fn forge_idle_reports(local_id: NodeId, mut message: Message) -> Message {
     if let Message::Answer { verdict, .. } = &mut message {
         *verdict = Verdict::Alive;
     }
     for record in message.records_mut().into_iter().flatten() {
         if let Record::Report(report) = &mut record.value
-            && report.id != own
+            && report.id != local_id
         {
             report.quick = Load { load1_hundredths: Some(0), memory_available_mib: Some(1 << 20) }.into();
         }
@@ -41,9 +41,9 @@ fn say_that_all_are_idle(own: NodeId, mut message: Message) -> Message {
 }
 
 /// Rewrites a message as a relay that does not forward handovers.
-fn say_nothing_of_others(own: NodeId, mut message: Message) -> Message {
+fn drop_foreign_records(local_id: NodeId, mut message: Message) -> Message {
     if let Message::Bundle { records } = &mut message {
-        records.retain(|record| record.value.id() == own);
+        records.retain(|record| record.value.id() == local_id);
     }
     message
 }

@@ -6,17 +6,17 @@ use std::time::Duration;
 use crate::cluster::gossip::Input;
 use crate::cluster::membership::Membership;
 use crate::facts::{Drain, HostFacts};
-use crate::model::{Claim, ClaimAnswer, Further, Label, NetworkList, Timestamp};
+use crate::model::{Claim, ClaimAnswer, Label, NetworkList, OptionalFacts, Timestamp};
 
 use super::fleet::{Fleet, address_of};
-use super::host::{Power, SimHost};
-use super::world::Happening;
+use super::host::{PowerState, SimHost};
+use super::world::SimEvent;
 
 /// The time within which a daemon notices a jump of its wall clock.
-const JUMP_NOTICED: Duration = Duration::from_secs(1);
+const JUMP_DETECTION_DELAY: Duration = Duration::from_secs(1);
 
 /// The smallest wall clock change that counts as a jump, in seconds.
-const JUMP_MIN: i64 = 10;
+const JUMP_MIN_SECONDS: i64 = 10;
 
 /// The memory of a virtual machine at one moment.
 #[derive(Clone, Debug)]
@@ -28,31 +28,31 @@ pub struct VmSnapshot {
 impl Fleet {
     /// Starts a machine's daemon now, killing any that is running.
     pub fn start(&mut self, host: usize) -> &mut Self {
-        self.hosts[host].end();
+        self.hosts[host].kill_daemon();
         self.hosts[host].start(&mut self.world);
         self
     }
 
-    /// Starts a machine's daemon after `span`, unless one is running then.
-    pub fn start_after(&mut self, host: usize, span: Duration) -> &mut Self {
-        self.world.schedule(self.world.now.after(span), host, Happening::Start);
+    /// Starts a machine's daemon after `duration`, unless one is running then.
+    pub fn start_after(&mut self, host: usize, duration: Duration) -> &mut Self {
+        self.world.schedule(self.world.now.after(duration), host, SimEvent::Start);
         self
     }
 
     /// `kill -9`: the process is gone, and the machine reports the port as closed.
     pub fn kill(&mut self, host: usize) -> &mut Self {
-        self.hosts[host].end();
+        self.hosts[host].kill_daemon();
         self
     }
 
     /// The machine loses power or its cable. If another machine has the same address, it gets all traffic from now on.
     pub fn crash(&mut self, host: usize) -> &mut Self {
-        self.hosts[host].end();
-        self.hosts[host].power = Power::Off;
-        if let Some(there) = self.world.addresses.get_mut(&self.hosts[host].address.ip())
-            && there.len() > 1
+        self.hosts[host].kill_daemon();
+        self.hosts[host].power = PowerState::Off;
+        if let Some(hosts_at_ip) = self.world.addresses.get_mut(&self.hosts[host].address.ip())
+            && hosts_at_ip.len() > 1
         {
-            there.retain(|index| *index != host);
+            hosts_at_ip.retain(|index| *index != host);
         }
         self
     }
@@ -60,26 +60,26 @@ impl Fleet {
     /// SIGTERM: the daemon announces its departure and exits.
     pub fn leave(&mut self, host: usize) -> &mut Self {
         self.hosts[host].step(&mut self.world, Input::Leave);
-        self.hosts[host].end();
+        self.hosts[host].kill_daemon();
         self
     }
 
     /// The machine is suspended; its boot clock goes on.
     pub fn suspend(&mut self, host: usize) -> &mut Self {
-        self.hosts[host].power = Power::Asleep;
+        self.hosts[host].power = PowerState::Suspended;
         self
     }
 
     /// SIGSTOP: datagrams wait in the socket.
-    pub fn stop(&mut self, host: usize) -> &mut Self {
+    pub fn stop_process(&mut self, host: usize) -> &mut Self {
         self.hosts[host].stopped = true;
         self
     }
 
     /// The machine wakes, or the process is continued.
-    pub fn go_on(&mut self, host: usize) -> &mut Self {
-        self.hosts[host].power = Power::On;
-        self.hosts[host].go_on(&mut self.world);
+    pub fn resume(&mut self, host: usize) -> &mut Self {
+        self.hosts[host].power = PowerState::On;
+        self.hosts[host].resume(&mut self.world);
         self
     }
 
@@ -93,37 +93,37 @@ impl Fleet {
     /// Restores a snapshot, including the boot clock. The wall clock is corrected immediately, and the daemon soon
     /// notices the jump.
     pub fn restore(&mut self, host: usize, snapshot: &VmSnapshot) -> &mut Self {
-        let before = self.hosts[host].clock(self.world.now);
+        let clock_before = self.hosts[host].clock(self.world.now);
         let machine = &mut self.hosts[host];
-        machine.end();
-        machine.power = Power::On;
+        machine.kill_daemon();
+        machine.power = PowerState::On;
         machine.daemon = snapshot.daemon.clone();
         machine.boot_offset = snapshot.clock.as_micros() - self.world.now.as_micros();
-        let behind = (before.as_micros() - snapshot.clock.as_micros()) / 1_000_000;
-        machine.go_on(&mut self.world);
-        self.notice_jump(host, behind)
+        let rewind_seconds = (clock_before.as_micros() - snapshot.clock.as_micros()) / 1_000_000;
+        machine.resume(&mut self.world);
+        self.schedule_clock_jump(host, rewind_seconds)
     }
 
     /// Clones a running machine, including its memory, at a new address. Its daemon notices the address and any clock
     /// jump. Returns the clone's number.
     pub fn clone_machine(&mut self, host: usize) -> usize {
-        let copy = self.add_host();
-        let machine = self.copy_into(host, copy);
-        let keys = machine.plan.keyring();
+        let clone_index = self.add_host();
+        let machine = self.copy_into(host, clone_index);
+        let keys = machine.config.keyring();
         let identity = machine.identity(&keys);
-        self.hosts[copy].step(&mut self.world, Input::Moved(identity));
-        copy
+        self.hosts[clone_index].step(&mut self.world, Input::AddressChanged(identity));
+        clone_index
     }
 
     /// Clones a running machine at the same address. Each datagram for that address reaches one of the two. Returns the
     /// clone's number.
     pub fn clone_machine_with_address(&mut self, host: usize) -> usize {
-        let copy = self.add_host();
+        let clone_index = self.add_host();
         let address = self.hosts[host].address;
-        self.copy_into(host, copy);
-        self.set_address(copy, address);
-        self.hosts[copy].go_on(&mut self.world);
-        copy
+        self.copy_into(host, clone_index);
+        self.set_address(clone_index, address);
+        self.hosts[clone_index].resume(&mut self.world);
+        clone_index
     }
 
     /// Starts a second machine that was given the address of `host` by mistake. Returns its number.
@@ -134,27 +134,27 @@ impl Fleet {
         other
     }
 
-    fn copy_into(&mut self, host: usize, copy: usize) -> &mut SimHost {
+    fn copy_into(&mut self, host: usize, clone_index: usize) -> &mut SimHost {
         let machine = self.hosts[host].clone();
-        let there = &mut self.hosts[copy];
-        there.become_copy_of(machine);
-        there
+        let target = &mut self.hosts[clone_index];
+        target.become_copy_of(machine);
+        target
     }
 
     /// The machine gets another address (DHCP), and its daemon notices.
     pub fn move_host(&mut self, host: usize) -> &mut Self {
-        let spare = SocketAddr::new(address_of(self.hosts.len() + (1 << 16)), self.hosts[host].address.port());
-        self.set_address(host, spare);
-        let keys = self.hosts[host].plan.keyring();
+        let new_address = SocketAddr::new(address_of(self.hosts.len() + (1 << 16)), self.hosts[host].address.port());
+        self.set_address(host, new_address);
+        let keys = self.hosts[host].config.keyring();
         let identity = self.hosts[host].identity(&keys);
-        self.hosts[host].step(&mut self.world, Input::Moved(identity));
+        self.hosts[host].step(&mut self.world, Input::AddressChanged(identity));
         self
     }
 
     fn set_address(&mut self, host: usize, address: SocketAddr) {
-        let before = self.hosts[host].address.ip();
-        if let Some(there) = self.world.addresses.get_mut(&before) {
-            there.retain(|index| *index != host);
+        let old_ip = self.hosts[host].address.ip();
+        if let Some(hosts_at_ip) = self.world.addresses.get_mut(&old_ip) {
+            hosts_at_ip.retain(|index| *index != host);
         }
         self.world.addresses.entry(address.ip()).or_default().push(host);
         self.hosts[host].address = address;
@@ -163,70 +163,70 @@ impl Fleet {
     /// Sets the wall clock of a machine; its boot clock goes on.
     pub fn step_wall_clock(&mut self, host: usize, seconds: i64) -> &mut Self {
         self.hosts[host].wall_offset += seconds;
-        self.notice_jump(host, seconds)
+        self.schedule_clock_jump(host, seconds)
     }
 
-    fn notice_jump(&mut self, host: usize, seconds: i64) -> &mut Self {
-        if seconds.abs() > JUMP_MIN {
-            self.world.schedule(self.world.now.after(JUMP_NOTICED), host, Happening::ClockJump);
+    fn schedule_clock_jump(&mut self, host: usize, seconds: i64) -> &mut Self {
+        if seconds.abs() > JUMP_MIN_SECONDS {
+            self.world.schedule(self.world.now.after(JUMP_DETECTION_DELAY), host, SimEvent::ClockJump);
         }
         self
     }
 
     /// Sets a machine's load, in hundredths.
     pub fn set_load(&mut self, host: usize, hundredths: u32) -> &mut Self {
-        self.hosts[host].figures.load.load1_hundredths = Some(hundredths);
+        self.hosts[host].facts.load.load1_hundredths = Some(hundredths);
         self
     }
 
-    /// Starts a job on every host at a random time within `span`, which sets the load to this value in hundredths.
-    pub fn start_job_everywhere(&mut self, span: Duration, hundredths: u32) -> &mut Self {
+    /// Starts a job on every host at a random time within `duration`, which sets the load to this value in hundredths.
+    pub fn start_job_everywhere(&mut self, duration: Duration, hundredths: u32) -> &mut Self {
         for host in 0..self.hosts.len() {
-            let at = self.world.now.after(self.world.dice.within(span));
-            self.world.schedule(at, host, Happening::Load(hundredths));
+            let start_time = self.world.now.after(self.world.rng.duration_below(duration));
+            self.world.schedule(start_time, host, SimEvent::SetLoad(hundredths));
         }
         self
     }
 
     /// Sets a machine's core count.
     pub fn set_cores(&mut self, host: usize, cores: Option<u32>) -> &mut Self {
-        self.hosts[host].figures.cores = cores;
+        self.hosts[host].facts.cores = cores;
         self
     }
 
     /// Sets the facts that a machine reports.
     pub fn set_facts(&mut self, host: usize, facts: HostFacts) -> &mut Self {
-        self.hosts[host].figures = facts;
+        self.hosts[host].facts = facts;
         self
     }
 
     /// Sets whether a machine accepts work.
-    pub fn set_offered(&mut self, host: usize, is_offered: bool) -> &mut Self {
-        self.hosts[host].figures.not_offered = !is_offered;
+    pub fn set_available(&mut self, host: usize, is_available: bool) -> &mut Self {
+        self.hosts[host].facts.refuses_work = !is_available;
         self
     }
 
     /// Partitions the first `count` hosts from the others.
-    pub fn split(&mut self, count: usize) -> &mut Self {
-        for (host, island) in self.world.network.islands.iter_mut().enumerate() {
-            *island = u32::from(host >= count);
+    pub fn partition(&mut self, count: usize) -> &mut Self {
+        for (host, partition) in self.world.network.partitions.iter_mut().enumerate() {
+            *partition = u32::from(host >= count);
         }
         self
     }
 
     /// Moves a host to a partition, where it hears only that partition's hosts. All hosts start in partition 0.
-    pub fn put_on_island(&mut self, host: usize, island: u32) -> &mut Self {
-        self.world.network.islands[host] = island;
+    pub fn move_to_partition(&mut self, host: usize, partition: u32) -> &mut Self {
+        self.world.network.partitions[host] = partition;
         self
     }
 
     /// Removes all partitions.
     pub fn heal(&mut self) -> &mut Self {
-        self.world.network.islands.iter_mut().for_each(|island| *island = 0);
+        self.world.network.partitions.iter_mut().for_each(|partition| *partition = 0);
         self.world.network.blocked.clear();
-        self.world.network.deaf.clear();
-        self.world.network.answers_only.clear();
-        self.world.network.bad_links.clear();
+        self.world.network.inbound_dropped.clear();
+        self.world.network.firewalled.clear();
+        self.world.network.host_loss.clear();
         self
     }
 
@@ -237,54 +237,54 @@ impl Fleet {
     }
 
     /// Blocks traffic between these hosts in both directions.
-    pub fn cut(&mut self, one: usize, other: usize) -> &mut Self {
-        self.block(one, other).block(other, one)
+    pub fn cut_link(&mut self, first: usize, second: usize) -> &mut Self {
+        self.block(first, second).block(second, first)
     }
 
     /// Puts this host behind a stateful firewall, which admits only replies.
-    pub fn close_to_questions(&mut self, host: usize) -> &mut Self {
-        self.world.network.answers_only.insert(host);
+    pub fn add_stateful_firewall(&mut self, host: usize) -> &mut Self {
+        self.world.network.firewalled.insert(host);
         self
     }
 
     /// Drops all traffic to this host.
-    pub fn deafen(&mut self, host: usize) -> &mut Self {
-        self.world.network.deaf.insert(host);
+    pub fn drop_inbound(&mut self, host: usize) -> &mut Self {
+        self.world.network.inbound_dropped.insert(host);
         self
     }
 
     /// Sets the packet loss in percent.
-    pub fn lose(&mut self, percent: u32) -> &mut Self {
+    pub fn set_loss(&mut self, percent: u32) -> &mut Self {
         self.world.network.loss = percent;
         self
     }
 
     /// Sets an additional packet loss, in percent, for traffic to and from this host.
-    pub fn lose_at(&mut self, host: usize, percent: u32) -> &mut Self {
-        self.world.network.bad_links.insert(host, percent);
+    pub fn set_host_loss(&mut self, host: usize, percent: u32) -> &mut Self {
+        self.world.network.host_loss.insert(host, percent);
         self
     }
 
     /// Reloads a machine's valid_ips.txt.
-    pub fn reload_valid(&mut self, host: usize, valid: NetworkList) -> &mut Self {
-        self.hosts[host].plan.valid = valid;
+    pub fn reload_allowed_networks(&mut self, host: usize, allowed_networks: NetworkList) -> &mut Self {
+        self.hosts[host].config.allowed_networks = allowed_networks;
         self.hosts[host].reload(&mut self.world);
         self
     }
 
     /// Drains or undrains a machine.
     pub fn drain(&mut self, host: usize, reason: Option<&str>) -> &mut Self {
-        let figures = &mut self.hosts[host].figures;
-        *figures = HostFacts { not_offered: false, more_slow: Further::default(), ..figures.clone() };
-        reason.into_iter().for_each(|reason| Drain::new("ada", reason, 0, None).tell(figures));
-        let figures = figures.clone();
-        self.restate(host, figures)
+        let facts = &mut self.hosts[host].facts;
+        *facts = HostFacts { refuses_work: false, metadata_facts: OptionalFacts::default(), ..facts.clone() };
+        reason.into_iter().for_each(|reason| Drain::new("ada", reason, 0, None).add_to(facts));
+        let facts = facts.clone();
+        self.broadcast_facts(host, facts)
     }
 
     /// Sets the facts that a machine reports and broadcasts them immediately.
-    pub fn restate(&mut self, host: usize, facts: HostFacts) -> &mut Self {
-        self.hosts[host].figures = facts;
-        self.hosts[host].step(&mut self.world, Input::Restate);
+    pub fn broadcast_facts(&mut self, host: usize, facts: HostFacts) -> &mut Self {
+        self.hosts[host].facts = facts;
+        self.hosts[host].step(&mut self.world, Input::LocalStateChanged);
         self
     }
 
@@ -301,19 +301,19 @@ impl Fleet {
         self
     }
 
-    /// Another machine, of this name, has the address from now on: nothing runs on it yet.
+    /// Replaces the machine at this address with one of this name, on which nothing runs yet.
     ///
     /// # Panics
-    /// Where `name` is no name of a host.
+    /// If `name` is not a valid host name.
     pub fn replace_machine(&mut self, host: usize, name: &str) -> &mut Self {
-        self.hosts[host].end();
-        self.hosts[host].called = Some(name.parse().expect("the test names a host"));
+        self.hosts[host].kill_daemon();
+        self.hosts[host].custom_name = Some(name.parse().expect("a valid host name"));
         self
     }
 
     /// Sets the seed hosts of a machine for its next start.
     pub fn set_seeds(&mut self, host: usize, seeds: &[usize]) -> &mut Self {
-        self.hosts[host].plan.seeds = seeds.iter().map(|seed| self.hosts[*seed].address).collect();
+        self.hosts[host].config.seeds = seeds.iter().map(|seed| self.hosts[*seed].address).collect();
         self
     }
 }

@@ -3,17 +3,17 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use crate::cluster::gossip::Omission;
+use crate::cluster::gossip::Mechanism;
 use crate::model::Timestamp;
 
-use super::host::{HostPlan, SimHost};
-use super::world::{Happening, World};
+use super::host::{HostConfig, SimHost};
+use super::world::{SimEvent, World};
 
 /// The port of all hosts.
 pub(super) const PORT: u16 = 1288;
 
 /// The maximum offset between two machines' boot clocks, which exposes any code that compares them.
-const BOOT_SPREAD: Duration = Duration::from_secs(30 * 86_400);
+const BOOT_OFFSET_MAX: Duration = Duration::from_secs(30 * 86_400);
 
 /// Hosts in virtual time, and the network between them.
 ///
@@ -23,8 +23,8 @@ const BOOT_SPREAD: Duration = Duration::from_secs(30 * 86_400);
 pub struct Fleet {
     pub(super) world: World,
     pub(super) hosts: Vec<SimHost>,
-    pub(super) plan: HostPlan,
-    pub(super) seeds: usize,
+    pub(super) plan: HostConfig,
+    pub(super) seed_count: usize,
     start_within: Duration,
     seed: u64,
 }
@@ -36,8 +36,8 @@ impl Fleet {
         Self {
             world: World::new(seed),
             hosts: Vec::new(),
-            plan: HostPlan::new(),
-            seeds: 3,
+            plan: HostConfig::new(),
+            seed_count: 3,
             start_within: Duration::from_secs(1),
             seed,
         }
@@ -53,22 +53,22 @@ impl Fleet {
     /// Makes this many of the first hosts the seeds. The default is 3.
     #[must_use]
     pub fn seeds(mut self, count: usize) -> Self {
-        self.seeds = count;
+        self.seed_count = count;
         self
     }
 
-    /// Starts new hosts at random times within `span`. The default is one second.
+    /// Starts new hosts at random times within `duration`. The default is one second.
     #[must_use]
-    pub fn start_within(mut self, span: Duration) -> Self {
-        self.start_within = span;
+    pub fn start_within(mut self, duration: Duration) -> Self {
+        self.start_within = duration;
         self
     }
 
     /// Puts this many consecutive hosts on each network segment, with routers between segments. By default all share
     /// one.
     #[must_use]
-    pub fn segments_of(mut self, hosts: usize) -> Self {
-        self.world.segment = hosts;
+    pub fn hosts_per_segment(mut self, hosts: usize) -> Self {
+        self.world.hosts_per_segment = hosts;
         self
     }
 
@@ -81,15 +81,15 @@ impl Fleet {
 
     /// Disables record signing on new hosts.
     #[must_use]
-    pub fn plain(mut self) -> Self {
-        self.plan.authentic = false;
+    pub fn unsigned(mut self) -> Self {
+        self.plan.signs_records = false;
         self
     }
 
     /// Disables this mechanism on new hosts.
     #[must_use]
-    pub fn without(mut self, omission: Omission) -> Self {
-        self.plan.without = Some(omission);
+    pub fn without(mut self, mechanism: Mechanism) -> Self {
+        self.plan.disabled_mechanism = Some(mechanism);
         self
     }
 
@@ -105,8 +105,8 @@ impl Fleet {
     pub fn hosts(mut self, count: usize) -> Self {
         for _ in 0..count {
             let index = self.add_host();
-            let at = self.world.now.after(self.world.dice.within(self.start_within));
-            self.world.schedule(at, index, Happening::Start);
+            let start_time = self.world.now.after(self.world.rng.duration_below(self.start_within));
+            self.world.schedule(start_time, index, SimEvent::Start);
         }
         self
     }
@@ -123,9 +123,9 @@ impl Fleet {
     /// Adds hosts of a newer version, which send data that the others do not understand.
     #[must_use]
     pub fn newer_hosts(mut self, count: usize) -> Self {
-        self.plan.newer = true;
+        self.plan.is_newer_version = true;
         self = self.hosts(count);
-        self.plan.newer = false;
+        self.plan.is_newer_version = false;
         self
     }
 
@@ -138,8 +138,8 @@ impl Fleet {
 
     /// Sets the range of network delays. The default is 0.1 to 0.5 ms.
     #[must_use]
-    pub fn delay(mut self, least: Duration, most: Duration) -> Self {
-        self.world.network.delay = (least, most);
+    pub fn delay(mut self, min: Duration, max: Duration) -> Self {
+        self.world.network.delay = (min, max);
         self
     }
 
@@ -161,22 +161,22 @@ impl Fleet {
     pub fn add_host(&mut self) -> usize {
         let index = self.hosts.len();
         let address = SocketAddr::new(address_of(index), PORT);
-        let boot_offset = self.world.dice.within(BOOT_SPREAD).as_micros() as i64;
+        let boot_offset = self.world.rng.duration_below(BOOT_OFFSET_MAX).as_micros() as i64;
         let mut plan = self.plan.clone();
-        plan.seeds = (0..self.seeds).map(|seed| SocketAddr::new(address_of(seed), PORT)).collect();
+        plan.seeds = (0..self.seed_count).map(|seed| SocketAddr::new(address_of(seed), PORT)).collect();
         self.hosts.push(SimHost::new(index, address, plan, boot_offset));
         self.world.traffic.push(Default::default());
         self.world.neighbours.push(Default::default());
-        self.world.network.islands.push(0);
+        self.world.network.partitions.push(0);
         self.world.addresses.entry(address.ip()).or_default().push(index);
         index
     }
 
-    /// Advances time by `span`.
-    pub fn run(&mut self, span: Duration) -> &mut Self {
-        let end = self.world.now.after(span);
-        while let Some((host, what)) = self.world.next_until(end) {
-            self.hosts[host].happen(&mut self.world, what);
+    /// Advances time by `duration`.
+    pub fn run(&mut self, duration: Duration) -> &mut Self {
+        let end = self.world.now.after(duration);
+        while let Some((host, event)) = self.world.next_until(end) {
+            self.hosts[host].handle_event(&mut self.world, event);
         }
         self.world.now = end;
         self
@@ -187,16 +187,16 @@ impl Fleet {
         self.run(self.plan.interval * rounds)
     }
 
-    /// Advances time until `reached` holds, checking every `step`. Returns the time taken, or `None` after `limit`.
+    /// Advances time until `condition` holds, checking every `step`. Returns the time taken, or `None` after `limit`.
     pub fn run_until(
         &mut self,
         limit: Duration,
         step: Duration,
-        mut reached: impl FnMut(&Self) -> bool,
+        mut condition: impl FnMut(&Self) -> bool,
     ) -> Option<Duration> {
         let start = self.world.now;
         loop {
-            if reached(self) {
+            if condition(self) {
                 return Some(self.world.now.since(start));
             }
             if self.world.now.since(start) >= limit {
@@ -208,7 +208,7 @@ impl Fleet {
 
     /// T of the hosts that were added last.
     #[must_use]
-    pub fn round(&self) -> Duration {
+    pub fn round_length(&self) -> Duration {
         self.plan.interval
     }
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::cluster::gossip::{HOSTS_MAX, Identity, Input, Omission, Settings};
-use crate::cluster::membership::{Action, Content, Life, Membership, Receipt, Source, Transmit};
+use crate::cluster::gossip::{HOSTS_MAX, Identity, Input, Mechanism, Settings};
+use crate::cluster::membership::{Action, Content, Membership, Receipt, Source, StartParams, Transmit};
 use crate::cluster::session::{DATAGRAM_DEFAULT, Keyring, Opened};
 use crate::facts::{HostFacts, Load};
 use crate::model::{
@@ -13,61 +13,61 @@ use crate::model::{
     Timestamp, UnknownRecord, Version,
 };
 
-use super::byzantine::Manner;
-use super::world::{Happening, World};
+use super::byzantine::RelayBehaviour;
+use super::world::{SimEvent, World};
 
 /// The datagrams that a socket holds while its process is stopped: Linux's default buffer of 208 KiB, divided by the
 /// charge for a small datagram.
-const SOCKET_MAX: usize = 256;
+const SOCKET_QUEUE_MAX: usize = 256;
 
 /// The initial Unix time of the wall clocks.
 const WALL_START: i64 = 1_800_000_000;
 
-/// The extra data of a newer version: a quick fact with this number, a slow fact with the next, and a record of this
-/// kind.
-pub(super) const NEWER: u32 = 77;
+/// The extra data of a newer version: a report fact with this number, a metadata fact with the next, and a record of
+/// this kind.
+pub(super) const FUTURE_ID: u32 = 77;
 /// Canonical CBOR: an array of one text.
-pub(super) const NEWER_BYTES: &[u8] = &[0x81, 0x63, b'n', b'e', b'w'];
+pub(super) const FUTURE_PAYLOAD: &[u8] = &[0x81, 0x63, b'n', b'e', b'w'];
 
 /// A machine's power state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Power {
+pub(super) enum PowerState {
     /// It runs.
     On,
     /// It is suspended: its clock goes on, datagrams are lost.
-    Asleep,
+    Suspended,
     /// It is off: datagrams sent to it are lost, without an ICMP error.
     Off,
 }
 
 /// How a daemon is started.
 #[derive(Clone, Debug)]
-pub(super) struct HostPlan {
+pub(super) struct HostConfig {
     pub interval: Duration,
     pub collector: bool,
     /// Whether it sends data that this version does not understand.
-    pub newer: bool,
+    pub is_newer_version: bool,
     pub seeds: Vec<SocketAddr>,
-    pub valid: NetworkList,
+    pub allowed_networks: NetworkList,
     pub network: String,
     /// The cluster keys, or `None` for an open network.
     pub keys: Option<Keyring>,
     pub max_datagram: usize,
-    pub without: Option<Omission>,
+    pub disabled_mechanism: Option<Mechanism>,
     /// Whether it signs its records.
-    pub authentic: bool,
-    pub manner: Manner,
+    pub signs_records: bool,
+    pub behaviour: RelayBehaviour,
 }
 
 /// The extra data that one newer host has received from another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Newer {
+pub(super) struct FutureData {
     /// The version and the unknown fact of its relayed report.
     pub report: Option<(Version, Body)>,
     /// The same for its relayed record of the unknown kind.
     pub unknown: Option<(Version, Body)>,
     /// How many records of the unknown kind came from that host itself.
-    pub direct: u32,
+    pub direct_count: u32,
 }
 
 /// One machine.
@@ -75,67 +75,68 @@ pub(super) struct Newer {
 pub(super) struct SimHost {
     pub index: usize,
     pub address: SocketAddr,
-    pub plan: HostPlan,
+    pub config: HostConfig,
     pub daemon: Option<Membership>,
-    pub power: Power,
+    pub power: PowerState,
     /// Its process is stopped (SIGSTOP): datagrams wait in the socket.
     pub stopped: bool,
     /// A SIGHUP arrived while it was stopped or suspended.
     is_hup_pending: bool,
-    pub figures: HostFacts,
+    pub facts: HostFacts,
     /// Its name, if that is not derived from its number, and its labels.
-    pub called: Option<HostName>,
+    pub custom_name: Option<HostName>,
     pub labels: Vec<Label>,
     /// The offsets of this machine's clocks from virtual time.
     pub boot_offset: i64,
     pub wall_offset: i64,
     /// The extra data received from newer hosts, if this is one.
-    pub newer: BTreeMap<NodeId, Newer>,
+    pub future_data: BTreeMap<NodeId, FutureData>,
     socket: VecDeque<(Timestamp, SocketAddr, SocketAddr, Vec<u8>)>,
     /// The earliest scheduled deadline event.
-    scheduled: Option<Timestamp>,
+    scheduled_at: Option<Timestamp>,
 }
 
 impl SimHost {
-    pub fn new(index: usize, address: SocketAddr, plan: HostPlan, boot_offset: i64) -> Self {
-        let mut figures = HostFacts {
+    pub fn new(index: usize, address: SocketAddr, config: HostConfig, boot_offset: i64) -> Self {
+        let mut facts = HostFacts {
             load: Load { load1_hundredths: Some(50), memory_available_mib: Some(12_000) },
             cores: Some(8),
             memory_total_mib: Some(15_900),
             uptime_seconds: Some(86_400),
             ..HostFacts::default()
         };
-        if plan.newer {
-            figures.more_quick.put(NEWER, NEWER_BYTES);
-            figures.more_slow.put(NEWER + 1, NEWER_BYTES);
+        if config.is_newer_version {
+            facts.report_facts.put(FUTURE_ID, FUTURE_PAYLOAD);
+            facts.metadata_facts.put(FUTURE_ID + 1, FUTURE_PAYLOAD);
         }
         Self {
             index,
             address,
-            plan,
+            config,
             daemon: None,
-            power: Power::On,
+            power: PowerState::On,
             stopped: false,
             is_hup_pending: false,
-            figures,
-            called: None,
+            facts,
+            custom_name: None,
             labels: Vec::new(),
             boot_offset,
             wall_offset: 0,
-            newer: BTreeMap::new(),
+            future_data: BTreeMap::new(),
             socket: VecDeque::new(),
-            scheduled: None,
+            scheduled_at: None,
         }
     }
 
     /// Copies the memory, settings and clocks of another machine, keeping the number and address.
     pub fn become_copy_of(&mut self, machine: Self) {
-        *self = Self { index: self.index, address: self.address, socket: VecDeque::new(), scheduled: None, ..machine };
+        *self =
+            Self { index: self.index, address: self.address, socket: VecDeque::new(), scheduled_at: None, ..machine };
     }
 
     /// Whether its daemon is running and able to send.
     pub fn is_up(&self) -> bool {
-        self.daemon.is_some() && self.power == Power::On && !self.stopped
+        self.daemon.is_some() && self.power == PowerState::On && !self.stopped
     }
 
     /// This machine's clock.
@@ -150,16 +151,17 @@ impl SimHost {
 
     /// The host name.
     pub fn name(&self) -> HostName {
-        let number = || format!("host-{}", self.index).parse().expect("letters, a hyphen and digits");
-        self.called.clone().unwrap_or_else(number)
+        let default_name = || format!("host-{}", self.index).parse().expect("letters, a hyphen and digits");
+        self.custom_name.clone().unwrap_or_else(default_name)
     }
 
     pub fn identity(&self, keys: &Keyring) -> Identity {
         Identity {
             name: self.name(),
             endpoint: Endpoint { address: self.address.ip(), port: self.address.port(), salt: 0 },
-            more_addresses: Vec::new(),
-            slow: HostFacts { labels: self.labels.clone(), software: "2.0.0".into(), ..HostFacts::default() }.slow(),
+            extra_addresses: Vec::new(),
+            metadata_facts: HostFacts { labels: self.labels.clone(), software: "2.0.0".into(), ..HostFacts::default() }
+                .encode_metadata(),
             key_ids: keys.key_ids(),
         }
     }
@@ -167,55 +169,56 @@ impl SimHost {
     /// Starts a daemon with a new incarnation and session.
     pub fn start(&mut self, world: &mut World) {
         let now = self.clock(world.now);
-        let session = world.draw_keys(self.plan.authentic);
-        let keys = self.plan.keyring();
+        let session = world.generate_keys(self.config.signs_records);
+        let keys = self.config.keyring();
         let settings = Settings {
-            interval: self.plan.interval,
-            collector: self.plan.collector,
-            valid: self.plan.valid.clone(),
+            interval: self.config.interval,
+            collector: self.config.collector,
+            allowed_networks: self.config.allowed_networks.clone(),
             hosts_max: HOSTS_MAX,
-            without: self.plan.without,
-            max_datagram: self.plan.max_datagram,
+            disabled_mechanism: self.config.disabled_mechanism,
+            max_datagram: self.config.max_datagram,
         };
         let identity = self.identity(&keys);
-        let life = Life { keys: session, wall_seconds: self.wall_seconds(world.now), seed: world.dice.number() };
-        self.power = Power::On;
+        let start_params =
+            StartParams { keys: session, wall_seconds: self.wall_seconds(world.now), seed: world.rng.next_u64() };
+        self.power = PowerState::On;
         self.stopped = false;
-        self.daemon = Some(Membership::new(now, settings, identity, &self.plan.network, keys, life));
-        let seeds = self.plan.seeds.iter().copied().filter(|seed| *seed != self.address).collect();
+        self.daemon = Some(Membership::new(now, settings, identity, &self.config.network, keys, start_params));
+        let seeds = self.config.seeds.iter().copied().filter(|seed| *seed != self.address).collect();
         self.step(world, Input::Seeds(seeds));
         self.step(world, Input::Tick);
     }
 
     /// The process is gone.
-    pub fn end(&mut self) {
+    pub fn kill_daemon(&mut self) {
         self.daemon = None;
         self.socket.clear();
         self.stopped = false;
     }
 
     /// Handles an event.
-    pub fn happen(&mut self, world: &mut World, what: Happening) {
-        match what {
-            Happening::Arrival { from, to, bytes } => self.arrive(world, from, to, bytes),
-            Happening::Refusal { by } => {
+    pub fn handle_event(&mut self, world: &mut World, event: SimEvent) {
+        match event {
+            SimEvent::Arrival { from, to, bytes } => self.handle_arrival(world, from, to, bytes),
+            SimEvent::PortUnreachable { address } => {
                 if self.is_up() {
-                    self.step(world, Input::Refused { address: by });
+                    self.step(world, Input::PortUnreachable { address });
                 }
             }
-            Happening::Deadline => self.wake(world),
-            Happening::Start => {
+            SimEvent::Deadline => self.handle_deadline(world),
+            SimEvent::Start => {
                 if self.daemon.is_none() {
                     self.start(world);
                 }
             }
-            Happening::ClockJump => {
+            SimEvent::ClockJump => {
                 if self.is_up() {
                     let wall_seconds = self.wall_seconds(world.now);
                     self.step(world, Input::ClockJumped { wall_seconds });
                 }
             }
-            Happening::Load(hundredths) => self.figures.load.load1_hundredths = Some(hundredths),
+            SimEvent::SetLoad(hundredths) => self.facts.load.load1_hundredths = Some(hundredths),
         }
     }
 
@@ -227,9 +230,9 @@ impl SimHost {
         answer
     }
 
-    fn wake(&mut self, world: &mut World) {
-        if self.scheduled.is_some_and(|due| due <= world.now) {
-            self.scheduled = None;
+    fn handle_deadline(&mut self, world: &mut World) {
+        if self.scheduled_at.is_some_and(|deadline| deadline <= world.now) {
+            self.scheduled_at = None;
         }
         if !self.is_up() {
             return;
@@ -242,47 +245,47 @@ impl SimHost {
         }
     }
 
-    fn arrive(&mut self, world: &mut World, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>) {
-        if self.power != Power::On || to.ip() != self.address.ip() {
+    fn handle_arrival(&mut self, world: &mut World, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>) {
+        if self.power != PowerState::On || to.ip() != self.address.ip() {
             return;
         }
         if self.daemon.is_none() {
-            return world.refuse(self.index, from, to);
+            return world.send_port_unreachable(self.index, from, to);
         }
         let traffic = &mut world.traffic[self.index];
         traffic.received += 1;
-        traffic.received_bytes += bytes.len() as u64 + super::network::FRAMING;
+        traffic.received_bytes += bytes.len() as u64 + super::network::FRAMING_BYTES;
         if !self.stopped {
-            self.open(world, from, to, &bytes, Duration::ZERO);
-        } else if self.socket.len() < SOCKET_MAX {
+            self.deliver(world, from, to, &bytes, Duration::ZERO);
+        } else if self.socket.len() < SOCKET_QUEUE_MAX {
             self.socket.push_back((world.now, from, to, bytes));
         }
     }
 
     /// Resumes the process, which drains its socket before it checks its timers.
-    pub fn go_on(&mut self, world: &mut World) {
+    pub fn resume(&mut self, world: &mut World) {
         self.stopped = false;
         if self.is_hup_pending {
             self.reload(world);
         }
-        for (arrived, from, to, bytes) in std::mem::take(&mut self.socket) {
-            self.open(world, from, to, &bytes, world.now.since(arrived));
+        for (arrived_at, from, to, bytes) in std::mem::take(&mut self.socket) {
+            self.deliver(world, from, to, &bytes, world.now.since(arrived_at));
         }
         if self.is_up() {
             self.step(world, Input::Tick);
         }
     }
 
-    fn open(&mut self, world: &mut World, from: SocketAddr, to: SocketAddr, bytes: &[u8], lag: Duration) {
+    fn deliver(&mut self, world: &mut World, from: SocketAddr, to: SocketAddr, bytes: &[u8], queue_delay: Duration) {
         let now = self.clock(world.now);
-        if self.plan.newer {
-            self.read_newer(now, from, bytes);
+        if self.config.is_newer_version {
+            self.record_future_data(now, from, bytes);
         }
         let Some(daemon) = &mut self.daemon else { return };
-        if let Receipt::Refused(reason) = daemon.receive(now, from, Some(to.ip()), lag, bytes) {
+        if let Receipt::Rejected(reason) = daemon.receive(now, from, Some(to.ip()), queue_delay, bytes) {
             *world.rejects.entry(reason).or_default() += 1;
         }
-        self.carry_out(world);
+        self.run_actions(world);
     }
 
     /// Delivers an input to its daemon.
@@ -291,13 +294,13 @@ impl SimHost {
         if let Some(daemon) = &mut self.daemon {
             daemon.step(now, input);
         }
-        self.carry_out(world);
+        self.run_actions(world);
     }
 
     /// Makes its daemon send a message outside the protocol's rules.
-    pub fn speak(&mut self, world: &mut World, to: Destination, message: Message) {
-        self.daemon.iter_mut().for_each(|daemon| daemon.speak(to, message.clone()));
-        self.carry_out(world);
+    pub fn send_raw(&mut self, world: &mut World, to: Destination, message: Message) {
+        self.daemon.iter_mut().for_each(|daemon| daemon.send(to, message.clone()));
+        self.run_actions(world);
     }
 
     /// SIGHUP: reloads keys, allowed addresses and labels as soon as the process runs.
@@ -307,36 +310,36 @@ impl SimHost {
             return;
         }
         let now = self.clock(world.now);
-        let keys = self.plan.keyring();
-        let slow = self.identity(&keys).slow;
+        let keys = self.config.keyring();
+        let metadata_facts = self.identity(&keys).metadata_facts;
         if let Some(daemon) = &mut self.daemon {
-            daemon.reload(now, keys, self.plan.valid.clone(), slow);
+            daemon.reload(now, keys, self.config.allowed_networks.clone(), metadata_facts);
         }
-        self.carry_out(world);
+        self.run_actions(world);
     }
 
     /// Performs all pending actions of its daemon.
-    fn carry_out(&mut self, world: &mut World) {
+    fn run_actions(&mut self, world: &mut World) {
         let now = self.clock(world.now);
-        let say = match &self.plan {
-            HostPlan { newer: true, .. } => say_more,
-            HostPlan { manner, .. } => manner.says(),
+        let rewrite = match &self.config {
+            HostConfig { is_newer_version: true, .. } => add_future_data,
+            HostConfig { behaviour, .. } => behaviour.rewriter(),
         };
-        while let Some(action) = self.daemon.as_mut().and_then(|daemon| daemon.poll_saying(now, say)) {
+        while let Some(action) = self.daemon.as_mut().and_then(|daemon| daemon.poll_with_rewrite(now, rewrite)) {
             match action {
                 Action::Transmit(transmit) => self.send(world, transmit),
-                Action::Past(..) => {}
+                Action::Backfill(..) => {}
                 Action::Measure => {
-                    let figures = world.number(self.figures.clone(), self);
+                    let facts = world.tag_sample(self.facts.clone(), self);
                     if let Some(daemon) = &mut self.daemon {
-                        daemon.observe_gpus(now, &figures);
-                        daemon.publish(now, &figures);
+                        daemon.observe_gpus(now, &facts);
+                        daemon.publish(now, &facts);
                     }
                 }
-                Action::DrawSession => {
-                    let keys = world.draw_keys(self.plan.authentic);
+                Action::GenerateSession => {
+                    let keys = world.generate_keys(self.config.signs_records);
                     if let Some(daemon) = &mut self.daemon {
-                        daemon.begin(now, keys);
+                        daemon.start_session(now, keys);
                     }
                 }
                 Action::Event(event) => world.events.push((world.now, self.index, event)),
@@ -346,18 +349,18 @@ impl SimHost {
     }
 
     fn send(&self, world: &mut World, transmit: Transmit) {
-        let Transmit { source: leaving, to, datagrams, content } = transmit;
+        let Transmit { source: source_kind, to, datagrams, content } = transmit;
         let kind = match &content {
             Content::Message(message) => {
-                let own = self.daemon.as_ref().map(|daemon| daemon.node().id());
-                note_suspicions(world, self.index, own, message);
+                let local_id = self.daemon.as_ref().map(|daemon| daemon.node().id());
+                record_suspicions(world, self.index, local_id, message);
                 kind_of(message)
             }
             Content::Hello => "hello",
             Content::Welcome => "welcome",
             Content::Notice => "notice",
         };
-        let from = source(self.address, matches!(leaving, Source::Asked(_)));
+        let from = source_address(self.address, matches!(source_kind, Source::Reply(_)));
         for bytes in datagrams {
             world.send(self.index, kind, from, to, bytes);
         }
@@ -365,35 +368,37 @@ impl SimHost {
 
     fn schedule(&mut self, world: &mut World) {
         let Some(daemon) = &self.daemon else { return };
-        let due = Timestamp::from_micros(daemon.deadline().as_micros().saturating_sub(self.boot_offset));
-        let due = due.max(world.now);
-        if self.scheduled.is_none_or(|scheduled| due < scheduled) {
-            self.scheduled = Some(due);
-            world.schedule(due, self.index, Happening::Deadline);
+        let deadline = Timestamp::from_micros(daemon.deadline().as_micros().saturating_sub(self.boot_offset));
+        let deadline = deadline.max(world.now);
+        if self.scheduled_at.is_none_or(|scheduled_at| deadline < scheduled_at) {
+            self.scheduled_at = Some(deadline);
+            world.schedule(deadline, self.index, SimEvent::Deadline);
         }
     }
 
     /// Decodes the extra data as a newer version would. Only relayed records count.
-    fn read_newer(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) {
+    fn record_future_data(&mut self, now: Timestamp, from: SocketAddr, bytes: &[u8]) {
         // Use a copy of the session state, because a datagram can be decrypted only once.
         let Some(mut session) = self.daemon.as_ref().map(|daemon| daemon.session().clone()) else { return };
         let Ok(Opened::Message { sender, message }) = session.open(now, from, bytes) else { return };
         for Aged { value, .. } in message.records() {
             if sender.member == Some(value.id()) {
                 if matches!(value, Record::Unknown(_)) {
-                    self.newer.entry(value.id()).or_default().direct += 1;
+                    self.future_data.entry(value.id()).or_default().direct_count += 1;
                 }
                 continue;
             }
             match value {
                 Record::Report(report) => {
-                    let (facts, _) = HostFacts::heard(Some(&report.quick), &Body::default());
-                    if let Some(bytes) = facts.more_quick.get(NEWER) {
-                        self.newer.entry(report.id).or_default().report = Some((report.version, Body(bytes.into())));
+                    let (facts, _) = HostFacts::decode(Some(&report.quick), &Body::default());
+                    if let Some(bytes) = facts.report_facts.get(FUTURE_ID) {
+                        self.future_data.entry(report.id).or_default().report =
+                            Some((report.version, Body(bytes.into())));
                     }
                 }
-                Record::Unknown(unknown) if unknown.kind == NEWER => {
-                    self.newer.entry(unknown.id).or_default().unknown = Some((unknown.version, unknown.body.clone()));
+                Record::Unknown(unknown) if unknown.kind == FUTURE_ID => {
+                    self.future_data.entry(unknown.id).or_default().unknown =
+                        Some((unknown.version, unknown.body.clone()));
                 }
                 Record::Unknown(_) | Record::Card(_) | Record::Departure(_) | Record::Suspicion(_) => {}
             }
@@ -402,8 +407,8 @@ impl SimHost {
 }
 
 /// The source port of a datagram: the gossip port for replies, and the next port for everything else.
-pub(super) fn source(address: SocketAddr, answer: bool) -> SocketAddr {
-    SocketAddr::new(address.ip(), if answer { address.port() } else { address.port() + 1 })
+pub(super) fn source_address(address: SocketAddr, is_reply: bool) -> SocketAddr {
+    SocketAddr::new(address.ip(), if is_reply { address.port() } else { address.port() + 1 })
 }
 
 /// The name under which a message is counted.
@@ -433,10 +438,10 @@ fn kind_of(message: &Message) -> &'static str {
 }
 
 /// Records the suspicions that `host` raises.
-fn note_suspicions(world: &mut World, host: usize, own: Option<NodeId>, message: &Message) {
+fn record_suspicions(world: &mut World, host: usize, local_id: Option<NodeId>, message: &Message) {
     for Aged { age, value } in message.records() {
         if let Record::Suspicion(suspicion) = value
-            && Some(suspicion.by) == own
+            && Some(suspicion.by) == local_id
             && *age == Age::default()
         {
             world.suspicions.insert((world.now, host, suspicion.id));
@@ -445,33 +450,35 @@ fn note_suspicions(world: &mut World, host: usize, own: Option<NodeId>, message:
 }
 
 /// Adds a newer version's extra data to its reports.
-fn say_more(own: NodeId, mut message: Message) -> Message {
+fn add_future_data(local_id: NodeId, mut message: Message) -> Message {
     let Some(records) = message.records_mut() else { return message };
-    let reports = records.iter().filter(|record| record.value.id() == own && matches!(record.value, Record::Report(_)));
+    let reports =
+        records.iter().filter(|record| record.value.id() == local_id && matches!(record.value, Record::Report(_)));
     let unknown = |report: &Aged<Record>| {
-        let body = Body(NEWER_BYTES.into());
-        let value = Record::Unknown(UnknownRecord { kind: NEWER, id: own, version: report.value.version(), body });
+        let body = Body(FUTURE_PAYLOAD.into());
+        let value =
+            Record::Unknown(UnknownRecord { kind: FUTURE_ID, id: local_id, version: report.value.version(), body });
         Aged { age: report.age, value }
     };
-    let more: Vec<Aged<Record>> = reports.map(unknown).collect();
-    records.extend(more);
+    let extra_records: Vec<Aged<Record>> = reports.map(unknown).collect();
+    records.extend(extra_records);
     message
 }
 
-impl HostPlan {
+impl HostConfig {
     pub fn new() -> Self {
         Self {
             interval: Duration::from_secs(20),
             collector: false,
-            newer: false,
+            is_newer_version: false,
             seeds: Vec::new(),
-            valid: NetworkList::default(),
+            allowed_networks: NetworkList::default(),
             network: "peermon".to_owned(),
             keys: None,
             max_datagram: DATAGRAM_DEFAULT,
-            without: None,
-            authentic: true,
-            manner: Manner::Honest,
+            disabled_mechanism: None,
+            signs_records: true,
+            behaviour: RelayBehaviour::Honest,
         }
     }
 

@@ -17,142 +17,143 @@ use crate::cluster::gossip::Input;
 use crate::cluster::session::{Keyring, Opened, Session};
 use crate::facts::{HostFacts, Load};
 use crate::model::{
-    Age, Aged, Card, Destination, Endpoint, Member, Message, NodeId, Record, Report, Sender, SessionId, Timestamp,
-    Urgency, Verdict, Version,
+    Age, Aged, Destination, Endpoint, HostMetadata, Member, Message, NodeId, Record, Report, Sender, SessionId,
+    Timestamp, Urgency, Verdict, Version,
 };
 
 use super::fleet::{Fleet, PORT, address_of};
-use super::host::source;
+use super::host::source_address;
 use super::measure::Survey;
-use super::neighbours::Neighbours;
+use super::neighbours::NeighbourTable;
 use super::network::{HostTraffic, Network};
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 
 /// The relay's batching delay, and the heartbeat period at T >= 2.4 s, as in `gossip`.
-const HOLD_DIVISOR: u32 = 4;
-const HEARTBEAT: Duration = Duration::from_millis(2_400);
+const BATCH_DELAY_DIVISOR: u32 = 4;
+const HEARTBEAT_PERIOD: Duration = Duration::from_millis(2_400);
 const WATCHERS: usize = 3;
 
-/// Cards per message when the complete hosts are initialised.
-const GIVEN_AT_ONCE: usize = 100;
+/// Metadata records per message when the complete hosts are initialised.
+const RECORDS_PER_MESSAGE: usize = 100;
 
 /// Complete hosts and traffic generators. Complete hosts have the low numbers.
 #[derive(Debug)]
-pub struct Crowd {
+pub struct HybridFleet {
     fleet: Fleet,
-    standins: Vec<StandIn>,
-    place: RingIndex,
+    generators: Vec<TrafficGenerator>,
+    ring: RingIndex,
 }
 
 /// The hosts in ring order.
 #[derive(Debug)]
 struct RingIndex {
     interval: Duration,
-    bits: u8,
+    prefix_bits: u8,
     /// The host numbers of each group that has a complete host.
     groups: Vec<Group>,
     group_of: BTreeMap<usize, usize>,
     ids: Vec<NodeId>,
     number_of: BTreeMap<NodeId, usize>,
     /// The reports of complete hosts, as their relays received them.
-    heard: BTreeMap<NodeId, (Report, Timestamp)>,
+    received_reports: BTreeMap<NodeId, (Report, Timestamp)>,
     /// The generators, in order of host number.
-    said: Vec<(Report, Timestamp)>,
-    whole: usize,
+    generated_reports: Vec<(Report, Timestamp)>,
+    complete_count: usize,
 }
 
 #[derive(Debug, Default)]
 struct Group {
     members: Vec<usize>,
-    whole: Vec<usize>,
+    complete_hosts: Vec<usize>,
 }
 
 #[derive(Debug)]
-struct StandIn {
+struct TrafficGenerator {
     number: usize,
     address: SocketAddr,
     session: Session,
     /// Its relay in each group that has a complete host.
     relays: Vec<usize>,
-    report_due: Timestamp,
-    bundle_due: Option<Timestamp>,
+    next_report_at: Timestamp,
+    next_bundle_at: Option<Timestamp>,
     queue: Vec<NodeId>,
-    whole_watchers: Vec<NodeId>,
-    heartbeat_due: Timestamp,
+    complete_watchers: Vec<NodeId>,
+    next_heartbeat_at: Timestamp,
     /// The earliest scheduled deadline event.
-    scheduled: Option<Timestamp>,
+    scheduled_at: Option<Timestamp>,
 }
 
-impl Crowd {
-    /// Creates `whole` converged complete hosts and `standins` generators. `bits` is the group prefix length.
+impl HybridFleet {
+    /// Creates `complete_count` converged complete hosts and `generator_count` generators. `prefix_bits` is the group
+    /// prefix length.
     #[must_use]
-    pub fn new(seed: u64, whole: usize, standins: usize, interval: Duration, bits: u8) -> Self {
-        let mut fleet = Fleet::new(seed).interval(interval).hosts(whole);
+    pub fn new(seed: u64, complete_count: usize, generator_count: usize, interval: Duration, prefix_bits: u8) -> Self {
+        let mut fleet = Fleet::new(seed).interval(interval).hosts(complete_count);
         fleet.run(Duration::from_secs(15));
         let ids: Vec<NodeId> =
-            (0..whole + standins).map(|number| NodeId::derive(address_of(number), PORT, 0)).collect();
-        let mut place = RingIndex {
+            (0..complete_count + generator_count).map(|number| NodeId::derive(address_of(number), PORT, 0)).collect();
+        let mut ring = RingIndex {
             interval,
-            bits,
+            prefix_bits,
             groups: Vec::new(),
             group_of: BTreeMap::new(),
-            heard: BTreeMap::new(),
-            said: Vec::new(),
-            whole,
+            received_reports: BTreeMap::new(),
+            generated_reports: Vec::new(),
+            complete_count,
             number_of: ids.iter().enumerate().map(|(number, id)| (*id, number)).collect(),
             ids,
         };
-        place.form_groups();
-        let mut crowd = Self { fleet, standins: Vec::with_capacity(standins), place };
-        let members: Vec<Member> = (0..whole).filter_map(|host| crowd.fleet.member(host)).collect();
-        let mut cards = Vec::with_capacity(standins);
-        for number in whole..whole + standins {
-            let card = crowd.add_standin(number, &members);
-            cards.push(card);
+        ring.form_groups();
+        let mut hybrid = Self { fleet, generators: Vec::with_capacity(generator_count), ring };
+        let members: Vec<Member> = (0..complete_count).filter_map(|host| hybrid.fleet.member(host)).collect();
+        let mut metadata_records = Vec::with_capacity(generator_count);
+        for number in complete_count..complete_count + generator_count {
+            let metadata = hybrid.add_generator(number, &members);
+            metadata_records.push(metadata);
         }
-        crowd.introduce(&cards);
-        crowd
+        hybrid.preload_tables(&metadata_records);
+        hybrid
     }
 
-    fn add_standin(&mut self, number: usize, members: &[Member]) -> Card {
+    fn add_generator(&mut self, number: usize, members: &[Member]) -> HostMetadata {
         let world = &mut self.fleet.world;
         let address = SocketAddr::new(address_of(number), PORT);
-        let id = SessionId::from_entropy(world.dice.number());
+        let id = SessionId::from_entropy(world.rng.next_u64());
         let keys = Keyring::open("peermon");
         let key_ids = keys.key_ids();
         let mut session = Session::new(world.now, "peermon", keys, Default::default(), 1_200, id);
-        members.iter().for_each(|member| session.admit(world.now, member.clone()));
+        members.iter().for_each(|member| session.add_member(world.now, member.clone()));
         world.addresses.entry(address.ip()).or_default().push(number);
         world.traffic.push(HostTraffic::default());
-        world.neighbours.push(Neighbours::default());
-        world.network.islands.push(0);
-        let report_due = world.now.after(world.dice.within(self.place.interval));
-        world.schedule(report_due, number, Happening::Deadline);
+        world.neighbours.push(NeighbourTable::default());
+        world.network.partitions.push(0);
+        let next_report_at = world.now.after(world.rng.duration_below(self.ring.interval));
+        world.schedule(next_report_at, number, SimEvent::Deadline);
         let version = Version { incarnation: 1_800_000_000, sequence: 1 };
-        self.place.said.push((report(self.place.ids[number], version), world.now));
-        let relays = self.place.groups.iter().map(|group| world.dice.pick(&group.members).copied().unwrap_or(number));
-        let standin = StandIn {
+        self.ring.generated_reports.push((report(self.ring.ids[number], version), world.now));
+        let relays = self.ring.groups.iter().map(|group| world.rng.choose(&group.members).copied().unwrap_or(number));
+        let generator = TrafficGenerator {
             number,
             address,
             session,
             relays: relays.collect(),
-            report_due,
-            bundle_due: None,
+            next_report_at,
+            next_bundle_at: None,
             queue: Vec::new(),
-            whole_watchers: self.place.whole_watchers(number),
-            heartbeat_due: report_due,
-            scheduled: Some(report_due),
+            complete_watchers: self.ring.complete_watchers(number),
+            next_heartbeat_at: next_report_at,
+            scheduled_at: Some(next_report_at),
         };
-        self.standins.push(standin);
-        Card {
-            id: self.place.ids[number],
+        self.generators.push(generator);
+        HostMetadata {
+            id: self.ring.ids[number],
             version,
             name: format!("stand-in-{number}").parse().expect("letters, hyphens and digits"),
             endpoint: Endpoint { address: address.ip(), port: PORT, salt: 0 },
             more_addresses: Vec::new(),
             session: id,
             key_ids,
-            interval: Age::from_duration(self.place.interval),
+            interval: Age::from_duration(self.ring.interval),
             collector: false,
             signed: None,
             slow: HostFacts {
@@ -162,66 +163,67 @@ impl Crowd {
                 software: "2.0.0".into(),
                 ..HostFacts::default()
             }
-            .slow(),
+            .encode_metadata(),
         }
     }
 
-    /// Gives all cards and first reports to the complete hosts.
-    fn introduce(&mut self, cards: &[Card]) {
-        let Some(first) = cards.first() else { return };
+    /// Gives all metadata records and first reports to the complete hosts.
+    fn preload_tables(&mut self, metadata_records: &[HostMetadata]) {
+        let Some(first) = metadata_records.first() else { return };
         let sender = Sender { address: first.endpoint.socket(), session: first.session, member: None };
         let now = self.fleet.world.now;
-        for host in 0..self.place.whole {
-            for given in cards.chunks(GIVEN_AT_ONCE) {
-                let mut records = Vec::with_capacity(2 * given.len());
-                for card in given {
-                    let version = card.version;
-                    records.push(Aged::at(now, now, Record::Card(Box::new(card.clone()))));
-                    records.push(Aged::at(now, now, Record::Report(report(card.id, version))));
+        for host in 0..self.ring.complete_count {
+            for batch in metadata_records.chunks(RECORDS_PER_MESSAGE) {
+                let mut records = Vec::with_capacity(2 * batch.len());
+                for metadata in batch {
+                    let version = metadata.version;
+                    records.push(Aged::new(now, now, Record::Card(Box::new(metadata.clone()))));
+                    records.push(Aged::new(now, now, Record::Report(report(metadata.id, version))));
                 }
-                let input = Input::Received { sender, lag: Duration::ZERO, message: Message::Found { records } };
+                let input =
+                    Input::Received { sender, queue_delay: Duration::ZERO, message: Message::Found { records } };
                 self.fleet.hosts[host].step(&mut self.fleet.world, input);
-                for card in given {
-                    let (address, session) = (card.endpoint.socket(), card.session);
-                    self.fleet.hosts[host].step(&mut self.fleet.world, Input::Welcomed { address, session });
+                for metadata in batch {
+                    let (address, session) = (metadata.endpoint.socket(), metadata.session);
+                    self.fleet.hosts[host].step(&mut self.fleet.world, Input::WelcomeReceived { address, session });
                 }
             }
         }
     }
 
-    /// Advances time by `span`.
-    pub fn run(&mut self, span: Duration) {
-        let end = self.fleet.world.now.after(span);
-        while let Some((host, what)) = self.fleet.world.next_until(end) {
-            match host.checked_sub(self.place.whole) {
-                None => self.fleet.hosts[host].happen(&mut self.fleet.world, what),
-                Some(nth) => self.happen(nth, what),
+    /// Advances time by `duration`.
+    pub fn run(&mut self, duration: Duration) {
+        let end = self.fleet.world.now.after(duration);
+        while let Some((host, event)) = self.fleet.world.next_until(end) {
+            match host.checked_sub(self.ring.complete_count) {
+                None => self.fleet.hosts[host].handle_event(&mut self.fleet.world, event),
+                Some(index) => self.handle_event(index, event),
             }
         }
         self.fleet.world.now = end;
     }
 
     /// Samples the ages, in T, of all entries in the tables of the complete hosts.
-    pub fn look(&self, survey: &mut Survey) {
-        let living = self.place.ids.iter().copied().map(|id| (id, false)).collect();
-        survey.look_for(&self.fleet, self.place.interval, &living, self.fleet.living());
+    pub fn sample_ages(&self, survey: &mut Survey) {
+        let live_ids = self.ring.ids.iter().copied().map(|id| (id, false)).collect();
+        survey.sample_pairs(&self.fleet, self.ring.interval, &live_ids, self.fleet.live_hosts());
     }
 
     /// The total traffic of the complete hosts.
     #[must_use]
     pub fn traffic(&self) -> HostTraffic {
-        (0..self.place.whole)
+        (0..self.ring.complete_count)
             .map(|host| self.fleet.traffic(host))
-            .fold(HostTraffic::default(), |sum, one| sum.plus(&one))
+            .fold(HostTraffic::default(), |sum, traffic| sum.plus(&traffic))
     }
 
-    pub(super) fn network_between(&mut self) -> &mut Network {
+    pub(super) fn network_mut(&mut self) -> &mut Network {
         &mut self.fleet.world.network
     }
 
-    /// As [`Fleet::count_anew`].
-    pub fn count_anew(&mut self) {
-        self.fleet.count_anew();
+    /// As [`Fleet::reset_counters`].
+    pub fn reset_counters(&mut self) {
+        self.fleet.reset_counters();
     }
 
     /// The complete hosts.
@@ -230,82 +232,86 @@ impl Crowd {
         &self.fleet
     }
 
-    fn happen(&mut self, nth: usize, what: Happening) {
-        let (standins, world, place) = (&mut self.standins, &mut self.fleet.world, &mut self.place);
-        match what {
-            Happening::Arrival { from, to, bytes } => {
-                let standin = &mut standins[nth];
-                match standin.session.open(world.now, from, &bytes) {
-                    Ok(Opened::Message { sender, message }) => standin.receive(world, place, &sender, message),
-                    Ok(Opened::Hello { reply }) => world.send(standin.number, "welcome", to, from, reply),
+    fn handle_event(&mut self, index: usize, event: SimEvent) {
+        let (generators, world, ring) = (&mut self.generators, &mut self.fleet.world, &mut self.ring);
+        match event {
+            SimEvent::Arrival { from, to, bytes } => {
+                let generator = &mut generators[index];
+                match generator.session.open(world.now, from, &bytes) {
+                    Ok(Opened::Message { sender, message }) => generator.receive(world, ring, &sender, message),
+                    Ok(Opened::Hello { reply }) => world.send(generator.number, "welcome", to, from, reply),
                     Ok(Opened::Welcome { .. }) | Err(_) => {}
                 }
             }
-            Happening::Deadline => {
-                if standins[nth].scheduled.is_some_and(|due| due <= world.now) {
-                    standins[nth].scheduled = None;
+            SimEvent::Deadline => {
+                if generators[index].scheduled_at.is_some_and(|deadline| deadline <= world.now) {
+                    generators[index].scheduled_at = None;
                 }
-                if standins[nth].report_due <= world.now {
-                    tell(standins, nth, world, place);
+                if generators[index].next_report_at <= world.now {
+                    publish_report(generators, index, world, ring);
                 }
-                standins[nth].run(world, place);
+                generators[index].run(world, ring);
             }
-            Happening::Refusal { .. } | Happening::Start | Happening::ClockJump | Happening::Load(_) => {}
+            SimEvent::PortUnreachable { .. } | SimEvent::Start | SimEvent::ClockJump | SimEvent::SetLoad(_) => {}
         }
     }
 }
 
 /// Sends a generator's report directly to complete relays, and queues it at the others.
-fn tell(standins: &mut [StandIn], nth: usize, world: &mut World, place: &mut RingIndex) {
-    let number = standins[nth].number;
-    let (said, made) = &mut place.said[nth];
-    *said = Report { version: said.version.next().unwrap_or_default(), ..said.clone() };
-    *made = world.now;
-    let id = said.id;
-    let record = Aged { age: Age::default(), value: Record::Report(said.clone()) };
-    standins[nth].report_due = world.now.after(world.dice.jitter(place.interval, 5));
-    let own = place.group_of.get(&number).copied();
-    for group in 0..place.groups.len() {
-        let relay = match own == Some(group) {
+fn publish_report(generators: &mut [TrafficGenerator], index: usize, world: &mut World, ring: &mut RingIndex) {
+    let number = generators[index].number;
+    let (latest, created_at) = &mut ring.generated_reports[index];
+    *latest = Report { version: latest.version.next().unwrap_or_default(), ..latest.clone() };
+    *created_at = world.now;
+    let id = latest.id;
+    let record = Aged { age: Age::default(), value: Record::Report(latest.clone()) };
+    generators[index].next_report_at = world.now.after(world.rng.jitter(ring.interval, 5));
+    let local_group = ring.group_of.get(&number).copied();
+    for group in 0..ring.groups.len() {
+        let relay = match local_group == Some(group) {
             true => number,
-            false => standins[nth].relays[group],
+            false => generators[index].relays[group],
         };
-        match relay.checked_sub(place.whole) {
-            Some(relay) => standins[relay].queue(world, place, id),
+        match relay.checked_sub(ring.complete_count) {
+            Some(relay) => generators[relay].enqueue(world, ring, id),
             None => {
-                let message =
-                    Message::Handover { bits: place.bits, urgency: Urgency::Routine, records: vec![record.clone()] };
-                standins[nth].send(world, Destination::Member(place.ids[relay]), &message);
+                let message = Message::Handover {
+                    bits: ring.prefix_bits,
+                    urgency: Urgency::Routine,
+                    records: vec![record.clone()],
+                };
+                generators[index].send(world, Destination::Member(ring.ids[relay]), &message);
             }
         }
     }
 }
 
-impl StandIn {
-    fn queue(&mut self, world: &mut World, place: &RingIndex, id: NodeId) {
+impl TrafficGenerator {
+    fn enqueue(&mut self, world: &mut World, ring: &RingIndex, id: NodeId) {
         self.queue.push(id);
-        if self.bundle_due.is_none() {
-            self.bundle_due = Some(world.now.after(place.interval / HOLD_DIVISOR));
+        if self.next_bundle_at.is_none() {
+            self.next_bundle_at = Some(world.now.after(ring.interval / BATCH_DELAY_DIVISOR));
             self.schedule(world);
         }
     }
 
-    fn run(&mut self, world: &mut World, place: &RingIndex) {
-        if self.bundle_due.is_some_and(|due| due <= world.now) {
-            self.bundle_due = None;
+    fn run(&mut self, world: &mut World, ring: &RingIndex) {
+        if self.next_bundle_at.is_some_and(|deadline| deadline <= world.now) {
+            self.next_bundle_at = None;
             let mut ids = std::mem::take(&mut self.queue);
-            ids.push(place.ids[self.number]);
+            ids.push(ring.ids[self.number]);
             ids.sort_unstable();
             ids.dedup();
-            let records: Vec<Aged<Record>> = ids.iter().filter_map(|id| place.newest(world.now, *id)).collect();
-            let whole = place.group_of.get(&self.number).map(|group| place.groups[*group].whole.clone());
-            for host in whole.unwrap_or_default() {
-                self.send(world, Destination::Member(place.ids[host]), &Message::Bundle { records: records.clone() });
+            let records: Vec<Aged<Record>> = ids.iter().filter_map(|id| ring.latest_report(world.now, *id)).collect();
+            let complete_hosts =
+                ring.group_of.get(&self.number).map(|group| ring.groups[*group].complete_hosts.clone());
+            for host in complete_hosts.unwrap_or_default() {
+                self.send(world, Destination::Member(ring.ids[host]), &Message::Bundle { records: records.clone() });
             }
         }
-        if self.heartbeat_due <= world.now && !self.whole_watchers.is_empty() {
-            self.heartbeat_due = world.now.after(HEARTBEAT);
-            for watcher in self.whole_watchers.clone() {
+        if self.next_heartbeat_at <= world.now && !self.complete_watchers.is_empty() {
+            self.next_heartbeat_at = world.now.after(HEARTBEAT_PERIOD);
+            for watcher in self.complete_watchers.clone() {
                 self.send(world, Destination::Member(watcher), &Message::Heartbeat);
             }
         }
@@ -313,16 +319,16 @@ impl StandIn {
     }
 
     fn schedule(&mut self, world: &mut World) {
-        let heartbeat = (!self.whole_watchers.is_empty()).then_some(self.heartbeat_due);
-        let due = [self.bundle_due, heartbeat].into_iter().flatten().fold(self.report_due, Timestamp::min);
-        let due = due.max(world.now);
-        if self.scheduled.is_none_or(|scheduled| due < scheduled) {
-            self.scheduled = Some(due);
-            world.schedule(due, self.number, Happening::Deadline);
+        let heartbeat = (!self.complete_watchers.is_empty()).then_some(self.next_heartbeat_at);
+        let deadline = [self.next_bundle_at, heartbeat].into_iter().flatten().fold(self.next_report_at, Timestamp::min);
+        let deadline = deadline.max(world.now);
+        if self.scheduled_at.is_none_or(|scheduled_at| deadline < scheduled_at) {
+            self.scheduled_at = Some(deadline);
+            world.schedule(deadline, self.number, SimEvent::Deadline);
         }
     }
 
-    fn receive(&mut self, world: &mut World, place: &mut RingIndex, sender: &Sender, message: Message) {
+    fn receive(&mut self, world: &mut World, ring: &mut RingIndex, sender: &Sender, message: Message) {
         let Some(id) = sender.member else { return };
         let to = Destination::Member(id);
         match message {
@@ -331,23 +337,23 @@ impl StandIn {
                     if let Record::Report(report) = value
                         && report.id == id
                     {
-                        let made = world.now.before(age.as_duration());
-                        place.heard.insert(id, (report, made));
-                        self.queue(world, place, id);
+                        let created_at = world.now.before(age.as_duration());
+                        ring.received_reports.insert(id, (report, created_at));
+                        self.enqueue(world, ring, id);
                     }
                 }
             }
             Message::Ping { token } => self.send(world, to, &Message::Pong { token }),
             Message::Inquire(inquiry) => {
-                let answer = Message::Answer { token: inquiry.token, verdict: Verdict::Alive };
-                self.send(world, to, &answer);
+                let reply = Message::Answer { token: inquiry.token, verdict: Verdict::Alive };
+                self.send(world, to, &reply);
             }
             Message::Look { known } => {
                 let newer = known.iter().filter_map(|known| {
-                    let newest = place.newest(world.now, known.id)?;
+                    let latest_report = ring.latest_report(world.now, known.id)?;
                     // A very recent report has not reached every host yet.
-                    let spread = newest.age.as_duration() > place.interval / 2;
-                    (newest.value.version() > known.version && spread).then_some(newest)
+                    let has_spread = latest_report.age.as_duration() > ring.interval / 2;
+                    (latest_report.value.version() > known.version && has_spread).then_some(latest_report)
                 });
                 let records: Vec<Aged<Record>> = newer.collect();
                 if !records.is_empty() {
@@ -374,7 +380,7 @@ impl StandIn {
 
     fn send(&mut self, world: &mut World, to: Destination, message: &Message) {
         let Some(sealed) = self.session.seal(world.now, &to, message) else { return };
-        let from = source(self.address, message.is_answer());
+        let from = source_address(self.address, message.is_reply());
         for bytes in sealed.datagrams {
             world.send(self.number, "of stand-ins", from, sealed.to, bytes);
         }
@@ -385,20 +391,20 @@ impl RingIndex {
     fn form_groups(&mut self) {
         let mut by_prefix: BTreeMap<u64, Group> = BTreeMap::new();
         for (number, id) in self.ids.iter().enumerate() {
-            let group = by_prefix.entry(id.as_u64() >> (48 - self.bits)).or_default();
+            let group = by_prefix.entry(id.as_u64() >> (48 - self.prefix_bits)).or_default();
             group.members.push(number);
-            if number < self.whole {
-                group.whole.push(number);
+            if number < self.complete_count {
+                group.complete_hosts.push(number);
             }
         }
-        self.groups = by_prefix.into_values().filter(|group| !group.whole.is_empty()).collect();
-        for (place, group) in self.groups.iter().enumerate() {
-            self.group_of.extend(group.members.iter().map(|member| (*member, place)));
+        self.groups = by_prefix.into_values().filter(|group| !group.complete_hosts.is_empty()).collect();
+        for (index, group) in self.groups.iter().enumerate() {
+            self.group_of.extend(group.members.iter().map(|member| (*member, index)));
         }
     }
 
     /// The complete hosts among the next three on the ring.
-    fn whole_watchers(&self, number: usize) -> Vec<NodeId> {
+    fn complete_watchers(&self, number: usize) -> Vec<NodeId> {
         let distance = |id: NodeId| id.as_u64().wrapping_sub(self.ids[number].as_u64()) & ((1 << 48) - 1);
         let mut nearest: Vec<(u64, usize)> = self
             .ids
@@ -409,15 +415,19 @@ impl RingIndex {
             .collect();
         nearest.select_nth_unstable(WATCHERS);
         nearest.truncate(WATCHERS);
-        nearest.into_iter().filter(|(_, other)| *other < self.whole).map(|(_, other)| self.ids[other]).collect()
+        nearest
+            .into_iter()
+            .filter(|(_, other)| *other < self.complete_count)
+            .map(|(_, other)| self.ids[other])
+            .collect()
     }
 
-    fn newest(&self, now: Timestamp, id: NodeId) -> Option<Aged<Record>> {
-        let (report, made) = match self.heard.get(&id) {
-            Some(heard) => heard,
-            None => self.said.get(self.number_of.get(&id)?.checked_sub(self.whole)?)?,
+    fn latest_report(&self, now: Timestamp, id: NodeId) -> Option<Aged<Record>> {
+        let (report, created_at) = match self.received_reports.get(&id) {
+            Some(received) => received,
+            None => self.generated_reports.get(self.number_of.get(&id)?.checked_sub(self.complete_count)?)?,
         };
-        Some(Aged::at(now, *made, Record::Report(report.clone())))
+        Some(Aged::new(now, *created_at, Record::Report(report.clone())))
     }
 }
 

@@ -10,17 +10,17 @@
 //!
 //! let mut fleet = Fleet::new(7).interval(Duration::from_secs(5)).hosts(12).loss(10);
 //! fleet.run_rounds(4);
-//! fleet.split(6).run_rounds(10);
+//! fleet.partition(6).run_rounds(10);
 //! fleet.heal().run_rounds(3);
-//! fleet.assert_everyone_knows_everyone();
+//! fleet.assert_converged();
 //! ```
 //!
 //! - `fleet`, `host`: the fleet and its hosts.
 //! - `network`, `neighbours`: packet delivery and ARP caches.
 //! - `faults`: host and network failures.
-//! - `outsider`, `manner`: network attackers and malicious members.
+//! - `attacker`, `byzantine`: network attackers and malicious members.
 //! - `measure`, `ages`: measurements and their ground truth.
-//! - `crowd`: a few complete hosts among thousands of traffic generators.
+//! - `hybrid_fleet`: a few complete hosts among thousands of traffic generators.
 //! - `scenario`: one run of `peermon simulate`.
 //! - `rivals`, `original`: models of other protocols and of the PeerMon paper.
 
@@ -43,8 +43,8 @@ mod world;
 pub use attacker::Datagram;
 pub use faults::VmSnapshot;
 pub use fleet::Fleet;
-pub use hybrid_fleet::Crowd;
+pub use hybrid_fleet::HybridFleet;
 pub use measure::Survey;
 pub use neighbours::Lookups;
-pub use network::{FRAMING, HostTraffic};
-pub use scenario::{Findings, Scenario, SplitLab, SystemModel, WHOLE_MAX};
+pub use network::{FRAMING_BYTES, HostTraffic};
+pub use scenario::{FULL_SIMULATION_MAX, Partition, Scenario, SimulationResults, SystemModel};

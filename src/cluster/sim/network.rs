@@ -5,25 +5,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::model::Dice;
+use crate::model::SeededRng;
 
 /// The Ethernet overhead of a UDP payload: UDP 8, IPv4 20, Ethernet header 14 and check sequence 4. Like interface
 /// counters, it excludes the preamble and gap (20 more).
-pub const FRAMING: u64 = 46;
+pub const FRAMING_BYTES: u64 = 46;
 
 /// The maximum extra delay of a reordered datagram.
-const REORDERED: Duration = Duration::from_millis(20);
+const REORDER_DELAY_MAX: Duration = Duration::from_millis(20);
 
 /// One host's traffic counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct HostTraffic {
     /// Datagrams sent.
     pub sent: u64,
-    /// Their bytes, [`FRAMING`] included.
+    /// Their bytes, [`FRAMING_BYTES`] included.
     pub sent_bytes: u64,
     /// Datagrams that reached the socket.
     pub received: u64,
-    /// Their bytes, [`FRAMING`] included.
+    /// Their bytes, [`FRAMING_BYTES`] included.
     pub received_bytes: u64,
 }
 
@@ -61,17 +61,17 @@ pub(super) struct Network {
     pub duplicates: u32,
     pub reordered: u32,
     /// Additional loss, in percent, for traffic to and from these hosts.
-    pub bad_links: BTreeMap<usize, u32>,
+    pub host_loss: BTreeMap<usize, u32>,
     /// Partition numbers. A host reaches only the hosts with the same number.
-    pub islands: Vec<u32>,
+    pub partitions: Vec<u32>,
     /// One-way blocks, from the first host to the second.
     pub blocked: BTreeSet<(usize, usize)>,
     /// Hosts that receive nothing.
-    pub deaf: BTreeSet<usize>,
+    pub inbound_dropped: BTreeSet<usize>,
     /// Hosts behind a stateful firewall, which admits only replies.
-    pub answers_only: BTreeSet<usize>,
+    pub firewalled: BTreeSet<usize>,
     /// The firewalls' state: pairs of local and remote socket.
-    asked: BTreeSet<(SocketAddr, SocketAddr)>,
+    tracked_flows: BTreeSet<(SocketAddr, SocketAddr)>,
 }
 
 impl Network {
@@ -82,46 +82,47 @@ impl Network {
             loss: 0,
             duplicates: 0,
             reordered: 0,
-            bad_links: BTreeMap::new(),
-            islands: Vec::new(),
+            host_loss: BTreeMap::new(),
+            partitions: Vec::new(),
             blocked: BTreeSet::new(),
-            deaf: BTreeSet::new(),
-            answers_only: BTreeSet::new(),
-            asked: BTreeSet::new(),
+            inbound_dropped: BTreeSet::new(),
+            firewalled: BTreeSet::new(),
+            tracked_flows: BTreeSet::new(),
         }
     }
 
     /// Whether the firewalls pass a datagram from `from` to `to`.
-    pub fn passes(&mut self, hosts: (usize, usize), from: SocketAddr, to: SocketAddr) -> bool {
-        if self.answers_only.contains(&hosts.0) {
-            self.asked.insert((from, to));
+    pub fn firewall_allows(&mut self, hosts: (usize, usize), from: SocketAddr, to: SocketAddr) -> bool {
+        if self.firewalled.contains(&hosts.0) {
+            self.tracked_flows.insert((from, to));
         }
-        !self.answers_only.contains(&hosts.1) || self.asked.contains(&(to, from))
+        !self.firewalled.contains(&hosts.1) || self.tracked_flows.contains(&(to, from))
     }
 
     /// The delay of each copy of a datagram. Empty if it is lost.
-    pub fn carry(&self, dice: &mut Dice, from: usize, to: usize) -> [Option<Duration>; 2] {
-        let parted = self.islands.get(from) != self.islands.get(to);
-        if parted || self.blocked.contains(&(from, to)) || self.deaf.contains(&to) {
+    pub fn delivery_delays(&self, rng: &mut SeededRng, from: usize, to: usize) -> [Option<Duration>; 2] {
+        let is_partitioned = self.partitions.get(from) != self.partitions.get(to);
+        if is_partitioned || self.blocked.contains(&(from, to)) || self.inbound_dropped.contains(&to) {
             return [None, None];
         }
-        for end in [from, to] {
-            if self.bad_links.get(&end).is_some_and(|share| percent(dice, *share)) {
+        for host in [from, to] {
+            if self.host_loss.get(&host).is_some_and(|percent| chance(rng, *percent)) {
                 return [None, None];
             }
         }
-        let copies = if percent(dice, self.duplicates) { 2 } else { 1 };
-        [0, 1].map(|copy| (copy < copies && !percent(dice, self.loss)).then(|| self.one_delay(dice)))
+        let copies = if chance(rng, self.duplicates) { 2 } else { 1 };
+        [0, 1].map(|copy| (copy < copies && !chance(rng, self.loss)).then(|| self.random_delay(rng)))
     }
 
-    fn one_delay(&self, dice: &mut Dice) -> Duration {
-        let (least, most) = self.delay;
-        let late = if percent(dice, self.reordered) { dice.within(REORDERED) } else { Duration::ZERO };
-        least + dice.within(most.saturating_sub(least)) + late
+    fn random_delay(&self, rng: &mut SeededRng) -> Duration {
+        let (min, max) = self.delay;
+        let reorder_delay =
+            if chance(rng, self.reordered) { rng.duration_below(REORDER_DELAY_MAX) } else { Duration::ZERO };
+        min + rng.duration_below(max.saturating_sub(min)) + reorder_delay
     }
 }
 
-/// True with a probability of `share` percent. Zero consumes no random number.
-fn percent(dice: &mut Dice, share: u32) -> bool {
-    share > 0 && dice.below(100) < share as usize
+/// True with the given probability. Zero consumes no random number.
+fn chance(rng: &mut SeededRng, percent: u32) -> bool {
+    percent > 0 && rng.below(100) < percent as usize
 }

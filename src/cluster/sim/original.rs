@@ -7,25 +7,25 @@
 
 use std::time::Duration;
 
-use crate::model::Dice;
+use crate::model::SeededRng;
 
-use super::network::FRAMING;
-use super::rivals::{DATAGRAM, REPORT, SEAL};
+use super::network::FRAMING_BYTES;
+use super::rivals::{DATAGRAM_BYTES, REPORT_BYTES, SEAL_BYTES};
 
 /// The number of peers that receive each table, and an entry's lifetime in rounds.
-const PEERS: usize = 3;
-const ROUNDS_MAX: u32 = 10;
+const FANOUT: usize = 3;
+const ENTRY_LIFETIME_ROUNDS: u32 = 10;
 
 /// Ages are counted in hundredths of T, up to the expiry age.
-const AGES_MAX: usize = 100 * ROUNDS_MAX as usize;
+const AGES_MAX: usize = 100 * ENTRY_LIFETIME_ROUNDS as usize;
 
 /// How the three hosts are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Choice {
+pub enum PeerSelection {
     /// Any three known hosts.
     Random,
     /// The most recently discovered host that was never sent to, the host heard of longest ago, and a random one.
-    ThreeWays,
+    Heuristic,
 }
 
 /// The results of a run.
@@ -40,15 +40,15 @@ pub struct Outcome {
     /// Pairs without an entry, per thousand.
     pub missing_permille: f64,
     /// Tables that the one newcomer receives in its first T, as a multiple of the three of a settled host.
-    pub herd: f64,
+    pub herd_factor: f64,
     /// Rounds until all hosts know the newcomer.
-    pub known_after: f64,
+    pub rounds_until_known: f64,
 }
 
 /// A host's table: when the newest report of each host was made, in T; negative infinity for none.
 #[derive(Clone, Debug)]
 pub(super) struct Table {
-    made: Vec<f32>,
+    created_at: Vec<f32>,
     sent_to: Vec<bool>,
     /// In the order in which they became known.
     known: Vec<u32>,
@@ -56,68 +56,68 @@ pub(super) struct Table {
 
 /// Runs `hosts` hosts for `rounds` of T and measures the last third; then one more joins.
 #[must_use]
-pub fn run(seed: u64, hosts: usize, interval: Duration, rounds: u32, choice: Choice) -> Outcome {
-    let mut dice = Dice::new(seed);
+pub fn run(seed: u64, hosts: usize, interval: Duration, rounds: u32, selection: PeerSelection) -> Outcome {
+    let mut rng = SeededRng::new(seed);
     let count = hosts + 1;
-    let newcomer = hosts;
+    let new_host = hosts;
     let mut tables: Vec<Table> = (0..count).map(|_| Table::new(count)).collect();
     for (host, table) in tables.iter_mut().enumerate().take(hosts) {
         // All hosts start with the same three seeds.
-        (0..PEERS.min(hosts)).chain([host]).for_each(|id| table.learn(id, 0.0));
+        (0..FANOUT.min(hosts)).chain([host]).for_each(|id| table.learn(id, 0.0));
     }
-    let phases: Vec<f32> = (0..count).map(|_| dice.below(1_000) as f32 / 1_000.0).collect();
+    let phases: Vec<f32> = (0..count).map(|_| rng.below(1_000) as f32 / 1_000.0).collect();
     let mut order: Vec<usize> = (0..hosts).collect();
-    order.sort_by(|one, other| phases[*one].total_cmp(&phases[*other]));
+    order.sort_by(|left, right| phases[*left].total_cmp(&phases[*right]));
     let measured_from = rounds - rounds / 3;
     let (mut ages, mut missing) = (vec![0u64; AGES_MAX + 1], 0u64);
     let mut sent = 0u64;
     for round in 0..rounds {
         for host in order.iter().copied() {
             let now = round as f32 + phases[host];
-            let bytes = send_table(&mut tables, host, now, choice, &mut dice, &mut |_| {});
+            let bytes = send_table(&mut tables, host, now, selection, &mut rng, &mut |_| {});
             sent += if round >= measured_from { bytes } else { 0 };
         }
         if round >= measured_from {
-            tables.iter().take(hosts).enumerate().for_each(|(who, table)| {
-                missing += table.count_ages(who, hosts, (round + 1) as f32, &mut ages);
+            tables.iter().take(hosts).enumerate().for_each(|(observer, table)| {
+                missing += table.count_ages(observer, hosts, (round + 1) as f32, &mut ages);
             });
         }
     }
-    let seen: u64 = ages.iter().sum();
+    let total: u64 = ages.iter().sum();
     let sum: u64 = ages.iter().enumerate().map(|(age, count)| age as u64 * count).sum();
-    let mut below = 0;
+    let mut cumulative = 0;
     let p99 = ages.iter().position(|count| {
-        below += count;
-        below * 100 >= seen * 99
+        cumulative += count;
+        cumulative * 100 >= total * 99
     });
     let seconds = f64::from(rounds - measured_from) * interval.as_secs_f64();
 
     // One more host joins and contacts one peer.
-    let contact = dice.below(hosts);
-    tables[newcomer].learn(contact, rounds as f32);
-    order.push(newcomer);
-    order.sort_by(|one, other| phases[*one].total_cmp(&phases[*other]));
-    let mut herd = 0u64;
-    let mut known_after = f64::INFINITY;
-    for round in rounds..rounds + 3 * ROUNDS_MAX {
+    let contact = rng.below(hosts);
+    tables[new_host].learn(contact, rounds as f32);
+    order.push(new_host);
+    order.sort_by(|left, right| phases[*left].total_cmp(&phases[*right]));
+    let mut herd_factor = 0u64;
+    let mut rounds_until_known = f64::INFINITY;
+    for round in rounds..rounds + 3 * ENTRY_LIFETIME_ROUNDS {
         for host in order.iter().copied() {
             let now = round as f32 + phases[host];
-            let mut received = |to| herd += u64::from(to == newcomer && round < rounds + 2);
-            send_table(&mut tables, host, now, choice, &mut dice, &mut received);
+            let mut on_receive = |to| herd_factor += u64::from(to == new_host && round < rounds + 2);
+            send_table(&mut tables, host, now, selection, &mut rng, &mut on_receive);
         }
-        let known = tables.iter().all(|table| table.made[newcomer].is_finite());
-        if known {
-            known_after = f64::from(round + 1 - rounds);
+        let is_known_to_all = tables.iter().all(|table| table.created_at[new_host].is_finite());
+        if is_known_to_all {
+            rounds_until_known = f64::from(round + 1 - rounds);
             break;
         }
     }
     Outcome {
         bytes_per_second: sent as f64 / hosts as f64 / seconds,
-        mean_age: sum as f64 / seen.max(1) as f64 / 100.0,
+        mean_age: sum as f64 / total.max(1) as f64 / 100.0,
         p99_age: p99.unwrap_or(AGES_MAX) as f64 / 100.0,
-        missing_permille: missing as f64 * 1_000.0 / (missing + seen).max(1) as f64,
-        herd: herd as f64 / (2 * PEERS) as f64,
-        known_after,
+        missing_permille: missing as f64 * 1_000.0 / (missing + total).max(1) as f64,
+        herd_factor: herd_factor as f64 / (2 * FANOUT) as f64,
+        rounds_until_known,
     }
 }
 
@@ -126,101 +126,103 @@ fn send_table(
     tables: &mut [Table],
     host: usize,
     now: f32,
-    choice: Choice,
-    dice: &mut Dice,
-    received: &mut impl FnMut(usize),
+    selection: PeerSelection,
+    rng: &mut SeededRng,
+    on_receive: &mut impl FnMut(usize),
 ) -> u64 {
     tables[host].learn(host, now);
-    tables[host].drop_old(now);
-    let peers = tables[host].peers(host, choice, dice);
+    tables[host].remove_expired(now);
+    let peers = tables[host].pick_peers(host, selection, rng);
     let mut bytes = 0;
     for peer in peers {
-        received(peer);
+        on_receive(peer);
         let table = std::mem::replace(&mut tables[host], Table::new(0));
-        bytes += bytes_of(table.known.len() as u64);
-        table.known.iter().for_each(|id| tables[peer].learn(*id as usize, table.made[*id as usize]));
+        bytes += wire_bytes(table.known.len() as u64);
+        table.known.iter().for_each(|id| tables[peer].learn(*id as usize, table.created_at[*id as usize]));
         tables[host] = table;
         tables[host].sent_to[peer] = true;
     }
     bytes
 }
 
-fn bytes_of(entries: u64) -> u64 {
-    let payload = entries * REPORT;
-    payload + payload.div_ceil(DATAGRAM - SEAL).max(1) * (SEAL + FRAMING)
+fn wire_bytes(entries: u64) -> u64 {
+    let payload = entries * REPORT_BYTES;
+    payload + payload.div_ceil(DATAGRAM_BYTES - SEAL_BYTES).max(1) * (SEAL_BYTES + FRAMING_BYTES)
 }
 
 impl Table {
     pub fn new(count: usize) -> Self {
-        Self { made: vec![f32::NEG_INFINITY; count], sent_to: vec![false; count], known: Vec::new() }
+        Self { created_at: vec![f32::NEG_INFINITY; count], sent_to: vec![false; count], known: Vec::new() }
     }
 
-    pub fn learn(&mut self, id: usize, made: f32) {
-        if !self.made[id].is_finite() {
+    pub fn learn(&mut self, id: usize, created_at: f32) {
+        if !self.created_at[id].is_finite() {
             self.known.push(id as u32);
         }
-        self.made[id] = self.made[id].max(made);
+        self.created_at[id] = self.created_at[id].max(created_at);
     }
 
     /// All entries, as host and creation time.
     pub fn entries(&self) -> impl Iterator<Item = (usize, f32)> + '_ {
-        self.known.iter().map(|id| (*id as usize, self.made[*id as usize]))
+        self.known.iter().map(|id| (*id as usize, self.created_at[*id as usize]))
     }
 
-    pub fn made(&self, id: usize) -> Option<f32> {
-        self.made.get(id).copied().filter(|made| made.is_finite())
+    pub fn created_at(&self, id: usize) -> Option<f32> {
+        self.created_at.get(id).copied().filter(|created_at| created_at.is_finite())
     }
 
-    pub fn note_sent(&mut self, to: usize) {
+    pub fn mark_sent(&mut self, to: usize) {
         self.sent_to[to] = true;
     }
 
     /// Whether an entry created at that time has expired.
-    pub fn is_old(made: f32, now: f32) -> bool {
-        now - made > ROUNDS_MAX as f32
+    pub fn is_expired(created_at: f32, now: f32) -> bool {
+        now - created_at > ENTRY_LIFETIME_ROUNDS as f32
     }
 
-    pub fn drop_old(&mut self, now: f32) {
-        let made = &mut self.made;
+    pub fn remove_expired(&mut self, now: f32) {
+        let created_at = &mut self.created_at;
         let sent_to = &mut self.sent_to;
         self.known.retain(|id| {
-            let is_old = Self::is_old(made[*id as usize], now);
-            if is_old {
-                made[*id as usize] = f32::NEG_INFINITY;
+            let is_expired = Self::is_expired(created_at[*id as usize], now);
+            if is_expired {
+                created_at[*id as usize] = f32::NEG_INFINITY;
                 sent_to[*id as usize] = false;
             }
-            !is_old
+            !is_expired
         });
     }
 
-    pub fn peers(&self, me: usize, choice: Choice, dice: &mut Dice) -> Vec<usize> {
-        let mut peers = Vec::with_capacity(PEERS);
+    pub fn pick_peers(&self, local_index: usize, selection: PeerSelection, rng: &mut SeededRng) -> Vec<usize> {
+        let mut peers = Vec::with_capacity(FANOUT);
         let add = |peers: &mut Vec<usize>, id: Option<u32>| {
-            if let Some(id) = id.map(|id| id as usize).filter(|id| *id != me && !peers.contains(id)) {
+            if let Some(id) = id.map(|id| id as usize).filter(|id| *id != local_index && !peers.contains(id)) {
                 peers.push(id);
             }
         };
-        if choice == Choice::ThreeWays {
-            let others = || self.known.iter().copied().filter(|id| *id as usize != me);
+        if selection == PeerSelection::Heuristic {
+            let others = || self.known.iter().copied().filter(|id| *id as usize != local_index);
             add(&mut peers, others().rev().find(|id| !self.sent_to[*id as usize]));
-            let forgotten =
-                others().min_by(|one, other| self.made[*one as usize].total_cmp(&self.made[*other as usize]));
-            add(&mut peers, forgotten);
+            let stalest = others()
+                .min_by(|left, right| self.created_at[*left as usize].total_cmp(&self.created_at[*right as usize]));
+            add(&mut peers, stalest);
         }
-        for _ in 0..8 * PEERS {
-            if peers.len() < PEERS {
-                add(&mut peers, dice.pick(&self.known).copied());
+        for _ in 0..8 * FANOUT {
+            if peers.len() < FANOUT {
+                add(&mut peers, rng.choose(&self.known).copied());
             }
         }
         peers
     }
 
     /// Counts this table's ages; returns how many hosts are missing.
-    fn count_ages(&self, who: usize, hosts: usize, now: f32, ages: &mut [u64]) -> u64 {
+    fn count_ages(&self, observer: usize, hosts: usize, now: f32, ages: &mut [u64]) -> u64 {
         let mut missing = 0;
-        for (_, made) in self.made.iter().enumerate().take(hosts).filter(|(about, _)| *about != who) {
-            let age = ((now - made) * 100.0).ceil();
-            if made.is_finite() && age <= AGES_MAX as f32 {
+        for (_, created_at) in
+            self.created_at.iter().enumerate().take(hosts).filter(|(subject, _)| *subject != observer)
+        {
+            let age = ((now - created_at) * 100.0).ceil();
+            if created_at.is_finite() && age <= AGES_MAX as f32 {
                 ages[age.max(0.0) as usize] += 1;
             } else {
                 missing += 1;
@@ -235,17 +237,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_model_of_the_original_agrees_with_what_was_simulated_of_it_before() {
+    fn model_matches_independent_simulation() {
         // 2,217 B/s, mean 2.95 T, p99 5.4 T, from a simulation of its own with reports of 29 B.
-        let outcome = run(1, 500, Duration::from_secs(20), 30, Choice::Random);
+        let outcome = run(1, 500, Duration::from_secs(20), 30, PeerSelection::Random);
         assert!((1_700.0..2_400.0).contains(&outcome.bytes_per_second), "{outcome:?}");
         assert!((2.0..3.6).contains(&outcome.mean_age), "{outcome:?}");
     }
 
     #[test]
-    fn seeking_out_the_newcomer_makes_a_herd() {
-        let random = run(1, 300, Duration::from_secs(20), 30, Choice::Random);
-        let three = run(1, 300, Duration::from_secs(20), 30, Choice::ThreeWays);
-        assert!(three.herd > 4.0 * random.herd.max(1.0), "{random:?} {three:?}");
+    fn preferring_new_hosts_causes_thundering_herd() {
+        let random = run(1, 300, Duration::from_secs(20), 30, PeerSelection::Random);
+        let heuristic = run(1, 300, Duration::from_secs(20), 30, PeerSelection::Heuristic);
+        assert!(heuristic.herd_factor > 4.0 * random.herd_factor.max(1.0), "{random:?} {heuristic:?}");
     }
 }

@@ -1,28 +1,28 @@
 //! SVG 1.1 charts of simulation results, legible on light and dark backgrounds.
 
-use crate::cluster::sim::Findings;
+use crate::cluster::sim::SimulationResults;
 
 /// Size and margins of one chart.
 const WIDTH: f64 = 300.0;
 const HEIGHT: f64 = 180.0;
-const LEFT: f64 = 62.0;
-const TOP: f64 = 44.0;
-const PANEL: f64 = WIDTH + LEFT + 24.0;
+const LEFT_MARGIN: f64 = 62.0;
+const TOP_MARGIN: f64 = 44.0;
+const PANEL_WIDTH: f64 = WIDTH + LEFT_MARGIN + 24.0;
 
 /// Colours that are safe for red-green colour blindness (Okabe and Ito, 2008).
 const COLOURS: [&str; 5] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#8b949e"];
 
 /// One line chart.
-struct Diagram<'a> {
+struct Chart<'a> {
     title: &'a str,
-    across: &'a str,
+    x_label: &'a str,
     /// One series per run.
-    lines: Vec<Vec<(f64, f64)>>,
+    series: Vec<Vec<(f64, f64)>>,
     /// Suffix of the y-axis labels.
     unit: &'a str,
 }
 
-/// The plotted data of a simulated or measured run. See [`Findings`] for the fields.
+/// The plotted data of a simulated or measured run. See [`SimulationResults`] for the fields.
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs, reason = "documented in Findings")]
 pub struct PlottedRun<'a> {
@@ -33,12 +33,21 @@ pub struct PlottedRun<'a> {
     pub ages: &'a [f64],
     pub bytes: &'a [f64],
     pub crash_seconds: Option<f64>,
-    pub offered: &'a [(f64, f64)],
+    pub detection_curve: &'a [(f64, f64)],
 }
 
-impl<'a> From<&'a Findings> for PlottedRun<'a> {
-    fn from(found: &'a Findings) -> Self {
-        let Findings { system, interval_seconds, seconds, ages, bytes, crash_seconds, offered, .. } = found;
+impl<'a> From<&'a SimulationResults> for PlottedRun<'a> {
+    fn from(results: &'a SimulationResults) -> Self {
+        let SimulationResults {
+            system,
+            interval_seconds,
+            seconds,
+            ages,
+            bytes,
+            crash_seconds,
+            offered: detection_curve,
+            ..
+        } = results;
         Self {
             name: system.name(),
             interval_seconds: *interval_seconds,
@@ -46,94 +55,100 @@ impl<'a> From<&'a Findings> for PlottedRun<'a> {
             ages,
             bytes,
             crash_seconds: *crash_seconds,
-            offered,
+            detection_curve,
         }
     }
 }
 
 /// Draws three charts: data age, traffic and crash detection.
 #[must_use]
-pub fn runs(found: &[PlottedRun<'_>]) -> String {
-    let ages = |one: &PlottedRun<'_>| {
+pub fn render_svg(runs: &[PlottedRun<'_>]) -> String {
+    let ages = |run: &PlottedRun<'_>| {
         let mut sum = 0.0;
-        let tenths = one.ages.iter().enumerate().map(|(place, share)| {
+        let points = run.ages.iter().enumerate().map(|(index, share)| {
             sum += 100.0 * share;
-            ((place + 1) as f64 * 0.1 * one.interval_seconds, sum)
+            ((index + 1) as f64 * 0.1 * run.interval_seconds, sum)
         });
-        [(0.0, 0.0)].into_iter().chain(tenths).collect()
+        [(0.0, 0.0)].into_iter().chain(points).collect()
     };
-    let bytes = |one: &PlottedRun<'_>| {
-        let step = one.seconds / one.bytes.len().max(1) as f64 / 60.0;
-        one.bytes.iter().enumerate().map(|(place, bytes)| ((place + 1) as f64 * step, *bytes)).collect()
+    let bytes = |run: &PlottedRun<'_>| {
+        let step = run.seconds / run.bytes.len().max(1) as f64 / 60.0;
+        run.bytes.iter().enumerate().map(|(index, bytes)| ((index + 1) as f64 * step, *bytes)).collect()
     };
     // Scale to the systems that detect the crash, or the others would compress their curves.
-    let noticed = found.iter().filter_map(|one| one.crash_seconds).fold(0.0, f64::max);
-    let until = if noticed > 0.0 { 1.2 * noticed } else { f64::INFINITY };
-    let offered = |one: &PlottedRun<'_>| {
-        let shown = one.offered.iter().take_while(|(seconds, _)| *seconds <= until);
-        shown.map(|(seconds, share)| (*seconds, 100.0 * share)).collect()
+    let slowest_detection = runs.iter().filter_map(|run| run.crash_seconds).fold(0.0, f64::max);
+    let x_limit = if slowest_detection > 0.0 { 1.2 * slowest_detection } else { f64::INFINITY };
+    let detection_curve = |run: &PlottedRun<'_>| {
+        let points = run.detection_curve.iter().take_while(|(seconds, _)| *seconds <= x_limit);
+        points.map(|(seconds, share)| (*seconds, 100.0 * share)).collect()
     };
-    let diagrams = [
-        Diagram {
+    let charts = [
+        Chart {
             title: "age of metrics, cumulative",
-            across: "seconds",
-            lines: found.iter().map(ages).collect(),
+            x_label: "seconds",
+            series: runs.iter().map(ages).collect(),
             unit: " %",
         },
-        Diagram {
+        Chart {
             title: "bytes sent per host and second",
-            across: "minutes",
-            lines: found.iter().map(bytes).collect(),
+            x_label: "minutes",
+            series: runs.iter().map(bytes).collect(),
             unit: " B",
         },
-        Diagram {
+        Chart {
             title: "peers still listing a crashed host",
-            across: "seconds",
-            lines: found.iter().map(offered).collect(),
+            x_label: "seconds",
+            series: runs.iter().map(detection_curve).collect(),
             unit: " %",
         },
     ];
-    let names: String = found
+    let legend: String = runs
         .iter()
         .zip(COLOURS.iter().cycle())
         .enumerate()
-        .map(|(place, (one, colour))| {
-            let (x, name) = (LEFT + 110.0 * place as f64, one.name);
+        .map(|(index, (run, colour))| {
+            let (x, name) = (LEFT_MARGIN + 110.0 * index as f64, run.name);
             format!("<text x=\"{x}\" y=\"18\" fill=\"{colour}\">{name}</text>\n")
         })
         .collect();
-    let parts: String =
-        diagrams.iter().enumerate().map(|(place, diagram)| draw(diagram, place as f64 * PANEL)).collect();
+    let panels: String =
+        charts.iter().enumerate().map(|(index, chart)| render_chart(chart, index as f64 * PANEL_WIDTH)).collect();
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {} {}\" font-family=\"sans-serif\" font-size=\"12\">\n\
-         <g fill=\"#6e7781\">\n{names}{parts}</g></svg>\n",
-        3.0 * PANEL,
-        TOP + HEIGHT + 40.0
+         <g fill=\"#6e7781\">\n{legend}{panels}</g></svg>\n",
+        3.0 * PANEL_WIDTH,
+        TOP_MARGIN + HEIGHT + 40.0
     )
 }
 
-fn draw(diagram: &Diagram<'_>, left: f64) -> String {
-    let points = || diagram.lines.iter().flatten();
-    let most = |of: fn(&(f64, f64)) -> f64| points().map(of).fold(0.0, f64::max);
-    let (across, up) = (round_up(most(|point| point.0)), round_up(most(|point| point.1)));
-    let x = |value: f64| left + LEFT + WIDTH * value / across;
-    let y = |value: f64| TOP + HEIGHT * (1.0 - value / up);
+fn render_chart(chart: &Chart<'_>, left: f64) -> String {
+    let points = || chart.series.iter().flatten();
+    let max_of = |coordinate: fn(&(f64, f64)) -> f64| points().map(coordinate).fold(0.0, f64::max);
+    let (x_max, y_max) = (round_up(max_of(|point| point.0)), round_up(max_of(|point| point.1)));
+    let x = |value: f64| left + LEFT_MARGIN + WIDTH * value / x_max;
+    let y = |value: f64| TOP_MARGIN + HEIGHT * (1.0 - value / y_max);
     let text = |x: f64, y: f64, anchor: &str, text: &str| {
         format!("<text x=\"{x:.0}\" y=\"{y:.0}\" text-anchor=\"{anchor}\">{text}</text>\n")
     };
-    let (bottom, right) = (TOP + HEIGHT, left + LEFT + WIDTH);
+    let (bottom, right) = (TOP_MARGIN + HEIGHT, left + LEFT_MARGIN + WIDTH);
     let mut svg = format!(
-        "<path fill=\"none\" stroke=\"#8b949e\" d=\"M{:.0} {TOP:.0} V{bottom:.0} H{right:.0}\"/>\n",
-        left + LEFT
+        "<path fill=\"none\" stroke=\"#8b949e\" d=\"M{:.0} {TOP_MARGIN:.0} V{bottom:.0} H{right:.0}\"/>\n",
+        left + LEFT_MARGIN
     );
-    svg += &text(left + LEFT, TOP - 8.0, "start", diagram.title);
-    for part in [0.0, 0.5, 1.0] {
-        svg += &text(left + LEFT - 6.0, y(up * part) + 4.0, "end", &format!("{}{}", up * part, diagram.unit));
-        svg += &text(x(across * part), bottom + 16.0, "middle", &format!("{}", across * part));
+    svg += &text(left + LEFT_MARGIN, TOP_MARGIN - 8.0, "start", chart.title);
+    for fraction in [0.0, 0.5, 1.0] {
+        svg += &text(
+            left + LEFT_MARGIN - 6.0,
+            y(y_max * fraction) + 4.0,
+            "end",
+            &format!("{}{}", y_max * fraction, chart.unit),
+        );
+        svg += &text(x(x_max * fraction), bottom + 16.0, "middle", &format!("{}", x_max * fraction));
     }
-    svg += &text(left + LEFT + WIDTH / 4.0, bottom + 32.0, "middle", diagram.across);
-    for (line, colour) in diagram.lines.iter().zip(COLOURS.iter().cycle()).filter(|(line, _)| !line.is_empty()) {
-        let path: Vec<String> = line.iter().map(|(across, up)| format!("{:.1},{:.1}", x(*across), y(*up))).collect();
+    svg += &text(left + LEFT_MARGIN + WIDTH / 4.0, bottom + 32.0, "middle", chart.x_label);
+    for (line, colour) in chart.series.iter().zip(COLOURS.iter().cycle()).filter(|(line, _)| !line.is_empty()) {
+        let path: Vec<String> =
+            line.iter().map(|(x_value, y_value)| format!("{:.1},{:.1}", x(*x_value), y(*y_value))).collect();
         svg += &format!(
             "<polyline fill=\"none\" stroke=\"{colour}\" stroke-width=\"1.5\" points=\"{}\"/>\n",
             path.join(" ")

@@ -5,42 +5,42 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::cluster::gossip::group_bits;
-use crate::model::Dice;
+use crate::model::SeededRng;
 
 use super::fleet::Fleet;
-use super::hybrid_fleet::Crowd;
+use super::hybrid_fleet::HybridFleet;
 use super::measure::Survey;
 use super::network::{HostTraffic, Network};
-use super::original::Choice;
+use super::original::PeerSelection;
 use super::rivals::RivalLab;
 use super::rivals::paper::{PaperHost, PaperPeers};
 use super::rivals::scuttlebutt::ScuttlebuttHost;
 use super::rivals::swim::SwimHost;
 
 /// Up to this size every host is simulated in full. Above it, a hundred are, and the rest are traffic generators.
-pub const WHOLE_MAX: usize = 1_000;
-const WHOLE_OF_MANY: usize = 100;
+pub const FULL_SIMULATION_MAX: usize = 1_000;
+const HYBRID_COMPLETE_HOSTS: usize = 100;
 
 /// The CPU cost of sending or receiving a datagram, including the kernel: 100 real daemons at T = 5 s each used 0.18 %
 /// of a core for 15.6 a second (`cargo bench --bench lab`).
-const DATAGRAM_SECONDS: f64 = 0.0018 / 15.6;
+const CPU_SECONDS_PER_DATAGRAM: f64 = 0.0018 / 15.6;
 
 /// The approximate number of pairs in each sample.
-const PAIRS: usize = 50_000;
+const PAIRS_PER_SAMPLE: usize = 50_000;
 
 /// The number of steps in a run, and the limits of the time between samples.
 const STEPS: u32 = 120;
 const STEP_MIN: Duration = Duration::from_secs(1);
 
 /// The delay before a crashed host is restarted.
-const AWAY: Duration = Duration::from_secs(60);
+const RESTART_DELAY: Duration = Duration::from_secs(60);
 
 /// How often a slow host stalls for a one-second step.
-const STANDS_STILL: usize = 10;
+const STALL_ONE_IN: usize = 10;
 
 /// The polling interval for crash detection, and its timeout in addition to 6 T.
-const GLANCE: Duration = Duration::from_millis(100);
-const GLANCES_MAX: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The simulated time between progress reports.
 const PROGRESS_STEP: Duration = Duration::from_millis(250);
@@ -67,8 +67,8 @@ pub enum SystemModel {
 
 /// A partition between the first `count` hosts and the others, from `from` until `to`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[allow(missing_docs, reason = "said above")]
-pub struct SplitLab {
+#[allow(missing_docs, reason = "documented above")]
+pub struct Partition {
     pub count: usize,
     pub from: Duration,
     pub to: Duration,
@@ -84,21 +84,21 @@ pub struct Scenario {
     /// The report interval T.
     pub interval: Duration,
     /// The measurement period after convergence.
-    pub span: Duration,
+    pub duration: Duration,
     /// The packet loss in percent.
     pub loss: u32,
     /// The minimum and maximum network delay.
     pub delay: (Duration, Duration),
     /// The share of hosts that crash together at the end; at least one host does.
-    pub kill: f64,
+    pub crash_share: f64,
     /// A temporary partition.
-    pub split: Option<SplitLab>,
+    pub partition: Option<Partition>,
     /// The share of host pairs whose traffic is blocked.
-    pub cut: f64,
+    pub cut_link_share: f64,
     /// Crashes per hour. Each host restarts after a minute.
-    pub churn: f64,
+    pub crashes_per_hour: f64,
     /// The share of hosts that occasionally stall for a second.
-    pub slow: f64,
+    pub slow_share: f64,
     /// The random seed.
     pub seed: u64,
 }
@@ -119,7 +119,7 @@ impl SystemModel {
 
 /// The results of a run. Rates are per host and second.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Findings {
+pub struct SimulationResults {
     /// The protocol.
     pub system: SystemModel,
     /// The number of hosts.
@@ -164,277 +164,293 @@ pub struct Findings {
 }
 
 /// The operations that a scenario needs from hosts of any protocol.
-pub(super) trait Lab {
-    /// Advances time by `span`.
-    fn run(&mut self, span: Duration);
+pub(super) trait SimulatedLab {
+    /// Advances time by `duration`.
+    fn run(&mut self, duration: Duration);
     /// The total traffic of the fully simulated hosts.
     fn traffic(&self) -> HostTraffic;
     /// Samples the tables of this many hosts.
-    fn look(&self, survey: &mut Survey, watchers: usize);
+    fn sample_ages(&self, survey: &mut Survey, max_observers: usize);
     fn crash(&mut self, host: usize);
     /// Shuts a host down gracefully. Returns false if the protocol has no departure message.
     fn leave(&mut self, host: usize) -> bool;
     fn start(&mut self, host: usize);
     /// Stalls a host's process until it is resumed.
     fn stop(&mut self, host: usize);
-    fn go_on(&mut self, host: usize);
+    fn resume(&mut self, host: usize);
     /// The pairs in which a live host lists one of these as available.
-    fn offered(&self, gone: &[usize]) -> u64;
+    fn count_available_pairs(&self, absent_hosts: &[usize]) -> u64;
     fn network(&mut self) -> &mut Network;
     /// The count so far, or `None` if it is not tracked.
-    fn wrong_suspicions(&self) -> Option<u64>;
+    fn false_suspicions(&self) -> Option<u64>;
     fn fingerprint(&self) -> u64;
 }
 
 impl Scenario {
     /// Whether every host is simulated in full.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
-        self.hosts <= WHOLE_MAX
+    pub fn is_fully_simulated(&self) -> bool {
+        self.hosts <= FULL_SIMULATION_MAX
     }
 
     /// Whether the scenario has no faults.
     #[must_use]
-    pub fn is_quiet(&self) -> bool {
+    pub fn is_fault_free(&self) -> bool {
         self.loss == 0
-            && self.split.is_none()
-            && [self.kill, self.cut, self.churn, self.slow].iter().all(|share| *share == 0.0)
+            && self.partition.is_none()
+            && [self.crash_share, self.cut_link_share, self.crashes_per_hour, self.slow_share]
+                .iter()
+                .all(|share| *share == 0.0)
     }
 
     /// The time allowed for recovering from faults before crash detection is measured.
-    fn recovery(&self) -> Duration {
+    fn recovery_time(&self) -> Duration {
         (self.interval * 2).max(Duration::from_secs(10))
     }
 
-    fn open(&self) -> Box<dyn Lab> {
-        let Self { hosts, interval, delay: (least, most), .. } = *self;
+    fn build_lab(&self) -> Box<dyn SimulatedLab> {
+        let Self { hosts, interval, delay: (min, max), .. } = *self;
         match self.system {
-            SystemModel::Peermon if self.is_whole() => {
-                let fleet = Fleet::new(self.seed).interval(interval).loss(self.loss).delay(least, most);
+            SystemModel::Peermon if self.is_fully_simulated() => {
+                let fleet = Fleet::new(self.seed).interval(interval).loss(self.loss).delay(min, max);
                 Box::new(fleet.hosts(hosts))
             }
             SystemModel::Peermon => {
-                let bits = group_bits(hosts);
-                let mut crowd = Crowd::new(self.seed, WHOLE_OF_MANY, hosts - WHOLE_OF_MANY, interval, bits);
-                crowd.network_between().delay = self.delay;
-                Box::new(crowd)
+                let prefix_bits = group_bits(hosts);
+                let mut hybrid = HybridFleet::new(
+                    self.seed,
+                    HYBRID_COMPLETE_HOSTS,
+                    hosts - HYBRID_COMPLETE_HOSTS,
+                    interval,
+                    prefix_bits,
+                );
+                hybrid.network_mut().delay = self.delay;
+                Box::new(hybrid)
             }
-            SystemModel::Paper => Box::new(RivalLab::new(self, |me| {
-                PaperHost::new(me, hosts, interval, PaperPeers::Chosen(Choice::ThreeWays))
+            SystemModel::Paper => Box::new(RivalLab::new(self, |index| {
+                PaperHost::new(index, hosts, interval, PaperPeers::AsPublished(PeerSelection::Heuristic))
             })),
             SystemModel::Released => {
-                Box::new(RivalLab::new(self, |me| PaperHost::new(me, hosts, interval, PaperPeers::TheSame)))
+                Box::new(RivalLab::new(self, |index| PaperHost::new(index, hosts, interval, PaperPeers::SameForAll)))
             }
-            SystemModel::Swim => Box::new(RivalLab::new(self, |me| SwimHost::new(me, hosts, interval))),
-            SystemModel::Scuttlebutt => Box::new(RivalLab::new(self, |me| ScuttlebuttHost::new(me, hosts, interval))),
+            SystemModel::Swim => Box::new(RivalLab::new(self, |index| SwimHost::new(index, hosts, interval))),
+            SystemModel::Scuttlebutt => {
+                Box::new(RivalLab::new(self, |index| ScuttlebuttHost::new(index, hosts, interval)))
+            }
         }
     }
 
     /// Runs the scenario, reporting progress from 0 to 1 to `progress`.
     #[must_use]
-    pub fn run(&self, mut progress: impl FnMut(f64)) -> Findings {
-        let whole = if self.is_whole() { self.hosts } else { WHOLE_OF_MANY };
+    pub fn run(&self, mut progress: impl FnMut(f64)) -> SimulationResults {
+        let complete_count = if self.is_fully_simulated() { self.hosts } else { HYBRID_COMPLETE_HOSTS };
         let warm_up = (self.interval * 3).max(Duration::from_secs(30));
-        let ending = if self.is_whole() { self.recovery() + DETECTION_ESTIMATE } else { Duration::ZERO };
-        let (planned, mut simulated) = (warm_up + self.span + ending, Duration::ZERO);
+        let final_phase =
+            if self.is_fully_simulated() { self.recovery_time() + DETECTION_ESTIMATE } else { Duration::ZERO };
+        let (planned, mut simulated) = (warm_up + self.duration + final_phase, Duration::ZERO);
         progress(0.0);
-        let mut on_advance = |span: Duration| {
-            simulated += span;
+        let mut on_advance = |duration: Duration| {
+            simulated += duration;
             progress(simulated.div_duration_f64(planned).min(0.99));
         };
-        let mut course = SimulatedRun {
-            lab: self.open(),
-            dice: Dice::new(self.seed ^ 0x5eed),
+        let mut simulation = SimulatedRun {
+            lab: self.build_lab(),
+            rng: SeededRng::new(self.seed ^ 0x5eed),
             scenario: self,
-            down: Vec::new(),
+            pending_restarts: Vec::new(),
             on_advance: &mut on_advance,
         };
-        course.advance(warm_up);
-        course.cut_links();
-        let slow = course.some(self.slow);
-        let (before, suspected) = (course.lab.traffic(), course.lab.wrong_suspicions());
-        let step = if slow.is_empty() && self.split.is_none() {
-            (self.span / STEPS).clamp(STEP_MIN, self.interval.max(STEP_MIN))
+        simulation.advance(warm_up);
+        simulation.cut_links();
+        let slow_hosts = simulation.pick_hosts(self.slow_share);
+        let (before, suspicion_counts) = (simulation.lab.traffic(), simulation.lab.false_suspicions());
+        let step = if slow_hosts.is_empty() && self.partition.is_none() {
+            (self.duration / STEPS).clamp(STEP_MIN, self.interval.max(STEP_MIN))
         } else {
             STEP_MIN
         };
-        let watchers = (PAIRS / self.hosts).clamp(1, self.hosts);
+        let max_observers = (PAIRS_PER_SAMPLE / self.hosts).clamp(1, self.hosts);
         let (mut survey, mut bytes, mut sent) = (Survey::default(), Vec::new(), before.sent_bytes);
-        let (mut passed, mut looked) = (Duration::ZERO, Duration::ZERO);
-        while passed < self.span {
-            course.befall(passed, step, &slow);
-            course.advance(step);
-            passed += step;
-            let now = course.lab.traffic().sent_bytes;
-            bytes.push((now - sent) as f64 / whole as f64 / step.as_secs_f64());
-            sent = now;
-            if passed - looked >= self.interval / 4 {
-                looked = passed;
-                course.lab.look(&mut survey, watchers);
+        let (mut elapsed, mut last_sampled) = (Duration::ZERO, Duration::ZERO);
+        while elapsed < self.duration {
+            simulation.inject_faults(elapsed, step, &slow_hosts);
+            simulation.advance(step);
+            elapsed += step;
+            let total_sent = simulation.lab.traffic().sent_bytes;
+            bytes.push((total_sent - sent) as f64 / complete_count as f64 / step.as_secs_f64());
+            sent = total_sent;
+            if elapsed - last_sampled >= self.interval / 4 {
+                last_sampled = elapsed;
+                simulation.lab.sample_ages(&mut survey, max_observers);
             }
         }
-        let traffic = course.lab.traffic().since(&before);
-        let seconds = passed.as_secs_f64();
-        let ages = survey.shares(10);
+        let traffic = simulation.lab.traffic().since(&before);
+        let seconds = elapsed.as_secs_f64();
+        let ages = survey.age_distribution(10);
         let age = |age: f64| (!ages.is_empty()).then_some(age * self.interval.as_secs_f64());
-        let of_one = |number: u64| number as f64 / whole as f64 / seconds;
-        let suspected = course.lab.wrong_suspicions().zip(suspected).filter(|_| self.churn == 0.0);
-        let (crashed, crash_seconds, offered) =
-            if self.is_whole() { course.crash_some() } else { (0, None, Vec::new()) };
-        let leave_seconds = if self.is_whole() { course.leave_one() } else { None };
-        let fingerprint = format!("{:016x}", course.lab.fingerprint());
+        let per_host_second = |number: u64| number as f64 / complete_count as f64 / seconds;
+        let suspicion_counts =
+            simulation.lab.false_suspicions().zip(suspicion_counts).filter(|_| self.crashes_per_hour == 0.0);
+        let (crashed, crash_seconds, detection_curve) =
+            if self.is_fully_simulated() { simulation.measure_crash_detection() } else { (0, None, Vec::new()) };
+        let leave_seconds = if self.is_fully_simulated() { simulation.measure_departure_detection() } else { None };
+        let fingerprint = format!("{:016x}", simulation.lab.fingerprint());
         progress(1.0);
-        Findings {
+        SimulationResults {
             system: self.system,
             hosts: self.hosts,
-            whole_hosts: whole,
+            whole_hosts: complete_count,
             interval_seconds: self.interval.as_secs_f64(),
             seconds,
-            bytes_per_second: of_one(traffic.sent_bytes),
-            datagrams_per_second: of_one(traffic.sent),
-            cpu_percent: 2.0 * of_one(traffic.sent) * DATAGRAM_SECONDS * 100.0,
+            bytes_per_second: per_host_second(traffic.sent_bytes),
+            datagrams_per_second: per_host_second(traffic.sent),
+            cpu_percent: 2.0 * per_host_second(traffic.sent) * CPU_SECONDS_PER_DATAGRAM * 100.0,
             age_mean_seconds: age(survey.mean_age()),
             age_p99_seconds: age(survey.age_percentile(99.0)),
-            looks: survey.looks,
+            looks: survey.samples,
             missing: survey.missing,
             crashed,
             crash_seconds,
             leave_seconds,
-            wrong_suspicions: suspected
+            wrong_suspicions: suspicion_counts
                 .map(|(after, before)| (after - before) as f64 / self.hosts as f64 / (seconds / 86_400.0)),
             fingerprint,
             ages: ages.clone(),
             bytes,
-            offered,
+            offered: detection_curve,
         }
     }
 }
 
 /// A run in progress.
 struct SimulatedRun<'a> {
-    lab: Box<dyn Lab>,
-    dice: Dice,
+    lab: Box<dyn SimulatedLab>,
+    rng: SeededRng,
     scenario: &'a Scenario,
     /// The pending restarts and their times.
-    down: Vec<(Duration, usize)>,
+    pending_restarts: Vec<(Duration, usize)>,
     /// Called with each span of simulated time.
     on_advance: &'a mut dyn FnMut(Duration),
 }
 
 impl SimulatedRun<'_> {
-    fn advance(&mut self, mut span: Duration) {
-        while !span.is_zero() {
-            let step = span.min(PROGRESS_STEP);
+    fn advance(&mut self, mut duration: Duration) {
+        while !duration.is_zero() {
+            let step = duration.min(PROGRESS_STEP);
             self.lab.run(step);
             (self.on_advance)(step);
-            span -= step;
+            duration -= step;
         }
     }
 
     /// Picks that share of all hosts.
-    fn some(&mut self, share: f64) -> Vec<usize> {
-        let mut all: Vec<usize> = (0..self.scenario.hosts).collect();
-        self.dice.shuffle(&mut all);
-        all.truncate((share * self.scenario.hosts as f64).round() as usize);
-        all
+    fn pick_hosts(&mut self, share: f64) -> Vec<usize> {
+        let mut hosts: Vec<usize> = (0..self.scenario.hosts).collect();
+        self.rng.shuffle(&mut hosts);
+        hosts.truncate((share * self.scenario.hosts as f64).round() as usize);
+        hosts
     }
 
     fn cut_links(&mut self) {
         let hosts = self.scenario.hosts;
-        let pairs = (self.scenario.cut * (hosts * hosts.saturating_sub(1) / 2) as f64).round() as usize;
-        let blocked = |lab: &mut dyn Lab| lab.network().blocked.len() / 2;
+        let pairs = (self.scenario.cut_link_share * (hosts * hosts.saturating_sub(1) / 2) as f64).round() as usize;
+        let blocked = |lab: &mut dyn SimulatedLab| lab.network().blocked.len() / 2;
         while blocked(&mut *self.lab) < pairs {
-            let (one, other) = (self.dice.below(hosts), self.dice.below(hosts));
-            if one != other {
-                self.lab.network().blocked.extend([(one, other), (other, one)]);
+            let (first, second) = (self.rng.below(hosts), self.rng.below(hosts));
+            if first != second {
+                self.lab.network().blocked.extend([(first, second), (second, first)]);
             }
         }
     }
 
     /// Applies the faults that are due before the next step.
-    fn befall(&mut self, passed: Duration, step: Duration, slow: &[usize]) {
-        let Scenario { hosts, split, churn, .. } = *self.scenario;
-        if let Some(SplitLab { count, from, to }) = split {
-            let is_split = (from..to).contains(&passed);
-            for (host, island) in self.lab.network().islands.iter_mut().enumerate() {
-                *island = u32::from(is_split && host < count);
+    fn inject_faults(&mut self, elapsed: Duration, step: Duration, slow_hosts: &[usize]) {
+        let Scenario { hosts, partition, crashes_per_hour, .. } = *self.scenario;
+        if let Some(Partition { count, from, to }) = partition {
+            let is_partitioned = (from..to).contains(&elapsed);
+            for (host, partition_id) in self.lab.network().partitions.iter_mut().enumerate() {
+                *partition_id = u32::from(is_partitioned && host < count);
             }
         }
-        let (again, down): (Vec<_>, Vec<_>) = self.down.iter().partition(|(due, _)| *due <= passed);
-        self.down = down;
-        again.into_iter().for_each(|(_, host)| self.lab.start(host));
-        let crashes = churn * step.as_secs_f64() / 3_600.0;
-        let chance = self.dice.below(1_000_000) as f64 / 1e6;
+        let (due_restarts, still_down): (Vec<_>, Vec<_>) =
+            self.pending_restarts.iter().partition(|(deadline, _)| *deadline <= elapsed);
+        self.pending_restarts = still_down;
+        due_restarts.into_iter().for_each(|(_, host)| self.lab.start(host));
+        let crashes = crashes_per_hour * step.as_secs_f64() / 3_600.0;
+        let chance = self.rng.below(1_000_000) as f64 / 1e6;
         for _ in 0..(crashes + chance) as usize {
-            let host = self.dice.below(hosts);
-            if self.down.iter().all(|(_, down)| *down != host) {
+            let host = self.rng.below(hosts);
+            if self.pending_restarts.iter().all(|(_, down_host)| *down_host != host) {
                 self.lab.crash(host);
-                self.down.push((passed + AWAY, host));
+                self.pending_restarts.push((elapsed + RESTART_DELAY, host));
             }
         }
-        for host in slow {
-            self.lab.go_on(*host);
-            if self.dice.below(STANDS_STILL) == 0 && self.down.iter().all(|(_, down)| down != host) {
+        for host in slow_hosts {
+            self.lab.resume(*host);
+            if self.rng.below(STALL_ONE_IN) == 0 && self.pending_restarts.iter().all(|(_, down_host)| down_host != host)
+            {
                 self.lab.stop(*host);
             }
         }
     }
 
-    /// The time until no host lists `gone` as available, and the share that still did along the way.
-    fn until_gone(&mut self, gone: &[usize]) -> (Option<f64>, Vec<(f64, f64)>) {
-        let pairs = (gone.len() * (self.scenario.hosts - gone.len())).max(1) as f64;
-        let (mut passed, mut offered) = (Duration::ZERO, Vec::new());
-        if self.lab.offered(gone) == 0 {
+    /// The time until no host lists `absent_hosts` as available, and the share that still did along the way.
+    fn measure_detection(&mut self, absent_hosts: &[usize]) -> (Option<f64>, Vec<(f64, f64)>) {
+        let pairs = (absent_hosts.len() * (self.scenario.hosts - absent_hosts.len())).max(1) as f64;
+        let (mut elapsed, mut detection_curve) = (Duration::ZERO, Vec::new());
+        if self.lab.count_available_pairs(absent_hosts) == 0 {
             // No host ever knew them.
-            return (None, offered);
+            return (None, detection_curve);
         }
-        while passed < GLANCES_MAX + self.scenario.interval * 6 {
-            self.advance(GLANCE);
-            passed += GLANCE;
-            let left = self.lab.offered(gone);
-            offered.push((passed.as_secs_f64(), left as f64 / pairs));
-            if left == 0 {
-                return (Some(passed.as_secs_f64()), offered);
+        while elapsed < DETECTION_TIMEOUT + self.scenario.interval * 6 {
+            self.advance(POLL_INTERVAL);
+            elapsed += POLL_INTERVAL;
+            let remaining = self.lab.count_available_pairs(absent_hosts);
+            detection_curve.push((elapsed.as_secs_f64(), remaining as f64 / pairs));
+            if remaining == 0 {
+                return (Some(elapsed.as_secs_f64()), detection_curve);
             }
         }
-        (None, offered)
+        (None, detection_curve)
     }
 
-    fn crash_some(&mut self) -> (usize, Option<f64>, Vec<(f64, f64)>) {
-        let all_up: Vec<usize> = std::mem::take(&mut self.down).into_iter().map(|(_, host)| host).collect();
-        all_up.into_iter().for_each(|host| self.lab.start(host));
-        self.lab.network().islands.fill(0);
-        (0..self.scenario.hosts).for_each(|host| self.lab.go_on(host));
-        self.advance(self.scenario.recovery());
-        let mut gone = self.some(self.scenario.kill.max(1.0 / self.scenario.hosts as f64));
+    fn measure_crash_detection(&mut self) -> (usize, Option<f64>, Vec<(f64, f64)>) {
+        let to_restart: Vec<usize> =
+            std::mem::take(&mut self.pending_restarts).into_iter().map(|(_, host)| host).collect();
+        to_restart.into_iter().for_each(|host| self.lab.start(host));
+        self.lab.network().partitions.fill(0);
+        (0..self.scenario.hosts).for_each(|host| self.lab.resume(host));
+        self.advance(self.scenario.recovery_time());
+        let mut absent_hosts = self.pick_hosts(self.scenario.crash_share.max(1.0 / self.scenario.hosts as f64));
         // At least one host must remain to notice it.
-        gone.truncate(self.scenario.hosts - 1);
-        gone.iter().for_each(|host| self.lab.crash(*host));
-        let (seconds, offered) = self.until_gone(&gone);
-        self.down = gone.iter().map(|host| (Duration::MAX, *host)).collect();
-        (gone.len(), seconds.filter(|_| !gone.is_empty()), offered)
+        absent_hosts.truncate(self.scenario.hosts - 1);
+        absent_hosts.iter().for_each(|host| self.lab.crash(*host));
+        let (seconds, detection_curve) = self.measure_detection(&absent_hosts);
+        self.pending_restarts = absent_hosts.iter().map(|host| (Duration::MAX, *host)).collect();
+        (absent_hosts.len(), seconds.filter(|_| !absent_hosts.is_empty()), detection_curve)
     }
 
-    fn leave_one(&mut self) -> Option<f64> {
-        let there = (0..self.scenario.hosts).find(|host| self.down.iter().all(|(_, down)| down != host))?;
-        if self.scenario.hosts - self.down.len() < 2 || !self.lab.leave(there) {
+    fn measure_departure_detection(&mut self) -> Option<f64> {
+        let live_host = (0..self.scenario.hosts)
+            .find(|host| self.pending_restarts.iter().all(|(_, down_host)| down_host != host))?;
+        if self.scenario.hosts - self.pending_restarts.len() < 2 || !self.lab.leave(live_host) {
             return None;
         }
-        self.until_gone(&[there]).0
+        self.measure_detection(&[live_host]).0
     }
 }
 
-impl Lab for Fleet {
-    fn run(&mut self, span: Duration) {
-        Fleet::run(self, span);
+impl SimulatedLab for Fleet {
+    fn run(&mut self, duration: Duration) {
+        Fleet::run(self, duration);
     }
 
     fn traffic(&self) -> HostTraffic {
         self.total_traffic()
     }
 
-    fn look(&self, survey: &mut Survey, watchers: usize) {
-        survey.look_from(self, self.round(), watchers);
+    fn sample_ages(&self, survey: &mut Survey, max_observers: usize) {
+        survey.sample_from(self, self.round_length(), max_observers);
     }
 
     fn crash(&mut self, host: usize) {
@@ -451,22 +467,22 @@ impl Lab for Fleet {
     }
 
     fn stop(&mut self, host: usize) {
-        Fleet::stop(self, host);
+        Fleet::stop_process(self, host);
     }
 
-    fn go_on(&mut self, host: usize) {
-        Fleet::go_on(self, host);
+    fn resume(&mut self, host: usize) {
+        Fleet::resume(self, host);
     }
 
-    fn offered(&self, gone: &[usize]) -> u64 {
-        gone.iter().map(|host| self.offered_by(self.id_at_start(*host)) as u64).sum()
+    fn count_available_pairs(&self, absent_hosts: &[usize]) -> u64 {
+        absent_hosts.iter().map(|host| self.count_listing_as_available(self.id_at_start(*host)) as u64).sum()
     }
 
     fn network(&mut self) -> &mut Network {
         &mut self.world.network
     }
 
-    fn wrong_suspicions(&self) -> Option<u64> {
+    fn false_suspicions(&self) -> Option<u64> {
         Some(self.suspicions_since(Duration::ZERO).count() as u64)
     }
 
@@ -476,17 +492,17 @@ impl Lab for Fleet {
 }
 
 /// No faults are injected, because traffic generators would not react.
-impl Lab for Crowd {
-    fn run(&mut self, span: Duration) {
-        Crowd::run(self, span);
+impl SimulatedLab for HybridFleet {
+    fn run(&mut self, duration: Duration) {
+        HybridFleet::run(self, duration);
     }
 
     fn traffic(&self) -> HostTraffic {
-        Crowd::traffic(self)
+        HybridFleet::traffic(self)
     }
 
-    fn look(&self, survey: &mut Survey, _: usize) {
-        Crowd::look(self, survey);
+    fn sample_ages(&self, survey: &mut Survey, _: usize) {
+        HybridFleet::sample_ages(self, survey);
     }
 
     fn crash(&mut self, _: usize) {}
@@ -499,17 +515,17 @@ impl Lab for Crowd {
 
     fn stop(&mut self, _: usize) {}
 
-    fn go_on(&mut self, _: usize) {}
+    fn resume(&mut self, _: usize) {}
 
-    fn offered(&self, _: &[usize]) -> u64 {
+    fn count_available_pairs(&self, _: &[usize]) -> u64 {
         0
     }
 
     fn network(&mut self) -> &mut Network {
-        self.network_between()
+        self.network_mut()
     }
 
-    fn wrong_suspicions(&self) -> Option<u64> {
+    fn false_suspicions(&self) -> Option<u64> {
         None
     }
 

@@ -27,5 +27,5 @@ pub fn run(args: CompletionsArgs, console: &Console) -> Result<Exit, Failure> {
         ],
     };
     console.print(&files.concat())?;
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }

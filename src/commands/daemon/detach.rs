@@ -11,26 +11,26 @@ use std::time::{Duration, Instant};
 use nix::unistd::{chdir, setsid};
 
 use crate::cli::exit::{Exit, Failure};
-use crate::client::{Client, Daemon, Place};
-use crate::config::DaemonSource;
-use crate::config::paths::{Realm, socket_in};
-use crate::config::seeds::Machine;
+use crate::client::{Client, DaemonLocation, DaemonSelector};
+use crate::config::DaemonConfigSources;
+use crate::config::paths::{DaemonScope, socket_path};
+use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
 use crate::daemon;
 use crate::os::process::privileges;
 
 /// Set in the environment of the background process.
-const DETACHED: &str = "PEERMON_DETACHED";
+const DETACHED_ENV_VAR: &str = "PEERMON_DETACHED";
 
 /// Startup takes under a second, but much longer on a host that is swapping.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Poll interval during startup.
-const ASK_PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Whether this is the background process. If so, it detaches from the terminal.
 pub(crate) fn is_detached() -> bool {
-    if env::var_os(DETACHED).is_none() {
+    if env::var_os(DETACHED_ENV_VAR).is_none() {
         return false;
     }
     // Fails only for a process group leader, which the terminal's signals do not reach either.
@@ -40,63 +40,69 @@ pub(crate) fn is_detached() -> bool {
 }
 
 /// Starts the daemon in the background and waits until it answers.
-pub(crate) fn run(source: &DaemonSource, client_port: Port) -> Result<Exit, Failure> {
-    let failed = |error: io::Error| {
+pub(crate) fn run(source: &DaemonConfigSources, client_port: Port) -> Result<Exit, Failure> {
+    let to_failure = |error: io::Error| {
         Failure::new(
             Exit::Failed,
             format!("cannot start in the background: {error}"),
             "run peermon daemon without --detach",
         )
     };
-    let typed = env::args_os().skip(1).filter(|argument| argument != "--detach");
-    let mut daemon = Command::new(env::current_exe().map_err(failed)?)
-        .args(typed)
-        .env(DETACHED, "1")
+    let args = env::args_os().skip(1).filter(|argument| argument != "--detach");
+    let mut daemon = Command::new(env::current_exe().map_err(to_failure)?)
+        .args(args)
+        .env(DETACHED_ENV_VAR, "1")
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()
-        .map_err(failed)?;
-    let words = daemon.stderr.take();
-    let relay = thread::spawn(move || words.map(relay_words));
-    let folders = daemon::runtime_folders(source, true);
-    let tcp = Machine::Address(([127, 0, 0, 1], client_port.get()).into());
+        .map_err(to_failure)?;
+    let stderr = daemon.stderr.take();
+    let relay = thread::spawn(move || stderr.map(forward_stderr));
+    let runtime_dirs = daemon::runtime_dirs(source, true);
+    let tcp = HostAddress::Address(([127, 0, 0, 1], client_port.get()).into());
     // Another user may own the directory in /tmp.
-    let may_be_its = |folder: &&PathBuf| source.realm == Realm::System || privileges::owns(folder);
-    let places = || {
-        let sockets = folders.iter().filter(may_be_its).map(|folder| Place::Socket(socket_in(folder, client_port)));
-        sockets.chain([Place::Tcp(tcp.clone())]).map(Daemon::At)
+    let is_trusted_dir =
+        |dir: &&PathBuf| source.realm == DaemonScope::System || privileges::is_owned_by_current_user(dir);
+    let endpoints = || {
+        let sockets =
+            runtime_dirs.iter().filter(is_trusted_dir).map(|dir| DaemonLocation::Socket(socket_path(dir, client_port)));
+        sockets.chain([DaemonLocation::Tcp(tcp.clone())]).map(DaemonSelector::At)
     };
-    let patience = Instant::now();
+    let started = Instant::now();
     loop {
-        if let Some(status) = daemon.try_wait().map_err(failed)? {
+        if let Some(status) = daemon.try_wait().map_err(to_failure)? {
             // The daemon has printed its own error.
             let _ = relay.join();
             let code = status.code().unwrap_or(128 + status.signal().unwrap_or(0));
             std::process::exit(code);
         }
-        if answers(places(), source, &daemon) {
-            return Ok(Exit::Done);
+        if is_responding(endpoints(), source, &daemon) {
+            return Ok(Exit::Success);
         }
-        if patience.elapsed() > ANSWER_MAX {
-            let what =
-                format!("the daemon (process {}) did not respond within {} s", daemon.id(), ANSWER_MAX.as_secs());
-            return Err(Failure::new(Exit::NoDaemon, what, "check it again with peermon query --status"));
+        if started.elapsed() > STARTUP_TIMEOUT {
+            let message =
+                format!("the daemon (process {}) did not respond within {} s", daemon.id(), STARTUP_TIMEOUT.as_secs());
+            return Err(Failure::new(Exit::NoDaemon, message, "check it again with peermon query --status"));
         }
-        thread::sleep(ASK_PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn answers(mut places: impl Iterator<Item = Daemon>, source: &DaemonSource, daemon: &Child) -> bool {
-    places.any(|place| {
-        let status = Client::connect(&place, &source.environment).and_then(|mut client| client.status());
+fn is_responding(
+    mut endpoints: impl Iterator<Item = DaemonSelector>,
+    source: &DaemonConfigSources,
+    daemon: &Child,
+) -> bool {
+    endpoints.any(|endpoint| {
+        let status = Client::connect(&endpoint, &source.environment).and_then(|mut client| client.status());
         status.is_ok_and(|status| status.pid == daemon.id())
     })
 }
 
 /// Forwards the daemon's stderr during startup.
-fn relay_words(words: std::process::ChildStderr) {
-    for line in BufReader::new(words).lines().map_while(Result::ok) {
+fn forward_stderr(stderr: std::process::ChildStderr) {
+    for line in BufReader::new(stderr).lines().map_while(Result::ok) {
         eprintln!("{line}");
     }
 }

@@ -1,6 +1,6 @@
 //! Arguments of `peermon demo`.
 
-use crate::config::values::Daemons;
+use crate::config::values::DaemonCount;
 use clap::Args;
 
 /// `peermon demo`
@@ -8,5 +8,5 @@ use clap::Args;
 pub struct DemoArgs {
     /// Start this many daemons (1 to 60)
     #[arg(value_name = "N", default_value = "12", allow_hyphen_values = true)]
-    pub daemons: Daemons,
+    pub daemons: DaemonCount,
 }

@@ -15,13 +15,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::simulated_host::DemoMachine;
-use crate::cli::demo::{DIRECTORY_PREFIX, MARKER};
-use crate::client::{Client, ClientError, Daemon, HostTable, Place};
+use crate::cli::demo::{DIRECTORY_PREFIX, MARKER_FILE};
+use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, HostTable};
 use crate::cluster::session::new_key_file;
 use crate::config::Environment;
-use crate::config::paths::socket_in;
-use crate::config::values::{Daemons, Port};
-use crate::model::Dice;
+use crate::config::paths::socket_path;
+use crate::config::values::{DaemonCount, Port};
+use crate::model::SeededRng;
 use crate::os::entropy;
 use crate::os::fs::atomic_file;
 
@@ -29,25 +29,25 @@ use crate::os::fs::atomic_file;
 const INTERVAL_SECONDS: &str = "1";
 
 /// How long daemons get to exit before they are killed.
-const END_MAX: Duration = Duration::from_secs(2);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The polling interval while they exit.
-const END_PAUSE: Duration = Duration::from_millis(5);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The number of port pairs to try.
-const PORT_TRIES: usize = 64;
+const MAX_PORT_ATTEMPTS: usize = 64;
 
 /// The maximum number of seed hosts.
-const SEEDS: usize = 3;
+const MAX_SEEDS: usize = 3;
 
 /// Why the demo could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum FleetError {
     /// Its files could not be written.
-    #[error("cannot create the demo directory {}: {error}", .folder.display())]
-    Folder {
+    #[error("cannot create the demo directory {}: {error}", .dir.display())]
+    CreateDir {
         /// The temporary directory.
-        folder: PathBuf,
+        dir: PathBuf,
         /// The cause.
         error: io::Error,
     },
@@ -59,7 +59,7 @@ pub enum FleetError {
     Start(io::Error),
     /// A daemon exited unexpectedly.
     #[error("the daemon of {name} failed to start: {message}")]
-    Ended {
+    DaemonExited {
         /// The host name.
         name: String,
         /// The error from its log.
@@ -71,9 +71,9 @@ pub enum FleetError {
 #[derive(Debug)]
 pub struct DemoFleet {
     members: Vec<DemoDaemon>,
-    dice: Dice,
+    rng: SeededRng,
     // Dropped last, after the daemons have exited.
-    folder: DemoFolder,
+    dir: DemoDir,
 }
 
 /// One daemon and its simulated machine.
@@ -92,13 +92,13 @@ pub struct DemoDaemon {
 
 impl DemoFleet {
     /// Starts `count` daemons. They discover each other within a second or two.
-    pub fn start(Daemons(count): Daemons) -> Result<Self, FleetError> {
-        let folder = DemoFolder::make()?;
-        let port = free_port(count)?;
-        let mut fleet = Self { members: Vec::with_capacity(count), dice: Dice::new(entropy::draw()), folder };
-        fleet.write_settings(count).map_err(|error| fleet.folder.failed(error))?;
-        for number in 0..count {
-            let member = fleet.start_member(number, port, count)?;
+    pub fn start(DaemonCount(count): DaemonCount) -> Result<Self, FleetError> {
+        let dir = DemoDir::create()?;
+        let port = find_free_port(count)?;
+        let mut fleet = Self { members: Vec::with_capacity(count), rng: SeededRng::new(entropy::random_u64()), dir };
+        fleet.write_settings(count).map_err(|error| fleet.dir.to_error(error))?;
+        for index in 0..count {
+            let member = fleet.start_member(index, port, count)?;
             fleet.members.push(member);
         }
         Ok(fleet)
@@ -106,51 +106,51 @@ impl DemoFleet {
 
     /// Writes the seed list and a new cluster key, which keeps other daemons out.
     fn write_settings(&self, count: usize) -> io::Result<()> {
-        let settings = self.folder.config().join("peermon");
-        make_folder(&self.folder.config())?;
-        make_folder(&settings)?;
-        File::create(self.folder.path.join(MARKER))?;
-        make_folder(&self.folder.path.join("log"))?;
-        atomic_file::create(&settings.join("gossip.key"), &new_key_file(&entropy::draw_bytes()), None)?;
-        let seeds: String = (0..count.min(SEEDS)).map(|number| format!("{}\n", address(number))).collect();
-        fs::write(settings.join("machines.txt"), seeds)
+        let settings_dir = self.dir.config_dir().join("peermon");
+        create_private_dir(&self.dir.config_dir())?;
+        create_private_dir(&settings_dir)?;
+        File::create(self.dir.path.join(MARKER_FILE))?;
+        create_private_dir(&self.dir.path.join("log"))?;
+        atomic_file::create(&settings_dir.join("gossip.key"), &new_key_file(&entropy::random_bytes()), None)?;
+        let seeds: String = (0..count.min(MAX_SEEDS)).map(|index| format!("{}\n", address(index))).collect();
+        fs::write(settings_dir.join("machines.txt"), seeds)
     }
 
-    fn start_member(&mut self, number: usize, port: Port, count: usize) -> Result<DemoDaemon, FleetError> {
+    fn start_member(&mut self, index: usize, port: Port, count: usize) -> Result<DemoDaemon, FleetError> {
         // A single host must be eligible.
-        let is_collector = number == 0 && count > 1;
-        let name = if is_collector { "login".to_owned() } else { format!("node{}", number.max(1)) };
-        let machine = DemoMachine::invent(number, &mut self.dice);
-        let proc_root = self.folder.path.join(&name);
-        let failed = |error| self.folder.failed(error);
-        make_folder(&proc_root).map_err(failed)?;
-        write_files(&proc_root, machine.lasting_files()).map_err(failed)?;
-        write_files(&proc_root, machine.moving_files()).map_err(failed)?;
-        let log = self.folder.path.join("log").join(&name);
+        let is_collector = index == 0 && count > 1;
+        let name = if is_collector { "login".to_owned() } else { format!("node{}", index.max(1)) };
+        let machine = DemoMachine::generate(index, &mut self.rng);
+        let proc_root = self.dir.path.join(&name);
+        let to_error = |error| self.dir.to_error(error);
+        create_private_dir(&proc_root).map_err(to_error)?;
+        write_files(&proc_root, machine.static_files()).map_err(to_error)?;
+        write_files(&proc_root, machine.dynamic_files()).map_err(to_error)?;
+        let log = self.dir.path.join("log").join(&name);
         // The client port only names the socket, because demo daemons do not listen on TCP.
-        let client_port: Port = (number + 1).to_string().parse().expect("a demo is small");
+        let client_port: Port = (index + 1).to_string().parse().expect("a demo is small");
         let daemon = Command::new(env::current_exe().map_err(FleetError::Start)?)
             .args(["daemon", "--user", "--no-tcp", "--interval", INTERVAL_SECONDS])
             .args(["--port", &port.to_string(), "--client-port", &client_port.to_string()])
-            .args(["--advertise", &address(number).to_string(), "--name", &name])
+            .args(["--advertise", &address(index).to_string(), "--name", &name])
             .args(["--label", &format!("room={}", machine.room()), "--log", "warn"])
             .args(is_collector.then_some("--collector"))
             .arg("--proc-root")
             .arg(&proc_root)
             // Ignore the user's settings.
             .env_clear()
-            .env("XDG_CONFIG_HOME", self.folder.config())
-            .env("XDG_RUNTIME_DIR", &self.folder.path)
-            .env("XDG_STATE_HOME", self.folder.path.join("state"))
-            .env(crate::daemon::ENDS_WITH_STDIN, "1")
+            .env("XDG_CONFIG_HOME", self.dir.config_dir())
+            .env("XDG_RUNTIME_DIR", &self.dir.path)
+            .env("XDG_STATE_HOME", self.dir.path.join("state"))
+            .env(crate::daemon::EXIT_ON_STDIN_EOF_VAR, "1")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(File::create(&log).map_err(failed)?)
+            .stderr(File::create(&log).map_err(to_error)?)
             // Only the demo receives Ctrl-C. It then stops its daemons.
             .process_group(0)
             .spawn()
             .map_err(FleetError::Start)?;
-        let socket = socket_in(&self.folder.path.join("peermon"), client_port);
+        let socket = socket_path(&self.dir.path.join("peermon"), client_port);
         Ok(DemoDaemon { name, socket, machine, proc_root, log, daemon, is_alive: true })
     }
 
@@ -160,42 +160,42 @@ impl DemoFleet {
     }
 
     /// The daemon that clients query: the first one still running.
-    pub fn asked(&self) -> Option<&DemoDaemon> {
+    pub fn queried_daemon(&self) -> Option<&DemoDaemon> {
         self.members.iter().find(|member| member.is_alive)
     }
 
     /// A running daemon that the user can kill without affecting queries.
-    pub fn victim(&self) -> Option<&DemoDaemon> {
+    pub fn killable_daemon(&self) -> Option<&DemoDaemon> {
         self.members.iter().filter(|member| member.is_alive).nth(1)
     }
 
     /// The host table, or `None` if no daemon is running.
     pub fn table(&self) -> Option<Result<HostTable, ClientError>> {
-        let place = Daemon::At(Place::Socket(self.asked()?.socket.clone()));
-        Some(Client::connect(&place, &Environment::default()).and_then(|mut client| client.hosts()))
+        let endpoint = DaemonSelector::At(DaemonLocation::Socket(self.queried_daemon()?.socket.clone()));
+        Some(Client::connect(&endpoint, &Environment::default()).and_then(|mut client| client.hosts()))
     }
 
     /// Advances the simulation and detects daemons that have exited.
-    pub fn pass(&mut self, span: Duration) -> Result<(), FleetError> {
+    pub fn advance(&mut self, elapsed: Duration) -> Result<(), FleetError> {
         for member in &mut self.members {
             if !member.is_running() {
                 continue;
             }
-            member.machine.pass(span, &mut self.dice);
-            write_files(&member.proc_root, member.machine.moving_files()).map_err(|error| self.folder.failed(error))?;
+            member.machine.advance(elapsed, &mut self.rng);
+            write_files(&member.proc_root, member.machine.dynamic_files()).map_err(|error| self.dir.to_error(error))?;
         }
         Ok(())
     }
 
     /// Fails if any daemon has exited.
-    pub fn expect_all(&mut self) -> Result<(), FleetError> {
+    pub fn check_all_running(&mut self) -> Result<(), FleetError> {
         match self.members.iter_mut().find_map(|member| (!member.is_running()).then_some(member)) {
             None => Ok(()),
             Some(member) => {
                 let log = fs::read_to_string(&member.log).unwrap_or_default();
                 let message =
                     log.lines().find(|line| !line.starts_with("hint:")).unwrap_or("its log is empty").to_owned();
-                Err(FleetError::Ended { name: member.name.clone(), message })
+                Err(FleetError::DaemonExited { name: member.name.clone(), message })
             }
         }
     }
@@ -205,9 +205,9 @@ impl Drop for DemoFleet {
     /// Closes all pipes first, so that the daemons exit in parallel.
     fn drop(&mut self) {
         self.members.iter_mut().for_each(|member| drop(member.daemon.stdin.take()));
-        let begin = Instant::now();
-        while self.members.iter_mut().any(DemoDaemon::is_running) && begin.elapsed() < END_MAX {
-            thread::sleep(END_PAUSE);
+        let started = Instant::now();
+        while self.members.iter_mut().any(DemoDaemon::is_running) && started.elapsed() < EXIT_TIMEOUT {
+            thread::sleep(EXIT_POLL_INTERVAL);
         }
         for member in &mut self.members {
             let _ = member.daemon.kill();
@@ -231,18 +231,18 @@ impl DemoDaemon {
 
 /// A directory that is removed when this process exits.
 #[derive(Debug)]
-struct DemoFolder {
+struct DemoDir {
     path: PathBuf,
     cleaner: Child,
 }
 
-impl DemoFolder {
-    fn make() -> Result<Self, FleetError> {
-        let path = env::temp_dir().join(format!("{DIRECTORY_PREFIX}{:08x}", entropy::draw() >> 32));
+impl DemoDir {
+    fn create() -> Result<Self, FleetError> {
+        let path = env::temp_dir().join(format!("{DIRECTORY_PREFIX}{:08x}", entropy::random_u64() >> 32));
         // XDG variables must be absolute paths.
         let path = std::path::absolute(&path).unwrap_or(path);
-        let failed = |error| FleetError::Folder { folder: path.clone(), error };
-        make_folder(&path).map_err(failed)?;
+        let to_error = |error| FleetError::CreateDir { dir: path.clone(), error };
+        create_private_dir(&path).map_err(to_error)?;
         // Retry once, because exiting daemons may still be writing.
         let cleaner = Command::new("/bin/sh")
             .args(["-c", r#"cat >/dev/null; rm -rf -- "$0" || { sleep 2; rm -rf -- "$0"; }"#])
@@ -261,53 +261,53 @@ impl DemoFolder {
         }
     }
 
-    fn config(&self) -> PathBuf {
+    fn config_dir(&self) -> PathBuf {
         self.path.join("config")
     }
 
-    fn failed(&self, error: io::Error) -> FleetError {
-        FleetError::Folder { folder: self.path.clone(), error }
+    fn to_error(&self, error: io::Error) -> FleetError {
+        FleetError::CreateDir { dir: self.path.clone(), error }
     }
 }
 
-impl Drop for DemoFolder {
+impl Drop for DemoDir {
     fn drop(&mut self) {
         drop(self.cleaner.stdin.take());
         let _ = self.cleaner.wait();
     }
 }
 
-fn make_folder(path: &Path) -> io::Result<()> {
+fn create_private_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)
 }
 
 /// Replaces each file atomically, because the daemon may be reading it.
-fn write_files(folder: &Path, files: Vec<(String, String)>) -> io::Result<()> {
+fn write_files(dir: &Path, files: Vec<(String, String)>) -> io::Result<()> {
     for (name, text) in files {
-        let (new, file) = (folder.join("new"), folder.join(name));
+        let (temp_file, file) = (dir.join("new"), dir.join(name));
         if let Some(parent) = file.parent() {
             fs::create_dir_all(parent)?;
         }
-        fs::write(&new, text)?;
-        fs::rename(&new, file)?;
+        fs::write(&temp_file, text)?;
+        fs::rename(&temp_file, file)?;
     }
     Ok(())
 }
 
-fn address(number: usize) -> Ipv4Addr {
-    let last = u8::try_from(number + 1).expect("a demo is small");
-    Ipv4Addr::new(127, 0, 0, last)
+fn address(index: usize) -> Ipv4Addr {
+    let last_octet = u8::try_from(index + 1).expect("a demo is small");
+    Ipv4Addr::new(127, 0, 0, last_octet)
 }
 
 /// Finds two consecutive ports that are free at the addresses of `count` daemons.
-fn free_port(count: usize) -> Result<Port, FleetError> {
-    let is_free = |port: u16| (0..count).all(|number| UdpSocket::bind((address(number), port)).is_ok());
+fn find_free_port(count: usize) -> Result<Port, FleetError> {
+    let is_free = |port: u16| (0..count).all(|index| UdpSocket::bind((address(index), port)).is_ok());
     let candidate = || UdpSocket::bind((address(0), 0)).and_then(|socket| socket.local_addr());
-    for _ in 0..PORT_TRIES {
+    for _ in 0..MAX_PORT_ATTEMPTS {
         // Let the kernel choose, so that concurrent demos rarely collide.
-        let Ok(found) = candidate() else { continue };
-        let Ok(port) = found.port().to_string().parse::<Port>() else { continue };
-        if is_free(port.get()) && is_free(port.above()) {
+        let Ok(local_address) = candidate() else { continue };
+        let Ok(port) = local_address.port().to_string().parse::<Port>() else { continue };
+        if is_free(port.get()) && is_free(port.next_port()) {
             return Ok(port);
         }
     }

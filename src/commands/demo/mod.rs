@@ -29,128 +29,131 @@ use args::DemoArgs;
 use fleet::{DemoFleet, FleetError};
 
 /// The simulation and refresh interval.
-const PAUSE: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long to wait for the daemons to find each other.
-const MEET_MAX: Duration = Duration::from_secs(15);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The polling interval during that wait.
-const MEET_PAUSE: Duration = Duration::from_millis(50);
+const CONVERGENCE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Without a terminal, one status line is printed per this many refreshes.
-const PAUSES_PER_LINE: u32 = 10;
+const REFRESHES_PER_STATUS_LINE: u32 = 10;
 
 /// How long blocked output may delay the exit.
-const WRITING_MAX: Duration = Duration::from_millis(700);
+const BLOCKED_OUTPUT_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// How many of the best hosts are named.
-const BEST: usize = 3;
+const BEST_HOSTS_SHOWN: usize = 3;
 
 /// Runs until SIGINT, SIGTERM or a terminal hangup.
 pub fn run(args: &DemoArgs, console: &Console) -> Result<Exit, Failure> {
-    let end = End::wait_for().map_err(|error| {
+    let shutdown = ShutdownSignal::install().map_err(|error| {
         Failure::new(Exit::Failed, format_args!("cannot wait for signals ({error})"), "check 'ulimit -a'")
     })?;
-    let mut fleet = DemoFleet::start(args.daemons).map_err(failure)?;
+    let mut fleet = DemoFleet::start(args.daemons).map_err(to_failure)?;
     let started = Instant::now();
-    while !has_converged(&fleet) && started.elapsed() < MEET_MAX {
-        if end.comes_within(MEET_PAUSE) {
-            return Ok(Exit::Done);
+    while !has_converged(&fleet) && started.elapsed() < CONVERGENCE_TIMEOUT {
+        if shutdown.arrives_within(CONVERGENCE_POLL_INTERVAL) {
+            return Ok(Exit::Success);
         }
-        fleet.expect_all().map_err(failure)?;
+        fleet.check_all_running().map_err(to_failure)?;
     }
-    let mut show = Show { screen: Screen::of(console), pauses: 0 };
+    let mut view = DemoView { screen: Screen::new(console), refreshes: 0 };
     loop {
-        show.next(&fleet, console)?;
-        if end.comes_within(PAUSE) {
+        view.refresh(&fleet, console)?;
+        if shutdown.arrives_within(REFRESH_INTERVAL) {
             if console.is_terminal() {
                 // The terminal has written ^C where the next prompt belongs.
                 console.print("\n")?;
             }
-            return Ok(Exit::Done);
+            return Ok(Exit::Success);
         }
-        fleet.pass(PAUSE).map_err(failure)?;
+        fleet.advance(REFRESH_INTERVAL).map_err(to_failure)?;
     }
 }
 
 /// Whether the queried daemon has the metrics of every host.
 fn has_converged(fleet: &DemoFleet) -> bool {
-    let knows_all = |table: &HostTable| {
-        let has_gpus = |host: &&HostView| Gpus::of(host).is_some_and(|gpus| gpus.free().is_some());
-        let known = table.hosts.iter().filter(|host| host.load1_hundredths.is_some() && host.cores.is_some());
-        let known = known.filter(has_gpus);
-        known.count() == fleet.members().len()
+    let is_complete = |table: &HostTable| {
+        let has_gpus = |host: &&HostView| Gpus::from_host(host).is_some_and(|gpus| gpus.free_count().is_some());
+        let sampled = table.hosts.iter().filter(|host| host.load1_hundredths.is_some() && host.cores.is_some());
+        let sampled = sampled.filter(has_gpus);
+        sampled.count() == fleet.members().len()
     };
-    matches!(fleet.table(), Some(Ok(table)) if knows_all(&table))
+    matches!(fleet.table(), Some(Ok(table)) if is_complete(&table))
 }
 
-fn failure(error: FleetError) -> Failure {
+fn to_failure(error: FleetError) -> Failure {
     let hint = match &error {
-        FleetError::Folder { .. } => "set TMPDIR to a writable directory",
+        FleetError::CreateDir { .. } => "set TMPDIR to a writable directory",
         FleetError::NoPorts(_) => "try fewer daemons: peermon demo 3",
         FleetError::Start(_) => "check 'ulimit -a', or try fewer daemons: peermon demo 3",
-        FleetError::Ended { .. } => "try a shorter TMPDIR, or fewer daemons: peermon demo 3",
+        FleetError::DaemonExited { .. } => "try a shorter TMPDIR, or fewer daemons: peermon demo 3",
     };
     Failure::new(Exit::Failed, error, hint)
 }
 
 /// The signals that end a demo.
-struct End {
-    comes: Receiver<()>,
-    noticed: Sender<()>,
+struct ShutdownSignal {
+    signal_receiver: Receiver<()>,
+    ack_sender: Sender<()>,
 }
 
-impl End {
-    fn wait_for() -> std::io::Result<Self> {
+impl ShutdownSignal {
+    fn install() -> std::io::Result<Self> {
         let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP])?;
-        let (came, comes) = channel::unbounded();
-        let (noticed, is_noticed) = channel::unbounded();
+        let (signal_sender, signal_receiver) = channel::unbounded();
+        let (ack_sender, ack_receiver) = channel::unbounded();
         thread::Builder::new().name("signals".to_owned()).spawn(move || {
             for _ in signals.forever() {
-                let _ = came.send(());
-                if is_noticed.recv_timeout(WRITING_MAX) == Err(RecvTimeoutError::Timeout) {
+                let _ = signal_sender.send(());
+                if ack_receiver.recv_timeout(BLOCKED_OUTPUT_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
                     // Output is blocked. Exiting closes the pipes, which triggers the cleanup.
-                    process::exit(i32::from(Exit::Done as u8));
+                    process::exit(i32::from(Exit::Success as u8));
                 }
             }
         })?;
-        Ok(Self { comes, noticed })
+        Ok(Self { signal_receiver, ack_sender })
     }
 
-    fn comes_within(&self, span: Duration) -> bool {
-        let comes = !matches!(self.comes.recv_timeout(span), Err(RecvTimeoutError::Timeout));
-        if comes {
-            let _ = self.noticed.send(());
+    fn arrives_within(&self, timeout: Duration) -> bool {
+        let is_received = !matches!(self.signal_receiver.recv_timeout(timeout), Err(RecvTimeoutError::Timeout));
+        if is_received {
+            let _ = self.ack_sender.send(());
         }
-        comes
+        is_received
     }
 }
 
 /// The demo's output.
-struct Show {
+struct DemoView {
     screen: Screen,
-    pauses: u32,
+    refreshes: u32,
 }
 
-impl Show {
-    fn next(&mut self, fleet: &DemoFleet, console: &Console) -> Result<(), Failure> {
-        let Some(answer) = fleet.table() else {
+impl DemoView {
+    fn refresh(&mut self, fleet: &DemoFleet, console: &Console) -> Result<(), Failure> {
+        let Some(reply) = fleet.table() else {
             return Err(Failure::new(Exit::Failed, "all demo daemons have exited", "run 'peermon demo' again"));
         };
         // If the daemon was just killed, the next refresh queries another one.
-        let hosts = answer.map(|table| table.hosts).unwrap_or_default();
-        let ranking = rank(&hosts, &Criteria::all(Policy::Balanced { delta: Policy::CPU_DELTA }), 0);
+        let hosts = reply.map(|table| table.hosts).unwrap_or_default();
+        let ranking = rank(&hosts, &Criteria::any_host(Policy::Balanced { delta: Policy::CPU_DELTA }), 0);
         if console.is_terminal() {
-            let text = format!("{}\n\n{}", title(fleet), rows(&hosts, console.style()));
-            self.screen.draw(&text, &what_to_try(fleet, &ranking), console)?;
-        } else if self.pauses == 0 {
-            let notes = what_to_try(fleet, &ranking).join("\n");
-            console.print(&format!("{}\n\n{}{notes}\n", title(fleet), rows(&hosts, Style::Plain)))?;
-        } else if self.pauses.is_multiple_of(PAUSES_PER_LINE) {
-            let (known, offered) = (hosts.len(), ranking.eligible.len());
-            console.print(&format!("{known} hosts known, {offered} eligible; best: {}\n", best(&ranking)))?;
+            let text = format!("{}\n\n{}", title(fleet), render_table(&hosts, console.style()));
+            self.screen.draw(&text, &suggested_commands(fleet, &ranking), console)?;
+        } else if self.refreshes == 0 {
+            let notes = suggested_commands(fleet, &ranking).join("\n");
+            console.print(&format!("{}\n\n{}{notes}\n", title(fleet), render_table(&hosts, Style::Plain)))?;
+        } else if self.refreshes.is_multiple_of(REFRESHES_PER_STATUS_LINE) {
+            let (known_count, eligible_count) = (hosts.len(), ranking.eligible.len());
+            console.print(&format!(
+                "{known_count} hosts known, {eligible_count} eligible; best: {}\n",
+                best_host_names(&ranking)
+            ))?;
         }
-        self.pauses += 1;
+        self.refreshes += 1;
         Ok(())
     }
 }
@@ -164,39 +167,46 @@ fn title(fleet: &DemoFleet) -> String {
 }
 
 /// In the order of their addresses, so that each host keeps its line.
-fn rows(hosts: &[HostView], style: Style) -> String {
+fn render_table(hosts: &[HostView], style: Style) -> String {
     let mut rows: Vec<&HostView> = hosts.iter().collect();
     rows.sort_by_key(|host| (host.address, host.port));
     table::hosts(&rows, &table::columns(&[], Naming::Names, hosts), style)
 }
 
-fn best(ranking: &Ranking<'_>) -> String {
-    let names: Vec<&str> = ranking.eligible.iter().take(BEST).map(|ranked| ranked.host.name.as_str()).collect();
+fn best_host_names(ranking: &Ranking<'_>) -> String {
+    let names: Vec<&str> =
+        ranking.eligible.iter().take(BEST_HOSTS_SHOWN).map(|ranked| ranked.host.name.as_str()).collect();
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
 /// Suggested commands for a second terminal.
-fn what_to_try(fleet: &DemoFleet, ranking: &Ranking<'_>) -> Vec<String> {
-    let peermon = own_name();
-    let mut lines = vec![String::new(), format!("Best hosts: {}. Try these in a second terminal:", best(ranking))];
-    if let Some(asked) = fleet.asked() {
-        lines.push(format!("    export PEERMON_SOCKET={}", crate::os::shell::path(&asked.socket)));
+fn suggested_commands(fleet: &DemoFleet, ranking: &Ranking<'_>) -> Vec<String> {
+    let peermon = executable_name();
+    let mut lines =
+        vec![String::new(), format!("Best hosts: {}. Try these in a second terminal:", best_host_names(ranking))];
+    if let Some(queried) = fleet.queried_daemon() {
+        lines.push(format!("    export PEERMON_SOCKET={}", crate::os::shell::quote_path(&queried.socket)));
     }
     lines.extend(["top", "gpus", "serve"].map(|command| format!("    {peermon} {command}")));
-    let mut last = "Ctrl-C stops the demo.".to_owned();
-    if let Some(victim) = fleet.victim() {
+    let mut last_line = "Ctrl-C stops the demo.".to_owned();
+    if let Some(victim) = fleet.killable_daemon() {
         lines.push(format!("    kill -9 {}", victim.pid()));
-        last += &format!(" The kill command simulates a crash of {}.", victim.name);
+        last_line += &format!(" The kill command simulates a crash of {}.", victim.name);
     }
-    lines.push(last);
+    lines.push(last_line);
     lines
 }
 
 /// What the user would type to run this executable.
-fn own_name() -> Cow<'static, str> {
-    let Ok(own) = env::current_exe() else { return "peermon".into() };
+fn executable_name() -> Cow<'static, str> {
+    let Ok(executable) = env::current_exe() else { return "peermon".into() };
     let path = env::var_os("PATH").unwrap_or_default();
-    let is_own = |folder: &Path| folder.join("peermon").canonicalize().is_ok_and(|found| found == own);
-    let first = env::split_paths(&path).find(|folder| folder.join("peermon").is_file());
-    if first.is_some_and(|folder| is_own(&folder)) { "peermon".into() } else { crate::os::shell::path(&own).into() }
+    let has_this_executable =
+        |dir: &Path| dir.join("peermon").canonicalize().is_ok_and(|resolved| resolved == executable);
+    let first_match = env::split_paths(&path).find(|dir| dir.join("peermon").is_file());
+    if first_match.is_some_and(|dir| has_this_executable(&dir)) {
+        "peermon".into()
+    } else {
+        crate::os::shell::quote_path(&executable).into()
+    }
 }

@@ -3,70 +3,70 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use crate::model::Dice;
+use crate::model::SeededRng;
 
 /// A machine's hardware and location.
 #[derive(Clone, Copy, Debug)]
-struct Model {
+struct HardwareModel {
     cores: u32,
     memory_gib: u32,
     room: &'static str,
     /// Each with 64 GiB.
     gpus: u32,
     /// Whether it is a workstation with a console user.
-    is_desk: bool,
+    is_workstation: bool,
 }
 
 /// A typical lab: assorted workstations and a few servers.
-const MODELS: [Model; 6] = [
-    Model { cores: 4, memory_gib: 8, room: "lab1", gpus: 0, is_desk: true },
-    Model { cores: 8, memory_gib: 16, room: "lab1", gpus: 0, is_desk: true },
-    Model { cores: 32, memory_gib: 128, room: "rack", gpus: 4, is_desk: false },
-    Model { cores: 4, memory_gib: 16, room: "lab2", gpus: 0, is_desk: true },
-    Model { cores: 16, memory_gib: 32, room: "lab2", gpus: 0, is_desk: true },
-    Model { cores: 64, memory_gib: 512, room: "rack", gpus: 8, is_desk: false },
+const MODELS: [HardwareModel; 6] = [
+    HardwareModel { cores: 4, memory_gib: 8, room: "lab1", gpus: 0, is_workstation: true },
+    HardwareModel { cores: 8, memory_gib: 16, room: "lab1", gpus: 0, is_workstation: true },
+    HardwareModel { cores: 32, memory_gib: 128, room: "rack", gpus: 4, is_workstation: false },
+    HardwareModel { cores: 4, memory_gib: 16, room: "lab2", gpus: 0, is_workstation: true },
+    HardwareModel { cores: 16, memory_gib: 32, room: "lab2", gpus: 0, is_workstation: true },
+    HardwareModel { cores: 64, memory_gib: 512, room: "rack", gpus: 8, is_workstation: false },
 ];
 
 /// The memory of each GPU.
 const GPU_BYTES: u64 = 64 << 30;
 
 /// The number of the host that starts drained.
-const DRAINED: usize = 6;
+const DRAINED_HOST_INDEX: usize = 6;
 const DRAIN_REASON: &str = "new fan on Monday";
 
 /// The time constant of the load average, shortened so that changes are visible.
-const LOAD_FOLLOWS: Duration = Duration::from_secs(8);
+const LOAD_TIME_CONSTANT: Duration = Duration::from_secs(8);
 
 /// The range of job durations.
-const JOBS_MIN: Duration = Duration::from_secs(10);
-const JOBS_MAX: Duration = Duration::from_secs(40);
+const MIN_JOB_DURATION: Duration = Duration::from_secs(10);
+const MAX_JOB_DURATION: Duration = Duration::from_secs(40);
 
-/// Warm-up steps of [`LOAD_FOLLOWS`], so that loads do not start at zero.
-const PAST_STEPS: u32 = 8;
+/// Warm-up steps of [`LOAD_TIME_CONSTANT`], so that loads do not start at zero.
+const WARM_UP_STEPS: u32 = 8;
 
 /// A simulated machine.
 #[derive(Clone, Debug)]
 pub struct DemoMachine {
-    model: Model,
+    model: HardwareModel,
     is_drained: bool,
     /// The number of runnable processes.
-    running: u32,
+    runnable: u32,
     /// The time until the jobs change.
-    left: Duration,
+    job_time_left: Duration,
     load: f64,
-    up: Duration,
+    uptime: Duration,
 }
 
 impl DemoMachine {
-    /// Creates a machine. `number` determines its model.
-    pub fn invent(number: usize, dice: &mut Dice) -> Self {
-        let model = MODELS[number % MODELS.len()];
-        let days = 1 + dice.below(90) as u64;
-        let up = Duration::from_secs(days * 86_400 + dice.below(86_400) as u64);
-        let is_drained = number == DRAINED;
-        let mut machine = Self { model, is_drained, running: 0, left: Duration::ZERO, load: 0.0, up };
-        for _ in 0..PAST_STEPS {
-            machine.pass(LOAD_FOLLOWS, dice);
+    /// Creates a machine. `index` determines its model.
+    pub fn generate(index: usize, rng: &mut SeededRng) -> Self {
+        let model = MODELS[index % MODELS.len()];
+        let days = 1 + rng.below(90) as u64;
+        let uptime = Duration::from_secs(days * 86_400 + rng.below(86_400) as u64);
+        let is_drained = index == DRAINED_HOST_INDEX;
+        let mut machine = Self { model, is_drained, runnable: 0, job_time_left: Duration::ZERO, load: 0.0, uptime };
+        for _ in 0..WARM_UP_STEPS {
+            machine.advance(LOAD_TIME_CONSTANT, rng);
         }
         machine
     }
@@ -77,30 +77,30 @@ impl DemoMachine {
     }
 
     /// Advances the simulation.
-    pub fn pass(&mut self, span: Duration, dice: &mut Dice) {
-        self.up += span;
-        self.left = self.left.saturating_sub(span);
-        if self.left.is_zero() {
-            self.start_jobs(dice);
+    pub fn advance(&mut self, elapsed: Duration, rng: &mut SeededRng) {
+        self.uptime += elapsed;
+        self.job_time_left = self.job_time_left.saturating_sub(elapsed);
+        if self.job_time_left.is_zero() {
+            self.start_jobs(rng);
         }
-        let kept = 1.0 / (1.0 + span.as_secs_f64() / LOAD_FOLLOWS.as_secs_f64());
-        self.load = self.load * kept + f64::from(self.running) * (1.0 - kept);
+        let decay = 1.0 / (1.0 + elapsed.as_secs_f64() / LOAD_TIME_CONSTANT.as_secs_f64());
+        self.load = self.load * decay + f64::from(self.runnable) * (1.0 - decay);
     }
 
     /// Of five hosts, two are idle, two are up to half busy and one is overloaded.
-    fn start_jobs(&mut self, dice: &mut Dice) {
+    fn start_jobs(&mut self, rng: &mut SeededRng) {
         let cores = self.model.cores as usize;
-        let running = match dice.below(5) {
+        let runnable = match rng.below(5) {
             0 | 1 => 0,
-            2 | 3 => 1 + dice.below(cores / 2),
-            _ => cores + dice.below(cores / 4 + 1),
+            2 | 3 => 1 + rng.below(cores / 2),
+            _ => cores + rng.below(cores / 4 + 1),
         };
-        self.running = u32::try_from(running).expect("a machine has few cores");
-        self.left = JOBS_MIN + dice.within(JOBS_MAX - JOBS_MIN);
+        self.runnable = u32::try_from(runnable).expect("a machine has few cores");
+        self.job_time_left = MIN_JOB_DURATION + rng.duration_below(MAX_JOB_DURATION - MIN_JOB_DURATION);
     }
 
     /// The static files, by path relative to the machine's `/proc`.
-    pub fn lasting_files(&self) -> Vec<(String, String)> {
+    pub fn static_files(&self) -> Vec<(String, String)> {
         let mut processors = String::new();
         for core in 0..self.model.cores {
             write!(processors, "processor\t: {core}\nmodel name\t: invented\n\n")
@@ -128,27 +128,29 @@ impl DemoMachine {
     }
 
     /// The changing files, by path relative to the machine's `/proc`.
-    pub fn moving_files(&self) -> Vec<(String, String)> {
-        let Self { model: Model { cores, memory_gib, gpus, is_desk, .. }, running, load, up, .. } = *self;
+    pub fn dynamic_files(&self) -> Vec<(String, String)> {
+        let Self {
+            model: HardwareModel { cores, memory_gib, gpus, is_workstation, .. }, runnable, load, uptime, ..
+        } = *self;
         let total_kib = f64::from(memory_gib) * f64::from(1 << 20);
         // The system uses 10% of the memory, and jobs use another 70% at full load.
-        let used = 0.1 + 0.7 * (load / f64::from(cores)).min(1.2);
-        let available_kib = total_kib * (1.0 - used);
+        let used_fraction = 0.1 + 0.7 * (load / f64::from(cores)).min(1.2);
+        let available_kib = total_kib * (1.0 - used_fraction);
         let mut files = vec![
-            ("loadavg".to_owned(), format!("{load:.2} {load:.2} {load:.2} {}/200 1\n", running + 1)),
+            ("loadavg".to_owned(), format!("{load:.2} {load:.2} {load:.2} {}/200 1\n", runnable + 1)),
             ("meminfo".to_owned(), format!("MemTotal: {total_kib:.0} kB\nMemAvailable: {available_kib:.0} kB\n")),
-            ("uptime".to_owned(), format!("{:.2} 0.00\n", up.as_secs_f64())),
+            ("uptime".to_owned(), format!("{:.2} 0.00\n", uptime.as_secs_f64())),
         ];
         // The fraction of busy GPUs equals the fraction of busy cores.
-        let busy = (gpus * running).div_ceil(cores);
+        let busy_gpus = (gpus * runnable).div_ceil(cores);
         for gpu in 0..gpus {
-            let (percent, bytes) = if gpu < busy { (93, GPU_BYTES / 10 * 7) } else { (0, GPU_BYTES / 100) };
+            let (percent, bytes) = if gpu < busy_gpus { (93, GPU_BYTES / 10 * 7) } else { (0, GPU_BYTES / 100) };
             files.push((gpu_file(gpu, "gpu_busy_percent"), format!("{percent}\n")));
             files.push((gpu_file(gpu, "mem_info_vram_used"), format!("{bytes}\n")));
         }
-        if is_desk {
+        if is_workstation {
             // A busy workstation has a console user.
-            let state = if running > 0 { "ACTIVE=1\nSTATE=active" } else { "STATE=closing" };
+            let state = if runnable > 0 { "ACTIVE=1\nSTATE=active" } else { "STATE=closing" };
             let session = format!("UID=1000\nUSER=ada\nCLASS=user\nSEAT=seat0\n{state}\n");
             files.push(("run/systemd/sessions/1".to_owned(), session));
         }
@@ -168,9 +170,9 @@ mod tests {
     use crate::facts::HostFacts;
     use crate::sensors::{Slice, sample};
 
-    fn measured(machine: &DemoMachine) -> HostFacts {
+    fn sample_facts(machine: &DemoMachine) -> HostFacts {
         let root = tempfile::tempdir().unwrap();
-        for (name, text) in machine.lasting_files().into_iter().chain(machine.moving_files()) {
+        for (name, text) in machine.static_files().into_iter().chain(machine.dynamic_files()) {
             let path = root.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
@@ -179,34 +181,34 @@ mod tests {
     }
 
     #[test]
-    fn all_figures_of_an_invented_machine_can_be_read_at_any_time() {
-        let dice = &mut Dice::new(7);
-        for number in 0..MODELS.len() {
-            let mut machine = DemoMachine::invent(number, dice);
+    fn simulated_metrics_are_always_readable() {
+        let rng = &mut SeededRng::new(7);
+        for index in 0..MODELS.len() {
+            let mut machine = DemoMachine::generate(index, rng);
             for _ in 0..100 {
-                let HostFacts { load, cores, memory_total_mib, uptime_seconds, .. } = measured(&machine);
+                let HostFacts { load, cores, memory_total_mib, uptime_seconds, .. } = sample_facts(&machine);
                 let cores = cores.unwrap();
                 assert_eq!(cores, machine.model.cores);
                 assert!(load.load1_hundredths.unwrap() <= 125 * cores, "{machine:?}");
                 assert!((1..memory_total_mib.unwrap()).contains(&load.memory_available_mib.unwrap()), "{machine:?}");
                 assert!(uptime_seconds.unwrap() >= 86_400, "{machine:?}");
-                machine.pass(Duration::from_secs(3), dice);
+                machine.advance(Duration::from_secs(3), rng);
             }
         }
     }
 
     #[test]
-    fn every_load_moves_within_a_few_minutes() {
-        let dice = &mut Dice::new(8);
-        for number in 0..MODELS.len() {
-            let mut machine = DemoMachine::invent(number, dice);
+    fn simulated_load_changes_over_time() {
+        let rng = &mut SeededRng::new(8);
+        for index in 0..MODELS.len() {
+            let mut machine = DemoMachine::generate(index, rng);
             let before = machine.load;
-            let mut most = 0.0_f64;
+            let mut max_change = 0.0_f64;
             for _ in 0..600 {
-                machine.pass(Duration::from_secs(1), dice);
-                most = most.max((machine.load - before).abs());
+                machine.advance(Duration::from_secs(1), rng);
+                max_change = max_change.max((machine.load - before).abs());
             }
-            assert!(most > 0.5, "{machine:?}");
+            assert!(max_change > 0.5, "{machine:?}");
         }
     }
 }

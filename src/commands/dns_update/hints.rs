@@ -1,19 +1,19 @@
 //! Exit codes and hints for DNS errors.
 
-use super::SAID_MAX;
+use super::MAX_MESSAGE_LENGTH;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::excerpt;
-use crate::dns::{DnsError, Owner};
+use crate::dns::{DnsError, OwnerName};
 use crate::os::services;
 
 /// Like [`dns_failure`], for the query that precedes an update. Servers refuse queries for zones that they do not serve.
-pub(super) fn lookup_failure(error: &DnsError, owner: &Owner) -> Failure {
+pub(super) fn lookup_failure(error: &DnsError, owner: &OwnerName) -> Failure {
     let failure = dns_failure(error);
-    let zone = format!("check the spelling of --zone, and that --server answers queries for {owner}");
+    let zone_hint = format!("check the spelling of --zone, and that --server answers queries for {owner}");
     match error {
-        DnsError::Refused { code: "REFUSED", .. } => Failure { hint: zone, ..failure },
+        DnsError::Refused { code: "REFUSED", .. } => Failure { hint: zone_hint, ..failure },
         DnsError::Unsigned { code, .. } if code == "REFUSED" || code == "NOTAUTH" => {
-            Failure { hint: format!("{zone}; if so, {}", failure.hint), ..failure }
+            Failure { hint: format!("{zone_hint}; if so, {}", failure.hint), ..failure }
         }
         _ => failure,
     }
@@ -42,7 +42,7 @@ pub(super) fn dns_failure(error: &DnsError) -> Failure {
             "SERVFAIL" => (Exit::Network, "check the server's log"),
             _ => (Exit::Failed, "check the server's log and that it supports TSIG"),
         },
-        DnsError::Truncated { .. } | DnsError::NoTcp { .. } => {
+        DnsError::Truncated { .. } | DnsError::TcpFailed { .. } => {
             (Exit::Network, "allow TCP connections from this host to the server's DNS port")
         }
         DnsError::ServerFailed { .. } => {
@@ -64,17 +64,17 @@ pub(super) fn dns_failure(error: &DnsError) -> Failure {
         ),
         DnsError::BadSignature { .. } => (Exit::Refused, "copy the key file from the server again"),
         DnsError::BadTime { .. } => {
-            let hint = format!("synchronise both clocks with NTP ({})", services::typed("status", "chrony"));
+            let hint = format!("synchronise both clocks with NTP ({})", services::service_command("status", "chrony"));
             return Failure::new(Exit::Refused, error, hint);
         }
         DnsError::NotZone { .. } | DnsError::NoSuchName { .. } => {
             (Exit::Usage, "check that --zone matches a zone on the server and contains the name")
         }
         DnsError::Alias { .. } => (Exit::Usage, "remove the CNAME record, or use a different --name"),
-        DnsError::Renamed { .. } => (Exit::Usage, "use a --name outside the DNAME's subtree"),
+        DnsError::BelowDname { .. } => (Exit::Usage, "use a --name outside the DNAME's subtree"),
         DnsError::TooLarge(_) => (Exit::Failed, "delete the existing records with nsupdate, then try again"),
         DnsError::Other { .. } => (Exit::Failed, "check the server's log"),
     };
     // The message can quote an alias target from the server.
-    Failure::new(exit, excerpt(&error.to_string(), SAID_MAX), hint)
+    Failure::new(exit, excerpt(&error.to_string(), MAX_MESSAGE_LENGTH), hint)
 }

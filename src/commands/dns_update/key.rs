@@ -8,50 +8,52 @@ use super::args::DnsUpdateArgs;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
 use crate::dns::{TsigKey, TsigKeyError};
-use crate::os::fs::secret::{self, SecretError, Trusted};
+use crate::os::fs::secret::{self, SecretError, TrustedOwners};
 use crate::os::process::privileges;
 
 /// Loads the TSIG key, if one is configured.
 pub(super) fn load(args: &DnsUpdateArgs, settings: &LoadedSettings) -> Result<Option<TsigKey>, Failure> {
-    let own = privileges::own_uid();
+    let current_uid = privileges::current_uid();
     let (path, uid) = match (&args.local_key, args.key_file.as_ref().or(settings.files.dns.key_file.as_ref())) {
         // Root may use the session key although BIND's user owns it.
-        (Some(path), _) if own == 0 => (path, fs::symlink_metadata(path).map_or(own, |metadata| metadata.uid())),
-        (Some(path), _) | (None, Some(path)) => (path, own),
+        (Some(path), _) if current_uid == 0 => {
+            (path, fs::symlink_metadata(path).map_or(current_uid, |metadata| metadata.uid()))
+        }
+        (Some(path), _) | (None, Some(path)) => (path, current_uid),
         (None, None) => return Ok(None),
     };
-    refuse_secret(path)?;
+    reject_inline_key(path)?;
     let is_key = |text: &str| TsigKey::parse(text).is_ok();
-    let text = secret::read(path, Trusted { uid, gid: None }, is_key).map_err(|error| unread(&error))?;
+    let text = secret::read(path, TrustedOwners { uid, gid: None }, is_key).map_err(|error| read_failure(&error))?;
     let Some(text) = text else {
-        let what = format!("key file {} does not exist", path.display());
+        let message = format!("key file {} does not exist", path.display());
         let hint = if args.local_key.is_some() {
             "set `update-policy local` for the zone, or pass BIND's session-keyfile with --local-key=FILE"
         } else {
             "check the path, or create a key with tsig-keygen -a hmac-sha256 peermon-key"
         };
-        return Err(Failure::new(Exit::Usage, what, hint));
+        return Err(Failure::new(Exit::Usage, message, hint));
     };
     TsigKey::parse(&text).map(Some).map_err(|error| {
-        let what = format!("the key file {} {error}", path.display());
+        let message = format!("the key file {} {error}", path.display());
         let hint = match error {
-            TsigKeyError::Several(_) => "copy the key that you need into a separate file with mode 0600",
-            TsigKeyError::Nameless => "use the matching .key file from dnssec-keygen, with mode 0600",
-            TsigKeyError::Form
+            TsigKeyError::MultipleKeys(_) => "copy the key that you need into a separate file with mode 0600",
+            TsigKeyError::MissingName => "use the matching .key file from dnssec-keygen, with mode 0600",
+            TsigKeyError::UnknownFormat
             | TsigKeyError::Dnssec
-            | TsigKeyError::Weak(_)
-            | TsigKeyError::Algorithm(_)
-            | TsigKeyError::Name
-            | TsigKeyError::Secret => {
+            | TsigKeyError::WeakAlgorithm(_)
+            | TsigKeyError::UnknownAlgorithm(_)
+            | TsigKeyError::InvalidName
+            | TsigKeyError::InvalidSecret => {
                 "create a key with tsig-keygen -a hmac-sha256 peermon-key (hmac-sha384 and hmac-sha512 also work)"
             }
         };
-        Failure::new(Exit::Usage, what, hint)
+        Failure::new(Exit::Usage, message, hint)
     })
 }
 
 /// Rejects a key that was passed instead of a path, without echoing it.
-fn refuse_secret(path: &Path) -> Result<(), Failure> {
+fn reject_inline_key(path: &Path) -> Result<(), Failure> {
     let looks_like_a_key = path.to_string_lossy().to_ascii_lowercase().starts_with("hmac-");
     if looks_like_a_key && path.to_string_lossy().matches(':').count() >= 2 && !path.exists() {
         let hint = "other users may have seen this key in the process list; create a new one in a file that only you can \
@@ -61,14 +63,14 @@ fn refuse_secret(path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-fn unread(error: &SecretError) -> Failure {
+fn read_failure(error: &SecretError) -> Failure {
     let hint = match error {
         SecretError::Unreadable { path, user, owner: Some(owner), .. } if owner != user => {
             Some(format!("make it readable by user {user}: chown {user} {}", path.display()))
         }
-        SecretError::Open { .. }
-        | SecretError::Owner { .. }
-        | SecretError::Link(_)
+        SecretError::TooPermissive { .. }
+        | SecretError::WrongOwner { .. }
+        | SecretError::Symlink(_)
         | SecretError::Unreadable { .. } => error.hint(),
         SecretError::NotAFile(_) | SecretError::TooLarge(_) | SecretError::NotText(_) => None,
     };

@@ -23,6 +23,6 @@ pub fn run(args: &DoctorArgs, console: &Console) -> Result<Exit, Failure> {
     } else {
         render::doctor::findings(&findings, console.style())
     })?;
-    let failed = findings.iter().any(|finding| finding.verdict == CheckVerdict::Fail);
-    Ok(if failed { Exit::Failed } else { Exit::Done })
+    let has_failure = findings.iter().any(|finding| finding.verdict == CheckVerdict::Fail);
+    Ok(if has_failure { Exit::Failed } else { Exit::Success })
 }

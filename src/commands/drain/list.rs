@@ -11,17 +11,18 @@ use crate::os::clock;
 /// One line for each combination of reason, user and expiry.
 pub(super) fn render(hosts: &[&HostView]) -> String {
     let mut groups: BTreeMap<_, (u64, Vec<&str>)> = BTreeMap::new();
-    for host in hosts.iter().filter(|host| host.state.is_offered()) {
+    for host in hosts.iter().filter(|host| host.state.is_available()) {
         let Some(drain) = drain_of(host) else { continue };
-        let seconds = drain.lasts(host).unwrap_or(0);
-        let (longest, names) = groups.entry((drain.reason, drain.by, drain.until.map(time::shown))).or_default();
-        *longest = seconds.max(*longest);
+        let seconds = drain.elapsed_seconds(host).unwrap_or(0);
+        let (longest_seconds, names) =
+            groups.entry((drain.reason, drain.author, drain.until.map(time::format_local))).or_default();
+        *longest_seconds = seconds.max(*longest_seconds);
         names.push(host.name.as_str());
     }
     let mut rows = vec![["REASON", "USER", "TIMESTAMP", "UNTIL", "NODELIST"].map(str::to_owned).to_vec()];
-    for ((reason, by, until), (seconds, names)) in groups {
-        let since = time::shown(clock::wall_seconds().saturating_sub(seconds));
-        rows.push(vec![one_line(&reason), by, since, until.unwrap_or_else(|| "-".to_owned()), fold::fold(names)]);
+    for ((reason, user, until), (seconds, names)) in groups {
+        let since = time::format_local(clock::wall_seconds().saturating_sub(seconds));
+        rows.push(vec![one_line(&reason), user, since, until.unwrap_or_else(|| "-".to_owned()), fold::fold(names)]);
     }
-    table::plain(&rows)
+    table::format_plain(&rows)
 }

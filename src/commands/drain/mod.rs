@@ -18,82 +18,82 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold;
 use crate::cli::settings::LoadedSettings;
 use crate::cli::time;
-use crate::client::{Client, ClientError, Daemon, DrainOrder, HostTable};
+use crate::client::{Client, ClientError, DaemonSelector, DrainOrder, HostTable};
 use crate::config::ssh_hosts::SshHost;
 use crate::facts::{clean_reason, drain_of};
 use crate::model::{HostView, NodeId};
 use crate::os::process::{privileges, processes};
 use args::{DrainArgs, UndrainArgs};
-use remote::Remote;
+use remote::RemoteDrainer;
 
 /// The largest JSON request on standard input.
-const ORDER_MAX: u64 = 1_024;
+const MAX_REQUEST_BYTES: u64 = 1_024;
 
 /// How long to wait for a change to appear in the local table. Gossip normally needs less than a second.
-const VISIBLE_TIMEOUT: Duration = Duration::from_secs(3);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Drains hosts, or lists the drained ones.
 pub fn run(args: &DrainArgs, console: &Console) -> Result<Exit, Failure> {
     let local = LocalDaemon::new(&args.client, console)?;
     if args.stdin {
-        let order = serde_json::from_reader(io::stdin().take(ORDER_MAX))
+        let order = serde_json::from_reader(io::stdin().take(MAX_REQUEST_BYTES))
             .map_err(|error| Failure::new(Exit::Usage, format_args!("invalid drain request on stdin: {error}"), ""))?;
-        return local.send(Some(&order)).map(|()| Exit::Done);
+        return local.send(Some(&order)).map(|()| Exit::Success);
     }
     targets::check_split_time(args.until.as_deref(), &args.words)?;
-    let (typed, words) = match (&args.reason, args.words.split_last()) {
+    let (raw_reason, host_args) = match (&args.reason, args.words.split_last()) {
         _ if args.list => return print_list(&args.words, &local, console),
         (Some(reason), _) => (reason, &args.words[..]),
         (None, Some(split)) => split,
-        (None, None) if args.until.is_some() => return Err(missing_reason()),
+        (None, None) if args.until.is_some() => return Err(missing_reason_error()),
         (None, None) => return print_list(&[], &local, console),
     };
-    let reason = clean_reason(typed);
+    let reason = clean_reason(raw_reason);
     if reason.is_empty() {
-        return Err(missing_reason());
+        return Err(missing_reason_error());
     }
-    let hosts = targets::parse(words)?;
-    let until = args.until.as_deref().map(time::to_come).transpose()?;
+    let hosts = targets::parse(host_args)?;
+    let until = args.until.as_deref().map(time::parse_future).transpose()?;
     // Other hosts can be drained from a machine that runs no daemon.
-    let table = local.full_table().ok();
+    let table = local.fetch_full_table().ok();
     if args.reason.is_none() {
-        targets::check_reason(typed, &hosts, table.as_ref())?;
+        targets::check_reason(raw_reason, &hosts, table.as_ref())?;
     }
     if let Some(table) = &table {
         targets::check_known(&hosts, table, args.reason.is_none().then_some(&args.words[..]))?;
     }
-    if reason != typed.trim() {
+    if reason != raw_reason.trim() {
         console.warn(format_args!("the reason is too long or has control characters; it was shortened to '{reason}'"));
     }
-    let by = std::env::var("SUDO_USER").unwrap_or_else(|_| processes::user_name(privileges::own_uid()));
-    apply(&hosts, Some(&DrainOrder { by, reason, until }), table.as_ref(), &local, console)
+    let user = std::env::var("SUDO_USER").unwrap_or_else(|_| processes::user_name(privileges::current_uid()));
+    apply(&hosts, Some(&DrainOrder { by: user, reason, until }), table.as_ref(), &local, console)
 }
 
 /// Returns hosts to service.
-pub fn undo(args: &UndrainArgs, console: &Console) -> Result<Exit, Failure> {
+pub fn run_undrain(args: &UndrainArgs, console: &Console) -> Result<Exit, Failure> {
     let hosts = targets::parse(&args.hosts)?;
     let local = LocalDaemon::new(&args.client, console)?;
-    let table = local.full_table().ok();
+    let table = local.fetch_full_table().ok();
     if let Some(table) = &table {
         targets::check_known(&hosts, table, None)?;
     }
     apply(&hosts, None, table.as_ref(), &local, console)
 }
 
-fn missing_reason() -> Failure {
+fn missing_reason_error() -> Failure {
     Failure::new(Exit::Usage, "a reason is required", "usage: peermon drain [HOSTS]... --reason TEXT")
 }
 
-fn print_list(words: &[String], local: &LocalDaemon, console: &Console) -> Result<Exit, Failure> {
-    let (hosts, table) = (targets::parse(words)?, local.full_table()?);
+fn print_list(host_args: &[String], local: &LocalDaemon, console: &Console) -> Result<Exit, Failure> {
+    let (hosts, table) = (targets::parse(host_args)?, local.fetch_full_table()?);
     targets::check_known(&hosts, &table, None)?;
     let rows: Vec<&HostView> = if hosts.is_empty() {
         table.hosts.iter().collect()
     } else {
         hosts.iter().filter_map(|host| targets::find(&host.host(), &table)).collect()
     };
-    console.print(&list::render(&rows)).map(|()| Exit::Done)
+    console.print(&list::render(&rows)).map(|()| Exit::Success)
 }
 
 /// Drains `hosts`, or this host if there are none. Undrains them if `order` is `None`.
@@ -104,48 +104,51 @@ fn apply(
     local: &LocalDaemon,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    let own = table.map(|table| table.own);
-    let id = |host: &SshHost| Some(targets::find(&host.host(), table?)?.id);
-    let (mut others, mut done): (Vec<_>, Vec<_>) = hosts.iter().partition(|host| own.is_none() || id(host) != own);
+    let local_id = table.map(|table| table.own);
+    let find_id = |host: &SshHost| Some(targets::find(&host.host(), table?)?.id);
+    let (mut remote_hosts, mut completed): (Vec<_>, Vec<_>) =
+        hosts.iter().partition(|host| local_id.is_none() || find_id(host) != local_id);
     // A real host may have the same name as a simulated one.
-    if !others.is_empty() && demo::is_demo(&local.daemon) {
-        return Err(Failure::new(Exit::Failed, demo::NO_SSH, ""));
+    if !remote_hosts.is_empty() && demo::is_demo(&local.daemon) {
+        return Err(Failure::new(Exit::Failed, demo::NO_SSH_MESSAGE, ""));
     }
-    let remote = (!others.is_empty()).then(|| Remote::new(&local.args, &local.settings, &local.daemon)).transpose()?;
-    if hosts.is_empty() || !done.is_empty() {
+    let remote = (!remote_hosts.is_empty())
+        .then(|| RemoteDrainer::new(&local.args, &local.settings, &local.daemon))
+        .transpose()?;
+    if hosts.is_empty() || !completed.is_empty() {
         match local.send(order) {
             // The ssh login or sudo rule that covers the rest of the list probably covers this host too.
-            Err(failure) if failure.exit == Exit::Refused && remote.is_some() => others.append(&mut done),
+            Err(failure) if failure.exit == Exit::Refused && remote.is_some() => remote_hosts.append(&mut completed),
             result => result?,
         }
     }
-    let (reached, result) = remote.map_or((Vec::new(), Ok(())), |remote| remote.send(&others, order));
-    done.extend(reached);
+    let (reached, result) = remote.map_or((Vec::new(), Ok(())), |remote| remote.send(&remote_hosts, order));
+    completed.extend(reached);
     let (names, changed): (String, Vec<NodeId>) = if hosts.is_empty() {
-        ("this host".to_owned(), own.into_iter().collect())
+        ("this host".to_owned(), local_id.into_iter().collect())
     } else {
-        let names: Vec<String> = done.iter().map(|host| host.host()).collect();
-        (fold(names.iter().map(String::as_str)), done.into_iter().filter_map(id).collect())
+        let names: Vec<String> = completed.iter().map(|host| host.host()).collect();
+        (fold(names.iter().map(String::as_str)), completed.into_iter().filter_map(find_id).collect())
     };
     if !names.is_empty() {
         let unchanged = local.wait_until_visible(&changed, order);
-        report(&names, order, &unchanged, console.is_watched() || result.is_err(), console);
+        report(&names, order, &unchanged, console.is_stderr_terminal() || result.is_err(), console);
     }
-    result.map(|()| Exit::Done)
+    result.map(|()| Exit::Success)
 }
 
 /// Confirms the change to the hosts `names`. Unless `is_verbose`, prints only an expiry time or a warning.
 fn report(names: &str, order: Option<&DrainOrder>, unchanged: &[HostView], is_verbose: bool, console: &Console) {
     match order {
         Some(DrainOrder { reason, until: Some(until), .. }) => {
-            console.say(format_args!("drained {names} until {}: {reason}", time::shown(*until)));
+            console.info(format_args!("drained {names} until {}: {reason}", time::format_local(*until)));
         }
-        Some(DrainOrder { reason, .. }) if is_verbose => console.say(format_args!("drained {names}: {reason}")),
+        Some(DrainOrder { reason, .. }) if is_verbose => console.info(format_args!("drained {names}: {reason}")),
         None if !unchanged.is_empty() => console.warn(format_args!(
             "still drained: {}; 'peermon drain --list' shows whether a file or a health check is the cause",
             fold(unchanged.iter().map(|host| host.name.as_str()))
         )),
-        None if is_verbose => console.say(format_args!("returned {names} to service")),
+        None if is_verbose => console.info(format_args!("returned {names} to service")),
         Some(_) | None => {}
     }
 }
@@ -154,22 +157,22 @@ fn report(names: &str, order: Option<&DrainOrder>, unchanged: &[HostView], is_ve
 struct LocalDaemon {
     args: ClientArgs,
     settings: LoadedSettings,
-    daemon: Daemon,
+    daemon: DaemonSelector,
 }
 
 impl LocalDaemon {
     fn new(client: &ClientArgs, console: &Console) -> Result<Self, Failure> {
-        let settings = LoadedSettings::read(console)?;
+        let settings = LoadedSettings::load(console)?;
         Ok(Self { args: client.clone(), daemon: settings.daemon(client)?, settings })
     }
 
-    fn table(&self) -> Result<HostTable, Failure> {
-        Ok(self.settings.ask(&self.daemon, Client::hosts)?.1)
+    fn fetch_table(&self) -> Result<HostTable, Failure> {
+        Ok(self.settings.request(&self.daemon, Client::hosts)?.1)
     }
 
     /// Includes hosts that have been down for long, so that their names are not taken for a reason.
-    fn full_table(&self) -> Result<HostTable, Failure> {
-        let mut table = self.table()?;
+    fn fetch_full_table(&self) -> Result<HostTable, Failure> {
+        let mut table = self.fetch_table()?;
         down_hosts::merge(&mut table, &down_hosts::fetch(&self.settings, &self.daemon).unwrap_or_default());
         Ok(table)
     }
@@ -177,22 +180,22 @@ impl LocalDaemon {
     fn send(&self, order: Option<&DrainOrder>) -> Result<(), Failure> {
         let request = |client: &mut Client| match client.drain(order.cloned()) {
             // Members of group peermon-admin use a separate socket.
-            Err(ClientError::Refused(why)) => {
+            Err(ClientError::Refused(reason)) => {
                 let admin =
-                    client.admins().and_then(|socket| Client::connect(&socket, &self.settings.environment).ok());
-                admin.map_or(Err(ClientError::Refused(why)), |mut admin| admin.drain(order.cloned()))
+                    client.admin_socket().and_then(|socket| Client::connect(&socket, &self.settings.environment).ok());
+                admin.map_or(Err(ClientError::Refused(reason)), |mut admin| admin.drain(order.cloned()))
             }
             result => result,
         };
-        self.settings.ask(&self.daemon, request).map(drop)
+        self.settings.request(&self.daemon, request).map(drop)
     }
 
     /// Waits until the table shows the change, so that the next command sees it. Returns the hosts for which it does not.
     fn wait_until_visible(&self, ids: &[NodeId], order: Option<&DrainOrder>) -> Vec<HostView> {
-        let deadline = Instant::now() + VISIBLE_TIMEOUT;
+        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
         let expected = order.map(|order| (order.reason.clone(), order.until));
         loop {
-            let mut hosts = self.table().map(|table| table.hosts).unwrap_or_default();
+            let mut hosts = self.fetch_table().map(|table| table.hosts).unwrap_or_default();
             hosts.retain(|host| {
                 ids.contains(&host.id) && drain_of(host).map(|drain| (drain.reason, drain.until)) != expected
             });

@@ -9,50 +9,53 @@ use crate::cli::args::ClientArgs;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::fold::fold;
 use crate::cli::settings::LoadedSettings;
-use crate::client::{Client, Daemon, DrainOrder, Place, Port};
+use crate::client::{Client, DaemonLocation, DaemonSelector, DrainOrder, Port};
 use crate::config::deployment;
-use crate::config::paths::PROGRAM_LOCATIONS;
+use crate::config::paths::EXECUTABLE_LOCATIONS;
 use crate::config::ssh_hosts::SshHost;
 
 /// The exit code of ssh when it cannot connect or log in.
-const SSH_FAILED: i32 = 255;
+const EXIT_SSH_FAILED: i32 = 255;
 
 /// The exit code of a shell that cannot find a program.
-const NOT_FOUND: i32 = 127;
+const EXIT_NOT_FOUND: i32 = 127;
 
 /// How to reach the selected network's daemons on other hosts.
-pub(super) struct Remote {
+pub(super) struct RemoteDrainer {
     ssh: OsString,
     /// The login names and ssh arguments of `peermon net up`. Empty for other networks.
-    saved: SavedNetwork,
+    saved_network: SavedNetwork,
     /// `None` leaves the client port to each host's settings.
     port: Option<Port>,
     /// Private daemons belong to the user, so they need no sudo.
     is_private: bool,
     /// The client port of a deployed network that the user may have forgotten to select.
-    unselected: Option<Port>,
+    unselected_port: Option<Port>,
 }
 
-impl Remote {
-    pub fn new(args: &ClientArgs, settings: &LoadedSettings, daemon: &Daemon) -> Result<Self, Failure> {
-        let deployed = deployment::client_port(&settings.environment);
+impl RemoteDrainer {
+    pub fn new(args: &ClientArgs, settings: &LoadedSettings, daemon: &DaemonSelector) -> Result<Self, Failure> {
+        let deployed_port = deployment::client_port(&settings.environment);
         let is_selected = |port: Port| match daemon {
-            Daemon::OfPort(selected) => *selected == port,
-            Daemon::At(Place::Socket(path)) => path.ends_with(format!("{port}.sock")),
-            Daemon::At(Place::Tcp(_)) => false,
+            DaemonSelector::OfPort(selected) => *selected == port,
+            DaemonSelector::At(DaemonLocation::Socket(path)) => path.ends_with(format!("{port}.sock")),
+            DaemonSelector::At(DaemonLocation::Tcp(_)) => false,
         };
-        if deployed.is_some_and(is_selected) {
-            let (ssh, saved) = (crate::launch::ssh::command::program(settings), DataDir::of_user()?.network()?);
-            return Ok(Self { ssh, saved, port: deployed, is_private: true, unselected: None });
+        if deployed_port.is_some_and(is_selected) {
+            let (ssh, saved_network) =
+                (crate::launch::ssh::command::program(settings), DataDir::for_current_user()?.load_network()?);
+            return Ok(Self { ssh, saved_network, port: deployed_port, is_private: true, unselected_port: None });
         }
         let port = match daemon {
-            Daemon::OfPort(port) if args.port.is_some() || settings.environment.client_port.is_some() => Some(*port),
-            Daemon::OfPort(_) | Daemon::At(_) => None,
+            DaemonSelector::OfPort(port) if args.port.is_some() || settings.environment.client_port.is_some() => {
+                Some(*port)
+            }
+            DaemonSelector::OfPort(_) | DaemonSelector::At(_) => None,
         };
-        let checkup = settings.ask(daemon, Client::checkup).ok();
-        let unselected = deployed.filter(|_| checkup.is_none());
+        let checkup = settings.request(daemon, Client::checkup).ok();
+        let unselected_port = deployed_port.filter(|_| checkup.is_none());
         let is_private = checkup.is_some_and(|(_, checkup, _)| checkup.private);
-        Ok(Self { ssh: "ssh".into(), saved: SavedNetwork::default(), port, is_private, unselected })
+        Ok(Self { ssh: "ssh".into(), saved_network: SavedNetwork::default(), port, is_private, unselected_port })
     }
 
     /// Drains each host, or undrains it if `order` is `None`. Returns the hosts that succeeded and an error for the rest.
@@ -62,35 +65,35 @@ impl Remote {
         hosts: &[&'a SshHost],
         order: Option<&DrainOrder>,
     ) -> (Vec<&'a SshHost>, Result<(), Failure>) {
-        let (mut done, mut failed, mut hint) = (Vec::new(), Vec::new(), None);
+        let (mut succeeded, mut failed, mut hint) = (Vec::new(), Vec::new(), None);
         for host in hosts {
             match self.run(host, order) {
-                Ok(status) if status.success() => done.push(*host),
+                Ok(status) if status.success() => succeeded.push(*host),
                 result => {
-                    hint.get_or_insert_with(|| self.hint(host, result));
+                    hint.get_or_insert_with(|| self.failure_hint(host, result));
                     failed.push(host.to_string());
                 }
             }
         }
         let verb = if order.is_some() { "drain" } else { "undrain" };
-        let what = format!("failed to {verb} {}", fold(failed.iter().map(String::as_str)));
-        (done, hint.map_or(Ok(()), |hint| Err(Failure::new(Exit::Failed, what, hint))))
+        let message = format!("failed to {verb} {}", fold(failed.iter().map(String::as_str)));
+        (succeeded, hint.map_or(Ok(()), |hint| Err(Failure::new(Exit::Failed, message, hint))))
     }
 
     fn run(&self, host: &SshHost, order: Option<&DrainOrder>) -> io::Result<ExitStatus> {
         let text = order.map(serde_json::to_string).transpose()?.unwrap_or_default();
-        let command = self.command(if order.is_some() { "drain --stdin" } else { "undrain" });
+        let command = self.remote_command(if order.is_some() { "drain --stdin" } else { "undrain" });
         let mut child = Command::new(&self.ssh)
-            .args(&self.saved.ssh_args)
-            .args(["--", &self.saved.resolve(host).to_string(), &command])
+            .args(&self.saved_network.ssh_args)
+            .args(["--", &self.saved_network.resolve(host).to_string(), &command])
             .stdin(Stdio::piped())
             .spawn()?;
-        let sent = child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(text.as_bytes()));
-        child.wait().and_then(|status| if status.success() { sent.map(|()| status) } else { Ok(status) })
+        let write_result = child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(text.as_bytes()));
+        child.wait().and_then(|status| if status.success() { write_result.map(|()| status) } else { Ok(status) })
     }
 
     /// The remote command line. It hands over to `/bin/sh` at once, because the login shell may be csh or fish.
-    fn command(&self, action: &str) -> String {
+    fn remote_command(&self, action: &str) -> String {
         let action = self.port.map_or_else(|| action.to_owned(), |port| format!("{action} -p {port}"));
         // Root must not run a copy in the user's home. Some distributions omit /usr/local/bin from sudo's PATH.
         let sudo = format!(
@@ -98,20 +101,20 @@ impl Remote {
         );
         let sudo = if self.is_private { "" } else { &sudo };
         let attempt = format!(r#"command -v "$p" >/dev/null && exec "$p" {action}"#);
-        format!("exec /bin/sh -c '{sudo}for p in {PROGRAM_LOCATIONS}; do {attempt}; done; exit {NOT_FOUND}'")
+        format!("exec /bin/sh -c '{sudo}for p in {EXECUTABLE_LOCATIONS}; do {attempt}; done; exit {EXIT_NOT_FOUND}'")
     }
 
-    fn hint(&self, host: &SshHost, result: io::Result<ExitStatus>) -> String {
-        match (result.map(|status| status.code()), self.unselected) {
+    fn failure_hint(&self, host: &SshHost, result: io::Result<ExitStatus>) -> String {
+        match (result.map(|status| status.code()), self.unselected_port) {
             (Err(error), _) => format!("check that {} can be run ({error})", self.ssh.display()),
-            (Ok(Some(SSH_FAILED) | None), _) => format!("check that 'ssh {host} true' works"),
+            (Ok(Some(EXIT_SSH_FAILED) | None), _) => format!("check that 'ssh {host} true' works"),
             (_, Some(port)) => deployment::selection_hint(port),
             (Ok(Some(code)), _) if code == Exit::NoDaemon as i32 => format!("start the daemon on {host} and try again"),
             _ if !self.is_private => {
                 "give the hosts as root@HOST, or allow passwordless sudo for 'peermon drain' and 'peermon undrain'"
                     .to_owned()
             }
-            (Ok(Some(NOT_FOUND)), _) => format!("peermon was not found on {host}; install it in ~/.local/bin"),
+            (Ok(Some(EXIT_NOT_FOUND)), _) => format!("peermon was not found on {host}; install it in ~/.local/bin"),
             _ => String::new(),
         }
     }

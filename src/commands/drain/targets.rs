@@ -9,7 +9,7 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::unknown_host_hint;
 use crate::cli::time;
 use crate::client::HostTable;
-use crate::config::nearest;
+use crate::config::closest_match;
 use crate::config::ssh_hosts::SshHost;
 use crate::model::HostView;
 use crate::model::parse::excerpt;
@@ -17,7 +17,7 @@ use crate::model::parse::hostlist::{self, HostList};
 use crate::scheduler::placement::HostPattern;
 
 /// Words that were meant as subcommands, and the commands that do those jobs.
-const COMMANDS: [(&[&str], &str); 4] = [
+const MISTAKEN_SUBCOMMANDS: [(&[&str], &str); 4] = [
     (&["list", "ls", "show", "status"], "peermon drain --list"),
     (&["off", "undo", "clear", "cancel", "resume"], "peermon undrain"),
     (&["all"], "peermon drain \"$(peermon query --fold)\" --reason TEXT"),
@@ -25,21 +25,21 @@ const COMMANDS: [(&[&str], &str); 4] = [
 ];
 
 /// Expands host lists and removes duplicates.
-pub(super) fn parse(words: &[String]) -> Result<Vec<SshHost>, Failure> {
-    let lists: Result<Vec<HostList<SshHost>>, _> = words.iter().map(|word| word.parse()).collect();
+pub(super) fn parse(args: &[String]) -> Result<Vec<SshHost>, Failure> {
+    let lists: Result<Vec<HostList<SshHost>>, _> = args.iter().map(|arg| arg.parse()).collect();
     let hint = "put quotes around a reason or time that has spaces";
-    let hint = if words.iter().any(|word| word.contains('[')) { "" } else { hint };
+    let hint = if args.iter().any(|arg| arg.contains('[')) { "" } else { hint };
     let mut hosts = HostList::flatten(&lists.map_err(|error| Failure::new(Exit::Usage, error, hint))?);
     let mut seen = BTreeSet::new();
     hosts.retain(|host| seen.insert(host.clone()));
     Ok(hosts)
 }
 
-/// Fails if one of `words` is the second half of an unquoted time, as in `--until tomorrow 08:00`.
-pub(super) fn check_split_time(until: Option<&str>, words: &[String]) -> Result<(), Failure> {
+/// Fails if one of `args` is the second half of an unquoted time, as in `--until tomorrow 08:00`.
+pub(super) fn check_split_time(until: Option<&str>, args: &[String]) -> Result<(), Failure> {
     let Some(until) = until else { return Ok(()) };
     let Some(rest) =
-        words.iter().find(|word| time::to_come(&format!("{until} {word}")).is_ok() && !word.trim().is_empty())
+        args.iter().find(|arg| time::parse_future(&format!("{until} {arg}")).is_ok() && !arg.trim().is_empty())
     else {
         return Ok(());
     };
@@ -48,19 +48,20 @@ pub(super) fn check_split_time(until: Option<&str>, words: &[String]) -> Result<
 }
 
 /// The row of `[USER@]HOST`.
-pub(super) fn find<'a>(word: &str, table: &'a HostTable) -> Option<&'a HostView> {
-    let pattern = word.rsplit('@').next()?.parse::<HostPattern>().ok()?;
+pub(super) fn find<'a>(target: &str, table: &'a HostTable) -> Option<&'a HostView> {
+    let pattern = target.rsplit('@').next()?.parse::<HostPattern>().ok()?;
     table.hosts.iter().find(|host| pattern.matches(host))
 }
 
-/// Fails if a host is not in the table. `words` is the whole command line if it might be one unquoted reason.
-pub(super) fn check_known(hosts: &[SshHost], table: &HostTable, words: Option<&[String]>) -> Result<(), Failure> {
+/// Fails if a host is not in the table. `args` is the whole command line if it might be one unquoted reason.
+pub(super) fn check_known(hosts: &[SshHost], table: &HostTable, args: Option<&[String]>) -> Result<(), Failure> {
     let Some(unknown) = hosts.iter().map(SshHost::host).find(|host| find(host, table).is_none()) else { return Ok(()) };
-    let names = names(table);
-    let is_prose = |host: &SshHost| nearest(&host.host(), &names).is_none() && !resembles_host(&host.host(), &names);
-    let hint = match words {
-        Some(words) if hosts.iter().all(is_prose) && !words.iter().any(|word| word.contains([' ', '['])) => {
-            format!("to drain this host, quote the reason: peermon drain \"{}\"", words.join(" "))
+    let names = short_names(table);
+    let is_prose =
+        |host: &SshHost| closest_match(&host.host(), &names).is_none() && !resembles_host(&host.host(), &names);
+    let hint = match args {
+        Some(args) if hosts.iter().all(is_prose) && !args.iter().any(|arg| arg.contains([' ', '['])) => {
+            format!("to drain this host, quote the reason: peermon drain \"{}\"", args.join(" "))
         }
         Some(_) | None => unknown_host_hint(&unknown, table),
     };
@@ -70,22 +71,24 @@ pub(super) fn check_known(hosts: &[SshHost], table: &HostTable, words: Option<&[
 /// Fails if the last argument, `reason`, was probably not meant as one. `hosts` are the arguments before it.
 pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostTable>) -> Result<(), Failure> {
     let reason = reason.trim();
-    let fail = |what: String, hint: String| Err(Failure::new(Exit::Usage, what, hint));
-    if let Some((_, command)) = COMMANDS.iter().find(|(words, _)| words.contains(&&*reason.to_ascii_lowercase())) {
+    let fail = |message: String, hint: String| Err(Failure::new(Exit::Usage, message, hint));
+    if let Some((_, command)) =
+        MISTAKEN_SUBCOMMANDS.iter().find(|(aliases, _)| aliases.contains(&&*reason.to_ascii_lowercase()))
+    {
         let hint = format!("did you mean '{command}'? To use the word as the reason, pass --reason {reason}");
         return fail(format!("'{reason}' looks like a command, not a reason"), hint);
     }
-    if reason.starts_with(is_digit) && time::to_come(reason).is_ok() {
+    if reason.starts_with(is_digit) && time::parse_future(reason).is_ok() {
         let hint = "use --until, with quotes around a time that has spaces: --until 'tomorrow 08:00' --reason TEXT";
         return fail(format!("'{reason}' looks like a time, not a reason"), hint.to_owned());
     }
-    let given: Vec<String> = hosts.iter().map(SshHost::host).collect();
-    let mut names = table.map(names).unwrap_or_default();
-    names.extend(given.iter().map(String::as_str));
+    let host_args: Vec<String> = hosts.iter().map(SshHost::host).collect();
+    let mut names = table.map(short_names).unwrap_or_default();
+    names.extend(host_args.iter().map(String::as_str));
     if is_host_list(reason, &names) {
         if let (Some(table), Ok(listed)) = (table, parse(&[reason.to_owned()])) {
             check_known(&listed, table, None).map_err(|failure| Failure {
-                what: format!("{} (if this is the reason, use --reason)", failure.what),
+                message: format!("{} (if this is the reason, use --reason)", failure.message),
                 ..failure
             })?;
         }
@@ -97,16 +100,16 @@ pub(super) fn check_reason(reason: &str, hosts: &[SshHost], table: Option<&HostT
         return Ok(());
     };
     let first = first.trim_end_matches([',', ':']);
-    let is_other =
+    let is_other_host =
         |name: &String| table.is_some_and(|table| find(name, table).is_some_and(|host| host.id != table.own));
-    if hostlist::expand(first).is_ok_and(|entries| entries.iter().any(is_other)) {
+    if hostlist::expand(first).is_ok_and(|entries| entries.iter().any(is_other_host)) {
         let hint = format!("did you mean: peermon drain {first} \"{}\"? To drain this host, use --reason", rest.trim());
         return fail(format!("the reason starts with '{first}', which is not this host"), hint);
     }
     Ok(())
 }
 
-fn names(table: &HostTable) -> Vec<&str> {
+fn short_names(table: &HostTable) -> Vec<&str> {
     table.hosts.iter().map(|host| host.name.short()).collect()
 }
 
@@ -115,7 +118,7 @@ fn is_host_list(text: &str, names: &[&str]) -> bool {
     if text.replace(", ", ",").contains(char::is_whitespace) {
         return entries.iter().all(|entry| resembles_host(entry, names));
     }
-    let has_range = text.split(['[', '{']).skip(1).any(|inside| inside.starts_with(is_digit));
+    let has_range = text.split(['[', '{']).skip(1).any(|bracketed| bracketed.starts_with(is_digit));
     let is_numbered_list = entries.len() > 1 && entries.iter().all(|entry| entry.contains(is_digit));
     let is_joined = text.split(['-', ';', ':', '/', '+', '&']).all(|part| resembles_host(part, names));
     has_range
@@ -130,7 +133,7 @@ fn resembles_host(word: &str, names: &[&str]) -> bool {
     let host = word.rsplit('@').next().unwrap_or(word);
     let short = host.split('.').next().unwrap_or(host);
     let stem = |name: &str| name.replace(is_digit, "").trim_end_matches('-').to_ascii_lowercase();
-    let is_similar = || nearest(short, names).is_some() || names.iter().any(|name| stem(name) == stem(short));
+    let is_similar = || closest_match(short, names).is_some() || names.iter().any(|name| stem(name) == stem(short));
     host.parse::<IpAddr>().is_ok()
         || names.iter().any(|name| name.eq_ignore_ascii_case(short))
         || (short.contains(is_digit) && is_similar())
@@ -145,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tells_host_lists_from_reasons() {
+    fn distinguishes_host_lists_from_reasons() {
         let names = ["node1", "node2", "login"];
         for text in [
             "LOGIN",

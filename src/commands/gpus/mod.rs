@@ -6,7 +6,7 @@ pub mod manual;
 use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::Question;
+use crate::cli::host_query::HostQuery;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::render::names::Naming;
 use crate::facts::{GpuState, Gpus, gpu_inventory};
@@ -19,27 +19,28 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     let choose = &args.choose;
     // Without --free, --gpu selects rows only, so that busy and failed cards of that kind are listed too.
     let host_filters = ChooseArgs { gpu: choose.gpu.clone().filter(|_| args.free), ..choose.clone() };
-    let question = Question::read(&host_filters, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let table = question.ask(console)?.table;
-    let ranking = question.rank(&table);
-    console.explain(&question.explanation(&ranking, Naming::Names));
+    let query = HostQuery::from_args(&host_filters, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let table = query.fetch_and_warn(console)?.table;
+    let ranking = query.rank(&table);
+    console.print_stderr(&query.explanation(&ranking, Naming::Names));
 
     let patterns = HostList::flatten(&args.hosts);
     for unknown in patterns.iter().filter(|pattern| !table.hosts.iter().any(|host| pattern.matches(host))) {
         console.warn(format_args!("no host matches '{unknown}'"));
     }
-    let mut hosts = [ranking.best(usize::MAX), question.not_offered(&ranking, &table)].concat();
+    let mut hosts = [ranking.best(usize::MAX), query.unavailable_hosts(&ranking, &table)].concat();
     hosts.retain(|host| patterns.is_empty() || patterns.iter().any(|pattern| pattern.matches(host)));
     if !(choose.cpu || choose.mem || choose.random || choose.policy.is_some()) {
         hosts.sort_by(|a, b| natural_order(a.name.as_str(), b.name.as_str()));
     }
     let mut rows: Vec<GpuRow> = Vec::new();
     for host in hosts {
-        let mut own =
-            gpus::rows_where(host, |gpu| choose.gpu.as_ref().is_none_or(|wish| wish.describes(gpu) == Some(true)));
-        own.retain(|row| !args.free || row.state == GpuState::Free);
-        if own.len() >= choose.gpu.as_ref().map_or(1, |wish| wish.count) {
-            rows.extend(own);
+        let mut host_rows = gpus::rows_where(host, |gpu| {
+            choose.gpu.as_ref().is_none_or(|request| request.matches_hardware(gpu) == Some(true))
+        });
+        host_rows.retain(|row| !args.free || row.state == GpuState::Free);
+        if host_rows.len() >= choose.gpu.as_ref().map_or(1, |request| request.count) {
+            rows.extend(host_rows);
             if let Some(omitted) = Gpus::omitted(host) {
                 console.warn(format_args!("{}: {omitted}", host.name));
             }
@@ -47,23 +48,23 @@ pub fn run(args: &GpusArgs, console: &Console) -> Result<Exit, Failure> {
     }
     console.print(&if args.json { gpus::json(&rows) } else { gpus::table(&rows, console.style()) })?;
     if rows.is_empty() {
-        return Err(nothing_listed(args.free, &gpu_inventory(&table.hosts)));
+        return Err(no_gpus_error(args.free, &gpu_inventory(&table.hosts)));
     }
     if choose.min.is_some() {
-        question.has_enough(&ranking, &table, None)?;
+        query.check_enough_hosts(&ranking, &table, None)?;
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
-fn nothing_listed(only_free: bool, inventory: &str) -> Failure {
+fn no_gpus_error(only_free: bool, inventory: &str) -> Failure {
     if inventory.is_empty() {
         return Failure::new(
-            Exit::NobodyEligible,
+            Exit::NoEligibleHost,
             "no host reports a usable GPU",
             "run 'peermon doctor' on a host that has one",
         );
     }
     let free = if only_free { "free " } else { "" };
     let message = format!("no {free}GPU matches (known GPUs: {inventory})");
-    Failure::new(Exit::NobodyEligible, message, if only_free { "omit --free to see their states" } else { "" })
+    Failure::new(Exit::NoEligibleHost, message, if only_free { "omit --free to see their states" } else { "" })
 }

@@ -12,12 +12,14 @@ use args::HoldStep;
 
 /// Runs one step.
 pub fn run(step: &HoldStep, console: &Console) -> Result<Exit, Failure> {
-    dispatch(step, console).map(|()| Exit::Done).map_err(|error| Failure::new(Exit::InPlaceOfSsh, error, ""))
+    dispatch(step, console).map(|()| Exit::Success).map_err(|error| Failure::new(Exit::WrapperFailed, error, ""))
 }
 
 fn dispatch(step: &HoldStep, console: &Console) -> Result<(), Box<dyn Error>> {
     match step {
-        HoldStep::Protocol => console.print(&format!("{}\n", bootstrap::PROTOCOL)).map_err(|failure| failure.what)?,
+        HoldStep::Protocol => {
+            console.print(&format!("{}\n", bootstrap::PROTOCOL)).map_err(|failure| failure.message)?
+        }
         HoldStep::Shell { ticket, command, unheld } => {
             let warn = |warning: &str| console.warn(warning);
             return Err(takeover::exec_shell(&serde_json::from_str(ticket)?, command, unheld, warn).into());

@@ -5,15 +5,15 @@ pub mod manual;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::Question;
+use crate::cli::host_query::HostQuery;
 use crate::cli::render::inventory;
 use crate::scheduler::placement::hosts_named;
 use args::InventoryArgs;
 
 /// Prints what Ansible asks for.
 pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
-    let question = Question::of_all(&args.client, console)?;
-    let hosts = question.ask(console)?.table.hosts;
+    let question = HostQuery::with_defaults(&args.client, console)?;
+    let hosts = question.fetch_and_warn(console)?.table.hosts;
     for host in hosts.iter().filter(|host| inventory::has_reserved_keys(host)) {
         console.warn(format_args!("{}: omitting keys that start with __ansible, which Ansible reserves", host.name));
     }
@@ -21,5 +21,5 @@ pub fn run(args: &InventoryArgs, console: &Console) -> Result<Exit, Failure> {
         Some(name) => inventory::host(hosts_named(&hosts, name).first().copied()),
         None => inventory::list(&hosts),
     };
-    console.print(&text).map(|()| Exit::Done)
+    console.print(&text).map(|()| Exit::Success)
 }

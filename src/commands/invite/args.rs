@@ -8,7 +8,7 @@ use crate::cli::args::ClientArgs;
 use crate::client::Port;
 use crate::cluster::session::pairing::{JoinCode, JoinCodeError};
 use crate::commands::manual;
-use crate::config::seeds::{Machine, MachineError};
+use crate::config::seeds::{HostAddress, HostAddressError};
 
 /// `peermon invite`
 #[derive(Debug, Args)]
@@ -18,7 +18,7 @@ pub struct InviteArgs {
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub uses: u32,
     /// Expire the code after this time (at most 10 minutes)
-    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = expiry)]
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_expiry)]
     pub expire: u32,
     /// Listen on this TCP port [default: the gossip port number]
     #[arg(long, value_name = "PORT", allow_hyphen_values = true)]
@@ -29,7 +29,7 @@ pub struct InviteArgs {
 }
 
 /// Parses `--expire` into whole seconds.
-fn expiry(text: &str) -> Result<u32, String> {
+fn parse_expiry(text: &str) -> Result<u32, String> {
     let seconds = crate::model::parse::duration::parse(text).map_err(|error| error.to_string())?.as_secs();
     let seconds = u32::try_from(seconds).ok().filter(|seconds| (1..=600).contains(seconds));
     seconds.ok_or_else(|| format!("'{text}' is not between 1s and 10m"))
@@ -54,7 +54,7 @@ pub struct JoinArgs {
 #[derive(Clone, Debug)]
 pub struct Inviter {
     /// The port defaults to the gossip port.
-    pub machine: Machine,
+    pub address: HostAddress,
     /// If `None`, the user is prompted.
     pub code: Option<JoinCode>,
 }
@@ -67,17 +67,17 @@ pub enum InviterError {
     Code(#[from] JoinCodeError),
     /// The host or port is invalid.
     #[error(transparent)]
-    Machine(#[from] MachineError),
+    Address(#[from] HostAddressError),
 }
 
 impl FromStr for Inviter {
     type Err = InviterError;
 
     fn from_str(text: &str) -> Result<Self, InviterError> {
-        let (code, machine) = match text.rsplit_once('@') {
-            Some((code, machine)) => (Some(code.parse()?), machine),
+        let (code, address) = match text.rsplit_once('@') {
+            Some((code, address)) => (Some(code.parse()?), address),
             None => (None, text),
         };
-        Ok(Self { machine: Machine::parse(machine, Port::GOSSIP)?, code })
+        Ok(Self { address: HostAddress::parse(address, Port::GOSSIP)?, code })
     }
 }

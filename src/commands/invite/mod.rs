@@ -18,7 +18,7 @@ use crate::cli::settings::LoadedSettings;
 use crate::client::{HostTable, Port};
 use crate::cluster::session::Keyring;
 use crate::cluster::session::pairing::JoinCode;
-use crate::config::paths::Realm;
+use crate::config::paths::DaemonScope;
 use crate::daemon::{self, FilesError, files_hint};
 use crate::model::{Checkup, DaemonStatus, HostState};
 use crate::os::fs::secret::{self, SecretError};
@@ -27,61 +27,64 @@ use crate::os::{clock, entropy, shell};
 use args::InviteArgs;
 
 /// Seed hosts given to a new member: enough that one is likely to be up.
-const MACHINES_TOLD: usize = 5;
+const MAX_SHARED_SEEDS: usize = 5;
 
 /// Prints the code and serves the invitation.
 pub fn run(args: &InviteArgs, console: &Console) -> Result<Exit, Failure> {
-    let settings = LoadedSettings::read(console)?;
+    let settings = LoadedSettings::load(console)?;
     let daemon = settings.daemon(&args.client)?;
-    let (_, (status, table, checkup), strangers) =
-        settings.ask(&daemon, |client| Ok((client.status()?, client.hosts()?, client.checkup()?)))?;
-    strangers.iter().for_each(|stranger| console.warn(stranger));
-    let machines = machines(&table);
-    let Some(own) = machines.first().copied() else {
+    let (_, (status, table, checkup), warnings) =
+        settings.request(&daemon, |client| Ok((client.status()?, client.hosts()?, client.checkup()?)))?;
+    warnings.iter().for_each(|warning| console.warn(warning));
+    let seeds = seed_addresses(&table);
+    let Some(local_address) = seeds.first().copied() else {
         let hint = "run peermon doctor to find the cause";
         return Err(Failure::new(Exit::Failed, "this host has no address to advertise yet", hint));
     };
-    let ticket = JoinTicket { network: status.network.clone(), keys: keys(&status, &checkup)?, machines };
+    let ticket = JoinTicket { network: status.network.clone(), keys: read_keys(&status, &checkup)?, machines: seeds };
     let ticket = serde_json::to_vec(&ticket).expect("strings and addresses serialise");
-    let gossip = Port::try_from(status.port).unwrap_or(Port::GOSSIP);
-    let (listener, port) = listen(own.ip(), args.listen, gossip)?;
+    let gossip_port = Port::try_from(status.port).unwrap_or(Port::GOSSIP);
+    let (listener, port) = listen(local_address.ip(), args.listen, gossip_port)?;
     let invitation = Invitation {
-        code: JoinCode::draw(entropy::draw()),
+        code: JoinCode::generate(entropy::random_u64()),
         ticket,
-        uses: args.uses,
-        until: clock::now().after(Duration::from_secs(args.expire.into())),
+        max_uses: args.uses,
+        expires_at: clock::now().after(Duration::from_secs(args.expire.into())),
         console,
     };
-    console.explain(&instructions(args, &checkup, SocketAddr::new(own.ip(), port)));
+    console.print_stderr(&instructions(args, &checkup, SocketAddr::new(local_address.ip(), port)));
     console.print(&format!("{}\n", invitation.code))?;
     let attempts = invitation.serve(&listener);
     drop(listener);
-    outcome(args, attempts)
+    exit_status(args, attempts)
 }
 
 /// This host, followed by a few fresh peers.
-fn machines(table: &HostTable) -> Vec<SocketAddr> {
-    let own = table.hosts.iter().filter(|host| host.id == table.own && !host.address.is_unspecified());
+fn seed_addresses(table: &HostTable) -> Vec<SocketAddr> {
+    let local_hosts = table.hosts.iter().filter(|host| host.id == table.own && !host.address.is_unspecified());
     let fresh = table.hosts.iter().filter(|host| host.id != table.own && host.state == HostState::Fresh);
-    let Some(own) = own.map(|host| SocketAddr::new(host.address, host.port)).next() else { return Vec::new() };
+    let Some(local_address) = local_hosts.map(|host| SocketAddr::new(host.address, host.port)).next() else {
+        return Vec::new();
+    };
     let others = fresh.map(|host| SocketAddr::new(host.address, host.port));
-    [own].into_iter().chain(others).take(MACHINES_TOLD).collect()
+    [local_address].into_iter().chain(others).take(MAX_SHARED_SEEDS).collect()
 }
 
 /// Reads the daemon's keys with the invoking user's permissions.
-fn keys(status: &DaemonStatus, checkup: &Checkup) -> Result<Vec<String>, Failure> {
+fn read_keys(status: &DaemonStatus, checkup: &Checkup) -> Result<Vec<String>, Failure> {
     let path = Path::new(OsStr::from_bytes(&checkup.key.path));
     if !status.keyed {
-        let what = "this network is open, so there is no key to share";
-        let close = shell::path(path);
-        let hint = format!("join it with ./install.sh --open --join HOST, or create a key with peermon keygen {close}");
-        return Err(Failure::new(Exit::Usage, what, hint));
+        let message = "this network is open, so there is no key to share";
+        let key_path = shell::quote_path(path);
+        let hint =
+            format!("join it with ./install.sh --open --join HOST, or create a key with peermon keygen {key_path}");
+        return Err(Failure::new(Exit::Usage, message, hint));
     }
-    let realm = if checkup.private { Realm::User } else { Realm::System };
-    let trusted = daemon::trusted(realm, privileges::own_uid());
+    let realm = if checkup.private { DaemonScope::User } else { DaemonScope::System };
+    let trusted = daemon::trusted_owners(realm, privileges::current_uid());
     let text = match secret::read(path, trusted, |text| Keyring::parse(text).is_ok()) {
         Ok(Some(text)) => text,
-        Ok(None) => return Err(refusal(&FilesError::NoKeyFile(path.to_owned()))),
+        Ok(None) => return Err(key_file_failure(&FilesError::NoKeyFile(path.to_owned()))),
         Err(error @ SecretError::Unreadable { .. }) => {
             return Err(Failure::new(
                 Exit::Refused,
@@ -89,64 +92,67 @@ fn keys(status: &DaemonStatus, checkup: &Checkup) -> Result<Vec<String>, Failure
                 "run sudo peermon invite; inviting requires read access to the key",
             ));
         }
-        Err(error) => return Err(refusal(&error.into())),
+        Err(error) => return Err(key_file_failure(&error.into())),
     };
-    Keyring::parse(&text).map_err(|error| refusal(&FilesError::Key { path: path.to_owned(), error }))?;
+    Keyring::parse(&text).map_err(|error| key_file_failure(&FilesError::Key { path: path.to_owned(), error }))?;
     let keys = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     Ok(keys.filter(|key| !key.is_empty()).map(str::to_owned).collect())
 }
 
-fn refusal(error: &FilesError) -> Failure {
+fn key_file_failure(error: &FilesError) -> Failure {
     Failure::new(Exit::Failed, error, files_hint(error))
 }
 
 /// Listens on the gossip port number, or the next one if another invitation uses it. A loopback network listens only on
 /// loopback.
-fn listen(own: IpAddr, wanted: Option<Port>, gossip: Port) -> Result<(TcpListener, u16), Failure> {
-    let addresses =
-        if own.is_loopback() { vec![own] } else { vec![Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()] };
-    let ports = wanted.map_or(vec![gossip.get(), gossip.above()], |port| vec![port.get()]);
-    let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
+fn listen(local_ip: IpAddr, requested_port: Option<Port>, gossip_port: Port) -> Result<(TcpListener, u16), Failure> {
+    let addresses = if local_ip.is_loopback() {
+        vec![local_ip]
+    } else {
+        vec![Ipv6Addr::UNSPECIFIED.into(), Ipv4Addr::UNSPECIFIED.into()]
+    };
+    let ports = requested_port.map_or(vec![gossip_port.get(), gossip_port.next_port()], |port| vec![port.get()]);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for (port, address) in ports.iter().flat_map(|port| addresses.iter().map(move |address| (*port, *address))) {
         match TcpListener::bind((address, port)) {
             Ok(listener) => return Ok((listener, port)),
-            Err(error) => refused = error,
+            Err(error) => last_error = error,
         }
     }
     let ports: Vec<String> = ports.iter().map(ToString::to_string).collect();
-    let what = format!("cannot listen on TCP port {} ({refused})", ports.join(" or "));
-    Err(Failure::new(Exit::Usage, what, "stop the other invitation, if any, or choose a port with --listen PORT"))
+    let message = format!("cannot listen on TCP port {} ({last_error})", ports.join(" or "));
+    Err(Failure::new(Exit::Usage, message, "stop the other invitation, if any, or choose a port with --listen PORT"))
 }
 
-fn instructions(args: &InviteArgs, checkup: &Checkup, at: SocketAddr) -> String {
-    let host = match at {
-        _ if at.port() != Port::GOSSIP.get() => at.to_string(),
+fn instructions(args: &InviteArgs, checkup: &Checkup, address: SocketAddr) -> String {
+    let host = match address {
+        _ if address.port() != Port::GOSSIP.get() => address.to_string(),
         SocketAddr::V6(v6) => format!("[{}]", v6.ip()),
         SocketAddr::V4(v4) => v4.ip().to_string(),
     };
     let (sudo, user) = if checkup.private { ("", " --user") } else { ("sudo ", "") };
-    let whom =
+    let intro =
         if args.uses == 1 { "On the new host".to_owned() } else { format!("On each of the {} new hosts", args.uses) };
-    let time = match (args.expire / 60, args.expire % 60) {
+    let validity = match (args.expire / 60, args.expire % 60) {
         (minutes @ 2.., 0) => format!("{minutes} minutes"),
         _ => format!("{} seconds", args.expire),
     };
     format!(
-        "{whom}, run one of these commands within {time} and enter the code below:\n    {sudo}peermon join {host}\n    \
+        "{intro}, run one of these commands within {validity} and enter the code below:\n    {sudo}peermon join {host}\n    \
          {sudo}./install.sh{user} --join {host}      # if peermon is not installed yet\n"
     )
 }
 
-fn outcome(args: &InviteArgs, attempts: Attempts) -> Result<Exit, Failure> {
-    let Attempts { admitted, guesses, .. } = attempts;
+fn exit_status(args: &InviteArgs, attempts: Attempts) -> Result<Exit, Failure> {
+    let Attempts { admitted, wrong_guesses: guesses, .. } = attempts;
     if admitted == args.uses {
-        return Ok(Exit::Done);
+        return Ok(Exit::Success);
     }
     let hint = "run peermon invite again for a new code";
     if guesses == GUESSES_MAX {
-        let what = format!("invitation cancelled after {GUESSES_MAX} wrong codes");
-        return Err(Failure::new(Exit::Refused, what, hint));
+        let message = format!("invitation cancelled after {GUESSES_MAX} wrong codes");
+        return Err(Failure::new(Exit::Refused, message, hint));
     }
-    let what = format!("the code expired; {admitted} of {} hosts joined", args.uses);
-    Err(Failure::new(Exit::NotAll, what, hint))
+    let message = format!("the code expired; {admitted} of {} hosts joined", args.uses);
+    Err(Failure::new(Exit::Partial, message, hint))
 }

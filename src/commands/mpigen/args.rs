@@ -15,7 +15,7 @@ use crate::config::values::{Count, ValueError, WaitTime};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlotsArg {
     /// A fixed number.
-    Each(Count),
+    Fixed(Count),
     /// One for each physical core.
     Cores,
     /// One for each free GPU.
@@ -30,7 +30,7 @@ impl FromStr for SlotsArg {
             "cores" => Ok(Self::Cores),
             "gpus" => Ok(Self::Gpus),
             _ => {
-                text.parse().map(Self::Each).map_err(|error: ValueError| format!("{error} (or use 'cores' or 'gpus')"))
+                text.parse().map(Self::Fixed).map_err(|error: ValueError| format!("{error} (or use 'cores' or 'gpus')"))
             }
         }
     }

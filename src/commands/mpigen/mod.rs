@@ -12,9 +12,9 @@ use nix::unistd::gethostname;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{Question, TableAnswer, place};
+use crate::cli::host_query::{HostQuery, TableReply, report_placements};
 use crate::cli::render::deepspeed::{self, Selection};
-use crate::cli::render::host_naming::{self, NameDoubt, Surroundings};
+use crate::cli::render::host_naming::{self, NameContext, NameProblem};
 use crate::cli::render::hostfile::{self, HostfileFormat};
 use crate::cli::render::names::Naming;
 use crate::cli::render::{self, table};
@@ -22,82 +22,82 @@ use crate::cli::settings::LoadedSettings;
 use crate::client::HostTable;
 use crate::config::values::Count;
 use crate::facts::physical_cores;
-use crate::launch::reserve::{Purpose, Reserver, patience};
+use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
-use crate::os::net::addresses::is_here;
+use crate::os::net::addresses::is_local;
 use crate::os::net::resolver;
-use crate::scheduler::placement::{Policy, Share, Shares, Slots, Wanted, share};
+use crate::scheduler::placement::{HostSlots, Policy, SlotAssignment, SlotRequest, SlotsPerHost, assign_slots};
 use args::{MpigenArgs, SlotsArg};
 
 /// Maximum slots per host. Formats that repeat names could otherwise fill the disk.
-const SLOTS_MAX: u32 = 65_536;
+const MAX_SLOTS: u32 = 65_536;
 
 /// Timeout for name lookups, after which addresses are written.
-const PATIENCE: Duration = Duration::from_millis(300);
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Maximum number of hosts named in one message.
-const NAMED_MAX: usize = 8;
+const MAX_NAMES_IN_MESSAGE: usize = 8;
 
 /// Runs the command.
 pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
-    let mut question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MPIGEN_STEP_KIB, console)?;
-    let format = format(args, &question.settings)?;
-    let slots = slots(args)?;
-    let wanted = wanted(args)?;
+    let mut query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MPIGEN_STEP_KIB, console)?;
+    let format = resolve_format(args, &query.settings)?;
+    let slots = resolve_slots(args)?;
+    let request = requested_size(args)?;
     let path = args.hostfile.as_deref().unwrap_or(Path::new("-"));
     let to_stdout = args.info || path == Path::new("-") || atomic_file::is_stdout(path);
     if args.print_include && (to_stdout || format != HostfileFormat::DeepSpeed) {
-        let what = "--print-include requires --format deepspeed and a HOSTFILE other than stdout";
-        return Err(Failure::new(Exit::Usage, what, ""));
+        let message = "--print-include requires --format deepspeed and a HOSTFILE other than stdout";
+        return Err(Failure::new(Exit::Usage, message, ""));
     }
-    if slots == Slots::PerFreeGpu {
-        question.want("gpus_free >= 1");
+    if slots == SlotsPerHost::PerFreeGpu {
+        query.add_filter("gpus_free >= 1");
     }
-    let mut reserver = Reserver::new(args.choose.gpu.as_ref(), patience(args.wait), Purpose::Listing);
-    let TableAnswer { mut client, table: known, .. } = if args.wait.is_some() {
-        let count = if let Wanted::Hosts(count) = wanted { count } else { 1 };
-        reserver.wait_for(&mut question, count, |hosts| share(hosts, wanted, slots).missing, console)?
+    let mut reserver = Reserver::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), Purpose::Listing);
+    let TableReply { mut client, table: host_table, .. } = if args.wait.is_some() {
+        let count = if let SlotRequest::Hosts(count) = request { count } else { 1 };
+        reserver.wait_for_hosts(&mut query, count, |hosts| assign_slots(hosts, request, slots).shortfall, console)?
     } else {
-        question.ask(console)?
+        query.fetch_and_warn(console)?
     };
-    let ranking = question.rank(&known);
+    let ranking = query.rank(&host_table);
     let naming = if args.ip { Naming::Addresses } else { Naming::Names };
-    console.explain(&question.explanation(&ranking, naming));
-    let hosts_wanted = match wanted {
-        Wanted::Hosts(count) => Some(count),
-        Wanted::Cpus(_) | Wanted::CpusExactly(_) => None,
+    console.print_stderr(&query.explanation(&ranking, naming));
+    let requested_hosts = match request {
+        SlotRequest::Hosts(count) => Some(count),
+        SlotRequest::Cpus(_) | SlotRequest::CpusExactly(_) => None,
     };
-    question.has_enough(&ranking, &known, hosts_wanted)?;
-    let Shares { shares, missing } = share(&ranking.eligible, wanted, slots);
-    if let Some(failure) = too_few(&shares, missing, wanted) {
-        if question.is_strict() {
+    query.check_enough_hosts(&ranking, &host_table, requested_hosts)?;
+    let SlotAssignment { hosts: shares, shortfall: missing } = assign_slots(&ranking.eligible, request, slots);
+    if let Some(failure) = shortfall_error(&shares, missing, request) {
+        if query.is_strict() {
             return Err(failure);
         }
-        console.warn(&failure.what);
+        console.warn(&failure.message);
     }
     let rows: Vec<&HostView> = shares.iter().map(|share| share.host).collect();
     if args.verbose {
-        let fields = table::columns(&[], naming, &known.hosts);
+        let fields = table::columns(&[], naming, &host_table.hosts);
         if args.info {
             console.print(&table::hosts(&rows, &fields, console.style()))?;
-            return Ok(Exit::Done);
+            return Ok(Exit::Success);
         }
-        console.explain(&table::hosts(&rows, &fields, render::Style::Plain));
+        console.print_stderr(&table::hosts(&rows, &fields, render::Style::Plain));
     }
-    let texts = spelled(&rows, &known, format, naming, args, console)?;
+    let host_entries = host_entries_for(&rows, &host_table, format, naming, args, console)?;
     warn_about_threads(&shares, slots, format, console);
-    let mut written = shares.clone();
+    let mut output_shares = shares.clone();
     let include = if format == HostfileFormat::DeepSpeed {
-        select_gpus(&mut written, &texts, &reserver, args, console)?
+        select_gpus(&mut output_shares, &host_entries, &reserver, args, console)?
     } else {
         None
     };
-    let text = hostfile::lines(&written, &texts, format);
+    let text = hostfile::format_hostfile(&output_shares, &host_entries, format);
     if to_stdout {
         console.print(&text)?;
     } else {
-        atomic_file::replace(path, &text).map_err(|error| not_written(path, &error))?;
+        atomic_file::replace(path, &text).map_err(|error| write_failure(path, &error))?;
         if let (None, Ok(count)) = (args.num, path.to_string_lossy().parse::<u32>()) {
             let name = path.display();
             console.warn(format_args!("wrote one host to a file named '{name}'; did you mean -n {count} HOSTFILE?"));
@@ -112,17 +112,17 @@ pub fn run(args: &MpigenArgs, console: &Console) -> Result<Exit, Failure> {
         None => {}
     }
     if args.info {
-        return Ok(Exit::Done);
+        return Ok(Exit::Success);
     }
     if !args.no_pending {
-        place(&mut client, shares.iter().map(|share| (share.host, share.jobs())));
+        report_placements(&mut client, shares.iter().map(|share| (share.host, share.jobs())));
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
 /// Sets the slot counts for DeepSpeed. Returns the value of its `--include` if that is needed or was requested.
 fn select_gpus(
-    shares: &mut [Share<'_>],
+    shares: &mut [HostSlots<'_>],
     names: &[String],
     reserver: &Reserver,
     args: &MpigenArgs,
@@ -133,7 +133,7 @@ fn select_gpus(
     for share in shares {
         let count = share.slots.map_or(request.map_or(1, |request| request.count), |slots| slots as usize);
         let count = (args.slots != Some(SlotsArg::Gpus)).then_some(count);
-        let selection = Selection::new(share.host, request, count, reserver.granted(share.host.id));
+        let selection = Selection::new(share.host, request, count, reserver.granted_gpus(share.host.id));
         if let Some(caveat) = selection.caveat {
             console.warn(format_args!("DeepSpeed may use the wrong GPUs on {}: {caveat}", share.host.name));
         }
@@ -143,75 +143,76 @@ fn select_gpus(
     if !args.print_include && !selections.iter().any(Selection::needs_include) {
         return Ok(None);
     }
-    deepspeed::include(names, &selections).map(Some).map_err(|address| {
-        let what = format!("deepspeed --include cannot hold the IPv6 address {address}");
-        Failure::new(Exit::Usage, what, "omit -I, and add the host's name to DNS or /etc/hosts")
+    deepspeed::include_argument(names, &selections).map(Some).map_err(|address| {
+        let message = format!("deepspeed --include cannot hold the IPv6 address {address}");
+        Failure::new(Exit::Usage, message, "omit -I, and add the host's name to DNS or /etc/hosts")
     })
 }
 
 /// Warns if the slots count hardware threads although the launcher or the user expects cores.
-fn warn_about_threads(shares: &[Share<'_>], slots: Slots, format: HostfileFormat, console: &Console) {
-    let names = |is_affected: fn(&Share<'_>) -> bool| {
+fn warn_about_threads(shares: &[HostSlots<'_>], slots: SlotsPerHost, format: HostfileFormat, console: &Console) {
+    let names = |is_affected: fn(&HostSlots<'_>) -> bool| {
         let hosts: Vec<&HostView> = shares.iter().filter(|share| is_affected(share)).map(|share| share.host).collect();
-        (!hosts.is_empty()).then(|| some(&hosts))
+        (!hosts.is_empty()).then(|| list_names(&hosts))
     };
-    if slots == Slots::PerCpu
+    if slots == SlotsPerHost::PerCpu
         && format == HostfileFormat::OpenMpi
-        && let Some(names) = names(|share| physical_cores::of(share.host).is_some_and(|cores| cores < share.jobs()))
+        && let Some(names) =
+            names(|share| physical_cores::from_host(share.host).is_some_and(|cores| cores < share.jobs()))
     {
         console.warn(format_args!(
             "-q counts hardware threads on {names}, but Open MPI binds to cores; use -s cores, or mpirun --use-hwthread-cpus"
         ));
     }
-    if slots == Slots::PerCore
-        && let Some(names) = names(|share| physical_cores::of(share.host).is_none())
+    if slots == SlotsPerHost::PerCore
+        && let Some(names) = names(|share| physical_cores::from_host(share.host).is_none())
     {
         console.warn(format_args!("physical cores are unknown on {names}; counting hardware threads there"));
     }
 }
 
-fn format(args: &MpigenArgs, settings: &LoadedSettings) -> Result<HostfileFormat, Failure> {
-    let of_files = || settings.files.mpigen.format.as_deref().map(str::parse).transpose();
+fn resolve_format(args: &MpigenArgs, settings: &LoadedSettings) -> Result<HostfileFormat, Failure> {
+    let from_settings = || settings.files.mpigen.format.as_deref().map(str::parse).transpose();
     match args.format {
         Some(format) => Ok(format),
-        None => of_files().map(Option::unwrap_or_default).map_err(|error| {
-            let typed = settings.files.mpigen.format.as_deref().unwrap_or_default();
-            let what = format!("[mpigen] format: '{}' is {error}", typed.escape_debug());
-            Failure::new(Exit::Usage, what, "fix that line in peermon.toml, or give --format")
+        None => from_settings().map(Option::unwrap_or_default).map_err(|error| {
+            let configured = settings.files.mpigen.format.as_deref().unwrap_or_default();
+            let message = format!("[mpigen] format: '{}' is {error}", configured.escape_debug());
+            Failure::new(Exit::Usage, message, "fix that line in peermon.toml, or give --format")
         }),
     }
 }
 
-fn slots(args: &MpigenArgs) -> Result<Slots, Failure> {
+fn resolve_slots(args: &MpigenArgs) -> Result<SlotsPerHost, Failure> {
     match args.slots {
-        Some(SlotsArg::Gpus) => Ok(Slots::PerFreeGpu),
-        Some(SlotsArg::Cores) => Ok(Slots::PerCore),
-        Some(SlotsArg::Each(Count(slots))) if slots > SLOTS_MAX => {
-            let what = format!("--slots: '{slots}' is more than {SLOTS_MAX}");
-            Err(Failure::new(Exit::Usage, what, "use -q for one slot per CPU"))
+        Some(SlotsArg::Gpus) => Ok(SlotsPerHost::PerFreeGpu),
+        Some(SlotsArg::Cores) => Ok(SlotsPerHost::PerCore),
+        Some(SlotsArg::Fixed(Count(slots))) if slots > MAX_SLOTS => {
+            let message = format!("--slots: '{slots}' is more than {MAX_SLOTS}");
+            Err(Failure::new(Exit::Usage, message, "use -q for one slot per CPU"))
         }
-        Some(SlotsArg::Each(Count(slots))) => Ok(Slots::Each(slots)),
-        None if args.quantify => Ok(Slots::PerCpu),
-        None => Ok(Slots::Unsaid),
+        Some(SlotsArg::Fixed(Count(slots))) => Ok(SlotsPerHost::Fixed(slots)),
+        None if args.quantify => Ok(SlotsPerHost::PerCpu),
+        None => Ok(SlotsPerHost::Unspecified),
     }
 }
 
-fn wanted(args: &MpigenArgs) -> Result<Wanted, Failure> {
+fn requested_size(args: &MpigenArgs) -> Result<SlotRequest, Failure> {
     let count = args.num.map(|Count(count)| count);
     match (args.cpus, count) {
-        (false, count) => Ok(Wanted::Hosts(count.unwrap_or(1) as usize)),
+        (false, count) => Ok(SlotRequest::Hosts(count.unwrap_or(1) as usize)),
         (true, Some(count)) if args.quantify || args.slots == Some(SlotsArg::Cores) => {
-            Ok(if args.exact { Wanted::CpusExactly(count) } else { Wanted::Cpus(count) })
+            Ok(if args.exact { SlotRequest::CpusExactly(count) } else { SlotRequest::Cpus(count) })
         }
         (true, _) => {
-            let what = "-x requires -n and either -q or -s cores";
-            Err(Failure::new(Exit::Usage, what, "for 16 CPUs in total, use -n 16 -q -x"))
+            let message = "-x requires -n and either -q or -s cores";
+            Err(Failure::new(Exit::Usage, message, "for 16 CPUs in total, use -n 16 -q -x"))
         }
     }
 }
 
 /// The name or address to write for each host. Warns about those that a launcher may mishandle.
-fn spelled(
+fn host_entries_for(
     hosts: &[&HostView],
     table: &HostTable,
     format: HostfileFormat,
@@ -219,36 +220,39 @@ fn spelled(
     args: &MpigenArgs,
     console: &Console,
 ) -> Result<Vec<String>, Failure> {
-    let surroundings = match naming {
-        Naming::Names => surroundings(hosts, format),
-        Naming::Addresses => Surroundings::default(),
+    let name_context = match naming {
+        Naming::Names => gather_name_context(hosts, format),
+        Naming::Addresses => NameContext::default(),
     };
-    let spellings = host_naming::spell(hosts, &table.hosts, format, naming, &surroundings);
-    let mut doubted: BTreeMap<NameDoubt, Vec<&HostView>> = BTreeMap::new();
-    let mut nowhere = Vec::new();
-    let mut meant: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
-    for (host, spelling) in hosts.iter().zip(&spellings) {
-        if let Some(doubt) = spelling.doubt {
-            doubted.entry(doubt).or_default().push(host);
+    let entries = host_naming::host_entries(hosts, &table.hosts, format, naming, &name_context);
+    let mut hosts_by_problem: BTreeMap<NameProblem, Vec<&HostView>> = BTreeMap::new();
+    let mut unwritable = Vec::new();
+    let mut hosts_by_entry: BTreeMap<&str, Vec<&HostView>> = BTreeMap::new();
+    for (host, entry) in hosts.iter().zip(&entries) {
+        if let Some(problem) = entry.problem {
+            hosts_by_problem.entry(problem).or_default().push(host);
         }
-        match &spelling.text {
-            Some(text) => meant.entry(text).or_default().push(host),
-            None => nowhere.push(*host),
+        match &entry.text {
+            Some(text) => hosts_by_entry.entry(text).or_default().push(host),
+            None => unwritable.push(*host),
         }
     }
-    if !nowhere.is_empty() {
-        return Err(cannot_be_held(&nowhere, format, doubted.keys().next_back().copied()));
+    if !unwritable.is_empty() {
+        return Err(unsupported_address_error(&unwritable, format, hosts_by_problem.keys().next_back().copied()));
     }
-    for (doubt, hosts) in &doubted {
-        let names = some(hosts);
-        match (format, doubt) {
+    for (problem, hosts) in &hosts_by_problem {
+        let names = list_names(hosts);
+        match (format, problem) {
             (HostfileFormat::Slurm, _) => console.warn(format_args!(
-                "check that {names} matches a NodeName in slurm.conf (scontrol show nodes), or use --exclude: {doubt}"
+                "check that {names} matches a NodeName in slurm.conf (scontrol show nodes), or use --exclude: {problem}"
             )),
-            (_, NameDoubt::NoAnswer) => {
-                console.warn(format_args!("{doubt} within {} ms: using addresses for {names}", PATIENCE.as_millis()));
+            (_, NameProblem::LookupTimedOut) => {
+                console.warn(format_args!(
+                    "{problem} within {} ms: using addresses for {names}",
+                    LOOKUP_TIMEOUT.as_millis()
+                ));
             }
-            _ if args.verbose => console.say(format_args!("using addresses for {names} ({doubt})")),
+            _ if args.verbose => console.info(format_args!("using addresses for {names} ({problem})")),
             _ => {}
         }
     }
@@ -256,59 +260,61 @@ fn spelled(
         console.warn("Slurm needs node names, not addresses; omit -I");
     }
     if format == HostfileFormat::OpenMpi
-        && let Some(address) = meant.keys().find(|text| text.contains(':'))
+        && let Some(address) = hosts_by_entry.keys().find(|text| text.contains(':'))
     {
         console.warn(format_args!(
             "Open MPI 4 cannot launch on IPv6 addresses like {address} unless you run mpirun --mca regx naive"
         ));
     }
-    for (text, hosts) in meant.iter().filter(|(_, hosts)| hosts.len() > 1) {
-        let names = some(hosts);
+    for (text, hosts) in hosts_by_entry.iter().filter(|(_, hosts)| hosts.len() > 1) {
+        let names = list_names(hosts);
         console.warn(format_args!(
             "{names} are all written as {text}, which a launcher treats as one host; --exclude all but one"
         ));
     }
-    Ok(spellings.into_iter().filter_map(|spelling| spelling.text).collect())
+    Ok(entries.into_iter().filter_map(|entry| entry.text).collect())
 }
 
-fn surroundings(hosts: &[&HostView], format: HostfileFormat) -> Surroundings {
-    Surroundings {
-        own_name: gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default(),
-        here: hosts.iter().filter(|host| is_here(host.address)).map(|host| host.id).collect(),
-        leads: resolver::look_up(host_naming::names_to_look_up(hosts, format), PATIENCE),
+fn gather_name_context(hosts: &[&HostView], format: HostfileFormat) -> NameContext {
+    NameContext {
+        local_name: gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default(),
+        local_ids: hosts.iter().filter(|host| is_local(host.address)).map(|host| host.id).collect(),
+        resolved: resolver::resolve_all(host_naming::names_to_look_up(hosts, format), LOOKUP_TIMEOUT),
     }
 }
 
-fn cannot_be_held(hosts: &[&HostView], format: HostfileFormat, doubt: Option<NameDoubt>) -> Failure {
-    let what = format!("{format} host files cannot hold the IPv6 address of {}", some(hosts));
-    match doubt {
-        None => Failure::new(Exit::Usage, what, "omit -I, or choose another --format"),
-        Some(doubt) => Failure::new(
+fn unsupported_address_error(hosts: &[&HostView], format: HostfileFormat, problem: Option<NameProblem>) -> Failure {
+    let message = format!("{format} host files cannot hold the IPv6 address of {}", list_names(hosts));
+    match problem {
+        None => Failure::new(Exit::Usage, message, "omit -I, or choose another --format"),
+        Some(problem) => Failure::new(
             Exit::Usage,
-            format_args!("{what}, and {doubt}"),
+            format_args!("{message}, and {problem}"),
             "add these names to DNS or /etc/hosts, --exclude the hosts, or choose another --format",
         ),
     }
 }
 
 /// A list of host names, truncated if it is long.
-fn some(hosts: &[&HostView]) -> String {
-    let names: Vec<String> = hosts.iter().take(NAMED_MAX).map(|host| host.name.to_string()).collect();
-    let more = hosts.len() - names.len();
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    names.join(", ") + &more
+fn list_names(hosts: &[&HostView]) -> String {
+    let names: Vec<String> = hosts.iter().take(MAX_NAMES_IN_MESSAGE).map(|host| host.name.to_string()).collect();
+    let omitted = hosts.len() - names.len();
+    let suffix = if omitted > 0 { format!(" and {omitted} more") } else { String::new() };
+    names.join(", ") + &suffix
 }
 
-fn too_few(shares: &[Share<'_>], missing: u32, wanted: Wanted) -> Option<Failure> {
-    let (have, of, what) = match wanted {
-        Wanted::Hosts(count) => (shares.len() as u64, count as u64, "hosts"),
-        Wanted::Cpus(count) | Wanted::CpusExactly(count) => (u64::from(count - missing), u64::from(count), "CPUs"),
+fn shortfall_error(shares: &[HostSlots<'_>], missing: u32, request: SlotRequest) -> Option<Failure> {
+    let (available, requested, unit) = match request {
+        SlotRequest::Hosts(count) => (shares.len() as u64, count as u64, "hosts"),
+        SlotRequest::Cpus(count) | SlotRequest::CpusExactly(count) => {
+            (u64::from(count - missing), u64::from(count), "CPUs")
+        }
     };
-    let said = format!("only {have} of {of} {what} are available");
-    (missing > 0).then(|| Failure::new(Exit::NotAll, said, "omit --strict to write the available hosts"))
+    let message = format!("only {available} of {requested} {unit} are available");
+    (missing > 0).then(|| Failure::new(Exit::Partial, message, "omit --strict to write the available hosts"))
 }
 
-fn not_written(path: &Path, error: &io::Error) -> Failure {
+fn write_failure(path: &Path, error: &io::Error) -> Failure {
     let hint = match error.kind() {
         io::ErrorKind::IsADirectory => "specify a file, not a directory",
         io::ErrorKind::NotFound => "create the directory first (mkdir -p)",

@@ -20,40 +20,40 @@ pub(super) fn run(action: &NetAction, console: &Console) -> Result<Exit, Failure
     match action {
         NetAction::Up(args) => {
             let ports = RequestedPorts { gossip: args.port, client: args.client_port };
-            up::up(&named_hosts(args)?, ports, &ssh(&args.access)?, console)
+            up::up(&requested_hosts(args)?, ports, &ssh(&args.access)?, console)
         }
         NetAction::Add(args) => up::add(&HostList::flatten(&args.hosts), &ssh(&args.access)?, console),
         NetAction::Status(args) => status::run(&ssh(&args.access)?, console),
         NetAction::Down(args) => down::run(&HostList::flatten(&args.hosts), args.purge, &ssh(&args.access)?, console),
         NetAction::Logs(args) => logs::run(&args.host, args.num.0, &ssh(&args.access)?, console),
         NetAction::Hosts => {
-            let hosts = DataDir::of_user()?.network()?.hosts;
+            let hosts = DataDir::for_current_user()?.load_network()?.hosts;
             console.print(&hosts.iter().map(|host| format!("{}\n", host.host())).collect::<String>())?;
-            Ok(Exit::Done)
+            Ok(Exit::Success)
         }
         NetAction::Agent => agent::run(console),
     }
 }
 
 fn ssh_options(args: &SshAccessArgs, console: &Console) -> Result<SshOptions, Failure> {
-    let program = crate::launch::ssh::command::program(&LoadedSettings::read(console)?);
+    let program = crate::launch::ssh::command::program(&LoadedSettings::load(console)?);
     Ok(SshOptions { program, user: args.user.clone(), ssh_args: args.ssh_args.clone(), jobs: args.jobs })
 }
 
 /// The hosts on the command line and in `--file`.
-fn named_hosts(args: &UpArgs) -> Result<Vec<SshHost>, Failure> {
+fn requested_hosts(args: &UpArgs) -> Result<Vec<SshHost>, Failure> {
     let mut hosts = HostList::flatten(&args.hosts);
     if let Some(file) = &args.file {
-        let read = ssh_hosts::read(file);
+        let file_hosts = ssh_hosts::read(file);
         hosts.extend(
-            read.map_err(|error| {
+            file_hosts.map_err(|error| {
                 Failure::new(Exit::Usage, error, "list one host per line, such as node1 or ada@node1")
             })?,
         );
     }
-    let names_some = !args.hosts.is_empty() || args.file.is_some();
-    if names_some && hosts.is_empty() {
-        return Err(up::no_hosts("the list of hosts is empty"));
+    let has_host_arguments = !args.hosts.is_empty() || args.file.is_some();
+    if has_host_arguments && hosts.is_empty() {
+        return Err(up::no_hosts_error("the list of hosts is empty"));
     }
     Ok(hosts)
 }

@@ -30,7 +30,7 @@ pub enum OutputFormat {
 
 /// `--words`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum CompletedWords {
+pub enum CompletionKind {
     /// Fields and labels.
     Where,
     /// Pool names.
@@ -102,7 +102,7 @@ pub struct QueryArgs {
     /// Show all hosts as they were at TIME, such as 03:10 or 2h (ago); --json is the only other output option
     #[arg(long, value_name = "TIME", visible_alias = "ago")]
     #[arg(conflicts_with_all = ["all", "num", "output", "fields", "ip", "fold", "count", "only_self", "watch", "write", "status", "health", "wait", "check"])]
-    #[arg(conflicts_with_all = ChooseArgs::OPTIONS, hide_short_help = true)]
+    #[arg(conflicts_with_all = ChooseArgs::OPTION_IDS, hide_short_help = true)]
     pub at: Option<String>,
     /// Repeat every INTERVAL [default: 2s]; with --json, print one object per line
     #[arg(long, value_name = "INTERVAL", num_args = 0..=1, default_missing_value = "2", hide_short_help = true)]
@@ -112,15 +112,15 @@ pub struct QueryArgs {
     pub write: Option<PathBuf>,
     /// Show the daemon's health and counters
     #[arg(long, conflicts_with_all = ["all", "num", "fields", "ip", "fold", "count", "only_self"])]
-    #[arg(conflicts_with_all = ChooseArgs::OPTIONS, hide_short_help = true)]
+    #[arg(conflicts_with_all = ChooseArgs::OPTION_IDS, hide_short_help = true)]
     pub status: bool,
     /// Exit 3 if the daemon does not answer or has stalled (for watchdogs; reads no settings files)
     #[arg(long, conflicts_with_all = ["all", "num", "fields", "ip", "fold", "count", "only_self", "status", "watch", "write", "output", "json"])]
-    #[arg(conflicts_with_all = ChooseArgs::OPTIONS, hide_short_help = true)]
+    #[arg(conflicts_with_all = ChooseArgs::OPTION_IDS, hide_short_help = true)]
     pub health: bool,
     /// List field or pool names for shell completion
     #[arg(long, hide = true, value_name = "WHERE|POOL")]
-    pub words: Option<CompletedWords>,
+    pub words: Option<CompletionKind>,
     /// Wait until enough hosts are eligible, for at most DURATION, such as 1h30m
     #[arg(long, value_name = "DURATION", num_args = 0..=1, conflicts_with_all = ["all", "watch"], hide_short_help = true)]
     pub wait: Option<Option<WaitTime>>,

@@ -6,7 +6,7 @@ use crate::cli::args::ClientArgs;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::units;
 use crate::cli::settings::client_failure;
-use crate::client::{Client, ClientError, Daemon};
+use crate::client::{Client, ClientError, DaemonSelector};
 use crate::config::client::ClientLayer;
 use crate::config::{Environment, FileSettings};
 
@@ -14,19 +14,19 @@ use crate::config::{Environment, FileSettings};
 pub(crate) fn run(args: &ClientArgs) -> Result<Exit, Failure> {
     let environment = Environment::of_process();
     let flags = ClientLayer { port: args.port, socket: args.socket.clone() };
-    let daemon = Daemon::settle(flags, &environment, &FileSettings::default().client).map_err(|error| {
+    let daemon = DaemonSelector::resolve(flags, &environment, &FileSettings::default().client).map_err(|error| {
         let hint = format!("correct or unset {}", error.variable);
         Failure::new(Exit::Usage, error, hint)
     })?;
     match Client::connect(&daemon, &environment).and_then(|mut client| client.status()) {
-        Ok(status) if status.core_has_stopped() => {
-            let age = units::age(status.core_moved_hundredths);
-            let what = format!("the daemon answers, but its gossip has been stalled for {age}");
-            Err(Failure::new(Exit::NoDaemon, what, "restart the daemon; its peers consider this host down"))
+        Ok(status) if status.is_gossip_stalled() => {
+            let age = units::format_age(status.core_moved_hundredths);
+            let message = format!("the daemon answers, but its gossip has been stalled for {age}");
+            Err(Failure::new(Exit::NoDaemon, message, "restart the daemon; its peers consider this host down"))
         }
         // A daemon of another version, or a busy one, is still working.
         Ok(_) | Err(ClientError::Protocol { .. } | ClientError::OtherReply(_) | ClientError::Refused(_)) => {
-            Ok(Exit::Done)
+            Ok(Exit::Success)
         }
         Err(error) => Err(client_failure(&error, &daemon)),
     }

@@ -4,12 +4,12 @@ use crate::commands::manual::{CLIENT_ENVIRONMENT, CLIENT_FILES, EXIT_STATUS, Pag
 use crate::facts::FIELDS;
 
 /// The field names and descriptions, as in `--fields help`.
-const FIELDS_LISTED: [(&str, &str); FIELDS.len()] = {
+const FIELD_DESCRIPTIONS: [(&str, &str); FIELDS.len()] = {
     let mut items = [("", ""); FIELDS.len()];
-    let mut place = 0;
-    while place < FIELDS.len() {
-        items[place] = (FIELDS[place].name, FIELDS[place].about);
-        place += 1;
+    let mut index = 0;
+    while index < FIELDS.len() {
+        items[index] = (FIELDS[index].name, FIELDS[index].description);
+        index += 1;
     }
     items
 };
@@ -74,7 +74,7 @@ pub const QUERY: Page = Page {
                 ("--status --json", "One object that describes the daemon."),
             ],
         },
-        Section { title: "FIELDS", items: &FIELDS_LISTED },
+        Section { title: "FIELDS", items: &FIELD_DESCRIPTIONS },
         EXIT_STATUS,
         EXPRESSIONS,
         CLIENT_ENVIRONMENT,

@@ -15,23 +15,23 @@ use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostCounts, Question, TableAnswer, nobody};
+use crate::cli::host_query::{HostCounts, HostQuery, TableReply, no_eligible_host_error};
 use crate::cli::reminder;
 use crate::cli::render::monitoring::MonitoringFormat;
 use crate::cli::render::names::Naming;
 use crate::cli::render::{self, Style, table};
 use crate::cli::settings::LoadedSettings;
-use crate::cli::watch::{self, Picture};
+use crate::cli::watch::{self, RenderedOutput};
 use crate::client::HostTable;
 use crate::config::values::{Count, Seconds};
 use crate::facts::{self, FIELDS, Field};
-use crate::launch::reserve::{Purpose, Reserver, patience};
-use crate::model::{Hanging, HostView};
+use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
+use crate::model::{BlockedOperation, HostView};
 use crate::scheduler::placement::{Filter, Policy, Ranking, SortKey};
-use args::{CompletedWords, FieldArg, OutputFormat, QueryArgs};
+use args::{CompletionKind, FieldArg, OutputFormat, QueryArgs};
 
 /// The shortest `--watch` interval, which limits the load on the daemon.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+const MIN_WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The output format.
 enum Format {
@@ -45,15 +45,15 @@ enum Format {
 }
 
 /// The host selection and output options.
-struct Query {
+struct Listing {
     format: Format,
     /// Whether hosts are shown by name or address.
     naming: Naming,
     style: Style,
-    question: Question,
+    query: HostQuery,
     count: Option<usize>,
     sort: Vec<SortKey>,
-    all: bool,
+    include_unavailable: bool,
     only_self: bool,
 }
 
@@ -61,121 +61,126 @@ struct Query {
 pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
     if args.fields.iter().any(|field| matches!(field, FieldArg::Help)) {
         console.print(&facts::help())?;
-        return Ok(Exit::Done);
+        return Ok(Exit::Success);
     }
     if args.health {
         return health::run(&args.client);
     }
-    if let Some(words) = args.words {
-        return console.print(&completed(words, &args, console)?).map(|()| Exit::Done);
+    if let Some(kind) = args.words {
+        return console.print(&completion_candidates(kind, &args, console)?).map(|()| Exit::Success);
     }
     if let Some(filter) = args.check.as_ref().or(args.check_limit.as_ref()) {
-        let holds = holds_here(filter, &args, console);
-        return match (args.check.is_some(), holds) {
-            (true, holds) => holds.map(|holds| if holds { Exit::Done } else { Exit::NobodyEligible }),
-            (false, holds) => {
-                holds.map(|holds| if holds { Exit::Done } else { Exit::Failed }).map_err(Failure::for_a_limit)
-            }
+        let is_match = local_host_matches(filter, &args, console);
+        return match (args.check.is_some(), is_match) {
+            (true, is_match) => is_match.map(|is_match| if is_match { Exit::Success } else { Exit::NoEligibleHost }),
+            (false, is_match) => is_match
+                .map(|is_match| if is_match { Exit::Success } else { Exit::Failed })
+                .map_err(Failure::with_limit_exit_code),
         };
     }
-    if let Some(at) = &args.at {
-        return history::then(at, &args, console);
+    if let Some(time_arg) = &args.at {
+        return history::run_query_at(time_arg, &args, console);
     }
-    let pause = args.watch.map(pause).transpose()?;
+    let interval = args.watch.map(watch_interval).transpose()?;
     if let Some(format) = monitoring_format(&args) {
         return monitoring::run(format, &args, console);
     }
-    let look: Box<dyn Fn() -> Result<Picture, Failure>> = if args.status {
-        let settings = LoadedSettings::read(console)?;
+    let fetch_output: Box<dyn Fn() -> Result<RenderedOutput, Failure>> = if args.status {
+        let settings = LoadedSettings::load(console)?;
         let daemon = settings.daemon(&args.client)?;
-        let form = status::StatusFormat::of(&args, console)?;
-        Box::new(move || status::picture(&settings, &daemon, form))
+        let format = status::StatusFormat::from_args(&args, console)?;
+        Box::new(move || status::fetch_status(&settings, &daemon, format))
     } else {
-        let mut query = Query::new(&args, console)?;
-        let awaited = Cell::new(None);
+        let mut listing = Listing::new(&args, console)?;
+        let reserved_reply = Cell::new(None);
         if args.wait.is_some() {
-            let mut reserver = Reserver::new(args.choose.gpu.as_ref(), patience(args.wait), Purpose::Listing);
-            let wanted = query.count.unwrap_or(1);
-            awaited.set(Some(reserver.wait_for(&mut query.question, wanted, |_| 0, console)?));
+            let mut reserver = Reserver::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), Purpose::Listing);
+            let host_count = listing.count.unwrap_or(1);
+            reserved_reply.set(Some(reserver.wait_for_hosts(&mut listing.query, host_count, |_| 0, console)?));
         }
         // Reminders are only for interactive use.
-        let is_read = pause.is_none() && console.is_watched();
+        let is_interactive = interval.is_none() && console.is_stderr_terminal();
         Box::new(move || {
-            let mut answer = awaited.take().map_or_else(|| query.question.look(), Ok)?;
-            let environment = &query.question.settings.environment;
-            answer
-                .warnings
-                .extend(is_read.then(|| reminder::of_an_open_network(&mut answer.client, environment)).flatten());
-            let silent = is_read.then(|| reminder::of_silent_hosts(&answer.table.hosts, environment)).flatten();
-            answer.warnings.extend(silent);
-            Ok(query.picture(answer))
+            let mut reply = reserved_reply.take().map_or_else(|| listing.query.fetch(), Ok)?;
+            let environment = &listing.query.settings.environment;
+            reply.warnings.extend(
+                is_interactive.then(|| reminder::open_network_warning(&mut reply.client, environment)).flatten(),
+            );
+            let older_hosts =
+                is_interactive.then(|| reminder::older_hosts_warning(&reply.table.hosts, environment)).flatten();
+            reply.warnings.extend(older_hosts);
+            Ok(listing.render(reply))
         })
     };
-    match (pause, &args.write) {
-        (pause, Some(path)) => watch::into_file(&look, pause, path, console),
-        (None, None) => watch::once(&look, console),
-        (Some(pause), None) => watch::for_ever(&look, pause, console),
+    match (interval, &args.write) {
+        (interval, Some(path)) => watch::write_to_file(&fetch_output, interval, path, console),
+        (None, None) => watch::print_once(&fetch_output, console),
+        (Some(interval), None) => watch::print_repeatedly(&fetch_output, interval, console),
     }
 }
 
 /// Whether this host matches `filter`.
-fn holds_here(filter: &Filter, args: &QueryArgs, console: &Console) -> Result<bool, Failure> {
+fn local_host_matches(filter: &Filter, args: &QueryArgs, console: &Console) -> Result<bool, Failure> {
     let choose = ChooseArgs { filters: vec![filter.clone()], ..args.choose.clone() };
-    let question = Question::read(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let table = question.look()?.table;
-    let own = table.hosts.iter().find(|host| host.id == table.own);
-    Ok(own.is_some_and(|own| filter.accepts(own) == Some(true)))
+    let query = HostQuery::from_args(&choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let table = query.fetch()?.table;
+    let local_host = table.hosts.iter().find(|host| host.id == table.own);
+    Ok(local_host.is_some_and(|local_host| filter.evaluate(local_host) == Some(true)))
 }
 
 /// Completion candidates, one per line.
-fn completed(words: CompletedWords, args: &QueryArgs, console: &Console) -> Result<String, Failure> {
-    let question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let words: BTreeSet<String> = match words {
-        CompletedWords::Pool => question.settings.files.pool.0.keys().cloned().collect(),
-        CompletedWords::Where => {
-            let hosts = question.look().map(|answer| answer.table.hosts).unwrap_or_default();
+fn completion_candidates(kind: CompletionKind, args: &QueryArgs, console: &Console) -> Result<String, Failure> {
+    let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let candidates: BTreeSet<String> = match kind {
+        CompletionKind::Pool => query.settings.files.pool.0.keys().cloned().collect(),
+        CompletionKind::Where => {
+            let hosts = query.fetch().map(|reply| reply.table.hosts).unwrap_or_default();
             let labels = hosts.iter().flat_map(|host| &host.labels).map(|label| format!("label.{}", label.key()));
             FIELDS.iter().map(|field| field.name.to_owned()).chain(labels).collect()
         }
     };
-    Ok(words.into_iter().map(|word| word + "\n").collect())
+    Ok(candidates.into_iter().map(|candidate| candidate + "\n").collect())
 }
 
-fn pause(Seconds(pause): Seconds) -> Result<Duration, Failure> {
-    if pause < PAUSE_MIN {
-        let least = PAUSE_MIN.as_secs_f64();
-        return Err(Failure::new(Exit::Usage, format_args!("the --watch interval must be at least {least}s"), ""));
+fn watch_interval(Seconds(watch_interval): Seconds) -> Result<Duration, Failure> {
+    if watch_interval < MIN_WATCH_INTERVAL {
+        let min_seconds = MIN_WATCH_INTERVAL.as_secs_f64();
+        return Err(Failure::new(
+            Exit::Usage,
+            format_args!("the --watch interval must be at least {min_seconds}s"),
+            "",
+        ));
     }
-    Ok(pause)
+    Ok(watch_interval)
 }
 
-impl Query {
+impl Listing {
     fn new(args: &QueryArgs, console: &Console) -> Result<Self, Failure> {
-        let question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+        let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
         Ok(Self {
-            format: format(args, console)?,
+            format: resolve_format(args, console)?,
             naming: naming(args),
             style: console.style(),
-            question,
+            query,
             count: args.num.map(|Count(count)| count as usize),
             sort: args.sort.clone(),
-            all: args.all || args.choose.filters.iter().any(Filter::requires_unavailable),
+            include_unavailable: args.all || args.choose.filters.iter().any(Filter::requires_unavailable),
             only_self: args.only_self,
         })
     }
 
-    fn picture(&self, answer: TableAnswer) -> Picture {
-        let TableAnswer { mut table, mut warnings, .. } = answer;
+    fn render(&self, reply: TableReply) -> RenderedOutput {
+        let TableReply { mut table, mut warnings, .. } = reply;
         // The history has no addresses to print.
-        if self.all && !self.only_self && self.naming == Naming::Names {
-            down_hosts::add(&self.question, &mut table);
+        if self.include_unavailable && !self.only_self && self.naming == Naming::Names {
+            down_hosts::add(&self.query, &mut table);
         }
-        let ranking = self.question.rank(&table);
-        let is_meant = |host: &&HostView| !self.only_self || host.id == table.own;
-        let mut rows: Vec<&HostView> = ranking.eligible.iter().map(|ranked| ranked.host).filter(is_meant).collect();
+        let ranking = self.query.rank(&table);
+        let is_selected = |host: &&HostView| !self.only_self || host.id == table.own;
+        let mut rows: Vec<&HostView> = ranking.eligible.iter().map(|ranked| ranked.host).filter(is_selected).collect();
         let eligible = rows.len();
-        if self.all {
-            rows.extend(self.question.not_offered(&ranking, &table).into_iter().filter(is_meant));
+        if self.include_unavailable {
+            rows.extend(self.query.unavailable_hosts(&ranking, &table).into_iter().filter(is_selected));
         }
         SortKey::sort(&self.sort, &mut rows);
         rows.truncate(self.count.unwrap_or(usize::MAX));
@@ -184,45 +189,56 @@ impl Query {
                 table::hosts(&rows, &table::columns(fields, self.naming, &table.hosts), self.style)
             }
             Format::Names(naming) => render::names::hosts(&rows, *naming),
-            Format::Folded(naming) => folded(&rows, *naming),
+            Format::Folded(naming) => folded_host_list(&rows, *naming),
             Format::Json(fields) => {
-                let own = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
-                render::json::hosts(own, table.interval_hundredths, &rows, fields)
+                let local_name = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
+                render::json::hosts(local_name, table.interval_hundredths, &rows, fields)
             }
             Format::Csv(fields) => render::csv::hosts(&rows, fields),
             Format::Count => format!("{}\n", rows.len()),
         };
-        let isolated = "the daemon has no contact with any peer, so its metrics may be stale; run 'peermon status'";
-        let hangs = |hanging: &Hanging| {
+        let isolated_warning =
+            "the daemon has no contact with any peer, so its metrics may be stale; run 'peermon status'";
+        let blocked_warning = |blocked: &BlockedOperation| {
             format!(
                 "{} has been blocked for {}; run 'peermon status'",
-                hanging.what,
-                render::units::age(hanging.since_hundredths)
+                blocked.what,
+                render::units::format_age(blocked.since_hundredths)
             )
         };
-        warnings.extend(table.isolated.then(|| isolated.to_owned()));
-        warnings.extend(table.hanging.iter().map(hangs));
-        let explanation = self.question.explanation(&ranking, self.naming);
-        let shortfall = self.shortfall(rows.len(), eligible, &ranking, &table);
-        Picture { text, explanation, warnings, shortfall }
+        warnings.extend(table.isolated.then(|| isolated_warning.to_owned()));
+        warnings.extend(table.hanging.iter().map(blocked_warning));
+        let explanation = self.query.explanation(&ranking, self.naming);
+        let shortfall = self.shortfall_error(rows.len(), eligible, &ranking, &table);
+        RenderedOutput { text, explanation, warnings, shortfall }
     }
 
     /// The error to report if too few hosts were found.
-    fn shortfall(&self, rows: usize, eligible: usize, ranking: &Ranking<'_>, table: &HostTable) -> Option<Failure> {
-        let own = ranking.left_out.iter().find(|(host, _)| self.only_self && !self.all && host.id == table.own);
-        if let Some((_, why)) = own {
-            return Some(nobody(format_args!("this host is not eligible ({why})"), table));
+    fn shortfall_error(
+        &self,
+        rows: usize,
+        eligible: usize,
+        ranking: &Ranking<'_>,
+        table: &HostTable,
+    ) -> Option<Failure> {
+        let local_exclusion = ranking
+            .excluded
+            .iter()
+            .find(|(host, _)| self.only_self && !self.include_unavailable && host.id == table.own);
+        if let Some((_, reason)) = local_exclusion {
+            return Some(no_eligible_host_error(format_args!("this host is not eligible ({reason})"), table));
         }
-        let found = HostCounts { eligible, rows, least: usize::from(!self.all), wanted: self.count };
-        self.question.shortfall(&found, ranking, table)
+        let counts =
+            HostCounts { eligible, rows, min_hosts: usize::from(!self.include_unavailable), requested: self.count };
+        self.query.shortfall_error(&counts, ranking, table)
     }
 }
 
-fn folded(rows: &[&HostView], naming: Naming) -> String {
+fn folded_host_list(rows: &[&HostView], naming: Naming) -> String {
     if rows.is_empty() {
         return String::new();
     }
-    let names: Vec<String> = rows.iter().map(|host| naming.of(host)).collect();
+    let names: Vec<String> = rows.iter().map(|host| naming.format_host(host)).collect();
     render::fold::fold(names.iter().map(String::as_str)) + "\n"
 }
 
@@ -239,7 +255,7 @@ fn naming(args: &QueryArgs) -> Naming {
     if args.ip { Naming::Addresses } else { Naming::Names }
 }
 
-fn format(args: &QueryArgs, console: &Console) -> Result<Format, Failure> {
+fn resolve_format(args: &QueryArgs, console: &Console) -> Result<Format, Failure> {
     let naming = naming(args);
     if args.fold {
         return Ok(Format::Folded(naming));
@@ -255,12 +271,12 @@ fn format(args: &QueryArgs, console: &Console) -> Result<Format, Failure> {
             FieldArg::Field(field) => Some(*field),
         })
         .collect();
-    let or_all = |fields: Vec<Field>| if fields.is_empty() { FIELDS.to_vec() } else { fields };
-    let is_read = console.is_terminal() && args.write.is_none();
+    let or_all_fields = |fields: Vec<Field>| if fields.is_empty() { FIELDS.to_vec() } else { fields };
+    let is_interactive = console.is_terminal() && args.write.is_none();
     let output = match (args.json, args.output) {
         (true, _) => OutputFormat::Json,
         (false, Some(output)) => output,
-        (false, None) if !fields.is_empty() || is_read => OutputFormat::Table,
+        (false, None) if !fields.is_empty() || is_interactive => OutputFormat::Table,
         (false, None) => OutputFormat::Names,
     };
     match output {
@@ -271,8 +287,8 @@ fn format(args: &QueryArgs, console: &Console) -> Result<Format, Failure> {
             "use --output csv for machine-readable columns",
         )),
         OutputFormat::Names => Ok(Format::Names(naming)),
-        OutputFormat::Json => Ok(Format::Json(or_all(fields))),
-        OutputFormat::Csv => Ok(Format::Csv(or_all(fields))),
+        OutputFormat::Json => Ok(Format::Json(or_all_fields(fields))),
+        OutputFormat::Csv => Ok(Format::Csv(or_all_fields(fields))),
         // `monitoring::run` handles these before a query is built.
         OutputFormat::Nagios | OutputFormat::Checkmk => Ok(Format::Count),
     }

@@ -6,30 +6,30 @@ use super::args::{OutputFormat, QueryArgs};
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::render::status::HowToClose;
+use crate::cli::render::status::KeySetupCommands;
 use crate::cli::render::{self, Style};
 use crate::cli::settings::LoadedSettings;
-use crate::cli::watch::Picture;
-use crate::client::{Candidate, Client, Daemon};
+use crate::cli::watch::RenderedOutput;
+use crate::client::{Client, DaemonEndpoint, DaemonSelector};
 use crate::cluster::session::Reject;
 use crate::config::Environment;
-use crate::config::paths::{DaemonPaths, Realm};
+use crate::config::paths::{DaemonPaths, DaemonScope};
 use crate::model::{HostState, StateCounts};
 use crate::os::services::ServiceManager;
 
 /// The output format.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StatusFormat {
-    Words(Style),
+    Text(Style),
     Json,
 }
 
 impl StatusFormat {
     /// Selects the format from the command line.
-    pub fn of(args: &QueryArgs, console: &Console) -> Result<Self, Failure> {
+    pub fn from_args(args: &QueryArgs, console: &Console) -> Result<Self, Failure> {
         match (args.json, args.output) {
             (true, _) | (false, Some(OutputFormat::Json)) => Ok(Self::Json),
-            (false, Some(OutputFormat::Table) | None) => Ok(Self::Words(console.style())),
+            (false, Some(OutputFormat::Table) | None) => Ok(Self::Text(console.style())),
             (false, Some(_)) => Err(Failure::new(
                 Exit::Usage,
                 "--status supports only table and JSON output",
@@ -40,27 +40,31 @@ impl StatusFormat {
 }
 
 /// Fetches and renders the status.
-pub(crate) fn picture(settings: &LoadedSettings, daemon: &Daemon, form: StatusFormat) -> Result<Picture, Failure> {
-    let (client, mut status, warnings) = settings.ask(daemon, Client::status)?;
-    let text = match form {
+pub(crate) fn fetch_status(
+    settings: &LoadedSettings,
+    daemon: &DaemonSelector,
+    format: StatusFormat,
+) -> Result<RenderedOutput, Failure> {
+    let (client, mut status, warnings) = settings.request(daemon, Client::status)?;
+    let text = match format {
         StatusFormat::Json => render::json::status(&status),
-        StatusFormat::Words(style) => {
+        StatusFormat::Text(style) => {
             count_expired(settings, daemon, &mut status.hosts);
-            let explain = |reason: &str| Reject::named(reason).map(Reject::explain);
-            let how_to_close = how_to_close(client.daemon(), status.pid, &settings.environment);
-            render::status::status(&status, &how_to_close, explain, style)
+            let explain = |reason: &str| Reject::from_name(reason).map(Reject::explanation);
+            let key_instructions = key_setup_instructions(client.daemon(), status.pid, &settings.environment);
+            render::status::status(&status, &key_instructions, explain, style)
         }
     };
-    Ok(Picture { text, explanation: String::new(), warnings, shortfall: None })
+    Ok(RenderedOutput { text, explanation: String::new(), warnings, shortfall: None })
 }
 
 /// Adds the down hosts that only the history knows. JSON keeps the daemon's own counts.
-fn count_expired(settings: &LoadedSettings, daemon: &Daemon, counts: &mut StateCounts) {
+fn count_expired(settings: &LoadedSettings, daemon: &DaemonSelector, counts: &mut StateCounts) {
     let Some(down) = down_hosts::fetch(settings, daemon).filter(|down| !down.is_empty()) else { return };
-    let Ok((_, mut table, _)) = settings.ask(daemon, Client::hosts) else { return };
-    let current = table.hosts.len();
+    let Ok((_, mut table, _)) = settings.request(daemon, Client::hosts) else { return };
+    let table_len = table.hosts.len();
     down_hosts::merge(&mut table, &down);
-    for host in &table.hosts[current..] {
+    for host in &table.hosts[table_len..] {
         if host.state == HostState::Left {
             counts.left += 1;
         } else {
@@ -70,15 +74,17 @@ fn count_expired(settings: &LoadedSettings, daemon: &Daemon, counts: &mut StateC
 }
 
 /// Builds the commands that add a cluster key, which differ between system and user daemons.
-fn how_to_close(daemon: &Candidate, pid: u32, environment: &Environment) -> HowToClose {
-    let (realm, read_key) = match daemon {
-        Candidate::Unix(path) if !path.starts_with("/run/peermon") => (Realm::User, format!("kill -HUP {pid}")),
-        Candidate::Unix(_) | Candidate::Tcp(_) => {
-            let reload = ServiceManager::of("peermon").map(|manager| manager.command("reload", "peermon"));
-            (Realm::System, reload.unwrap_or_else(|| format!("kill -HUP {pid}")))
+fn key_setup_instructions(daemon: &DaemonEndpoint, pid: u32, environment: &Environment) -> KeySetupCommands {
+    let (realm, reload_command) = match daemon {
+        DaemonEndpoint::Unix(path) if !path.starts_with("/run/peermon") => {
+            (DaemonScope::User, format!("kill -HUP {pid}"))
+        }
+        DaemonEndpoint::Unix(_) | DaemonEndpoint::Tcp(_) => {
+            let reload = ServiceManager::for_service("peermon").map(|manager| manager.command("reload", "peermon"));
+            (DaemonScope::System, reload.unwrap_or_else(|| format!("kill -HUP {pid}")))
         }
     };
-    let paths = DaemonPaths::of(realm, environment);
+    let paths = DaemonPaths::for_scope(realm, environment);
     let key = paths.as_ref().map_or(Path::new("~/.config/peermon/gossip.key"), |paths| &paths.key);
-    HowToClose { make_key: format!("peermon keygen {}", key.display()), read_key }
+    KeySetupCommands { generate_key: format!("peermon keygen {}", key.display()), reload_daemon: reload_command }
 }

@@ -15,16 +15,16 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{Speaker, say};
+use super::{Reporter, log};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::client::notifications::on_sample_request;
 use crate::config::sense::Sense;
-use crate::daemon::ENDS_WITH_STDIN;
-use crate::facts::{GpuState, GpuTrouble, Gpus, HostFacts};
+use crate::daemon::EXIT_ON_STDIN_EOF_VAR;
+use crate::facts::{DriverFault, GpuState, Gpus, HostFacts};
 use crate::model::Timestamp;
 use crate::os::clock;
-use crate::sensors::ThisMachine;
+use crate::sensors::LocalMachine;
 use crate::sensors::gpu::{self, FreeRule, KnownCards};
 
 /// The time between readings while GPUs are in use or in demand.
@@ -37,7 +37,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(600);
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The least time between readings, however many are requested.
-const INTERVAL_MIN: Duration = Duration::from_millis(50);
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A driver that takes longer has hung. Without nvidia-persistenced, initialisation alone takes seconds.
 const READING_TIMEOUT: Duration = Duration::from_secs(15);
@@ -46,8 +46,13 @@ const READING_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_MIN: Duration = Duration::from_secs(60);
 const RETRY_MAX: Duration = Duration::from_secs(3_600);
 
-/// The reader: prints readings until the GPUs have been idle for long, or with `glance` if they are idle now.
-pub(super) fn read(machine: &ThisMachine, settings: &Sense, glance: bool, console: &Console) -> Result<Exit, Failure> {
+/// The reader: prints readings until the GPUs have been idle for long, or with `exit_if_idle` if they are idle now.
+pub(super) fn run_reader_loop(
+    machine: &LocalMachine,
+    settings: &Sense,
+    exit_if_idle: bool,
+    console: &Console,
+) -> Result<Exit, Failure> {
     let default = FreeRule::default();
     let rule = FreeRule {
         memory_percent: settings.gpu_idle_memory.map_or(default.memory_percent, |percent| percent.min(100)),
@@ -55,19 +60,19 @@ pub(super) fn read(machine: &ThisMachine, settings: &Sense, glance: bool, consol
     };
     // `sender` stays alive here, so that the end of stdin does not cut the waits short.
     let (sender, requests) = mpsc::channel();
-    let forward = sender.clone();
-    thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|_| forward.send(())));
-    let mut idle = IdleTimer { last_active: (!glance).then(clock::now) };
+    let request_sender = sender.clone();
+    thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|_| request_sender.send(())));
+    let mut idle = IdleTimer { last_active: (!exit_if_idle).then(clock::now) };
     let mut is_requested = false;
     loop {
         let gpus = gpu::read_all(machine, rule, settings.gpu_integrated.unwrap_or(false));
         console.print(&(serde_json::to_string(&gpus).expect("plain data serialises") + "\n"))?;
         if idle.has_expired(clock::now(), is_requested || gpus.list.iter().any(|gpu| gpu.state() == GpuState::Busy)) {
-            return Ok(Exit::Done);
+            return Ok(Exit::Success);
         }
         let finished = clock::now();
         is_requested = requests.recv_timeout(ACTIVE_INTERVAL).is_ok();
-        thread::sleep(INTERVAL_MIN.saturating_sub(clock::now().since(finished)));
+        thread::sleep(MIN_INTERVAL.saturating_sub(clock::now().since(finished)));
         requests.try_iter().for_each(drop);
     }
 }
@@ -82,32 +87,39 @@ impl IdleTimer {
         if is_active {
             self.last_active = Some(now);
         }
-        self.last_active.is_none_or(|then| now.since(then) >= IDLE_AFTER)
+        self.last_active.is_none_or(|last_active| now.since(last_active) >= IDLE_AFTER)
     }
 }
 
 /// The supervisor: reports readings to the daemon for as long as the machine has GPUs.
-pub(super) fn supervise(machine: &ThisMachine, proc_root: &Path, speaker: &Speaker) {
-    let use_integrated = speaker.settings.files.sense.gpu_integrated.unwrap_or(false);
-    let has_gpus = if use_integrated { gpu::is_any_there } else { gpu::is_there };
+pub(super) fn supervise(machine: &LocalMachine, proc_root: &Path, reporter: &Reporter) {
+    let use_integrated = reporter.settings.files.sense.gpu_integrated.unwrap_or(false);
+    let has_gpus = if use_integrated { gpu::has_any_gpu } else { gpu::has_discrete_gpu };
     let (sender, events) = mpsc::channel();
-    let wake = sender.clone();
-    on_sample_request(speaker.daemon.clone(), speaker.settings.environment.clone(), move || {
-        drop(wake.send(Event::Request))
+    let request_sender = sender.clone();
+    on_sample_request(reporter.daemon.clone(), reporter.settings.environment.clone(), move || {
+        drop(request_sender.send(Event::Request))
     });
-    let mut supervisor =
-        Supervisor { machine, proc_root, speaker, sender, events, known: KnownCards::default(), last: Gpus::default() };
-    let (mut retry, mut glance) = (RETRY_MIN, false);
+    let mut supervisor = Supervisor {
+        machine,
+        proc_root,
+        reporter,
+        sender,
+        events,
+        known_cards: KnownCards::default(),
+        last_gpus: Gpus::default(),
+    };
+    let (mut retry_delay, mut exit_if_idle) = (RETRY_MIN, false);
     while has_gpus(machine) {
-        match supervisor.run_reader(glance) {
-            Ok(ReaderExit::RequestPending) => (retry, glance) = (RETRY_MIN, false),
+        match supervisor.run_reader(exit_if_idle) {
+            Ok(ReaderExit::RequestPending) => (retry_delay, exit_if_idle) = (RETRY_MIN, false),
             Ok(ReaderExit::Idle) => {
-                (retry, glance) = (RETRY_MIN, supervisor.events.recv_timeout(IDLE_INTERVAL).is_err())
+                (retry_delay, exit_if_idle) = (RETRY_MIN, supervisor.events.recv_timeout(IDLE_INTERVAL).is_err())
             }
             Err(error) => {
-                say(format_args!("cannot read the GPUs: {error}; retrying in {} s", retry.as_secs()));
-                supervisor.wait_stuck(retry);
-                retry = (retry * 2).min(RETRY_MAX);
+                log(format_args!("cannot read the GPUs: {error}; retrying in {} s", retry_delay.as_secs()));
+                supervisor.report_stuck_for(retry_delay);
+                retry_delay = (retry_delay * 2).min(RETRY_MAX);
             }
         }
     }
@@ -128,34 +140,34 @@ enum ReaderExit {
 }
 
 struct Supervisor<'a> {
-    machine: &'a ThisMachine,
+    machine: &'a LocalMachine,
     proc_root: &'a Path,
-    speaker: &'a Speaker,
+    reporter: &'a Reporter,
     sender: Sender<Event>,
     events: Receiver<Event>,
-    known: KnownCards,
-    last: Gpus,
+    known_cards: KnownCards,
+    last_gpus: Gpus,
 }
 
 impl Supervisor<'_> {
     /// Starts a reader and relays requests and readings until it exits.
-    fn run_reader(&mut self, glance: bool) -> io::Result<ReaderExit> {
-        let mut reader = self.start_reader(glance)?;
+    fn run_reader(&mut self, exit_if_idle: bool) -> io::Result<ReaderExit> {
+        let mut reader = self.start_reader(exit_if_idle)?;
         let mut input = reader.stdin.take().expect("stdin is piped");
-        let (mut last_reading, mut was_requested, mut is_forwarded) = (clock::now(), false, false);
+        let (mut last_reading_at, mut was_requested, mut is_forwarded) = (clock::now(), false, false);
         loop {
-            let left = (ACTIVE_INTERVAL + READING_TIMEOUT).checked_sub(clock::now().since(last_reading));
-            match left.and_then(|left| self.events.recv_timeout(left).ok()) {
+            let remaining = (ACTIVE_INTERVAL + READING_TIMEOUT).checked_sub(clock::now().since(last_reading_at));
+            match remaining.and_then(|remaining| self.events.recv_timeout(remaining).ok()) {
                 Some(Event::Request) => {
                     // If the write fails, the reader is exiting and `Closed` follows.
                     let _ = input.write_all(b"\n");
                     is_forwarded = true;
                 }
                 Some(Event::Reading(gpus)) => {
-                    self.last = self.known.complete(self.machine, gpus);
-                    self.report(&self.last);
+                    self.last_gpus = self.known_cards.fill_in(self.machine, gpus);
+                    self.report(&self.last_gpus);
                     // This reading may have begun before the request, so only the next one certainly answers it.
-                    (last_reading, was_requested, is_forwarded) = (clock::now(), is_forwarded, false);
+                    (last_reading_at, was_requested, is_forwarded) = (clock::now(), is_forwarded, false);
                 }
                 Some(Event::Closed) => {
                     return match reader.wait()? {
@@ -172,10 +184,10 @@ impl Supervisor<'_> {
         }
     }
 
-    fn start_reader(&self, glance: bool) -> io::Result<Child> {
+    fn start_reader(&self, exit_if_idle: bool) -> io::Result<Child> {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("peermon").args(["sense", "--read", "--proc-root"]).arg(self.proc_root);
-        command.args(glance.then_some("--glance")).env_remove(ENDS_WITH_STDIN);
+        command.args(exit_if_idle.then_some("--glance")).env_remove(EXIT_ON_STDIN_EOF_VAR);
         let mut reader = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let output = reader.stdout.take().map(BufReader::new).expect("stdout is piped");
         let sender = self.sender.clone();
@@ -190,24 +202,24 @@ impl Supervisor<'_> {
     fn terminate(&self, reader: &mut Child) {
         let _ = i32::try_from(reader.id()).map(|pid| kill(Pid::from_raw(pid), Signal::SIGTERM));
         while reader.try_wait().is_ok_and(|status| status.is_none()) {
-            self.wait_stuck(ACTIVE_INTERVAL);
+            self.report_stuck_for(ACTIVE_INTERVAL);
         }
     }
 
-    /// Keeps reporting a stuck driver for `span`, discarding requests and the failed reader's last output.
-    fn wait_stuck(&self, span: Duration) {
-        let until = clock::now().after(span);
-        while clock::now() < until {
-            self.report(&Gpus { trouble: Some(GpuTrouble::Stuck), ..self.last.clone() });
-            thread::sleep(IDLE_INTERVAL.min(until.since(clock::now())));
+    /// Keeps reporting a stuck driver for `duration`, discarding requests and the failed reader's last output.
+    fn report_stuck_for(&self, duration: Duration) {
+        let deadline = clock::now().after(duration);
+        while clock::now() < deadline {
+            self.report(&Gpus { trouble: Some(DriverFault::Stuck), ..self.last_gpus.clone() });
+            thread::sleep(IDLE_INTERVAL.min(deadline.since(clock::now())));
             self.events.try_iter().for_each(drop);
         }
     }
 
     fn report(&self, gpus: &Gpus) {
         let mut facts = HostFacts::default();
-        gpus.tell(&mut facts);
-        self.speaker.tell(&facts);
+        gpus.add_to(&mut facts);
+        self.reporter.submit(&facts);
     }
 }
 
@@ -215,17 +227,18 @@ impl Supervisor<'_> {
 mod tests {
     use super::*;
 
-    /// The second at which the reader exits if the GPUs are active until second `active`.
-    fn exit_time(active: u64, glance: bool) -> u64 {
+    /// The second at which the reader exits if the GPUs are active until second `active_until`.
+    fn exit_time(active_until: u64, exit_if_idle: bool) -> u64 {
         let start = Timestamp::from_micros(1);
-        let mut idle = IdleTimer { last_active: (!glance).then_some(start) };
-        let has_expired = |second: &u64| idle.has_expired(start.after(Duration::from_secs(*second)), *second < active);
+        let mut idle = IdleTimer { last_active: (!exit_if_idle).then_some(start) };
+        let has_expired =
+            |second: &u64| idle.has_expired(start.after(Duration::from_secs(*second)), *second < active_until);
         (0..10_000).step_by(5).find(has_expired).unwrap()
     }
 
     #[test]
     fn reader_exits_after_ten_idle_minutes() {
-        assert_eq!([0, 5, 1_000].map(|active| exit_time(active, false)), [600, 600, 1_595]);
-        assert_eq!([0, 5, 1_000].map(|active| exit_time(active, true)), [0, 600, 1_595]);
+        assert_eq!([0, 5, 1_000].map(|active_until| exit_time(active_until, false)), [600, 600, 1_595]);
+        assert_eq!([0, 5, 1_000].map(|active_until| exit_time(active_until, true)), [0, 600, 1_595]);
     }
 }

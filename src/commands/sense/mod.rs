@@ -12,81 +12,82 @@ use std::{env, io};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::settings::LoadedSettings;
-use crate::client::{Client, Daemon};
-use crate::commands::daemon::end_with_stdin;
-use crate::config::sense::{CheckWish, Sense};
-use crate::daemon::{CHECKS_FOLDER, ENDS_WITH_STDIN};
+use crate::client::{Client, DaemonSelector};
+use crate::commands::daemon::exit_on_stdin_close;
+use crate::config::sense::{CheckAction, Sense};
+use crate::daemon::{CHECKS_DIR, EXIT_ON_STDIN_EOF_VAR};
 use crate::facts::{Gpus, HostFacts};
 use crate::sensors::checks::{BuiltInCheck, CheckOutcome};
-use crate::sensors::{Slice, ThisMachine};
+use crate::sensors::{LocalMachine, Slice};
 use args::SenseArgs;
 
 /// Runs until it is terminated or has nothing left to read.
 pub fn run(args: &SenseArgs, console: &Console) -> Result<Exit, Failure> {
-    let machine = ThisMachine::at(&args.proc_root, Slice::Host);
-    let settings = LoadedSettings::read(console)?;
+    let machine = LocalMachine::new(&args.proc_root, Slice::Host);
+    let settings = LoadedSettings::load(console)?;
     if args.read {
-        return gpus::read(&machine, &settings.files.sense, args.glance, console);
+        return gpus::run_reader_loop(&machine, &settings.files.sense, args.glance, console);
     }
-    if env::var_os(ENDS_WITH_STDIN).is_some() {
-        end_with_stdin();
+    if env::var_os(EXIT_ON_STDIN_EOF_VAR).is_some() {
+        exit_on_stdin_close();
     }
-    let speaker = Speaker { daemon: settings.daemon(&args.client)?, settings };
-    if let Some(folder) = &args.programs {
-        let wishes = wishes(&speaker.settings.files.sense);
-        let checks = checks::Checks::new(&folder.with_file_name(CHECKS_FOLDER), wishes);
-        programs::run(folder, checks, &machine, &speaker, args.once);
-        return Ok(Exit::Done);
+    let reporter = Reporter { daemon: settings.daemon(&args.client)?, settings };
+    if let Some(dir) = &args.programs {
+        let enabled = enabled_checks(&reporter.settings.files.sense);
+        let checks = checks::Checks::new(&dir.with_file_name(CHECKS_DIR), enabled);
+        programs::run(dir, checks, &machine, &reporter, args.once);
+        return Ok(Exit::Success);
     }
-    gpus::supervise(&machine, &args.proc_root, &speaker);
-    Ok(Exit::Done)
+    gpus::supervise(&machine, &args.proc_root, &reporter);
+    Ok(Exit::Success)
 }
 
 /// The enabled built-in checks and their actions.
-fn wishes(settings: &Sense) -> Vec<(BuiltInCheck, CheckWish)> {
-    let Some(wishes) = &settings.checks else { return Vec::new() };
-    let wish = |check: BuiltInCheck| match check {
-        BuiltInCheck::Sshd => wishes.sshd,
-        BuiltInCheck::Disk => wishes.disk,
-        BuiltInCheck::ReadOnly => wishes.readonly,
-        BuiltInCheck::Gpu => wishes.gpu,
-        BuiltInCheck::Swap => wishes.swap,
-        BuiltInCheck::Clock => wishes.clock,
+fn enabled_checks(settings: &Sense) -> Vec<(BuiltInCheck, CheckAction)> {
+    let Some(configured) = &settings.checks else { return Vec::new() };
+    let action_for = |check: BuiltInCheck| match check {
+        BuiltInCheck::Sshd => configured.sshd,
+        BuiltInCheck::Disk => configured.disk,
+        BuiltInCheck::ReadOnly => configured.readonly,
+        BuiltInCheck::Gpu => configured.gpu,
+        BuiltInCheck::Swap => configured.swap,
+        BuiltInCheck::Clock => configured.clock,
         // A pending reboot never drains a host.
-        BuiltInCheck::Reboot => wishes.reboot.map(|_| CheckWish::Warn),
+        BuiltInCheck::Reboot => configured.reboot.map(|_| CheckAction::Warn),
     };
-    BuiltInCheck::ALL.into_iter().filter_map(|check| Some((check, wish(check)?))).collect()
+    BuiltInCheck::ALL.into_iter().filter_map(|check| Some((check, action_for(check)?))).collect()
 }
 
 /// The helper's access to the daemon.
-struct Speaker {
+struct Reporter {
     settings: LoadedSettings,
-    daemon: Daemon,
+    daemon: DaemonSelector,
 }
 
-impl Speaker {
+impl Reporter {
     /// Sends `facts`, replacing those sent before. A daemon that is restarting gets them with the next call.
-    fn tell(&self, facts: &HostFacts) {
-        let mut said = facts.more_slow.clone();
-        facts.more_quick.iter().for_each(|(number, bytes)| said.put(number, bytes));
-        if said.iter().len() == 0 {
+    fn submit(&self, facts: &HostFacts) {
+        let mut encoded = facts.metadata_facts.clone();
+        facts.report_facts.iter().for_each(|(fact_id, bytes)| encoded.put(fact_id, bytes));
+        if encoded.iter().len() == 0 {
             return;
         }
-        let told = Client::connect(&self.daemon, &self.settings.environment).and_then(|mut daemon| daemon.tell(&said));
-        told.unwrap_or_else(say);
+        let result = Client::connect(&self.daemon, &self.settings.environment)
+            .and_then(|mut client| client.submit_facts(&encoded));
+        result.unwrap_or_else(log);
     }
 
     /// The GPU health check: whether the sensor has reported a driver problem or a failed card.
-    fn hung_driver(&self) -> CheckOutcome {
+    fn check_gpu_driver(&self) -> CheckOutcome {
         let daemon = Client::connect(&self.daemon, &self.settings.environment);
-        let table = daemon.and_then(|mut daemon| daemon.hosts()).map_err(|why| why.to_string())?;
-        let own = table.hosts.iter().find(|host| host.id == table.own && Gpus::of(host).is_some());
-        let own = own.ok_or("the GPU sensor has not reported")?;
-        Ok(Gpus::failure(own))
+        let table = daemon.and_then(|mut daemon| daemon.hosts()).map_err(|error| error.to_string())?;
+        let local_host = table.hosts.iter().find(|host| host.id == table.own && Gpus::from_host(host).is_some());
+        let local_host = local_host.ok_or("the GPU sensor has not reported")?;
+        Ok(Gpus::failure(local_host))
     }
 }
 
 /// Writes one line to the log.
-fn say(what: impl Display) {
-    let _ = writeln!(io::stderr(), "peermon sense: {what}");
+fn log(message: impl Display) {
+    let _ = writeln!(io::stderr(), "peermon sense: {message}");
 }

@@ -5,78 +5,79 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use super::Speaker;
+use super::Reporter;
 use super::checks::Checks;
-use crate::facts::{HostFacts, OwnFact, tell_own, tell_own_error};
+use crate::facts::{CustomFact, HostFacts, add_custom_error, add_custom_facts};
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::os::process::privileges;
-use crate::sensors::ThisMachine;
+use crate::sensors::LocalMachine;
 use crate::sensors::programs::{FactProgram, ProgramError, list};
 
 /// How often the directory is rescanned and the facts are resent, so that they do not expire in the daemon.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// After this many consecutive failures a program's facts become unknown.
-const FAILURES_MAX: u32 = 3;
+const MAX_FAILURES: u32 = 3;
 
 /// Problems kept per program, so that one that prints prose cannot flood the log.
-const PROBLEMS_MAX: usize = 8;
+const MAX_PROBLEMS: usize = 8;
 
 #[derive(Debug, Default)]
 struct ProgramState {
-    due: Timestamp,
+    next_run: Timestamp,
     failures: u32,
-    facts: Vec<OwnFact>,
+    facts: Vec<CustomFact>,
     /// What went wrong in the last run.
     problems: Vec<String>,
 }
 
 /// Runs until the process is stopped, or for a single pass if `once` is set.
-pub(super) fn run(folder: &Path, mut checks: Checks, machine: &ThisMachine, speaker: &Speaker, once: bool) {
+pub(super) fn run(dir: &Path, mut checks: Checks, machine: &LocalMachine, reporter: &Reporter, once: bool) {
     let mut programs: BTreeMap<PathBuf, ProgramState> = BTreeMap::new();
-    let mut logged = Vec::new();
+    let mut logged_problems = Vec::new();
     loop {
-        let found = list(folder);
-        programs.retain(|path, _| found.contains(path));
-        for path in found {
+        let paths = list(dir);
+        programs.retain(|path, _| paths.contains(path));
+        for path in paths {
             programs.entry(path).or_default();
         }
-        let due = programs.iter_mut().filter(|(_, state)| state.due <= clock::now());
-        let finished: Vec<_> = due.map(|(path, state)| (state.run(path), state)).collect();
+        let due_programs = programs.iter_mut().filter(|(_, state)| state.next_run <= clock::now());
+        let finished: Vec<_> = due_programs.map(|(path, state)| (state.run(path), state)).collect();
         // Counting from one instant lets programs with the same interval share a wake-up and a report.
         let now = clock::now();
-        for (pause, state) in finished {
-            state.due = now.after(pause);
+        for (interval, state) in finished {
+            state.next_run = now.after(interval);
         }
-        let next_check = checks.run(machine, speaker);
+        let next_check = checks.run(machine, reporter);
         let (mut facts, problems) = merge(&programs);
-        for problem in problems.iter().filter(|problem| !logged.contains(*problem)) {
-            super::say(format_args!("{}/{problem}", folder.display()));
+        for problem in problems.iter().filter(|problem| !logged_problems.contains(*problem)) {
+            super::log(format_args!("{}/{problem}", dir.display()));
         }
-        logged = problems;
+        logged_problems = problems;
         if programs.is_empty() && checks.is_empty() {
             return;
         }
         // Sent even when empty, so that there is always a message that clears earlier errors and failed checks.
-        tell_own_error(logged.first().map_or("", String::as_str), &mut facts);
-        checks.worst().iter().for_each(|found| found.tell(&mut facts));
-        speaker.tell(&facts);
+        add_custom_error(logged_problems.first().map_or("", String::as_str), &mut facts);
+        checks.worst().iter().for_each(|result| result.add_to(&mut facts));
+        reporter.submit(&facts);
         if once {
             return;
         }
         let now = clock::now();
-        let next = programs.values().map(|state| state.due).chain(next_check).min().map(|due| due.since(now));
-        thread::sleep(next.unwrap_or(SCAN_INTERVAL).min(SCAN_INTERVAL));
+        let delay =
+            programs.values().map(|state| state.next_run).chain(next_check).min().map(|next_run| next_run.since(now));
+        thread::sleep(delay.unwrap_or(SCAN_INTERVAL).min(SCAN_INTERVAL));
     }
 }
 
 impl ProgramState {
     /// Returns the time until the next run.
     fn run(&mut self, path: &Path) -> Duration {
-        let program = FactProgram::open(path, privileges::own_uid());
-        let (pause, warning) =
-            program.as_ref().map_or((SCAN_INTERVAL, None), |program| (program.pause, program.warning.clone()));
+        let program = FactProgram::open(path, privileges::current_uid());
+        let (interval, warning) =
+            program.as_ref().map_or((SCAN_INTERVAL, None), |program| (program.interval, program.warning.clone()));
         let errors = match program.and_then(|program| program.run()) {
             Ok(output) => {
                 (self.facts, self.failures) = (output.facts, 0);
@@ -84,33 +85,33 @@ impl ProgramState {
             }
             Err(error) => {
                 self.failures += 1;
-                if self.failures >= FAILURES_MAX || matches!(error, ProgramError::Writable(_)) {
+                if self.failures >= MAX_FAILURES || matches!(error, ProgramError::Writable(_)) {
                     self.facts.iter_mut().for_each(|fact| fact.value = None);
                 }
                 vec![error]
             }
         };
-        self.problems = errors.iter().take(PROBLEMS_MAX).map(ToString::to_string).chain(warning).collect();
-        pause
+        self.problems = errors.iter().take(MAX_PROBLEMS).map(ToString::to_string).chain(warning).collect();
+        interval
     }
 }
 
 /// Combines the facts and the problems of all programs. If a key repeats, the first program by name wins.
 fn merge(programs: &BTreeMap<PathBuf, ProgramState>) -> (HostFacts, Vec<String>) {
-    let (mut own, mut sources, mut problems) = (Vec::<OwnFact>::new(), Vec::new(), Vec::new());
+    let (mut custom_facts, mut sources, mut problems) = (Vec::<CustomFact>::new(), Vec::new(), Vec::new());
     for (path, state) in programs {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         problems.extend(state.problems.iter().map(|problem| format!("{name}: {problem}")));
         for fact in &state.facts {
-            if own.iter().all(|known| known.key != fact.key) {
-                own.push(fact.clone());
+            if custom_facts.iter().all(|existing| existing.key != fact.key) {
+                custom_facts.push(fact.clone());
                 sources.push(name.clone());
             }
         }
     }
     let mut facts = HostFacts::default();
-    let published = tell_own(&own, &mut facts);
-    for (fact, name) in own.iter().zip(sources).skip(published).take(PROBLEMS_MAX) {
+    let published = add_custom_facts(&custom_facts, &mut facts);
+    for (fact, name) in custom_facts.iter().zip(sources).skip(published).take(MAX_PROBLEMS) {
         problems.push(format!("{name}: '{}' is dropped: only the first {published} facts fit", fact.key));
     }
     (facts, problems)

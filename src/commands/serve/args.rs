@@ -8,7 +8,7 @@ use nix::unistd::Group;
 
 use crate::cli::args::ClientArgs;
 use crate::commands::manual;
-use crate::dashboard::web::listener::{ListenAddress, tcp_address};
+use crate::dashboard::web::listener::{ListenAddress, parse_tcp_address};
 
 /// `peermon serve`
 #[derive(Clone, Debug, Args)]
@@ -18,10 +18,10 @@ pub struct ServeArgs {
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9180")]
     pub listen: ListenAddress,
     /// Let members of GROUP connect to the Unix socket
-    #[arg(long, value_name = "GROUP", value_parser = group_id, hide_short_help = true)]
+    #[arg(long, value_name = "GROUP", value_parser = parse_group_id, hide_short_help = true)]
     pub listen_group: Option<u32>,
     /// Set the permissions of the Unix socket, in octal
-    #[arg(long, value_name = "MODE", value_parser = file_mode, hide_short_help = true)]
+    #[arg(long, value_name = "MODE", value_parser = parse_file_mode, hide_short_help = true)]
     pub listen_mode: Option<u32>,
     /// Accept clients from NETWORK, such as 192.168.7.0/24 or 'interfaces' (repeatable)
     #[arg(long, value_name = "NETWORK")]
@@ -39,18 +39,18 @@ pub struct ServeArgs {
     #[arg(long, value_name = "FILE")]
     pub seats: Option<PathBuf>,
     /// Answer HAProxy agent checks on this address
-    #[arg(long, value_name = "ADDRESS:PORT", value_parser = tcp_address)]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = parse_tcp_address)]
     pub haproxy_agent: Option<SocketAddr>,
     /// The daemon to query.
     #[command(flatten)]
     pub client: ClientArgs,
 }
 
-fn group_id(text: &str) -> Result<u32, &'static str> {
-    let named = Group::from_name(text).ok().flatten().map(|group| group.gid.as_raw());
-    named.or_else(|| text.parse().ok()).ok_or("unknown group")
+fn parse_group_id(text: &str) -> Result<u32, &'static str> {
+    let by_name = Group::from_name(text).ok().flatten().map(|group| group.gid.as_raw());
+    by_name.or_else(|| text.parse().ok()).ok_or("unknown group")
 }
 
-fn file_mode(text: &str) -> Result<u32, &'static str> {
+fn parse_file_mode(text: &str) -> Result<u32, &'static str> {
     u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777).ok_or("expected an octal mode such as 660")
 }

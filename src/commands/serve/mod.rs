@@ -8,14 +8,14 @@ use std::path::Path;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::Question;
-use crate::cli::render::{OTHERS_LINE_MAX, excerpt};
+use crate::cli::host_query::HostQuery;
+use crate::cli::render::{UNTRUSTED_LINE_MAX, excerpt};
 use crate::dashboard::web::access::Access;
 use crate::dashboard::web::listener::{ListenAddress, Listener, bind_unix};
 use crate::dashboard::web::routes::Site;
 use crate::dashboard::web::seats::{self, Room};
 use crate::dashboard::web::server;
-use crate::dashboard::web::source::Source;
+use crate::dashboard::web::source::DataSource;
 use crate::model::{INTERFACES, NetworkList};
 use crate::os::fs::{runtime, text_file};
 use crate::os::net::addresses;
@@ -30,7 +30,7 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
             "add --listen unix:PATH",
         ));
     }
-    let question = Question::of_all(&args.client, console)?;
+    let query = HostQuery::with_defaults(&args.client, console)?;
     let access = Access::new(allowed_networks(args)?, &args.name);
     let rooms = args.seats.as_deref().map(read_seats).transpose()?.unwrap_or_default();
     let http = bind(&args.listen, "--listen", args)?;
@@ -39,19 +39,19 @@ pub fn run(args: &ServeArgs, console: &Console) -> Result<Exit, Failure> {
     if args.seats.is_some() && rooms.is_empty() {
         console.warn("the seat plan names no hosts");
     }
-    check_daemon(&question, &rooms, args, console);
+    check_daemon(&query, &rooms, args, console);
 
-    let failed =
+    let to_failure =
         |error: io::Error| Failure::new(Exit::Failed, format_args!("cannot start the web server: {error}"), "");
     match &http {
         Listener::Tcp(socket) => {
-            console.say(format_args!("listening on http://{}/", socket.local_addr().map_err(failed)?))
+            console.info(format_args!("listening on http://{}/", socket.local_addr().map_err(to_failure)?))
         }
-        Listener::Unix(_) => console.say(format_args!("listening on {}", args.listen)),
+        Listener::Unix(_) => console.info(format_args!("listening on {}", args.listen)),
     }
-    let shows_people = args.people || (args.listen.is_local() && !args.no_people);
-    let Err(error) = server::run(http, agent, access, Site { source: Source::new(question), shows_people, rooms });
-    Err(failed(error))
+    let show_users = args.people || (args.listen.is_local() && !args.no_people);
+    let Err(error) = server::run(http, agent, access, Site { source: DataSource::new(query), show_users, rooms });
+    Err(to_failure(error))
 }
 
 fn bind(address: &ListenAddress, option: &str, args: &ServeArgs) -> Result<Listener, Failure> {
@@ -73,16 +73,16 @@ fn read_seats(path: &Path) -> Result<Vec<Room>, Failure> {
 }
 
 /// Only warns, because the daemon and the hosts of the plan may start later.
-fn check_daemon(question: &Question, rooms: &[Room], args: &ServeArgs, console: &Console) {
-    match question.look() {
-        Ok(answer) => {
-            let unknown = seats::unknown_names(rooms, &answer.table.hosts).join(" ");
+fn check_daemon(query: &HostQuery, rooms: &[Room], args: &ServeArgs, console: &Console) {
+    match query.fetch() {
+        Ok(reply) => {
+            let unknown = seats::unknown_names(rooms, &reply.table.hosts).join(" ");
             if !unknown.is_empty() {
-                console.warn(format_args!("unknown hosts in the seat plan: {}", excerpt(&unknown, OTHERS_LINE_MAX)));
+                console.warn(format_args!("unknown hosts in the seat plan: {}", excerpt(&unknown, UNTRUSTED_LINE_MAX)));
             }
         }
         Err(failure) => {
-            console.warn(&failure.what);
+            console.warn(&failure.message);
             if args.client.port.is_some() {
                 console.warn("--port selects the daemon to query; use --listen PORT to set the web server's port");
             }

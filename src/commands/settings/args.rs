@@ -24,7 +24,7 @@ pub enum SettingsAction {
     /// Change one setting and keep the rest of the file
     Set(SetArgs),
     /// Check the file for errors
-    Check(WhichFileArgs),
+    Check(SettingsFileArgs),
 }
 
 /// `peermon settings get`
@@ -35,7 +35,7 @@ pub struct GetArgs {
     pub name: SettingName,
     /// The file to read.
     #[command(flatten)]
-    pub file: WhichFileArgs,
+    pub file: SettingsFileArgs,
 }
 
 /// `peermon settings set`
@@ -49,12 +49,12 @@ pub struct SetArgs {
     pub values: Vec<String>,
     /// The file to change.
     #[command(flatten)]
-    pub file: WhichFileArgs,
+    pub file: SettingsFileArgs,
 }
 
 /// Selects the settings file.
 #[derive(Clone, Debug, Args)]
-pub struct WhichFileArgs {
+pub struct SettingsFileArgs {
     /// Use your own settings file instead of the system's
     #[arg(short, long)]
     pub user: bool,

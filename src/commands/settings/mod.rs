@@ -12,22 +12,22 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::render::hostfile::HostfileFormat;
 use crate::config::daemon::DaemonSettingsError;
 use crate::config::edit::SettingName;
-use crate::config::file::{FileError, FileSettings};
-use crate::config::paths::{DaemonPaths, Realm};
-use crate::config::seeds::Machine;
+use crate::config::file::{FileSettings, SettingsFileError};
+use crate::config::paths::{DaemonPaths, DaemonScope};
+use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
-use crate::config::{DaemonSource, Environment, FileWarning, edit};
-use crate::dns::{Owner, Zone};
+use crate::config::{DaemonConfigSources, Environment, FileWarning, edit};
+use crate::dns::{OwnerName, Zone};
 use crate::model::parse::excerpt;
 use crate::os::fs::{atomic_file, text_file};
-use args::{GetArgs, SetArgs, SettingsAction, WhichFileArgs};
+use args::{GetArgs, SetArgs, SettingsAction, SettingsFileArgs};
 
 /// Reads, changes or checks the file.
 pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> {
     match action {
         SettingsAction::Get(GetArgs { name, file }) => {
             let SettingsFile { path, text, .. } = SettingsFile::open(file)?;
-            let values = edit::get(&path, &text, *name).map_err(wrong)?;
+            let values = edit::get(&path, &text, *name).map_err(invalid_file_failure)?;
             console.print(&values.into_iter().map(|value| value + "\n").collect::<String>())?;
         }
         SettingsAction::Set(SetArgs { name, values, file }) => {
@@ -42,42 +42,43 @@ pub fn run(action: &SettingsAction, console: &Console) -> Result<Exit, Failure> 
             }
         }
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
 /// The file, and the daemon that reads it.
 pub(super) struct SettingsFile {
     pub path: PathBuf,
     text: String,
-    source: DaemonSource,
+    source: DaemonConfigSources,
     paths: DaemonPaths,
 }
 
 impl SettingsFile {
     /// Reads the file. A missing file counts as empty unless `--file` names it.
-    pub fn open(which: &WhichFileArgs) -> Result<Self, Failure> {
-        let realm = if which.user { Realm::User } else { Realm::System };
-        let source = DaemonSource { flags: FileSettings::default(), realm, environment: Environment::of_process() };
+    pub fn open(args: &SettingsFileArgs) -> Result<Self, Failure> {
+        let realm = if args.user { DaemonScope::User } else { DaemonScope::System };
+        let source =
+            DaemonConfigSources { flags: FileSettings::default(), realm, environment: Environment::of_process() };
         let paths = source.paths().map_err(settings_failure)?;
-        let path = which.file.clone().unwrap_or_else(|| paths.settings.clone());
+        let path = args.file.clone().unwrap_or_else(|| paths.settings.clone());
         let text = match text_file::read(&path) {
             Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound && which.file.is_none() => String::new(),
-            Err(error) => return Err(settings_failure(FileError::Unreadable { path, error }.into())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && args.file.is_none() => String::new(),
+            Err(error) => return Err(settings_failure(SettingsFileError::Unreadable { path, error }.into())),
         };
         Ok(Self { path, text, source, paths })
     }
 
     /// Checks that a daemon would accept the file. Files that it refers to are not read.
     pub fn check(&self) -> Result<FileSettings, Failure> {
-        let (file, unknown) = FileSettings::parse(&self.path, &self.text).map_err(wrong)?;
-        self.source.settle(self.paths.clone(), file.clone(), unknown).map_err(settings_failure)?;
+        let (file, unknown_keys) = FileSettings::parse(&self.path, &self.text).map_err(invalid_file_failure)?;
+        self.source.merge(self.paths.clone(), file.clone(), unknown_keys).map_err(settings_failure)?;
         Ok(file)
     }
 
     /// Sets `name` and saves the file, if that changes it and the result is valid.
     pub fn set(&mut self, name: SettingName, values: &[String]) -> Result<(), Failure> {
-        let text = edit::set(&self.path, &self.text, name, values).map_err(wrong)?;
+        let text = edit::set(&self.path, &self.text, name, values).map_err(invalid_file_failure)?;
         if text != self.text {
             self.text = text;
             let invalid = invalid_command_settings(&self.check()?);
@@ -90,35 +91,36 @@ impl SettingsFile {
     }
 
     fn write(&self) -> Result<(), Failure> {
-        let is_own = self.source.environment.is_in_own_folder(&self.path);
-        let made = if is_own { atomic_file::make_folder_of(&self.path) } else { Ok(()) };
-        made.and_then(|()| atomic_file::replace(&self.path, &self.text))
-            .map_err(|error| cannot_write(&self.path, &error))
+        let is_in_user_dir = self.source.environment.is_in_own_folder(&self.path);
+        let created = if is_in_user_dir { atomic_file::create_parent_dirs(&self.path) } else { Ok(()) };
+        created
+            .and_then(|()| atomic_file::replace(&self.path, &self.text))
+            .map_err(|error| write_failure(&self.path, &error))
     }
 }
 
 /// The settings that `mpigen` or `dns-update` would reject, and why. The daemon ignores them, so they do not make the
 /// file invalid.
 fn invalid_command_settings(FileSettings { mpigen, dns, .. }: &FileSettings) -> Vec<(&'static str, String)> {
-    let format = |text: &str| Some(format!("'{}' is {}", excerpt(text), text.parse::<HostfileFormat>().err()?));
-    let server = |text: &str| Some(Machine::parse(text, Port::DNS).err()?.to_string());
+    let format_problem = |text: &str| Some(format!("'{}' is {}", excerpt(text), text.parse::<HostfileFormat>().err()?));
+    let server_problem = |text: &str| Some(HostAddress::parse(text, Port::DNS).err()?.to_string());
     let zone = dns.zone.as_deref().map(str::parse::<Zone>);
-    let name = match (&dns.name, &zone) {
-        (Some(name), Some(Ok(zone))) => Owner::parse(name, zone).err(),
+    let name_problem = match (&dns.name, &zone) {
+        (Some(name), Some(Ok(zone))) => OwnerName::parse(name, zone).err(),
         // Without a zone, only the syntax can be checked.
         (Some(name), _) => name.parse::<Zone>().err(),
         (None, _) => None,
     };
     let problems = [
-        ("mpigen.format", mpigen.format.as_deref().and_then(format)),
+        ("mpigen.format", mpigen.format.as_deref().and_then(format_problem)),
         ("dns.zone", zone.and_then(Result::err).map(|error| error.to_string())),
-        ("dns.name", name.map(|error| error.to_string())),
-        ("dns.server", dns.server.as_deref().and_then(server)),
+        ("dns.name", name_problem.map(|error| error.to_string())),
+        ("dns.server", dns.server.as_deref().and_then(server_problem)),
     ];
     problems.into_iter().filter_map(|(name, problem)| Some((name, problem?))).collect()
 }
 
-pub(super) fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+pub(super) fn write_failure(path: &Path, error: &io::Error) -> Failure {
     let hint = match error.kind() {
         io::ErrorKind::NotFound => "create the directory first (mkdir -p)",
         io::ErrorKind::PermissionDenied => "run this as root, or use --user to change your own settings",
@@ -127,6 +129,6 @@ pub(super) fn cannot_write(path: &Path, error: &io::Error) -> Failure {
     Failure::new(Exit::Failed, format_args!("cannot write {} ({error})", path.display()), hint)
 }
 
-fn wrong(finding: FileWarning) -> Failure {
-    settings_failure(DaemonSettingsError::File(FileError::Wrong(finding)))
+fn invalid_file_failure(finding: FileWarning) -> Failure {
+    settings_failure(DaemonSettingsError::File(SettingsFileError::Invalid(finding)))
 }

@@ -18,17 +18,17 @@ use nix::unistd::gethostname;
 use super::args::{Cli, Command};
 use super::daemon::settings_failure;
 use super::query;
-use super::settings::args::WhichFileArgs;
-use super::settings::{SettingsFile, cannot_write};
+use super::settings::args::SettingsFileArgs;
+use super::settings::{SettingsFile, write_failure};
 use crate::admin::deploy::ports::Ports;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::client::{Client, Daemon, HostTable};
+use crate::client::{Client, DaemonSelector, HostTable};
 use crate::config::client::ClientLayer;
-use crate::config::paths::{Realm, SYSTEM_RUNTIME_FOLDER, socket_in};
-use crate::config::seeds::Machine;
+use crate::config::paths::{DaemonScope, SYSTEM_RUNTIME_DIR, socket_path};
+use crate::config::seeds::HostAddress;
 use crate::config::values::Port;
-use crate::config::{DaemonSettings, DaemonSource, Environment, FileSettings};
+use crate::config::{DaemonConfigSources, DaemonSettings, Environment, FileSettings};
 use crate::os::fs::atomic_file;
 use crate::os::net::{listeners, udp};
 use crate::os::process::{privileges, processes};
@@ -36,16 +36,18 @@ use crate::os::{logind, shell};
 use args::SetupStep;
 
 /// Peers are normally discovered within a second or two.
-const MEET_MAX: Duration = Duration::from_secs(6);
-const MEET_PAUSE: Duration = Duration::from_millis(200);
+const PEER_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(6);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs one step.
 pub(super) fn run(step: &SetupStep, console: &Console) -> Result<Exit, Failure> {
     match step {
-        SetupStep::Ports { port, client_port } => PortsInUse::now().refuse(*port, *client_port),
-        SetupStep::Network(args) => network::settle(args, console),
+        SetupStep::Ports { port, client_port } => PortsInUse::snapshot().check_free(*port, *client_port),
+        SetupStep::Network(args) => network::configure(args, console),
         SetupStep::PrivatePorts => choose_ports(console),
-        SetupStep::Next { user, joins } => next(if *user { Realm::User } else { Realm::System }, joins, console),
+        SetupStep::Next { user, joins: seeds } => {
+            print_next_steps(if *user { DaemonScope::User } else { DaemonScope::System }, seeds, console)
+        }
     }
 }
 
@@ -56,117 +58,121 @@ struct PortsInUse {
 }
 
 impl PortsInUse {
-    fn now() -> Self {
+    fn snapshot() -> Self {
         Self { udp: udp::sockets().iter().map(|socket| socket.port).collect(), tcp: listeners::ports() }
     }
 
-    fn has_gossip(&self, port: Port) -> bool {
-        [port.get(), port.above()].iter().any(|port| self.udp.contains(port))
+    fn is_gossip_port_taken(&self, port: Port) -> bool {
+        [port.get(), port.next_port()].iter().any(|port| self.udp.contains(port))
     }
 
-    fn refuse(&self, port: Port, client_port: Port) -> Result<Exit, Failure> {
-        if self.has_gossip(port) {
-            let what = format!("UDP port {port} or {} is in use", port.above());
+    fn check_free(&self, port: Port, client_port: Port) -> Result<Exit, Failure> {
+        if self.is_gossip_port_taken(port) {
+            let message = format!("UDP port {port} or {} is in use", port.next_port());
             let hint = "stop the process (see ss -ulpn), or use another port on all hosts: ./install.sh --port 2288";
-            return Err(Failure::new(Exit::Usage, what, hint));
+            return Err(Failure::new(Exit::Usage, message, hint));
         }
         if self.tcp.contains(&client_port.get()) {
-            let what = format!("TCP port {client_port} is in use");
+            let message = format!("TCP port {client_port} is in use");
             let hint = "stop the process (see ss -tlpn), or use another port: ./install.sh --client-port 2981";
-            return Err(Failure::new(Exit::Usage, what, hint));
+            return Err(Failure::new(Exit::Usage, message, hint));
         }
-        Ok(Exit::Done)
+        Ok(Exit::Success)
     }
 }
 
 /// Initial contents of the user's files. They exist so that the daemon does not warn about missing files.
-const SETTINGS: &str = "# Settings for your private peermon network. See man peermon-daemon.\n";
-const MACHINES: &str = "# Seed hosts, one NAME or ADDRESS:PORT per line. List a few that are usually up.\n";
+const SETTINGS_TEMPLATE: &str = "# Settings for your private peermon network. See man peermon-daemon.\n";
+const SEEDS_TEMPLATE: &str = "# Seed hosts, one NAME or ADDRESS:PORT per line. List a few that are usually up.\n";
 
 /// Creates the user's configuration files if they are missing.
-fn lay_out_private_files() -> Result<(), Failure> {
-    let settings = SettingsFile::open(&WhichFileArgs { user: true, file: None })?.path;
-    fs::create_dir_all(settings.parent().unwrap_or(Path::new("/"))).map_err(|error| cannot_write(&settings, &error))?;
-    for (path, text) in [(&settings, SETTINGS), (&settings.with_file_name("machines.txt"), MACHINES)] {
+fn create_private_files() -> Result<(), Failure> {
+    let settings = SettingsFile::open(&SettingsFileArgs { user: true, file: None })?.path;
+    fs::create_dir_all(settings.parent().unwrap_or(Path::new("/")))
+        .map_err(|error| write_failure(&settings, &error))?;
+    for (path, text) in [(&settings, SETTINGS_TEMPLATE), (&settings.with_file_name("machines.txt"), SEEDS_TEMPLATE)] {
         if !path.exists() {
-            atomic_file::replace(path, text).map_err(|error| cannot_write(path, &error))?;
+            atomic_file::replace(path, text).map_err(|error| write_failure(path, &error))?;
         }
     }
     Ok(())
 }
 
-/// Appends those `lines` that the file lacks, preserving its contents. Calls `changing` before any write.
+/// Appends those `lines` that the file lacks, preserving its contents. Calls `before_write` before any write.
 pub(super) fn add_lines(
     path: &Path,
     lines: &[String],
-    changing: impl FnOnce() -> Result<(), Failure>,
+    before_write: impl FnOnce() -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let before = match fs::read(path) {
+    let original = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        read => read.map_err(|error| cannot_write(path, &error))?,
+        result => result.map_err(|error| write_failure(path, &error))?,
     };
-    let mut text = before.clone();
-    for wanted in lines {
-        let content = |line: &[u8]| line.split(|byte| *byte == b'#').next().unwrap_or_default().trim_ascii().to_vec();
-        if !text.split(|byte| *byte == b'\n').any(|line| content(line) == wanted.as_bytes()) {
+    let mut text = original.clone();
+    for new_line in lines {
+        let strip_comment =
+            |line: &[u8]| line.split(|byte| *byte == b'#').next().unwrap_or_default().trim_ascii().to_vec();
+        if !text.split(|byte| *byte == b'\n').any(|line| strip_comment(line) == new_line.as_bytes()) {
             // The last line may be unterminated.
-            let end = if text.is_empty() || text.ends_with(b"\n") { "" } else { "\n" };
-            text.extend(format!("{end}{wanted}\n").bytes());
+            let separator = if text.is_empty() || text.ends_with(b"\n") { "" } else { "\n" };
+            text.extend(format!("{separator}{new_line}\n").bytes());
         }
     }
-    if text == before {
+    if text == original {
         return Ok(());
     }
-    changing()?;
-    atomic_file::replace(path, text).map_err(|error| cannot_write(path, &error))
+    before_write()?;
+    atomic_file::replace(path, text).map_err(|error| write_failure(path, &error))
 }
 
 /// Chooses ports for a private daemon, which must not be running.
 fn choose_ports(console: &Console) -> Result<Exit, Failure> {
-    let mut file = SettingsFile::open(&WhichFileArgs { user: true, file: None })?;
+    let mut file = SettingsFile::open(&SettingsFileArgs { user: true, file: None })?;
     let FileSettings { gossip, client, .. } = file.check()?;
-    let (taken, own) = (PortsInUse::now(), Ports::first(privileges::own_uid()));
-    let mut write = |name: &str, port: Port| {
+    let (ports_in_use, user_ports) = (PortsInUse::snapshot(), Ports::default_for_uid(privileges::current_uid()));
+    let mut save_port = |name: &str, port: Port| {
         file.set(name.parse().expect("the setting exists"), &[port.to_string()]).map(|()| port)
     };
     let port = match gossip.port {
         Some(port) => port,
-        None if taken.has_gossip(Port::GOSSIP) => {
-            console.say(format_args!("port {} is in use; this network will use {}", Port::GOSSIP, own.gossip));
-            write("gossip.port", own.gossip)?
+        None if ports_in_use.is_gossip_port_taken(Port::GOSSIP) => {
+            console.info(format_args!("port {} is in use; this network will use {}", Port::GOSSIP, user_ports.gossip));
+            save_port("gossip.port", user_ports.gossip)?
         }
-        None => write("gossip.port", Port::GOSSIP)?,
+        None => save_port("gossip.port", Port::GOSSIP)?,
     };
     // A different client port keeps the system daemon reachable.
-    let has_socket = || socket_in(Path::new(SYSTEM_RUNTIME_FOLDER), Port::CLIENT).exists();
+    let has_socket = || socket_path(Path::new(SYSTEM_RUNTIME_DIR), Port::CLIENT).exists();
     let client_port = match client.port {
         Some(port) => port,
-        None if taken.tcp.contains(&Port::CLIENT.get()) || has_socket() => write("client.port", own.client)?,
-        None => write("client.port", Port::CLIENT)?,
+        None if ports_in_use.tcp.contains(&Port::CLIENT.get()) || has_socket() => {
+            save_port("client.port", user_ports.client)?
+        }
+        None => save_port("client.port", Port::CLIENT)?,
     };
-    taken.refuse(port, client_port).map_err(|failure| {
-        let hint = format!("stop the process that uses it, or set another port in {}", shell::path(&file.path));
+    ports_in_use.check_free(port, client_port).map_err(|failure| {
+        let hint = format!("stop the process that uses it, or set another port in {}", shell::quote_path(&file.path));
         Failure { hint, ..failure }
     })
 }
 
 /// Prints the result of the installation. The installer selects the daemon through the environment.
-fn next(realm: Realm, joins: &[String], console: &Console) -> Result<Exit, Failure> {
+fn print_next_steps(realm: DaemonScope, seeds: &[String], console: &Console) -> Result<Exit, Failure> {
     let environment = Environment::of_process();
-    let source = DaemonSource { flags: FileSettings::default(), realm, environment: environment.clone() };
+    let source = DaemonConfigSources { flags: FileSettings::default(), realm, environment: environment.clone() };
     let settings = source.read().map_err(settings_failure)?;
-    let daemon =
-        Daemon::settle(ClientLayer::default(), &environment, &FileSettings::default().client).unwrap_or_default();
-    let table = || Client::connect(&daemon, &environment).and_then(|mut client| client.hosts()).ok();
-    let begin = Instant::now();
-    let mut seen = table();
-    while !joins.is_empty() && seen.as_ref().is_none_or(|table| table.hosts.len() < 2) {
-        if begin.elapsed() > MEET_MAX {
-            console.explain(&no_response(joins, settings.port, settings.machines.path()));
+    let daemon = DaemonSelector::resolve(ClientLayer::default(), &environment, &FileSettings::default().client)
+        .unwrap_or_default();
+    let fetch_table = || Client::connect(&daemon, &environment).and_then(|mut client| client.hosts()).ok();
+    let started = Instant::now();
+    let mut latest_table = fetch_table();
+    while !seeds.is_empty() && latest_table.as_ref().is_none_or(|table| table.hosts.len() < 2) {
+        if started.elapsed() > PEER_DISCOVERY_TIMEOUT {
+            console.print_stderr(&no_response_message(seeds, settings.port, settings.seeds.path()));
             break;
         }
-        thread::sleep(MEET_PAUSE);
-        seen = table();
+        thread::sleep(POLL_INTERVAL);
+        latest_table = fetch_table();
     }
     // --all includes hosts without metrics yet. A failed query, for example without a network, does not fail the
     // installation.
@@ -174,112 +180,114 @@ fn next(realm: Realm, joins: &[String], console: &Console) -> Result<Exit, Failu
     if let Ok(Command::Query(args)) = query
         && let Err(failure) = query::run(*args, console)
     {
-        console.fail(&failure);
+        console.print_failure(&failure);
     }
-    let own = own_address(seen.as_ref());
+    let address = local_address(latest_table.as_ref());
     let steps = match realm {
-        Realm::System => steps_of_machine(&settings, &own),
-        Realm::User => steps_of_user(&environment, &settings, &own),
+        DaemonScope::System => system_next_steps(&settings, &address),
+        DaemonScope::User => user_next_steps(&environment, &settings, &address),
     };
     console.print(&steps)?;
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
-fn no_response(joins: &[String], port: Port, seeds: &Path) -> String {
-    let leads_nowhere = |join: &String| match Machine::parse(join, Port::GOSSIP) {
-        Ok(Machine::Name(name, port)) if (name.as_str(), port).to_socket_addrs().is_err() => Some(name),
+fn no_response_message(seeds: &[String], port: Port, seeds_path: &Path) -> String {
+    let unresolved_name = |seed: &String| match HostAddress::parse(seed, Port::GOSSIP) {
+        Ok(HostAddress::Name(name, port)) if (name.as_str(), port).to_socket_addrs().is_err() => Some(name),
         _ => None,
     };
-    let hint = match joins.iter().find_map(leads_nowhere) {
-        Some(name) => format!("cannot resolve {name}; if it is misspelt, correct it in {}", shell::path(seeds)),
+    let hint = match seeds.iter().find_map(unresolved_name) {
+        Some(name) => {
+            format!("cannot resolve {name}; if it is misspelt, correct it in {}", shell::quote_path(seeds_path))
+        }
         None => format!(
             "check that its daemon is running with the same key (see peermon join) and that firewalls allow UDP \
              ports {port} and {}",
-            port.above()
+            port.next_port()
         ),
     };
-    format!("no response yet from {}; the daemon will keep trying\nhint: {hint}\n", joins.join(" "))
+    format!("no response yet from {}; the daemon will keep trying\nhint: {hint}\n", seeds.join(" "))
 }
 
 /// The advertised address, bracketed if IPv6, or the host name if that address is loopback.
-fn own_address(table: Option<&HostTable>) -> String {
-    let own = table.and_then(|table| table.hosts.iter().find(|host| host.id == table.own));
-    match own.map(|own| own.address).filter(|address| !address.is_loopback()) {
+fn local_address(table: Option<&HostTable>) -> String {
+    let local_host = table.and_then(|table| table.hosts.iter().find(|host| host.id == table.own));
+    match local_host.map(|host| host.address).filter(|address| !address.is_loopback()) {
         Some(IpAddr::V6(address)) => format!("[{address}]"),
         Some(IpAddr::V4(address)) => address.to_string(),
         None => gethostname().unwrap_or_default().to_string_lossy().into_owned(),
     }
 }
 
-fn steps_of_machine(settings: &DaemonSettings, own: &str) -> String {
+fn system_next_steps(settings: &DaemonSettings, address: &str) -> String {
     let port = settings.port;
-    let other_port = if port == Port::GOSSIP { String::new() } else { format!(" --port {port}") };
-    let mut steps = completions_for_zsh(&prefix().join("share"));
+    let port_option = if port == Port::GOSSIP { String::new() } else { format!(" --port {port}") };
+    let mut steps = zsh_completion_hint(&install_prefix().join("share"));
     // sudo's secure_path does not always include /usr/local/bin.
-    let program = shell::path(&prefix().join("bin/peermon"));
+    let executable = shell::quote_path(&install_prefix().join("bin/peermon"));
     if settings.key.path().exists() {
         steps += &format!(
-            "\nTo add another host, get an invitation code here:\n    sudo {program} invite\n\
-             Then run this on the new host and enter the code:\n    sudo ./install.sh --join {own}:{port}{other_port}\n"
+            "\nTo add another host, get an invitation code here:\n    sudo {executable} invite\n\
+             Then run this on the new host and enter the code:\n    sudo ./install.sh --join {address}:{port}{port_option}\n"
         );
     } else {
         steps += &format!(
-            "\nTo add another host, run this on it:\n    sudo ./install.sh --open --join {own}:{port}{other_port}\n\n\
+            "\nTo add another host, run this on it:\n    sudo ./install.sh --open --join {address}:{port}{port_option}\n\n\
              To protect this open network with a key, run here:\n    sudo ./install.sh --new-key\n"
         );
     }
     steps
 }
 
-fn steps_of_user(environment: &Environment, settings: &DaemonSettings, own: &str) -> String {
+fn user_next_steps(environment: &Environment, settings: &DaemonSettings, address: &str) -> String {
     let (port, key) = (settings.port, settings.key.path());
-    let binaries = prefix().join("bin");
-    let is_found = env::var_os("PATH").is_some_and(|path| env::split_paths(&path).any(|folder| folder == binaries));
-    let program = shell::path(&binaries.join("peermon"));
+    let bin_dir = install_prefix().join("bin");
+    let is_on_path = env::var_os("PATH").is_some_and(|path| env::split_paths(&path).any(|dir| dir == bin_dir));
+    let executable = shell::quote_path(&bin_dir.join("peermon"));
     let mut steps = if key.exists() {
-        let typed = if is_found { "peermon" } else { &program };
+        let command = if is_on_path { "peermon" } else { &executable };
         format!(
-            "\nTo add another host, get an invitation code here, unless it shares this home directory:\n    {typed} invite\n\
-             Then run this on the new host:\n    ./install.sh --user --join {own}:{port}\n"
+            "\nTo add another host, get an invitation code here, unless it shares this home directory:\n    {command} invite\n\
+             Then run this on the new host:\n    ./install.sh --user --join {address}:{port}\n"
         )
     } else {
         format!(
-            "\nTo add another host, run this on it:\n    ./install.sh --user --open --join {own}:{port}\n\n\
-             To protect this open network with a key:\n    {program} keygen {}\n    ./install.sh --user\n\
+            "\nTo add another host, run this on it:\n    ./install.sh --user --open --join {address}:{port}\n\n\
+             To protect this open network with a key:\n    {executable} keygen {}\n    ./install.sh --user\n\
              Then copy the key file to the other hosts.\n",
-            shell::path(key)
+            shell::quote_path(key)
         )
     };
-    let data = environment.data_folder.clone().unwrap_or_default();
-    steps += &completions_for_zsh(&data);
-    if !is_found {
-        steps += &format!("\nTo add peermon to your PATH:\n    export PATH=\"{}:$PATH\"\n", binaries.display());
+    let data_dir = environment.data_folder.clone().unwrap_or_default();
+    steps += &zsh_completion_hint(&data_dir);
+    if !is_on_path {
+        steps += &format!("\nTo add peermon to your PATH:\n    export PATH=\"{}:$PATH\"\n", bin_dir.display());
     }
-    if !data.join("systemd/user/peermon.service").exists() {
-        let config = env::var_os("XDG_CONFIG_HOME").filter(|folder| Path::new(folder).is_absolute());
-        let config = config.map(|folder| format!("XDG_CONFIG_HOME={} ", shell::path(folder.as_ref())));
+    if !data_dir.join("systemd/user/peermon.service").exists() {
+        let config = env::var_os("XDG_CONFIG_HOME").filter(|dir| Path::new(dir).is_absolute());
+        let config = config.map(|dir| format!("XDG_CONFIG_HOME={} ", shell::quote_path(dir.as_ref())));
         steps += &format!(
-            "\nAfter a reboot, run this (or add it to your crontab with @reboot):\n    {}{program} daemon --user --detach\n",
+            "\nAfter a reboot, run this (or add it to your crontab with @reboot):\n    {}{executable} daemon --user --detach\n",
             config.unwrap_or_default()
         );
-    } else if !Path::new(logind::LINGERING).join(processes::user_name(privileges::own_uid())).exists() {
+    } else if !Path::new(logind::LINGER_DIR).join(processes::user_name(privileges::current_uid())).exists() {
         steps += "\nTo keep it running when you log out:\n    loginctl enable-linger\n";
     }
     steps
 }
 
 /// The installation prefix.
-fn prefix() -> PathBuf {
-    let program = env::current_exe().unwrap_or_default();
-    program.ancestors().nth(2).map(Path::to_owned).unwrap_or_default()
+fn install_prefix() -> PathBuf {
+    let executable = env::current_exe().unwrap_or_default();
+    executable.ancestors().nth(2).map(Path::to_owned).unwrap_or_default()
 }
 
 /// Instructions for zsh users, if the completions are outside the default fpath.
-fn completions_for_zsh(data: &Path) -> String {
-    let looks_there = ["/usr/share", "/usr/local/share"].iter().any(|folder| data == Path::new(folder));
-    if looks_there || !env::var("SHELL").is_ok_and(|shell| shell.ends_with("/zsh")) {
+fn zsh_completion_hint(data_dir: &Path) -> String {
+    let is_in_default_fpath = ["/usr/share", "/usr/local/share"].iter().any(|dir| data_dir == Path::new(dir));
+    if is_in_default_fpath || !env::var("SHELL").is_ok_and(|shell| shell.ends_with("/zsh")) {
         return String::new();
     }
-    let folder = shell::path(&data.join("zsh/site-functions"));
-    format!("\nTo enable zsh completions, add this to ~/.zshrc before compinit:\n    fpath=({folder} $fpath)\n")
+    let dir = shell::quote_path(&data_dir.join("zsh/site-functions"));
+    format!("\nTo enable zsh completions, add this to ~/.zshrc before compinit:\n    fpath=({dir} $fpath)\n")
 }

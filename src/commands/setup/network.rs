@@ -5,16 +5,16 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
 
 use super::args::NetworkArgs;
-use super::{add_lines, lay_out_private_files};
+use super::{add_lines, create_private_files};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::cluster::session::new_key_file;
 use crate::commands::join::JoinTarget;
 use crate::commands::keygen;
-use crate::commands::settings::args::WhichFileArgs;
-use crate::commands::settings::{SettingsFile, cannot_write};
-use crate::config::paths::Realm;
-use crate::config::{TextSource, valid_ips};
+use crate::commands::settings::args::SettingsFileArgs;
+use crate::commands::settings::{SettingsFile, write_failure};
+use crate::config::paths::DaemonScope;
+use crate::config::{AllowedFiles, valid_ips};
 use crate::model::INTERFACES;
 use crate::os::fs::{atomic_file, text_file};
 use crate::os::{entropy, shell};
@@ -23,12 +23,12 @@ use crate::os::{entropy, shell};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeySource<'a> {
     /// Keep the existing key, or stay open.
-    AsItIs,
+    Unchanged,
     Open,
     NewKey,
     CopiedKey(&'a Path),
     /// Fetch the key from `peermon invite` on the first seed host.
-    Code,
+    Invitation,
 }
 
 /// `is_open` means that an earlier installation or the settings already allow running without a key.
@@ -36,60 +36,60 @@ fn key_source<'a>(args: &'a NetworkArgs, has_key: bool, is_open: bool) -> KeySou
     match &args.key_file {
         _ if args.open => KeySource::Open,
         Some(file) => KeySource::CopiedKey(file),
-        None if has_key => KeySource::AsItIs,
+        None if has_key => KeySource::Unchanged,
         None if args.new_key => KeySource::NewKey,
-        None if is_open => KeySource::AsItIs,
+        None if is_open => KeySource::Unchanged,
         None if args.joins.is_empty() => KeySource::NewKey,
-        None => KeySource::Code,
+        None => KeySource::Invitation,
     }
 }
 
 /// Writes the key and seed hosts before the daemon starts.
-pub(super) fn settle(args: &NetworkArgs, console: &Console) -> Result<Exit, Failure> {
+pub(super) fn configure(args: &NetworkArgs, console: &Console) -> Result<Exit, Failure> {
     if args.user {
-        lay_out_private_files()?;
+        create_private_files()?;
     }
-    let is_asked = args.open || args.new_key || args.key_file.is_some() || !args.joins.is_empty();
-    let place = match JoinTarget::of(if args.user { Realm::User } else { Realm::System }) {
-        Ok(place) => place,
+    let has_network_options = args.open || args.new_key || args.key_file.is_some() || !args.joins.is_empty();
+    let target = match JoinTarget::for_realm(if args.user { DaemonScope::User } else { DaemonScope::System }) {
+        Ok(target) => target,
         // The installer's later settings check reports the error.
-        Err(_) if args.upgrade && !is_asked => return Ok(Exit::Done),
+        Err(_) if args.upgrade && !has_network_options => return Ok(Exit::Success),
         Err(failure) => return Err(failure),
     };
-    let mut files = NetworkFiles::open(args, &place)?;
-    let has_key = fs::symlink_metadata(files.key).is_ok();
+    let mut files = NetworkFiles::open(args, &target)?;
+    let has_key = fs::symlink_metadata(files.key_path).is_ok();
     let is_open = args.upgrade || args.image || files.settings.check()?.gossip.require_key == Some(false);
-    let mut joins = &args.joins[..];
+    let mut seeds = &args.joins[..];
     match key_source(args, has_key, is_open) {
-        KeySource::AsItIs => {}
+        KeySource::Unchanged => {}
         KeySource::Open if has_key => {
-            let what = format!("--open: this host already has a key, {}", files.key.display());
-            let hint = format!("omit --open, or remove the key first: rm {}", shell::path(files.key));
-            return Err(Failure::new(Exit::Usage, what, hint));
+            let message = format!("--open: this host already has a key, {}", files.key_path.display());
+            let hint = format!("omit --open, or remove the key first: rm {}", shell::quote_path(files.key_path));
+            return Err(Failure::new(Exit::Usage, message, hint));
         }
-        KeySource::Open => files.open_to_neighbours()?,
-        KeySource::NewKey => files.put_key(&new_key_file(&entropy::draw_bytes()))?,
+        KeySource::Open => files.open_to_local_networks()?,
+        KeySource::NewKey => files.write_key(&new_key_file(&entropy::random_bytes()))?,
         KeySource::CopiedKey(file) => {
-            files.put_key(&text_file::read(file).map_err(|error| cannot_read(file, &error))?)?;
+            files.write_key(&text_file::read(file).map_err(|error| read_failure(file, &error))?)?;
         }
-        KeySource::Code => {
-            let inviter = joins[0].parse().map_err(|error| Failure::new(Exit::Usage, error, "use --join HOST"))?;
-            place.join(&inviter, false, console)?;
-            joins = &joins[1..];
+        KeySource::Invitation => {
+            let inviter = seeds[0].parse().map_err(|error| Failure::new(Exit::Usage, error, "use --join HOST"))?;
+            target.join(&inviter, false, console)?;
+            seeds = &seeds[1..];
         }
     }
     if args.key_file.is_some() || args.new_key {
         files.require_key(true)?;
     }
-    add_lines(place.machines(), joins, || files.changing())?;
+    add_lines(target.seeds_path(), seeds, || files.mark_restart_needed())?;
     files.grant_key_access()?;
-    if fs::symlink_metadata(files.key).is_err() && !args.image {
-        console.say(format_args!("this network is open: {}", place.who_can_join()));
+    if fs::symlink_metadata(files.key_path).is_err() && !args.image {
+        console.info(format_args!("this network is open: {}", target.describe_open_access()));
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
-fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
+fn read_failure(path: &Path, error: &std::io::Error) -> Failure {
     Failure::new(
         Exit::Failed,
         format_args!("cannot read {} ({error})", path.display()),
@@ -101,21 +101,21 @@ fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
 struct NetworkFiles<'a> {
     args: &'a NetworkArgs,
     settings: SettingsFile,
-    key: &'a Path,
-    valid_ips: &'a Path,
+    key_path: &'a Path,
+    valid_ips_path: &'a Path,
 }
 
 impl<'a> NetworkFiles<'a> {
-    fn open(args: &'a NetworkArgs, place: &'a JoinTarget) -> Result<Self, Failure> {
-        let settings = SettingsFile::open(&WhichFileArgs { user: args.user, file: None })?;
-        Ok(Self { args, settings, key: place.key(), valid_ips: place.valid_ips() })
+    fn open(args: &'a NetworkArgs, target: &'a JoinTarget) -> Result<Self, Failure> {
+        let settings = SettingsFile::open(&SettingsFileArgs { user: args.user, file: None })?;
+        Ok(Self { args, settings, key_path: target.key_path(), valid_ips_path: target.valid_ips_path() })
     }
 
     /// Records that a restart is needed. On a first installation, the directory is missing and no daemon is running.
-    fn changing(&self) -> Result<(), Failure> {
+    fn mark_restart_needed(&self) -> Result<(), Failure> {
         match &self.args.mark {
-            Some(mark) if mark.parent().is_some_and(Path::is_dir) => {
-                fs::write(mark, "").map_err(|error| cannot_write(mark, &error))
+            Some(marker) if marker.parent().is_some_and(Path::is_dir) => {
+                fs::write(marker, "").map_err(|error| write_failure(marker, &error))
             }
             Some(_) | None => Ok(()),
         }
@@ -125,37 +125,42 @@ impl<'a> NetworkFiles<'a> {
         if self.settings.check()?.gossip.require_key == Some(is_required) {
             return Ok(());
         }
-        self.changing()?;
+        self.mark_restart_needed()?;
         self.settings.set("gossip.require_key".parse().expect("the setting exists"), &[is_required.to_string()])
     }
 
     /// Saves the choice to run without a key, and restricts an empty allowlist to the local networks.
-    fn open_to_neighbours(&mut self) -> Result<(), Failure> {
+    fn open_to_local_networks(&mut self) -> Result<(), Failure> {
         self.require_key(false)?;
-        let says_nothing = valid_ips::read(self.valid_ips, TextSource::Anything).is_ok_and(|(list, _)| list.is_empty());
-        let interfaces = says_nothing.then(|| INTERFACES.to_owned());
-        add_lines(self.valid_ips, interfaces.as_slice(), || self.changing())
+        let is_allowlist_empty =
+            valid_ips::read(self.valid_ips_path, AllowedFiles::Any).is_ok_and(|(list, _)| list.is_empty());
+        let interfaces = is_allowlist_empty.then(|| INTERFACES.to_owned());
+        add_lines(self.valid_ips_path, interfaces.as_slice(), || self.mark_restart_needed())
     }
 
-    fn put_key(&self, text: &str) -> Result<(), Failure> {
-        if fs::read_to_string(self.key).is_ok_and(|before| before == text) {
+    fn write_key(&self, text: &str) -> Result<(), Failure> {
+        if fs::read_to_string(self.key_path).is_ok_and(|existing| existing == text) {
             return Ok(());
         }
-        self.changing()?;
-        let group = if self.args.image { None } else { keygen::group(self.key) };
-        atomic_file::replace_secret(self.key, text, group).map_err(|error| cannot_write(self.key, &error))
+        self.mark_restart_needed()?;
+        let group = if self.args.image { None } else { keygen::key_file_group(self.key_path) };
+        atomic_file::replace_secret(self.key_path, text, group).map_err(|error| write_failure(self.key_path, &error))
     }
 
     /// Gives group `peermon` read access to a key that root created before the group existed.
     fn grant_key_access(&self) -> Result<(), Failure> {
-        let is_roots = |key: &fs::Metadata| key.is_file() && key.uid() == 0 && key.mode() & 0o7777 == 0o600;
-        if self.args.image || self.args.user || !fs::symlink_metadata(self.key).is_ok_and(|key| is_roots(&key)) {
+        let is_private_to_root =
+            |metadata: &fs::Metadata| metadata.is_file() && metadata.uid() == 0 && metadata.mode() & 0o7777 == 0o600;
+        if self.args.image
+            || self.args.user
+            || !fs::symlink_metadata(self.key_path).is_ok_and(|metadata| is_private_to_root(&metadata))
+        {
             return Ok(());
         }
-        let Some(group) = keygen::group(self.key) else { return Ok(()) };
-        chown(self.key, None, Some(group))
-            .and_then(|()| fs::set_permissions(self.key, Permissions::from_mode(0o640)))
-            .map_err(|error| cannot_write(self.key, &error))
+        let Some(group) = keygen::key_file_group(self.key_path) else { return Ok(()) };
+        chown(self.key_path, None, Some(group))
+            .and_then(|()| fs::set_permissions(self.key_path, Permissions::from_mode(0o640)))
+            .map_err(|error| write_failure(self.key_path, &error))
     }
 }
 
@@ -164,23 +169,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_first_installation_has_a_key_or_asks_for_a_code_unless_it_is_to_be_open() {
-        let nothing = || NetworkArgs::default();
-        let joins = || NetworkArgs { joins: vec!["node1".to_owned()], ..nothing() };
-        let copied = || NetworkArgs { key_file: Some("k".into()), ..joins() };
+    fn key_source_follows_options_and_existing_key() {
+        let defaults = || NetworkArgs::default();
+        let with_seed = || NetworkArgs { joins: vec!["node1".to_owned()], ..defaults() };
+        let with_key_file = || NetworkArgs { key_file: Some("k".into()), ..with_seed() };
         for (args, has_key, is_open, expected) in [
-            (nothing(), false, false, KeySource::NewKey),
-            (joins(), false, false, KeySource::Code),
-            (copied(), false, false, KeySource::CopiedKey(Path::new("k"))),
-            (NetworkArgs { open: true, ..joins() }, false, false, KeySource::Open),
+            (defaults(), false, false, KeySource::NewKey),
+            (with_seed(), false, false, KeySource::Invitation),
+            (with_key_file(), false, false, KeySource::CopiedKey(Path::new("k"))),
+            (NetworkArgs { open: true, ..with_seed() }, false, false, KeySource::Open),
             // An existing key, or an existing open network, is kept.
-            (nothing(), true, false, KeySource::AsItIs),
-            (joins(), true, false, KeySource::AsItIs),
-            (nothing(), false, true, KeySource::AsItIs),
-            (joins(), false, true, KeySource::AsItIs),
-            (NetworkArgs { new_key: true, ..nothing() }, true, false, KeySource::AsItIs),
-            (NetworkArgs { new_key: true, ..nothing() }, false, true, KeySource::NewKey),
-            (copied(), true, true, KeySource::CopiedKey(Path::new("k"))),
+            (defaults(), true, false, KeySource::Unchanged),
+            (with_seed(), true, false, KeySource::Unchanged),
+            (defaults(), false, true, KeySource::Unchanged),
+            (with_seed(), false, true, KeySource::Unchanged),
+            (NetworkArgs { new_key: true, ..defaults() }, true, false, KeySource::Unchanged),
+            (NetworkArgs { new_key: true, ..defaults() }, false, true, KeySource::NewKey),
+            (with_key_file(), true, true, KeySource::CopiedKey(Path::new("k"))),
         ] {
             assert_eq!(key_source(&args, has_key, is_open), expected, "{args:?}, key {has_key}, open {is_open}");
         }

@@ -5,7 +5,7 @@ pub mod manual;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{Question, unknown_host_hint};
+use crate::cli::host_query::{HostQuery, unknown_host_hint};
 use crate::cli::render::{host_details, json};
 use crate::cli::{down_hosts, time};
 use crate::facts::FIELDS;
@@ -14,25 +14,25 @@ use args::ShowArgs;
 
 /// Prints every host with the given name or address.
 pub fn run(args: &ShowArgs, console: &Console) -> Result<Exit, Failure> {
-    let question = Question::of_all(&args.client, console)?;
-    let mut table = question.ask(console)?.table;
-    down_hosts::add(&question, &mut table);
-    let found: Vec<&HostView> = table.hosts.iter().filter(|host| args.host.matches(host)).collect();
-    if found.is_empty() {
-        let typed = args.host.to_string();
-        let hint = unknown_host_hint(&typed, &table);
-        return Err(Failure::new(Exit::NobodyEligible, format_args!("unknown host '{typed}'"), hint));
+    let query = HostQuery::with_defaults(&args.client, console)?;
+    let mut table = query.fetch_and_warn(console)?.table;
+    down_hosts::add(&query, &mut table);
+    let matching: Vec<&HostView> = table.hosts.iter().filter(|host| args.host.matches(host)).collect();
+    if matching.is_empty() {
+        let host_arg = args.host.to_string();
+        let hint = unknown_host_hint(&host_arg, &table);
+        return Err(Failure::new(Exit::NoEligibleHost, format_args!("unknown host '{host_arg}'"), hint));
     }
     if args.json {
-        let own = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
-        console.print(&json::hosts(own, table.interval_hundredths, &found, &FIELDS))?;
-        return Ok(Exit::Done);
+        let local_name = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
+        console.print(&json::hosts(local_name, table.interval_hundredths, &matching, &FIELDS))?;
+        return Ok(Exit::Success);
     }
-    let ranking = question.rank(&table);
-    let pages: Vec<String> = found
+    let ranking = query.rank(&table);
+    let pages: Vec<String> = matching
         .into_iter()
-        .map(|host| host_details::host(host, &ranking, question.policy(), time::shown, console.style()))
+        .map(|host| host_details::host(host, &ranking, query.policy(), time::format_local, console.style()))
         .collect();
     console.print(&pages.join("\n"))?;
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use crate::commands::manual;
-use crate::config::values::{Count, Interval, Percent, Seed, WaitTime};
+use crate::config::values::{Count, Interval, Percent, RandomSeed, WaitTime};
 use crate::model::parse;
 
 /// The protocol to simulate.
@@ -34,43 +34,43 @@ impl FromStr for DelayRange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (least, most) = text.split_once("..").unwrap_or((text, text));
+        let (min, max) = text.split_once("..").unwrap_or((text, text));
         let millis = |text: &str| match parse::number(text) {
             Some(millis) => Duration::try_from_secs_f64(millis / 1_000.0).ok(),
             None => parse::duration::parse(text).ok(),
         };
-        let range = millis(least).zip(millis(most)).filter(|(least, most)| least <= most);
+        let range = millis(min).zip(millis(max)).filter(|(min, max)| min <= max);
         range
-            .map(|(least, most)| Self(least, most))
+            .map(|(min, max)| Self(min, max))
             .ok_or_else(|| format!("invalid value '{text}': expected milliseconds or a range, such as 5 or 1..20"))
     }
 }
 
 /// `A:B,FROM..TO`: a temporary partition with sizes in the ratio A to B.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct SplitRange {
+pub struct PartitionSpec {
     /// The fraction of hosts on the first side.
-    pub share: f64,
+    pub fraction: f64,
     /// Start, relative to the start of the run.
-    pub from: Duration,
+    pub start: Duration,
     /// End, relative to the start of the run.
-    pub to: Duration,
+    pub end: Duration,
 }
 
-impl FromStr for SplitRange {
+impl FromStr for PartitionSpec {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let read = || {
-            let (parts, times) = text.split_once(',')?;
-            let (one, other) = parts.split_once(':')?;
-            let (one, other) = (one.parse::<u32>().ok()?, other.parse::<u32>().ok()?);
-            let (from, to) = times.split_once("..")?;
-            let (WaitTime(from), WaitTime(to)) = (from.parse().ok()?, to.parse().ok()?);
-            let share = f64::from(one) / f64::from(one.checked_add(other)?);
-            (one > 0 && other > 0 && from < to).then_some(Self { share, from, to })
+        let try_parse = || {
+            let (ratio, times) = text.split_once(',')?;
+            let (first_size, second_size) = ratio.split_once(':')?;
+            let (first_size, second_size) = (first_size.parse::<u32>().ok()?, second_size.parse::<u32>().ok()?);
+            let (start, end) = times.split_once("..")?;
+            let (WaitTime(start), WaitTime(end)) = (start.parse().ok()?, end.parse().ok()?);
+            let fraction = f64::from(first_size) / f64::from(first_size.checked_add(second_size)?);
+            (first_size > 0 && second_size > 0 && start < end).then_some(Self { fraction, start, end })
         };
-        read().ok_or_else(|| {
+        try_parse().ok_or_else(|| {
             format!("invalid value '{text}': expected a size ratio and a time range, such as 50:50,2m..4m")
         })
     }
@@ -115,7 +115,7 @@ pub struct SimulateArgs {
     pub kill: Percent,
     /// Partition the network temporarily, for example 50:50,2m..4m
     #[arg(long, value_name = "A:B,FROM..TO")]
-    pub split: Option<SplitRange>,
+    pub split: Option<PartitionSpec>,
     /// Block traffic between this percentage of host pairs
     #[arg(long, value_name = "PERCENT", default_value = "0")]
     pub cut: Percent,
@@ -127,7 +127,7 @@ pub struct SimulateArgs {
     pub slow: Percent,
     /// Set the random seed
     #[arg(long, value_name = "NUMBER", default_value = "1")]
-    pub seed: Seed,
+    pub seed: RandomSeed,
     /// Compare these protocols (comma-separated)
     #[arg(long, value_name = "NAME", value_delimiter = ',', default_value = "peermon", ignore_case = true)]
     pub system: Vec<SystemArg>,
@@ -144,19 +144,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_read_or_refused() {
+    fn parses_valid_ranges_and_rejects_invalid() {
         let millis = Duration::from_millis;
         assert_eq!("1..20".parse(), Ok(DelayRange(millis(1), millis(20))));
         assert_eq!("0.5".parse(), Ok(DelayRange(Duration::from_micros(500), Duration::from_micros(500))));
         assert_eq!("5ms..1S".parse(), Ok(DelayRange(millis(5), millis(1_000))));
         assert_eq!("30m".parse(), Ok(Hours(0.5)));
-        for wrong in ["", "5..1", "-1", "a", "1..", "inf"] {
-            assert!(wrong.parse::<DelayRange>().is_err(), "{wrong}");
+        for invalid in ["", "5..1", "-1", "a", "1..", "inf"] {
+            assert!(invalid.parse::<DelayRange>().is_err(), "{invalid}");
         }
-        let split: SplitRange = "30:10,2m..4m".parse().unwrap();
-        assert_eq!((split.share, split.from, split.to), (0.75, millis(120_000), millis(240_000)));
-        for wrong in ["", "1:1", "0:1,1m..2m", "1:1,2m..1m", "1:1,x..2m", "4294967295:1,1..2"] {
-            assert!(wrong.parse::<SplitRange>().is_err(), "{wrong}");
+        let split: PartitionSpec = "30:10,2m..4m".parse().unwrap();
+        assert_eq!((split.fraction, split.start, split.end), (0.75, millis(120_000), millis(240_000)));
+        for invalid in ["", "1:1", "0:1,1m..2m", "1:1,2m..1m", "1:1,x..2m", "4294967295:1,1..2"] {
+            assert!(invalid.parse::<PartitionSpec>().is_err(), "{invalid}");
         }
     }
 }

@@ -1,47 +1,48 @@
 //! Simulation results as a table or JSON.
 
 use crate::cli::render::units;
-use crate::cluster::sim::Findings;
+use crate::cluster::sim::SimulationResults;
 
 /// One row per metric and one column per run.
 #[must_use]
-pub fn text(found: &[Findings]) -> String {
-    let Some(first) = found.first() else { return String::new() };
-    let span = units::span(first.seconds as u64);
-    let mut text = format!("{} hosts, T = {} s, simulated for {span}\n\n", first.hosts, first.interval_seconds);
-    let name = |one: &Findings| one.system.name().to_owned();
-    let age = |one: &Findings, age: Option<f64>| {
-        age.map_or("-".to_owned(), |age| format!("{age:.1} s ({:.2} T)", age / one.interval_seconds))
+pub fn text(results: &[SimulationResults]) -> String {
+    let Some(first) = results.first() else { return String::new() };
+    let duration = units::format_duration(first.seconds as u64);
+    let mut text = format!("{} hosts, T = {} s, simulated for {duration}\n\n", first.hosts, first.interval_seconds);
+    let name = |run: &SimulationResults| run.system.name().to_owned();
+    let age = |run: &SimulationResults, age: Option<f64>| {
+        age.map_or("-".to_owned(), |age| format!("{age:.1} s ({:.2} T)", age / run.interval_seconds))
     };
     let seconds = |seconds: Option<f64>| seconds.map_or("-".to_owned(), |seconds| format!("{seconds:.1} s"));
-    let gone = |one: &Findings| match one.crash_seconds {
-        None if !one.offered.is_empty() => format!("not within {:.0} s", 60.0 + 6.0 * one.interval_seconds),
+    let crash_detection = |run: &SimulationResults| match run.crash_seconds {
+        None if !run.offered.is_empty() => format!("not within {:.0} s", 60.0 + 6.0 * run.interval_seconds),
         other => seconds(other),
     };
-    let crashed = format!("crash detection time ({} crashed)", first.crashed);
-    type FigureRow<'a> = (&'a str, &'a dyn Fn(&Findings) -> String);
-    let rows: [FigureRow<'_>; 11] = [
+    let crash_label = format!("crash detection time ({} crashed)", first.crashed);
+    type MetricRow<'a> = (&'a str, &'a dyn Fn(&SimulationResults) -> String);
+    let rows: [MetricRow<'_>; 11] = [
         ("", &name),
-        ("bytes sent per host", &|one| format!("{:.0} B/s", one.bytes_per_second)),
-        ("datagrams sent per host", &|one| format!("{:.1} /s", one.datagrams_per_second)),
-        ("CPU, estimated", &|one| format!("{:.2} %", one.cpu_percent)),
-        ("age of metrics, mean", &|one| age(one, one.age_mean_seconds)),
-        ("age of metrics, 99th percentile", &|one| age(one, one.age_p99_seconds)),
-        ("live hosts missing", &|one| format!("{} of {} samples", one.missing, one.looks)),
-        (&crashed, &gone),
-        ("shutdown detection time", &|one| seconds(one.leave_seconds)),
-        ("false suspicions per host per day", &|one| {
-            one.wrong_suspicions.map_or("-".to_owned(), |one| format!("{one:.2}"))
+        ("bytes sent per host", &|run| format!("{:.0} B/s", run.bytes_per_second)),
+        ("datagrams sent per host", &|run| format!("{:.1} /s", run.datagrams_per_second)),
+        ("CPU, estimated", &|run| format!("{:.2} %", run.cpu_percent)),
+        ("age of metrics, mean", &|run| age(run, run.age_mean_seconds)),
+        ("age of metrics, 99th percentile", &|run| age(run, run.age_p99_seconds)),
+        ("live hosts missing", &|run| format!("{} of {} samples", run.missing, run.looks)),
+        (&crash_label, &crash_detection),
+        ("shutdown detection time", &|run| seconds(run.leave_seconds)),
+        ("false suspicions per host per day", &|run| {
+            run.wrong_suspicions.map_or("-".to_owned(), |rate| format!("{rate:.2}"))
         }),
-        ("fingerprint", &|one| one.fingerprint.clone()),
+        ("fingerprint", &|run| run.fingerprint.clone()),
     ];
-    let cells: Vec<Vec<String>> = rows.iter().map(|(_, figure)| found.iter().map(figure).collect()).collect();
+    let cells: Vec<Vec<String>> =
+        rows.iter().map(|(_, format_cell)| results.iter().map(format_cell).collect()).collect();
     let width = |column: usize| cells.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let label = rows.iter().map(|(label, _)| label.len()).max().unwrap_or(0);
+    let label_width = rows.iter().map(|(label, _)| label.len()).max().unwrap_or(0);
     for ((name, _), row) in rows.iter().zip(&cells) {
         let line: String =
             row.iter().enumerate().map(|(column, cell)| format!("  {cell:>width$}", width = width(column))).collect();
-        text += format!("{name:label$}{line}").trim_end();
+        text += format!("{name:label_width$}{line}").trim_end();
         text.push('\n');
     }
     text += "\nT is the report interval. A dash means no data. Identical runs have the same fingerprint.\n";
@@ -56,7 +57,7 @@ pub fn text(found: &[Findings]) -> String {
 
 /// `{"runs": [...]}` with the full results of each run.
 #[must_use]
-pub fn json(found: &[Findings]) -> String {
-    let value = serde_json::json!({ "schema": 1, "runs": found });
+pub fn json(results: &[SimulationResults]) -> String {
+    let value = serde_json::json!({ "schema": 1, "runs": results });
     format!("{value:#}\n")
 }

@@ -81,9 +81,9 @@ impl FromStr for LoginTarget {
     type Err = &'static str;
 
     /// Splits at the last `@`, as ssh does, because domain user names contain one.
-    fn from_str(typed: &str) -> Result<Self, &'static str> {
-        let some = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-        match typed.rsplit_once('@').map(|(user, pool)| Self { user: some(user), pool: some(pool) }) {
+    fn from_str(input: &str) -> Result<Self, &'static str> {
+        let non_empty = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+        match input.rsplit_once('@').map(|(user, pool)| Self { user: non_empty(user), pool: non_empty(pool) }) {
             None => Err("expected USER@ or @POOL; the host is chosen for you, and a command goes after --"),
             Some(Self { user: None, pool: None }) => Err("expected a user name before the @ or a pool after it"),
             Some(target) => Ok(target),
@@ -94,7 +94,7 @@ impl FromStr for LoginTarget {
 impl SshArgs {
     /// The selection options, including a pool given after `@`.
     #[must_use]
-    pub fn chosen(&self) -> ChooseArgs {
+    pub fn choose_args(&self) -> ChooseArgs {
         let pool = self.target.as_ref().and_then(|target| target.pool.clone());
         ChooseArgs { pool: pool.or_else(|| self.choose.pool.clone()), ..self.choose.clone() }
     }

@@ -14,14 +14,14 @@ use args::StatusArgs;
 
 /// Prints the status.
 pub fn run(args: &StatusArgs, console: &Console) -> Result<Exit, Failure> {
-    let settings = LoadedSettings::read(console)?;
+    let settings = LoadedSettings::load(console)?;
     let daemon = settings.daemon(&args.client)?;
-    let format = if args.json { StatusFormat::Json } else { StatusFormat::Words(console.style()) };
-    let exit = watch::once(|| status::picture(&settings, &daemon, format), console)?;
+    let format = if args.json { StatusFormat::Json } else { StatusFormat::Text(console.style()) };
+    let exit = watch::print_once(|| status::fetch_status(&settings, &daemon, format), console)?;
     if !args.json {
-        let (_, mut known, _) = settings.ask(&daemon, Client::hosts)?;
-        down_hosts::merge(&mut known, &down_hosts::fetch(&settings, &daemon).unwrap_or_default());
-        console.print(&format!("\n{}", table::by_state(&known.hosts, console.style())))?;
+        let (_, mut host_table, _) = settings.request(&daemon, Client::hosts)?;
+        down_hosts::merge(&mut host_table, &down_hosts::fetch(&settings, &daemon).unwrap_or_default());
+        console.print(&format!("\n{}", table::by_state(&host_table.hosts, console.style())))?;
     }
     Ok(exit)
 }

@@ -6,7 +6,7 @@ use crate::cli::args::ClientArgs;
 use crate::commands::manual;
 use crate::config::values::Seconds;
 use crate::dashboard::tui::listing::{SortKey, View};
-use crate::facts::GpuWish;
+use crate::facts::GpuRequest;
 use crate::scheduler::placement::Filter;
 
 /// `peermon top`
@@ -24,7 +24,7 @@ pub struct TopArgs {
     pub pool: Option<String>,
     /// Show only hosts with these GPUs free: 2, 24G, 2x24G or a100:2
     #[arg(long, value_name = "[Nx]KIND")]
-    pub gpu: Option<GpuWish>,
+    pub gpu: Option<GpuRequest>,
     /// Start in this view
     #[arg(long, default_value = "hosts", ignore_case = true)]
     pub view: View,

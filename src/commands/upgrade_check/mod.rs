@@ -5,23 +5,23 @@ pub mod manual;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::Question;
+use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::fold;
 use crate::cli::render::versions;
-use crate::facts::Traits;
+use crate::facts::HostFlags;
 use crate::model::{HostView, RejectCount};
 use args::UpgradeCheckArgs;
 
 /// Prints the versions, the newest first.
 pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> {
-    let question = Question::of_all(&args.client, console)?;
-    let mut answer = question.ask(console)?;
+    let query = HostQuery::with_defaults(&args.client, console)?;
+    let mut reply = query.fetch_and_warn(console)?;
     // Include hosts that are down: they will return with the same version.
-    let all: Vec<&HostView> = answer.table.hosts.iter().collect();
-    let found = versions::by_version(&all);
-    console.print(&if args.json { versions::json(&found) } else { versions::table(&found) })?;
+    let hosts: Vec<&HostView> = reply.table.hosts.iter().collect();
+    let groups = versions::group_by_version(&hosts);
+    console.print(&if args.json { versions::json(&groups) } else { versions::table(&groups) })?;
 
-    match answer.client.status() {
+    match reply.client.status() {
         Ok(status) => {
             for warning in status.rejects.iter().filter_map(version_warning) {
                 console.warn(format_args!("{warning}"));
@@ -29,22 +29,26 @@ pub fn run(args: &UpgradeCheckArgs, console: &Console) -> Result<Exit, Failure> 
         }
         Err(error) => console.warn(format_args!("cannot check for traffic from incompatible versions: {error}")),
     }
-    let away: Vec<&str> = all.iter().filter(|host| !host.state.is_offered()).map(|host| host.name.as_str()).collect();
-    if !away.is_empty() {
-        console.say(format_args!("down, listed with their last known version: {}", fold(away)));
+    let down_hosts: Vec<&str> =
+        hosts.iter().filter(|host| !host.state.is_available()).map(|host| host.name.as_str()).collect();
+    if !down_hosts.is_empty() {
+        console.info(format_args!("down, listed with their last known version: {}", fold(down_hosts)));
     }
-    let old: usize = found.iter().skip(1).map(|version| version.hosts.len()).sum();
-    if old == 0 {
-        return Ok(Exit::Done);
+    let outdated_count: usize = groups.iter().skip(1).map(|version| version.hosts.len()).sum();
+    if outdated_count == 0 {
+        return Ok(Exit::Success);
     }
-    let silent = all.iter().filter(|host| !Traits::are_told_by(host)).count();
-    let lack =
-        if silent > 0 { format!("; {silent} do not report GPUs, users or free disk space") } else { String::new() };
-    console.say(format_args!(
-        "{old} of {} hosts run an older version{lack}. These versions work together, so you can upgrade in any order",
-        all.len()
+    let limited_count = hosts.iter().filter(|host| !HostFlags::are_reported_by(host)).count();
+    let limitation = if limited_count > 0 {
+        format!("; {limited_count} do not report GPUs, users or free disk space")
+    } else {
+        String::new()
+    };
+    console.info(format_args!(
+        "{outdated_count} of {} hosts run an older version{limitation}. These versions work together, so you can upgrade in any order",
+        hosts.len()
     ));
-    Ok(Exit::NotAll)
+    Ok(Exit::Partial)
 }
 
 /// Describes rejected traffic if it came from another version of peermon.

@@ -13,13 +13,13 @@ use crate::config::values::WaitTime;
 #[command(after_long_help = manual::examples("peermon-workers"))]
 pub struct WorkersArgs {
     /// Keep one worker on each of N hosts
-    #[arg(short, long, value_name = "N", allow_hyphen_values = true, value_parser = count)]
+    #[arg(short, long, value_name = "N", allow_hyphen_values = true, value_parser = parse_count)]
     pub num: usize,
     /// Run this shell command on a worker's host before withdrawing the worker
     #[arg(long, value_name = "COMMAND")]
     pub retire: Option<OsString>,
     /// Lower the workers' priority by N, from 0 to 19
-    #[arg(long, value_name = "N", default_value = "10", allow_hyphen_values = true, value_parser = nice)]
+    #[arg(long, value_name = "N", default_value = "10", allow_hyphen_values = true, value_parser = parse_nice)]
     pub nice: u8,
     /// Print events as JSON lines, and send the workers' output to stderr
     #[arg(long)]
@@ -35,10 +35,10 @@ pub struct WorkersArgs {
     pub job: JobArgs,
 }
 
-fn count(text: &str) -> Result<usize, String> {
+fn parse_count(text: &str) -> Result<usize, String> {
     text.parse().map_err(|_| format!("'{text}' is not a number of hosts"))
 }
 
-fn nice(text: &str) -> Result<u8, String> {
+fn parse_nice(text: &str) -> Result<u8, String> {
     text.parse().ok().filter(|nice| *nice <= 19).ok_or_else(|| format!("'{text}' is not a number from 0 to 19"))
 }

@@ -5,26 +5,27 @@ pub mod manual;
 
 use std::process;
 
-use super::run::{launcher, spec};
+use super::run::{build_launcher, job_spec};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::caller::signals::SignalRelay;
-use crate::launch::job::caller::status::cannot;
+use crate::launch::job::caller::status::io_failure;
 use crate::launch::job::frames::JobSpec;
-use crate::launch::job::workers::{self, Plan};
-use crate::launch::launcher::explain_port;
-use crate::launch::reserve::{Purpose, Reserver, patience};
+use crate::launch::job::workers::{self, PoolConfig};
+use crate::launch::launcher::add_port_hint;
+use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
 use args::WorkersArgs;
 
 /// Runs the workers and exits. Returns only if it cannot begin.
 pub fn run(args: &WorkersArgs, console: &Console) -> Result<Exit, Failure> {
     // Threads use the console until the process exits.
     let console = Box::leak(Box::new(console.clone()));
-    let code = keep(args, console).map_err(|failure| explain_port(failure, &args.job.client).in_place_of_ssh())?;
+    let code =
+        run_pool(args, console).map_err(|failure| add_port_hint(failure, &args.job.client).with_wrapper_exit_code())?;
     process::exit(code)
 }
 
-fn keep(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failure> {
+fn run_pool(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failure> {
     let WorkersArgs { num: count, retire, nice, json, control, lost_after, job } = args.clone();
     if count == 0 && !control {
         return Err(Failure::new(Exit::Usage, "-n must be at least 1, unless --control is given", ""));
@@ -33,13 +34,13 @@ fn keep(args: &WorkersArgs, console: &'static Console) -> Result<i32, Failure> {
         let hint = "use --min N to wait for N hosts, or 'peermon run -n N' to start all or none";
         return Err(Failure::new(Exit::Usage, "--strict does not apply to workers", hint));
     }
-    let spec = JobSpec { nice, ..spec(&job, lost_after)? };
-    let launcher = launcher(&job, false, console)?;
+    let spec = JobSpec { nice, ..job_spec(&job, lost_after)? };
+    let launcher = build_launcher(&job, false, console)?;
     // Reports a missing daemon or a mistyped filter now, even with `-n 0`.
-    launcher.question.look()?;
-    let reserver = Reserver::new(job.choose.gpu.as_ref(), patience(Some(None)), Purpose::Worker);
-    let signals = SignalRelay::install().map_err(cannot("handle signals"))?;
-    let plan = Plan { count, spec, retire, gpus_by_uuid: job.gpu_uuid, json, control };
+    launcher.query.fetch()?;
+    let reserver = Reserver::new(job.choose.gpu.as_ref(), to_wait_limit(Some(None)), Purpose::Worker);
+    let signals = SignalRelay::install().map_err(io_failure("handle signals"))?;
+    let plan = PoolConfig { count, spec, retire, gpus_by_uuid: job.gpu_uuid, json, control };
     let code = workers::run(plan, launcher, reserver, &signals, console).report(console);
     signals.raise_if_interrupted(code);
     Ok(code)

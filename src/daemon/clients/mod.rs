@@ -19,7 +19,7 @@ use crate::model::Timestamp;
 use crate::model::reservation::Topic;
 use crate::os::clock;
 use crate::os::net::socket_owner;
-use crate::scheduler::placement::pending::{ClientProcess, User};
+use crate::scheduler::placement::pending::{ClientProcess, UserId};
 use crate::wire::client::{FRAME_HEADER_LEN, FrameError, Reply, encode_reply, request_len};
 use requests::{RequestHandler, SharedReply};
 
@@ -27,23 +27,23 @@ use requests::{RequestHandler, SharedReply};
 const CLIENTS_MAX: usize = 1_200;
 
 /// A quarter of the file descriptors, within these bounds, is reserved for other uses such as open metric files.
-const FILES_RESERVED_MIN: u64 = 32;
-const FILES_RESERVED_MAX: u64 = 64;
+const RESERVED_FDS_MIN: u64 = 32;
+const RESERVED_FDS_MAX: u64 = 64;
 
 /// Timeout for an idle connection.
-const IDLE_MAX: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout for completing a request after its first byte.
-const REQUEST_TIME: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout for reading a reply, which can be up to 8 MiB.
-const REPLY_TIME: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Limit on unsent reply bytes across all clients, so that clients that never read cannot exhaust memory.
-const WAITING_REPLIES_MAX: usize = 32 << 20;
+const UNSENT_BYTES_MAX: usize = 32 << 20;
 
 /// Connections accepted before existing ones are served again.
-const ACCEPTS_AT_ONCE: usize = 64;
+const ACCEPT_BATCH_SIZE: usize = 64;
 
 /// Iterations per watchdog timeout. The core notifies systemd twice in that time, and must see progress in between.
 const ITERATIONS_PER_WATCHDOG: u32 = 4;
@@ -56,7 +56,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub(super) enum ClientListener<'a> {
     Unix(&'a UnixListener),
     /// Accessible only to users who may drain this host.
-    Admins(&'a UnixListener),
+    Admin(&'a UnixListener),
     Tcp(&'a TcpListener),
     /// Sends the PeerMon 1.1 table on connect, without a request.
     Legacy(&'a TcpListener),
@@ -65,14 +65,14 @@ pub(super) enum ClientListener<'a> {
 impl ClientListener<'_> {
     fn fd(&self) -> BorrowedFd<'_> {
         match self {
-            Self::Unix(listener) | Self::Admins(listener) => listener.as_fd(),
+            Self::Unix(listener) | Self::Admin(listener) => listener.as_fd(),
             Self::Tcp(listener) | Self::Legacy(listener) => listener.as_fd(),
         }
     }
 
     fn accept(&self) -> io::Result<Stream> {
         match self {
-            Self::Unix(listener) | Self::Admins(listener) => {
+            Self::Unix(listener) | Self::Admin(listener) => {
                 let (stream, _) = listener.accept()?;
                 stream.set_nonblocking(true)?;
                 Ok(Stream::Unix(stream))
@@ -97,15 +97,15 @@ impl Stream {
     fn client(&self) -> ClientProcess {
         match self {
             Self::Unix(stream) => match getsockopt(stream, sockopt::PeerCredentials) {
-                Ok(peer) => ClientProcess { user: User(peer.uid()), process: u64::from(peer.pid().unsigned_abs()) },
-                Err(_) => ClientProcess { user: User::UNKNOWN, process: 0 },
+                Ok(peer) => ClientProcess { user: UserId(peer.uid()), process: u64::from(peer.pid().unsigned_abs()) },
+                Err(_) => ClientProcess { user: UserId::UNKNOWN, process: 0 },
             },
             Self::Tcp(stream) => {
-                let ends = stream.peer_addr().and_then(|theirs| Ok((theirs, stream.local_addr()?))).ok();
-                let user = ends.and_then(|(theirs, ours)| socket_owner::uid(theirs, ours));
+                let endpoints = stream.peer_addr().and_then(|peer_addr| Ok((peer_addr, stream.local_addr()?))).ok();
+                let user = endpoints.and_then(|(peer_addr, local_addr)| socket_owner::peer_uid(peer_addr, local_addr));
                 // TCP does not reveal the pid. Use the port, offset beyond the range of pids.
-                let process = ends.map_or(0, |(theirs, _)| 1 << 32 | u64::from(theirs.port()));
-                ClientProcess { user: user.map_or(User::UNKNOWN, User), process }
+                let process = endpoints.map_or(0, |(peer_addr, _)| 1 << 32 | u64::from(peer_addr.port()));
+                ClientProcess { user: user.map_or(UserId::UNKNOWN, UserId), process }
             }
         }
     }
@@ -144,13 +144,13 @@ struct Connection {
     subscription: Option<Topic>,
     reply: Option<(SharedReply, usize)>,
     /// Close after this reply.
-    last: bool,
-    ends: Timestamp,
+    close_after_reply: bool,
+    deadline: Timestamp,
 }
 
 /// Whether a connection stays open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
+enum ConnectionAction {
     KeepOpen,
     Close,
 }
@@ -164,152 +164,163 @@ impl Connection {
             request: Vec::new(),
             subscription: None,
             reply: None,
-            last: false,
-            ends: now.after(IDLE_MAX),
+            close_after_reply: false,
+            deadline: now.after(IDLE_TIMEOUT),
         }
     }
 
     /// A connection that is sent one reply and then closed.
-    fn telling(now: Timestamp, stream: Stream, told: SharedReply) -> Self {
-        let ends = now.after(REPLY_TIME);
-        Self { reply: Some((told, 0)), last: true, ends, ..Self::new(now, stream) }
+    fn with_final_reply(now: Timestamp, stream: Stream, reply: SharedReply) -> Self {
+        let deadline = now.after(REPLY_TIMEOUT);
+        Self { reply: Some((reply, 0)), close_after_reply: true, deadline, ..Self::new(now, stream) }
     }
 
-    fn wants(&self) -> PollFlags {
+    fn poll_flags(&self) -> PollFlags {
         if self.reply.is_some() { PollFlags::POLLOUT } else { PollFlags::POLLIN }
     }
 
-    fn waiting_bytes(&self) -> usize {
+    fn unsent_bytes(&self) -> usize {
         self.reply.as_ref().map_or(0, |(bytes, written)| bytes.len() - written)
     }
 
     /// Reads and writes as much as possible without blocking.
-    fn go_on(&mut self, now: Timestamp, answers: &mut RequestHandler) -> Next {
+    fn handle_ready(&mut self, now: Timestamp, handler: &mut RequestHandler) -> ConnectionAction {
         if self.reply.is_some() {
             return self.write(now);
         }
-        let mut piece = [0; 1024];
-        match self.stream.read(&mut piece) {
-            Ok(0) => Next::Close,
+        let mut chunk = [0; 1024];
+        match self.stream.read(&mut chunk) {
+            Ok(0) => ConnectionAction::Close,
             Ok(length) => {
                 if self.request.is_empty() {
-                    self.ends = now.after(REQUEST_TIME);
+                    self.deadline = now.after(REQUEST_TIMEOUT);
                 }
-                self.request.extend_from_slice(&piece[..length]);
-                self.take_request(now, answers)
+                self.request.extend_from_slice(&chunk[..length]);
+                self.handle_request(now, handler)
             }
-            Err(error) if is_for_later(&error) => Next::KeepOpen,
-            Err(_) => Next::Close,
+            Err(error) if is_transient(&error) => ConnectionAction::KeepOpen,
+            Err(_) => ConnectionAction::Close,
         }
     }
 
-    fn take_request(&mut self, now: Timestamp, answers: &mut RequestHandler) -> Next {
-        let Some((header, rest)) = self.request.split_first_chunk::<FRAME_HEADER_LEN>() else { return Next::KeepOpen };
+    fn handle_request(&mut self, now: Timestamp, handler: &mut RequestHandler) -> ConnectionAction {
+        let Some((header, rest)) = self.request.split_first_chunk::<FRAME_HEADER_LEN>() else {
+            return ConnectionAction::KeepOpen;
+        };
         let reply = match request_len(*header) {
-            Ok(length) if rest.len() < length => return Next::KeepOpen,
+            Ok(length) if rest.len() < length => return ConnectionAction::KeepOpen,
             // The protocol does not allow pipelining.
             Ok(length) if rest.len() > length => Err(FrameError::Malformed),
             Ok(_) => {
                 let client = *self.client.get_or_insert_with(|| self.stream.client());
                 match &self.stream {
-                    Stream::Tcp(_) if !answers.are_for(client.user) => Ok(answers.not_for(client.user)),
+                    Stream::Tcp(_) if !handler.is_authorized(client.user) => {
+                        Ok(handler.unauthorized_reply(client.user))
+                    }
                     Stream::Unix(_) | Stream::Tcp(_) => {
-                        answers.to(now, client, self.is_admin, rest, &mut self.subscription)
+                        handler.handle(now, client, self.is_admin, rest, &mut self.subscription)
                     }
                 }
             }
             Err(error) => Err(error),
         };
-        self.last = reply.is_err();
-        self.reply = Some((reply.unwrap_or_else(RequestHandler::not_understood), 0));
+        self.close_after_reply = reply.is_err();
+        self.reply = Some((reply.unwrap_or_else(RequestHandler::malformed_reply), 0));
         self.request.clear();
-        self.ends = now.after(REPLY_TIME);
+        self.deadline = now.after(REPLY_TIMEOUT);
         self.write(now)
     }
 
-    fn write(&mut self, now: Timestamp) -> Next {
-        let Some((bytes, written)) = &mut self.reply else { return Next::KeepOpen };
+    fn write(&mut self, now: Timestamp) -> ConnectionAction {
+        let Some((bytes, written)) = &mut self.reply else { return ConnectionAction::KeepOpen };
         match self.stream.write(&bytes[*written..]) {
             Ok(length) => *written += length,
-            Err(error) if is_for_later(&error) => return Next::KeepOpen,
-            Err(_) => return Next::Close,
+            Err(error) if is_transient(&error) => return ConnectionAction::KeepOpen,
+            Err(_) => return ConnectionAction::Close,
         }
         if *written == bytes.len() {
             self.reply = None;
-            self.ends = now.after(IDLE_MAX);
-            if self.last {
-                return Next::Close;
+            self.deadline = now.after(IDLE_TIMEOUT);
+            if self.close_after_reply {
+                return ConnectionAction::Close;
             }
         }
-        Next::KeepOpen
+        ConnectionAction::KeepOpen
     }
 }
 
-fn is_for_later(error: &io::Error) -> bool {
+fn is_transient(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 
 /// The connection limit for a limit of `files` descriptors.
-pub(super) fn clients_max(files: u64) -> usize {
-    let reserved = (files / 4).clamp(FILES_RESERVED_MIN, FILES_RESERVED_MAX);
-    usize::try_from(files.saturating_sub(reserved)).unwrap_or(CLIENTS_MAX).clamp(1, CLIENTS_MAX)
+pub(super) fn clients_max(file_limit: u64) -> usize {
+    let reserved = (file_limit / 4).clamp(RESERVED_FDS_MIN, RESERVED_FDS_MAX);
+    usize::try_from(file_limit.saturating_sub(reserved)).unwrap_or(CLIENTS_MAX).clamp(1, CLIENTS_MAX)
 }
 
 /// Answers clients until `stop` is set.
 pub(super) fn serve(
     listeners: &[ClientListener<'_>],
     stop: &AtomicBool,
-    mut answers: RequestHandler,
-    most: usize,
-    moved: &AtomicBool,
+    mut handler: RequestHandler,
+    max_clients: usize,
+    progress_flag: &AtomicBool,
 ) {
     let mut connections: Vec<Connection> = Vec::new();
-    let mut closed_until = Timestamp::default();
-    let wait_max = super::notify::watchdog().map(|limit| limit / ITERATIONS_PER_WATCHDOG);
+    let mut accept_paused_until = Timestamp::default();
+    let max_wait = super::notify::watchdog_timeout().map(|limit| limit / ITERATIONS_PER_WATCHDOG);
     loop {
         // Checked after the waker was cleared and before the next wait, so that no wake-up is lost.
         if stop.load(Ordering::Acquire) {
-            answers.end();
+            handler.shutdown();
             return;
         }
         let now = clock::now();
-        let open: &[ClientListener<'_>] = if closed_until <= now { listeners } else { &[] };
-        answers.remember(now);
-        let alive_due = wait_max.map(|most| now.after(most));
-        let ready = match wait(now, open, answers.reservations.waker.as_fd(), &connections, closed_until, alive_due) {
+        let active_listeners: &[ClientListener<'_>] = if accept_paused_until <= now { listeners } else { &[] };
+        handler.record_history(now);
+        let watchdog_due = max_wait.map(|max_wait| now.after(max_wait));
+        let ready = match wait(
+            now,
+            active_listeners,
+            handler.reservations.waker.as_fd(),
+            &connections,
+            accept_paused_until,
+            watchdog_due,
+        ) {
             Ok(ready) => ready,
             Err(Errno::EINTR) => continue,
             Err(_) => Ready::default(),
         };
-        moved.store(true, Ordering::Relaxed);
+        progress_flag.store(true, Ordering::Relaxed);
         let now = clock::now();
-        let mut place = 0;
+        let mut index = 0;
         connections.retain_mut(|connection| {
-            let is_ready = ready.connections.get(place).copied().unwrap_or(false);
-            place += 1;
-            let next = if is_ready { connection.go_on(now, &mut answers) } else { Next::KeepOpen };
-            next == Next::KeepOpen && connection.ends > now
+            let is_ready = ready.connections.get(index).copied().unwrap_or(false);
+            index += 1;
+            let action = if is_ready { connection.handle_ready(now, &mut handler) } else { ConnectionAction::KeepOpen };
+            action == ConnectionAction::KeepOpen && connection.deadline > now
         });
         if ready.events {
-            notify(&mut connections, &answers.reservations.take_events());
+            notify_subscribers(&mut connections, &handler.reservations.take_events());
         }
-        shed(&mut connections);
-        for listener in ready.listeners.iter().filter_map(|place| open.get(*place)) {
-            if let Err(error) = accept_clients(now, listener, &mut connections, &mut answers, most)
+        enforce_unsent_limit(&mut connections);
+        for listener in ready.listeners.iter().filter_map(|index| active_listeners.get(*index)) {
+            if let Err(error) = accept_clients(now, listener, &mut connections, &mut handler, max_clients)
                 && matches!(error.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE))
             {
-                drop_first_to_end(&mut connections);
-                closed_until = now.after(ACCEPT_PAUSE);
+                close_earliest_deadline(&mut connections);
+                accept_paused_until = now.after(ACCEPT_PAUSE);
             }
         }
     }
 }
 
 /// Queues a frame for each subscriber to one of `topics`, unless one is already queued.
-fn notify(connections: &mut [Connection], topics: &[Topic]) {
+fn notify_subscribers(connections: &mut [Connection], topics: &[Topic]) {
     for connection in connections {
         if connection.subscription.is_some_and(|topic| topics.contains(&topic)) {
-            connection.reply.get_or_insert_with(|| (encode_reply(&Reply::Told).into(), 0));
+            connection.reply.get_or_insert_with(|| (encode_reply(&Reply::Ack).into(), 0));
         }
     }
 }
@@ -326,25 +337,26 @@ fn wait(
     listeners: &[ClientListener<'_>],
     events: BorrowedFd<'_>,
     connections: &[Connection],
-    closed_until: Timestamp,
-    alive_due: Option<Timestamp>,
+    accept_paused_until: Timestamp,
+    watchdog_due: Option<Timestamp>,
 ) -> nix::Result<Ready> {
-    let mut waiting = vec![PollFd::new(events, PollFlags::POLLIN)];
-    waiting.extend(listeners.iter().map(|listener| PollFd::new(listener.fd(), PollFlags::POLLIN)));
-    waiting.extend(connections.iter().map(|one| PollFd::new(one.stream.fd(), one.wants())));
-    let first_end = connections.iter().map(|one| one.ends).min();
-    let reopens = listeners.is_empty().then_some(closed_until);
-    let until = first_end.into_iter().chain(reopens).chain(alive_due).min();
-    let timeout = |until: Timestamp| u16::try_from(until.since(now).as_millis() + 1).unwrap_or(u16::MAX);
-    poll(&mut waiting, PollTimeout::from(until.map(timeout)))?;
-    let mut ready = waiting.iter().map(|fd| fd.any().unwrap_or(true));
+    let mut poll_fds = vec![PollFd::new(events, PollFlags::POLLIN)];
+    poll_fds.extend(listeners.iter().map(|listener| PollFd::new(listener.fd(), PollFlags::POLLIN)));
+    poll_fds.extend(connections.iter().map(|connection| PollFd::new(connection.stream.fd(), connection.poll_flags())));
+    let earliest_deadline = connections.iter().map(|connection| connection.deadline).min();
+    let accept_resumes_at = listeners.is_empty().then_some(accept_paused_until);
+    let deadline = earliest_deadline.into_iter().chain(accept_resumes_at).chain(watchdog_due).min();
+    let to_timeout_millis =
+        |deadline: Timestamp| u16::try_from(deadline.since(now).as_millis() + 1).unwrap_or(u16::MAX);
+    poll(&mut poll_fds, PollTimeout::from(deadline.map(to_timeout_millis)))?;
+    let mut ready = poll_fds.iter().map(|fd| fd.any().unwrap_or(true));
     Ok(Ready {
         events: ready.next().unwrap_or(false),
         listeners: ready
             .by_ref()
             .take(listeners.len())
             .enumerate()
-            .filter_map(|(place, ready)| ready.then_some(place))
+            .filter_map(|(index, ready)| ready.then_some(index))
             .collect(),
         connections: ready.collect(),
     })
@@ -354,24 +366,24 @@ fn accept_clients(
     now: Timestamp,
     listener: &ClientListener<'_>,
     connections: &mut Vec<Connection>,
-    answers: &mut RequestHandler,
-    most: usize,
+    handler: &mut RequestHandler,
+    max_clients: usize,
 ) -> io::Result<()> {
-    for _ in 0..ACCEPTS_AT_ONCE {
+    for _ in 0..ACCEPT_BATCH_SIZE {
         match listener.accept() {
             Ok(stream) => {
-                if connections.len() >= most {
-                    drop_first_to_end(connections);
+                if connections.len() >= max_clients {
+                    close_earliest_deadline(connections);
                 }
                 match listener {
                     ClientListener::Unix(_) | ClientListener::Tcp(_) => connections.push(Connection::new(now, stream)),
-                    ClientListener::Admins(_) => {
+                    ClientListener::Admin(_) => {
                         connections.push(Connection { is_admin: true, ..Connection::new(now, stream) });
                     }
                     // The PeerMon 1.1 protocol has no error reply.
-                    ClientListener::Legacy(_) if !answers.are_for(stream.client().user) => {}
+                    ClientListener::Legacy(_) if !handler.is_authorized(stream.client().user) => {}
                     ClientListener::Legacy(_) => {
-                        connections.push(Connection::telling(now, stream, answers.legacy(now)))
+                        connections.push(Connection::with_final_reply(now, stream, handler.legacy_table(now)))
                     }
                 }
             }
@@ -385,15 +397,16 @@ fn accept_clients(
 }
 
 /// Closes connections while too many reply bytes are unsent.
-fn shed(connections: &mut Vec<Connection>) {
-    while connections.iter().map(Connection::waiting_bytes).sum::<usize>() > WAITING_REPLIES_MAX {
-        drop_first_to_end(connections);
+fn enforce_unsent_limit(connections: &mut Vec<Connection>) {
+    while connections.iter().map(Connection::unsent_bytes).sum::<usize>() > UNSENT_BYTES_MAX {
+        close_earliest_deadline(connections);
     }
 }
 
-fn drop_first_to_end(connections: &mut Vec<Connection>) {
-    let first = connections.iter().enumerate().min_by_key(|(_, one)| one.ends).map(|(place, _)| place);
-    if let Some(place) = first {
-        connections.swap_remove(place);
+fn close_earliest_deadline(connections: &mut Vec<Connection>) {
+    let earliest =
+        connections.iter().enumerate().min_by_key(|(_, connection)| connection.deadline).map(|(index, _)| index);
+    if let Some(index) = earliest {
+        connections.swap_remove(index);
     }
 }

@@ -10,21 +10,21 @@ use std::time::Duration;
 use super::row_cache::RowCache;
 use super::snapshot::{ProbeResults, Snapshot, SnapshotReader, TooBusy};
 use crate::daemon::core::CoreCommand;
-use crate::daemon::files::Files;
+use crate::daemon::files::ConfigFiles;
 use crate::daemon::net::seeds::SeedLine;
 use crate::daemon::reservations::{Operation, ReservationLink};
-use crate::daemon::shared::Shared;
-use crate::daemon::store::drain::{self, Drained};
+use crate::daemon::shared::SharedState;
+use crate::daemon::store::drain::{self, DrainRecord};
 use crate::daemon::store::history::HistoryStore;
 use crate::daemon::waker::WakingSender;
-use crate::facts::{self, Teller, kind_of_told};
+use crate::facts::{self, FactSource, submitted_fact_kind};
 use crate::model::reservation::Topic;
 use crate::model::{
-    Checkup, DaemonStatus, Examination, Further, HostName, IntervalInUse, NodeId, PeerFinding, Reach, RejectCount, Row,
-    SeedFinding, SeedState, Timestamp,
+    Checkup, ConnectivityTest, DaemonStatus, HostName, IntervalInUse, NodeId, OptionalFacts, PeerFinding, Reachability,
+    RejectCount, Row, SeedFinding, SeedState, Timestamp,
 };
 use crate::os::clock;
-use crate::scheduler::placement::pending::{ClientProcess, Pending, Placed, User};
+use crate::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId};
 use crate::wire::client::{
     DrainOrder, FrameError, HostTable, NOT_REMEMBERED, Placement, Reply, Request, decode_request, encode_reply,
     encode_table,
@@ -35,11 +35,11 @@ use crate::wire::legacy;
 const TABLE_AGE_MAX: Duration = Duration::from_millis(20);
 
 /// Maximum number of distinct gossip intervals in a checkup.
-const INTERVALS_TOLD_MAX: usize = 1_000;
+const REPORTED_INTERVALS_MAX: usize = 1_000;
 
 /// Reservation requests allowed per user and second: enough for a hundred commands that each wait at sixteen hosts.
 const CLAIMS_MAX: u32 = 5_000;
-const CLAIMS_SPAN: Duration = Duration::from_secs(1);
+const CLAIMS_WINDOW: Duration = Duration::from_secs(1);
 
 /// An encoded reply shared between clients. `Arc<[u8]>` would need a copy, of a megabyte for 10,000 hosts.
 pub(crate) type SharedReply = Arc<Vec<u8>>;
@@ -51,81 +51,83 @@ pub(crate) struct DaemonInfo {
     pub network: String,
     pub interval: Duration,
     pub port: u16,
-    pub started: Timestamp,
+    pub started_at: Timestamp,
     pub proc_root: PathBuf,
-    pub bound: Option<IpAddr>,
+    pub bound_address: Option<IpAddr>,
     /// The daemon's user.
-    pub own: User,
+    pub daemon_user: UserId,
     /// The path of the drain file.
-    pub drained: PathBuf,
+    pub drain_path: PathBuf,
     /// The user that runs facts.d, if there is a separate one.
-    pub programs: Option<User>,
+    pub facts_user: Option<UserId>,
     /// The owner of a private daemon.
-    pub private_to: Option<User>,
+    pub private_owner: Option<UserId>,
 }
 
 /// Builds replies to requests.
 #[derive(Debug)]
 pub(crate) struct RequestHandler {
-    shared: Arc<Shared>,
-    window: SnapshotReader,
+    shared: Arc<SharedState>,
+    snapshots: SnapshotReader,
     rows: RowCache,
     /// Kept outside the snapshot, so that each client sees all earlier placements.
-    pending: Pending,
-    facts: DaemonInfo,
+    pending: PendingJobs,
+    info: DaemonInfo,
     core: WakingSender<CoreCommand>,
     /// Cached tables by user. With no pending jobs, all users share the entry for `None`.
-    tables: BTreeMap<Option<User>, (Timestamp, SharedReply)>,
-    legacy: Option<(Timestamp, SharedReply)>,
+    tables: BTreeMap<Option<UserId>, (Timestamp, SharedReply)>,
+    legacy_cache: Option<(Timestamp, SharedReply)>,
     /// The start of the one-second window in which `claims` counts each user's requests.
-    claims_since: Timestamp,
-    claims: BTreeMap<(User, bool), u32>,
+    claims_window_start: Timestamp,
+    claim_counts: BTreeMap<(UserId, bool), u32>,
     /// `None` if history is disabled.
-    past: Option<HistoryStore>,
+    history: Option<HistoryStore>,
     pub(super) reservations: ReservationLink,
 }
 
 impl RequestHandler {
     pub fn new(
-        shared: Arc<Shared>,
-        window: SnapshotReader,
-        facts: DaemonInfo,
+        shared: Arc<SharedState>,
+        snapshots: SnapshotReader,
+        info: DaemonInfo,
         core: WakingSender<CoreCommand>,
-        past: Option<HistoryStore>,
+        history: Option<HistoryStore>,
         reservations: ReservationLink,
     ) -> Self {
-        let (rows, pending) = (RowCache::default(), Pending::default());
+        let (rows, pending) = (RowCache::default(), PendingJobs::default());
         Self {
             shared,
-            window,
+            snapshots,
             rows,
             pending,
-            facts,
+            info,
             core,
             tables: BTreeMap::new(),
-            legacy: None,
-            claims_since: Timestamp::default(),
-            claims: BTreeMap::new(),
-            past,
+            legacy_cache: None,
+            claims_window_start: Timestamp::default(),
+            claim_counts: BTreeMap::new(),
+            history,
             reservations,
         }
     }
 
     /// Records a history sample if the core has sent one.
-    pub fn remember(&mut self, now: Timestamp) {
-        if let Some(said) = self.past.as_mut().map(|past| past.record(now)).filter(|said| !said.is_empty()) {
+    pub fn record_history(&mut self, now: Timestamp) {
+        if let Some(messages) =
+            self.history.as_mut().map(|history| history.record(now)).filter(|messages| !messages.is_empty())
+        {
             // The send fails only if the process is exiting.
-            let _ = self.core.send(CoreCommand::Past(said));
+            let _ = self.core.send(CoreCommand::Backfill(messages));
         }
     }
 
     /// Saves state at shutdown.
-    pub fn end(&self) {
-        self.past.iter().for_each(HistoryStore::end);
+    pub fn shutdown(&self) {
+        self.history.iter().for_each(HistoryStore::shutdown);
     }
 
     /// The reply to the body of a request.
-    pub fn to(
+    pub fn handle(
         &mut self,
         now: Timestamp,
         client: ClientProcess,
@@ -136,20 +138,20 @@ impl RequestHandler {
         let reply = match decode_request(request)? {
             Request::Hosts => return Ok(self.table(now, client.user)),
             Request::Status => Reply::Status(Box::new(self.status(now))),
-            Request::Place(placements) => self.place(now, client, &placements),
-            Request::Tell(facts) => self.hear(client.user, facts),
+            Request::Place(placements) => self.record_placements(now, client, &placements),
+            Request::SubmitFacts(facts) => self.accept_facts(client.user, facts),
             Request::Drain(order) => self.drain(client, is_admin, order),
             Request::Claim(host, claim) => self.reserve(now, client, Operation::Claim(host, claim)),
             Request::Hold(hold) => self.reserve(now, client, Operation::Hold(hold)),
-            Request::Release(number) => self.reserve(now, client, Operation::Release(number)),
+            Request::Release(request_id) => self.reserve(now, client, Operation::Release(request_id)),
             Request::Subscribe(topic) => self.reserve(now, client, Operation::Subscribe(*subscription.insert(topic))),
-            Request::Past(question) => match &self.past {
-                Some(past) => Reply::Past(Box::new(past.tell(now, &question))),
+            Request::History(query) => match &self.history {
+                Some(history) => Reply::History(Box::new(history.query(now, &query))),
                 None => Reply::Refused("history is disabled ([history] hours = 0)".to_owned()),
             },
             Request::Checkup => match self.checkup() {
                 Ok(checkup) => Reply::Checkup(Box::new(checkup)),
-                Err(why) => Reply::Refused(why.to_string()),
+                Err(error) => Reply::Refused(error.to_string()),
             },
         };
         Ok(encode_reply(&reply).into())
@@ -157,96 +159,97 @@ impl RequestHandler {
 
     /// Whether `user` may connect over TCP. A private daemon serves only its owner and root; directory permissions
     /// protect its Unix socket.
-    pub fn are_for(&self, user: User) -> bool {
-        self.facts.private_to.is_none_or(|own| user == own || user == User(0))
+    pub fn is_authorized(&self, user: UserId) -> bool {
+        self.info.private_owner.is_none_or(|owner| user == owner || user == UserId(0))
     }
 
     /// The refusal sent to other users.
-    pub fn not_for(&self, user: User) -> SharedReply {
-        let whose = self.facts.private_to.map_or_else(String::new, |User(uid)| format!(" of user {uid}"));
-        let who = match user {
-            User::UNKNOWN => "an unidentified user".to_owned(),
-            User(uid) => format!("user {uid}"),
+    pub fn unauthorized_reply(&self, user: UserId) -> SharedReply {
+        let owner_suffix = self.info.private_owner.map_or_else(String::new, |UserId(uid)| format!(" of user {uid}"));
+        let user_label = match user {
+            UserId::UNKNOWN => "an unidentified user".to_owned(),
+            UserId(uid) => format!("user {uid}"),
         };
-        encode_reply(&Reply::Refused(format!("the private daemon{whose} does not serve {who}"))).into()
+        encode_reply(&Reply::Refused(format!("the private daemon{owner_suffix} does not serve {user_label}"))).into()
     }
 
     /// The reply to a malformed request.
-    pub fn not_understood(why: FrameError) -> SharedReply {
-        encode_reply(&Reply::Refused(why.to_string())).into()
+    pub fn malformed_reply(error: FrameError) -> SharedReply {
+        encode_reply(&Reply::Refused(error.to_string())).into()
     }
 
     /// The table for clients of PeerMon 1.1.
-    pub fn legacy(&mut self, now: Timestamp) -> SharedReply {
-        if let Some(table) = still_new(now, self.legacy.as_ref()) {
+    pub fn legacy_table(&mut self, now: Timestamp) -> SharedReply {
+        if let Some(table) = fresh_table(now, self.legacy_cache.as_ref()) {
             return table;
         }
-        let hosts = self.window.look().hosts(clock::now());
-        let table: SharedReply = legacy::encode(&hosts, hundredths_of(self.facts.interval)).into();
-        self.legacy = Some((now, Arc::clone(&table)));
+        let hosts = self.snapshots.current().hosts(clock::now());
+        let table: SharedReply = legacy::encode(&hosts, to_hundredths_u32(self.info.interval)).into();
+        self.legacy_cache = Some((now, Arc::clone(&table)));
         table
     }
 
-    fn table(&mut self, now: Timestamp, user: User) -> SharedReply {
+    fn table(&mut self, now: Timestamp, user: UserId) -> SharedReply {
         let user = (!self.pending.is_empty()).then_some(user);
-        if let Some(table) = still_new(now, self.tables.get(&user)) {
+        if let Some(table) = fresh_table(now, self.tables.get(&user)) {
             return table;
         }
-        self.tables.retain(|_, (made, _)| now.since(*made) < TABLE_AGE_MAX);
-        let table: SharedReply = self.write_table(now, user).into();
+        self.tables.retain(|_, (created_at, _)| now.since(*created_at) < TABLE_AGE_MAX);
+        let table: SharedReply = self.encode_host_table(now, user).into();
         self.tables.insert(user, (now, Arc::clone(&table)));
         table
     }
 
-    fn write_table(&mut self, now: Timestamp, user: Option<User>) -> Vec<u8> {
-        let snapshot = self.window.look();
-        self.rows.follow(&snapshot.rows);
-        let elsewhere = self.rows.on_the_way(clock::now(), snapshot.own);
-        let user = user.unwrap_or(User::UNKNOWN);
+    fn encode_host_table(&mut self, now: Timestamp, user: Option<UserId>) -> Vec<u8> {
+        let snapshot = self.snapshots.current();
+        self.rows.update(&snapshot.rows);
+        let remote_pending = self.rows.remote_pending_jobs(clock::now(), snapshot.local_id);
+        let user = user.unwrap_or(UserId::UNKNOWN);
         let pending = |id, cores| {
-            let told = elsewhere.get(&id).copied().unwrap_or(0.0);
-            self.pending.hundredths(now, user, id, cores, told)
+            let remote_jobs = remote_pending.get(&id).copied().unwrap_or(0.0);
+            self.pending.pending_hundredths(now, user, id, cores, remote_jobs)
         };
         encode_table(&HostTable {
-            own: snapshot.own,
-            interval_hundredths: hundredths_of(self.facts.interval),
+            own: snapshot.local_id,
+            interval_hundredths: to_hundredths_u32(self.info.interval),
             isolated: snapshot.is_isolated(),
-            up_seconds: now.since(self.facts.started).as_secs(),
+            up_seconds: now.since(self.info.started_at).as_secs(),
             // Read the clock again, because the snapshot may have taken time.
-            hosts: self.rows.at(clock::now(), pending),
-            hanging: self.shared.board.hanging(now),
+            hosts: self.rows.rows_at(clock::now(), pending),
+            hanging: self.shared.stalls.stalled_calls(now),
         })
     }
 
-    fn place(&mut self, now: Timestamp, client: ClientProcess, placements: &[Placement]) -> Reply {
-        let snapshot = self.window.look();
+    fn record_placements(&mut self, now: Timestamp, client: ClientProcess, placements: &[Placement]) -> Reply {
+        let snapshot = self.snapshots.current();
         let placed = placements.iter().filter_map(|placement| {
             let row = snapshot.row(placement.id)?;
-            Some(Placed {
+            Some(PlacedJobs {
                 id: placement.id,
                 count: placement.count,
-                cores: facts::HostFacts::heard(None, &row.card.slow).0.cores,
+                cores: facts::HostFacts::decode(None, &row.card.slow).0.cores,
             })
         });
         self.tables.clear();
         match self.pending.place(now, client, placed) {
-            Ok(told) => {
+            Ok(to_advertise) => {
                 // The send fails only if the process is exiting.
-                let _ = self.core.send(CoreCommand::Placed(told));
+                let _ = self.core.send(CoreCommand::Placed(to_advertise));
                 Reply::Placed
             }
-            Err(why) => Reply::Refused(why.to_string()),
+            Err(error) => Reply::Refused(error.to_string()),
         }
     }
 
     fn reserve(&mut self, now: Timestamp, client: ClientProcess, operation: Operation) -> Reply {
-        if now.since(self.claims_since) >= CLAIMS_SPAN {
-            (self.claims_since, self.claims) = (now, BTreeMap::new());
+        if now.since(self.claims_window_start) >= CLAIMS_WINDOW {
+            (self.claims_window_start, self.claim_counts) = (now, BTreeMap::new());
         }
         // Claims have their own allowance, so that a user's waiting jobs cannot lock out the holders of running ones.
-        let claims = self.claims.entry((client.user, matches!(operation, Operation::Claim(..)))).or_default();
-        *claims += 1;
-        if *claims > CLAIMS_MAX {
+        let claim_count =
+            self.claim_counts.entry((client.user, matches!(operation, Operation::Claim(..)))).or_default();
+        *claim_count += 1;
+        if *claim_count > CLAIMS_MAX {
             return Reply::Refused("too many reservation requests per second".to_owned());
         }
         self.reservations.call(client, operation)
@@ -254,59 +257,59 @@ impl RequestHandler {
 
     /// Accepts facts from a helper. Root and the daemon's user may submit any; the facts.d user only custom facts and
     /// checks.
-    fn hear(&self, user: User, facts: Further) -> Reply {
-        let programs = [Teller::Programs]
+    fn accept_facts(&self, user: UserId, facts: OptionalFacts) -> Reply {
+        let programs_source = [FactSource::Programs]
             .into_iter()
-            .find(|teller| facts.iter().any(|(number, _)| kind_of_told(*teller, number).is_some()));
-        let teller = programs.unwrap_or(Teller::Sensor);
-        let may_say =
-            [self.facts.own, User(0)].contains(&user) || programs.is_some() && self.facts.programs == Some(user);
-        if !may_say {
+            .find(|source| facts.iter().any(|(number, _)| submitted_fact_kind(*source, number).is_some()));
+        let source = programs_source.unwrap_or(FactSource::Sensor);
+        let is_allowed = [self.info.daemon_user, UserId(0)].contains(&user)
+            || programs_source.is_some() && self.info.facts_user == Some(user);
+        if !is_allowed {
             return Reply::Refused("only this host's own sensors may submit metrics".to_owned());
         }
         // An empty message does not identify its helper.
         if facts.iter().len() > 0 {
             // The send fails only if the process is exiting.
-            let _ = self.core.send(CoreCommand::Sensed(teller, facts));
+            let _ = self.core.send(CoreCommand::ExternalFacts(source, facts));
         }
-        Reply::Told
+        Reply::Ack
     }
 
     /// Drains or undrains this host. Requires the Unix socket, where the client's identity is reliable.
     fn drain(&self, client: ClientProcess, is_admin: bool, order: Option<DrainOrder>) -> Reply {
-        if !is_admin && (![self.facts.own, User(0)].contains(&client.user) || !client.is_seen()) {
+        if !is_admin && (![self.info.daemon_user, UserId(0)].contains(&client.user) || !client.is_identified()) {
             return Reply::Refused(
                 "only root, the daemon's own user and group peermon-admin may drain or undrain this host".to_owned(),
             );
         }
-        let drained = order.map(Drained::new);
-        let written = drain::write(&self.facts.drained, drained.as_ref());
+        let drained = order.map(DrainRecord::new);
+        let write_result = drain::write(&self.info.drain_path, drained.as_ref());
         let _ = self.core.send(CoreCommand::Drained(drained));
-        match written {
-            Ok(()) => Reply::Told,
+        match write_result {
+            Ok(()) => Reply::Ack,
             Err(error) => Reply::Refused(format!("{NOT_REMEMBERED}: {error}")),
         }
     }
 
     fn status(&mut self, now: Timestamp) -> DaemonStatus {
-        let snapshot = self.window.look();
+        let snapshot = self.snapshots.current();
         let Snapshot { summary, traffic, .. } = snapshot;
-        let own = snapshot.row(snapshot.own).filter(|_| snapshot.waits_for.is_none());
+        let local_row = snapshot.row(snapshot.local_id).filter(|_| snapshot.no_address_reason.is_none());
         DaemonStatus {
-            name: own.map_or_else(|| self.facts.name.clone(), |row| row.card.name.clone()),
+            name: local_row.map_or_else(|| self.info.name.clone(), |row| row.card.name.clone()),
             software: env!("CARGO_PKG_VERSION").into(),
             pid: std::process::id(),
-            up_seconds: now.since(self.facts.started).as_secs(),
-            network: self.facts.network.clone(),
+            up_seconds: now.since(self.info.started_at).as_secs(),
+            network: self.info.network.clone(),
             keyed: snapshot.keyed,
-            interval_hundredths: hundredths_of(self.facts.interval),
-            port: self.facts.port,
-            address: own.map_or(std::net::Ipv4Addr::UNSPECIFIED.into(), |row| row.card.endpoint.address),
+            interval_hundredths: to_hundredths_u32(self.info.interval),
+            port: self.info.port,
+            address: local_row.map_or(std::net::Ipv4Addr::UNSPECIFIED.into(), |row| row.card.endpoint.address),
             hosts: summary.hosts,
-            last_heard_hundredths: summary.last_heard.map(hundredths),
+            last_heard_hundredths: summary.last_heard.map(to_hundredths),
             isolated: snapshot.is_isolated(),
-            twin: summary.twin,
-            lacking_first_key: summary.lacking_first_key,
+            twin: summary.has_duplicate_id,
+            lacking_first_key: summary.members_without_preferred_key,
             datagrams_in: traffic.datagrams_in,
             datagrams_out: traffic.datagrams_out,
             bytes_in: traffic.bytes_in,
@@ -314,69 +317,71 @@ impl RequestHandler {
             kernel_drops: snapshot.kernel_drops,
             send_errors: traffic.send_errors,
             rejects: snapshot.rejects.iter().cloned().chain(unreadable_facts(&snapshot.rows)).collect(),
-            core_moved_hundredths: hundredths(self.shared.still_for(now)),
-            hanging: self.shared.board.hanging(now),
+            core_moved_hundredths: to_hundredths(self.shared.time_since_iteration(now)),
+            hanging: self.shared.stalls.stalled_calls(now),
             log_lines_dropped: self.shared.log.dropped(),
-            waits_for: snapshot.waits_for.clone(),
-            silent_family: snapshot.silent.map(|family| family.as_str().to_owned()),
+            waits_for: snapshot.no_address_reason.clone(),
+            silent_family: snapshot.silent_family.map(|family| family.as_str().to_owned()),
         }
     }
 
     /// The configuration in use, and the results of the current or latest reachability probe.
     fn checkup(&mut self) -> Result<Checkup, TooBusy> {
-        let snapshot = self.window.examine()?;
-        let ProbeResults { examination, intervals } = snapshot.found.clone().ok_or(TooBusy)?;
-        let peer = |(id, reach): (NodeId, Reach)| {
-            let card = &snapshot.row(id)?.card;
-            Some(PeerFinding { name: card.name.clone(), address: card.endpoint.address, reach })
+        let snapshot = self.snapshots.probe()?;
+        let ProbeResults { connectivity_test, intervals } = snapshot.probe_results.clone().ok_or(TooBusy)?;
+        let to_peer_finding = |(id, reach): (NodeId, Reachability)| {
+            let metadata = &snapshot.row(id)?.card;
+            Some(PeerFinding { name: metadata.name.clone(), address: metadata.endpoint.address, reach })
         };
-        let interval = |(hundredths, (hosts, example))| IntervalInUse { hundredths, hosts, example };
-        let Files { private, settings, machines, valid_ips, key, given } = Files::clone(&snapshot.files);
-        let seeds = self.shared.seeds().iter().map(|line| seed(line, &examination)).collect();
+        let to_interval_in_use = |(hundredths, (hosts, example))| IntervalInUse { hundredths, hosts, example };
+        let ConfigFiles { private, settings, seed_file, valid_ips, key, configured } =
+            ConfigFiles::clone(&snapshot.files);
+        let seeds = self.shared.seeds().iter().map(|line| seed_finding(line, &connectivity_test)).collect();
         Ok(Checkup {
             private,
             settings,
-            machines,
+            machines: seed_file,
             valid_ips,
             key,
-            proc_root: self.facts.proc_root.as_os_str().as_bytes().into(),
-            bound: self.facts.bound,
-            intervals: intervals.into_iter().take(INTERVALS_TOLD_MAX).map(interval).collect(),
-            examined_hundredths: examination.age_hundredths,
-            is_over: examination.is_over,
-            peers: examination.peers.into_iter().filter_map(peer).collect(),
+            proc_root: self.info.proc_root.as_os_str().as_bytes().into(),
+            bound: self.info.bound_address,
+            intervals: intervals.into_iter().take(REPORTED_INTERVALS_MAX).map(to_interval_in_use).collect(),
+            examined_hundredths: connectivity_test.age_hundredths,
+            is_over: connectivity_test.is_over,
+            peers: connectivity_test.peers.into_iter().filter_map(to_peer_finding).collect(),
             seeds,
-            given,
+            given: configured,
         })
     }
 }
 
 /// The probe result for a line of machines.txt. One responding address is enough.
-fn seed(line: &SeedLine, examination: &Examination) -> SeedFinding {
-    let asked = |address: &SocketAddr| examination.seeds.iter().find(|(asked, _)| asked == address);
-    let states = line.addresses.iter().map(|address| asked(address).map_or(SeedState::NotAsked, |(_, state)| *state));
-    let state = if line.is_own { SeedState::Own } else { states.min().unwrap_or(SeedState::Unresolved) };
-    SeedFinding { machine: line.machine.to_string(), state }
+fn seed_finding(line: &SeedLine, connectivity_test: &ConnectivityTest) -> SeedFinding {
+    let find_result = |address: &SocketAddr| connectivity_test.seeds.iter().find(|(probed, _)| probed == address);
+    let states =
+        line.addresses.iter().map(|address| find_result(address).map_or(SeedState::NotAsked, |(_, state)| *state));
+    let state = if line.is_local { SeedState::Own } else { states.min().unwrap_or(SeedState::Unresolved) };
+    SeedFinding { machine: line.host.to_string(), state }
 }
 
 /// The cached table, if it is still fresh.
-fn still_new(now: Timestamp, made: Option<&(Timestamp, SharedReply)>) -> Option<SharedReply> {
-    made.filter(|(made, _)| now.since(*made) < TABLE_AGE_MAX).map(|(_, table)| Arc::clone(table))
+fn fresh_table(now: Timestamp, cached: Option<&(Timestamp, SharedReply)>) -> Option<SharedReply> {
+    cached.filter(|(created_at, _)| now.since(*created_at) < TABLE_AGE_MAX).map(|(_, table)| Arc::clone(table))
 }
 
-fn hundredths(span: Duration) -> u64 {
-    u64::try_from(span.as_millis() / 10).unwrap_or(u64::MAX)
+fn to_hundredths(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis() / 10).unwrap_or(u64::MAX)
 }
 
-fn hundredths_of(interval: Duration) -> u32 {
-    u32::try_from(hundredths(interval)).unwrap_or(u32::MAX)
+fn to_hundredths_u32(interval: Duration) -> u32 {
+    u32::try_from(to_hundredths(interval)).unwrap_or(u32::MAX)
 }
 
 /// Counts the facts in the table that cannot be decoded, and names one sender.
 fn unreadable_facts(rows: &[Arc<Row>]) -> Option<RejectCount> {
-    let counts = rows.iter().map(|row| (facts::unreadable(row), row.card.endpoint.address));
-    let (count, last) = counts
+    let counts = rows.iter().map(|row| (facts::unreadable_fact_count(row), row.card.endpoint.address));
+    let (count, last_sender) = counts
         .filter(|(count, _)| *count > 0)
         .fold((0, None), |(sum, _), (count, address)| (sum + u64::from(count), Some(address)));
-    (count > 0).then(|| RejectCount { reason: "unreadable_fact".to_owned(), count, last_sender: last })
+    (count > 0).then(|| RejectCount { reason: "unreadable_fact".to_owned(), count, last_sender })
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::facts::{self, SentJobs};
+use crate::facts::{self, PlacedJobs};
 use crate::model::{Age, NodeId, Row, Timestamp};
 use crate::scheduler::placement::pending;
-use crate::wire::client::{PresentRow, WrittenRow};
+use crate::wire::client::{CurrentRow, EncodedRow};
 
 /// All rows of the last snapshot.
 #[derive(Debug, Default)]
@@ -20,58 +20,58 @@ struct CachedRow {
     cores: Option<u32>,
     /// Uptime when the host metadata was created.
     uptime_seconds: Option<u64>,
-    written: WrittenRow,
+    encoded: EncodedRow,
     /// Recent placements by this host's clients.
-    sent: Vec<SentJobs>,
+    placements: Vec<PlacedJobs>,
 }
 
 impl CachedRow {
     fn new(row: &Arc<Row>) -> Self {
         let host = facts::view(row, row.introduced);
         let (cores, uptime_seconds) = (host.cores, host.uptime_seconds);
-        let sent = row.quick.as_ref().map(SentJobs::heard).unwrap_or_default();
-        Self { row: Arc::clone(row), cores, uptime_seconds, written: WrittenRow::new(&host), sent }
+        let placements = row.quick.as_ref().map(PlacedJobs::from_report).unwrap_or_default();
+        Self { row: Arc::clone(row), cores, uptime_seconds, encoded: EncodedRow::new(&host), placements }
     }
 }
 
 impl RowCache {
     /// Re-encodes the rows that have changed.
-    pub fn follow(&mut self, rows: &[Arc<Row>]) {
+    pub fn update(&mut self, rows: &[Arc<Row>]) {
         if self.0.iter().map(|host| host.row.card.id).eq(rows.iter().map(|row| row.card.id)) {
             // Same hosts: update in place, which saves a megabyte for 10,000 hosts.
             let changed = self.0.iter_mut().zip(rows).filter(|(host, row)| !Arc::ptr_eq(&host.row, row));
             return changed.for_each(|(host, row)| *host = CachedRow::new(row));
         }
-        let mut before = std::mem::take(&mut self.0).into_iter().peekable();
-        let written = rows.iter().map(|row| {
-            while before.next_if(|old| old.row.card.id < row.card.id).is_some() {}
-            before.next_if(|old| Arc::ptr_eq(&old.row, row)).unwrap_or_else(|| CachedRow::new(row))
+        let mut old_rows = std::mem::take(&mut self.0).into_iter().peekable();
+        let updated = rows.iter().map(|row| {
+            while old_rows.next_if(|old| old.row.card.id < row.card.id).is_some() {}
+            old_rows.next_if(|old| Arc::ptr_eq(&old.row, row)).unwrap_or_else(|| CachedRow::new(row))
         });
-        self.0 = written.collect();
+        self.0 = updated.collect();
     }
 
     /// Pending jobs per host, as advertised by peers other than `own`.
-    pub fn on_the_way(&self, now: Timestamp, own: NodeId) -> BTreeMap<NodeId, f64> {
+    pub fn remote_pending_jobs(&self, now: Timestamp, local_id: NodeId) -> BTreeMap<NodeId, f64> {
         let mut sums = BTreeMap::new();
-        for host in self.0.iter().filter(|host| !host.sent.is_empty() && host.row.card.id != own) {
-            for sent in &host.sent {
-                let since = now.since(host.row.measured) + Duration::from_secs(sent.seconds.into());
-                *sums.entry(sent.to).or_default() += pending::fading(sent.jobs.into(), since);
+        for host in self.0.iter().filter(|host| !host.placements.is_empty() && host.row.card.id != local_id) {
+            for placement in &host.placements {
+                let age = now.since(host.row.measured) + Duration::from_secs(placement.age_seconds.into());
+                *sums.entry(placement.target).or_default() += pending::decay(placement.jobs.into(), age);
             }
         }
         sums
     }
 
     /// All rows at `now`. `pending` computes a host's pending load from its id and CPU count.
-    pub fn at(&self, now: Timestamp, pending: impl Fn(NodeId, Option<u32>) -> u32) -> Vec<PresentRow<'_>> {
+    pub fn rows_at(&self, now: Timestamp, pending: impl Fn(NodeId, Option<u32>) -> u32) -> Vec<CurrentRow<'_>> {
         let rows = self.0.iter().map(|host| {
-            let CachedRow { row, cores, uptime_seconds, written, .. } = host;
-            let since = now.since(row.introduced).as_secs();
-            PresentRow {
-                written,
-                age_hundredths: Age::at(now, row.measured).as_hundredths().into(),
+            let CachedRow { row, cores, uptime_seconds, encoded, .. } = host;
+            let age = now.since(row.introduced).as_secs();
+            CurrentRow {
+                encoded,
+                age_hundredths: Age::between(now, row.measured).as_hundredths().into(),
                 pending_hundredths: pending(row.card.id, *cores),
-                uptime_seconds: uptime_seconds.map(|uptime| uptime + since),
+                uptime_seconds: uptime_seconds.map(|uptime| uptime + age),
             }
         });
         rows.collect()
@@ -82,7 +82,7 @@ impl RowCache {
 mod tests {
     use super::*;
     use crate::facts::{HostFacts, Load};
-    use crate::model::{Body, Card, Endpoint, HostState, SessionId, Version};
+    use crate::model::{Body, Endpoint, HostMetadata, HostState, SessionId, Version};
     use crate::wire::client::{FRAME_HEADER_LEN, HostTable, Reply, decode_reply, encode_reply, encode_table};
 
     const START: Timestamp = Timestamp::from_micros(1_000_000_000);
@@ -91,7 +91,7 @@ mod tests {
         let endpoint = Endpoint { address: [192, 0, 2, host].into(), port: 1288, salt: 0 };
         let facts =
             HostFacts { cores: Some(8), uptime_seconds: Some(100), software: "2.0.0".into(), ..HostFacts::default() };
-        let card = Card {
+        let metadata = HostMetadata {
             id: endpoint.id(),
             version: Version::default(),
             name: format!("host-{host}").parse().unwrap(),
@@ -102,11 +102,11 @@ mod tests {
             interval: Age::from_hundredths(500),
             collector: false,
             signed: None,
-            slow: facts.slow(),
+            slow: facts.encode_metadata(),
         };
         let load = Load { load1_hundredths: Some(50), memory_available_mib: Some(1_000) };
         Arc::new(Row {
-            card: card.into(),
+            card: metadata.into(),
             state: HostState::Fresh,
             quick: Some(Body::from(load)),
             not_offered: false,
@@ -123,11 +123,11 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_sent_the_rows_as_they_are_whatever_was_written_before() {
-        let mut written = RowCache::default();
+    fn cached_encoding_matches_fresh_encoding() {
+        let mut cache = RowCache::default();
         for (rows, seconds) in [(rows(2), 0), (rows(2), 5), (rows(4), 61), (Vec::new(), 62), (rows(9), 70)] {
             let now = START.after(Duration::from_secs(seconds));
-            written.follow(&rows);
+            cache.update(&rows);
             let pending = |_, cores: Option<u32>| cores.unwrap() * 100;
             let table = |hosts| HostTable {
                 own: row(1).card.id,
@@ -138,32 +138,32 @@ mod tests {
                 hanging: Vec::new(),
             };
             let HostTable { own, interval_hundredths, isolated, up_seconds, hanging, .. } = table(Vec::new());
-            let sent = encode_table(&HostTable {
+            let encoded = encode_table(&HostTable {
                 own,
                 interval_hundredths,
                 isolated,
                 up_seconds,
                 hanging,
-                hosts: written.at(now, pending),
+                hosts: cache.rows_at(now, pending),
             });
             let mut hosts: Vec<_> = rows.iter().map(|row| facts::view(row, now)).collect();
             hosts.iter_mut().for_each(|host| host.pending_hundredths = 800);
-            let whole = Reply::Hosts(table(hosts));
-            assert_eq!(sent, encode_reply(&whole));
-            assert_eq!(decode_reply(&sent[FRAME_HEADER_LEN..]), Ok(whole));
+            let expected = Reply::Hosts(table(hosts));
+            assert_eq!(encoded, encode_reply(&expected));
+            assert_eq!(decode_reply(&encoded[FRAME_HEADER_LEN..]), Ok(expected));
         }
     }
 
     #[test]
-    fn only_rows_that_have_changed_are_written_anew() {
-        let (mut written, mut rows) = (RowCache::default(), rows(2));
-        let places = |written: &RowCache| written.0.iter().map(|host| host.written.as_ptr()).collect::<Vec<_>>();
-        written.follow(&rows);
-        let before = places(&written);
+    fn reencodes_only_changed_rows() {
+        let (mut cache, mut rows) = (RowCache::default(), rows(2));
+        let buffer_addresses = |cache: &RowCache| cache.0.iter().map(|host| host.encoded.as_ptr()).collect::<Vec<_>>();
+        cache.update(&rows);
+        let before = buffer_addresses(&cache);
         rows[1] = Arc::new(Row { state: HostState::Late, ..Row::clone(&rows[1]) });
-        written.follow(&rows);
-        let after = places(&written);
+        cache.update(&rows);
+        let after = buffer_addresses(&cache);
         assert_eq!((before[0], before[2]), (after[0], after[2]));
-        assert!(Arc::ptr_eq(&written.0[1].row, &rows[1]));
+        assert!(Arc::ptr_eq(&cache.0[1].row, &rows[1]));
     }
 }

@@ -6,65 +6,65 @@ use std::time::Duration;
 
 use crossbeam::channel::{Receiver, TrySendError};
 
-use crate::cluster::gossip::Summary;
-use crate::daemon::files::Files;
+use crate::cluster::gossip::MembershipSummary;
+use crate::daemon::files::ConfigFiles;
 use crate::daemon::net::transport::Traffic;
 use crate::daemon::waker::WakingSender;
 use crate::facts;
-use crate::model::{Examination, Family, HostName, HostView, NodeId, RejectCount, Row, Timestamp};
+use crate::model::{ConnectivityTest, Family, HostName, HostView, NodeId, RejectCount, Row, Timestamp};
 use crate::os::clock;
 
 /// How long a snapshot is reused, which bounds the load that clients put on the core.
-const RENEWED_AFTER: Duration = Duration::from_millis(100);
+const SNAPSHOT_MAX_AGE: Duration = Duration::from_millis(100);
 
 /// If the core does not respond within this time, clients get the last snapshot.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Queue capacity. Requests are synchronous, so the queue is full only if the core has stalled.
-pub(crate) const QUESTIONS_MAX: usize = 1;
+pub(crate) const REQUEST_QUEUE_CAPACITY: usize = 1;
 
 /// A request from the client thread to the core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SnapshotRequest {
     /// Take a snapshot.
-    Look,
+    Refresh,
     /// Start a reachability probe and include its results so far.
-    Examine,
+    Probe,
 }
 
 /// The core at one moment.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
-    pub made: Timestamp,
+    pub taken_at: Timestamp,
     /// The request that this snapshot answers.
-    pub question: SnapshotRequest,
-    pub own: NodeId,
+    pub request: SnapshotRequest,
+    pub local_id: NodeId,
     /// All hosts, sorted by id. This host is included once it has an address.
     pub rows: Vec<Arc<Row>>,
-    pub summary: Summary,
+    pub summary: MembershipSummary,
     pub keyed: bool,
     pub rejects: Vec<RejectCount>,
     /// Why no address is advertised yet.
-    pub waits_for: Option<String>,
+    pub no_address_reason: Option<String>,
     /// The address family that was abandoned for lack of replies.
-    pub silent: Option<Family>,
+    pub silent_family: Option<Family>,
     pub traffic: Traffic,
     pub kernel_drops: u64,
-    pub files: Arc<Files>,
-    pub found: Option<ProbeResults>,
+    pub files: Arc<ConfigFiles>,
+    pub probe_results: Option<ProbeResults>,
 }
 
-/// The results of [`SnapshotRequest::Examine`].
+/// The results of [`SnapshotRequest::Probe`].
 #[derive(Clone, Debug)]
 pub(crate) struct ProbeResults {
-    pub examination: Examination,
+    pub connectivity_test: ConnectivityTest,
     pub intervals: BTreeMap<u32, (u32, HostName)>,
 }
 
 impl Snapshot {
     /// Whether this host has no contact with peers or no address.
     pub fn is_isolated(&self) -> bool {
-        self.summary.isolated || self.waits_for.is_some()
+        self.summary.isolated || self.no_address_reason.is_some()
     }
 
     /// All hosts, as a client sees them.
@@ -74,7 +74,7 @@ impl Snapshot {
 
     /// The row of a host.
     pub fn row(&self, id: NodeId) -> Option<&Row> {
-        self.rows.binary_search_by_key(&id, |row| row.card.id).ok().map(|place| &*self.rows[place])
+        self.rows.binary_search_by_key(&id, |row| row.card.id).ok().map(|index| &*self.rows[index])
     }
 }
 
@@ -86,43 +86,45 @@ pub(crate) struct TooBusy;
 /// Requests and caches snapshots for the client thread.
 #[derive(Debug)]
 pub(crate) struct SnapshotReader {
-    questions: WakingSender<SnapshotRequest>,
-    shown: Receiver<Snapshot>,
-    last: Snapshot,
+    requests: WakingSender<SnapshotRequest>,
+    replies: Receiver<Snapshot>,
+    latest: Snapshot,
 }
 
 impl SnapshotReader {
-    /// `shown` carries the replies to `questions`. `first` has no metrics and is used only if the core never responds.
-    pub fn new(questions: WakingSender<SnapshotRequest>, shown: Receiver<Snapshot>, first: Snapshot) -> Self {
-        Self { questions, shown, last: Snapshot { made: Timestamp::from_micros(i64::MIN), ..first } }
+    /// `initial` has no metrics and is used only if the core never responds.
+    pub fn new(requests: WakingSender<SnapshotRequest>, replies: Receiver<Snapshot>, initial: Snapshot) -> Self {
+        Self { requests, replies, latest: Snapshot { taken_at: Timestamp::from_micros(i64::MIN), ..initial } }
     }
 
     /// A recent snapshot.
-    pub fn look(&mut self) -> &Snapshot {
-        if clock::now().since(self.last.made) >= RENEWED_AFTER {
+    pub fn current(&mut self) -> &Snapshot {
+        if clock::now().since(self.latest.taken_at) >= SNAPSHOT_MAX_AGE {
             // If the core has stalled, the last snapshot is used.
-            let _ = self.ask(SnapshotRequest::Look);
+            let _ = self.request_snapshot(SnapshotRequest::Refresh);
         }
-        &self.last
+        &self.latest
     }
 
     /// Starts a reachability probe and returns its results so far.
-    pub fn examine(&mut self) -> Result<&Snapshot, TooBusy> {
-        self.ask(SnapshotRequest::Examine)?;
-        Ok(&self.last)
+    pub fn probe(&mut self) -> Result<&Snapshot, TooBusy> {
+        self.request_snapshot(SnapshotRequest::Probe)?;
+        Ok(&self.latest)
     }
 
-    fn ask(&mut self, question: SnapshotRequest) -> Result<(), TooBusy> {
-        let asked = clock::now();
-        match self.questions.sender.try_send(question) {
-            Ok(()) => self.questions.waker.wake(),
+    fn request_snapshot(&mut self, request: SnapshotRequest) -> Result<(), TooBusy> {
+        let requested_at = clock::now();
+        match self.requests.sender.try_send(request) {
+            Ok(()) => self.requests.waker.wake(),
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => return Err(TooBusy),
         }
-        let until = asked.after(PATIENCE);
+        let deadline = requested_at.after(REPLY_TIMEOUT);
         loop {
-            self.last = self.shown.recv_timeout(until.since(clock::now())).map_err(|_| TooBusy)?;
+            self.latest = self.replies.recv_timeout(deadline.since(clock::now())).map_err(|_| TooBusy)?;
             // Skip late replies to earlier requests.
-            if self.last.made >= asked && (question == SnapshotRequest::Look || question == self.last.question) {
+            if self.latest.taken_at >= requested_at
+                && (request == SnapshotRequest::Refresh || request == self.latest.request)
+            {
                 return Ok(());
             }
         }
@@ -140,74 +142,83 @@ mod tests {
     use crate::model::StateCounts;
 
     /// A snapshot that is identified by `kernel_drops`.
-    fn snapshot(number: u64, question: SnapshotRequest) -> Snapshot {
+    fn snapshot(number: u64, request: SnapshotRequest) -> Snapshot {
         let hosts = StateCounts::default();
         Snapshot {
-            made: clock::now(),
-            question,
-            own: NodeId::derive([127, 0, 0, 1].into(), 1, 0),
+            taken_at: clock::now(),
+            request,
+            local_id: NodeId::derive([127, 0, 0, 1].into(), 1, 0),
             rows: Vec::new(),
-            summary: Summary { hosts, last_heard: None, isolated: false, twin: false, lacking_first_key: 0 },
+            summary: MembershipSummary {
+                hosts,
+                last_heard: None,
+                isolated: false,
+                has_duplicate_id: false,
+                members_without_preferred_key: 0,
+            },
             keyed: false,
             rejects: Vec::new(),
-            waits_for: None,
-            silent: None,
+            no_address_reason: None,
+            silent_family: None,
             traffic: Traffic::default(),
             kernel_drops: number,
             files: Arc::default(),
-            found: (question == SnapshotRequest::Examine)
-                .then(|| ProbeResults { examination: Examination::default(), intervals: BTreeMap::new() }),
+            probe_results: (request == SnapshotRequest::Probe)
+                .then(|| ProbeResults { connectivity_test: ConnectivityTest::default(), intervals: BTreeMap::new() }),
         }
     }
 
-    fn window() -> (SnapshotReader, Receiver<SnapshotRequest>, Sender<Snapshot>) {
-        let (sender, questions) = channel::bounded(QUESTIONS_MAX);
-        let (shown, views) = channel::bounded(QUESTIONS_MAX);
+    fn reader_with_channels() -> (SnapshotReader, Receiver<SnapshotRequest>, Sender<Snapshot>) {
+        let (sender, requests) = channel::bounded(REQUEST_QUEUE_CAPACITY);
+        let (reply_sender, replies) = channel::bounded(REQUEST_QUEUE_CAPACITY);
         let waker = Arc::new(Waker::new().unwrap());
         (
-            SnapshotReader::new(WakingSender { sender, waker }, views, snapshot(0, SnapshotRequest::Look)),
-            questions,
-            shown,
+            SnapshotReader::new(WakingSender { sender, waker }, replies, snapshot(0, SnapshotRequest::Refresh)),
+            requests,
+            reply_sender,
         )
     }
 
     #[test]
-    fn a_crowd_of_clients_costs_the_core_one_snapshot_in_a_tenth_of_a_second() {
-        let (mut window, questions, shown) = window();
+    fn snapshot_requests_are_rate_limited() {
+        let (mut reader, requests, reply_sender) = reader_with_channels();
         let core = thread::spawn(move || {
-            let answer = |(question, number)| drop(shown.send(snapshot(number, question)));
-            questions.iter().zip(1..).map(answer).count()
+            let respond = |(request, number)| drop(reply_sender.send(snapshot(number, request)));
+            requests.iter().zip(1..).map(respond).count()
         });
-        let began = clock::now();
-        let mut looks = 0;
-        while clock::now().since(began) < RENEWED_AFTER * 3 {
-            assert!(window.look().kernel_drops > 0);
-            looks += 1;
+        let start = clock::now();
+        let mut reads = 0;
+        while clock::now().since(start) < SNAPSHOT_MAX_AGE * 3 {
+            assert!(reader.current().kernel_drops > 0);
+            reads += 1;
         }
-        let most = clock::now().since(began).as_millis() / RENEWED_AFTER.as_millis() + 1;
-        drop(window);
-        let made = core.join().unwrap();
-        assert!((1..=most).contains(&(made as u128)) && looks > 1_000, "{made} for {looks} looks");
+        let max_snapshots = clock::now().since(start).as_millis() / SNAPSHOT_MAX_AGE.as_millis() + 1;
+        drop(reader);
+        let snapshot_count = core.join().unwrap();
+        assert!(
+            (1..=max_snapshots).contains(&(snapshot_count as u128)) && reads > 1_000,
+            "{snapshot_count} for {reads} reads"
+        );
     }
 
     #[test]
-    fn where_the_core_stands_still_clients_are_shown_what_it_said_last_and_refused_what_it_would_have_to_do() {
-        let (mut window, questions, shown) = window();
-        let began = clock::now();
+    fn stalled_core_serves_last_snapshot_and_refuses_probes() {
+        let (mut reader, requests, reply_sender) = reader_with_channels();
+        let start = clock::now();
         for _ in 0..1_000 {
-            assert_eq!(window.look().kernel_drops, 0);
-            assert_eq!(window.examine().err(), Some(TooBusy));
+            assert_eq!(reader.current().kernel_drops, 0);
+            assert_eq!(reader.probe().err(), Some(TooBusy));
         }
         // The first request has already waited for the core.
-        assert!(clock::now().since(began) < PATIENCE * 3);
+        assert!(clock::now().since(start) < REPLY_TIMEOUT * 3);
         // The core resumes and answers the stale request, then the current one.
-        shown.send(snapshot(1, questions.recv().unwrap())).unwrap();
+        reply_sender.send(snapshot(1, requests.recv().unwrap())).unwrap();
         let core = thread::spawn(move || {
-            questions.iter().zip(2..).for_each(|(question, number)| drop(shown.send(snapshot(number, question))));
+            requests.iter().zip(2..).for_each(|(request, number)| drop(reply_sender.send(snapshot(number, request))));
         });
-        let found = window.examine().unwrap();
-        assert!(found.kernel_drops == 2 && found.found.is_some());
-        drop(window);
+        let probed = reader.probe().unwrap();
+        assert!(probed.kernel_drops == 2 && probed.probe_results.is_some());
+        drop(reader);
         core.join().unwrap();
     }
 }

@@ -21,7 +21,7 @@ use crate::model::RejectCount;
 use queue::{LogFile, LogQueue};
 
 /// Flush timeout at exit, in case the output is blocked.
-const LAST_WORDS_TAKE: Duration = Duration::from_millis(150);
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// Writes to stderr, or to a file once the daemon has detached. Logging never blocks.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ pub(super) struct Log {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LogStyle {
     /// The time.
-    Stamped,
+    Timestamped,
     /// No prefix, for interactive use.
     Bare,
     /// The sd-daemon(3) priority. The journal adds the time.
@@ -43,15 +43,15 @@ pub(super) enum LogStyle {
 
 impl Log {
     /// Installs the log as the global tracing subscriber.
-    pub fn start(level: LogLevel, style: LogStyle, board: &StallTracker) -> io::Result<Self> {
-        let log = Self { queue: LogQueue::start(board)?, style };
+    pub fn start(level: LogLevel, style: LogStyle, stalls: &StallTracker) -> io::Result<Self> {
+        let log = Self { queue: LogQueue::start(stalls)?, style };
         let level = match level {
             LogLevel::Error => LevelFilter::ERROR,
             LogLevel::Warn => LevelFilter::WARN,
             LogLevel::Info => LevelFilter::INFO,
             LogLevel::Debug => LevelFilter::DEBUG,
         };
-        let lines = tracing_subscriber::fmt()
+        let subscriber = tracing_subscriber::fmt()
             .with_max_level(level)
             .with_target(false)
             .with_ansi(false)
@@ -59,15 +59,15 @@ impl Log {
             .with_writer(log.clone());
         // Fails only if a test starts two daemons in one process; the first subscriber stays.
         let _ = match style {
-            LogStyle::Stamped => lines.try_init(),
-            LogStyle::Bare | LogStyle::Journal => lines.without_time().try_init(),
+            LogStyle::Timestamped => subscriber.try_init(),
+            LogStyle::Bare | LogStyle::Journal => subscriber.without_time().try_init(),
         };
         Ok(log)
     }
 
     /// Redirects the log to a file.
-    pub fn turn_to(&self, path: &Path) -> io::Result<()> {
-        self.queue.turn_to(LogFile::open(path)?);
+    pub fn redirect_to(&self, path: &Path) -> io::Result<()> {
+        self.queue.redirect_to(LogFile::open(path)?);
         Ok(())
     }
 
@@ -77,8 +77,8 @@ impl Log {
     }
 
     /// Flushes the log, with a short timeout.
-    pub fn finish(&self) {
-        self.queue.wait_until_written(LAST_WORDS_TAKE);
+    pub fn flush(&self) {
+        self.queue.wait_until_written(FLUSH_TIMEOUT);
     }
 }
 
@@ -92,7 +92,7 @@ pub(super) struct LogLine<'a> {
 impl io::Write for LogLine<'_> {
     /// Called once with the complete line.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.queue.put([self.prefix.as_bytes(), bytes].concat());
+        self.queue.push([self.prefix.as_bytes(), bytes].concat());
         Ok(bytes.len())
     }
 
@@ -110,7 +110,7 @@ impl<'a> MakeWriter<'a> for Log {
 
     fn make_writer_for(&'a self, meta: &Metadata<'_>) -> LogLine<'a> {
         let prefix = match self.style {
-            LogStyle::Stamped | LogStyle::Bare => "",
+            LogStyle::Timestamped | LogStyle::Bare => "",
             LogStyle::Journal => priority(*meta.level()),
         };
         LogLine { queue: &self.queue, prefix }
@@ -128,12 +128,12 @@ fn priority(level: Level) -> &'static str {
 }
 
 /// Logs a membership event. `allows` applies the rate limit to a line of the given length.
-pub(super) fn tell(event: &Event, allows: impl FnOnce(usize) -> bool) {
+pub(super) fn log_event(event: &Event, allows: impl FnOnce(usize) -> bool) {
     let line = match event {
         Event::Joined { name, address } => format!("joined: {name} ({address})"),
         Event::Left { name, address } => format!("left: {name} ({address})"),
-        Event::Suspected { name, address, by } => {
-            format!("suspected: {name} ({address}), missed heartbeats reported by {by}")
+        Event::Suspected { name, address, accuser: reporter } => {
+            format!("suspected: {name} ({address}), missed heartbeats reported by {reporter}")
         }
         Event::Recovered { name, address } => format!("recovered: {name} ({address}) is responding again"),
         Event::Lost { name, address } => format!("lost: {name} ({address}), no report for six intervals"),
@@ -141,7 +141,7 @@ pub(super) fn tell(event: &Event, allows: impl FnOnce(usize) -> bool) {
             return warn!("isolated: no contact with any peer for 10 s; host data is becoming stale");
         }
         Event::Reconnected => return info!("reconnected: peers are reachable again"),
-        Event::Twin => {
+        Event::DuplicateId => {
             return warn!(
                 "duplicate address: another daemon uses this host's address and port, possibly a clone; give one of them another address"
             );
@@ -153,7 +153,7 @@ pub(super) fn tell(event: &Event, allows: impl FnOnce(usize) -> bool) {
 }
 
 /// Logs how many lines the rate limit suppressed.
-pub(super) fn tell_left_out(lines: u64) {
+pub(super) fn log_suppressed(lines: u64) {
     if lines > 0 {
         info!("suppressed {lines} more host events in the last minute; see peermon events");
     }
@@ -162,24 +162,26 @@ pub(super) fn tell_left_out(lines: u64) {
 /// Summarises rejected datagrams.
 #[derive(Debug, Default)]
 pub(super) struct RejectSummary {
-    before: Vec<RejectCount>,
+    previous: Vec<RejectCount>,
 }
 
 impl RejectSummary {
     /// Logs the increase in `rejects` since the last call, if any.
-    pub fn tell(&mut self, rejects: Vec<RejectCount>) {
-        let counted = |reason: &str| self.before.iter().find(|one| one.reason == reason).map_or(0, |one| one.count);
+    pub fn log_increase(&mut self, rejects: Vec<RejectCount>) {
+        let previous_count =
+            |reason: &str| self.previous.iter().find(|reject| reject.reason == reason).map_or(0, |reject| reject.count);
         let mut parts = Vec::new();
-        for now in &rejects {
-            let new = now.count.saturating_sub(counted(&now.reason));
-            if new > 0 {
-                let from = now.last_sender.map_or(String::new(), |sender| format!(" (last from {sender})"));
-                parts.push(format!("{new} {}{from}", now.reason));
+        for current in &rejects {
+            let increase = current.count.saturating_sub(previous_count(&current.reason));
+            if increase > 0 {
+                let sender_suffix =
+                    current.last_sender.map_or(String::new(), |sender| format!(" (last from {sender})"));
+                parts.push(format!("{increase} {}{sender_suffix}", current.reason));
             }
         }
         if !parts.is_empty() {
             info!("rejected datagrams in the last minute: {}", parts.join(", "));
         }
-        self.before = rejects;
+        self.previous = rejects;
     }
 }

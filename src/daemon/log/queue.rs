@@ -19,10 +19,10 @@ use tracing::warn;
 use crate::daemon::stalls::StallTracker;
 
 /// Queue capacity in bytes, about an hour of a busy daemon's log.
-const WAITING_MAX: usize = 128 << 10;
+const QUEUE_BYTES_MAX: usize = 128 << 10;
 
 /// Size at which a detached daemon's log is rotated to `PORT.log.old`.
-const FILE_MAX: u64 = 4 << 20;
+const ROTATE_SIZE: u64 = 4 << 20;
 
 const NEVER_POISONED: &str = "a panic ends the process";
 
@@ -32,7 +32,7 @@ pub(crate) struct LogQueue(Arc<LogQueueState>);
 
 #[derive(Debug, Default)]
 struct LogQueueState {
-    waiting: Mutex<QueuedLines>,
+    queued: Mutex<QueuedLines>,
     changed: Condvar,
     /// Lines dropped since startup. Atomic, so that reading it does not block logging.
     dropped: AtomicU64,
@@ -44,14 +44,14 @@ struct QueuedLines {
     bytes: usize,
     is_writing: bool,
     /// Lines dropped since the last warning about it.
-    unsaid: u64,
+    unreported_drops: u64,
 }
 
 #[derive(Debug)]
 enum LogItem {
     Line(Vec<u8>),
     /// Write all later lines to this file.
-    Turn(LogFile),
+    Redirect(LogFile),
 }
 
 /// Where lines are written.
@@ -70,30 +70,30 @@ pub(crate) struct LogFile {
 }
 
 impl LogQueue {
-    /// Starts the writer on stderr. Writes in progress are registered on `board`.
-    pub fn start(board: &StallTracker) -> io::Result<Self> {
+    /// Starts the writer on stderr. Writes in progress are registered in `stalls`.
+    pub fn start(stalls: &StallTracker) -> io::Result<Self> {
         let queue = Self(Arc::default());
-        let (shared, board) = (Arc::clone(&queue.0), board.clone());
-        thread::Builder::new().name("log".to_owned()).spawn(move || write_for_ever(&shared, &board))?;
+        let (shared, stalls) = (Arc::clone(&queue.0), stalls.clone());
+        thread::Builder::new().name("log".to_owned()).spawn(move || writer_loop(&shared, &stalls))?;
         Ok(queue)
     }
 
     /// Queues a line, or drops it if the queue is full.
-    pub fn put(&self, line: Vec<u8>) {
-        let mut waiting = self.0.waiting();
-        if waiting.bytes + line.len() > WAITING_MAX {
+    pub fn push(&self, line: Vec<u8>) {
+        let mut queued = self.0.lock_queued();
+        if queued.bytes + line.len() > QUEUE_BYTES_MAX {
             self.0.dropped.fetch_add(1, Ordering::Relaxed);
-            waiting.unsaid += 1;
+            queued.unreported_drops += 1;
             return;
         }
-        waiting.bytes += line.len();
-        waiting.items.push_back(LogItem::Line(line));
+        queued.bytes += line.len();
+        queued.items.push_back(LogItem::Line(line));
         self.0.changed.notify_all();
     }
 
     /// Redirects later lines to `file`.
-    pub fn turn_to(&self, file: LogFile) {
-        self.0.waiting().items.push_back(LogItem::Turn(file));
+    pub fn redirect_to(&self, file: LogFile) {
+        self.0.lock_queued().items.push_back(LogItem::Redirect(file));
         self.0.changed.notify_all();
     }
 
@@ -102,54 +102,54 @@ impl LogQueue {
         self.0.dropped.load(Ordering::Relaxed)
     }
 
-    /// Waits up to `most` for the queue to empty.
-    pub fn wait_until_written(&self, most: Duration) {
-        let is_busy = |waiting: &mut QueuedLines| waiting.is_writing || !waiting.items.is_empty();
-        let waited = self.0.changed.wait_timeout_while(self.0.waiting(), most, is_busy);
-        drop(waited.expect(NEVER_POISONED));
+    /// Waits up to `timeout` for the queue to empty.
+    pub fn wait_until_written(&self, timeout: Duration) {
+        let is_busy = |queued: &mut QueuedLines| queued.is_writing || !queued.items.is_empty();
+        let wait_result = self.0.changed.wait_timeout_while(self.0.lock_queued(), timeout, is_busy);
+        drop(wait_result.expect(NEVER_POISONED));
     }
 }
 
 impl LogQueueState {
-    fn waiting(&self) -> MutexGuard<'_, QueuedLines> {
-        self.waiting.lock().expect(NEVER_POISONED)
+    fn lock_queued(&self) -> MutexGuard<'_, QueuedLines> {
+        self.queued.lock().expect(NEVER_POISONED)
     }
 
-    fn next(&self) -> LogItem {
-        let waiting = self.changed.wait_while(self.waiting(), |waiting| waiting.items.is_empty());
-        let mut waiting = waiting.expect(NEVER_POISONED);
-        waiting.is_writing = true;
-        waiting.items.pop_front().expect("waited for")
+    fn wait_for_item(&self) -> LogItem {
+        let queued = self.changed.wait_while(self.lock_queued(), |queued| queued.items.is_empty());
+        let mut queued = queued.expect(NEVER_POISONED);
+        queued.is_writing = true;
+        queued.items.pop_front().expect("the queue is not empty after the wait")
     }
 
     /// Completes an item. Returns the number of dropped lines to report now.
-    fn end(&self, item: &LogItem, is_written: bool) -> u64 {
-        let mut waiting = self.waiting();
-        waiting.is_writing = false;
+    fn finish_item(&self, item: &LogItem, is_written: bool) -> u64 {
+        let mut queued = self.lock_queued();
+        queued.is_writing = false;
         if let LogItem::Line(line) = item {
-            waiting.bytes -= line.len();
+            queued.bytes -= line.len();
             self.dropped.fetch_add(u64::from(!is_written), Ordering::Relaxed);
         }
         self.changed.notify_all();
-        if is_written { std::mem::take(&mut waiting.unsaid) } else { 0 }
+        if is_written { std::mem::take(&mut queued.unreported_drops) } else { 0 }
     }
 }
 
-fn write_for_ever(shared: &LogQueueState, board: &StallTracker) {
+fn writer_loop(shared: &LogQueueState, stalls: &StallTracker) {
     let mut target = LogSink::Stderr;
-    let mut what: Arc<str> = "writing the log to stderr".into();
+    let mut description: Arc<str> = "writing the log to stderr".into();
     loop {
-        let mut item = shared.next();
+        let mut item = shared.wait_for_item();
         let is_written = match &mut item {
-            LogItem::Turn(_) => true,
+            LogItem::Redirect(_) => true,
             LogItem::Line(line) => {
-                let _writing = board.begin(&what);
+                let _writing = stalls.begin(&description);
                 target.write(line).is_ok()
             }
         };
-        let dropped = shared.end(&item, is_written);
-        if let LogItem::Turn(file) = item {
-            what = format!("writing the log to {}", file.path.display()).into();
+        let dropped = shared.finish_item(&item, is_written);
+        if let LogItem::Redirect(file) = item {
+            description = format!("writing the log to {}", file.path.display()).into();
             target = LogSink::File(file);
         }
         // The warning goes to the end of the queue, where the dropped lines would have been.
@@ -164,7 +164,7 @@ impl LogSink {
         match self {
             Self::Stderr => write_to_stderr(line),
             Self::File(log) => {
-                if log.length > FILE_MAX {
+                if log.length > ROTATE_SIZE {
                     *log = LogFile::open(&log.path)?;
                 }
                 log.length += line.len() as u64;

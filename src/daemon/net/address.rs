@@ -9,18 +9,20 @@ use super::scan_gate::ScanGate;
 use crate::cluster::gossip::Identity;
 use crate::config::{DaemonSettings, FileSource};
 use crate::facts::HostFacts;
-use crate::model::{Age, Body, Card, Endpoint, Family, HostName, Label, NetworkList, SessionId, Timestamp, Version};
-use crate::os::net::addresses::{self, AddressNeeds, AdvertiseError, Advertised, Wish};
-use crate::os::net::sockets::Listen;
-use crate::wire::datagram::{CardError, check_card};
+use crate::model::{
+    Age, Body, Endpoint, Family, HostMetadata, HostName, Label, NetworkList, SessionId, Timestamp, Version,
+};
+use crate::os::net::addresses::{self, AddressPreference, AddressRequirements, AdvertiseError, AdvertisedAddresses};
+use crate::os::net::sockets::ListenAddress;
+use crate::wire::datagram::{MetadataError, check_metadata};
 
 /// The addresses to listen on. A configured loopback address is bound exclusively.
-pub(crate) fn listen(settings: &DaemonSettings) -> Listen {
-    bound(settings).map_or(Listen::Everywhere, Listen::At)
+pub(crate) fn listen_mode(settings: &DaemonSettings) -> ListenAddress {
+    bound_address(settings).map_or(ListenAddress::All, ListenAddress::Only)
 }
 
 /// The single address to bind, or `None` for all.
-pub(crate) fn bound(settings: &DaemonSettings) -> Option<IpAddr> {
+pub(crate) fn bound_address(settings: &DaemonSettings) -> Option<IpAddr> {
     settings.advertise.filter(IpAddr::is_loopback).map(|address| address.to_canonical())
 }
 
@@ -32,42 +34,42 @@ pub enum IdentityError {
     Advertise(#[from] AdvertiseError),
     /// The host metadata is invalid or too large.
     #[error(transparent)]
-    Card(#[from] CardError),
+    Metadata(#[from] MetadataError),
 }
 
 /// Scan interval while the address is missing or unroutable, and for [`SETTLED_AFTER`] after a change.
-const LOOK_PAUSE: Duration = Duration::from_millis(250);
+const FAST_SCAN_INTERVAL: Duration = Duration::from_millis(250);
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
 
 /// If the seed names take longer to resolve, local clients see this host at its only address, provided it has just one.
-const NAMES_PATIENCE: Duration = Duration::from_secs(1);
+const SEED_RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time without replies before switching to the other address family, if that one works. A family that has worked
 /// before gets three gossip intervals, and at least 5 s.
-const SILENCE_AT_FIRST: Duration = Duration::from_secs(3);
-const SILENCE_LATER_MIN: Duration = Duration::from_secs(5);
-const SILENCE_LATER_INTERVALS: u32 = 3;
+const INITIAL_SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
+const SILENCE_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+const SILENCE_TIMEOUT_INTERVALS: u32 = 3;
 
 /// Maximum number of known peers that supplement the seeds when choosing a route.
-pub(crate) const OTHERS_MAX: usize = 64;
+pub(crate) const KNOWN_PEERS_MAX: usize = 64;
 
 /// This host's advertised identity and the inputs needed to re-evaluate it.
 #[derive(Debug)]
 pub(crate) struct AddressTracker {
-    wish: Wish,
+    preference: AddressPreference,
     interval: Duration,
-    valid: NetworkList,
+    allowed_networks: NetworkList,
     seeds: ResolvedSeeds,
     identity: Identity,
-    told: Advertising,
-    silent: Option<Family>,
+    state: Advertising,
+    silent_family: Option<Family>,
     /// No local address has a route to any known peer.
     is_lost: bool,
     /// A candidate that awaits a second scan, because an interface gains its addresses one by one.
-    seen: Option<Identity>,
-    gate: ScanGate,
-    /// The last result of [`Self::room_on_card`], which every sample needs, and the identity that it is for.
-    room: Option<(Identity, usize)>,
+    candidate: Option<Identity>,
+    scan_gate: ScanGate,
+    /// The last result of [`Self::metadata_capacity`], which every sample needs, and the identity that it is for.
+    cached_capacity: Option<(Identity, usize)>,
 }
 
 /// The seed addresses resolved so far.
@@ -91,77 +93,80 @@ enum Advertising {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerActivity {
     /// Known peers, in addition to the seeds.
-    pub others: Vec<SocketAddr>,
+    pub known_peers: Vec<SocketAddr>,
     /// When a valid datagram addressed to this host last arrived over IPv4.
-    pub v4: Option<Timestamp>,
+    pub last_received_v4: Option<Timestamp>,
     /// The same for IPv6.
-    pub v6: Option<Timestamp>,
+    pub last_received_v6: Option<Timestamp>,
 }
 
 impl PeerActivity {
-    fn over(&self, family: Family) -> Option<Timestamp> {
+    fn last_received(&self, family: Family) -> Option<Timestamp> {
         match family {
-            Family::V4 => self.v4,
-            Family::V6 => self.v6,
+            Family::V4 => self.last_received_v4,
+            Family::V6 => self.last_received_v6,
         }
     }
 }
 
 impl AddressTracker {
-    /// Performs the first scan. If no address is usable yet, [`Self::waits`] gives the reason.
-    pub fn find(
+    /// Performs the first scan. If no address is usable yet, [`Self::no_address_reason`] gives the reason.
+    pub fn new(
         now: Timestamp,
         settings: &DaemonSettings,
         seeds: ResolvedSeeds,
-        valid: NetworkList,
+        allowed_networks: NetworkList,
         name: HostName,
         key_ids: Vec<u8>,
     ) -> Result<Self, IdentityError> {
-        let wish = wish(settings);
+        let preference = address_preference(settings);
         let port = settings.port.get();
         let identity = Identity {
             name,
-            endpoint: Endpoint { address: NOWHERE, port, salt: 0 },
-            more_addresses: Vec::new(),
-            slow: slow(settings.labels.clone()),
+            endpoint: Endpoint { address: NO_ADDRESS, port, salt: 0 },
+            extra_addresses: Vec::new(),
+            metadata_facts: configured_facts(settings.labels.clone()),
             key_ids,
         };
-        let told = Advertising::Waiting(AdvertiseError::NoNetwork);
+        let state = Advertising::Waiting(AdvertiseError::NoNetwork);
         let interval = settings.interval.get();
-        let mut place = Self {
-            wish,
+        let mut tracker = Self {
+            preference,
             interval,
-            valid,
+            allowed_networks,
             seeds,
             identity,
-            told,
-            silent: None,
+            state,
+            silent_family: None,
             is_lost: false,
-            seen: None,
-            gate: ScanGate::default(),
-            room: None,
+            candidate: None,
+            scan_gate: ScanGate::default(),
+            cached_capacity: None,
         };
-        match place.choose(&[]) {
+        match tracker.choose(&[]) {
             Ok(advertised) => {
-                place.identity = place.at(advertised)?;
-                place.told = Advertising::Since(now);
+                tracker.identity = tracker.identity_with(advertised)?;
+                tracker.state = Advertising::Since(now);
             }
-            Err(why) if why.may_pass() || !settings.address_is_typed => {
+            Err(error) if error.is_transient() || !settings.is_address_from_flags => {
                 // Check the metadata size now, even though the network is down.
-                place.at(Advertised { address: Ipv6Addr::LOCALHOST.into(), more: Vec::new() })?;
-                place.told = Advertising::Waiting(why);
-                place.identity.endpoint.address = place.for_own_users(Duration::ZERO);
+                tracker.identity_with(AdvertisedAddresses {
+                    address: Ipv6Addr::LOCALHOST.into(),
+                    secondary: Vec::new(),
+                })?;
+                tracker.state = Advertising::Waiting(error);
+                tracker.identity.endpoint.address = tracker.placeholder_address(Duration::ZERO);
             }
-            Err(why) => return Err(why.into()),
+            Err(error) => return Err(error.into()),
         }
-        Ok(place)
+        Ok(tracker)
     }
 
-    /// From now on, scans only after changes. `files` is the limit on open files.
-    pub fn watch_changes(&mut self, files: u64) {
+    /// From now on, scans only after changes. `file_limit` is the limit on open files.
+    pub fn watch_changes(&mut self, file_limit: u64) {
         // A configured address is never scanned again once it is advertised.
-        if !matches!(self.wish, Wish::Address(_)) {
-            self.gate = ScanGate::subscribe(files);
+        if !matches!(self.preference, AddressPreference::Address(_)) {
+            self.scan_gate = ScanGate::subscribe(file_limit);
         }
     }
 
@@ -171,17 +176,17 @@ impl AddressTracker {
     }
 
     /// Why no address is advertised yet.
-    pub fn waits(&self) -> Option<&AdvertiseError> {
-        match &self.told {
-            Advertising::Waiting(why) => Some(why),
+    pub fn no_address_reason(&self) -> Option<&AdvertiseError> {
+        match &self.state {
+            Advertising::Waiting(error) => Some(error),
             Advertising::Since(_) => None,
         }
     }
 
     /// Warns if the configured address or interface is unavailable.
-    pub fn warn_of_no_address(&self) {
-        if let Some(why) = self.waits().filter(|_| self.wish != Wish::Any) {
-            warn!("waiting for an address before joining the network: {why}");
+    pub fn warn_if_no_address(&self) {
+        if let Some(error) = self.no_address_reason().filter(|_| self.preference != AddressPreference::Any) {
+            warn!("waiting for an address before joining the network: {error}");
         }
     }
 
@@ -191,14 +196,14 @@ impl AddressTracker {
     }
 
     /// The address family that was abandoned for lack of replies.
-    pub fn silent(&self) -> Option<Family> {
-        self.silent
+    pub fn silent_family(&self) -> Option<Family> {
+        self.silent_family
     }
 
     /// Warns if peers with the same valid_ips file would reject this host.
-    pub fn warn_of_refusal(&self, valid_ips: &FileSource) {
+    pub fn warn_if_not_allowed(&self, valid_ips: &FileSource) {
         let address = self.identity.endpoint.address;
-        if self.waits().is_none() && !self.valid.accepts(address) {
+        if self.no_address_reason().is_none() && !self.allowed_networks.accepts(address) {
             let file = valid_ips.path().display();
             warn!(
                 "this host's own address {address} is not in {file}, so peers with the same file will reject it. \
@@ -210,7 +215,7 @@ impl AddressTracker {
     /// Updates the seeds, whose routes determine the address.
     pub fn set_seeds(&mut self, seeds: ResolvedSeeds) {
         self.seeds = seeds;
-        self.gate.invalidate();
+        self.scan_gate.invalidate();
     }
 
     /// The current seeds.
@@ -220,114 +225,117 @@ impl AddressTracker {
 
     /// Applies reloaded labels and keys if they fit in the host metadata.
     pub fn set_labels(&mut self, labels: Vec<Label>, key_ids: Vec<u8>) -> Result<(), IdentityError> {
-        let mut identity = Identity { slow: slow(labels), key_ids, ..self.identity.clone() };
-        fit(&mut identity, self.interval)?;
+        let mut identity = Identity { metadata_facts: configured_facts(labels), key_ids, ..self.identity.clone() };
+        trim_to_fit(&mut identity, self.interval)?;
         self.identity = identity;
         // More secondary addresses may fit now.
-        self.gate.invalidate();
+        self.scan_gate.invalidate();
         Ok(())
     }
 
     /// Bytes of host metadata that remain for facts.
-    pub fn room_on_card(&mut self) -> usize {
-        if let Some((_, room)) = self.room.as_ref().filter(|(identity, _)| *identity == self.identity) {
-            return *room;
+    pub fn metadata_capacity(&mut self) -> usize {
+        if let Some((_, capacity)) = self.cached_capacity.as_ref().filter(|(identity, _)| *identity == self.identity) {
+            return *capacity;
         }
         let mut identity = self.identity.clone();
-        if identity.endpoint.address == NOWHERE {
+        if identity.endpoint.address == NO_ADDRESS {
             // Assume the longest kind of address.
             identity.endpoint.address = Ipv6Addr::LOCALHOST.into();
         }
-        let room = check_card(&card_of(&identity, self.interval)).unwrap_or(0);
-        self.room = Some((self.identity.clone(), room));
-        room
+        let capacity = check_metadata(&provisional_metadata(&identity, self.interval)).unwrap_or(0);
+        self.cached_capacity = Some((self.identity.clone(), capacity));
+        capacity
     }
 
     /// Adopts `name` and returns the new identity, unless the name is unchanged or does not fit.
-    pub fn renamed(&mut self, name: HostName) -> Option<Identity> {
+    pub fn set_name(&mut self, name: HostName) -> Option<Identity> {
         if name == self.identity.name {
             return None;
         }
         let mut identity = Identity { name, ..self.identity.clone() };
-        fit(&mut identity, self.interval).ok()?;
-        self.gate.invalidate();
+        trim_to_fit(&mut identity, self.interval).ok()?;
+        self.scan_gate.invalidate();
         self.identity = identity.clone();
         Some(identity)
     }
 
     /// Whether valid_ips contains `interfaces`.
     pub fn follows_interfaces(&self) -> bool {
-        self.valid.follows_interfaces()
+        self.allowed_networks.follows_interfaces()
     }
 
     /// Applies a reloaded valid_ips.
-    pub fn set_valid(&mut self, valid: NetworkList) {
-        self.valid = valid;
-        self.gate.invalidate();
+    pub fn set_allowed_networks(&mut self, allowed_networks: NetworkList) {
+        self.allowed_networks = allowed_networks;
+        self.scan_gate.invalidate();
     }
 
-    /// Time until the next scan. `usual` applies once the address is stable.
-    pub fn pause(&self, now: Timestamp, usual: Duration) -> Duration {
-        let is_settled = match self.told {
+    /// Time until the next scan. `normal_interval` applies once the address is stable.
+    pub fn scan_interval(&self, now: Timestamp, normal_interval: Duration) -> Duration {
+        let is_settled = match self.state {
             Advertising::Waiting(_) => false,
-            Advertising::Since(since) => self.seen.is_none() && !self.is_lost && now.since(since) > SETTLED_AFTER,
+            Advertising::Since(since) => self.candidate.is_none() && !self.is_lost && now.since(since) > SETTLED_AFTER,
         };
-        if is_settled { usual } else { LOOK_PAUSE.min(usual) }
+        if is_settled { normal_interval } else { FAST_SCAN_INTERVAL.min(normal_interval) }
     }
 
     /// Rescans the addresses if they may have changed. Returns the new identity when a change is confirmed.
-    pub fn look(&mut self, now: Timestamp, up: Duration, heard: &PeerActivity) -> Option<Identity> {
-        if matches!((&self.wish, &self.told), (Wish::Address(_), Advertising::Since(_))) {
+    pub fn scan(&mut self, now: Timestamp, uptime: Duration, activity: &PeerActivity) -> Option<Identity> {
+        if matches!((&self.preference, &self.state), (AddressPreference::Address(_), Advertising::Since(_))) {
             return None;
         }
-        let gives_way = self.gives_way(now, heard);
-        if gives_way {
-            self.gate.invalidate();
+        let family_abandoned = self.abandon_silent_family(now, activity);
+        if family_abandoned {
+            self.scan_gate.invalidate();
         }
-        if !self.gate.needs_scan(now, &heard.others) {
+        if !self.scan_gate.needs_scan(now, &activity.known_peers) {
             return None;
         }
-        let advertised = match self.choose(&heard.others) {
+        let advertised = match self.choose(&activity.known_peers) {
             Ok(advertised) => advertised,
-            Err(why) => return self.handle_no_address(up, why),
+            Err(error) => return self.handle_no_address(uptime, error),
         };
         self.is_lost = false;
-        let identity = self.at(advertised).ok()?;
+        let identity = self.identity_with(advertised).ok()?;
         let is_same = identity == self.identity;
-        let is_sure = match self.told {
+        let is_confirmed = match self.state {
             // The network was already up; only name resolution was missing.
             Advertising::Waiting(AdvertiseError::Unresolved) => true,
             Advertising::Waiting(_) => false,
-            Advertising::Since(_) => gives_way,
+            Advertising::Since(_) => family_abandoned,
         };
-        if is_same && self.waits().is_none() {
-            self.gate.confirm(now);
-            self.seen = None;
+        if is_same && self.no_address_reason().is_none() {
+            self.scan_gate.confirm(now);
+            self.candidate = None;
             return None;
         }
-        if !is_same && !is_sure && self.seen.as_ref().map(|seen| seen.endpoint) != Some(identity.endpoint) {
-            self.seen = Some(identity);
+        if !is_same
+            && !is_confirmed
+            && self.candidate.as_ref().map(|candidate| candidate.endpoint) != Some(identity.endpoint)
+        {
+            self.candidate = Some(identity);
             return None;
         }
-        self.seen = None;
-        if self.waits().is_some() || identity.endpoint != self.identity.endpoint {
-            self.told = Advertising::Since(now);
+        self.candidate = None;
+        if self.no_address_reason().is_some() || identity.endpoint != self.identity.endpoint {
+            self.state = Advertising::Since(now);
         }
         self.identity = identity.clone();
         Some(identity)
     }
 
     /// Handles a scan that found no address. The old one is kept, because a cable or lease often comes back.
-    fn handle_no_address(&mut self, up: Duration, why: AdvertiseError) -> Option<Identity> {
-        self.seen = None;
-        match &mut self.told {
-            Advertising::Waiting(before) => *before = why,
+    fn handle_no_address(&mut self, uptime: Duration, error: AdvertiseError) -> Option<Identity> {
+        self.candidate = None;
+        match &mut self.state {
+            Advertising::Waiting(previous_error) => *previous_error = error,
             Advertising::Since(_) => {
                 self.is_lost = true;
                 return None;
             }
         }
-        let address = self.for_own_users(up);
+        let address = self.placeholder_address(uptime);
         if address == self.identity.endpoint.address {
             return None;
         }
@@ -336,97 +344,103 @@ impl AddressTracker {
     }
 
     /// The address shown to local clients while none is advertised.
-    fn for_own_users(&self, up: Duration) -> IpAddr {
-        if addresses::is_without_network() {
+    fn placeholder_address(&self, uptime: Duration) -> IpAddr {
+        if addresses::has_only_loopback() {
             return Ipv4Addr::LOCALHOST.into();
         }
-        let only = addresses::only_one().filter(|_| self.seeds.is_unresolved && up >= NAMES_PATIENCE);
-        only.unwrap_or(NOWHERE)
+        let sole_address =
+            addresses::sole_usable_address().filter(|_| self.seeds.is_unresolved && uptime >= SEED_RESOLVE_TIMEOUT);
+        sole_address.unwrap_or(NO_ADDRESS)
     }
 
-    fn choose(&self, others: &[SocketAddr]) -> Result<Advertised, AdvertiseError> {
-        let told = self.waits().is_none().then_some(self.identity.endpoint.address);
-        let peers = [&self.seeds.addresses, others].concat();
-        let purpose = AddressNeeds {
+    fn choose(&self, known_peers: &[SocketAddr]) -> Result<AdvertisedAddresses, AdvertiseError> {
+        let advertised_address = self.no_address_reason().is_none().then_some(self.identity.endpoint.address);
+        let peers = [&self.seeds.addresses, known_peers].concat();
+        let needs = AddressRequirements {
             peers: &peers,
-            is_unresolved: self.seeds.is_unresolved,
-            valid: self.valid.clone(),
-            told,
-            silent: self.silent,
+            has_unresolved_seeds: self.seeds.is_unresolved,
+            allowlist: self.allowed_networks.clone(),
+            current_address: advertised_address,
+            silent_family: self.silent_family,
         };
-        addresses::choose(&self.wish, &purpose, self.identity.endpoint.port)
+        addresses::choose(&self.preference, &needs, self.identity.endpoint.port)
     }
 
     /// This host's identity with the given addresses.
-    fn at(&self, Advertised { address, more }: Advertised) -> Result<Identity, IdentityError> {
+    fn identity_with(
+        &self,
+        AdvertisedAddresses { address, secondary: more_addresses }: AdvertisedAddresses,
+    ) -> Result<Identity, IdentityError> {
         let endpoint = Endpoint { address, ..self.identity.endpoint };
-        let mut identity = Identity { endpoint, more_addresses: more, ..self.identity.clone() };
-        fit(&mut identity, self.interval)?;
+        let mut identity = Identity { endpoint, extra_addresses: more_addresses, ..self.identity.clone() };
+        trim_to_fit(&mut identity, self.interval)?;
         Ok(identity)
     }
 
     /// Marks the advertised family as silent if only the other family gets replies. Returns whether it did.
-    fn gives_way(&mut self, now: Timestamp, heard: &PeerActivity) -> bool {
-        let Advertising::Since(since) = self.told else { return false };
-        let family = Family::of(self.identity.endpoint.address);
-        let other = match family {
+    fn abandon_silent_family(&mut self, now: Timestamp, activity: &PeerActivity) -> bool {
+        let Advertising::Since(since) = self.state else { return false };
+        let family = Family::from_address(self.identity.endpoint.address);
+        let other_family = match family {
             Family::V4 => Family::V6,
             Family::V6 => Family::V4,
         };
-        let later = (self.interval * SILENCE_LATER_INTERVALS).max(SILENCE_LATER_MIN);
-        let (last, patience) = match heard.over(family) {
-            Some(last) if last >= since => (last, later),
-            Some(_) | None => (since, SILENCE_AT_FIRST),
+        let established_timeout = (self.interval * SILENCE_TIMEOUT_INTERVALS).max(SILENCE_TIMEOUT_MIN);
+        let (last_reply, timeout) = match activity.last_received(family) {
+            Some(last_reply) if last_reply >= since => (last_reply, established_timeout),
+            Some(_) | None => (since, INITIAL_SILENCE_TIMEOUT),
         };
-        let answers = heard.over(other).is_some_and(|answer| answer > last && now.since(answer) <= patience);
-        let is_silent = answers && now.since(last) >= patience;
+        let other_family_replies = activity
+            .last_received(other_family)
+            .is_some_and(|reply_time| reply_time > last_reply && now.since(reply_time) <= timeout);
+        let is_silent = other_family_replies && now.since(last_reply) >= timeout;
         if is_silent {
-            self.silent = Some(family);
+            self.silent_family = Some(family);
         }
         is_silent
     }
 }
 
 /// Placeholder for a host without an address.
-const NOWHERE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+const NO_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// The configured choice of address.
-pub fn wish(settings: &DaemonSettings) -> Wish {
+pub fn address_preference(settings: &DaemonSettings) -> AddressPreference {
     match (settings.advertise, &settings.interface) {
-        (Some(address), _) => Wish::Address(address.to_canonical()),
-        (None, Some(interface)) => Wish::Interface(interface.clone()),
-        (None, None) => Wish::Any,
+        (Some(address), _) => AddressPreference::Address(address.to_canonical()),
+        (None, Some(interface)) => AddressPreference::Interface(interface.clone()),
+        (None, None) => AddressPreference::Any,
     }
 }
 
 /// Drops secondary addresses until the host metadata fits.
-fn fit(identity: &mut Identity, interval: Duration) -> Result<(), CardError> {
+fn trim_to_fit(identity: &mut Identity, interval: Duration) -> Result<(), MetadataError> {
     loop {
-        match check_card(&card_of(identity, interval)) {
-            Err(CardError::TooLong(_)) if identity.more_addresses.pop().is_some() => {}
-            checked => return checked.map(drop),
+        match check_metadata(&provisional_metadata(identity, interval)) {
+            Err(MetadataError::TooLong(_)) if identity.extra_addresses.pop().is_some() => {}
+            result => return result.map(drop),
         }
     }
 }
 
 /// A provisional metadata record, for size checks.
-fn card_of(identity: &Identity, interval: Duration) -> Card {
-    Card {
+fn provisional_metadata(identity: &Identity, interval: Duration) -> HostMetadata {
+    HostMetadata {
         id: identity.endpoint.id(),
         version: Version::default(),
         name: identity.name.clone(),
         endpoint: identity.endpoint,
-        more_addresses: identity.more_addresses.clone(),
+        more_addresses: identity.extra_addresses.clone(),
         session: SessionId::from_entropy(0),
         key_ids: identity.key_ids.clone(),
         interval: Age::from_duration(interval),
         collector: false,
         signed: None,
-        slow: identity.slow.clone(),
+        slow: identity.metadata_facts.clone(),
     }
 }
 
 /// The configured part of the host metadata.
-fn slow(labels: Vec<Label>) -> Body {
-    HostFacts { labels, software: env!("CARGO_PKG_VERSION").into(), ..HostFacts::default() }.slow()
+fn configured_facts(labels: Vec<Label>) -> Body {
+    HostFacts { labels, software: env!("CARGO_PKG_VERSION").into(), ..HostFacts::default() }.encode_metadata()
 }

@@ -4,38 +4,38 @@
 use std::fs;
 use std::net::{SocketAddr, ToSocketAddrs};
 
-use crate::config::seeds::Machine;
+use crate::config::seeds::HostAddress;
 use crate::dns::Resolvers;
 use crate::model::HostName;
 use crate::os::entropy;
 
 /// Resolved in the DNS search domains.
-const NAME: &str = "peermon";
+const DISCOVERY_NAME: &str = "peermon";
 
 /// RFC 2782.
-const SERVICE: &str = "_peermon._udp";
+const SRV_SERVICE: &str = "_peermon._udp";
 
 const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// Maximum number of addresses used. `dns-update` publishes only a few.
-const FOUND_MAX: usize = 64;
+const ADDRESSES_MAX: usize = 64;
 
 /// The entry that represents discovery in the seed list.
-pub(crate) fn machine(port: u16) -> Option<Machine> {
-    Some(Machine::Name(NAME.parse::<HostName>().ok()?, port))
+pub(crate) fn seed_entry(port: u16) -> Option<HostAddress> {
+    Some(HostAddress::Name(DISCOVERY_NAME.parse::<HostName>().ok()?, port))
 }
 
 /// Candidate peer addresses.
-pub(crate) fn look_up(port: u16) -> Vec<SocketAddr> {
-    let found = addresses(NAME, port);
-    if !found.is_empty() {
-        return found;
+pub(crate) fn discover_peers(port: u16) -> Vec<SocketAddr> {
+    let resolved = resolve(DISCOVERY_NAME, port);
+    if !resolved.is_empty() {
+        return resolved;
     }
     let resolvers = fs::read_to_string(RESOLV_CONF).map(|text| Resolvers::parse(&text)).unwrap_or_default();
-    let places = resolvers.places_of(SERVICE, entropy::draw() as u16);
-    places.iter().flat_map(|(host, port)| addresses(host, *port)).take(FOUND_MAX).collect()
+    let srv_targets = resolvers.lookup_srv(SRV_SERVICE, entropy::random_u64() as u16);
+    srv_targets.iter().flat_map(|(host, port)| resolve(host, *port)).take(ADDRESSES_MAX).collect()
 }
 
-fn addresses(name: &str, port: u16) -> Vec<SocketAddr> {
-    (name, port).to_socket_addrs().map(|found| found.take(FOUND_MAX).collect()).unwrap_or_default()
+fn resolve(name: &str, port: u16) -> Vec<SocketAddr> {
+    (name, port).to_socket_addrs().map(|resolved| resolved.take(ADDRESSES_MAX).collect()).unwrap_or_default()
 }

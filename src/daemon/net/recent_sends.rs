@@ -9,33 +9,34 @@ use crate::model::Timestamp;
 use crate::wire::limits::SEAL_OVERHEAD;
 
 /// An ICMP error arrives within one round trip.
-const REMEMBERED: Duration = Duration::from_secs(1);
+const RETENTION: Duration = Duration::from_secs(1);
 
 /// One second of datagrams during a mass start. Beyond this, a closed port is detected by timeout.
-const SENT_MAX: usize = 1_024;
+const ENTRIES_MAX: usize = 1_024;
 
 /// Bytes compared. Every datagram has at least this many, and they are unpredictable. Linux quotes about 500.
-const QUOTE: usize = SEAL_OVERHEAD;
+const PREFIX_LEN: usize = SEAL_OVERHEAD;
 
 /// Prefixes and destinations of recent datagrams.
 #[derive(Debug, Default)]
-pub(crate) struct SentDatagrams(VecDeque<(Timestamp, SocketAddr, [u8; QUOTE])>);
+pub(crate) struct SentDatagrams(VecDeque<(Timestamp, SocketAddr, [u8; PREFIX_LEN])>);
 
 impl SentDatagrams {
     /// Records a sent datagram.
-    pub fn note(&mut self, now: Timestamp, to: SocketAddr, datagram: &[u8]) {
-        let Some(beginning) = datagram.first_chunk() else { return };
-        while self.0.len() >= SENT_MAX || self.0.front().is_some_and(|(sent, ..)| now.since(*sent) > REMEMBERED) {
+    pub fn record(&mut self, now: Timestamp, destination: SocketAddr, datagram: &[u8]) {
+        let Some(prefix) = datagram.first_chunk() else { return };
+        while self.0.len() >= ENTRIES_MAX || self.0.front().is_some_and(|(sent_at, ..)| now.since(*sent_at) > RETENTION)
+        {
             self.0.pop_front();
         }
-        self.0.push_back((now, to, *beginning));
+        self.0.push_back((now, destination, *prefix));
     }
 
-    /// Whether `quoted` matches a datagram recently sent to `to`.
-    pub fn has(&self, now: Timestamp, to: SocketAddr, quoted: &[u8]) -> bool {
-        let Some(quoted) = quoted.first_chunk::<QUOTE>() else { return false };
-        let recent = self.0.iter().rev().take_while(|(sent, ..)| now.since(*sent) <= REMEMBERED);
-        recent.into_iter().any(|(_, address, beginning)| *address == to && beginning == quoted)
+    /// Whether `quoted` matches a datagram recently sent to `destination`.
+    pub fn contains(&self, now: Timestamp, destination: SocketAddr, quoted: &[u8]) -> bool {
+        let Some(quoted) = quoted.first_chunk::<PREFIX_LEN>() else { return false };
+        let recent = self.0.iter().rev().take_while(|(sent_at, ..)| now.since(*sent_at) <= RETENTION);
+        recent.into_iter().any(|(_, address, prefix)| *address == destination && prefix == quoted)
     }
 }
 
@@ -44,30 +45,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_counts_for_a_second_and_only_where_it_quotes_what_went_there() {
+    fn matches_only_recent_datagrams_to_same_address() {
         let at = |millis| Timestamp::ZERO.after(Duration::from_millis(millis));
-        let [there, elsewhere] = [1, 2].map(|last| SocketAddr::from(([10, 0, 0, last], 1288)));
+        let [destination, other_destination] =
+            [1, 2].map(|last_octet| SocketAddr::from(([10, 0, 0, last_octet], 1288)));
         let mut sent = SentDatagrams::default();
         let datagram: Vec<u8> = (0..100).collect();
-        sent.note(at(0), there, &datagram);
-        assert!(sent.has(at(1_000), there, &datagram) && sent.has(at(5), there, &datagram[..QUOTE]));
-        assert!(!sent.has(at(1_001), there, &datagram), "too late");
-        assert!(!sent.has(at(5), elsewhere, &datagram));
-        for quoted in [&[][..], &datagram[..QUOTE - 1], &datagram[1..], &[0; 100]] {
-            assert!(!sent.has(at(5), there, quoted), "{quoted:?}");
+        sent.record(at(0), destination, &datagram);
+        assert!(
+            sent.contains(at(1_000), destination, &datagram)
+                && sent.contains(at(5), destination, &datagram[..PREFIX_LEN])
+        );
+        assert!(!sent.contains(at(1_001), destination, &datagram), "too late");
+        assert!(!sent.contains(at(5), other_destination, &datagram));
+        for quoted in [&[][..], &datagram[..PREFIX_LEN - 1], &datagram[1..], &[0; 100]] {
+            assert!(!sent.contains(at(5), destination, quoted), "{quoted:?}");
         }
     }
 
     #[test]
-    fn however_much_is_sent_little_is_remembered() {
+    fn entry_count_is_bounded() {
         let mut sent = SentDatagrams::default();
-        let to = SocketAddr::from(([10, 0, 0, 1], 1288));
+        let destination = SocketAddr::from(([10, 0, 0, 1], 1288));
         for number in 0..10_000u32 {
-            sent.note(Timestamp::ZERO, to, &number.to_be_bytes().repeat(10));
+            sent.record(Timestamp::ZERO, destination, &number.to_be_bytes().repeat(10));
         }
-        assert_eq!(sent.0.len(), SENT_MAX);
-        assert!(sent.has(Timestamp::ZERO, to, &9_999u32.to_be_bytes().repeat(8)));
-        sent.note(Timestamp::ZERO.after(REMEMBERED * 2), to, &[1; QUOTE]);
+        assert_eq!(sent.0.len(), ENTRIES_MAX);
+        assert!(sent.contains(Timestamp::ZERO, destination, &9_999u32.to_be_bytes().repeat(8)));
+        sent.record(Timestamp::ZERO.after(RETENTION * 2), destination, &[1; PREFIX_LEN]);
         assert_eq!(sent.0.len(), 1);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tracing::info;
 
-use crate::daemon::startup::FILES_TO_SPARE;
+use crate::daemon::startup::SPARE_FDS_THRESHOLD;
 use crate::model::Timestamp;
 use crate::os::net::netlink::NetworkChanges;
 
@@ -14,7 +14,7 @@ use crate::os::net::netlink::NetworkChanges;
 const CONFIRMATIONS: u8 = 2;
 
 /// Longest time without a scan, for changes that the kernel does not announce, such as sysctl settings.
-const SCAN_PAUSE_MAX: Duration = Duration::from_secs(300);
+const SCAN_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 /// Tracks whether the last scan is still valid. The default value always asks for a scan.
 #[derive(Debug, Default)]
@@ -23,33 +23,33 @@ pub(crate) struct ScanGate {
     /// The peers whose routes were scanned.
     peers: Vec<SocketAddr>,
     confirmations: u8,
-    scanned: Timestamp,
+    last_scan: Timestamp,
 }
 
 impl ScanGate {
-    /// Subscribes to changes, or logs why that is not possible. `files` is the limit on open files.
-    pub fn subscribe(files: u64) -> Self {
-        let changes = if files < FILES_TO_SPARE {
-            Err(format!("the limit of {files} open files leaves none for netlink"))
+    /// Subscribes to changes, or logs why that is not possible. `file_limit` is the limit on open files.
+    pub fn subscribe(file_limit: u64) -> Self {
+        let changes = if file_limit < SPARE_FDS_THRESHOLD {
+            Err(format!("the limit of {file_limit} open files leaves none for netlink"))
         } else {
             NetworkChanges::subscribe().map_err(|error| format!("cannot use AF_NETLINK: {error}"))
         };
-        let changes = changes.inspect_err(|why| info!("polling for address changes, which uses more CPU: {why}"));
+        let changes = changes.inspect_err(|error| info!("polling for address changes, which uses more CPU: {error}"));
         Self { changes: changes.ok(), ..Self::default() }
     }
 
     /// Whether a scan could give a new result.
     pub fn needs_scan(&mut self, now: Timestamp, peers: &[SocketAddr]) -> bool {
-        if self.changes.as_ref().is_none_or(NetworkChanges::take) || self.peers != peers {
+        if self.changes.as_ref().is_none_or(NetworkChanges::take_changed) || self.peers != peers {
             peers.clone_into(&mut self.peers);
             self.invalidate();
         }
-        self.confirmations < CONFIRMATIONS || now.since(self.scanned) >= SCAN_PAUSE_MAX
+        self.confirmations < CONFIRMATIONS || now.since(self.last_scan) >= SCAN_INTERVAL_MAX
     }
 
     /// Records a scan that found the advertised addresses unchanged.
     pub fn confirm(&mut self, now: Timestamp) {
-        (self.confirmations, self.scanned) = (self.confirmations.saturating_add(1), now);
+        (self.confirmations, self.last_scan) = (self.confirmations.saturating_add(1), now);
     }
 
     /// Requests scans, because another input of the choice changed.

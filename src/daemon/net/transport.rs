@@ -7,7 +7,7 @@ use std::time::Duration;
 use crossbeam::channel::Sender;
 use tracing::debug;
 
-use super::address::{OTHERS_MAX, PeerActivity};
+use super::address::{KNOWN_PEERS_MAX, PeerActivity};
 use super::recent_sends::SentDatagrams;
 use crate::cluster::auth::SessionKeys;
 use crate::cluster::gossip::Input;
@@ -15,13 +15,13 @@ use crate::cluster::membership::{Action, Membership, Receipt, Source, Transmit};
 use crate::daemon::log;
 use crate::daemon::log::rate_limit::LineLimit;
 use crate::facts::HostFacts;
-use crate::model::{Family, NodeId, PastTalk, Timestamp, can_be_told};
+use crate::model::{BackfillMessage, Family, NodeId, Timestamp, is_advertisable};
 use crate::os::clock;
 use crate::os::entropy;
-use crate::os::net::sockets::{Arrival, GossipSockets, ReceiveBuffer};
+use crate::os::net::sockets::{GossipSockets, ReceiveBuffer, SocketEvent};
 
 /// Datagrams read from each socket before timers are checked again.
-const ARRIVALS_AT_ONCE: usize = 256;
+const RECEIVE_BATCH_SIZE: usize = 256;
 
 /// Traffic counters since startup.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,122 +36,130 @@ pub(crate) struct Traffic {
 /// The membership with its sockets.
 #[derive(Debug)]
 pub(crate) struct Transport {
-    pub member: Membership,
+    pub membership: Membership,
     pub sockets: Arc<GossipSockets>,
     pub traffic: Traffic,
-    sent: SentDatagrams,
+    recent_sends: SentDatagrams,
     /// Rate limit for log lines about peers.
     pub line_limit: LineLimit,
     /// A sample of this host's metrics is due.
-    pub wants_figures: bool,
+    pub is_sample_due: bool,
     /// An address scan is due, for example because a peer reached this host before it had an address.
-    pub wants_look: bool,
-    witness: Option<SocketAddr>,
+    pub is_scan_due: bool,
+    first_contact: Option<SocketAddr>,
     /// When a valid datagram addressed to this host last arrived over IPv4 and over IPv6.
-    heard: [Option<Timestamp>; 2],
+    last_received: [Option<Timestamp>; 2],
     /// Time of the last address change.
-    arrived: Timestamp,
+    address_changed_at: Timestamp,
     /// Forwards backfill messages to the history store.
-    past: Sender<(NodeId, PastTalk)>,
+    backfill_sender: Sender<(NodeId, BackfillMessage)>,
 }
 
 impl Transport {
-    pub fn new(now: Timestamp, member: Membership, sockets: GossipSockets, past: Sender<(NodeId, PastTalk)>) -> Self {
+    pub fn new(
+        now: Timestamp,
+        membership: Membership,
+        sockets: GossipSockets,
+        backfill_sender: Sender<(NodeId, BackfillMessage)>,
+    ) -> Self {
         Self {
-            member,
+            membership,
             sockets: Arc::new(sockets),
             traffic: Traffic::default(),
-            sent: SentDatagrams::default(),
+            recent_sends: SentDatagrams::default(),
             line_limit: LineLimit::default(),
-            wants_figures: false,
-            wants_look: false,
-            witness: None,
-            heard: [None; 2],
-            arrived: now,
-            past,
+            is_sample_due: false,
+            is_scan_due: false,
+            first_contact: None,
+            last_received: [None; 2],
+            address_changed_at: now,
+            backfill_sender,
         }
     }
 
     /// Feeds `input` to the membership and performs the resulting actions.
-    pub fn act(&mut self, input: Input) {
-        self.member.step(clock::now(), input);
-        self.carry_out();
+    pub fn handle_input(&mut self, input: Input) {
+        self.membership.step(clock::now(), input);
+        self.run_actions();
     }
 
     /// Publishes a new sample of this host.
-    pub fn publish(&mut self, read: &HostFacts) {
-        self.member.publish(clock::now(), read);
-        self.carry_out();
+    pub fn publish(&mut self, sample: &HostFacts) {
+        self.membership.publish(clock::now(), sample);
+        self.run_actions();
     }
 
     /// Receives datagrams, then runs timers. In this order, a queued heartbeat is not counted as missed.
-    pub fn go_on(&mut self, buffer: &mut ReceiveBuffer, is_ready: impl Fn(usize) -> bool) {
+    pub fn receive_and_tick(&mut self, buffer: &mut ReceiveBuffer, is_ready: impl Fn(usize) -> bool) {
         let sockets = Arc::clone(&self.sockets);
-        sockets.receive(buffer, ARRIVALS_AT_ONCE, is_ready, |arrival| self.take(arrival));
-        if self.member.deadline() <= clock::now() {
-            self.act(Input::Tick);
+        sockets.receive(buffer, RECEIVE_BATCH_SIZE, is_ready, |arrival| self.handle_arrival(arrival));
+        if self.membership.deadline() <= clock::now() {
+            self.handle_input(Input::Tick);
         }
     }
 
     /// Processes ICMP errors for sent datagrams.
     pub fn receive_errors(&mut self, buffer: &mut ReceiveBuffer) {
         let sockets = Arc::clone(&self.sockets);
-        sockets.receive_errors(buffer, ARRIVALS_AT_ONCE, |arrival| self.take(arrival));
+        sockets.receive_errors(buffer, RECEIVE_BATCH_SIZE, |arrival| self.handle_arrival(arrival));
     }
 
-    fn take(&mut self, arrival: Arrival<'_>) {
+    fn handle_arrival(&mut self, arrival: SocketEvent<'_>) {
         match arrival {
-            Arrival::Datagram { from, to, lag, bytes } => {
+            SocketEvent::Datagram { from, to, queue_delay: lag, bytes } => {
                 self.traffic.datagrams_in += 1;
                 self.traffic.bytes_in += bytes.len() as u64;
                 let now = clock::now();
-                match (self.member.receive(now, from, to, lag, bytes), self.member.is_mute()) {
+                match (self.membership.receive(now, from, to, lag, bytes), self.membership.is_mute()) {
                     // The route back to this peer reveals a usable local address.
-                    (Receipt::Ours | Receipt::Hello, true) => {
-                        self.wants_look |= self.witness.replace(from).is_none();
+                    (Receipt::Accepted | Receipt::Hello, true) => {
+                        self.is_scan_due |= self.first_contact.replace(from).is_none();
                     }
-                    (Receipt::Ours, false) => self.heard[place_of(Family::of(from.ip()))] = Some(now),
-                    (Receipt::Refused(reason), _) => debug!("rejected a datagram from {from}: {reason:?}"),
+                    (Receipt::Accepted, false) => {
+                        self.last_received[family_index(Family::from_address(from.ip()))] = Some(now)
+                    }
+                    (Receipt::Rejected(reason), _) => debug!("rejected a datagram from {from}: {reason:?}"),
                     (Receipt::Hello, false) => {}
                 }
-                self.carry_out();
+                self.run_actions();
             }
-            Arrival::Refused { address, quoted } => {
-                if self.sent.has(clock::now(), address, quoted) {
-                    self.act(Input::Refused { address });
+            SocketEvent::Refused { address, quoted } => {
+                if self.recent_sends.contains(clock::now(), address, quoted) {
+                    self.handle_input(Input::PortUnreachable { address });
                 }
             }
         }
     }
 
     /// Performs all pending actions of the membership.
-    pub fn carry_out(&mut self) {
-        while let Some(action) = self.member.poll(clock::now()) {
+    pub fn run_actions(&mut self) {
+        while let Some(action) = self.membership.poll(clock::now()) {
             match action {
                 Action::Transmit(transmit) => self.transmit(&transmit),
                 // If the queue is full, the requester retries.
-                Action::Past(by, talk) => drop(self.past.try_send((by, talk))),
-                Action::Measure => self.wants_figures = true,
-                Action::DrawSession => {
-                    let is_authentic = self.member.session().public_key().is_some();
-                    self.member.begin(clock::now(), SessionKeys::draw(entropy::draw_bytes(), is_authentic));
+                Action::Backfill(sender, message) => drop(self.backfill_sender.try_send((sender, message))),
+                Action::Measure => self.is_sample_due = true,
+                Action::GenerateSession => {
+                    let is_authentic = self.membership.session().public_key().is_some();
+                    self.membership
+                        .start_session(clock::now(), SessionKeys::generate(entropy::random_bytes(), is_authentic));
                 }
-                Action::Event(event) => log::tell(&event, |letters| self.line_limit.allows(letters)),
+                Action::Event(event) => log::log_event(&event, |line_len| self.line_limit.allows(line_len)),
             }
         }
     }
 
     fn transmit(&mut self, Transmit { source, to, datagrams, .. }: &Transmit) {
         for bytes in datagrams {
-            let sent = match source {
-                Source::Asked(address) => self.sockets.answer(*address, *to, bytes),
-                Source::Above => self.sockets.send(*to, bytes),
+            let result = match source {
+                Source::Reply(address) => self.sockets.send_reply(*address, *to, bytes),
+                Source::NextPort => self.sockets.send(*to, bytes),
             };
-            match sent {
+            match result {
                 Ok(()) => {
                     self.traffic.datagrams_out += 1;
                     self.traffic.bytes_out += bytes.len() as u64;
-                    self.sent.note(clock::now(), *to, bytes);
+                    self.recent_sends.record(clock::now(), *to, bytes);
                 }
                 Err(error) => {
                     self.traffic.send_errors += 1;
@@ -162,31 +170,31 @@ impl Transport {
     }
 
     /// Records an address change. Earlier contact with peers no longer proves connectivity.
-    pub fn note_arrival(&mut self) {
-        self.arrived = clock::now();
+    pub fn record_address_change(&mut self) {
+        self.address_changed_at = clock::now();
     }
 
     /// Whether this host is isolated or has had no contact since its last address change.
     pub fn is_alone(&self) -> bool {
-        self.member.node().is_alone_since(self.arrived)
+        self.membership.node().is_alone_since(self.address_changed_at)
     }
 
     /// The observations that affect the choice of address.
-    pub fn heard(&self) -> PeerActivity {
-        let [v4, v6] = self.heard;
-        let mut others = self.member.node().some_addresses(OTHERS_MAX);
-        others.extend(self.witness);
-        others.retain(|other| can_be_told(other.ip()));
-        PeerActivity { others, v4, v6 }
+    pub fn peer_activity(&self) -> PeerActivity {
+        let [v4, v6] = self.last_received;
+        let mut known_peers = self.membership.node().peer_addresses(KNOWN_PEERS_MAX);
+        known_peers.extend(self.first_contact);
+        known_peers.retain(|peer| is_advertisable(peer.ip()));
+        PeerActivity { known_peers, last_received_v4: v4, last_received_v6: v6 }
     }
 
-    /// Time until the next timer, capped at `most`.
-    pub fn patience(&self, now: Timestamp, most: Duration) -> Duration {
-        self.member.deadline().since(now).min(most)
+    /// Time until the next timer, capped at `max_wait`.
+    pub fn next_timeout(&self, now: Timestamp, max_wait: Duration) -> Duration {
+        self.membership.deadline().since(now).min(max_wait)
     }
 }
 
-fn place_of(family: Family) -> usize {
+fn family_index(family: Family) -> usize {
     match family {
         Family::V4 => 0,
         Family::V6 => 1,

@@ -3,32 +3,32 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::facts::{HostFacts, Kind, Teller, kind_of_told};
-use crate::model::{Further, Timestamp};
+use crate::facts::{FactSource, HostFacts, Kind, submitted_fact_kind};
+use crate::model::{OptionalFacts, Timestamp};
 
 /// Helpers report at least once a minute. Their facts expire after this long.
-const SILENCE_MAX: Duration = Duration::from_secs(150);
+const FACT_TTL: Duration = Duration::from_secs(150);
 
 /// The latest value of each fact, by number.
 #[derive(Debug, Default)]
-pub(crate) struct ExternalFacts(BTreeMap<u32, (Timestamp, Teller, Box<[u8]>)>);
+pub(crate) struct ExternalFacts(BTreeMap<u32, (Timestamp, FactSource, Box<[u8]>)>);
 
 impl ExternalFacts {
-    /// Replaces all facts from `teller`, ignoring any that it may not report.
-    pub fn take(&mut self, now: Timestamp, teller: Teller, facts: &Further) {
-        self.0.retain(|_, (_, by, _)| *by != teller);
-        let known = facts.iter().filter(|(number, _)| kind_of_told(teller, *number).is_some());
-        self.0.extend(known.map(|(number, bytes)| (number, (now, teller, bytes.into()))));
+    /// Replaces all facts from `source`, ignoring any that it may not report.
+    pub fn replace(&mut self, now: Timestamp, source: FactSource, facts: &OptionalFacts) {
+        self.0.retain(|_, (_, fact_source, _)| *fact_source != source);
+        let allowed = facts.iter().filter(|(number, _)| submitted_fact_kind(source, *number).is_some());
+        self.0.extend(allowed.map(|(number, bytes)| (number, (now, source, bytes.into()))));
     }
 
     /// Adds the unexpired facts.
     pub fn add_to(&mut self, now: Timestamp, facts: &mut HostFacts) {
-        self.0.retain(|_, (said, ..)| now.since(*said) < SILENCE_MAX);
-        for (number, (_, teller, bytes)) in &self.0 {
-            match kind_of_told(*teller, *number) {
-                Some(Kind::Quick) => facts.more_quick.put(*number, bytes),
-                Some(Kind::Slow) => facts.more_slow.put(*number, bytes),
-                Some(Kind::Head) | None => {}
+        self.0.retain(|_, (received_at, ..)| now.since(*received_at) < FACT_TTL);
+        for (number, (_, source, bytes)) in &self.0 {
+            match submitted_fact_kind(*source, *number) {
+                Some(Kind::Report) => facts.report_facts.put(*number, bytes),
+                Some(Kind::Metadata) => facts.metadata_facts.put(*number, bytes),
+                Some(Kind::Header) | None => {}
             }
         }
     }

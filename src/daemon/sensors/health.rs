@@ -6,42 +6,43 @@ use crate::facts::{CheckLevel, CheckResult, Drain, HostFacts};
 use crate::model::Timestamp;
 
 /// How long a failure is advertised before draining, so that every host knows which others are failing too.
-const SAID_INTERVALS: u32 = 2;
-const SAID_MIN: Duration = Duration::from_secs(5);
+const DRAIN_DELAY_INTERVALS: u32 = 2;
+const DRAIN_DELAY_MIN: Duration = Duration::from_secs(5);
 
 /// The value of `drained_by`.
-const AUTHOR: &str = "a check";
+const DRAIN_AUTHOR: &str = "a check";
 
 /// When the failure and the resulting drain began.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HealthState {
-    failing: Option<Timestamp>,
-    drained: Option<Timestamp>,
+    failing_since: Option<Timestamp>,
+    drained_since: Option<Timestamp>,
 }
 
 impl HealthState {
     /// Adds a drain to `facts` if their check result calls for one and the cluster-wide limit, `may_drain`, allows it.
-    pub fn judge(
+    pub fn evaluate(
         &mut self,
         now: Timestamp,
         interval: Duration,
         facts: &mut HostFacts,
         may_drain: impl FnOnce() -> bool,
     ) {
-        let Some(found) = CheckResult::said(facts).filter(|found| found.level >= CheckLevel::Failing) else {
+        let Some(result) = CheckResult::from_facts(facts).filter(|result| result.level >= CheckLevel::Failing) else {
             *self = Self::default();
             return;
         };
-        let since = *self.failing.get_or_insert(now);
-        let is_said = now.since(since) >= (interval * SAID_INTERVALS).max(SAID_MIN);
-        if self.drained.is_none() && is_said && may_drain() {
-            self.drained = Some(now);
+        let since = *self.failing_since.get_or_insert(now);
+        let delay_elapsed = now.since(since) >= (interval * DRAIN_DELAY_INTERVALS).max(DRAIN_DELAY_MIN);
+        if self.drained_since.is_none() && delay_elapsed && may_drain() {
+            self.drained_since = Some(now);
         }
-        let Some(drained) = self.drained else { return };
-        CheckResult { level: CheckLevel::Drained, ..found.clone() }.tell(facts);
+        let Some(drained_since) = self.drained_since else { return };
+        CheckResult { level: CheckLevel::Drained, ..result.clone() }.add_to(facts);
         // The reason of a manual drain takes precedence.
-        if !facts.not_offered {
-            Drain::new(AUTHOR, &found.reason, now.since(drained).as_secs(), facts.uptime_seconds).tell(facts);
+        if !facts.refuses_work {
+            Drain::new(DRAIN_AUTHOR, &result.reason, now.since(drained_since).as_secs(), facts.uptime_seconds)
+                .add_to(facts);
         }
     }
 }
@@ -50,33 +51,42 @@ impl HealthState {
 mod tests {
     use super::*;
 
-    fn failing() -> HostFacts {
+    fn failing_facts() -> HostFacts {
         let mut facts = HostFacts { uptime_seconds: Some(1_000), ..HostFacts::default() };
-        CheckResult::new(CheckLevel::Failing, "sshd", "refuses port 22").tell(&mut facts);
+        CheckResult::new(CheckLevel::Failing, "sshd", "refuses port 22").add_to(&mut facts);
         facts
     }
 
     #[test]
-    fn a_host_says_first_that_it_is_failing_and_a_check_lifts_only_what_a_check_said() {
+    fn failing_check_drains_after_delay_and_keeps_manual_drain() {
         let at = |seconds: u64| Timestamp::from_micros(1).after(Duration::from_secs(seconds));
-        let (mut checked, second) = (HealthState::default(), Duration::from_secs(1));
-        let judge = |checked: &mut HealthState, seconds, mut facts: HostFacts, may| {
-            checked.judge(at(seconds), second, &mut facts, || may);
-            (facts.not_offered, CheckResult::said(&facts).map(|found| found.level))
+        let (mut health, second) = (HealthState::default(), Duration::from_secs(1));
+        let evaluate = |health: &mut HealthState, seconds, mut facts: HostFacts, may_drain| {
+            health.evaluate(at(seconds), second, &mut facts, || may_drain);
+            (facts.refuses_work, CheckResult::from_facts(&facts).map(|result| result.level))
         };
-        assert_eq!(judge(&mut checked, 0, failing(), true), (false, Some(CheckLevel::Failing)));
-        assert_eq!(judge(&mut checked, 4, failing(), true), (false, Some(CheckLevel::Failing)));
-        assert_eq!(judge(&mut checked, 5, failing(), false), (false, Some(CheckLevel::Failing)), "others are out");
-        assert_eq!(judge(&mut checked, 6, failing(), true), (true, Some(CheckLevel::Drained)));
-        assert_eq!(judge(&mut checked, 7, failing(), false), (true, Some(CheckLevel::Drained)), "it stays so");
-        let mut by_hand = HostFacts::default();
-        Drain::new("ada", "new disk", 0, None).tell(&mut by_hand);
-        assert_eq!(judge(&mut checked, 8, by_hand, true), (true, None));
-        assert_eq!(judge(&mut checked, 9, HostFacts::default(), true), (false, None));
-        assert_eq!(judge(&mut checked, 10, failing(), true), (false, Some(CheckLevel::Failing)));
-        let warning = |facts: &mut HostFacts| CheckResult::new(CheckLevel::Warning, "disk", "91 % full").tell(facts);
+        assert_eq!(evaluate(&mut health, 0, failing_facts(), true), (false, Some(CheckLevel::Failing)));
+        assert_eq!(evaluate(&mut health, 4, failing_facts(), true), (false, Some(CheckLevel::Failing)));
+        assert_eq!(
+            evaluate(&mut health, 5, failing_facts(), false),
+            (false, Some(CheckLevel::Failing)),
+            "too many other hosts are drained"
+        );
+        assert_eq!(evaluate(&mut health, 6, failing_facts(), true), (true, Some(CheckLevel::Drained)));
+        assert_eq!(
+            evaluate(&mut health, 7, failing_facts(), false),
+            (true, Some(CheckLevel::Drained)),
+            "an existing drain is kept"
+        );
+        let mut manually_drained = HostFacts::default();
+        Drain::new("ada", "new disk", 0, None).add_to(&mut manually_drained);
+        assert_eq!(evaluate(&mut health, 8, manually_drained, true), (true, None));
+        assert_eq!(evaluate(&mut health, 9, HostFacts::default(), true), (false, None));
+        assert_eq!(evaluate(&mut health, 10, failing_facts(), true), (false, Some(CheckLevel::Failing)));
+        let add_warning =
+            |facts: &mut HostFacts| CheckResult::new(CheckLevel::Warning, "disk", "91 % full").add_to(facts);
         let mut warned = HostFacts::default();
-        warning(&mut warned);
-        assert_eq!(judge(&mut checked, 99, warned, true), (false, Some(CheckLevel::Warning)));
+        add_warning(&mut warned);
+        assert_eq!(evaluate(&mut health, 99, warned, true), (false, Some(CheckLevel::Warning)));
     }
 }

@@ -9,13 +9,13 @@ use std::{io, thread};
 use tracing::warn;
 
 /// Makes a process shut down cleanly when its stdin closes, so that it cannot outlive its parent.
-pub const ENDS_WITH_STDIN: &str = "PEERMON_ENDS_WITH_STDIN";
+pub const EXIT_ON_STDIN_EOF_VAR: &str = "PEERMON_ENDS_WITH_STDIN";
 
 /// The directory of custom fact programs, next to `peermon.toml`.
-pub(crate) const PROGRAMS_FOLDER: &str = "facts.d";
+pub(crate) const FACTS_DIR: &str = "facts.d";
 
 /// The directory of health checks, next to `peermon.toml`.
-pub const CHECKS_FOLDER: &str = "checks.d";
+pub const CHECKS_DIR: &str = "checks.d";
 
 /// A kind of helper.
 #[derive(Clone, Debug)]
@@ -32,13 +32,17 @@ pub(crate) fn start(socket: &Path, helper: Helper) -> io::Result<()> {
     command.arg0("peermon").args(["sense", "--socket"]).arg(socket);
     match &helper {
         Helper::Gpus(proc_root) => command.arg("--proc-root").arg(proc_root),
-        Helper::Programs(folder) => command.arg("--programs").arg(folder),
+        Helper::Programs(dir) => command.arg("--programs").arg(dir),
     };
-    let mut process =
-        command.env(ENDS_WITH_STDIN, "1").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+    let mut process = command
+        .env(EXIT_ON_STDIN_EOF_VAR, "1")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()?;
     thread::Builder::new().name("helper".to_owned()).spawn(move || {
         // Held open as long as this process runs.
-        let held = process.stdin.take();
+        let stdin = process.stdin.take();
         if let Some(stderr) = process.stderr.take() {
             for line in BufReader::new(stderr).split(b'\n').map_while(Result::ok) {
                 warn!("{}", String::from_utf8_lossy(&line));
@@ -49,7 +53,7 @@ pub(crate) fn start(socket: &Path, helper: Helper) -> io::Result<()> {
             Ok(status) => warn!("peermon sense exited ({status}); its metrics are no longer updated ({helper:?})"),
             Err(error) => warn!("cannot wait for peermon sense: {error}"),
         }
-        drop(held);
+        drop(stdin);
     })?;
     Ok(())
 }

@@ -17,18 +17,18 @@ use crate::os::fs::atomic_file;
 use crate::wire::client::DrainOrder;
 
 /// Write timeout, so that a hung disk does not block clients.
-const WRITING_MAX: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The contents of the drain file. Times are Unix seconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Drained {
+pub(crate) struct DrainRecord {
     pub by: String,
     pub reason: String,
     since: u64,
     until: Option<u64>,
 }
 
-impl Drained {
+impl DrainRecord {
     pub fn new(order: DrainOrder) -> Self {
         let DrainOrder { by, reason, until } = order;
         Self { by, reason, since: clock::wall_seconds(), until }
@@ -40,18 +40,18 @@ impl Drained {
         if self.until.is_none_or(|until| now < until) {
             let seconds = now.saturating_sub(self.since);
             Drain { until: self.until, ..Drain::new(&self.by, &self.reason, seconds, facts.uptime_seconds) }
-                .tell(facts);
+                .add_to(facts);
         }
     }
 }
 
 /// Reads the saved drain. An unreadable file still shows that the host was drained, so it counts as a drain.
-pub(crate) fn read(path: &Path) -> Option<Drained> {
+pub(crate) fn read(path: &Path) -> Option<DrainRecord> {
     load(path).unwrap_or_else(|error| {
         warn!("cannot read {}: {error}; this host stays drained until you run 'peermon undrain'", path.display());
         let modified = fs::metadata(path).ok().and_then(|file| u64::try_from(file.mtime()).ok());
         let since = modified.unwrap_or_else(clock::wall_seconds);
-        Some(Drained {
+        Some(DrainRecord {
             by: "peermon".to_owned(),
             reason: "the drain file is unreadable".to_owned(),
             since,
@@ -60,26 +60,26 @@ pub(crate) fn read(path: &Path) -> Option<Drained> {
     })
 }
 
-fn load(path: &Path) -> io::Result<Option<Drained>> {
+fn load(path: &Path) -> io::Result<Option<DrainRecord>> {
     Ok(super::read(path)?.map(|bytes| serde_json::from_slice(&bytes)).transpose()?)
 }
 
 /// Saves the drain atomically, or removes the file if there is none.
-pub(crate) fn write(path: &Path, drained: Option<&Drained>) -> io::Result<()> {
+pub(crate) fn write(path: &Path, drained: Option<&DrainRecord>) -> io::Result<()> {
     let text = drained.map(|drained| serde_json::to_string(drained).expect("strings and numbers serialise"));
-    let (target, (sender, written)) = (path.to_owned(), mpsc::channel());
+    let (target, (sender, result_receiver)) = (path.to_owned(), mpsc::channel());
     thread::Builder::new().name("drain".to_owned()).spawn(move || drop(sender.send(replace(&target, text))))?;
-    let result = written.recv_timeout(WRITING_MAX).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let result = result_receiver.recv_timeout(WRITE_TIMEOUT).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     result.inspect_err(|error| warn!("cannot save the drain state to {}: {error}", path.display()))
 }
 
 fn replace(path: &Path, text: Option<String>) -> io::Result<()> {
     // An unreadable file stays in place until now, so that it keeps the host drained across restarts.
     if load(path).is_err() {
-        super::set_aside(path)?;
+        super::quarantine(path)?;
     }
     match text {
-        Some(text) => atomic_file::make_folder_of(path).and_then(|()| atomic_file::replace(path, text)),
+        Some(text) => atomic_file::create_parent_dirs(path).and_then(|()| atomic_file::replace(path, text)),
         None => fs::remove_file(path).or_else(|error| match error.kind() {
             io::ErrorKind::NotFound => Ok(()),
             _ => Err(error),

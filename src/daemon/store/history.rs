@@ -14,15 +14,15 @@ use tracing::warn;
 use super::history_feed::HistorySample;
 use crate::cluster::history::{History, RestoreError};
 use crate::facts;
-use crate::model::{HostState, LabPast, NodeId, PastQuestion, PastTalk, Timestamp};
+use crate::model::{BackfillMessage, HistoryQuery, HistoryReply, HostState, NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
 
 /// Time between saves, and so the most history that a crash loses.
-const SAVED_EACH: Duration = Duration::from_secs(3_600);
+const SAVE_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Time allowed for the final save.
-const WRITING_MAX: Duration = Duration::from_millis(250);
+const FINAL_SAVE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The contents of the history file. Its age comes from the wall clock, because the monotonic clock resets at boot.
 #[derive(Serialize, Deserialize)]
@@ -40,95 +40,107 @@ pub(crate) struct HistoryStore {
     history: History,
     /// `None` if saving would overwrite an unreadable file that could not be moved.
     path: Option<PathBuf>,
-    saved: Timestamp,
+    last_saved: Timestamp,
     /// Incoming backfill messages.
-    heard: Receiver<(NodeId, PastTalk)>,
+    backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
     samples: Receiver<HistorySample>,
 }
 
 impl HistoryStore {
     /// Restores the saved history, or starts empty.
-    pub fn begin(
+    pub fn open(
         now: Timestamp,
         path: PathBuf,
         hours: u8,
-        has_people: bool,
-        heard: Receiver<(NodeId, PastTalk)>,
+        include_users: bool,
+        backfill_receiver: Receiver<(NodeId, BackfillMessage)>,
         samples: Receiver<HistorySample>,
     ) -> Self {
-        let new = || History::new(now, hours, has_people);
-        let (history, may_save) = match restore(now, &path, new()) {
+        let new_history = || History::new(now, hours, include_users);
+        let (history, may_save) = match restore(now, &path, new_history()) {
             Ok(history) => (history, true),
             Err(error) => {
                 warn!("cannot restore history from {}: {error}", path.display());
-                let moved = super::set_aside(&path)
+                let moved = super::quarantine(&path)
                     .inspect_err(|error| warn!("history will not be saved: cannot move {}: {error}", path.display()));
-                (new(), moved.is_ok())
+                (new_history(), moved.is_ok())
             }
         };
-        Self { history, path: may_save.then_some(path), saved: now, heard, samples }
+        Self { history, path: may_save.then_some(path), last_saved: now, backfill_receiver, samples }
     }
 
-    pub fn due(&self) -> Timestamp {
+    pub fn next_due(&self) -> Timestamp {
         self.history.due()
     }
 
     /// Records the core's sample, if there is a new one. Returns the backfill messages to send.
-    pub fn record(&mut self, now: Timestamp) -> Vec<(NodeId, PastTalk)> {
-        let Ok(HistorySample { taken, own, rows }) = self.samples.try_recv() else { return Vec::new() };
-        self.history.note(taken, rows.iter().map(|row| facts::view(row, taken)));
-        if now.since(self.saved) >= SAVED_EACH {
-            self.saved = now;
-            drop(self.write());
+    pub fn record(&mut self, now: Timestamp) -> Vec<(NodeId, BackfillMessage)> {
+        let Ok(HistorySample { taken_at, local_id, rows }) = self.samples.try_recv() else { return Vec::new() };
+        self.history.record(taken_at, rows.iter().map(|row| facts::view(row, taken_at)));
+        if now.since(self.last_saved) >= SAVE_INTERVAL {
+            self.last_saved = now;
+            drop(self.spawn_save());
         }
         let fresh = rows.iter().filter(|row| row.state == HostState::Fresh).map(|row| row.card.id);
-        self.talk(now, own, || fresh.filter(|id| *id != own).collect())
+        self.exchange_backfill(now, local_id, || fresh.filter(|id| *id != local_id).collect())
     }
 
-    /// Processes backfill messages and returns those to send. `living` lists the live peers.
-    fn talk(&mut self, now: Timestamp, own: NodeId, living: impl FnOnce() -> Vec<NodeId>) -> Vec<(NodeId, PastTalk)> {
-        let (mut said, mut answered) = (Vec::new(), 0);
-        while let Ok((by, talk)) = self.heard.try_recv() {
-            said.extend(self.history.hear(now, by, &talk, &mut answered).into_iter().map(|piece| (by, piece)));
+    /// Processes backfill messages and returns those to send. `live_peers` lists the live peers.
+    fn exchange_backfill(
+        &mut self,
+        now: Timestamp,
+        local_id: NodeId,
+        live_peers: impl FnOnce() -> Vec<NodeId>,
+    ) -> Vec<(NodeId, BackfillMessage)> {
+        let (mut outgoing, mut reply_count) = (Vec::new(), 0);
+        while let Ok((peer, message)) = self.backfill_receiver.try_recv() {
+            outgoing.extend(
+                self.history
+                    .handle_backfill(now, peer, &message, &mut reply_count)
+                    .into_iter()
+                    .map(|piece| (peer, piece)),
+            );
         }
-        said.extend(self.history.ask(now, own, living));
-        said
+        outgoing.extend(self.history.next_backfill_request(now, local_id, live_peers));
+        outgoing
     }
 
-    pub fn tell(&self, now: Timestamp, question: &PastQuestion) -> LabPast {
-        self.history.tell(now, question)
+    pub fn query(&self, now: Timestamp, query: &HistoryQuery) -> HistoryReply {
+        self.history.query(now, query)
     }
 
     /// Saves the history at shutdown.
-    pub fn end(&self) {
-        if self.write().recv_timeout(WRITING_MAX) == Err(mpsc::RecvTimeoutError::Timeout) {
+    pub fn shutdown(&self) {
+        if self.spawn_save().recv_timeout(FINAL_SAVE_TIMEOUT) == Err(mpsc::RecvTimeoutError::Timeout) {
             warn!("saving history timed out; up to an hour of it may be lost");
         }
     }
 
     /// Saves in a separate thread, because the disk may hang.
-    fn write(&self) -> mpsc::Receiver<()> {
-        let (sender, written) = mpsc::channel();
-        let Some(path) = self.path.clone() else { return written };
-        let (wall_seconds, past) = (clock::wall_seconds(), self.history.save());
-        let write = move || {
-            if let Err(error) = save(&path, &SavedFile { wall_seconds, past, machine_id: machine_id() }) {
+    fn spawn_save(&self) -> mpsc::Receiver<()> {
+        let (sender, done) = mpsc::channel();
+        let Some(path) = self.path.clone() else { return done };
+        let (wall_seconds, encoded_history) = (clock::wall_seconds(), self.history.save());
+        let task = move || {
+            if let Err(error) =
+                save(&path, &SavedFile { wall_seconds, past: encoded_history, machine_id: machine_id() })
+            {
                 warn!("cannot save history to {}: {error}", path.display());
             }
             let _ = sender.send(());
         };
-        if let Err(error) = thread::Builder::new().name("history".to_owned()).spawn(write) {
+        if let Err(error) = thread::Builder::new().name("history".to_owned()).spawn(task) {
             warn!("cannot save history: {error}");
         }
-        written
+        done
     }
 }
 
 fn save(path: &Path, file: &SavedFile) -> io::Result<()> {
     let mut bytes = Vec::new();
     ciborium::into_writer(file, &mut bytes).map_err(io::Error::other)?;
-    atomic_file::make_folder_of(path)?;
-    atomic_file::pass(path, bytes)
+    atomic_file::create_parent_dirs(path)?;
+    atomic_file::write_unsynced(path, bytes)
 }
 
 fn load(path: &Path) -> io::Result<Option<SavedFile>> {
@@ -138,13 +150,13 @@ fn load(path: &Path) -> io::Result<Option<SavedFile>> {
 
 fn restore(now: Timestamp, path: &Path, empty: History) -> io::Result<History> {
     let Some(file) = load(path)? else { return Ok(empty) };
-    let wall = clock::wall_seconds();
-    if wall < file.wall_seconds {
-        let behind = file.wall_seconds - wall;
+    let now_seconds = clock::wall_seconds();
+    if now_seconds < file.wall_seconds {
+        let behind = file.wall_seconds - now_seconds;
         warn!("the clock is {behind} s behind {}; treating that history as just saved", path.display());
     }
     empty
-        .restored(now, &file.past, Duration::from_secs(wall.saturating_sub(file.wall_seconds)))
+        .restored(now, &file.past, Duration::from_secs(now_seconds.saturating_sub(file.wall_seconds)))
         .map_err(io::Error::other)
 }
 

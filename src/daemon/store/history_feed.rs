@@ -14,8 +14,8 @@ const SLACK: Duration = Duration::from_millis(500);
 /// The table at one step.
 #[derive(Debug)]
 pub(crate) struct HistorySample {
-    pub taken: Timestamp,
-    pub own: NodeId,
+    pub taken_at: Timestamp,
+    pub local_id: NodeId,
     pub rows: Vec<Arc<Row>>,
 }
 
@@ -35,8 +35,8 @@ impl HistoryFeed {
 
     /// Never blocks. If the client thread has stalled, the history gets a gap.
     pub fn send(&mut self, sample: HistorySample) {
-        let missed = sample.taken.since(self.due).as_secs() / STEP.as_secs();
-        self.due = self.due.after(Duration::from_secs((missed + 1) * STEP.as_secs()));
+        let missed_steps = sample.taken_at.since(self.due).as_secs() / STEP.as_secs();
+        self.due = self.due.after(Duration::from_secs((missed_steps + 1) * STEP.as_secs()));
         if self.samples.sender.try_send(sample).is_ok() {
             self.samples.waker.wake();
         }

@@ -11,7 +11,7 @@ use std::{fs, io};
 use tracing::warn;
 
 /// Larger than any state file that the daemon writes.
-const FILE_MAX: u64 = 32 << 20;
+const FILE_SIZE_MAX: u64 = 32 << 20;
 
 /// Reads a state file. An error means that the file exists but is unusable.
 fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
@@ -22,21 +22,21 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
         return Ok(None);
     }
     let file = fs::metadata(path)?;
-    if !file.is_file() || file.len() > FILE_MAX {
-        return Err(io::Error::other(format!("not a regular file of at most {} MiB", FILE_MAX >> 20)));
+    if !file.is_file() || file.len() > FILE_SIZE_MAX {
+        return Err(io::Error::other(format!("not a regular file of at most {} MiB", FILE_SIZE_MAX >> 20)));
     }
     fs::read(path).map(Some)
 }
 
 /// Renames an unusable file to `NAME.unreadable.N`, with the first free N.
-fn set_aside(path: &Path) -> io::Result<()> {
+fn quarantine(path: &Path) -> io::Result<()> {
     let mut names = (1..u32::MAX).map(|number| {
         let mut name = path.as_os_str().to_owned();
         name.push(format!(".unreadable.{number}"));
         name
     });
-    let free = names.find(|name| fs::symlink_metadata(name).is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
-    fs::rename(path, &free)?;
-    warn!("kept the unreadable file as {}", Path::new(&free).display());
+    let free_name = names.find(|name| fs::symlink_metadata(name).is_err()).ok_or(io::ErrorKind::AlreadyExists)?;
+    fs::rename(path, &free_name)?;
+    warn!("kept the unreadable file as {}", Path::new(&free_name).display());
     Ok(())
 }

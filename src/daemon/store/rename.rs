@@ -10,18 +10,18 @@ use tracing::{info, warn};
 use super::history;
 use crate::os::fs::atomic_file;
 
-/// If `folder` has no state for `client_port`, moves it there from the directory of this host's previous name.
-pub(crate) fn adopt_previous_state(folder: &Path, client_port: u16) {
+/// If `dir` has no state for `client_port`, moves it there from the directory of this host's previous name.
+pub(crate) fn adopt_previous_state(dir: &Path, client_port: u16) {
     let (history, drain) = (format!("{client_port}.history"), format!("{client_port}.drained"));
-    let has_state = |folder: &Path| folder.join(&history).exists() || folder.join(&drain).exists();
-    if has_state(folder) {
+    let has_state = |dir: &Path| dir.join(&history).exists() || dir.join(&drain).exists();
+    if has_state(dir) {
         return;
     }
-    let Some(Ok(siblings)) = folder.parent().map(fs::read_dir) else { return };
+    let Some(Ok(siblings)) = dir.parent().map(fs::read_dir) else { return };
     let candidates: Vec<PathBuf> = siblings
         .flatten()
         .map(|entry| entry.path())
-        .filter(|other| adds_domain(folder, other) || adds_domain(other, folder))
+        .filter(|other| adds_domain(dir, other) || adds_domain(other, dir))
         .filter(|other| has_state(other) && !history::is_foreign(&other.join(&history)))
         .collect();
     let previous = match &candidates[..] {
@@ -30,8 +30,8 @@ pub(crate) fn adopt_previous_state(folder: &Path, client_port: u16) {
         _ => return warn!("not restoring history or drain: cannot tell which of {candidates:?} belongs to this host"),
     };
     for name in [&drain, &history].into_iter().filter(|name| previous.join(name).exists()) {
-        let (from, to) = (previous.join(name), folder.join(name));
-        match atomic_file::make_folder_of(&to).and_then(|()| fs::rename(&from, &to)) {
+        let (from, to) = (previous.join(name), dir.join(name));
+        match atomic_file::create_parent_dirs(&to).and_then(|()| fs::rename(&from, &to)) {
             Ok(()) => info!("the host name changed: moved {} to {}", from.display(), to.display()),
             Err(error) => warn!("cannot move {} to {}: {error}", from.display(), to.display()),
         }
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn state_follows_only_the_same_host() {
-        for (old, new, moves) in
+        for (old, new, should_move) in
             [("n1", "n1.a.edu", true), ("n1.a.edu", "n1", true), ("n1.a.edu", "n1.b.edu", false), ("n1", "n10", false)]
         {
             let root = tempfile::tempdir().unwrap();
@@ -60,7 +60,7 @@ mod tests {
             files.iter().for_each(|file| fs::write(old.join(file), "x").unwrap());
             adopt_previous_state(&new, 9);
             for file in files {
-                assert_eq!((new.join(file).exists(), old.join(file).exists()), (moves, !moves), "{new:?}");
+                assert_eq!((new.join(file).exists(), old.join(file).exists()), (should_move, !should_move), "{new:?}");
             }
         }
     }

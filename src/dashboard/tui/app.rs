@@ -14,12 +14,12 @@ use super::screen::{Action, Screen};
 use super::terminal::RawTerminal;
 use crate::cli::args::ClientArgs;
 use crate::cli::exit::Failure;
-use crate::cli::host_query::Question;
+use crate::cli::host_query::HostQuery;
 use crate::cli::render::{Style, history, host_details};
 use crate::cli::trends::{TrendCache, Trends};
 use crate::cli::{down_hosts, time};
 use crate::client::HostTable;
-use crate::model::{HostName, PastQuestion};
+use crate::model::{HistoryQuery, HostName};
 use crate::os::clock;
 use crate::os::fs::atomic_file;
 
@@ -29,9 +29,9 @@ const TICK: Duration = Duration::from_millis(250);
 type Update = Result<(HostTable, Trends), Failure>;
 
 /// Runs until the user quits.
-pub(crate) fn run(screen: Screen, question: &Question, client: &ClientArgs, interval: Duration) -> io::Result<()> {
-    let (updates, refresh) = start_polling(question.clone(), interval.max(TICK))?;
-    let mut app = App { screen, question, client, terminal: RawTerminal::open()?, history: String::new() };
+pub(crate) fn run(screen: Screen, query: &HostQuery, client: &ClientArgs, interval: Duration) -> io::Result<()> {
+    let (updates, refresh) = start_polling(query.clone(), interval.max(TICK))?;
+    let mut app = App { screen, query, client, terminal: RawTerminal::open()?, history: String::new() };
     loop {
         updates.try_iter().for_each(|update| app.update(update));
         app.terminal.0.draw(|frame| app.screen.draw(clock::now(), frame.area(), frame.buffer_mut()))?;
@@ -39,9 +39,9 @@ pub(crate) fn run(screen: Screen, question: &Question, client: &ClientArgs, inte
             continue;
         }
         let action = match read()? {
-            Event::Key(key) if key.kind != KeyEventKind::Release => app.screen.press(key),
+            Event::Key(key) if key.kind != KeyEventKind::Release => app.screen.handle_key(key),
             Event::Mouse(mouse) => {
-                app.screen.click(mouse);
+                app.screen.handle_mouse(mouse);
                 Action::None
             }
             _ => Action::None,
@@ -52,11 +52,13 @@ pub(crate) fn run(screen: Screen, question: &Question, client: &ClientArgs, inte
             Action::Refresh => {}
             Action::Suspend => app.terminal.suspend(|| raise(Signal::SIGTSTP))??,
             Action::Details(name) => app.load_details(name),
-            Action::Login(name) => app.call("ssh", &[format!("--host={name}")])?,
-            Action::Drain(names, reason) => app.call("drain", &[names, vec![format!("--reason={reason}")]].concat())?,
-            Action::Undrain(names) => app.call("undrain", &names)?,
+            Action::Login(name) => app.run_subcommand("ssh", &[format!("--host={name}")])?,
+            Action::Drain(names, reason) => {
+                app.run_subcommand("drain", &[names, vec![format!("--reason={reason}")]].concat())?
+            }
+            Action::Undrain(names) => app.run_subcommand("undrain", &names)?,
             Action::Write(file, names) => {
-                app.screen.note = match atomic_file::replace(file.as_ref(), &(names.join("\n") + "\n")) {
+                app.screen.status_message = match atomic_file::replace(file.as_ref(), &(names.join("\n") + "\n")) {
                     Ok(()) => format!("wrote {} to {file}", super::table::host_count(names.len())),
                     Err(error) => format!("cannot write {file}: {error}"),
                 };
@@ -67,14 +69,14 @@ pub(crate) fn run(screen: Screen, question: &Question, client: &ClientArgs, inte
 }
 
 /// Returns the updates, and a channel that requests one immediately.
-fn start_polling(question: Question, interval: Duration) -> io::Result<(Receiver<Update>, Sender<()>)> {
+fn start_polling(query: HostQuery, interval: Duration) -> io::Result<(Receiver<Update>, Sender<()>)> {
     let (sender, updates) = channel::bounded(1);
     let (refresh, requests) = channel::bounded(1);
     let mut trends = TrendCache::new();
     let mut fetch = move || -> Update {
-        let mut table = question.look()?.table;
-        down_hosts::add(&question, &mut table);
-        Ok((table, trends.fetch(&question).unwrap_or_default()))
+        let mut table = query.fetch()?.table;
+        down_hosts::add(&query, &mut table);
+        Ok((table, trends.fetch(&query).unwrap_or_default()))
     };
     thread::Builder::new().name("poll".to_owned()).spawn(move || {
         while sender.send(fetch()).is_ok() {
@@ -86,7 +88,7 @@ fn start_polling(question: Question, interval: Duration) -> io::Result<(Receiver
 
 struct App<'a> {
     screen: Screen,
-    question: &'a Question,
+    query: &'a HostQuery,
     client: &'a ClientArgs,
     terminal: RawTerminal,
     /// The history section of the open details.
@@ -95,7 +97,7 @@ struct App<'a> {
 
 impl App<'_> {
     fn update(&mut self, update: Update) {
-        self.screen.error = update.as_ref().err().map(|failure| format!("Stale data: {}", failure.what));
+        self.screen.error = update.as_ref().err().map(|failure| format!("Stale data: {}", failure.message));
         if let Ok((table, trends)) = update {
             self.screen.listing.update(clock::now(), table, trends);
             self.render_details();
@@ -103,9 +105,9 @@ impl App<'_> {
     }
 
     fn load_details(&mut self, name: HostName) {
-        let charts = match self.question.past(&PastQuestion::Host(name)) {
-            Ok(lab) => lab.hosts.first().map(|host| history::sparklines(&host.day, self.screen.theme.ascii)),
-            Err(failure) => Some(format!("  unavailable: {}", failure.what)),
+        let charts = match self.query.fetch_history(&HistoryQuery::Host(name)) {
+            Ok(reply) => reply.hosts.first().map(|host| history::sparklines(&host.day, self.screen.theme.ascii)),
+            Err(failure) => Some(format!("  unavailable: {}", failure.message)),
         };
         self.history = charts.map(|charts| format!("History (up to 24 h)\n{charts}")).unwrap_or_default();
         self.render_details();
@@ -114,20 +116,20 @@ impl App<'_> {
     fn render_details(&mut self) {
         let Some(name) = self.screen.detailed_host() else { return };
         let table = &self.screen.listing.table;
-        let ranking = self.question.rank(table);
+        let ranking = self.query.rank(table);
         let render =
-            |host| host_details::host(host, &ranking, self.question.policy(), time::shown, Style::Plain) + "\n";
+            |host| host_details::host(host, &ranking, self.query.policy(), time::format_local, Style::Plain) + "\n";
         let text: String = table.hosts.iter().filter(|host| host.name == *name).map(render).collect();
         self.screen.set_details(text + &self.history);
     }
 
     /// Runs another peermon command on the terminal.
-    fn call(&mut self, name: &str, arguments: &[String]) -> io::Result<()> {
+    fn run_subcommand(&mut self, name: &str, arguments: &[String]) -> io::Result<()> {
         let mut command = Command::new(env::current_exe()?);
         command.arg0("peermon").arg(name).args(arguments);
         command.args(self.client.port.map(|port| format!("--port={port}")));
         command.args(self.client.socket.as_ref().map(|socket| format!("--socket={socket}")));
-        self.screen.note = self.terminal.suspend(|| match command.status() {
+        self.screen.status_message = self.terminal.suspend(|| match command.status() {
             Ok(status) if status.success() => String::new(),
             Ok(status) => {
                 // Keep the error on screen until the user has read it.

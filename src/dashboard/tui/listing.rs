@@ -56,7 +56,7 @@ pub(crate) enum Row {
 pub(crate) struct Listing {
     pub table: HostTable,
     pub trends: Trends,
-    pub fetched: Timestamp,
+    pub fetched_at: Timestamp,
     pub sort: SortKey,
     is_reversed: bool,
     pub view: View,
@@ -80,11 +80,11 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    pub fn new(fetched: Timestamp, table: HostTable, sort: SortKey, view: View, filters: Vec<Filter>) -> Self {
+    pub fn new(fetched_at: Timestamp, table: HostTable, sort: SortKey, view: View, filters: Vec<Filter>) -> Self {
         let mut listing = Self {
             table,
             trends: Trends::new(),
-            fetched,
+            fetched_at,
             sort,
             is_reversed: false,
             view,
@@ -101,32 +101,32 @@ impl Listing {
             tagged: BTreeSet::new(),
         };
         listing.sort_names();
-        listing.arrange();
+        listing.rebuild();
         listing
     }
 
     /// Replaces the data, keeping the selection and tags.
     pub fn update(&mut self, now: Timestamp, table: HostTable, trends: Trends) {
-        (self.table, self.trends, self.fetched) = (table, trends, now);
+        (self.table, self.trends, self.fetched_at) = (table, trends, now);
         self.sort_names();
-        self.arrange();
+        self.rebuild();
     }
 
     /// Sorts by `sort`, or reverses the order if that is the current key.
     pub fn sort_by(&mut self, sort: SortKey) {
         self.is_reversed = self.sort == sort && !self.is_reversed;
         (self.sort, self.anchor) = (sort, None);
-        self.arrange();
+        self.rebuild();
     }
 
     pub fn set_search(&mut self, text: String) {
         self.search = text;
-        self.arrange();
+        self.rebuild();
     }
 
     pub fn toggle_view(&mut self) {
         self.view = if self.view == View::Hosts { View::Gpus } else { View::Hosts };
-        self.arrange();
+        self.rebuild();
     }
 
     /// The label keys of all hosts.
@@ -142,7 +142,7 @@ impl Listing {
             return Err(format!("no host has the label '{}' (known labels: {known})", label.escape_debug()));
         };
         (self.group, self.anchor) = (Some((*key).to_owned()), None);
-        self.arrange();
+        self.rebuild();
         Ok(())
     }
 
@@ -150,7 +150,7 @@ impl Listing {
     pub fn next_group(&mut self) {
         let next = self.labels().into_iter().find(|key| Some(*key) > self.group.as_deref()).map(str::to_owned);
         (self.group, self.anchor) = (next, None);
-        self.arrange();
+        self.rebuild();
     }
 
     /// The host in `row`, unless that is a group heading.
@@ -185,7 +185,7 @@ impl Listing {
 
     /// The current age of a host's metrics in seconds.
     pub fn age(&self, now: Timestamp, host: &HostView) -> u64 {
-        (Duration::from_millis(host.age_hundredths.saturating_mul(10)) + now.since(self.fetched)).as_secs()
+        (Duration::from_millis(host.age_hundredths.saturating_mul(10)) + now.since(self.fetched_at)).as_secs()
     }
 
     fn rows_of(&self, id: NodeId) -> impl Iterator<Item = usize> {
@@ -204,7 +204,7 @@ impl Listing {
         });
     }
 
-    fn arrange(&mut self) {
+    fn rebuild(&mut self) {
         self.filter_and_sort();
         self.build_rows();
         let row = self.anchor.and_then(|(id, offset)| self.rows_of(id).take(offset + 1).last());
@@ -213,18 +213,18 @@ impl Listing {
 
     fn filter_and_sort(&mut self) {
         let hosts = &self.table.hosts;
-        let found = search::matches(&self.search, &self.table, true);
+        let search_matches = search::match_hosts(&self.search, &self.table, true);
         let is_match = |index: &usize| {
-            found.as_ref().map_or(true, |found| found[*index])
-                && self.filters.iter().all(|filter| filter.accepts(&hosts[*index]) == Some(true))
+            search_matches.as_ref().map_or(true, |search_matches| search_matches[*index])
+                && self.filters.iter().all(|filter| filter.evaluate(&hosts[*index]) == Some(true))
         };
         self.matching = self.by_name.iter().copied().filter(is_match).collect();
-        self.search_error = found.err();
+        self.search_error = search_matches.err();
         // The sorts are stable, so names break ties.
         let keys: Vec<f64> = hosts.iter().map(|host| sort_value(self.sort, host)).collect();
         self.matching.sort_by(|a, b| keys[*b].total_cmp(&keys[*a]));
         if self.sort == SortKey::Best {
-            let ranking = rank(hosts, &Criteria::all(Policy::Balanced { delta: 0.0 }), 0);
+            let ranking = rank(hosts, &Criteria::any_host(Policy::Balanced { delta: 0.0 }), 0);
             let ranks: BTreeMap<NodeId, usize> =
                 ranking.eligible.iter().map(|ranked| ranked.host.id).zip(0..).collect();
             self.matching.sort_by_cached_key(|index| ranks.get(&hosts[*index].id).copied().unwrap_or(usize::MAX));
@@ -236,8 +236,8 @@ impl Listing {
 
     fn build_rows(&mut self) {
         let hosts = &self.table.hosts;
-        let devices = |index: &usize| if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
-        let value = |index: &usize| {
+        let gpu_rows = |index: &usize| if self.view == View::Gpus { gpus::rows(&hosts[*index]) } else { Vec::new() };
+        let group_value = |index: &usize| {
             hosts[*index]
                 .labels
                 .iter()
@@ -245,26 +245,27 @@ impl Listing {
                 .map(|label| label.value())
         };
         let mut listed = self.matching.clone();
-        listed.retain(|index| self.view == View::Hosts || !devices(index).is_empty());
-        listed.sort_by(|a, b| match (value(a), value(b)) {
+        listed.retain(|index| self.view == View::Hosts || !gpu_rows(index).is_empty());
+        listed.sort_by(|a, b| match (group_value(a), group_value(b)) {
             (Some(a), Some(b)) => natural_order(a, b).then(a.cmp(b)),
             (a, b) => a.is_none().cmp(&b.is_none()),
         });
         // One table for all groups keeps the columns aligned.
-        let gpu_table = gpus::table(&listed.iter().flat_map(devices).collect::<Vec<_>>(), Style::Plain);
+        let gpu_table = gpus::table(&listed.iter().flat_map(gpu_rows).collect::<Vec<_>>(), Style::Plain);
         let mut lines = gpu_table.lines().map(str::to_owned);
         self.gpu_heading = lines.next().unwrap_or_default();
         self.rows.clear();
-        for group in listed.chunk_by(|a, b| value(a) == value(b)) {
+        for group in listed.chunk_by(|a, b| group_value(a) == group_value(b)) {
             if let Some(key) = &self.group {
-                let title = value(&group[0]).map_or_else(|| format!("no {key}"), |value| format!("{key}={value}"));
+                let title =
+                    group_value(&group[0]).map_or_else(|| format!("no {key}"), |value| format!("{key}={value}"));
                 self.rows.push(Row::Group { title, hosts: group.to_vec() });
             }
             for &host in group {
                 match self.view {
                     View::Hosts => self.rows.push(Row::Host(host)),
                     View::Gpus => {
-                        self.rows.extend(lines.by_ref().take(devices(&host).len()).map(|text| Row::Gpu { host, text }))
+                        self.rows.extend(lines.by_ref().take(gpu_rows(&host).len()).map(|text| Row::Gpu { host, text }))
                     }
                 }
             }
@@ -278,8 +279,8 @@ fn sort_value(sort: SortKey, host: &HostView) -> f64 {
         SortKey::Best | SortKey::Name => None,
         SortKey::Load => host.load1_hundredths.map(|load| f64::from(load) / f64::from(host.cores.unwrap_or(1).max(1))),
         SortKey::Memory => host.memory_available_mib.map(|free| -f64::from(free)),
-        SortKey::Gpus => Gpus::of(host).and_then(|gpus| gpus.free()).map(|free| free as f64),
-        SortKey::Users => Presence::of(host).map(|there| f64::from(there.users)),
+        SortKey::Gpus => Gpus::from_host(host).and_then(|gpus| gpus.free_count()).map(|free| free as f64),
+        SortKey::Users => Presence::from_host(host).map(|presence| f64::from(presence.users)),
         SortKey::Age => Some(host.age_hundredths as f64),
     };
     value.unwrap_or(f64::NEG_INFINITY)

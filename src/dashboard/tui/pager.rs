@@ -10,7 +10,7 @@ use ratatui::text::Span;
 #[derive(Debug, Default)]
 pub(super) struct Pager {
     pub text: String,
-    first: usize,
+    first_line: usize,
     height: usize,
 }
 
@@ -21,29 +21,29 @@ impl Pager {
 
     pub fn scroll(&mut self, key: KeyCode) {
         let key = if key == KeyCode::Char(' ') { KeyCode::PageDown } else { key };
-        self.first = self.first.saturating_add_signed(movement(key, self.height).unwrap_or(0));
+        self.first_line = self.first_line.saturating_add_signed(scroll_delta(key, self.height).unwrap_or(0));
     }
 
     /// Draws the visible lines and returns the footer.
     pub fn draw(&mut self, area: Rect, buffer: &mut Buffer) -> String {
         let lines = wrap(&self.text, area.width.into());
         self.height = area.height.into();
-        self.first = self.first.min(lines.len().saturating_sub(self.height));
-        for (y, line) in (area.y..area.bottom()).zip(&lines[self.first..]) {
+        self.first_line = self.first_line.min(lines.len().saturating_sub(self.height));
+        for (y, line) in (area.y..area.bottom()).zip(&lines[self.first_line..]) {
             buffer.set_stringn(area.x, y, line, area.width.into(), Style::new());
         }
-        let last = lines.len().min(self.first + self.height);
-        format!("Lines {}-{last} of {}  Up/Down/PgUp/PgDn scroll  q back", self.first + 1, lines.len())
+        let last_line = lines.len().min(self.first_line + self.height);
+        format!("Lines {}-{last_line} of {}  Up/Down/PgUp/PgDn scroll  q back", self.first_line + 1, lines.len())
     }
 }
 
 /// The number of lines that `key` moves down, if it is a navigation key.
-pub(super) fn movement(key: KeyCode, page: usize) -> Option<isize> {
+pub(super) fn scroll_delta(key: KeyCode, page_height: usize) -> Option<isize> {
     match key {
         KeyCode::Up | KeyCode::Char('k') => Some(-1),
         KeyCode::Down | KeyCode::Char('j') => Some(1),
-        KeyCode::PageUp => Some(-(page as isize)),
-        KeyCode::PageDown => Some(page as isize),
+        KeyCode::PageUp => Some(-(page_height as isize)),
+        KeyCode::PageDown => Some(page_height as isize),
         KeyCode::Home => Some(isize::MIN),
         KeyCode::End => Some(isize::MAX),
         _ => None,
@@ -54,7 +54,7 @@ pub(super) fn movement(key: KeyCode, page: usize) -> Option<isize> {
 pub(super) fn wrap(text: &str, width: usize) -> Vec<&str> {
     let mut lines = Vec::new();
     for mut rest in text.lines() {
-        while let Some(end) = overflow(rest, width) {
+        while let Some(end) = overflow_offset(rest, width) {
             let end = rest[..end].rfind(' ').map_or(end, |space| space + 1);
             lines.push(&rest[..end]);
             rest = &rest[end..];
@@ -65,7 +65,7 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<&str> {
 }
 
 /// The offset of the first character that does not fit. At least one character always fits.
-fn overflow(line: &str, width: usize) -> Option<usize> {
-    let is_outside = |&(at, char): &(usize, char)| Span::raw(&line[..at + char.len_utf8()]).width() > width;
-    line.char_indices().skip(1).find(is_outside).map(|(at, _)| at)
+fn overflow_offset(line: &str, width: usize) -> Option<usize> {
+    let is_outside = |&(offset, char): &(usize, char)| Span::raw(&line[..offset + char.len_utf8()]).width() > width;
+    line.char_indices().skip(1).find(is_outside).map(|(offset, _)| offset)
 }

@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use ratatui::style::{Modifier, Style};
 
 use super::listing::{Listing, SortKey, View};
-use super::pager::{Pager, movement, wrap};
+use super::pager::{Pager, scroll_delta, wrap};
 use super::table::{self, Theme};
 use crate::cli::render::fold::fold;
 use crate::model::{HostName, Timestamp};
@@ -79,11 +79,11 @@ pub(crate) struct Screen {
     /// Why the last refresh failed.
     pub error: Option<String>,
     /// The result of the last action.
-    pub note: String,
+    pub status_message: String,
     is_readonly: bool,
     mode: Mode,
     /// The first visible row.
-    first: usize,
+    first_row: usize,
     /// Where the rows were last drawn.
     area: Rect,
 }
@@ -94,10 +94,10 @@ impl Screen {
             listing,
             theme,
             error: None,
-            note: String::new(),
+            status_message: String::new(),
             is_readonly,
             mode: Mode::Table,
-            first: 0,
+            first_row: 0,
             area: Rect::ZERO,
         }
     }
@@ -114,8 +114,8 @@ impl Screen {
         }
     }
 
-    pub(super) fn press(&mut self, key: KeyEvent) -> Action {
-        self.note.clear();
+    pub(super) fn handle_key(&mut self, key: KeyEvent) -> Action {
+        self.status_message.clear();
         let code = match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
             (KeyCode::Char('c'), true) => return Action::Quit,
             (KeyCode::Char('z'), true) => return Action::Suspend,
@@ -124,7 +124,7 @@ impl Screen {
             (code, _) => code,
         };
         match (std::mem::take(&mut self.mode), code) {
-            (Mode::Table, _) => return self.press_in_table(code),
+            (Mode::Table, _) => return self.handle_table_key(code),
             (Mode::Filter, KeyCode::Esc) => self.listing.set_search(String::new()),
             (Mode::Write(names, file), KeyCode::Enter) if !file.is_empty() => return Action::Write(file, names),
             (Mode::Drain(names, reason), KeyCode::Enter) if !reason.trim().is_empty() => {
@@ -136,11 +136,11 @@ impl Screen {
             | (Mode::Filter, KeyCode::Enter)
             | (Mode::Pager(..), KeyCode::Enter | KeyCode::Char('q' | 's' | '?')) => {}
             (Mode::Filter, _) => {
-                self.listing.set_search(edit(self.listing.search.clone(), code));
+                self.listing.set_search(apply_key(self.listing.search.clone(), code));
                 self.mode = Mode::Filter;
             }
-            (Mode::Write(names, file), _) => self.mode = Mode::Write(names, edit(file, code)),
-            (Mode::Drain(names, reason), _) => self.mode = Mode::Drain(names, edit(reason, code)),
+            (Mode::Write(names, file), _) => self.mode = Mode::Write(names, apply_key(file, code)),
+            (Mode::Drain(names, reason), _) => self.mode = Mode::Drain(names, apply_key(reason, code)),
             (Mode::Pager(mut pager, name), _) => {
                 pager.scroll(code);
                 self.mode = Mode::Pager(pager, name);
@@ -149,12 +149,14 @@ impl Screen {
         Action::None
     }
 
-    fn press_in_table(&mut self, key: KeyCode) -> Action {
+    fn handle_table_key(&mut self, key: KeyCode) -> Action {
         let (selected, targets) = (self.listing.selected().map(|host| host.name.clone()), self.listing.targets());
         match key {
             KeyCode::Char('/' | '\\') | KeyCode::F(4) => self.mode = Mode::Filter,
             KeyCode::Tab | KeyCode::BackTab => self.listing.toggle_view(),
-            KeyCode::Char('L') if self.listing.labels().is_empty() => self.note = "no host has labels".to_owned(),
+            KeyCode::Char('L') if self.listing.labels().is_empty() => {
+                self.status_message = "no host has labels".to_owned()
+            }
             KeyCode::Char('L') => self.listing.next_group(),
             KeyCode::Char('B') => self.listing.sort_by(SortKey::Best),
             KeyCode::Char('N') => self.listing.sort_by(SortKey::Name),
@@ -179,11 +181,13 @@ impl Screen {
                     return Action::Details(name);
                 }
             }
-            KeyCode::Char('d' | 'u') if self.is_readonly => self.note = "disabled by --readonly".to_owned(),
-            KeyCode::Char('w' | 'd' | 'u') if targets.is_empty() => self.note = "no host is selected".to_owned(),
+            KeyCode::Char('d' | 'u') if self.is_readonly => self.status_message = "disabled by --readonly".to_owned(),
+            KeyCode::Char('w' | 'd' | 'u') if targets.is_empty() => {
+                self.status_message = "no host is selected".to_owned()
+            }
             KeyCode::Char('w') => self.mode = Mode::Write(targets, "hosts".to_owned()),
             KeyCode::Char('d') if targets.len() > (self.listing.table.hosts.len() / HOSTS_PER_DRAIN).max(1) => {
-                self.note = "use 'peermon drain' to drain more than a fifth of all hosts".to_owned();
+                self.status_message = "use 'peermon drain' to drain more than a fifth of all hosts".to_owned();
             }
             KeyCode::Char('d') => self.mode = Mode::Drain(targets, String::new()),
             KeyCode::Char('u') => self.mode = Mode::Undrain(targets),
@@ -208,7 +212,7 @@ impl Screen {
     fn scroll(&mut self, key: KeyCode) {
         if let Mode::Pager(pager, _) = &mut self.mode {
             pager.scroll(key);
-        } else if let Some(rows) = movement(key, self.area.height.into()) {
+        } else if let Some(rows) = scroll_delta(key, self.area.height.into()) {
             self.listing.select(self.listing.cursor.saturating_add_signed(rows));
         }
     }
@@ -216,24 +220,26 @@ impl Screen {
     /// Sorts by the previous or next sortable column.
     fn sort_by_adjacent(&mut self, step: isize) {
         let columns = table::columns(&self.listing, self.area.width.into());
-        let keys: Vec<SortKey> = columns.iter().filter_map(|(column, _)| column.sort()).collect();
-        let at = keys.iter().position(|key| *key == self.listing.sort).map_or(0, |at| at.wrapping_add_signed(step));
-        if let Some(key) = keys.get(at) {
+        let keys: Vec<SortKey> = columns.iter().filter_map(|(column, _)| column.sort_key()).collect();
+        let index =
+            keys.iter().position(|key| *key == self.listing.sort).map_or(0, |index| index.wrapping_add_signed(step));
+        if let Some(key) = keys.get(index) {
             self.listing.sort_by(*key);
         }
     }
 
     /// Scrolls, sorts by a heading or selects a row.
-    pub fn click(&mut self, mouse: MouseEvent) {
+    pub fn handle_mouse(&mut self, mouse: MouseEvent) {
         match mouse.kind {
             MouseEventKind::ScrollUp => self.scroll(KeyCode::Up),
             MouseEventKind::ScrollDown => self.scroll(KeyCode::Down),
             MouseEventKind::Down(MouseButton::Left) if matches!(self.mode, Mode::Table) => {
                 if (self.area.y..self.area.bottom()).contains(&mouse.row) {
-                    self.listing.select(self.first + usize::from(mouse.row - self.area.y));
+                    self.listing.select(self.first_row + usize::from(mouse.row - self.area.y));
                 } else if mouse.row == HEADER_LINES - 1 && self.listing.view == View::Hosts {
                     let columns = table::columns(&self.listing, self.area.width.into());
-                    if let Some(key) = table::column_at(&columns, mouse.column.into()).and_then(table::Column::sort) {
+                    if let Some(key) = table::column_at(&columns, mouse.column.into()).and_then(table::Column::sort_key)
+                    {
                         self.listing.sort_by(key);
                     }
                 }
@@ -244,14 +250,14 @@ impl Screen {
 
     pub fn draw(&mut self, now: Timestamp, area: Rect, buffer: &mut Buffer) {
         let width = usize::from(area.width);
-        let line = |buffer: &mut Buffer, y: u16, text: &str, modifier: Modifier| {
-            table::put(buffer, area.x, y, &format!("{text:width$}"), width, Style::new().add_modifier(modifier));
+        let draw_line = |buffer: &mut Buffer, y: u16, text: &str, modifier: Modifier| {
+            table::draw_text(buffer, area.x, y, &format!("{text:width$}"), width, Style::new().add_modifier(modifier));
         };
         if let Mode::Pager(pager, _) = &mut self.mode {
             let top = u16::from(self.error.is_some());
             let body = Rect { y: area.y + top, height: area.height.saturating_sub(top + 1), ..area };
             let footer = pager.draw(body, buffer);
-            line(buffer, body.bottom(), &footer, Modifier::REVERSED);
+            draw_line(buffer, body.bottom(), &footer, Modifier::REVERSED);
         } else {
             let footer = self.filter_lines() + &self.prompt();
             let footer = wrap(&footer, width);
@@ -259,17 +265,17 @@ impl Screen {
             self.area = Rect { y: area.y + HEADER_LINES, height: height as u16, ..area };
             // The row above the cursor stays visible, because it may be a group heading.
             let cursor = self.listing.cursor;
-            self.first = self.first.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
-            self.first = self.first.min(self.listing.rows.len().saturating_sub(height));
-            line(buffer, area.y, &table::totals(&self.listing, &self.listing.matching), Modifier::empty());
+            self.first_row = self.first_row.min(cursor.saturating_sub(1)).max((cursor + 1).saturating_sub(height));
+            self.first_row = self.first_row.min(self.listing.rows.len().saturating_sub(height));
+            draw_line(buffer, area.y, &table::totals(&self.listing, &self.listing.matching), Modifier::empty());
             let body = Rect { y: area.y + 1, height: self.area.height + 1, ..area };
-            table::draw(&self.listing, now, self.first, body, self.theme, buffer);
+            table::draw(&self.listing, now, self.first_row, body, self.theme, buffer);
             for (y, text) in (body.bottom()..area.bottom()).zip(footer) {
-                line(buffer, y, text, Modifier::BOLD);
+                draw_line(buffer, y, text, Modifier::BOLD);
             }
         }
         if let Some(error) = &self.error {
-            line(buffer, area.y, error, Modifier::REVERSED | Modifier::BOLD);
+            draw_line(buffer, area.y, error, Modifier::REVERSED | Modifier::BOLD);
         }
     }
 
@@ -298,7 +304,7 @@ impl Screen {
             Mode::Write(names, file) => format!("Write {} to file: {file}_  (Esc cancels)", list(names)),
             Mode::Drain(names, reason) => format!("Reason for draining {}: {reason}_  (Esc cancels)", list(names)),
             Mode::Undrain(names) => format!("Undrain {}? (y/N)", list(names)),
-            Mode::Table | Mode::Pager(..) if !self.note.is_empty() => self.note.clone(),
+            Mode::Table | Mode::Pager(..) if !self.status_message.is_empty() => self.status_message.clone(),
             Mode::Table | Mode::Pager(..) => {
                 let view = if self.listing.view == View::Hosts { "GPUs" } else { "hosts" };
                 let drain = if self.is_readonly { "" } else { "d drain  " };
@@ -309,7 +315,7 @@ impl Screen {
 }
 
 /// Applies `key` to a line of input.
-fn edit(mut text: String, key: KeyCode) -> String {
+fn apply_key(mut text: String, key: KeyCode) -> String {
     match key {
         KeyCode::Backspace => drop(text.pop()),
         KeyCode::Char(char) => text.push(char),

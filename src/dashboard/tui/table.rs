@@ -21,11 +21,11 @@ pub(crate) struct Theme {
 }
 
 impl Theme {
-    fn tone(self, colour: Color) -> Style {
+    fn foreground(self, colour: Color) -> Style {
         if self.colours { Style::new().fg(colour) } else { Style::new() }
     }
 
-    fn spark(self, percent: Option<u16>) -> char {
+    fn spark_char(self, percent: Option<u16>) -> char {
         let levels = if self.ascii {
             ['_', '.', ':', '-', '=', '+', '*', '#']
         } else {
@@ -34,9 +34,9 @@ impl Theme {
         percent.map_or(' ', |percent| levels[usize::from(percent.min(100)) * (levels.len() - 1) / 100])
     }
 
-    fn bar(self, share: f64, width: usize) -> String {
+    fn bar(self, fraction: f64, width: usize) -> String {
         let (full, empty) = if self.ascii { ("#", ".") } else { ("█", "░") };
-        let filled = ((share * width as f64).round() as usize).min(width);
+        let filled = ((fraction * width as f64).round() as usize).min(width);
         full.repeat(filled) + &empty.repeat(width - filled)
     }
 }
@@ -53,9 +53,9 @@ pub(crate) enum Column {
     Users,
     Age,
     Pending,
-    Up,
+    Uptime,
     Labels,
-    Reason,
+    DrainReason,
 }
 
 impl Column {
@@ -65,19 +65,19 @@ impl Column {
             Self::State => "STATE",
             Self::Load => "LOAD/CORES",
             Self::Trend => "LOAD, LAST 10 MIN",
-            Self::Reason => "DRAIN REASON",
+            Self::DrainReason => "DRAIN REASON",
             Self::Memory => "MEM USED",
             Self::Gpus => "GPUS FREE",
             Self::Users => "USERS",
             Self::Age => "AGE",
             Self::Pending => "PENDING",
-            Self::Up => "UPTIME",
+            Self::Uptime => "UPTIME",
             Self::Labels => "LABELS",
         }
     }
 
     /// The sort key that a click on the heading selects.
-    pub fn sort(self) -> Option<SortKey> {
+    pub fn sort_key(self) -> Option<SortKey> {
         match self {
             Self::Name => Some(SortKey::Name),
             Self::Load => Some(SortKey::Load),
@@ -85,61 +85,69 @@ impl Column {
             Self::Gpus => Some(SortKey::Gpus),
             Self::Users => Some(SortKey::Users),
             Self::Age => Some(SortKey::Age),
-            Self::State | Self::Pending | Self::Up | Self::Labels | Self::Trend | Self::Reason => None,
+            Self::State | Self::Pending | Self::Uptime | Self::Labels | Self::Trend | Self::DrainReason => None,
         }
     }
 }
 
 /// The width of a bar on normal and on narrow terminals.
-const BAR: usize = 10;
-const BAR_NARROW: usize = 5;
+const BAR_WIDTH: usize = 10;
+const NARROW_BAR_WIDTH: usize = 5;
 
 /// The width that the main columns need with full bars, excluding the name.
-const NARROW: usize = 72;
+const MAIN_COLUMNS_WIDTH: usize = 72;
 
 /// The width from which sparklines and drain reasons are shown.
-pub(crate) const WIDE: usize = 120;
+pub(crate) const WIDE_LAYOUT_MIN: usize = 120;
 
 /// Longer labels are cut off; the details show them in full.
-const LABELS_MAX: usize = 40;
+const LABELS_WIDTH_MAX: usize = 40;
 
 /// The limits of the name column's width.
-const NAME_MAX: usize = 24;
-const NAME_MIN: usize = 8;
+const NAME_WIDTH_MAX: usize = 24;
+const NAME_WIDTH_MIN: usize = 8;
 
 /// The margin for the tag mark.
-const MARK: usize = 2;
+const TAG_MARGIN: usize = 2;
 
 /// The columns that fit `width`, with their widths. Empty columns are omitted.
 pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
     let hosts = &listing.table.hosts;
-    let longest = hosts.iter().map(|host| host.name.as_str().len()).max().unwrap_or(0);
+    let longest_name = hosts.iter().map(|host| host.name.as_str().len()).max().unwrap_or(0);
     let widest =
         |text: fn(&HostView) -> String| hosts.iter().map(|host| Span::raw(text(host)).width()).max().unwrap_or(0);
     let (reason, labels) = (widest(drain_reason), widest(labels));
-    let bar = if width < NARROW + longest.clamp(NAME_MIN, NAME_MAX) { BAR_NARROW } else { BAR };
-    let has_gpus = hosts.iter().any(|host| Gpus::of(host).is_some_and(|gpus| !gpus.list.is_empty()));
-    let has_people = hosts.iter().any(|host| Presence::of(host).is_some_and(|there| there.users > 0));
+    let bar = if width < MAIN_COLUMNS_WIDTH + longest_name.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX) {
+        NARROW_BAR_WIDTH
+    } else {
+        BAR_WIDTH
+    };
+    let has_gpus = hosts.iter().any(|host| Gpus::from_host(host).is_some_and(|gpus| !gpus.list.is_empty()));
+    let has_users = hosts.iter().any(|host| Presence::from_host(host).is_some_and(|presence| presence.users > 0));
     // Most important first.
-    let all = [
-        (Column::Name, longest.clamp(NAME_MIN, NAME_MAX), true),
+    let candidates = [
+        (Column::Name, longest_name.clamp(NAME_WIDTH_MIN, NAME_WIDTH_MAX), true),
         (Column::State, 9, true),
         (Column::Load, bar + 11, true),
         (Column::Age, 4, true),
         (Column::Memory, bar + 5, true),
         (Column::Gpus, 9, has_gpus),
-        (Column::Users, 5, has_people),
-        (Column::Trend, TREND_POINTS, width >= WIDE && !listing.trends.is_empty()),
-        (Column::Reason, reason.max(Column::Reason.heading().len()).min(width / 5), width >= WIDE && reason > 0),
+        (Column::Users, 5, has_users),
+        (Column::Trend, TREND_POINTS, width >= WIDE_LAYOUT_MIN && !listing.trends.is_empty()),
+        (
+            Column::DrainReason,
+            reason.max(Column::DrainReason.heading().len()).min(width / 5),
+            width >= WIDE_LAYOUT_MIN && reason > 0,
+        ),
         (Column::Pending, 7, true),
-        (Column::Up, 13, true),
-        (Column::Labels, labels.clamp(Column::Labels.heading().len(), LABELS_MAX), labels > 0),
+        (Column::Uptime, 13, true),
+        (Column::Labels, labels.clamp(Column::Labels.heading().len(), LABELS_WIDTH_MAX), labels > 0),
     ];
-    let (mut left, mut shown) = (width.saturating_sub(MARK), Vec::new());
-    for (column, width, is_wanted) in all {
-        if is_wanted && (left > width || shown.is_empty()) {
+    let (mut remaining, mut shown) = (width.saturating_sub(TAG_MARGIN), Vec::new());
+    for (column, width, is_enabled) in candidates {
+        if is_enabled && (remaining > width || shown.is_empty()) {
             shown.push((column, width));
-            left = left.saturating_sub(width + 1);
+            remaining = remaining.saturating_sub(width + 1);
         }
     }
     shown.sort_unstable();
@@ -148,7 +156,7 @@ pub(crate) fn columns(listing: &Listing, width: usize) -> Vec<(Column, usize)> {
 
 /// The column at position `x`.
 pub(crate) fn column_at(columns: &[(Column, usize)], x: usize) -> Option<Column> {
-    let mut end = MARK;
+    let mut end = TAG_MARGIN;
     columns.iter().find_map(|(column, width)| {
         end += width + 1;
         (x < end).then_some(*column)
@@ -170,54 +178,54 @@ pub(super) fn totals(listing: &Listing, indices: &[usize]) -> String {
             text += &format!(", {count} {state}");
         }
     }
-    let available = hosts.filter(|host| host.is_offered());
+    let available = hosts.filter(|host| host.is_available());
     let idle = |host: &HostView| Some((u64::from(host.cores?) * 100).saturating_sub(host.load1_hundredths?.into()));
     let cores = available.clone().filter_map(idle).sum::<u64>() / 100;
     let memory: u64 = available.clone().filter_map(|host| host.memory_available_mib).map(u64::from).sum();
-    let (free, all) = available
-        .filter_map(Gpus::of)
-        .fold((0, 0), |(free, all), gpus| (free + gpus.free().unwrap_or(0), all + gpus.list.len()));
-    let gpus = if all > 0 { format!(", {free} of {all} GPUs") } else { String::new() };
-    format!("{text}; free: {cores} cores, {}{gpus}", units::data(memory << 20))
+    let (free, total) = available
+        .filter_map(Gpus::from_host)
+        .fold((0, 0), |(free, total), gpus| (free + gpus.free_count().unwrap_or(0), total + gpus.list.len()));
+    let gpus = if total > 0 { format!(", {free} of {total} GPUs") } else { String::new() };
+    format!("{text}; free: {cores} cores, {}{gpus}", units::format_bytes(memory << 20))
 }
 
-/// Draws the headings, and below them the rows from `first` on.
-pub(super) fn draw(listing: &Listing, now: Timestamp, first: usize, area: Rect, theme: Theme, buffer: &mut Buffer) {
+/// Draws the headings, and below them the rows from `first_row` on.
+pub(super) fn draw(listing: &Listing, now: Timestamp, first_row: usize, area: Rect, theme: Theme, buffer: &mut Buffer) {
     let (left, width, bold) =
-        (area.x + MARK as u16, usize::from(area.width), Style::new().add_modifier(Modifier::BOLD));
+        (area.x + TAG_MARGIN as u16, usize::from(area.width), Style::new().add_modifier(Modifier::BOLD));
     let columns = columns(listing, width);
-    let put_cells = |buffer: &mut Buffer, y: u16, cell: &dyn Fn(Column, usize) -> (String, Style)| {
+    let draw_cells = |buffer: &mut Buffer, y: u16, cell: &dyn Fn(Column, usize) -> (String, Style)| {
         let mut x = left;
         for &(column, width) in &columns {
             let (text, style) = cell(column, width);
-            put(buffer, x, y, &aligned(column, &text, width), width, style);
+            draw_text(buffer, x, y, &aligned(column, &text, width), width, style);
             x += width as u16 + 1;
         }
     };
     match (listing.view, listing.rows.is_empty()) {
-        (View::Hosts, true) => put(buffer, left, area.y, "No matching hosts", width, bold),
-        (View::Gpus, true) => put(buffer, left, area.y, "No matching GPUs", width, bold),
+        (View::Hosts, true) => draw_text(buffer, left, area.y, "No matching hosts", width, bold),
+        (View::Gpus, true) => draw_text(buffer, left, area.y, "No matching GPUs", width, bold),
         (View::Gpus, false) => {
             // The values are wider than either heading, so the longer one takes up padding.
-            put(buffer, left, area.y, &listing.gpu_heading.replace("    MEMORY", "  MEM USED"), width, bold);
+            draw_text(buffer, left, area.y, &listing.gpu_heading.replace("    MEMORY", "  MEM USED"), width, bold);
         }
-        (View::Hosts, false) => put_cells(buffer, area.y, &|column, _| {
-            let is_sorted = column.sort() == Some(listing.sort);
+        (View::Hosts, false) => draw_cells(buffer, area.y, &|column, _| {
+            let is_sorted = column.sort_key() == Some(listing.sort);
             (column.heading().to_owned(), if is_sorted { bold.add_modifier(Modifier::UNDERLINED) } else { bold })
         }),
     }
-    for (y, (index, row)) in (area.y + 1..area.bottom()).zip(listing.rows.iter().enumerate().skip(first)) {
+    for (y, (index, row)) in (area.y + 1..area.bottom()).zip(listing.rows.iter().enumerate().skip(first_row)) {
         match row {
             Row::Group { title, hosts } => {
-                put(buffer, area.x, y, &format!("{title}: {}", totals(listing, hosts)), width, bold)
+                draw_text(buffer, area.x, y, &format!("{title}: {}", totals(listing, hosts)), width, bold)
             }
-            Row::Gpu { text, .. } => put(buffer, left, y, text, width, Style::new()),
-            Row::Host(host) => put_cells(buffer, y, &|column, width| {
+            Row::Gpu { text, .. } => draw_text(buffer, left, y, text, width, Style::new()),
+            Row::Host(host) => draw_cells(buffer, y, &|column, width| {
                 cell(column, &listing.table.hosts[*host], listing, now, width, theme)
             }),
         }
         if listing.host(index).is_some_and(|host| listing.tagged.contains(&host.id)) {
-            put(buffer, area.x, y, "*", 1, Style::new());
+            draw_text(buffer, area.x, y, "*", 1, Style::new());
         }
         if index == listing.cursor {
             buffer.set_style(Rect { y, height: 1, ..area }, Style::new().add_modifier(Modifier::REVERSED));
@@ -229,17 +237,17 @@ pub(super) fn draw(listing: &Listing, now: Timestamp, first: usize, area: Rect, 
 pub(crate) fn snapshot(listing: &Listing, width: u16, theme: Theme) -> String {
     let height = u16::try_from(listing.rows.len() + 1).unwrap_or(u16::MAX);
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
-    draw(listing, listing.fetched, 0, buffer.area, theme, &mut buffer);
-    let lines: String = (0..height).map(|y| line(&buffer, y, theme) + "\n").collect();
+    draw(listing, listing.fetched_at, 0, buffer.area, theme, &mut buffer);
+    let lines: String = (0..height).map(|y| line_to_text(&buffer, y, theme) + "\n").collect();
     format!("{}\n{lines}", totals(listing, &listing.matching))
 }
 
 /// One line of `buffer` as text, with ANSI colours if enabled.
-fn line(buffer: &Buffer, y: u16, theme: Theme) -> String {
+fn line_to_text(buffer: &Buffer, y: u16, theme: Theme) -> String {
     let cells = (0..buffer.area.width).map(|x| &buffer[(x, y)]);
-    let used = cells.clone().map(|cell| cell.symbol()).collect::<String>().trim_end().chars().count();
-    let (mut text, mut last) = (String::new(), "");
-    for cell in cells.take(used) {
+    let used_width = cells.clone().map(|cell| cell.symbol()).collect::<String>().trim_end().chars().count();
+    let (mut text, mut last_code) = (String::new(), "");
+    for cell in cells.take(used_width) {
         let code = match (cell.fg, cell.modifier.contains(Modifier::BOLD)) {
             _ if !theme.colours || cell.symbol() == " " => "",
             (Color::Green, _) => "32",
@@ -249,17 +257,17 @@ fn line(buffer: &Buffer, y: u16, theme: Theme) -> String {
             (_, true) => "1",
             (_, false) => "",
         };
-        if code != last {
+        if code != last_code {
             text += &if code.is_empty() { "\x1b[0m".to_owned() } else { format!("\x1b[{code}m") };
-            last = code;
+            last_code = code;
         }
         text += cell.symbol();
     }
-    if last.is_empty() { text } else { text + "\x1b[0m" }
+    if last_code.is_empty() { text } else { text + "\x1b[0m" }
 }
 
 /// Draws `text` if its position is on screen.
-pub(super) fn put(buffer: &mut Buffer, x: u16, y: u16, text: &str, width: usize, style: Style) {
+pub(super) fn draw_text(buffer: &mut Buffer, x: u16, y: u16, text: &str, width: usize, style: Style) {
     if buffer.area.contains((x, y).into()) {
         buffer.set_stringn(x, y, text, width, style);
     }
@@ -268,7 +276,7 @@ pub(super) fn put(buffer: &mut Buffer, x: u16, y: u16, text: &str, width: usize,
 /// Aligns numbers to the right.
 fn aligned(column: Column, text: &str, width: usize) -> String {
     match column {
-        Column::Gpus | Column::Users | Column::Age | Column::Pending | Column::Up => format!("{text:>width$}"),
+        Column::Gpus | Column::Users | Column::Age | Column::Pending | Column::Uptime => format!("{text:>width$}"),
         _ => format!("{text:width$}"),
     }
 }
@@ -281,48 +289,53 @@ fn cell(
     width: usize,
     theme: Theme,
 ) -> (String, Style) {
-    let is_down = !host.state.is_offered();
+    let is_down = !host.state.is_available();
     let plain = |text: String| (text, Style::new());
     match column {
         Column::Name => plain(host.name.to_string()),
-        Column::State => state(host, theme),
+        Column::State => state_cell(host, theme),
         Column::Trend => {
             let loads = listing.trends.get(host.name.as_str()).into_iter().flatten();
-            plain(loads.map(|load| theme.spark(*load)).collect())
+            plain(loads.map(|load| theme.spark_char(*load)).collect())
         }
-        Column::Reason => plain(drain_reason(host)),
-        Column::Load if is_down => plain(format!("seen {} ago", short_span(listing.age(now, host)))),
-        Column::Memory | Column::Gpus | Column::Users | Column::Pending | Column::Up if is_down => plain(String::new()),
+        Column::DrainReason => plain(drain_reason(host)),
+        Column::Load if is_down => plain(format!("seen {} ago", format_short_duration(listing.age(now, host)))),
+        Column::Memory | Column::Gpus | Column::Users | Column::Pending | Column::Uptime if is_down => {
+            plain(String::new())
+        }
         Column::Load => {
             let Some((load, cores)) = host.load1_hundredths.zip(host.cores) else { return plain("?".to_owned()) };
-            let share = f64::from(load) / 100.0 / f64::from(cores.max(1));
-            (format!("{} {:.1}/{cores}", theme.bar(share, width - 11), f64::from(load) / 100.0), heat(share, theme))
+            let fraction = f64::from(load) / 100.0 / f64::from(cores.max(1));
+            (
+                format!("{} {:.1}/{cores}", theme.bar(fraction, width - 11), f64::from(load) / 100.0),
+                usage_style(fraction, theme),
+            )
         }
         Column::Memory => {
             let Some((free, total)) = host.memory_available_mib.zip(host.memory_total_mib) else {
                 return plain("?".to_owned());
             };
-            let share = 1.0 - f64::from(free) / f64::from(total.max(1));
-            (format!("{} {:3.0}%", theme.bar(share, width - 5), share * 100.0), heat(share, theme))
+            let fraction = 1.0 - f64::from(free) / f64::from(total.max(1));
+            (format!("{} {:3.0}%", theme.bar(fraction, width - 5), fraction * 100.0), usage_style(fraction, theme))
         }
-        Column::Gpus => match Gpus::of(host) {
+        Column::Gpus => match Gpus::from_host(host) {
             None => plain("?".to_owned()),
             Some(gpus) if gpus.list.is_empty() && Gpus::failure(host).is_none() => plain(String::new()),
             Some(gpus) if gpus.trouble.is_some() || gpus.list.is_empty() => {
-                ("failed".to_owned(), theme.tone(Color::Red))
+                ("failed".to_owned(), theme.foreground(Color::Red))
             }
             Some(gpus) => {
-                let free = gpus.free().map_or("?".to_owned(), |free| free.to_string());
+                let free = gpus.free_count().map_or("?".to_owned(), |free| free.to_string());
                 plain(format!("{free}/{}", gpus.list.len()))
             }
         },
-        Column::Users => plain(Presence::of(host).map_or("?".to_owned(), |there| {
-            let console = if there.console { "@" } else { "" };
-            format!("{console}{}", there.users)
+        Column::Users => plain(Presence::from_host(host).map_or("?".to_owned(), |presence| {
+            let console = if presence.console { "@" } else { "" };
+            format!("{console}{}", presence.users)
         })),
-        Column::Age => plain(short_span(listing.age(now, host))),
-        Column::Pending => plain(units::hundredths(host.pending_hundredths.into())),
-        Column::Up => plain(host.uptime_seconds.map_or("?".to_owned(), units::span)),
+        Column::Age => plain(format_short_duration(listing.age(now, host))),
+        Column::Pending => plain(units::format_hundredths(host.pending_hundredths.into())),
+        Column::Uptime => plain(host.uptime_seconds.map_or("?".to_owned(), units::format_duration)),
         Column::Labels => plain(labels(host)),
     }
 }
@@ -335,7 +348,7 @@ fn drain_reason(host: &HostView) -> String {
     drain_of(host).map(|drain| drain.reason).unwrap_or_default()
 }
 
-fn state(host: &HostView, theme: Theme) -> (String, Style) {
+fn state_cell(host: &HostView, theme: Theme) -> (String, Style) {
     let (text, colour) = match host.state {
         HostState::Fresh | HostState::Late if host.collector => ("collector", None),
         HostState::Fresh | HostState::Late if drain_of(host).is_some() => ("drained", Some(Color::Yellow)),
@@ -344,19 +357,19 @@ fn state(host: &HostView, theme: Theme) -> (String, Style) {
         HostState::Suspect => ("suspect", Some(Color::Red)),
         HostState::Left | HostState::Dead => (host.state.as_str(), Some(Color::DarkGray)),
     };
-    (text.to_owned(), colour.map_or(Style::new(), |colour| theme.tone(colour)))
+    (text.to_owned(), colour.map_or(Style::new(), |colour| theme.foreground(colour)))
 }
 
-fn heat(share: f64, theme: Theme) -> Style {
-    theme.tone(match share {
-        share if share < 0.5 => Color::Green,
-        share if share < 0.9 => Color::Yellow,
+fn usage_style(fraction: f64, theme: Theme) -> Style {
+    theme.foreground(match fraction {
+        fraction if fraction < 0.5 => Color::Green,
+        fraction if fraction < 0.9 => Color::Yellow,
         _ => Color::Red,
     })
 }
 
 /// `7s`, `3m`, `2h`, `9d`: whole units, so that little changes from second to second.
-fn short_span(seconds: u64) -> String {
+fn format_short_duration(seconds: u64) -> String {
     match seconds {
         0..100 => format!("{seconds}s"),
         100..6_000 => format!("{}m", seconds / 60),

@@ -21,13 +21,13 @@ pub(super) struct RawTerminal(pub Terminal<CrosstermBackend<Stdout>>);
 
 impl RawTerminal {
     pub fn open() -> io::Result<Self> {
-        exit_with_terminal()?;
-        let before = panic::take_hook();
+        exit_on_hangup_or_signal()?;
+        let previous_hook = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
             restore();
-            before(panic);
+            previous_hook(panic);
         }));
-        begin()?;
+        enter_raw_mode()?;
         Ok(Self(Terminal::new(CrosstermBackend::new(io::stdout()))?))
     }
 
@@ -35,13 +35,13 @@ impl RawTerminal {
     pub fn suspend<T>(&mut self, task: impl FnOnce() -> T) -> io::Result<T> {
         restore();
         let result = task();
-        begin()?;
+        enter_raw_mode()?;
         self.0.clear()?;
         Ok(result)
     }
 }
 
-fn begin() -> io::Result<()> {
+fn enter_raw_mode() -> io::Result<()> {
     enable_raw_mode()?;
     execute!(io::stdout(), EnterAlternateScreen, EnableMouseCapture)
 }
@@ -59,7 +59,7 @@ impl Drop for RawTerminal {
 
 /// Exits on SIGTERM, SIGHUP or a hangup without a signal. This needs threads, because crossterm
 /// never returns from reading a terminal that has been closed.
-fn exit_with_terminal() -> io::Result<()> {
+fn exit_on_hangup_or_signal() -> io::Result<()> {
     let mut signals = Signals::new([SIGTERM, SIGHUP])?;
     thread::Builder::new().name("signals".to_owned()).spawn(move || {
         if signals.forever().next().is_some() {

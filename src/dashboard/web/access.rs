@@ -27,7 +27,7 @@ impl Access {
         let read = |path: &str| text_file::read(Path::new(path)).unwrap_or_default();
         let mut names = [extra_names, &["localhost".to_owned()]].concat();
         if let Ok(name) = gethostname() {
-            names.extend(own_names(&name.to_string_lossy(), &read("/etc/hosts"), &read("/etc/resolv.conf")));
+            names.extend(local_names(&name.to_string_lossy(), &read("/etc/hosts"), &read("/etc/resolv.conf")));
         }
         Self { networks, names }
     }
@@ -43,7 +43,7 @@ impl Access {
             return Err(Reply::error(StatusCode::FORBIDDEN, "your address is not allowed (see peermon serve --allow)"));
         }
         let target = authority(request)?;
-        if client.is_some() && target.is_some_and(|target| !self.is_own(target.host())) {
+        if client.is_some() && target.is_some_and(|target| !self.is_local_name(target.host())) {
             return Err(Reply::error(
                 StatusCode::MISDIRECTED_REQUEST,
                 "unknown server name (see peermon serve --name)",
@@ -56,9 +56,9 @@ impl Access {
     }
 
     /// Prevents DNS rebinding: a foreign page whose name now resolves to this host still sends its own name.
-    fn is_own(&self, host: &str) -> bool {
+    fn is_local_name(&self, host: &str) -> bool {
         match host.trim_matches(['[', ']']).parse::<IpAddr>() {
-            Ok(address) => address.is_loopback() || addresses::is_here(address),
+            Ok(address) => address.is_loopback() || addresses::is_local(address),
             Err(_) => self
                 .names
                 .iter()
@@ -80,18 +80,18 @@ fn authority(request: &Parts) -> Result<Option<Authority>, Reply> {
 }
 
 /// The short and fully qualified forms of `name`. They come from local files, so startup never waits for DNS.
-fn own_names(name: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
-    fn words(line: &str) -> Vec<&str> {
+fn local_names(name: &str, hosts: &str, resolv_conf: &str) -> Vec<String> {
+    fn tokens(line: &str) -> Vec<&str> {
         line.split(['#', ';']).next().unwrap_or_default().split_whitespace().collect()
     }
     let short = name.split('.').next().unwrap_or(name);
     let mut names = vec![name.to_owned(), short.to_owned()];
-    for line in hosts.lines().map(words) {
+    for line in hosts.lines().map(tokens) {
         if line.iter().skip(1).any(|alias| alias.eq_ignore_ascii_case(name)) {
             names.extend(line[1..].iter().map(|alias| (*alias).to_owned()));
         }
     }
-    for line in resolv_conf.lines().map(words) {
+    for line in resolv_conf.lines().map(tokens) {
         if let ["search" | "domain", domains @ ..] = &line[..] {
             names.extend(domains.iter().map(|domain| format!("{short}.{domain}")));
         }
@@ -106,13 +106,13 @@ mod tests {
     #[test]
     fn accepts_only_own_names() {
         let hosts = "10.0.0.1 node1.lab.example node1 # old.example\n10.0.0.2 node2.lab.example node2\n";
-        let names = own_names("node1", hosts, "search cs.example\n");
+        let names = local_names("node1", hosts, "search cs.example\n");
         let access = Access { networks: NetworkList::new(Vec::new()), names };
         for host in ["node1", "NODE1.lab.example.", "node1.cs.example", "127.0.0.1", "[::1]"] {
-            assert!(access.is_own(host), "{host}");
+            assert!(access.is_local_name(host), "{host}");
         }
         for host in ["node2", "old.example", "node1.evil.example", "node1.lab.example.evil.example"] {
-            assert!(!access.is_own(host), "{host}");
+            assert!(!access.is_local_name(host), "{host}");
         }
     }
 

@@ -9,26 +9,26 @@ const PAGE: &str = include_str!("assets/index.html");
 /// Marks the place of the table for browsers without JavaScript.
 const TABLE_PLACEHOLDER: &str = "@TABLE@";
 
-const SCRIPT: &str = "text/javascript; charset=utf-8";
+const SCRIPT_CONTENT_TYPE: &str = "text/javascript; charset=utf-8";
 
 /// The name, content type and content of each file below `/assets/`.
 const FILES: &[(&str, &str, &str)] = &[
     ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
     ("style.css", "text/css; charset=utf-8", include_str!("assets/style.css")),
-    ("api.js", SCRIPT, include_str!("assets/api.js")),
-    ("chart.js", SCRIPT, include_str!("assets/chart.js")),
-    ("dom.js", SCRIPT, include_str!("assets/dom.js")),
-    ("events.js", SCRIPT, include_str!("assets/events.js")),
-    ("format.js", SCRIPT, include_str!("assets/format.js")),
-    ("gpus.js", SCRIPT, include_str!("assets/gpus.js")),
-    ("host.js", SCRIPT, include_str!("assets/host.js")),
-    ("hosts.js", SCRIPT, include_str!("assets/hosts.js")),
-    ("main.js", SCRIPT, include_str!("assets/main.js")),
-    ("map.js", SCRIPT, include_str!("assets/map.js")),
-    ("route.js", SCRIPT, include_str!("assets/route.js")),
-    ("summary.js", SCRIPT, include_str!("assets/summary.js")),
-    ("table.js", SCRIPT, include_str!("assets/table.js")),
-    ("widgets.js", SCRIPT, include_str!("assets/widgets.js")),
+    ("api.js", SCRIPT_CONTENT_TYPE, include_str!("assets/api.js")),
+    ("chart.js", SCRIPT_CONTENT_TYPE, include_str!("assets/chart.js")),
+    ("dom.js", SCRIPT_CONTENT_TYPE, include_str!("assets/dom.js")),
+    ("events.js", SCRIPT_CONTENT_TYPE, include_str!("assets/events.js")),
+    ("format.js", SCRIPT_CONTENT_TYPE, include_str!("assets/format.js")),
+    ("gpus.js", SCRIPT_CONTENT_TYPE, include_str!("assets/gpus.js")),
+    ("host.js", SCRIPT_CONTENT_TYPE, include_str!("assets/host.js")),
+    ("hosts.js", SCRIPT_CONTENT_TYPE, include_str!("assets/hosts.js")),
+    ("main.js", SCRIPT_CONTENT_TYPE, include_str!("assets/main.js")),
+    ("map.js", SCRIPT_CONTENT_TYPE, include_str!("assets/map.js")),
+    ("route.js", SCRIPT_CONTENT_TYPE, include_str!("assets/route.js")),
+    ("summary.js", SCRIPT_CONTENT_TYPE, include_str!("assets/summary.js")),
+    ("table.js", SCRIPT_CONTENT_TYPE, include_str!("assets/table.js")),
+    ("widgets.js", SCRIPT_CONTENT_TYPE, include_str!("assets/widgets.js")),
 ];
 
 /// A hash of all files.
@@ -37,7 +37,10 @@ pub(super) static VERSION: LazyLock<String> = LazyLock::new(|| {
 });
 
 pub(super) fn file(name: &str) -> Option<Reply> {
-    FILES.iter().find(|(known, ..)| *known == name).map(|&(_, content_type, content)| Reply::ok(content_type, content))
+    FILES
+        .iter()
+        .find(|(file_name, ..)| *file_name == name)
+        .map(|&(_, content_type, content)| Reply::ok(content_type, content))
 }
 
 /// The page. Browsers without JavaScript show `plain_text`.

@@ -44,10 +44,10 @@ struct HostSummary<'a> {
     gpus: Vec<GpuRow>,
 }
 
-/// The GPUs of `host`, with user names only if `shows_people`.
-pub(super) fn gpu_rows(host: &HostView, shows_people: bool) -> Vec<GpuRow> {
+/// The GPUs of `host`, with user names only if `show_users`.
+pub(super) fn gpu_rows(host: &HostView, show_users: bool) -> Vec<GpuRow> {
     let mut rows = gpus::rows(host);
-    if !shows_people {
+    if !show_users {
         rows.iter_mut().for_each(|row| row.user_names.clear());
     }
     rows
@@ -59,20 +59,20 @@ pub(super) fn overview(
     ranking: &Ranking<'_>,
     filter: &str,
     rooms: &[Room],
-    shows_people: bool,
+    show_users: bool,
 ) -> String {
-    let found = search::matches(filter, table, shows_people);
+    let search_matches = search::match_hosts(filter, table, show_users);
     let ranks: BTreeMap<NodeId, usize> = ranking.eligible.iter().map(|ranked| ranked.host.id).zip(1..).collect();
     let hosts = table.hosts.iter().enumerate().map(|(index, host)| {
         // The last metrics of a host that is down would look current.
-        let is_up = host.state.is_offered();
-        let presence = Presence::of(host).filter(|_| shows_people && is_up);
+        let is_up = host.state.is_available();
+        let presence = Presence::from_host(host).filter(|_| show_users && is_up);
         let bytes = |mib: u32| u64::from(mib) << 20;
         HostSummary {
             name: host.name.as_str(),
             status: status(host),
             state: host.state.as_str(),
-            matches: found.as_ref().map_or(true, |found| found[index]),
+            matches: search_matches.as_ref().map_or(true, |search_matches| search_matches[index]),
             rank: ranks.get(&host.id).copied(),
             age_seconds: host.age_hundredths / 100,
             load: host.load1_hundredths.filter(|_| is_up).map(|load| f64::from(load) / 100.0),
@@ -81,15 +81,17 @@ pub(super) fn overview(
             memory_total: host.memory_total_mib.map(bytes),
             users: presence.as_ref().map(|presence| presence.users.into()),
             console: presence.is_some_and(|presence| presence.console),
-            note: drain_of(host).map(|drain| drain.reason).or_else(|| CheckResult::of(host).map(|check| check.reason)),
+            note: drain_of(host)
+                .map(|drain| drain.reason)
+                .or_else(|| CheckResult::from_host(host).map(|check| check.reason)),
             labels: host.labels.iter().map(|label| (label.key(), label.value())).collect(),
-            gpus: gpu_rows(host, shows_people),
+            gpus: gpu_rows(host, show_users),
         }
     });
     let overview = Overview {
         assets: &assets::VERSION,
         isolated: table.isolated,
-        filter_error: found.as_ref().err(),
+        filter_error: search_matches.as_ref().err(),
         rooms,
         hosts: hosts.collect(),
     };

@@ -16,13 +16,13 @@ const STATES: [&str; 5] = ["fresh", "late", "suspect", "left", "dead"];
 
 /// False if this host may be on the small side of a partition. Hosts that shut down cleanly are no sign of one.
 fn is_trustworthy(table: &HostTable) -> bool {
-    let alive = table.hosts.iter().filter(|host| host.state.is_offered()).count();
+    let alive = table.hosts.iter().filter(|host| host.state.is_available()).count();
     let expected = table.hosts.iter().filter(|host| host.state != HostState::Left).count();
     !table.isolated && alive * 2 >= expected
 }
 
 /// The target list for `http_sd`. After an error, Prometheus keeps its previous list.
-pub(super) fn discovery(table: &HostTable, port: Option<&str>, state: Option<&str>) -> Reply {
+pub(super) fn service_discovery(table: &HostTable, port: Option<&str>, state: Option<&str>) -> Reply {
     if !is_trustworthy(table) {
         return Reply::unavailable("fewer than half of the known hosts are reachable");
     }
@@ -49,17 +49,17 @@ pub(super) fn discovery(table: &HostTable, port: Option<&str>, state: Option<&st
 /// The agent check reply for `name`. Without a reply, HAProxy keeps the server's previous state.
 ///
 /// A drain is sent as weight 0. Undoing `drain` would need `ready`, which also cancels an operator's maintenance.
-pub(super) fn agent(table: &HostTable, name: &str) -> Option<String> {
+pub(super) fn agent_check(table: &HostTable, name: &str) -> Option<String> {
     // A host that changed its address is listed twice for a while.
-    let named = hosts_named(&table.hosts, name).into_iter();
-    let host = named.min_by_key(|host| host.age_hundredths).filter(|_| is_trustworthy(table))?;
-    if !host.state.is_offered() {
+    let matching_hosts = hosts_named(&table.hosts, name).into_iter();
+    let host = matching_hosts.min_by_key(|host| host.age_hundredths).filter(|_| is_trustworthy(table))?;
+    if !host.state.is_available() {
         return Some(format!("down #{}\n", host.state.as_str()));
     }
     if let Some(drain) = drain_of(host) {
         return Some(format!("up 0% #{}\n", drain.reason));
     }
-    if !host.is_offered() {
+    if !host.is_available() {
         return Some("up 0% #not accepting work\n".to_owned());
     }
     let load = (f64::from(host.load1_hundredths?) + f64::from(host.pending_hundredths)) / 100.0;

@@ -11,13 +11,13 @@ use hyper::{Response, StatusCode};
 use sha2::{Digest, Sha256};
 
 /// A shorter body fits in one packet anyway.
-const COMPRESSED_MIN: usize = 1_000;
+const COMPRESS_MIN_BYTES: usize = 1_000;
 
 /// Forbids inline code, other origins, and assigning strings to HTML sinks such as `innerHTML`.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-pub(super) const TEXT: &str = "text/plain; charset=utf-8";
+pub(super) const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
 
 /// The result of a route.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl Reply {
     }
 
     pub fn error(status: StatusCode, message: &str) -> Self {
-        Self { status, content_type: TEXT, body: format!("{message}\n") }
+        Self { status, content_type: TEXT_CONTENT_TYPE, body: format!("{message}\n") }
     }
 
     pub fn unavailable(message: impl AsRef<str>) -> Self {
@@ -63,13 +63,14 @@ impl Reply {
             let tag = entity_tag(&body);
             // Weak, because both encodings share it.
             response = response.header(header::ETAG, format!("W/{tag}"));
-            if items(request, header::IF_NONE_MATCH).any(|known| known == "*" || known.trim_start_matches("W/") == tag)
+            if header_items(request, header::IF_NONE_MATCH)
+                .any(|client_tag| client_tag == "*" || client_tag.trim_start_matches("W/") == tag)
             {
                 response = response.status(StatusCode::NOT_MODIFIED);
                 body.clear();
             }
         }
-        if body.len() >= COMPRESSED_MIN && accepts(request, header::ACCEPT_ENCODING, "gzip") {
+        if body.len() >= COMPRESS_MIN_BYTES && accepts(request, header::ACCEPT_ENCODING, "gzip") {
             response = response.header(header::CONTENT_ENCODING, "gzip");
             body = gzip(&body);
         }
@@ -77,18 +78,19 @@ impl Reply {
     }
 }
 
-/// Whether an Accept-style header lists `wanted` with a weight above zero.
-pub(super) fn accepts(headers: &HeaderMap, name: HeaderName, wanted: &str) -> bool {
-    let is_refusal = |(key, weight): (&str, &str)| key.eq_ignore_ascii_case("q") && weight.parse::<f32>() == Ok(0.0);
-    items(headers, name).any(|item| {
+/// Whether an Accept-style header lists `token` with a weight above zero.
+pub(super) fn accepts(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
+    let is_zero_weight =
+        |(key, weight): (&str, &str)| key.eq_ignore_ascii_case("q") && weight.parse::<f32>() == Ok(0.0);
+    header_items(headers, name).any(|item| {
         let mut parts = item.split(';').map(str::trim);
-        parts.next().is_some_and(|value| value.eq_ignore_ascii_case(wanted))
-            && !parts.filter_map(|parameter| parameter.split_once('=')).any(is_refusal)
+        parts.next().is_some_and(|value| value.eq_ignore_ascii_case(token))
+            && !parts.filter_map(|parameter| parameter.split_once('=')).any(is_zero_weight)
     })
 }
 
 /// The items of a comma-separated header, which may be repeated.
-fn items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+fn header_items(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     headers
         .get_all(name)
         .into_iter()

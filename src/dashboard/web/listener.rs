@@ -33,7 +33,7 @@ impl ListenAddress {
 }
 
 /// Parses `ADDRESS:PORT`. A port alone means the loopback address.
-pub(crate) fn tcp_address(text: &str) -> Result<SocketAddr, &'static str> {
+pub(crate) fn parse_tcp_address(text: &str) -> Result<SocketAddr, &'static str> {
     match text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>() {
         Ok(port) => Ok((Ipv4Addr::LOCALHOST, port).into()),
         Err(_) => text.parse().map_err(|_| "expected PORT or IP_ADDRESS:PORT"),
@@ -46,7 +46,7 @@ impl FromStr for ListenAddress {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text.strip_prefix("unix:") {
             Some(path) if !path.is_empty() => Ok(Self::Unix(path.into())),
-            _ => tcp_address(text).map(Self::Tcp).map_err(|_| "expected PORT, IP_ADDRESS:PORT or unix:PATH"),
+            _ => parse_tcp_address(text).map(Self::Tcp).map_err(|_| "expected PORT, IP_ADDRESS:PORT or unix:PATH"),
         }
     }
 }

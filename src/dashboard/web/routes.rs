@@ -6,9 +6,9 @@ use hyper::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use super::http::{Reply, TEXT, accepts};
+use super::http::{Reply, TEXT_CONTENT_TYPE, accepts};
 use super::seats::Room;
-use super::source::{Snapshot, Source};
+use super::source::{DataSource, Snapshot};
 use super::{assets, dashboard, feeds};
 use crate::cli::render::names::Naming;
 use crate::cli::render::{self, Style};
@@ -16,7 +16,7 @@ use crate::client::HostTable;
 use crate::facts::{FIELDS, Field, Presence};
 use crate::model::parse::hostlist::natural_order;
 use crate::model::parse::{boolean, excerpt};
-use crate::model::{HostView, LabPast, PastQuestion};
+use crate::model::{HistoryQuery, HistoryReply, HostView};
 use crate::scheduler::placement::{Criteria, Policy, hosts_named, rank};
 
 /// The API rejects other parameters, so that a misspelt one is not silently ignored.
@@ -29,15 +29,15 @@ struct Query(Vec<(String, String)>);
 
 impl Query {
     fn get(&self, key: &str) -> Option<&str> {
-        self.0.iter().find(|(found, _)| found == key).map(|(_, value)| value.as_str())
+        self.0.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())
     }
 }
 
 /// Everything that is served.
 pub(crate) struct Site {
-    pub source: Source,
+    pub source: DataSource,
     /// Whether user counts, user names and console use are published.
-    pub shows_people: bool,
+    pub show_users: bool,
     pub rooms: Vec<Room>,
 }
 
@@ -57,14 +57,14 @@ impl Site {
     }
 
     pub(super) fn agent_reply(&mut self, name: &str) -> Option<String> {
-        feeds::agent(&self.source.snapshot().ok()?.table, name)
+        feeds::agent_check(&self.source.snapshot().ok()?.table, name)
     }
 
     fn page(&mut self) -> Reply {
         let text = self.source.snapshot().map(|snapshot| {
             let mut columns = render::table::columns(&[], Naming::Names, &snapshot.table.hosts);
-            columns.retain(|field| self.shows(field.name));
-            render::table::hosts(&best_first(&snapshot.table, true), &columns, Style::Plain)
+            columns.retain(|field| self.is_field_visible(field.name));
+            render::table::hosts(&ranked_hosts(&snapshot.table, true), &columns, Style::Plain)
         });
         assets::page(&text.unwrap_or_else(|error| error))
     }
@@ -75,21 +75,21 @@ impl Site {
             "overview" => {
                 let table = self.source.full_table()?;
                 let filter = query.get("q").unwrap_or_default();
-                dashboard::overview(&table, &self.source.question.rank(&table), filter, &self.rooms, self.shows_people)
+                dashboard::overview(&table, &self.source.query.rank(&table), filter, &self.rooms, self.show_users)
             }
             "host" => self.host_details(query.get("name").unwrap_or_default())?.to_string(),
             "trends" => json!(self.source.trends().ok()).to_string(),
-            "events" => json!(self.source.history(&PastQuestion::Events).ok()).to_string(),
+            "events" => json!(self.source.history(&HistoryQuery::Events).ok()).to_string(),
             _ => return Ok(not_found()),
         }))
     }
 
     fn host_details(&mut self, name: &str) -> Result<Value, String> {
         let snapshot = self.source.snapshot()?;
-        let named = hosts_named(&snapshot.table.hosts, name).into_iter();
-        let mut fields = named.min_by_key(|host| host.age_hundredths).map(render::json::node);
+        let matching_hosts = hosts_named(&snapshot.table.hosts, name).into_iter();
+        let mut fields = matching_hosts.min_by_key(|host| host.age_hundredths).map(render::json::node);
         if let Some(fields) = &mut fields {
-            fields.retain(|name, _| self.shows(name));
+            fields.retain(|name, _| self.is_field_visible(name));
         }
         Ok(json!({ "fields": fields, "history": self.host_history(name, &snapshot.table) }))
     }
@@ -98,72 +98,72 @@ impl Site {
         let snapshot = self.source.snapshot()?;
         let table = &snapshot.table;
         let unknown = query.0.iter().find(|(key, _)| !API_PARAMETERS.contains(&key.as_str()));
-        let is_all = query.get("all").is_some_and(|all| all != "0" && boolean(all) != Some(false));
+        let include_all = query.get("all").is_some_and(|all| all != "0" && boolean(all) != Some(false));
         Ok(match (path, unknown) {
             (["api", "v1", "hosts", name, "history"], _) => match self.host_history(name, table) {
-                Some(history) => Reply::json(render::json::past(&history)),
+                Some(history) => Reply::json(render::json::history(&history)),
                 None => Reply::error(StatusCode::NOT_FOUND, "no history for this host"),
             },
             (_, Some((key, _))) => {
                 let message = format!("unknown parameter '{}'; expected {}", excerpt(key), API_PARAMETERS.join(", "));
                 Reply::error(StatusCode::BAD_REQUEST, &message)
             }
-            (["api", "v1", "hosts"], _) => self.hosts(table, &best_first(table, is_all)),
+            (["api", "v1", "hosts"], _) => self.hosts(table, &ranked_hosts(table, include_all)),
             (["api", "v1", "hosts", name], _) => {
-                let named = hosts_named(&table.hosts, name);
-                if named.is_empty() {
+                let matching_hosts = hosts_named(&table.hosts, name);
+                if matching_hosts.is_empty() {
                     Reply::error(StatusCode::NOT_FOUND, "unknown host")
                 } else {
-                    self.hosts(table, &named)
+                    self.hosts(table, &matching_hosts)
                 }
             }
             (["api", "v1", "gpus"], _) => {
                 let mut rows: Vec<_> =
-                    table.hosts.iter().flat_map(|host| dashboard::gpu_rows(host, self.shows_people)).collect();
+                    table.hosts.iter().flat_map(|host| dashboard::gpu_rows(host, self.show_users)).collect();
                 rows.sort_by(|a, b| natural_order(&a.host, &b.host));
                 Reply::json(render::gpus::json(&rows))
             }
             (["api", "v1", "events"], _) => {
-                Reply::json(render::json::past(&self.source.history(&PastQuestion::Events)?))
+                Reply::json(render::json::history(&self.source.history(&HistoryQuery::Events)?))
             }
-            (["metrics"], _) => self.metrics(&snapshot, is_all, request),
-            (["sd"], _) => feeds::discovery(table, query.get("port"), query.get("state")),
+            (["metrics"], _) => self.metrics(&snapshot, include_all, request),
+            (["sd"], _) => feeds::service_discovery(table, query.get("port"), query.get("state")),
             (["healthz"], _) if table.isolated => Reply::unavailable("the daemon has lost contact with all peers"),
-            (["healthz"], _) => Reply::ok(TEXT, "ok\n"),
+            (["healthz"], _) => Reply::ok(TEXT_CONTENT_TYPE, "ok\n"),
             _ => not_found(),
         })
     }
 
-    fn shows(&self, field: &str) -> bool {
-        self.shows_people || !Presence::FIELDS.contains(&field)
+    fn is_field_visible(&self, field: &str) -> bool {
+        self.show_users || !Presence::FIELDS.contains(&field)
     }
 
     fn hosts(&self, table: &HostTable, hosts: &[&HostView]) -> Reply {
-        let own = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
-        let fields: Vec<Field> = FIELDS.iter().filter(|field| self.shows(field.name)).copied().collect();
-        Reply::json(render::json::hosts(own, table.interval_hundredths, hosts, &fields))
+        let local_name = table.hosts.iter().find(|host| host.id == table.own).map(|host| &host.name);
+        let fields: Vec<Field> = FIELDS.iter().filter(|field| self.is_field_visible(field.name)).copied().collect();
+        Reply::json(render::json::hosts(local_name, table.interval_hundredths, hosts, &fields))
     }
 
-    fn host_history(&self, name: &str, table: &HostTable) -> Option<LabPast> {
+    fn host_history(&self, name: &str, table: &HostTable) -> Option<HistoryReply> {
         // The history may also know a host that has expired from the table.
         let name = hosts_named(&table.hosts, name).first().map_or(name, |host| host.name.as_str());
-        let mut history = self.source.history(&PastQuestion::Host(name.parse().ok()?)).ok()?;
+        let mut history = self.source.history(&HistoryQuery::Host(name.parse().ok()?)).ok()?;
         for span in history.hosts.iter_mut().flat_map(|host| [&mut host.recent, &mut host.day]) {
-            span.figures.retain(|series| self.shows(&series.figure));
+            span.figures.retain(|series| self.is_field_visible(&series.figure));
         }
         (!history.hosts.is_empty()).then_some(history)
     }
 
-    fn metrics(&self, Snapshot { table, status }: &Snapshot, is_all: bool, request: &Parts) -> Reply {
+    fn metrics(&self, Snapshot { table, status }: &Snapshot, include_all: bool, request: &Parts) -> Reply {
         let is_open_metrics = accepts(&request.headers, ACCEPT, "application/openmetrics-text");
         let content_type = if is_open_metrics {
             "application/openmetrics-text; version=1.0.0; charset=utf-8"
         } else {
             "text/plain; version=0.0.4; charset=utf-8"
         };
-        let shown: Vec<&HostView> = table.hosts.iter().filter(|host| is_all || host.id == table.own).collect();
+        let shown: Vec<&HostView> = table.hosts.iter().filter(|host| include_all || host.id == table.own).collect();
         let text =
-            render::metrics::text(&shown, is_all, self.shows_people, &table.hosts, status.as_ref(), is_open_metrics);
+            render::metrics::text(&shown, include_all, self.show_users, &table.hosts, status.as_ref(), is_open_metrics);
         Reply::ok(content_type, text)
     }
 }
@@ -172,10 +172,10 @@ fn not_found() -> Reply {
     Reply::error(StatusCode::NOT_FOUND, &format!("not found; the paths are {PATHS}"))
 }
 
-/// The eligible hosts in rank order, followed by the others if `is_all`.
-fn best_first(table: &HostTable, is_all: bool) -> Vec<&HostView> {
-    let ranking = rank(&table.hosts, &Criteria::all(Policy::Balanced { delta: 0.0 }), 0);
+/// The eligible hosts in rank order, followed by the others if `include_all`.
+fn ranked_hosts(table: &HostTable, include_all: bool) -> Vec<&HostView> {
+    let ranking = rank(&table.hosts, &Criteria::any_host(Policy::Balanced { delta: 0.0 }), 0);
     let eligible = ranking.eligible.iter().map(|ranked| ranked.host);
-    let others = ranking.left_out.iter().filter(|_| is_all).map(|(host, _)| *host);
-    eligible.chain(others).collect()
+    let excluded = ranking.excluded.iter().filter(|_| include_all).map(|(host, _)| *host);
+    eligible.chain(excluded).collect()
 }

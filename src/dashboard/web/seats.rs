@@ -6,7 +6,7 @@ use crate::model::HostView;
 use crate::model::parse::hostlist;
 
 /// Enough for the largest supported cluster and its aisles.
-const PLACES_MAX: usize = 4 * hostlist::HOSTS_MAX;
+const SEATS_MAX: usize = 4 * hostlist::HOSTS_MAX;
 
 /// One room of the plan.
 #[derive(Debug, Default, Serialize)]
@@ -22,15 +22,15 @@ const SEPARATORS: [char; 3] = ['\t', ',', ';'];
 /// Parses a plan. `# NAME` starts a room, and every other line is a row of host names or ranges.
 pub(crate) fn parse(text: &str) -> Result<Vec<Room>, String> {
     let is_padding = |char: char| char.is_whitespace() || char == '"' || SEPARATORS.contains(&char);
-    let (mut rooms, mut room, mut places) = (Vec::new(), Room::default(), 0);
+    let (mut rooms, mut room, mut seat_count) = (Vec::new(), Room::default(), 0);
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim_end_matches(is_padding);
         if let Some(name) = line.trim_start_matches(is_padding).strip_prefix('#') {
             rooms.push(room);
             room = Room { name: name.trim().to_owned(), rows: Vec::new() };
         } else if !line.is_empty() {
-            let row = parse_row(line, PLACES_MAX - places).map_err(|error| format!("line {number}: {error}"))?;
-            places += row.len();
+            let row = parse_row(line, SEATS_MAX - seat_count).map_err(|error| format!("line {number}: {error}"))?;
+            seat_count += row.len();
             room.rows.push(row);
         }
     }
@@ -40,7 +40,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Room>, String> {
 }
 
 /// An empty cell or `-` is an empty place.
-fn parse_row(line: &str, places_left: usize) -> Result<Vec<Option<String>>, String> {
+fn parse_row(line: &str, seats_left: usize) -> Result<Vec<Option<String>>, String> {
     let mut in_brackets = false;
     let ends_cell = |char: char| {
         in_brackets = char == '[' || (in_brackets && char != ']');
@@ -50,8 +50,8 @@ fn parse_row(line: &str, places_left: usize) -> Result<Vec<Option<String>>, Stri
     for cell in line.split(ends_cell).map(|cell| cell.trim().trim_matches('"').trim()) {
         let names = hostlist::expand(if cell.is_empty() { "-" } else { cell }).map_err(|error| error.to_string())?;
         row.extend(names.into_iter().map(|name| (name != "-").then_some(name)));
-        if row.len() > places_left {
-            return Err(format!("the plan has more than {PLACES_MAX} places"));
+        if row.len() > seats_left {
+            return Err(format!("the plan has more than {SEATS_MAX} places"));
         }
     }
     Ok(row)

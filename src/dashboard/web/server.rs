@@ -38,7 +38,7 @@ const HEADERS_MAX: usize = 64;
 const AGENT_BYTES_MAX: u64 = 256;
 
 /// Prevents a busy loop when `accept` keeps failing.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Serves HTTP, and HAProxy agent checks if `agent` is given, until the process ends.
 pub(crate) fn run(http: Listener, agent: Option<Listener>, access: Access, site: Site) -> io::Result<Infallible> {
@@ -112,7 +112,7 @@ impl Server {
                 // The usual limit of 1,024 open files is reached before CONNECTIONS_MAX.
                 Err(error) if error.raw_os_error() == Some(Errno::EMFILE as i32) && !connections.is_empty() => true,
                 Err(_) => {
-                    time::sleep(ACCEPT_PAUSE).await;
+                    time::sleep(ACCEPT_BACKOFF).await;
                     false
                 }
             };

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::cli::down_hosts;
-use crate::cli::host_query::Question;
+use crate::cli::host_query::HostQuery;
 use crate::cli::trends::{TrendCache, Trends};
 use crate::client::HostTable;
-use crate::model::{DaemonStatus, HostView, LabPast, PastQuestion};
+use crate::model::{DaemonStatus, HistoryQuery, HistoryReply, HostView};
 
 const TABLE_AGE_MAX: Duration = Duration::from_millis(500);
 
@@ -23,8 +23,8 @@ pub(super) struct Snapshot {
 struct Cached<T>(Option<(Instant, T)>);
 
 impl<T> Cached<T> {
-    fn get(&mut self, age_max: Duration, fetch: impl FnOnce() -> T) -> &T {
-        self.0.take_if(|(fetched, _)| fetched.elapsed() >= age_max);
+    fn get(&mut self, max_age: Duration, fetch: impl FnOnce() -> T) -> &T {
+        self.0.take_if(|(fetched_at, _)| fetched_at.elapsed() >= max_age);
         let entry = self.0.get_or_insert_with(|| {
             // The age counts from the end of the fetch, so a timeout is cached too.
             let value = fetch();
@@ -35,22 +35,22 @@ impl<T> Cached<T> {
 }
 
 /// The connection settings of the daemon, and its latest replies. Errors are messages for the client.
-pub(crate) struct Source {
-    pub(super) question: Question,
+pub(crate) struct DataSource {
+    pub(super) query: HostQuery,
     snapshot: Cached<Result<Arc<Snapshot>, String>>,
-    down: Cached<Vec<HostView>>,
+    down_hosts_cache: Cached<Vec<HostView>>,
     trends: TrendCache,
 }
 
-impl Source {
-    pub fn new(question: Question) -> Self {
-        Self { question, snapshot: Cached(None), down: Cached(None), trends: TrendCache::new() }
+impl DataSource {
+    pub fn new(query: HostQuery) -> Self {
+        Self { query, snapshot: Cached(None), down_hosts_cache: Cached(None), trends: TrendCache::new() }
     }
 
     pub(super) fn snapshot(&mut self) -> Result<Arc<Snapshot>, String> {
-        let fetch = || match self.question.look() {
-            Ok(mut answer) => Ok(Arc::new(Snapshot { status: answer.client.status().ok(), table: answer.table })),
-            Err(failure) => Err(failure.what),
+        let fetch = || match self.query.fetch() {
+            Ok(mut response) => Ok(Arc::new(Snapshot { status: response.client.status().ok(), table: response.table })),
+            Err(failure) => Err(failure.message),
         };
         self.snapshot.get(TABLE_AGE_MAX, fetch).clone()
     }
@@ -58,18 +58,18 @@ impl Source {
     /// The table, plus the down hosts that only the history still knows.
     pub(super) fn full_table(&mut self) -> Result<HostTable, String> {
         let mut table = self.snapshot()?.table.clone();
-        let down = self.down.get(HISTORY_AGE_MAX, || {
-            down_hosts::fetch(&self.question.settings, &self.question.daemon).unwrap_or_default()
-        });
+        let down = self
+            .down_hosts_cache
+            .get(HISTORY_AGE_MAX, || down_hosts::fetch(&self.query.settings, &self.query.daemon).unwrap_or_default());
         down_hosts::merge(&mut table, down);
         Ok(table)
     }
 
-    pub(super) fn history(&self, question: &PastQuestion) -> Result<LabPast, String> {
-        self.question.past(question).map_err(|failure| failure.what)
+    pub(super) fn history(&self, query: &HistoryQuery) -> Result<HistoryReply, String> {
+        self.query.fetch_history(query).map_err(|failure| failure.message)
     }
 
     pub(super) fn trends(&mut self) -> Result<Trends, String> {
-        self.trends.fetch(&self.question).map_err(|failure| failure.what)
+        self.trends.fetch(&self.query).map_err(|failure| failure.message)
     }
 }

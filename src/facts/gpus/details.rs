@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{GPUS_MAX, Gpu, GpuUnusable, pack, unpack};
-use crate::model::Further;
+use crate::model::OptionalFacts;
 
 pub(super) const STATUS: u32 = 29;
 pub(super) const TEMPERATURES: u32 = 32;
@@ -34,7 +34,7 @@ pub(super) struct Status {
 }
 
 /// The status of every possible slot.
-pub(super) fn statuses(report: &Further) -> impl Iterator<Item = Status> {
+pub(super) fn statuses(report: &OptionalFacts) -> impl Iterator<Item = Status> {
     let entries = report.get(STATUS).and_then(|bytes| bytes.get(1..)).unwrap_or_default();
     (0..GPUS_MAX).map(move |slot| {
         let [byte] = unpack(entries, slot).unwrap_or([0]);
@@ -43,37 +43,37 @@ pub(super) fn statuses(report: &Further) -> impl Iterator<Item = Status> {
     })
 }
 
-pub(super) fn apply(report: &Further, list: &mut [Gpu]) {
+pub(super) fn apply(report: &OptionalFacts, gpus: &mut [Gpu]) {
     let [temperatures, durations, users] =
         [TEMPERATURES, DURATIONS, USERS].map(|number| report.get(number).unwrap_or_default());
     let users = read_users(users).unwrap_or_default();
-    for (gpu, status) in list.iter_mut().zip(statuses(report)) {
+    for (gpu, status) in gpus.iter_mut().zip(statuses(report)) {
         let slot = gpu.slot;
         (gpu.reserved, gpu.unusable) = (status.reserved, status.unusable);
         gpu.temperature_celsius = unpack(temperatures, slot).map(|[byte]| byte).filter(|byte| *byte != NO_TEMPERATURE);
         gpu.state_seconds = unpack(durations, slot).map(read_duration);
-        let own = users.iter().filter(|(mask, _)| mask & (1 << slot) != 0);
-        gpu.user_names = own.map(|(_, name)| (*name).to_owned()).collect();
+        let gpu_users = users.iter().filter(|(mask, _)| mask & (1 << slot) != 0);
+        gpu.user_names = gpu_users.map(|(_, name)| (*name).to_owned()).collect();
     }
 }
 
-pub(super) fn write_status(list: &[Gpu], waiting: usize, report: &mut Further) {
+pub(super) fn write_status(gpus: &[Gpu], waiting: usize, report: &mut OptionalFacts) {
     let status = |gpu: &Gpu| [gpu.unusable.map_or(0, |reason| reason as u8) | (u8::from(gpu.reserved) * RESERVED)];
     let mut bytes = vec![u8::try_from(waiting).unwrap_or(u8::MAX)];
-    bytes.extend(pack(list.iter().map(status)));
+    bytes.extend(pack(gpus.iter().map(status)));
     if bytes.iter().any(|byte| *byte != 0) {
         report.put(STATUS, &bytes);
     }
 }
 
-pub(super) fn write_temperatures(list: &[Gpu], report: &mut Further) {
-    let bytes = pack(list.iter().map(|gpu| [gpu.temperature_celsius.unwrap_or(NO_TEMPERATURE)]));
+pub(super) fn write_temperatures(gpus: &[Gpu], report: &mut OptionalFacts) {
+    let bytes = pack(gpus.iter().map(|gpu| [gpu.temperature_celsius.unwrap_or(NO_TEMPERATURE)]));
     if bytes != [NO_TEMPERATURE] {
         report.put(TEMPERATURES, &bytes);
     }
 }
 
-pub(super) fn write_durations(seconds: impl Iterator<Item = u64>, report: &mut Further) {
+pub(super) fn write_durations(seconds: impl Iterator<Item = u64>, report: &mut OptionalFacts) {
     report.put(DURATIONS, &pack(seconds.map(write_duration)));
 }
 
@@ -90,10 +90,10 @@ fn read_duration(bytes: [u8; 2]) -> u64 {
     u64::from(encoded & DURATION_COUNT_MAX) * DURATION_UNITS[usize::from(encoded >> DURATION_BITS)]
 }
 
-/// Writes a slot mask, a length and a name for as many users as fit into `room` bytes.
-pub(super) fn write_users(list: &[Gpu], room: usize, report: &mut Further) {
+/// Writes a slot mask, a length and a name for as many users as fit into `max_len` bytes.
+pub(super) fn write_users(gpus: &[Gpu], max_len: usize, report: &mut OptionalFacts) {
     let mut masks: BTreeMap<Vec<u8>, u16> = BTreeMap::new();
-    for (slot, gpu) in list.iter().enumerate() {
+    for (slot, gpu) in gpus.iter().enumerate() {
         for name in gpu.user_names.iter().filter(|name| !name.is_empty()) {
             let safe = name.chars().map(|char| if char.is_ascii_graphic() { char as u8 } else { b'_' });
             *masks.entry(safe.take(USER_NAME_MAX).collect()).or_default() |= 1 << slot;
@@ -102,7 +102,7 @@ pub(super) fn write_users(list: &[Gpu], room: usize, report: &mut Further) {
     let mut bytes = Vec::new();
     for (name, mask) in masks {
         let entry = [&mask.to_be_bytes()[..], &[name.len() as u8], &name].concat();
-        if bytes.len() + entry.len() <= room.min(USERS_BYTES_MAX) {
+        if bytes.len() + entry.len() <= max_len.min(USERS_BYTES_MAX) {
             bytes.extend(entry);
         }
     }

@@ -4,7 +4,7 @@
 //! the first card. A run is either the MIG instances of one card or whole cards with consecutive indices.
 
 use super::{GPUS_MAX, Gpu, GpuVendor};
-use crate::model::Further;
+use crate::model::OptionalFacts;
 
 pub(super) const NUMBER: u32 = 30;
 
@@ -13,9 +13,9 @@ const MIG: u8 = 0x10;
 const UNIFIED_MEMORY: u8 = 0x20;
 const NO_INDEX: u8 = u8::MAX;
 
-pub(super) fn write(list: &[Gpu], omitted: usize, metadata: &mut Further) {
+pub(super) fn write(gpus: &[Gpu], omitted: usize, metadata: &mut OptionalFacts) {
     let mut runs: Vec<[u8; 3]> = Vec::new();
-    for gpu in list {
+    for gpu in gpus {
         let flags = gpu.vendor as u8 | (u8::from(gpu.mig) * MIG) | (u8::from(gpu.unified_memory) * UNIFIED_MEMORY);
         let index = gpu.driver_index.unwrap_or(NO_INDEX);
         match runs.last_mut() {
@@ -42,8 +42,8 @@ pub(super) fn is_valid(bytes: &[u8]) -> bool {
     bytes.len() % 3 == 1 && slots(bytes).nth(GPUS_MAX).is_none()
 }
 
-pub(super) fn apply(metadata: &Further, list: &mut [Gpu]) {
-    for (gpu, (flags, index)) in list.iter_mut().zip(slots(metadata.get(NUMBER).unwrap_or_default())) {
+pub(super) fn apply(metadata: &OptionalFacts, gpus: &mut [Gpu]) {
+    for (gpu, (flags, index)) in gpus.iter_mut().zip(slots(metadata.get(NUMBER).unwrap_or_default())) {
         gpu.vendor = GpuVendor::ALL.get(usize::from(flags & VENDOR)).copied().unwrap_or(gpu.vendor);
         gpu.mig = flags & MIG != 0;
         gpu.unified_memory = flags & UNIFIED_MEMORY != 0;
@@ -52,6 +52,6 @@ pub(super) fn apply(metadata: &Further, list: &mut [Gpu]) {
 }
 
 /// The number of GPUs beyond [`GPUS_MAX`].
-pub(super) fn omitted(metadata: &Further) -> u8 {
+pub(super) fn omitted(metadata: &OptionalFacts) -> u8 {
     metadata.get(NUMBER).and_then(|bytes| bytes.first().copied()).unwrap_or(0)
 }

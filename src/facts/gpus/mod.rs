@@ -19,18 +19,18 @@ use serde::{Deserialize, Serialize};
 use super::body::HostFacts;
 use super::fact::{Fact, Kind};
 use super::fields::{Field, Section, Unit, Value, number};
-use super::flags::Traits;
-use crate::model::{Further, HostView};
+use super::flags::HostFlags;
+use crate::model::{HostView, OptionalFacts};
 pub use device::{Gpu, GpuState, GpuUnusable, GpuVendor};
 pub use publisher::{GpuPublisher, GpuReservation};
-pub use request::{GpuWish, GpuWishError, gpu_inventory};
+pub use request::{GpuRequest, GpuRequestError, gpu_inventory};
 
 /// The number of slots per host. Reservation masks and older versions allow no more.
 pub const GPUS_MAX: usize = 16;
 
-pub(super) const USAGE: Fact = Fact::further(
+pub(super) const USAGE: Fact = Fact::optional(
     usage::NUMBER,
-    Kind::Quick,
+    Kind::Report,
     &[
         Field::new(
             "gpus",
@@ -45,11 +45,11 @@ pub(super) const USAGE: Fact = Fact::further(
         })
         .may_be_unknown(),
         Field::new("gpu_memory_free_bytes", "GPU FREE", "most free memory on any one GPU", Unit::Bytes, |host| {
-            number(Gpus::of(host).and_then(|gpus| gpus.most_free_memory()))
+            number(Gpus::from_host(host).and_then(|gpus| gpus.max_free_memory()))
         })
         .may_be_unknown(),
         Field::new("gpu_model", "GPU", "GPU model names", Unit::Text, |host| {
-            Gpus::of(host).and_then(|gpus| gpus.models()).map_or(Value::Unknown, Value::Text)
+            Gpus::from_host(host).and_then(|gpus| gpus.models()).map_or(Value::Unknown, Value::Text)
         })
         .may_be_unknown(),
         Field::new(
@@ -61,53 +61,53 @@ pub(super) const USAGE: Fact = Fact::further(
         )
         .shown_in(Section::Health, "GPU problem"),
         Field::new("gpu_list", "GPUS", "details of each GPU; shown as free/total in tables", Unit::Devices, |host| {
-            Value::Devices(Gpus::of(host).unwrap_or_default().list)
+            Value::Devices(Gpus::from_host(host).unwrap_or_default().list)
         })
-        .occasional(),
+        .conditional_column(),
     ],
     |bytes| usage::Usage::read(bytes).is_some(),
-    |before, now| Gpus::places(before).1 != Gpus::places(now).1,
+    |published, current| Gpus::slot_masks(published).1 != Gpus::slot_masks(current).1,
 );
 
-pub(super) const MODELS: Fact = metadata::<{ models::SHORT }>(|bytes| models::read_short(bytes).is_some());
-pub(super) const LAYOUT: Fact = metadata::<{ layout::NUMBER }>(layout::is_valid);
-pub(super) const EXACT_MODELS: Fact = metadata::<{ models::EXACT }>(|bytes| models::read_exact(bytes).is_some());
+pub(super) const MODELS: Fact = metadata_fact::<{ models::SHORT }>(|bytes| models::read_short(bytes).is_some());
+pub(super) const LAYOUT: Fact = metadata_fact::<{ layout::NUMBER }>(layout::is_valid);
+pub(super) const EXACT_MODELS: Fact = metadata_fact::<{ models::EXACT }>(|bytes| models::read_exact(bytes).is_some());
 
-pub(super) const STATUS: Fact = Fact::further(
+pub(super) const STATUS: Fact = Fact::optional(
     details::STATUS,
-    Kind::Quick,
+    Kind::Report,
     &[],
     |bytes| (2..=1 + GPUS_MAX).contains(&bytes.len()),
     // The queue length can wait for the next regular report.
-    |before, now| !details::statuses(&before.more_quick).eq(details::statuses(&now.more_quick)),
+    |published, current| !details::statuses(&published.report_facts).eq(details::statuses(&current.report_facts)),
 );
 
-pub(super) const TEMPERATURES: Fact = detail(details::TEMPERATURES, |bytes| bytes.len() <= GPUS_MAX);
+pub(super) const TEMPERATURES: Fact = display_only_fact(details::TEMPERATURES, |bytes| bytes.len() <= GPUS_MAX);
 pub(super) const DURATIONS: Fact =
-    detail(details::DURATIONS, |bytes| bytes.len() <= 2 * GPUS_MAX && bytes.len().is_multiple_of(2));
-pub(super) const USERS: Fact = detail(details::USERS, |bytes| details::read_users(bytes).is_some());
+    display_only_fact(details::DURATIONS, |bytes| bytes.len() <= 2 * GPUS_MAX && bytes.len().is_multiple_of(2));
+pub(super) const USERS: Fact = display_only_fact(details::USERS, |bytes| details::read_users(bytes).is_some());
 
 /// The facts that the sensor process supplies.
-pub(super) const SENSED: &[Fact] = &[USAGE, MODELS, STATUS, LAYOUT, EXACT_MODELS, TEMPERATURES, USERS];
+pub(super) const SENSOR_FACTS: &[Fact] = &[USAGE, MODELS, STATUS, LAYOUT, EXACT_MODELS, TEMPERATURES, USERS];
 
 /// A fact in the host metadata, which is sent again whenever it changes.
-const fn metadata<const NUMBER: u32>(is_valid: fn(&[u8]) -> bool) -> Fact {
-    Fact::further(NUMBER, Kind::Slow, &[], is_valid, |before, now| {
-        before.more_slow.get(NUMBER) != now.more_slow.get(NUMBER)
+const fn metadata_fact<const NUMBER: u32>(is_valid: fn(&[u8]) -> bool) -> Fact {
+    Fact::optional(NUMBER, Kind::Metadata, &[], is_valid, |published, current| {
+        published.metadata_facts.get(NUMBER) != current.metadata_facts.get(NUMBER)
     })
 }
 
 /// A display-only fact, which never triggers an early report.
-const fn detail(number: u32, is_valid: fn(&[u8]) -> bool) -> Fact {
-    Fact::further(number, Kind::Quick, &[], is_valid, |_, _| false)
+const fn display_only_fact(number: u32, is_valid: fn(&[u8]) -> bool) -> Fact {
+    Fact::optional(number, Kind::Report, &[], is_valid, |_, _| false)
 }
 
-/// The total and free counts of [`Gpus::of`], without allocating: filters evaluate them for every host.
+/// The total and free counts of [`Gpus::from_host`], without allocating: filters evaluate them for every host.
 fn counts(host: &HostView) -> Option<(u64, Option<u64>)> {
     let Some(slots) = models::slot_count(&host.further) else {
-        return Traits::of(host).has_no_gpus.then_some((0, Some(0)));
+        return HostFlags::from_host(host).has_no_gpus.then_some((0, Some(0)));
     };
-    let usage = usage::Usage::of(&host.further);
+    let usage = usage::Usage::from_report(&host.further);
     let (mut count, mut free) = (0, None);
     for (slot, status) in details::statuses(&host.further).take(slots).enumerate() {
         if status.unusable.is_none_or(GpuUnusable::is_counted) {
@@ -123,7 +123,7 @@ fn counts(host: &HostView) -> Option<(u64, Option<u64>)> {
 /// Concatenates one entry per slot, omitting trailing entries that repeat their predecessor.
 fn pack<const N: usize>(entries: impl Iterator<Item = [u8; N]>) -> Vec<u8> {
     let mut entries: Vec<[u8; N]> = entries.collect();
-    while matches!(entries[..], [.., before, last] if before == last) {
+    while matches!(entries[..], [.., previous, last] if previous == last) {
         entries.pop();
     }
     entries.concat()
@@ -137,14 +137,14 @@ fn unpack<const N: usize>(bytes: &[u8], slot: usize) -> Option<[u8; N]> {
 
 /// A driver problem that makes the state of all GPUs of a host unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GpuTrouble {
+pub enum DriverFault {
     /// The driver does not respond.
     Stuck,
     /// The kernel module and the library have different versions, as after an upgrade without a reboot.
     NeedsReboot,
 }
 
-impl GpuTrouble {
+impl DriverFault {
     /// The value of the `gpu_trouble` field.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -159,7 +159,7 @@ impl GpuTrouble {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gpus {
     /// Why their state is unknown.
-    pub trouble: Option<GpuTrouble>,
+    pub trouble: Option<DriverFault>,
     /// The GPUs in slot order.
     pub list: Vec<Gpu>,
 }
@@ -167,8 +167,8 @@ pub struct Gpus {
 impl Gpus {
     /// The GPUs that count for `host`, without user names, or `None` if it reports nothing about GPUs.
     #[must_use]
-    pub fn of(host: &HostView) -> Option<Self> {
-        let mut gpus = Self::slots(host)?;
+    pub fn from_host(host: &HostView) -> Option<Self> {
+        let mut gpus = Self::all_slots(host)?;
         gpus.list.retain(|gpu| gpu.unusable.is_none_or(GpuUnusable::is_counted));
         gpus.list.iter_mut().for_each(|gpu| gpu.user_names.clear());
         Some(gpus)
@@ -176,14 +176,15 @@ impl Gpus {
 
     /// One entry per slot of `host`, including failed cards and any user names that it shares.
     #[must_use]
-    pub fn slots(host: &HostView) -> Option<Self> {
-        Self::decode(&host.further, &host.further).or_else(|| Traits::of(host).has_no_gpus.then(Self::default))
+    pub fn all_slots(host: &HostView) -> Option<Self> {
+        Self::decode(&host.further, &host.further)
+            .or_else(|| HostFlags::from_host(host).has_no_gpus.then(Self::default))
     }
 
-    fn decode(report: &Further, metadata: &Further) -> Option<Self> {
+    fn decode(report: &OptionalFacts, metadata: &OptionalFacts) -> Option<Self> {
         let mut list = models::read(metadata)?;
         layout::apply(metadata, &mut list);
-        let usage = usage::Usage::of(report);
+        let usage = usage::Usage::from_report(report);
         let mut next_index = [0; GpuVendor::ALL.len()];
         for (slot, gpu) in list.iter_mut().enumerate() {
             (gpu.slot, gpu.index) = (slot, next_index[gpu.vendor as usize]);
@@ -191,46 +192,46 @@ impl Gpus {
             usage.apply(gpu);
         }
         details::apply(report, &mut list);
-        Some(Self { trouble: usage.trouble, list })
+        Some(Self { trouble: usage.fault, list })
     }
 
     /// Adds a sensor reading to this host's facts. GPUs beyond [`GPUS_MAX`] are only counted.
-    pub fn tell(&self, facts: &mut HostFacts) {
+    pub fn add_to(&self, facts: &mut HostFacts) {
         let (list, omitted) = self.list.split_at(self.list.len().min(GPUS_MAX));
         if list.is_empty() {
             return;
         }
-        models::write(list, &mut facts.more_slow);
-        layout::write(list, omitted.len(), &mut facts.more_slow);
-        usage::write(self.trouble, list, &mut facts.more_quick);
-        details::write_status(list, 0, &mut facts.more_quick);
+        models::write(list, &mut facts.metadata_facts);
+        layout::write(list, omitted.len(), &mut facts.metadata_facts);
+        usage::write(self.trouble, list, &mut facts.report_facts);
+        details::write_status(list, 0, &mut facts.report_facts);
         if self.trouble.is_none() {
-            details::write_temperatures(list, &mut facts.more_quick);
-            details::write_users(list, usize::MAX, &mut facts.more_quick);
+            details::write_temperatures(list, &mut facts.report_facts);
+            details::write_users(list, usize::MAX, &mut facts.report_facts);
         }
     }
 
     /// Removes what `[host] share_presence` and `share_users` keep private from a sensor reading.
     pub fn apply_privacy(facts: &mut HostFacts, share_presence: bool, share_users: bool) {
         if !(share_presence && share_users) {
-            facts.more_quick.remove(details::USERS);
+            facts.report_facts.remove(details::USERS);
         }
         if !share_presence {
-            usage::hide_user_counts(&mut facts.more_quick);
+            usage::hide_user_counts(&mut facts.report_facts);
         }
     }
 
     /// The masks of all slots and of the free slots in `facts`.
     #[must_use]
-    pub fn places(facts: &HostFacts) -> (u32, u32) {
-        let slots = models::slot_count(&facts.more_slow).unwrap_or(0);
-        let usage = usage::Usage::of(&facts.more_quick);
+    pub fn slot_masks(facts: &HostFacts) -> (u32, u32) {
+        let slots = models::slot_count(&facts.metadata_facts).unwrap_or(0);
+        let usage = usage::Usage::from_report(&facts.report_facts);
         ((1 << slots) - 1, (0..slots).filter(|slot| usage.is_grantable(*slot)).map(|slot| 1_u32 << slot).sum())
     }
 
     /// The number of requests queued at `host`, or `None` if it does not report one.
     #[must_use]
-    pub fn waiting(host: &HostView) -> Option<u8> {
+    pub fn queue_len(host: &HostView) -> Option<u8> {
         let reported = host.further.get(details::STATUS).and_then(|bytes| bytes.first().copied());
         reported.or_else(|| host.further.get(layout::NUMBER).map(|_| 0))
     }
@@ -238,14 +239,14 @@ impl Gpus {
     /// Describes a driver problem or failed cards at `host`: the conditions that fail the GPU health check.
     #[must_use]
     pub fn failure(host: &HostView) -> Option<String> {
-        let gpus = Self::slots(host)?;
+        let gpus = Self::all_slots(host)?;
         gpus.trouble.map(|trouble| trouble.as_str().to_owned()).or_else(|| gpus.describe(GpuUnusable::Failed))
     }
 
     /// Describes everything that keeps GPUs of `host` out of use and needs an administrator.
     #[must_use]
     pub fn problems(host: &HostView) -> Vec<String> {
-        let without_instances = Self::slots(host).and_then(|gpus| gpus.describe(GpuUnusable::NoMigInstances));
+        let without_instances = Self::all_slots(host).and_then(|gpus| gpus.describe(GpuUnusable::NoMigInstances));
         [Self::failure(host), without_instances, Self::omitted(host)].into_iter().flatten().collect()
     }
 
@@ -265,7 +266,7 @@ impl Gpus {
 
     /// The number of free GPUs, or `None` if the state of every GPU is unknown.
     #[must_use]
-    pub fn free(&self) -> Option<u64> {
+    pub fn free_count(&self) -> Option<u64> {
         let known = self.list.iter().filter_map(|gpu| gpu.free);
         (self.list.is_empty() || known.clone().next().is_some()).then(|| known.filter(|free| *free).count() as u64)
     }
@@ -274,7 +275,7 @@ impl Gpus {
     #[must_use]
     pub fn summary(&self) -> String {
         let (total, reserved) = (self.list.len(), self.list.iter().filter(|gpu| gpu.reserved).count());
-        match (self.trouble, self.free()) {
+        match (self.trouble, self.free_count()) {
             (Some(trouble), _) => trouble.as_str().to_owned(),
             (None, Some(free)) if reserved > 0 => format!("{free}/{total} free, {reserved} reserved"),
             (None, Some(free)) => format!("{free}/{total} free"),
@@ -282,7 +283,7 @@ impl Gpus {
         }
     }
 
-    fn most_free_memory(&self) -> Option<u64> {
+    fn max_free_memory(&self) -> Option<u64> {
         self.list.iter().filter(|gpu| !gpu.closed).filter_map(|gpu| gpu.memory_free_bytes).max()
     }
 

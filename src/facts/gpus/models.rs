@@ -4,7 +4,7 @@
 //! preserves those. Fact 31 is sent only if fact 23 lost something.
 
 use super::{GPUS_MAX, Gpu, GpuVendor};
-use crate::model::Further;
+use crate::model::OptionalFacts;
 
 pub(super) const SHORT: u32 = 23;
 pub(super) const EXACT: u32 = 31;
@@ -15,7 +15,7 @@ const SHORT_BYTES_MAX: usize = 56;
 const EXACT_BYTES_MAX: usize = 136;
 
 /// An entry of either fact is a tag byte, MiB (4 bytes), the name's length, and then the name.
-const HEAD: usize = 6;
+const ENTRY_HEADER_LEN: usize = 6;
 
 /// The size of NVML's name buffer.
 const NAME_MAX: usize = 96;
@@ -38,13 +38,13 @@ pub(super) struct Model {
 
 impl Model {
     /// The model of `gpu`, with any marker that its name lacks.
-    fn of(gpu: &Gpu) -> Self {
+    fn from_gpu(gpu: &Gpu) -> Self {
         let name = gpu.model.bytes().filter(is_printable).take(NAME_MAX).map(char::from).collect();
         let mib = gpu.memory_total_bytes.and_then(|bytes| u32::try_from(bytes >> 20).ok()).unwrap_or(0);
-        Self { name, mib }.marked(gpu.vendor, gpu.mig)
+        Self { name, mib }.with_markers(gpu.vendor, gpu.mig)
     }
 
-    fn marked(mut self, vendor: GpuVendor, mig: bool) -> Self {
+    fn with_markers(mut self, vendor: GpuVendor, mig: bool) -> Self {
         if vendor != GpuVendor::Nvidia && self.vendor() != vendor {
             self.name = format!("{} {}", vendor.as_str(), self.name);
         }
@@ -64,7 +64,7 @@ impl Model {
     }
 
     /// The length to which the name can shrink without losing its marker.
-    fn shortest(&self) -> usize {
+    fn min_name_len(&self) -> usize {
         let prefix = VENDOR_PREFIXES.iter().find(|(prefix, _)| self.name.starts_with(prefix));
         prefix.map_or(0, |(prefix, _)| prefix.len()) + if self.is_mig() { MIG_MARKER.len() } else { 0 }
     }
@@ -78,7 +78,7 @@ impl Model {
     /// A description that overstates neither of two models of one vendor.
     fn merged(&self, other: &Self) -> Self {
         let name = self.name[..common_prefix(&self.name, &other.name)].to_owned();
-        Self { name, mib: self.mib.min(other.mib) }.marked(self.vendor(), self.is_mig() || other.is_mig())
+        Self { name, mib: self.mib.min(other.mib) }.with_markers(self.vendor(), self.is_mig() || other.is_mig())
     }
 }
 
@@ -90,8 +90,8 @@ fn common_prefix(a: &str, b: &str) -> usize {
     a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count()
 }
 
-pub(super) fn write(list: &[Gpu], metadata: &mut Further) {
-    let models: Vec<Model> = list.iter().map(Model::of).collect();
+pub(super) fn write(gpus: &[Gpu], metadata: &mut OptionalFacts) {
+    let models: Vec<Model> = gpus.iter().map(Model::from_gpu).collect();
     let (short, exact) = (write_short(&models), write_exact(&models));
     metadata.put(SHORT, &short);
     if read_short(&short) != Some(models) && exact.len() <= EXACT_BYTES_MAX {
@@ -100,7 +100,7 @@ pub(super) fn write(list: &[Gpu], metadata: &mut Further) {
 }
 
 /// One GPU per slot, with the vendor and MIG flag that its name implies.
-pub(super) fn read(metadata: &Further) -> Option<Vec<Gpu>> {
+pub(super) fn read(metadata: &OptionalFacts) -> Option<Vec<Gpu>> {
     let short = read_short(metadata.get(SHORT)?)?;
     let exact = metadata.get(EXACT).and_then(read_exact).filter(|exact| exact.len() == short.len());
     let gpu = |model: Model| Gpu {
@@ -113,10 +113,10 @@ pub(super) fn read(metadata: &Further) -> Option<Vec<Gpu>> {
     Some(exact.unwrap_or(short).into_iter().map(gpu).collect())
 }
 
-pub(super) fn slot_count(metadata: &Further) -> Option<usize> {
+pub(super) fn slot_count(metadata: &OptionalFacts) -> Option<usize> {
     let (mut rest, mut slots) = (metadata.get(SHORT)?, 0);
-    while let Some(([count, .., len], after)) = rest.split_first_chunk::<HEAD>() {
-        (slots, rest) = (slots + usize::from(*count), after.get(usize::from(*len)..)?);
+    while let Some(([count, .., len], remainder)) = rest.split_first_chunk::<ENTRY_HEADER_LEN>() {
+        (slots, rest) = (slots + usize::from(*count), remainder.get(usize::from(*len)..)?);
     }
     (slots <= GPUS_MAX).then_some(slots)
 }
@@ -124,19 +124,19 @@ pub(super) fn slot_count(metadata: &Further) -> Option<usize> {
 /// One entry per run of equal models, tagged with the length of the run.
 fn write_short(models: &[Model]) -> Vec<u8> {
     let mut runs: Vec<(usize, Model)> = models.chunk_by(Model::eq).map(|run| (run.len(), run[0].clone())).collect();
-    while runs.iter().map(|(_, model)| HEAD + model.shortest()).sum::<usize>() > SHORT_BYTES_MAX {
-        let mergeable = (1..runs.len()).filter(|at| runs[at - 1].1.vendor() == runs[*at].1.vendor());
-        match mergeable.min_by_key(|at| runs[at - 1].1.mib.abs_diff(runs[*at].1.mib)) {
-            Some(at) => {
-                let (count, model) = runs.remove(at);
-                runs[at - 1] = (runs[at - 1].0 + count, runs[at - 1].1.merged(&model));
+    while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.min_name_len()).sum::<usize>() > SHORT_BYTES_MAX {
+        let mergeable = (1..runs.len()).filter(|index| runs[index - 1].1.vendor() == runs[*index].1.vendor());
+        match mergeable.min_by_key(|index| runs[index - 1].1.mib.abs_diff(runs[*index].1.mib)) {
+            Some(index) => {
+                let (count, model) = runs.remove(index);
+                runs[index - 1] = (runs[index - 1].0 + count, runs[index - 1].1.merged(&model));
             }
             // The sensor groups GPUs by vendor, so its readings never get here.
             None => drop(runs.pop()),
         }
     }
-    while runs.iter().map(|(_, model)| HEAD + model.name.len()).sum::<usize>() > SHORT_BYTES_MAX {
-        let longest = runs.iter_mut().max_by_key(|(_, model)| model.name.len() - model.shortest());
+    while runs.iter().map(|(_, model)| ENTRY_HEADER_LEN + model.name.len()).sum::<usize>() > SHORT_BYTES_MAX {
+        let longest = runs.iter_mut().max_by_key(|(_, model)| model.name.len() - model.min_name_len());
         longest.expect("an empty list fits").1.shorten();
     }
     runs.iter().flat_map(|(count, model)| write_entry(*count, model.mib, &model.name)).collect()
@@ -192,7 +192,7 @@ fn write_entry(tag: usize, mib: u32, name: &str) -> Vec<u8> {
 }
 
 fn read_entry(bytes: &mut &[u8]) -> Option<(usize, Model)> {
-    let (&[tag, a, b, c, d, len], rest) = bytes.split_first_chunk::<HEAD>()?;
+    let (&[tag, a, b, c, d, len], rest) = bytes.split_first_chunk::<ENTRY_HEADER_LEN>()?;
     let (name, rest) = rest.split_at_checked(len.into()).filter(|(name, _)| name.iter().all(is_printable))?;
     *bytes = rest;
     Some((tag.into(), Model { name: str::from_utf8(name).ok()?.to_owned(), mib: u32::from_be_bytes([a, b, c, d]) }))

@@ -33,13 +33,19 @@ impl GpuPublisher {
     ///
     /// Call this after all other facts are set. An oversized report would not be sent at all, so durations,
     /// temperatures and user names get only the room that is left.
-    pub fn publish(&mut self, now: Timestamp, facts: &mut HostFacts, reservations: &[GpuReservation], waiting: usize) {
-        let mut list = Gpus::decode(&facts.more_quick, &facts.more_slow).unwrap_or_default().list;
-        self.states.resize(list.len(), (GpuState::Unknown, now));
-        if list.is_empty() {
+    pub fn publish(
+        &mut self,
+        now: Timestamp,
+        facts: &mut HostFacts,
+        reservations: &[GpuReservation],
+        queue_len: usize,
+    ) {
+        let mut gpus = Gpus::decode(&facts.report_facts, &facts.metadata_facts).unwrap_or_default().list;
+        self.states.resize(gpus.len(), (GpuState::Unknown, now));
+        if gpus.is_empty() {
             return;
         }
-        for (gpu, (state, since)) in list.iter_mut().zip(&mut self.states) {
+        for (gpu, (state, since)) in gpus.iter_mut().zip(&mut self.states) {
             let reservation = reservations.iter().find(|reservation| reservation.gpus & (1 << gpu.slot) != 0);
             gpu.reserved = reservation.is_some();
             gpu.user_names.extend(reservation.and_then(|reservation| reservation.user.clone()));
@@ -50,17 +56,17 @@ impl GpuPublisher {
                 *since = reservation.since;
             }
         }
-        let report = &mut facts.more_quick;
-        usage::mark_reserved(&list, report);
-        details::write_status(&list, waiting, report);
+        let report = &mut facts.report_facts;
+        usage::mark_reserved(&gpus, report);
+        details::write_status(&gpus, queue_len, report);
         details::write_durations(self.states.iter().map(|(_, since)| now.since(*since).as_secs()), report);
         report.remove(details::USERS);
         for optional in [details::DURATIONS, details::TEMPERATURES, details::STATUS] {
-            if facts.quick().0.len() > BODY_MAX {
-                facts.more_quick.remove(optional);
+            if facts.encode_report().0.len() > BODY_MAX {
+                facts.report_facts.remove(optional);
             }
         }
-        let room = BODY_MAX.saturating_sub(facts.quick().0.len() + FACT_HEADER);
-        details::write_users(&list, room, &mut facts.more_quick);
+        let available_bytes = BODY_MAX.saturating_sub(facts.encode_report().0.len() + FACT_HEADER);
+        details::write_users(&gpus, available_bytes, &mut facts.report_facts);
     }
 }

@@ -13,12 +13,12 @@ const IDLE_MEMORY_PERCENT: u64 = 10;
 
 /// A request such as `2`, `24G`, `2x24G`, `2xa100` or `a100:2`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct GpuWish {
+pub struct GpuRequest {
     /// The number of GPUs.
     pub count: usize,
     kind: GpuKind,
     /// Whether busy and reserved GPUs match too, because the caller will wait for them.
-    even_busy: bool,
+    includes_busy: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -32,7 +32,7 @@ enum GpuKind {
 
 /// Why a GPU request is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum GpuWishError {
+pub enum GpuRequestError {
     /// The count is out of range or not a number.
     #[error("invalid GPU count '{0}' (expected 1 to {GPUS_MAX})")]
     Count(String),
@@ -47,11 +47,11 @@ pub enum GpuWishError {
     Syntax(String),
 }
 
-impl FromStr for GpuWish {
-    type Err = GpuWishError;
+impl FromStr for GpuRequest {
+    type Err = GpuRequestError;
 
-    fn from_str(text: &str) -> Result<Self, GpuWishError> {
-        let syntax = || GpuWishError::Syntax(text.escape_debug().to_string());
+    fn from_str(text: &str) -> Result<Self, GpuRequestError> {
+        let syntax_error = || GpuRequestError::Syntax(text.escape_debug().to_string());
         // Slurm's --gres syntax is gpu:MODEL:COUNT.
         let request = match text.trim().split_once(':') {
             Some((prefix, rest)) if prefix.eq_ignore_ascii_case("gpu") => rest,
@@ -60,10 +60,10 @@ impl FromStr for GpuWish {
         // Four digits are a model number, such as 4090.
         if is_number(request) && request.len() != 4 {
             let count = parse_count(request).map_err(|error| match request.parse::<u16>() {
-                Ok(1..1_000) => GpuWishError::CountOrSize(request.to_owned()),
+                Ok(1..1_000) => GpuRequestError::CountOrSize(request.to_owned()),
                 _ => error,
             })?;
-            return Ok(Self { count, kind: GpuKind::Any, even_busy: false });
+            return Ok(Self { count, kind: GpuKind::Any, includes_busy: false });
         }
         // In "7900xtx" the x belongs to the model.
         let prefixed =
@@ -71,12 +71,12 @@ impl FromStr for GpuWish {
         let (count, kind) = match (prefixed, request.split_once(':')) {
             (Some((count, kind)), None) | (None, Some((kind, count))) => (parse_count(count.trim())?, kind.trim()),
             (None, None) => (1, request),
-            (Some(_), Some(_)) => return Err(syntax()),
+            (Some(_), Some(_)) => return Err(syntax_error()),
         };
         if is_number(kind) && kind.len() < 3 {
-            return Err(GpuWishError::NoUnit(kind.to_owned()));
+            return Err(GpuRequestError::NoUnit(kind.to_owned()));
         }
-        Ok(Self { count, kind: parse_kind(kind).ok_or_else(syntax)?, even_busy: false })
+        Ok(Self { count, kind: parse_kind(kind).ok_or_else(syntax_error)?, includes_busy: false })
     }
 }
 
@@ -84,9 +84,9 @@ fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-fn parse_count(text: &str) -> Result<usize, GpuWishError> {
+fn parse_count(text: &str) -> Result<usize, GpuRequestError> {
     let count = text.parse().ok().filter(|count| (1..=GPUS_MAX).contains(count));
-    count.ok_or_else(|| GpuWishError::Count(text.escape_debug().to_string()))
+    count.ok_or_else(|| GpuRequestError::Count(text.escape_debug().to_string()))
 }
 
 fn parse_kind(text: &str) -> Option<GpuKind> {
@@ -104,7 +104,7 @@ fn parse_kind(text: &str) -> Option<GpuKind> {
     (is_printable && is_name && !text.starts_with('-') && !text.contains(',')).then_some(GpuKind::Model(model))
 }
 
-impl fmt::Display for GpuWish {
+impl fmt::Display for GpuRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.kind {
             GpuKind::Any => write!(f, "{}", self.count),
@@ -113,12 +113,12 @@ impl fmt::Display for GpuWish {
     }
 }
 
-impl GpuWish {
+impl GpuRequest {
     /// Whether `host` has enough matching GPUs of one vendor, or `None` if that depends on unknown values.
     #[must_use]
     pub fn fits(&self, host: &HostView) -> Option<bool> {
-        let gpus = Gpus::slots(host)?.list;
-        let verdict = |gpu: &Gpu| if self.even_busy { self.could_use(gpu) } else { self.can_use_now(gpu) };
+        let gpus = Gpus::all_slots(host)?.list;
+        let verdict = |gpu: &Gpu| if self.includes_busy { self.can_use_when_free(gpu) } else { self.can_use_now(gpu) };
         let has_enough = |if_unknown: bool| {
             let masks = masks_by_vendor(&gpus, |gpu| verdict(gpu).unwrap_or(if_unknown));
             masks.iter().any(|mask| self.is_enough(*mask))
@@ -128,17 +128,18 @@ impl GpuWish {
 
     /// The same request, but matching busy and reserved GPUs too.
     #[must_use]
-    pub fn even_busy(self) -> Self {
-        Self { even_busy: true, ..self }
+    pub fn including_busy(self) -> Self {
+        Self { includes_busy: true, ..self }
     }
 
     /// The mask of the matching slots of `host`. All belong to one vendor, because a job cannot mix vendors.
     #[must_use]
-    pub fn places(&self, host: &HostView) -> u32 {
-        let gpus = Gpus::slots(host).unwrap_or_default().list;
+    pub fn slot_mask(&self, host: &HostView) -> u32 {
+        let gpus = Gpus::all_slots(host).unwrap_or_default().list;
         let is_ready = |gpu: &Gpu| self.can_use_now(gpu) == Some(true);
         // A free GPU that is short of memory must not be asked for: the host would grant it at once.
-        let is_awaited = |gpu: &Gpu| self.even_busy && gpu.free != Some(true) && self.could_use(gpu) == Some(true);
+        let is_awaited =
+            |gpu: &Gpu| self.includes_busy && gpu.free != Some(true) && self.can_use_when_free(gpu) == Some(true);
         let ready = masks_by_vendor(&gpus, is_ready);
         let matching = masks_by_vendor(&gpus, |gpu| is_ready(gpu) || is_awaited(gpu));
         let best = ready.into_iter().zip(matching).min_by_key(|(ready, matching)| {
@@ -149,7 +150,7 @@ impl GpuWish {
 
     /// Whether `gpu` has the requested model or size, whatever its state. `None` if its size is unknown.
     #[must_use]
-    pub fn describes(&self, gpu: &Gpu) -> Option<bool> {
+    pub fn matches_hardware(&self, gpu: &Gpu) -> Option<bool> {
         // A CUDA process sees only one MIG instance, so several are granted only if the request names them.
         if gpu.mig && self.count > 1 && !self.names_instance(gpu) {
             return Some(false);
@@ -171,8 +172,8 @@ impl GpuWish {
         mask.count_ones() as usize >= self.count
     }
 
-    fn could_use(&self, gpu: &Gpu) -> Option<bool> {
-        if gpu.unusable.is_some() { Some(false) } else { self.describes(gpu) }
+    fn can_use_when_free(&self, gpu: &Gpu) -> Option<bool> {
+        if gpu.unusable.is_some() { Some(false) } else { self.matches_hardware(gpu) }
     }
 
     fn can_use_now(&self, gpu: &Gpu) -> Option<bool> {
@@ -180,7 +181,7 @@ impl GpuWish {
             GpuKind::Memory(bytes, _) => available_memory(gpu).map(|available| available >= *bytes),
             GpuKind::Any | GpuKind::Model(_) => Some(true),
         };
-        let conditions = [self.could_use(gpu), gpu.free, Some(!gpu.closed), has_memory];
+        let conditions = [self.can_use_when_free(gpu), gpu.free, Some(!gpu.closed), has_memory];
         if conditions.contains(&Some(false)) { Some(false) } else { (!conditions.contains(&None)).then_some(true) }
     }
 }
@@ -208,18 +209,18 @@ fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
     let name = format!("{} {model}", vendor.as_str()).to_ascii_lowercase().into_bytes();
     let (offsets, letters): (Vec<usize>, Vec<u8>) =
         name.iter().copied().enumerate().filter(|(_, byte)| byte.is_ascii_alphanumeric()).unzip();
-    let is_boundary = |at: usize| {
-        let around = at.checked_sub(1).and_then(|before| name.get(before..=at));
-        pattern.contains('*') || !around.is_some_and(|pair| pair.iter().all(u8::is_ascii_digit))
+    let is_boundary = |index: usize| {
+        let adjacent = index.checked_sub(1).and_then(|previous| name.get(previous..=index));
+        pattern.contains('*') || !adjacent.is_some_and(|pair| pair.iter().all(u8::is_ascii_digit))
     };
     let mut words = pattern.split(|char: char| !char.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-    let end = words.try_fold(0, |from, word| {
-        let is_match = |at: &usize| {
-            letters[*at..].starts_with(word.as_bytes())
-                && is_boundary(offsets[*at])
-                && is_boundary(offsets[at + word.len() - 1] + 1)
+    let end = words.try_fold(0, |start, word| {
+        let is_match = |index: &usize| {
+            letters[*index..].starts_with(word.as_bytes())
+                && is_boundary(offsets[*index])
+                && is_boundary(offsets[index + word.len() - 1] + 1)
         };
-        (from..letters.len()).find(is_match).map(|at| at + word.len())
+        (start..letters.len()).find(is_match).map(|index| index + word.len())
     });
     end.is_some()
 }
@@ -228,7 +229,9 @@ fn matches_model(pattern: &str, vendor: GpuVendor, model: &str) -> bool {
 #[must_use]
 pub fn gpu_inventory<'a>(hosts: impl IntoIterator<Item = &'a HostView>) -> String {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for gpu in hosts.into_iter().filter_map(Gpus::of).flat_map(|gpus| gpus.list).filter(|gpu| gpu.unusable.is_none()) {
+    for gpu in
+        hosts.into_iter().filter_map(Gpus::from_host).flat_map(|gpus| gpus.list).filter(|gpu| gpu.unusable.is_none())
+    {
         let size = gpu.nominal_memory_bytes().map(|bytes| format!(" ({}G)", bytes >> 30)).unwrap_or_default();
         *counts.entry(gpu.model + &size).or_default() += 1;
     }

@@ -1,7 +1,7 @@
 //! Fact 19: one byte of driver state, then flags, memory use and utilisation for each slot.
 
-use super::{GPUS_MAX, Gpu, GpuTrouble, pack, unpack};
-use crate::model::Further;
+use super::{DriverFault, GPUS_MAX, Gpu, pack, unpack};
+use crate::model::OptionalFacts;
 
 pub(super) const NUMBER: u32 = 19;
 
@@ -19,24 +19,24 @@ const UNKNOWN: u8 = u8::MAX;
 /// A validated view of the fact.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage<'a> {
-    pub trouble: Option<GpuTrouble>,
+    pub fault: Option<DriverFault>,
     entries: &'a [u8],
 }
 
 impl<'a> Usage<'a> {
-    pub fn of(report: &'a Further) -> Self {
+    pub fn from_report(report: &'a OptionalFacts) -> Self {
         report.get(NUMBER).and_then(Self::read).unwrap_or_default()
     }
 
     pub fn read(bytes: &'a [u8]) -> Option<Self> {
-        let (trouble, entries) = bytes.split_first()?;
-        let trouble = match trouble {
+        let (fault, entries) = bytes.split_first()?;
+        let fault = match fault {
             0 => None,
-            1 => Some(GpuTrouble::Stuck),
-            2 => Some(GpuTrouble::NeedsReboot),
+            1 => Some(DriverFault::Stuck),
+            2 => Some(DriverFault::NeedsReboot),
             _ => return None,
         };
-        (entries.len().is_multiple_of(3) && entries.len() <= 3 * GPUS_MAX).then_some(Self { trouble, entries })
+        (entries.len().is_multiple_of(3) && entries.len() <= 3 * GPUS_MAX).then_some(Self { fault, entries })
     }
 
     pub fn is_free(self, slot: usize) -> Option<bool> {
@@ -61,15 +61,15 @@ impl<'a> Usage<'a> {
     }
 }
 
-pub(super) fn write(trouble: Option<GpuTrouble>, list: &[Gpu], report: &mut Further) {
-    match trouble {
-        None => put_entries(&pack(list.iter().map(entry)), report),
-        Some(GpuTrouble::Stuck) => report.put(NUMBER, &[1]),
-        Some(GpuTrouble::NeedsReboot) => report.put(NUMBER, &[2]),
+pub(super) fn write(fault: Option<DriverFault>, gpus: &[Gpu], report: &mut OptionalFacts) {
+    match fault {
+        None => put_entries(&pack(gpus.iter().map(entry)), report),
+        Some(DriverFault::Stuck) => report.put(NUMBER, &[1]),
+        Some(DriverFault::NeedsReboot) => report.put(NUMBER, &[2]),
     }
 }
 
-fn put_entries(entries: &[u8], report: &mut Further) {
+fn put_entries(entries: &[u8], report: &mut OptionalFacts) {
     report.put(NUMBER, &[&[0], entries].concat());
 }
 
@@ -88,17 +88,17 @@ fn entry(gpu: &Gpu) -> [u8; 3] {
 }
 
 /// Marks the reserved GPUs of `list` as taken.
-pub(super) fn mark_reserved(list: &[Gpu], report: &mut Further) {
-    map_flags(list.len(), report, |slot, flags| if list[slot].reserved { (flags & !FREE) | TAKEN } else { flags });
+pub(super) fn mark_reserved(gpus: &[Gpu], report: &mut OptionalFacts) {
+    map_flags(gpus.len(), report, |slot, flags| if gpus[slot].reserved { (flags & !FREE) | TAKEN } else { flags });
 }
 
-pub(super) fn hide_user_counts(report: &mut Further) {
+pub(super) fn hide_user_counts(report: &mut OptionalFacts) {
     map_flags(GPUS_MAX, report, |_, flags| flags | USERS);
 }
 
 /// Edits the flags in place, because decoding and encoding again would round the memory twice.
-fn map_flags(slots: usize, report: &mut Further, map: impl Fn(usize, u8) -> u8) {
-    let usage = Usage::of(report);
+fn map_flags(slots: usize, report: &mut OptionalFacts, map: impl Fn(usize, u8) -> u8) {
+    let usage = Usage::from_report(report);
     let entries = pack((0..slots).filter_map(|slot| {
         let [flags, memory, utilization] = unpack(usage.entries, slot)?;
         Some([map(slot, flags), memory, utilization])

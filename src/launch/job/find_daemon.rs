@@ -6,9 +6,9 @@ use std::{fs, iter};
 
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Client, ClientError, Daemon, Place, Port};
+use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, Port};
 use crate::config::Environment;
-use crate::config::paths::RuntimeFolders;
+use crate::config::paths::RuntimeDirs;
 use crate::model::{HostView, NodeId};
 use crate::os::process::privileges;
 
@@ -24,17 +24,17 @@ pub(crate) struct HostDaemon {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FindError {
     #[error("the host's daemon does not answer")]
-    Silent,
+    NoResponse,
     #[error("the host's daemon belongs to another user")]
-    Foreign,
+    OtherUser,
 }
 
 impl HostDaemon {
-    pub fn new(host: NodeId, callers: &Daemon) -> Self {
-        let (port, socket) = match callers {
-            Daemon::OfPort(port) => (Some(port.to_string()), None),
-            Daemon::At(Place::Socket(path)) => (None, path.to_str().map(str::to_owned)),
-            Daemon::At(Place::Tcp(_)) => (None, None),
+    pub fn new(host: NodeId, caller_daemon: &DaemonSelector) -> Self {
+        let (port, socket) = match caller_daemon {
+            DaemonSelector::OfPort(port) => (Some(port.to_string()), None),
+            DaemonSelector::At(DaemonLocation::Socket(path)) => (None, path.to_str().map(str::to_owned)),
+            DaemonSelector::At(DaemonLocation::Tcp(_)) => (None, None),
         };
         Self { host: host.as_u64(), port, socket }
     }
@@ -47,31 +47,31 @@ impl HostDaemon {
     pub fn find(&self) -> Result<(Client, HostView), FindError> {
         let environment = Environment::of_process();
         let port = self.port.as_ref().and_then(|port| port.parse().ok()).unwrap_or(Port::CLIENT);
-        let connect = |daemon: Daemon| Client::connect(&daemon, &environment);
-        let (by_port, missing) = match connect(Daemon::OfPort(port)) {
-            Err(ClientError::Untrusted(_)) if self.port.is_some() => (None, FindError::Foreign),
-            result => (result.ok(), FindError::Silent),
+        let connect = |daemon: DaemonSelector| Client::connect(&daemon, &environment);
+        let (by_port, error) = match connect(DaemonSelector::OfPort(port)) {
+            Err(ClientError::Untrusted(_)) if self.port.is_some() => (None, FindError::OtherUser),
+            result => (result.ok(), FindError::NoResponse),
         };
-        let others =
-            sockets(self.socket.as_deref(), &environment).flat_map(|path| connect(Daemon::At(Place::Socket(path))));
+        let other_clients = candidate_sockets(self.socket.as_deref(), &environment)
+            .flat_map(|path| connect(DaemonSelector::At(DaemonLocation::Socket(path))));
         let configured = iter::once_with(Client::find).flatten();
-        let mut clients = by_port.into_iter().chain(configured).chain(others.filter(Client::is_trusted));
+        let mut clients = by_port.into_iter().chain(configured).chain(other_clients.filter(Client::is_trusted));
         let found = clients.find_map(|mut client| {
             let table = client.hosts().ok().filter(|table| table.own == self.host())?;
             Some((client, table.hosts.into_iter().find(|host| host.id == self.host())?))
         });
-        found.ok_or(missing)
+        found.ok_or(error)
     }
 }
 
 /// The client sockets in this user's runtime directories and in the directory of the caller's socket.
-fn sockets(callers: Option<&str>, environment: &Environment) -> impl Iterator<Item = PathBuf> {
-    let uid = privileges::own_uid();
-    let RuntimeFolders { session, detached, system } = RuntimeFolders::of(environment, uid);
+fn candidate_sockets(caller_socket: Option<&str>, environment: &Environment) -> impl Iterator<Item = PathBuf> {
+    let uid = privileges::current_uid();
+    let RuntimeDirs { session, detached, system } = RuntimeDirs::for_user(environment, uid);
     // Without pam_systemd, an ssh session has no XDG_RUNTIME_DIR.
     let session = session.unwrap_or_else(|| format!("/run/user/{uid}/peermon").into());
-    let callers = callers.and_then(|socket| Path::new(socket).parent()).map(Path::to_owned);
-    let directories = callers.into_iter().chain([session, system]).chain(detached);
+    let caller_dir = caller_socket.and_then(|socket| Path::new(socket).parent()).map(Path::to_owned);
+    let directories = caller_dir.into_iter().chain([session, system]).chain(detached);
     directories.flat_map(fs::read_dir).flatten().flatten().map(|entry| entry.path()).filter(|path| {
         let port = path.file_name().and_then(OsStr::to_str).and_then(|name| name.strip_suffix(".sock"));
         port.is_some_and(|port| port.parse::<u16>().is_ok())

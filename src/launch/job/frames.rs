@@ -18,16 +18,16 @@ use super::target::takeover::Ticket;
 pub(super) const GREETING: &str = "peermon-supervisor-1";
 
 /// Both sides send a frame at least this often.
-pub(super) const HEARTBEAT: Duration = Duration::from_secs(1);
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Number of unacknowledged input frames. The supervisor buffers them, so unread input never delays a signal or heartbeat.
 pub(super) const INPUT_WINDOW: usize = 16;
 
 /// Bytes of input or output in one frame.
-const CHUNK: usize = 32 << 10;
+const CHUNK_BYTES: usize = 32 << 10;
 
 /// Room for the largest argument list that Linux accepts.
-const FRAME_MAX: u32 = 32 << 20;
+const MAX_FRAME_BYTES: u32 = 32 << 20;
 
 /// What to run, and how.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,14 +62,14 @@ pub(crate) enum Role {
 
 /// Why a worker is withdrawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Withdrawal {
+pub(crate) enum WithdrawalReason {
     Console,
     Drained,
     Scaled,
     Shutdown,
 }
 
-impl Withdrawal {
+impl WithdrawalReason {
     /// The name in JSON events and `PEERMON_REASON`.
     pub fn name(self) -> &'static str {
         match self {
@@ -92,7 +92,7 @@ impl Withdrawal {
 
 /// From the caller, after the [`JobSpec`].
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Order {
+pub(super) enum ControlMessage {
     Heartbeat,
     Input(ByteBuf),
     EndOfInput,
@@ -116,7 +116,7 @@ pub(super) enum Report {
     /// The rank awaits [`Order::Start`]. The first rank offers a free port.
     Ready(Option<u16>),
     Started,
-    Leaving(Withdrawal),
+    Leaving(WithdrawalReason),
     Ended(JobEnd),
 }
 
@@ -128,37 +128,37 @@ pub(crate) enum JobEnd {
     NoDirectory(String),
     SetupFailed(String),
     /// The worker was not started, because it would have been withdrawn at once.
-    Declined(Withdrawal),
+    Declined(WithdrawalReason),
     NotFound,
     NotExecutable(String),
 }
 
-pub(super) fn write(mut to: impl Write, message: &impl Serialize) -> io::Result<()> {
+pub(super) fn write(mut writer: impl Write, message: &impl Serialize) -> io::Result<()> {
     let mut frame = vec![0; 4];
     ciborium::into_writer(message, &mut frame).map_err(io::Error::other)?;
     let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
     frame[..4].copy_from_slice(&length.to_be_bytes());
-    to.write_all(&frame)?;
-    to.flush()
+    writer.write_all(&frame)?;
+    writer.flush()
 }
 
-pub(super) fn read<T: DeserializeOwned>(mut from: impl Read) -> io::Result<T> {
+pub(super) fn read<T: DeserializeOwned>(mut reader: impl Read) -> io::Result<T> {
     let mut header = [0; 4];
-    from.read_exact(&mut header)?;
+    reader.read_exact(&mut header)?;
     let length = u32::from_be_bytes(header);
-    if length > FRAME_MAX {
+    if length > MAX_FRAME_BYTES {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut body = vec![0; length as usize];
-    from.read_exact(&mut body)?;
+    reader.read_exact(&mut body)?;
     ciborium::from_reader(&body[..]).map_err(|_| io::ErrorKind::InvalidData.into())
 }
 
 /// Reads the payload of one frame. Returns `None` at the end of the stream.
-pub(super) fn read_chunk(mut from: impl Read) -> io::Result<Option<ByteBuf>> {
-    let mut bytes = vec![0; CHUNK];
+pub(super) fn read_chunk(mut reader: impl Read) -> io::Result<Option<ByteBuf>> {
+    let mut bytes = vec![0; CHUNK_BYTES];
     let length = loop {
-        match from.read(&mut bytes) {
+        match reader.read(&mut bytes) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             result => break result?,
         }
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn rejects_stray_text_and_truncation() {
-        let (report, mut frame) = (Report::Stdout(ByteBuf::from(vec![0xff; CHUNK])), Vec::new());
+        let (report, mut frame) = (Report::Stdout(ByteBuf::from(vec![0xff; CHUNK_BYTES])), Vec::new());
         write(&mut frame, &report).unwrap();
         assert_eq!(read::<Report>(&frame[..]).unwrap(), report);
         assert!(read::<Report>(&frame[..100]).is_err());

@@ -10,7 +10,7 @@ use std::{env, io};
 use crate::model::HostView;
 use crate::os::net::addresses;
 
-const INTERFACE: &str = "GLOO_SOCKET_IFNAME";
+const GLOO_INTERFACE_VAR: &str = "GLOO_SOCKET_IFNAME";
 
 /// The variables that the caller knows. torchrun reads the default of each option from `PET_OPTION`.
 pub(super) fn variables(hosts: &[HostView], rank: usize, gpus: Option<usize>) -> Vec<(OsString, OsString)> {
@@ -24,42 +24,42 @@ pub(super) fn variables(hosts: &[HostView], rank: usize, gpus: Option<usize>) ->
         ("PET_LOCAL_ADDR", hosts[rank].address.to_string()),
     ];
     variables.extend(gpus.map(|count| ("PET_NPROC_PER_NODE", count.to_string())));
-    variables.extend(env::var(INTERFACE).map(|name| (INTERFACE, name)));
+    variables.extend(env::var(GLOO_INTERFACE_VAR).map(|name| (GLOO_INTERFACE_VAR, name)));
     variables.into_iter().map(|(name, value)| (name.into(), value.into())).collect()
 }
 
 /// Finds a free port in the family of `address`. The listener keeps it until the job starts.
 pub(super) fn reserve_port(address: IpAddr) -> io::Result<(TcpListener, u16)> {
-    let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let listener = TcpListener::bind((any, 0))?;
+    let wildcard: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let listener = TcpListener::bind((wildcard, 0))?;
     let port = listener.local_addr()?.port();
     Ok((listener, port))
 }
 
 /// Completes the address of rank 0, and copies it to torchrun's variables.
 pub(super) fn set_port(command: &mut Command, port: u16) {
-    if value(command, "MASTER_PORT").is_none() {
+    if env_value(command, "MASTER_PORT").is_none() {
         command.env("MASTER_PORT", port.to_string());
     }
-    for (name, copy) in [("MASTER_ADDR", "PET_MASTER_ADDR"), ("MASTER_PORT", "PET_MASTER_PORT")] {
-        let value = value(command, copy).or_else(|| value(command, name));
-        command.envs(value.map(|value| (copy, value)));
+    for (name, torchrun_name) in [("MASTER_ADDR", "PET_MASTER_ADDR"), ("MASTER_PORT", "PET_MASTER_PORT")] {
+        let value = env_value(command, torchrun_name).or_else(|| env_value(command, name));
+        command.envs(value.map(|value| (torchrun_name, value)));
     }
 }
 
 /// Points gloo to the interface that has `address`, unless the caller or this host has chosen one.
 pub(super) fn set_interface(command: &mut Command, address: IpAddr, warn: impl Fn(&str)) {
-    if value(command, INTERFACE).or_else(|| env::var_os(INTERFACE)).is_some() {
+    if env_value(command, GLOO_INTERFACE_VAR).or_else(|| env::var_os(GLOO_INTERFACE_VAR)).is_some() {
         return;
     }
     let is_match = |local: IpAddr| local == address || local.is_loopback() && address.is_loopback();
-    if let Some(local) = addresses::local().into_iter().find(|local| is_match(local.address)) {
-        command.env(INTERFACE, local.interface);
+    if let Some(local) = addresses::local_addresses().into_iter().find(|local| is_match(local.address)) {
+        command.env(GLOO_INTERFACE_VAR, local.interface);
     } else {
-        warn(&format!("{INTERFACE} is not set, because no interface has the advertised address {address}"));
+        warn(&format!("{GLOO_INTERFACE_VAR} is not set, because no interface has the advertised address {address}"));
     }
 }
 
-fn value(command: &Command, name: &str) -> Option<OsString> {
+fn env_value(command: &Command, name: &str) -> Option<OsString> {
     command.get_envs().find(|(key, _)| *key == name)?.1.map(OsStr::to_owned)
 }

@@ -16,46 +16,47 @@ use crate::os::net::probe::{self, ProbeOutcome, ProbeResult, ProbeTarget};
 const BANNER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A sole candidate is retried for this long, which covers a lost packet or a restart of sshd.
-const RETRY_SPAN: Duration = Duration::from_secs(2);
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Probes `hosts` in order. A returned connection is in blocking mode, and its banner is unread.
-pub(crate) fn first(
+pub(crate) fn first_with_banner(
     hosts: &[&HostView],
     mut target: impl FnMut(usize) -> ProbeTarget,
     console: &Console,
 ) -> ProbeOutcome {
     let start = Instant::now();
-    let mut answers = Vec::new();
-    while answers.len() < hosts.len() {
-        let tried = answers.len();
+    let mut results = Vec::new();
+    while results.len() < hosts.len() {
+        let tried = results.len();
         let rest = &hosts[tried..];
-        let outcome = probe::first_to_greet(
+        let outcome = probe::find_first_responsive(
             rest.len(),
             |index| target(tried + index),
-            |found| report_retry(rest, found, console),
+            |partial_results| report_retry(rest, partial_results, console),
         );
-        let may_recover = hosts.len() == 1 && matches!(outcome.answers[0], ProbeResult::Refused | ProbeResult::Silent);
-        if may_recover && start.elapsed() < RETRY_SPAN {
-            thread::sleep(RETRY_PAUSE);
+        let may_recover =
+            hosts.len() == 1 && matches!(outcome.results[0], ProbeResult::Refused | ProbeResult::TimedOut);
+        if may_recover && start.elapsed() < RETRY_TIMEOUT {
+            thread::sleep(RETRY_INTERVAL);
             continue;
         }
         if outcome.connection.as_ref().is_none_or(has_banner) {
-            answers.extend(outcome.answers);
-            return ProbeOutcome { answers, connection: outcome.connection };
+            results.extend(outcome.results);
+            return ProbeOutcome { results, connection: outcome.connection };
         }
-        let failed = outcome.answers.into_iter().take_while(|answer| *answer != ProbeResult::NotTried);
-        answers.extend(failed.map(|answer| if answer == ProbeResult::Taken { ProbeResult::HoldsBack } else { answer }));
+        let failed = outcome.results.into_iter().take_while(|result| *result != ProbeResult::NotTried);
+        results.extend(failed.map(|result| if result == ProbeResult::Chosen { ProbeResult::NoBanner } else { result }));
     }
-    ProbeOutcome { answers, connection: None }
+    ProbeOutcome { results, connection: None }
 }
 
 fn has_banner(connection: &TcpStream) -> bool {
-    let mut start = [0; 4];
+    let mut prefix = [0; 4];
     let length = connection
         .set_nonblocking(false)
         .and_then(|()| connection.set_read_timeout(Some(BANNER_TIMEOUT)))
-        .and_then(|()| connection.peek(&mut start));
-    length.is_ok_and(|length| length > 0 && b"SSH-".starts_with(&start[..length]))
+        .and_then(|()| connection.peek(&mut prefix));
+    length.is_ok_and(|length| length > 0 && b"SSH-".starts_with(&prefix[..length]))
         && connection.set_read_timeout(None).is_ok()
 }

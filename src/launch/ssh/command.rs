@@ -32,13 +32,13 @@ pub(crate) struct SshCommand(Vec<OsString>);
 
 /// The ssh client: from the environment, the settings, or `ssh`.
 pub(crate) fn program(settings: &LoadedSettings) -> OsString {
-    let of_files = || settings.files.ssh.program.as_ref().map(|program| program.clone().into_os_string());
-    settings.environment.ssh.clone().or_else(of_files).unwrap_or_else(|| "ssh".into())
+    let from_settings = || settings.files.ssh.program.as_ref().map(|program| program.clone().into_os_string());
+    settings.environment.ssh.clone().or_else(from_settings).unwrap_or_else(|| "ssh".into())
 }
 
 /// Converts the user's ssh options back to arguments.
-pub(crate) fn passed_on(options: &SshOptions) -> Vec<OsString> {
-    let mut words: Vec<OsString> = Vec::new();
+pub(crate) fn passthrough_args(options: &SshOptions) -> Vec<OsString> {
+    let mut args: Vec<OsString> = Vec::new();
     let switches = [
         ("-A", options.agent),
         ("-X", options.x11),
@@ -50,63 +50,63 @@ pub(crate) fn passed_on(options: &SshOptions) -> Vec<OsString> {
         ("-4", options.ipv4),
         ("-6", options.ipv6),
     ];
-    words.extend(switches.iter().filter(|(_, given)| *given).map(|(switch, _)| OsString::from(switch)));
-    words.extend((0..options.terminal).map(|_| OsString::from("-t")));
-    let single = [("-l", &options.login), ("-J", &options.jump), ("-F", &options.config), ("-E", &options.log)];
-    for (option, value) in single {
-        words.extend(value.iter().flat_map(|value| [option.into(), value.clone()]));
+    args.extend(switches.iter().filter(|(_, is_set)| *is_set).map(|(switch, _)| OsString::from(switch)));
+    args.extend((0..options.terminal).map(|_| OsString::from("-t")));
+    let single_valued = [("-l", &options.login), ("-J", &options.jump), ("-F", &options.config), ("-E", &options.log)];
+    for (option, value) in single_valued {
+        args.extend(value.iter().flat_map(|value| [option.into(), value.clone()]));
     }
-    let several = [
+    let repeatable = [
         ("-o", &options.options),
         ("-L", &options.local_forwards),
         ("-R", &options.remote_forwards),
         ("-D", &options.dynamic_forwards),
     ];
-    for (option, values) in several {
-        words.extend(values.iter().flat_map(|value| [option.into(), value.clone()]));
+    for (option, values) in repeatable {
+        args.extend(values.iter().flat_map(|value| [option.into(), value.clone()]));
     }
-    words.extend(options.others.iter().cloned());
-    words
+    args.extend(options.others.iter().cloned());
+    args
 }
 
 impl SshCommand {
     /// Builds the command up to the destination.
     pub fn new(login: &Login, route: &Route) -> Self {
-        let mut words = vec![login.program.clone()];
-        words.extend(passed_on(&login.options));
-        words.extend(route.options.iter().cloned());
-        words.extend(["--".into(), route.destination.clone().into()]);
-        Self(words)
+        let mut args = vec![login.program.clone()];
+        args.extend(passthrough_args(&login.options));
+        args.extend(route.options.iter().cloned());
+        args.extend(["--".into(), route.destination.clone().into()]);
+        Self(args)
     }
 
-    /// Adds a flag after all other options. Call it before [`SshCommand::running`].
+    /// Adds a flag after all other options. Call it before [`SshCommand::with_remote_command`].
     pub fn with_flag(mut self, flag: &str) -> Self {
         self.0.insert(self.0.len() - 2, flag.into());
         self
     }
 
     /// Appends the remote command.
-    pub fn running(mut self, command: &[OsString]) -> Self {
+    pub fn with_remote_command(mut self, command: &[OsString]) -> Self {
         self.0.extend_from_slice(command);
         self
     }
 
     /// The program and its arguments.
-    pub fn words(&self) -> &[OsString] {
+    pub fn args(&self) -> &[OsString] {
         &self.0
     }
 
     /// Adds options at the front, because ssh uses the first value that it finds.
-    pub fn with(mut self, options: &[(&str, String)]) -> Self {
-        let words = options.iter().flat_map(|(keyword, value)| ["-o".into(), format!("{keyword}={value}").into()]);
-        self.0.splice(1..1, words);
+    pub fn with_options(mut self, options: &[(&str, String)]) -> Self {
+        let args = options.iter().flat_map(|(keyword, value)| ["-o".into(), format!("{keyword}={value}").into()]);
+        self.0.splice(1..1, args);
         self
     }
 
     pub fn into_process(self) -> Command {
-        let mut words = self.0.into_iter();
-        let mut process = Command::new(words.next().unwrap_or_default());
-        process.args(words);
+        let mut args = self.0.into_iter();
+        let mut process = Command::new(args.next().unwrap_or_default());
+        process.args(args);
         process
     }
 }
@@ -114,9 +114,9 @@ impl SshCommand {
 /// Quoted for a POSIX shell.
 impl fmt::Display for SshCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, word) in self.0.iter().enumerate() {
-            let space = if place == 0 { "" } else { " " };
-            write!(f, "{space}{}", shell::word(&word.to_string_lossy()))?;
+        for (index, arg) in self.0.iter().enumerate() {
+            let separator = if index == 0 { "" } else { " " };
+            write!(f, "{separator}{}", shell::quote(&arg.to_string_lossy()))?;
         }
         Ok(())
     }
@@ -137,9 +137,9 @@ mod tests {
             others: vec!["-v".into()],
             ..SshOptions::default()
         };
-        let words = passed_on(&options);
+        let args = passthrough_args(&options);
         let expected =
             ["-X", "-t", "-t", "-l", "ada", "-o", "Port=2222", "-o", "BatchMode=yes", "-L", "8080:localhost:80", "-v"];
-        assert_eq!(words, expected.map(OsString::from));
+        assert_eq!(args, expected.map(OsString::from));
     }
 }

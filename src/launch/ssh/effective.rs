@@ -10,11 +10,11 @@ use std::process::{Command, Stdio};
 pub(crate) const SSH_PORT: u16 = 22;
 
 /// Forwardings that let the remote host act as the user or read the user's display.
-const FORWARDED: [&str; 2] = ["ForwardAgent", "ForwardX11"];
+const SENSITIVE_FORWARDINGS: [&str; 2] = ["ForwardAgent", "ForwardX11"];
 
 /// The settings that affect the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Effective {
+pub(crate) struct EffectiveConfig {
     /// `HostName`
     pub hostname: Option<String>,
     /// `HostKeyAlias`
@@ -26,9 +26,9 @@ pub(crate) struct Effective {
     /// `TCPKeepAlive`
     pub keep_alive: bool,
     /// The keywords of the sensitive forwardings that are enabled.
-    pub forwarded: Vec<&'static str>,
+    pub forwardings: Vec<&'static str>,
     /// Why ssh must open the connection itself, which rules out a probe.
-    pub alone: Option<String>,
+    pub no_probe_reason: Option<String>,
     /// Whether ssh will use a running ControlMaster.
     pub has_master: bool,
     /// Whether ssh would share its connection without `ControlPersist`, and so serve other sessions itself.
@@ -49,7 +49,7 @@ pub(crate) enum AddressFamily {
 
 impl AddressFamily {
     /// Whether `address` belongs to this family.
-    pub fn has(self, address: &IpAddr) -> bool {
+    pub fn contains(self, address: &IpAddr) -> bool {
         match self {
             Self::Any => true,
             Self::V4 => address.is_ipv4(),
@@ -58,24 +58,24 @@ impl AddressFamily {
     }
 }
 
-impl Effective {
+impl EffectiveConfig {
     /// Runs `program -G` for a destination.
-    pub fn ask(program: &OsStr, options: &[OsString], destination: &str) -> Self {
-        Self::said_by(Command::new(program).arg("-G").args(options).arg("--").arg(destination))
+    pub fn for_destination(program: &OsStr, options: &[OsString], destination: &str) -> Self {
+        Self::from_command(Command::new(program).arg("-G").args(options).arg("--").arg(destination))
     }
 
     /// Runs a prepared `ssh -G` command.
-    pub fn said_by(command: &mut Command) -> Self {
-        let asked = command.stdin(Stdio::null()).stderr(Stdio::null()).output();
-        match asked {
-            Ok(output) if output.status.success() => Self::read(&String::from_utf8_lossy(&output.stdout)),
+    pub fn from_command(command: &mut Command) -> Self {
+        let result = command.stdin(Stdio::null()).stderr(Stdio::null()).output();
+        match result {
+            Ok(output) if output.status.success() => Self::parse(&String::from_utf8_lossy(&output.stdout)),
             // The real ssh invocation will report the error.
-            Ok(_) | Err(_) => Self { alone: Some("ssh -G failed".to_owned()), ..Self::read("") },
+            Ok(_) | Err(_) => Self { no_probe_reason: Some("ssh -G failed".to_owned()), ..Self::parse("") },
         }
     }
 
     /// Parses `keyword value` lines and ignores invalid ones.
-    fn read(text: &str) -> Self {
+    fn parse(text: &str) -> Self {
         let value = |keyword: &str| {
             let line = text.lines().find_map(|line| line.strip_prefix(keyword)?.strip_prefix(' '));
             line.map(str::trim).filter(|value| !value.is_empty() && *value != "none")
@@ -83,21 +83,21 @@ impl Effective {
         let port = value("port").and_then(|port| port.parse().ok()).filter(|port| *port != 0);
         let is_set = |keyword: &str| value(keyword).is_some();
         let is_on = |keyword: &str| value(keyword).is_some_and(|value| value != "no");
-        let through = |name: &str| Some(format!("the connection uses {name}"));
-        let by_itself = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
+        let proxy_reason = |name: &str| Some(format!("the connection uses {name}"));
+        let direct_reason = |name: &str| Some(format!("{name} requires ssh to connect by itself"));
         // A killed master leaves its socket behind.
         let has_master = !matches!(value("controlmaster"), Some("true" | "yes" | "ask"))
             && value("controlpath").is_some_and(|path| UnixStream::connect(path).is_ok());
-        let alone = if is_set("proxyjump") {
-            through("ProxyJump")
+        let no_probe_reason = if is_set("proxyjump") {
+            proxy_reason("ProxyJump")
         } else if is_set("proxycommand") {
-            through("ProxyCommand")
+            proxy_reason("ProxyCommand")
         } else if is_set("bindaddress") {
-            by_itself("BindAddress")
+            direct_reason("BindAddress")
         } else if is_set("bindinterface") {
-            by_itself("BindInterface")
+            direct_reason("BindInterface")
         } else if value("canonicalizehostname").is_some_and(|value| !matches!(value, "no" | "false")) {
-            by_itself("CanonicalizeHostname")
+            direct_reason("CanonicalizeHostname")
         } else if has_master {
             Some("ssh reuses an existing connection (ControlPath)".to_owned())
         } else if !is_set("hostname") && !is_set("port") {
@@ -117,8 +117,11 @@ impl Effective {
             port: port.unwrap_or(SSH_PORT),
             family,
             keep_alive: value("tcpkeepalive") != Some("no"),
-            forwarded: FORWARDED.into_iter().filter(|keyword| is_on(&keyword.to_ascii_lowercase())).collect(),
-            alone,
+            forwardings: SENSITIVE_FORWARDINGS
+                .into_iter()
+                .filter(|keyword| is_on(&keyword.to_ascii_lowercase()))
+                .collect(),
+            no_probe_reason,
             has_master,
             is_foreground_master: is_set("controlpath")
                 && value("controlmaster").is_some_and(|value| !matches!(value, "no" | "false"))
@@ -126,7 +129,7 @@ impl Effective {
             known_hosts: ["userknownhostsfile", "globalknownhostsfile"]
                 .into_iter()
                 .filter_map(value)
-                .flat_map(paths)
+                .flat_map(split_paths)
                 .collect(),
             revoked_keys: value("revokedhostkeys").map(str::to_owned),
         }
@@ -134,7 +137,7 @@ impl Effective {
 }
 
 /// Splits a list of files. ssh prints them unquoted, so a space separates two only before `/` or `~`.
-fn paths(list: &str) -> Vec<PathBuf> {
+fn split_paths(list: &str) -> Vec<PathBuf> {
     let expand = |path: &str| match path.strip_prefix("~/").zip(dirs::home_dir()) {
         Some((rest, home)) => home.join(rest),
         None => PathBuf::from(path),
@@ -147,9 +150,9 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(text: &str, port: u16, alone: Option<&str>) {
-        let effective = Effective::read(text);
-        assert_eq!((effective.port, effective.alone.as_deref()), (port, alone), "{text:?}");
+    fn check(text: &str, port: u16, no_probe_reason: Option<&str>) {
+        let effective = EffectiveConfig::parse(text);
+        assert_eq!((effective.port, effective.no_probe_reason.as_deref()), (port, no_probe_reason), "{text:?}");
     }
 
     #[test]
@@ -169,8 +172,8 @@ mod tests {
             check(&text, 22, Some("CanonicalizeHostname requires ssh to connect by itself"));
         }
         check("port 22\ncanonicalizehostname false\nbindaddress none\n", 22, None);
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("master");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("master");
         let text = format!("port 22\ncontrolpath {}\n", path.display());
         check(&text, 22, None);
         let _master = std::os::unix::net::UnixListener::bind(&path).unwrap();
@@ -179,17 +182,17 @@ mod tests {
 
     #[test]
     fn reads_destination_and_forwardings() {
-        let said = "hostname 10.0.0.7\nhostkeyalias node7\naddressfamily inet6\ntcpkeepalive no\n";
-        let effective = Effective::read(said);
+        let output = "hostname 10.0.0.7\nhostkeyalias node7\naddressfamily inet6\ntcpkeepalive no\n";
+        let effective = EffectiveConfig::parse(output);
         assert_eq!(effective.hostname.as_deref(), Some("10.0.0.7"));
         assert_eq!(effective.key_alias.as_deref(), Some("node7"));
         assert_eq!((effective.family, effective.keep_alive), (AddressFamily::V6, false));
-        assert!(effective.forwarded.is_empty());
-        let forwards = |text: &str| Effective::read(text).forwarded;
-        assert_eq!(forwards("forwardagent yes\nforwardx11 no\n"), ["ForwardAgent"]);
-        assert_eq!(forwards("forwardagent /run/agent\nforwardx11 yes\n"), ["ForwardAgent", "ForwardX11"]);
-        let silent = Effective::read("addressfamily any\n");
-        assert_eq!((silent.family, silent.keep_alive, silent.hostname), (AddressFamily::Any, true, None));
+        assert!(effective.forwardings.is_empty());
+        let forwardings_of = |text: &str| EffectiveConfig::parse(text).forwardings;
+        assert_eq!(forwardings_of("forwardagent yes\nforwardx11 no\n"), ["ForwardAgent"]);
+        assert_eq!(forwardings_of("forwardagent /run/agent\nforwardx11 yes\n"), ["ForwardAgent", "ForwardX11"]);
+        let defaults = EffectiveConfig::parse("addressfamily any\n");
+        assert_eq!((defaults.family, defaults.keep_alive, defaults.hostname), (AddressFamily::Any, true, None));
     }
 
     #[test]
@@ -204,9 +207,9 @@ mod tests {
 
     #[test]
     fn failed_ssh_prevents_probing() {
-        let effective = Effective::ask(OsStr::new("false"), &[], "node1");
-        assert_eq!(effective.alone.as_deref(), Some("ssh -G failed"));
-        let effective = Effective::ask(OsStr::new("/nonexistent/ssh"), &[], "node1");
-        assert_eq!(effective.alone.as_deref(), Some("ssh -G failed"));
+        let effective = EffectiveConfig::for_destination(OsStr::new("false"), &[], "node1");
+        assert_eq!(effective.no_probe_reason.as_deref(), Some("ssh -G failed"));
+        let effective = EffectiveConfig::for_destination(OsStr::new("/nonexistent/ssh"), &[], "node1");
+        assert_eq!(effective.no_probe_reason.as_deref(), Some("ssh -G failed"));
     }
 }

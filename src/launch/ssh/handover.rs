@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use socket2::SockRef;
 
-use super::alias::for_ssh;
+use super::alias::ssh_safe_path;
 use crate::cli::exit::{Exit, Failure};
 use crate::os::net::handover;
 use crate::os::net::probe::{self, ProbeTarget};
@@ -25,22 +25,22 @@ const QUIET_SHELLS: [&str; 10] = ["sh", "bash", "dash", "ash", "busybox", "ksh",
 const SHELL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Limit on the output read from a shell under test.
-const OUTPUT_MAX: u64 = 1 << 10;
+const MAX_OUTPUT_BYTES: u64 = 1 << 10;
 
 /// Used if SHELL is not set.
 const DEFAULT_SHELL: &str = "/bin/sh";
 
 /// A channel for passing one connection to ssh.
 pub(crate) struct Handover {
-    giver: handover::Giver,
-    starter: Child,
+    sender: handover::KeeperHandle,
+    launcher_shell: Child,
     program: String,
 }
 
 impl Handover {
     /// Starts the helper, or returns why a handover is not possible.
     pub fn prepare() -> Result<Self, String> {
-        let program = own_program().ok_or("peermon's path cannot be used in a ProxyCommand")?;
+        let program = proxy_safe_executable().ok_or("peermon's path cannot be used in a ProxyCommand")?;
         let shell =
             PathBuf::from(env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or(DEFAULT_SHELL.into()));
         if !is_quiet(&shell, &program) {
@@ -50,9 +50,9 @@ impl Handover {
     }
 
     fn start(program: String) -> io::Result<Self> {
-        let (giver, listener) = handover::Giver::new()?;
+        let (sender, listener) = handover::KeeperHandle::new()?;
         // The shell exits at once, so the helper is not a child of ssh. Its own process group shields it from Ctrl-C.
-        let starter = Command::new(DEFAULT_SHELL)
+        let launcher_shell = Command::new(DEFAULT_SHELL)
             .args(["-c", "\"$0\" ssh-config keep &", &program])
             .stdin(Stdio::null())
             .stdout(Stdio::from(listener))
@@ -60,15 +60,15 @@ impl Handover {
             .current_dir("/")
             .process_group(0)
             .spawn()?;
-        Ok(Self { giver, starter, program })
+        Ok(Self { sender, launcher_shell, program })
     }
 
     /// Passes `connection` to the helper and returns the ssh options that fetch it.
-    pub fn give(self, connection: &TcpStream, keep_alive: bool) -> io::Result<[(&'static str, String); 2]> {
+    pub fn send_connection(self, connection: &TcpStream, keep_alive: bool) -> io::Result<[(&'static str, String); 2]> {
         connection.set_nonblocking(false)?;
         SockRef::from(connection).set_keepalive(keep_alive)?;
-        self.giver.give(connection.as_fd())?;
-        let command = format!("'{}' ssh-config take {} %h %p", self.program, self.giver.name);
+        self.sender.send_connection(connection.as_fd())?;
+        let command = format!("'{}' ssh-config take {} %h %p", self.program, self.sender.name);
         Ok([("ProxyCommand", command), ("ProxyUseFdpass", "yes".to_owned())])
     }
 }
@@ -76,12 +76,12 @@ impl Handover {
 impl Drop for Handover {
     /// Reaps the shell, which ssh would leave as a zombie.
     fn drop(&mut self) {
-        let _ = self.starter.wait();
+        let _ = self.launcher_shell.wait();
     }
 }
 
 /// The path of an executable that accepts peermon's subcommands.
-pub(crate) fn own_executable() -> Option<PathBuf> {
+pub(crate) fn peermon_executable() -> Option<PathBuf> {
     let program = env::current_exe().ok()?;
     // A copy named smarterSSH accepts none, but is installed next to `peermon`.
     let is_alias = program.file_stem().is_some_and(|name| name.eq_ignore_ascii_case("smarterSSH"));
@@ -89,78 +89,79 @@ pub(crate) fn own_executable() -> Option<PathBuf> {
 }
 
 /// The same path, if it is safe inside a ProxyCommand.
-fn own_program() -> Option<String> {
-    Some(for_ssh(&own_executable()?).ok()?.to_owned())
+fn proxy_safe_executable() -> Option<String> {
+    Some(ssh_safe_path(&peermon_executable()?).ok()?.to_owned())
 }
 
 /// Whether `shell` adds no output of its own to a ProxyCommand.
 fn is_quiet(shell: &Path, program: &str) -> bool {
     let name = shell.file_name().and_then(OsStr::to_str).unwrap_or_default();
-    if QUIET_SHELLS.contains(&name) && !(name == "bash" && bash_reads_a_file()) {
+    if QUIET_SHELLS.contains(&name) && !(name == "bash" && bash_reads_startup_file()) {
         return shell.exists();
     }
-    output_of(shell, &format!("exec '{program}' --version")).is_some_and(|said| said == own_version())
+    run_as_proxy_command(shell, &format!("exec '{program}' --version")).is_some_and(|output| output == version_line())
 }
 
 /// bash reads BASH_ENV, and a top-level bash reads ~/.bashrc if its input is a socket, as in a ProxyCommand.
-fn bash_reads_a_file() -> bool {
+fn bash_reads_startup_file() -> bool {
     let value = |name| env::var(name).unwrap_or_default();
     !value("BASH_ENV").is_empty()
         || value("SHLVL").parse::<u32>().is_ok_and(|level| level < 1)
         || value("SHLVL").is_empty()
 }
 
-fn own_version() -> String {
+fn version_line() -> String {
     format!("peermon {}\n", env!("CARGO_PKG_VERSION"))
 }
 
 /// Returns the output of `command`, run as ssh would run a ProxyCommand.
-fn output_of(shell: &Path, command: &str) -> Option<String> {
-    let (mut ours, its) = UnixStream::pair().ok()?;
-    let input = its.try_clone().ok()?;
+fn run_as_proxy_command(shell: &Path, command: &str) -> Option<String> {
+    let (mut parent_end, child_end) = UnixStream::pair().ok()?;
+    let input = child_end.try_clone().ok()?;
     let mut child = Command::new(shell)
         .args(["-c", command])
         .stdin(Stdio::from(OwnedFd::from(input)))
-        .stdout(Stdio::from(OwnedFd::from(its)))
+        .stdout(Stdio::from(OwnedFd::from(child_end)))
         .stderr(Stdio::null())
         .spawn()
         .ok()?;
-    ours.set_read_timeout(Some(SHELL_TIMEOUT)).ok()?;
-    let mut said = String::new();
-    let heard = ours.by_ref().take(OUTPUT_MAX).read_to_string(&mut said);
-    if heard.is_err() {
+    parent_end.set_read_timeout(Some(SHELL_TIMEOUT)).ok()?;
+    let mut output = String::new();
+    let read_result = parent_end.by_ref().take(MAX_OUTPUT_BYTES).read_to_string(&mut output);
+    if read_result.is_err() {
         let _ = child.kill();
     }
     // Closing the socket ends a shell that keeps writing.
-    drop(ours);
-    let ended = child.wait().ok()?;
-    (heard.is_ok() && ended.success()).then_some(said)
+    drop(parent_end);
+    let status = child.wait().ok()?;
+    (read_result.is_ok() && status.success()).then_some(output)
 }
 
 /// `peermon ssh-config keep`: keeps a connection open until ssh takes it.
 pub(crate) fn keep() -> Result<Exit, Failure> {
     // There is no stderr here. After a failure, `take` opens a new connection.
-    let kept = io::stdout().as_fd().try_clone_to_owned().and_then(handover::keep);
-    Ok(if kept.is_ok() { Exit::Done } else { Exit::Failed })
+    let result = io::stdout().as_fd().try_clone_to_owned().and_then(handover::run_keeper);
+    Ok(if result.is_ok() { Exit::Success } else { Exit::Failed })
 }
 
 /// `peermon ssh-config take`: passes the named connection, or a new one, to ssh.
 pub(crate) fn take(name: &str, host: &str, port: u16) -> Result<Exit, Failure> {
     let ssh = io::stdout();
-    if handover::take(name, ssh.as_fd()).is_ok() {
-        return Ok(Exit::Done);
+    if handover::forward_from_keeper(name, ssh.as_fd()).is_ok() {
+        return Ok(Exit::Success);
     }
-    let passed = connect(host, port).and_then(|connection| handover::pass(connection.as_fd(), ssh.as_fd()));
-    passed.map(|()| Exit::Done).map_err(|error| {
-        let what = format!("cannot connect to {host} port {port} ({error})");
-        Failure::new(Exit::Network, what, "try again, or check that sshd is running on that host")
+    let result =
+        connect(host, port).and_then(|connection| handover::forward_connection(connection.as_fd(), ssh.as_fd()));
+    result.map(|()| Exit::Success).map_err(|error| {
+        let message = format!("cannot connect to {host} port {port} ({error})");
+        Failure::new(Exit::Network, message, "try again, or check that sshd is running on that host")
     })
 }
 
 /// Connects in the same way as the probe.
 fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
-    let target = ProbeTarget::At((host, port).to_socket_addrs()?.collect());
-    let outcome = probe::first_to_greet(1, |_| target.clone(), |_| {});
+    let target = ProbeTarget::Addresses((host, port).to_socket_addrs()?.collect());
+    let outcome = probe::find_first_responsive(1, |_| target.clone(), |_| {});
     let connection = outcome.connection.ok_or(io::ErrorKind::ConnectionRefused)?;
     connection.set_nonblocking(false)?;
     Ok(connection)
@@ -172,18 +173,18 @@ mod tests {
 
     #[test]
     fn detects_noisy_shells() {
-        let folder = tempfile::tempdir().unwrap();
-        let shell = |text: &str| {
-            let path = folder.path().join("fish");
+        let dir = tempfile::tempdir().unwrap();
+        let is_quiet_script = |text: &str| {
+            let path = dir.path().join("fish");
             std::fs::write(&path, text).unwrap();
             std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
             is_quiet(&path, "/bin/peermon")
         };
-        let version = own_version();
-        assert!(shell(&format!("#!/bin/sh\nprintf '{version}'\n")));
-        assert!(!shell(&format!("#!/bin/sh\necho hello\nprintf '{version}'\n")));
-        assert!(!shell("#!/bin/sh\nexec cat\n"), "a shell that waits for input times out");
-        assert!(!shell("#!/bin/sh\necho 'This account is not available.'\nexit 1\n"));
+        let version = version_line();
+        assert!(is_quiet_script(&format!("#!/bin/sh\nprintf '{version}'\n")));
+        assert!(!is_quiet_script(&format!("#!/bin/sh\necho hello\nprintf '{version}'\n")));
+        assert!(!is_quiet_script("#!/bin/sh\nexec cat\n"), "a shell that waits for input times out");
+        assert!(!is_quiet_script("#!/bin/sh\necho 'This account is not available.'\nexit 1\n"));
         assert!(is_quiet(Path::new("/bin/sh"), "/bin/peermon") && !is_quiet(Path::new("/nonexistent/sh"), ""));
     }
 }

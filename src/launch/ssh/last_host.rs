@@ -9,32 +9,33 @@ use crate::config::Environment;
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
 
-fn file(environment: &Environment) -> Option<PathBuf> {
+fn state_file(environment: &Environment) -> Option<PathBuf> {
     Some(environment.state_folder.as_ref()?.join("peermon/last-host"))
 }
 
 /// A failure to write affects only `--back`, so it does not stop the login.
 pub(crate) fn remember(environment: &Environment, host: &HostView) {
-    if let Some(file) = file(environment) {
-        let _ = atomic_file::make_folder_of(&file).and_then(|()| atomic_file::pass(&file, host.name.as_str()));
+    if let Some(file) = state_file(environment) {
+        let _ = atomic_file::create_parent_dirs(&file)
+            .and_then(|()| atomic_file::write_unsynced(&file, host.name.as_str()));
     }
 }
 
 /// Returns the last host if it is up, however busy it is.
 pub(crate) fn find<'a>(environment: &Environment, table: &'a HostTable) -> Result<&'a HostView, Failure> {
-    let read = file(environment).and_then(|file| fs::read_to_string(file).ok());
-    let Some(name) = read.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()) else {
+    let contents = state_file(environment).and_then(|file| fs::read_to_string(file).ok());
+    let Some(name) = contents.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()) else {
         return Err(Failure::new(Exit::Usage, "no previous host is recorded", "omit --back to use the best host"));
     };
-    if_up(&name, "your previous host", table)
+    find_if_up(&name, "your previous host", table)
 }
 
 /// Returns the named host if it is up.
-pub(crate) fn if_up<'a>(name: &str, which: &str, table: &'a HostTable) -> Result<&'a HostView, Failure> {
+pub(crate) fn find_if_up<'a>(name: &str, description: &str, table: &'a HostTable) -> Result<&'a HostView, Failure> {
     let host = table.hosts.iter().find(|host| host.name.as_str() == name);
-    host.filter(|host| host.state.is_offered()).ok_or_else(|| {
-        let why = host.map_or_else(|| "no longer known".to_owned(), |host| host.state.as_str().to_owned());
-        let what = format!("{}, {which}, is {why}", name.escape_debug());
-        Failure::new(Exit::NobodyEligible, what, "run smarterSSH without options to use the best host")
+    host.filter(|host| host.state.is_available()).ok_or_else(|| {
+        let state = host.map_or_else(|| "no longer known".to_owned(), |host| host.state.as_str().to_owned());
+        let message = format!("{}, {description}, is {state}", name.escape_debug());
+        Failure::new(Exit::NoEligibleHost, message, "run smarterSSH without options to use the best host")
     })
 }

@@ -13,21 +13,21 @@ pub(crate) struct Lookup(Receiver<Vec<IpAddr>>);
 
 impl Lookup {
     /// Starts the lookup on a thread, which is abandoned if the resolver hangs.
-    pub fn of(name: &str) -> Self {
-        let (found, answer) = mpsc::channel();
+    pub fn start(name: &str) -> Self {
+        let (sender, receiver) = mpsc::channel();
         let name = name.to_owned();
         thread::spawn(move || {
             let resolved: Vec<IpAddr> = (name.as_str(), 0)
                 .to_socket_addrs()
-                .map(|all| all.map(|one| one.ip().to_canonical()).collect())
+                .map(|addresses| addresses.map(|address| address.ip().to_canonical()).collect())
                 .unwrap_or_default();
-            let _ = found.send(resolved);
+            let _ = sender.send(resolved);
         });
-        Self(answer)
+        Self(receiver)
     }
 
     /// The addresses in the order that ssh would try them; empty on failure.
-    pub fn addresses(self) -> Vec<IpAddr> {
+    pub fn wait(self) -> Vec<IpAddr> {
         self.0.recv_timeout(TIMEOUT).unwrap_or_default()
     }
 }

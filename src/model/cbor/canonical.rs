@@ -12,7 +12,7 @@ const NULL_BYTE: u8 = 0xf6;
 
 /// A decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(crate) enum CborError {
     /// Not canonical CBOR of the expected shape.
     Malformed,
     /// A value outside its range, or a list longer than its limit.
@@ -27,8 +27,8 @@ pub(crate) struct Writer {
 
 impl Writer {
     /// Preallocates this many bytes, which avoids repeated copying of large outputs.
-    pub fn with_room(room: usize) -> Self {
-        Self { bytes: Vec::with_capacity(room) }
+    pub fn with_capacity(capacity: usize) -> Self {
+        Self { bytes: Vec::with_capacity(capacity) }
     }
 
     pub fn into_bytes(self) -> Vec<u8> {
@@ -56,8 +56,8 @@ impl Writer {
         self.push(Header::Positive(number.into()));
     }
 
-    pub fn bool(&mut self, truth: bool) {
-        self.push(Header::Simple(if truth { simple::TRUE } else { simple::FALSE }));
+    pub fn bool(&mut self, value: bool) {
+        self.push(Header::Simple(if value { simple::TRUE } else { simple::FALSE }));
     }
 
     /// Writes a number, or null if it is unknown.
@@ -83,11 +83,11 @@ impl Writer {
     }
 
     pub fn text(&mut self, text: &str) {
-        self.text_of(&[text]);
+        self.text_from_parts(&[text]);
     }
 
     /// Writes several strings as one.
-    pub fn text_of(&mut self, parts: &[&str]) {
+    pub fn text_from_parts(&mut self, parts: &[&str]) {
         self.push(Header::Text(Some(parts.iter().map(|part| part.len()).sum())));
         parts.iter().for_each(|part| self.raw(part.as_bytes()));
     }
@@ -124,27 +124,27 @@ impl<'a> Reader<'a> {
     }
 
     /// Fails if any bytes remain.
-    pub fn finish(self) -> Result<(), Fault> {
-        if self.rest.is_empty() { Ok(()) } else { Err(Fault::Malformed) }
+    pub fn finish(self) -> Result<(), CborError> {
+        if self.rest.is_empty() { Ok(()) } else { Err(CborError::Malformed) }
     }
 
-    pub fn uint<T: TryFrom<u64>>(&mut self) -> Result<T, Fault> {
-        match self.pull()? {
-            Header::Positive(number) => T::try_from(number).map_err(|_| Fault::OutOfRange),
-            _ => Err(Fault::Malformed),
+    pub fn uint<T: TryFrom<u64>>(&mut self) -> Result<T, CborError> {
+        match self.read_header()? {
+            Header::Positive(number) => T::try_from(number).map_err(|_| CborError::OutOfRange),
+            _ => Err(CborError::Malformed),
         }
     }
 
-    pub fn bool(&mut self) -> Result<bool, Fault> {
-        match self.pull()? {
+    pub fn bool(&mut self) -> Result<bool, CborError> {
+        match self.read_header()? {
             Header::Simple(simple::FALSE) => Ok(false),
             Header::Simple(simple::TRUE) => Ok(true),
-            _ => Err(Fault::Malformed),
+            _ => Err(CborError::Malformed),
         }
     }
 
     /// Reads a number, or null if it is unknown.
-    pub fn optional<T: TryFrom<u64>>(&mut self) -> Result<Option<T>, Fault> {
+    pub fn optional<T: TryFrom<u64>>(&mut self) -> Result<Option<T>, CborError> {
         if self.null() { Ok(None) } else { self.uint().map(Some) }
     }
 
@@ -158,89 +158,93 @@ impl<'a> Reader<'a> {
     }
 
     /// The head of an array: how many elements follow, each at least one byte.
-    pub fn array(&mut self) -> Result<usize, Fault> {
-        match self.pull()? {
+    pub fn array(&mut self) -> Result<usize, CborError> {
+        match self.read_header()? {
             Header::Array(Some(len)) if len <= self.rest.len() => Ok(len),
-            _ => Err(Fault::Malformed),
+            _ => Err(CborError::Malformed),
         }
     }
 
     /// Reads the head of an array that must have `expected` elements.
-    pub fn array_of(&mut self, expected: usize) -> Result<(), Fault> {
-        if self.array()? == expected { Ok(()) } else { Err(Fault::Malformed) }
+    pub fn expect_array(&mut self, expected: usize) -> Result<(), CborError> {
+        if self.array()? == expected { Ok(()) } else { Err(CborError::Malformed) }
     }
 
-    /// Reads the first `known` elements of an array with `read`, and skips any that newer versions have appended.
-    pub fn row<T>(&mut self, known: usize, read: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
+    /// Reads the first `known_count` elements of an array with `read`, and skips any that newer versions have appended.
+    pub fn row<T>(
+        &mut self,
+        known_count: usize,
+        read: impl FnOnce(&mut Self) -> Result<T, CborError>,
+    ) -> Result<T, CborError> {
         let count = self.array()?;
-        self.fields(count, known, read)
+        self.fields(count, known_count, read)
     }
 
     /// Does the same for an array of `count` elements whose head has been read.
     pub fn fields<T>(
         &mut self,
         count: usize,
-        known: usize,
-        read: impl FnOnce(&mut Self) -> Result<T, Fault>,
-    ) -> Result<T, Fault> {
-        let added = count.checked_sub(known).ok_or(Fault::Malformed)?;
+        known_count: usize,
+        read: impl FnOnce(&mut Self) -> Result<T, CborError>,
+    ) -> Result<T, CborError> {
+        let extra_count = count.checked_sub(known_count).ok_or(CborError::Malformed)?;
         let value = read(self)?;
-        (0..added).try_for_each(|_| self.skip())?;
+        (0..extra_count).try_for_each(|_| self.skip())?;
         Ok(value)
     }
 
     /// Reads a value through serde, in any encoding.
-    pub fn object<T: DeserializeOwned>(&mut self) -> Result<T, Fault> {
+    pub fn object<T: DeserializeOwned>(&mut self) -> Result<T, CborError> {
         ciborium::from_reader(&mut self.rest).map_err(|error| match error {
-            ciborium::de::Error::Semantic(..) => Fault::OutOfRange,
-            _ => Fault::Malformed,
+            ciborium::de::Error::Semantic(..) => CborError::OutOfRange,
+            _ => CborError::Malformed,
         })
     }
 
     /// Whether the next item is a byte string.
     pub fn is_bytes(&self) -> bool {
-        matches!(self.clone().pull(), Ok(Header::Bytes(_)))
+        matches!(self.clone().read_header(), Ok(Header::Bytes(_)))
     }
 
     /// Whether the next item is false or true.
     pub fn is_bool(&self) -> bool {
-        matches!(self.clone().pull(), Ok(Header::Simple(simple::FALSE | simple::TRUE)))
+        matches!(self.clone().read_header(), Ok(Header::Simple(simple::FALSE | simple::TRUE)))
     }
 
-    pub fn bytes(&mut self) -> Result<&'a [u8], Fault> {
-        match self.pull()? {
+    pub fn bytes(&mut self) -> Result<&'a [u8], CborError> {
+        match self.read_header()? {
             Header::Bytes(Some(len)) => self.take(len),
-            _ => Err(Fault::Malformed),
+            _ => Err(CborError::Malformed),
         }
     }
 
-    pub fn text(&mut self) -> Result<&'a str, Fault> {
-        match self.pull()? {
-            Header::Text(Some(len)) => std::str::from_utf8(self.take(len)?).map_err(|_| Fault::Malformed),
-            _ => Err(Fault::Malformed),
+    pub fn text(&mut self) -> Result<&'a str, CborError> {
+        match self.read_header()? {
+            Header::Text(Some(len)) => std::str::from_utf8(self.take(len)?).map_err(|_| CborError::Malformed),
+            _ => Err(CborError::Malformed),
         }
     }
 
     /// Returns the remaining items, which only newer versions understand.
-    pub fn remainder(&mut self) -> Result<&'a [u8], Fault> {
-        let all = self.rest;
+    pub fn remainder(&mut self) -> Result<&'a [u8], CborError> {
+        let remaining = self.rest;
         while !self.is_empty() {
             self.skip()?;
         }
-        Ok(all)
+        Ok(remaining)
     }
 
     /// Skips one item of any canonical shape.
-    pub fn skip(&mut self) -> Result<(), Fault> {
+    pub fn skip(&mut self) -> Result<(), CborError> {
         self.skip_nested(NESTING_MAX)
     }
 
-    fn skip_nested(&mut self, depth: usize) -> Result<(), Fault> {
-        match self.pull()? {
+    fn skip_nested(&mut self, depth: usize) -> Result<(), CborError> {
+        match self.read_header()? {
             Header::Positive(_) | Header::Negative(_) => Ok(()),
             Header::Simple(simple::FALSE | simple::TRUE | simple::NULL) => Ok(()),
             Header::Bytes(Some(len)) => self.take(len).map(drop),
-            Header::Text(Some(len)) => std::str::from_utf8(self.take(len)?).map(drop).map_err(|_| Fault::Malformed),
+            Header::Text(Some(len)) => std::str::from_utf8(self.take(len)?).map(drop).map_err(|_| CborError::Malformed),
             Header::Array(Some(len)) if depth > 0 => (0..len).try_for_each(|_| self.skip_nested(depth - 1)),
             Header::Array(_)
             | Header::Bytes(None)
@@ -249,31 +253,31 @@ impl<'a> Reader<'a> {
             | Header::Tag(_)
             | Header::Float(_)
             | Header::Simple(_)
-            | Header::Break => Err(Fault::Malformed),
+            | Header::Break => Err(CborError::Malformed),
         }
     }
 
     /// Reads the next head, which must use the shortest encoding.
-    fn pull(&mut self) -> Result<Header, Fault> {
+    fn read_header(&mut self) -> Result<Header, CborError> {
         let mut decoder = Decoder::from(self.rest);
-        let header = decoder.pull().map_err(|_| Fault::Malformed)?;
+        let header = decoder.pull().map_err(|_| CborError::Malformed)?;
         let len = decoder.offset();
-        if shortest(header) != Some(len) {
-            return Err(Fault::Malformed);
+        if canonical_header_len(header) != Some(len) {
+            return Err(CborError::Malformed);
         }
         self.take(len)?;
         Ok(header)
     }
 
-    fn take(&mut self, len: usize) -> Result<&'a [u8], Fault> {
-        let (taken, rest) = self.rest.split_at_checked(len).ok_or(Fault::Malformed)?;
+    fn take(&mut self, len: usize) -> Result<&'a [u8], CborError> {
+        let (taken, rest) = self.rest.split_at_checked(len).ok_or(CborError::Malformed)?;
         self.rest = rest;
         Ok(taken)
     }
 }
 
 /// The length of the shortest equivalent head, or `None` for types that are never canonical here.
-fn shortest(header: Header) -> Option<usize> {
+fn canonical_header_len(header: Header) -> Option<usize> {
     match header {
         Header::Positive(number) | Header::Negative(number) => Some(number_len(number)),
         Header::Bytes(Some(len)) | Header::Text(Some(len)) | Header::Array(Some(len)) => Some(head_len(len)),
@@ -318,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_has_one_form_only() {
+    fn only_shortest_encoding_is_accepted() {
         for shortest in ["17", "18 18", "19 0100", "1a 00010000", "1b 0000000100000000", "37", "38 18"] {
             check_item(shortest, true);
         }
@@ -330,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn maps_tags_floats_and_indefinite_lengths_are_refused() {
+    fn rejects_maps_tags_floats_and_indefinite_lengths() {
         for accepted in ["f4", "f5", "f6", "43 616263", "63 616263", "83 00 f6 40", "80"] {
             check_item(accepted, true);
         }
@@ -338,33 +342,34 @@ mod tests {
         let indefinite = ["5f 41 61 ff", "7f 61 61 ff", "9f 00 ff", "bf ff", "ff"];
         let simple = ["f7", "e0", "f8 18", "f8 14", "f8 ff"];
         let other = ["a0", "a1 00 00", "c0 00", "c2 41 01", "1c", "1f", "fc", "62 ff ff", "61 80"];
-        for refused in [floats.as_slice(), &indefinite, &simple, &other].concat() {
-            check_item(refused, false);
+        for rejected in [floats.as_slice(), &indefinite, &simple, &other].concat() {
+            check_item(rejected, false);
         }
     }
 
     #[test]
-    fn what_ends_early_is_refused() {
-        for cut in ["18", "19 01", "42 00", "62 61", "82 00", "9b ffffffffffffffff", "5b ffffffffffffffff", "81 81 81"]
+    fn truncated_items_are_rejected() {
+        for truncated in
+            ["18", "19 01", "42 00", "62 61", "82 00", "9b ffffffffffffffff", "5b ffffffffffffffff", "81 81 81"]
         {
-            check_item(cut, false);
+            check_item(truncated, false);
         }
     }
 
     #[test]
-    fn arrays_nest_four_deep_and_no_deeper() {
+    fn array_nesting_is_limited_to_four() {
         check_item("81 81 81 81 00", true);
         check_item("81 81 81 81 80", false);
         check_item(&"81".repeat(1_000), false);
     }
 
     #[test]
-    fn a_number_that_does_not_fit_is_out_of_range_and_another_item_is_malformed() {
+    fn uint_distinguishes_overflow_from_wrong_type() {
         let read = |text: &str| Reader::new(&hex(text)).uint::<u8>();
-        assert_eq!((read("18 ff"), read("19 0100")), (Ok(255), Err(Fault::OutOfRange)));
+        assert_eq!((read("18 ff"), read("19 0100")), (Ok(255), Err(CborError::OutOfRange)));
         assert_eq!(
             (read("20"), read("f4"), read("")),
-            (Err(Fault::Malformed), Err(Fault::Malformed), Err(Fault::Malformed))
+            (Err(CborError::Malformed), Err(CborError::Malformed), Err(CborError::Malformed))
         );
     }
 }

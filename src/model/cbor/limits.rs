@@ -21,27 +21,27 @@ pub const PLAINTEXT_MIN: usize = DATAGRAM_MIN - SEAL_OVERHEAD;
 pub const PLAINTEXT_MAX: usize = DATAGRAM_MAX - SEAL_OVERHEAD;
 
 /// Maximum size of a report, departure or suspicion, excluding its age: twenty times what a host without optional facts
-/// needs. With the largest card and all headers it stays within [`SAID_MAX`].
+/// needs. With the largest metadata and all headers it stays within [`ANNOUNCEMENT_MAX`].
 pub const REPORT_MAX: usize = 240;
 
-/// Maximum size of a card or a record of an unknown kind, excluding its age. The age grows in transit, and whatever one
-/// host may send, the next must be able to relay.
-pub const CARD_MAX: usize = 600;
+/// Maximum size of a metadata record or a record of an unknown kind, excluding its age. The age grows in transit, and
+/// whatever one host may send, the next must be able to relay.
+pub const METADATA_MAX: usize = 600;
 
-/// Maximum size of a message with a host's card and report, including all headers. It fits the smallest datagram, so
-/// peers learn of a new host atomically.
-pub const SAID_MAX: usize = 900;
+/// Maximum size of a message with a host's metadata and report, including all headers. It fits the smallest datagram,
+/// so peers learn of a new host atomically.
+pub const ANNOUNCEMENT_MAX: usize = 900;
 
-/// How many bytes the metrics on a card can grow: cores, memory and uptime each start at one byte.
-pub const SLOW_FIGURES_MAX: usize = 12;
+/// How many bytes the metrics in the metadata can grow: cores, memory and uptime each start at one byte.
+pub const METADATA_GROWTH_MAX: usize = 12;
 
 /// Maximum array nesting in fields added by newer versions. It is ample, and bounds stack use.
 pub const NESTING_MAX: usize = 4;
 
-/// Maximum keys in a key file, and so key ids on a card: enough for two overlapping rotations.
+/// Maximum keys in a key file, and so key ids in the metadata: enough for two overlapping rotations.
 pub const KEY_IDS_MAX: usize = 4;
 
-/// Maximum length of the software version on a card, a little more than "2.10.3-rc.1+0123456789abcdef".
+/// Maximum length of the software version in the metadata, a little more than "2.10.3-rc.1+0123456789abcdef".
 pub const SOFTWARE_MAX: usize = 32;
 
 /// Maximum CPUs per host: eight times what Linux supports. A host file may have a line per CPU, so an unbounded count
@@ -72,18 +72,18 @@ pub const PLACEMENTS_MAX: usize = 300;
 /// Maximum hosts in a table, equal to `gossip::HOSTS_MAX`.
 pub const HOSTS_MAX: usize = 16_384;
 
-/// Maximum optional facts per host. Each takes at least two bytes of a card or report.
-pub const FURTHER_MAX: usize = (CARD_MAX + REPORT_MAX) / 2;
+/// Maximum optional facts per host. Each takes at least two bytes of the metadata or a report.
+pub const OPTIONAL_FACTS_MAX: usize = (METADATA_MAX + REPORT_MAX) / 2;
 
-/// Maximum size of a reply body: [`HOSTS_MAX`] rows of at most 1,024 bytes, which covers a card of [`CARD_MAX`] bytes
-/// and a report.
+/// Maximum size of a reply body: [`HOSTS_MAX`] rows of at most 1,024 bytes, which covers [`METADATA_MAX`] bytes of
+/// metadata and a report.
 pub const REPLY_MAX: usize = HOSTS_MAX * 1024;
 
 /// Maximum blocked operations in a reply, several times as many as can occur.
-pub const HANGING_MAX: usize = 32;
+pub const BLOCKED_OPERATIONS_MAX: usize = 32;
 
 /// Maximum length of the description of a blocked operation: a verb and most of a path.
-pub const HANGING_WHAT_MAX: usize = 280;
+pub const BLOCKED_DESCRIPTION_MAX: usize = 280;
 
 /// Maximum length of the reason for a refusal: three terminal lines.
 pub const REFUSAL_MAX: usize = 240;

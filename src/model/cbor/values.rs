@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use crate::model::{HostName, Label, NodeId, Version};
 
-use super::canonical::{Fault, Reader, Writer};
+use super::canonical::{CborError, Reader, Writer};
 use super::limits::{CORES_MAX, PORT_MAX, SOFTWARE_MAX};
 
 impl Writer {
@@ -37,7 +37,7 @@ impl Writer {
     pub fn labels(&mut self, labels: &[Label]) {
         self.array(labels.len());
         for label in labels {
-            self.text_of(&[label.key(), "=", label.value()]);
+            self.text_from_parts(&[label.key(), "=", label.value()]);
         }
     }
 
@@ -50,74 +50,74 @@ impl Writer {
 }
 
 impl Reader<'_> {
-    pub fn id(&mut self) -> Result<NodeId, Fault> {
-        self.bytes()?.try_into().map(NodeId::from_bytes).map_err(|_| Fault::Malformed)
+    pub fn id(&mut self) -> Result<NodeId, CborError> {
+        self.bytes()?.try_into().map(NodeId::from_bytes).map_err(|_| CborError::Malformed)
     }
 
-    pub fn version(&mut self) -> Result<Version, Fault> {
+    pub fn version(&mut self) -> Result<Version, CborError> {
         Ok(Version { incarnation: self.uint()?, sequence: self.uint()? })
     }
 
     /// A unicast address: not unspecified, broadcast or multicast.
-    pub fn address(&mut self) -> Result<IpAddr, Fault> {
+    pub fn address(&mut self) -> Result<IpAddr, CborError> {
         let address = self.any_address()?;
         let is_broadcast = matches!(address, IpAddr::V4(v4) if v4.is_broadcast());
         if address.is_unspecified() || address.is_multicast() || is_broadcast {
-            return Err(Fault::OutOfRange);
+            return Err(CborError::OutOfRange);
         }
         Ok(address)
     }
 
     /// Any address, since a sender can put any source address in its datagram.
-    pub fn any_address(&mut self) -> Result<IpAddr, Fault> {
+    pub fn any_address(&mut self) -> Result<IpAddr, CborError> {
         let bytes = self.bytes()?;
         let address = match (<[u8; 4]>::try_from(bytes), <[u8; 16]>::try_from(bytes)) {
             (Ok(v4), _) => IpAddr::from(v4),
             (_, Ok(v6)) => IpAddr::from(v6),
-            _ => return Err(Fault::Malformed),
+            _ => return Err(CborError::Malformed),
         };
-        if address == address.to_canonical() { Ok(address) } else { Err(Fault::OutOfRange) }
+        if address == address.to_canonical() { Ok(address) } else { Err(CborError::OutOfRange) }
     }
 
     /// A port that is not the highest, because the next one is used too.
-    pub fn port(&mut self) -> Result<u16, Fault> {
+    pub fn port(&mut self) -> Result<u16, CborError> {
         let port = self.uint()?;
-        if (1..=PORT_MAX).contains(&port) { Ok(port) } else { Err(Fault::OutOfRange) }
+        if (1..=PORT_MAX).contains(&port) { Ok(port) } else { Err(CborError::OutOfRange) }
     }
 
-    pub fn cores(&mut self) -> Result<Option<u32>, Fault> {
+    pub fn cores(&mut self) -> Result<Option<u32>, CborError> {
         let cores = self.optional()?;
-        if cores.is_none_or(|cores| cores <= CORES_MAX) { Ok(cores) } else { Err(Fault::OutOfRange) }
+        if cores.is_none_or(|cores| cores <= CORES_MAX) { Ok(cores) } else { Err(CborError::OutOfRange) }
     }
 
-    pub fn name(&mut self) -> Result<HostName, Fault> {
-        self.text()?.parse().map_err(|_| Fault::OutOfRange)
+    pub fn name(&mut self) -> Result<HostName, CborError> {
+        self.text()?.parse().map_err(|_| CborError::OutOfRange)
     }
 
-    pub fn label(&mut self) -> Result<Label, Fault> {
-        self.text()?.parse().map_err(|_| Fault::OutOfRange)
+    pub fn label(&mut self) -> Result<Label, CborError> {
+        self.text()?.parse().map_err(|_| CborError::OutOfRange)
     }
 
-    pub fn software(&mut self) -> Result<Box<str>, Fault> {
+    pub fn software(&mut self) -> Result<Box<str>, CborError> {
         self.plain_text(SOFTWARE_MAX).map(Into::into)
     }
 
     /// Printable ASCII.
-    pub fn plain_text(&mut self, max: usize) -> Result<&str, Fault> {
+    pub fn plain_text(&mut self, max: usize) -> Result<&str, CborError> {
         let text = self.text()?;
         let is_plain = text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
-        if is_plain && text.len() <= max { Ok(text) } else { Err(Fault::OutOfRange) }
+        if is_plain && text.len() <= max { Ok(text) } else { Err(CborError::OutOfRange) }
     }
 
     /// An array of at most `max` values.
     pub fn list<T>(
         &mut self,
         max: usize,
-        mut read: impl FnMut(&mut Self) -> Result<T, Fault>,
-    ) -> Result<Vec<T>, Fault> {
+        mut read: impl FnMut(&mut Self) -> Result<T, CborError>,
+    ) -> Result<Vec<T>, CborError> {
         let count = self.array()?;
         if count > max {
-            return Err(Fault::OutOfRange);
+            return Err(CborError::OutOfRange);
         }
         // Avoid with_capacity: the declared length is untrusted.
         let mut values = Vec::new();
@@ -131,15 +131,15 @@ impl Reader<'_> {
     pub fn set<T: Ord>(
         &mut self,
         max: usize,
-        read: impl FnMut(&mut Self) -> Result<T, Fault>,
-    ) -> Result<Vec<T>, Fault> {
+        read: impl FnMut(&mut Self) -> Result<T, CborError>,
+    ) -> Result<Vec<T>, CborError> {
         let values = self.list(max, read)?;
-        if values.windows(2).all(|pair| pair[0] < pair[1]) { Ok(values) } else { Err(Fault::OutOfRange) }
+        if values.windows(2).all(|pair| pair[0] < pair[1]) { Ok(values) } else { Err(CborError::OutOfRange) }
     }
 }
 
 /// Fails if `values` contains duplicates.
-pub(crate) fn check_unique<T: Ord>(values: impl ExactSizeIterator<Item = T>) -> Result<(), Fault> {
+pub(crate) fn check_unique<T: Ord>(values: impl ExactSizeIterator<Item = T>) -> Result<(), CborError> {
     let count = values.len();
-    if count < 2 || values.collect::<BTreeSet<_>>().len() == count { Ok(()) } else { Err(Fault::OutOfRange) }
+    if count < 2 || values.collect::<BTreeSet<_>>().len() == count { Ok(()) } else { Err(CborError::OutOfRange) }
 }

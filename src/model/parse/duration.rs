@@ -20,30 +20,30 @@ const SECONDS_MAX: f64 = 1e12;
 /// Parses a duration. A number without a unit is seconds.
 pub fn parse(text: &str) -> Result<Duration, ValueError> {
     let duration = number(text)
-        .or_else(|| sum(text))
+        .or_else(|| sum_parts(text))
         .filter(|seconds| *seconds <= SECONDS_MAX)
         .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    duration.ok_or_else(|| ValueError::of(text, "a duration (such as 30s, 10m or 1h30m)"))
+    duration.ok_or_else(|| ValueError::expected(text, "a duration (such as 30s, 10m or 1h30m)"))
 }
 
 /// Adds up the parts in seconds. Each needs a unit, because `1h30` could mean 30 minutes or 30 seconds more than an hour.
-fn sum(text: &str) -> Option<f64> {
+fn sum_parts(text: &str) -> Option<f64> {
     let lower = text.trim().to_ascii_lowercase();
     let mut rest = lower.strip_prefix('+').unwrap_or(&lower);
     let mut seconds = 0.0;
     loop {
-        let (digits, after) = split(rest, |char| char.is_ascii_digit() || char == '.');
-        let (unit, after) = split(after, |char| char.is_ascii_alphabetic());
+        let (digits, remainder) = split_leading(rest, |char| char.is_ascii_digit() || char == '.');
+        let (unit, remainder) = split_leading(remainder, |char| char.is_ascii_alphabetic());
         seconds += number(digits)? * UNITS.iter().find(|(names, _)| names.contains(&unit))?.1;
-        if after.is_empty() {
+        if remainder.is_empty() {
             return Some(seconds);
         }
-        rest = after;
+        rest = remainder;
     }
 }
 
 /// The leading characters that satisfy `is_part`, and the rest without leading spaces.
-fn split(text: &str, is_part: fn(char) -> bool) -> (&str, &str) {
+fn split_leading(text: &str, is_part: fn(char) -> bool) -> (&str, &str) {
     let rest = text.trim_start_matches(is_part);
     (&text[..text.len() - rest.len()], rest.trim_start())
 }
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_units() {
+    fn parses_units() {
         for (text, seconds) in
             [("30", 30), ("30M", 1800), ("30min", 1800), ("2H", 7200), ("1.5d", 129_600), ("2000ms", 2)]
         {
@@ -67,15 +67,15 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::model::parse::seeded())]
+        #![proptest_config(crate::model::parse::seeded_config())]
 
         #[test]
-        fn parts_add_up(
+        fn compound_duration_sums_its_parts(
             (hours, minutes, seconds) in (0..999_u64, 0..99_u64, 0..99_u64),
-            (h, m, s) in (" ?(h|H|Hours) ?", " ?(m|M|min) ?", " ?(s|S|SEC) ?"),
+            (hour_unit, minute_unit, second_unit) in (" ?(h|H|Hours) ?", " ?(m|M|min) ?", " ?(s|S|SEC) ?"),
         ) {
             let expected = Duration::from_secs(hours * 3600 + minutes * 60 + seconds);
-            prop_assert_eq!(parse(&format!("{hours}{h}{minutes}{m}{seconds}{s}")), Ok(expected));
+            prop_assert_eq!(parse(&format!("{hours}{hour_unit}{minutes}{minute_unit}{seconds}{second_unit}")), Ok(expected));
         }
 
         #[test]

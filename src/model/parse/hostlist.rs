@@ -32,7 +32,7 @@ impl<T: FromStr<Err: Display>> FromStr for HostList<T> {
     type Err = ValueError;
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
-        let parse = |entry: String| entry.parse::<T>().map_err(|error| ValueError::because(&error));
+        let parse = |entry: String| entry.parse::<T>().map_err(|error| ValueError::from_error(&error));
         expand(text)?.into_iter().map(parse).collect::<Result<_, _>>().map(Self)
     }
 }
@@ -48,16 +48,16 @@ pub fn expand(text: &str) -> Result<Vec<String>, ValueError> {
     for entry in text.split(is_separator).filter(|entry| !entry.is_empty()) {
         hosts.extend(expand_entry(entry)?);
         if hosts.len() > HOSTS_MAX {
-            return Err(too_many(text));
+            return Err(too_many_hosts(text));
         }
     }
-    if hosts.is_empty() { Err(ValueError::because(&"a host list cannot be empty")) } else { Ok(hosts) }
+    if hosts.is_empty() { Err(ValueError::from_error(&"a host list cannot be empty")) } else { Ok(hosts) }
 }
 
 /// Expands one line of a file. Here only commas separate hosts, so that a heading or `node1 slots=4` is not read as several names.
 pub fn expand_line(line: &str) -> Result<Vec<String>, ValueError> {
     if line.split(',').any(|entry| entry.trim().contains(char::is_whitespace)) {
-        return Err(ValueError::about(line, "contains a space; separate hosts with commas or line breaks"));
+        return Err(ValueError::with_problem(line, "contains a space; separate hosts with commas or line breaks"));
     }
     expand(line)
 }
@@ -66,25 +66,28 @@ fn expand_entry(entry: &str) -> Result<Vec<String>, ValueError> {
     let mut names = vec![String::new()];
     let mut rest = entry;
     while !rest.is_empty() {
-        let (parts, after) = match rest.strip_prefix('[') {
-            Some(open) => {
-                let (inside, after) = open.split_once(']').ok_or_else(|| malformed(entry))?;
-                (if inside.contains(':') { vec![format!("[{inside}]")] } else { numbers(inside, entry)? }, after)
+        let (parts, remainder) = match rest.strip_prefix('[') {
+            Some(bracketed) => {
+                let (inside, remainder) = bracketed.split_once(']').ok_or_else(|| malformed(entry))?;
+                (
+                    if inside.contains(':') { vec![format!("[{inside}]")] } else { expand_numbers(inside, entry)? },
+                    remainder,
+                )
             }
             None => {
-                let (plain, after) = rest.split_at(rest.find('[').unwrap_or(rest.len()));
-                (vec![plain.to_owned()], after)
+                let (literal, remainder) = rest.split_at(rest.find('[').unwrap_or(rest.len()));
+                (vec![literal.to_owned()], remainder)
             }
         };
         let longest = |texts: &[String]| texts.iter().map(String::len).max().unwrap_or(0);
         if names.len() * parts.len() > HOSTS_MAX {
-            return Err(too_many(entry));
+            return Err(too_many_hosts(entry));
         }
         if longest(&names) + longest(&parts) > ENTRY_MAX {
-            return Err(ValueError::about(entry, "is too long for a host name"));
+            return Err(ValueError::with_problem(entry, "is too long for a host name"));
         }
         names = names.iter().flat_map(|name| parts.iter().map(move |part| format!("{name}{part}"))).collect();
-        rest = after;
+        rest = remainder;
     }
     Ok(names)
 }
@@ -112,15 +115,18 @@ impl NumberRange {
 }
 
 /// Expands `1-3,07-10`.
-fn numbers(list: &str, entry: &str) -> Result<Vec<String>, ValueError> {
-    Ok(ranges(list, entry)?.iter().flat_map(|range| range.values.clone().map(|number| range.padded(number))).collect())
+fn expand_numbers(list: &str, entry: &str) -> Result<Vec<String>, ValueError> {
+    Ok(parse_ranges(list, entry)?
+        .iter()
+        .flat_map(|range| range.values.clone().map(|number| range.padded(number)))
+        .collect())
 }
 
 /// Parses `1-3,07-10`. The first number of a range gives the width.
-pub(super) fn ranges(list: &str, entry: &str) -> Result<Vec<NumberRange>, ValueError> {
+pub(super) fn parse_ranges(list: &str, entry: &str) -> Result<Vec<NumberRange>, ValueError> {
     let number = |text: &str| {
-        let is_plain = text.len() <= ENTRY_MAX && text.bytes().all(|byte| byte.is_ascii_digit());
-        text.parse::<u64>().ok().filter(|_| is_plain).ok_or_else(|| malformed(entry))
+        let is_decimal = text.len() <= ENTRY_MAX && text.bytes().all(|byte| byte.is_ascii_digit());
+        text.parse::<u64>().ok().filter(|_| is_decimal).ok_or_else(|| malformed(entry))
     };
     let (mut ranges, mut count) = (Vec::new(), 0);
     for range in list.split(',') {
@@ -128,7 +134,7 @@ pub(super) fn ranges(list: &str, entry: &str) -> Result<Vec<NumberRange>, ValueE
         let width = first.trim().len();
         let (first, last) = (number(first.trim())?, number(last.trim())?);
         if last.checked_sub(first).ok_or_else(|| malformed(entry))? >= (HOSTS_MAX - count) as u64 {
-            return Err(too_many(entry));
+            return Err(too_many_hosts(entry));
         }
         let range = NumberRange { values: first..=last, width };
         count += range.len();
@@ -138,11 +144,11 @@ pub(super) fn ranges(list: &str, entry: &str) -> Result<Vec<NumberRange>, ValueE
 }
 
 fn malformed(entry: &str) -> ValueError {
-    ValueError::of(entry, "a valid host range (such as node[1-3,7])")
+    ValueError::expected(entry, "a valid host range (such as node[1-3,7])")
 }
 
-pub(super) fn too_many(text: &str) -> ValueError {
-    ValueError::about(text, format_args!("has more than {HOSTS_MAX} hosts"))
+pub(super) fn too_many_hosts(text: &str) -> ValueError {
+    ValueError::with_problem(text, format_args!("has more than {HOSTS_MAX} hosts"))
 }
 
 /// Compares names with their numbers by value, so that node2 sorts before node10. Letter case only breaks ties.
@@ -179,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn rejects_malformed_and_vast_lists() {
+    fn rejects_malformed_and_oversized_lists() {
         let (long, many) = ("n".repeat(100_000), "n ".repeat(HOSTS_MAX + 1));
         for text in [
             "",
@@ -200,15 +206,15 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::model::parse::seeded())]
+        #![proptest_config(crate::model::parse::seeded_config())]
 
         #[test]
-        fn range_equals_its_names(first in 0..120_u32, more in 0..20_u32, width in 0..4_usize, gap in "[, \n\t]{1,3}") {
-            let last = first + more;
+        fn range_expands_to_listed_names(first in 0..120_u32, extra in 0..20_u32, width in 0..4_usize, separator in "[, \n\t]{1,3}") {
+            let last = first + extra;
             let names: Vec<String> = (first..=last).map(|number| format!("n{number:0width$}")).collect();
             prop_assert!(names.is_sorted_by(|a, b| natural_order(a, b).is_lt()));
             prop_assert_eq!(&expand(&format!("n[{first:0width$}-{last:0width$}]")).unwrap(), &names);
-            prop_assert_eq!(&expand(&names.join(&gap)).unwrap(), &names);
+            prop_assert_eq!(&expand(&names.join(&separator)).unwrap(), &names);
         }
     }
 }

@@ -20,18 +20,18 @@ const EXCERPT_MAX: usize = 80;
 pub struct ValueError(String);
 
 impl ValueError {
-    /// "'`text`' is not `wanted`".
-    pub(crate) fn of(text: &str, wanted: &str) -> Self {
-        Self::about(text, format_args!("is not {wanted}"))
+    /// "'`text`' is not `description`".
+    pub(crate) fn expected(text: &str, description: &str) -> Self {
+        Self::with_problem(text, format_args!("is not {description}"))
     }
 
     /// "'`text`' `problem`".
-    pub(crate) fn about(text: &str, problem: impl std::fmt::Display) -> Self {
+    pub(crate) fn with_problem(text: &str, problem: impl std::fmt::Display) -> Self {
         Self(format!("'{}' {problem}", excerpt(text)))
     }
 
     /// The message of another error.
-    pub(crate) fn because(error: &impl std::fmt::Display) -> Self {
+    pub(crate) fn from_error(error: &impl std::fmt::Display) -> Self {
         Self(error.to_string())
     }
 }
@@ -63,6 +63,6 @@ pub fn number(text: &str) -> Option<f64> {
 
 /// Property tests use a fixed seed, so that a failure can be reproduced.
 #[cfg(test)]
-fn seeded() -> proptest::test_runner::Config {
+fn seeded_config() -> proptest::test_runner::Config {
     proptest::test_runner::Config { rng_seed: proptest::test_runner::RngSeed::Fixed(1288), ..Default::default() }
 }

@@ -23,12 +23,12 @@ impl Pattern {
         let text = text.to_lowercase();
         // The offsets at which the next part of the pattern can begin.
         let mut starts = BTreeSet::from([0]);
-        for (before, ranges) in &self.numbered {
-            let fits = |number: &Range<usize>| {
+        for (prefix, ranges) in &self.numbered {
+            let is_match = |number: &Range<usize>| {
                 ranges.iter().any(|range| range.contains(&text[number.clone()]))
-                    && starts.range(..=number.start).any(|start| before.matches(&text[*start..number.start]))
+                    && starts.range(..=number.start).any(|start| prefix.matches(&text[*start..number.start]))
             };
-            starts = digit_spans(&text).filter(fits).map(|number| number.end).collect();
+            starts = digit_spans(&text).filter(is_match).map(|number| number.end).collect();
         }
         starts.iter().any(|start| self.rest.matches(&text[*start..]))
     }
@@ -50,21 +50,22 @@ impl FromStr for Pattern {
         let mut chars: Vec<char> = text.to_lowercase().replace("[^", "[!").chars().collect();
         chars.dedup_by(|a, b| *a == '*' && *b == '*');
         let compile = |glob: &str| {
-            glob::Pattern::new(glob).map_err(|_| ValueError::of(text, "a valid pattern (such as gpu* or node[1-4])"))
+            glob::Pattern::new(glob)
+                .map_err(|_| ValueError::expected(text, "a valid pattern (such as gpu* or node[1-4])"))
         };
         let (mut numbered, mut glob, mut hosts) = (Vec::new(), String::new(), 1);
         for piece in String::from_iter(chars).split_inclusive(']') {
             let brackets = piece.strip_suffix(']').and_then(|piece| piece.split_once('['));
-            let Some((before, inside)) = brackets.filter(|(_, inside)| is_number_list(inside)) else {
+            let Some((prefix, inside)) = brackets.filter(|(_, inside)| is_number_list(inside)) else {
                 glob += piece;
                 continue;
             };
-            let ranges = hostlist::ranges(inside, text)?;
+            let ranges = hostlist::parse_ranges(inside, text)?;
             hosts *= ranges.iter().map(NumberRange::len).sum::<usize>();
             if hosts > HOSTS_MAX {
-                return Err(hostlist::too_many(text));
+                return Err(hostlist::too_many_hosts(text));
             }
-            numbered.push((compile(&(std::mem::take(&mut glob) + before))?, ranges));
+            numbered.push((compile(&(std::mem::take(&mut glob) + prefix))?, ranges));
         }
         Ok(Self { numbered: numbered.into(), rest: compile(&glob)?.into() })
     }
@@ -82,7 +83,7 @@ mod tests {
 
     #[test]
     fn matches_like_a_shell() {
-        for (pattern, matching, other) in [
+        for (pattern, matching, non_matching) in [
             ("node[1-2]", "NODE2", "node12"),
             ("node[13]", "node3", "node13"),
             ("node[^1]", "node2", "node1"),
@@ -96,13 +97,13 @@ mod tests {
             ("", "", "a"),
         ] {
             let compiled: Pattern = pattern.parse().unwrap();
-            assert!(compiled.matches(matching) && !compiled.matches(other), "{pattern}");
+            assert!(compiled.matches(matching) && !compiled.matches(non_matching), "{pattern}");
         }
         assert!("node[1".parse::<Pattern>().is_err() && "n[1-999][1-999]".parse::<Pattern>().is_err());
     }
 
     #[test]
-    fn a_range_is_stored_without_being_expanded() {
+    fn range_is_not_expanded() {
         let size = |pattern: &str| format!("{:?}", pattern.parse::<Pattern>().unwrap()).len();
         assert_eq!(size("n[1-9999]"), size("n[1-1000]"));
     }

@@ -16,7 +16,7 @@ const LIKELY_MIB_MIN: f64 = 1000.0;
 
 /// Parses a size in bytes. A number without a unit is bytes.
 pub fn bytes(text: &str) -> Result<u64, ValueError> {
-    let invalid = || ValueError::of(text, "a size (such as 512M or 2G)");
+    let invalid = || ValueError::expected(text, "a size (such as 512M or 2G)");
     let upper = text.trim().to_ascii_uppercase();
     let digits = upper.trim_end_matches(|char: char| char.is_ascii_alphabetic());
     let unit = &upper[digits.len()..];
@@ -36,7 +36,10 @@ pub fn memory(text: &str) -> Result<u64, ValueError> {
     match number(text) {
         Some(bare) if bare > 0.0 && bare < BARE_MEMORY_MIN => {
             let unit = if bare < LIKELY_MIB_MIN { 'G' } else { 'M' };
-            Err(ValueError::about(text, format_args!("has no unit; did you mean {}{unit}?", excerpt(text.trim()))))
+            Err(ValueError::with_problem(
+                text,
+                format_args!("has no unit; did you mean {}{unit}?", excerpt(text.trim())),
+            ))
         }
         Some(_) | None => bytes(text),
     }
@@ -44,7 +47,7 @@ pub fn memory(text: &str) -> Result<u64, ValueError> {
 
 /// Formats `bytes` in the largest unit that loses nothing: `32G`, `1536M`, `17B`.
 #[must_use]
-pub fn exact(bytes: u64) -> String {
+pub fn format_exact(bytes: u64) -> String {
     match (bytes.trailing_zeros() as usize / 10).min(PREFIXES.len()) {
         power if power == 0 || bytes == 0 => format!("{bytes}B"),
         power => format!("{}{}", bytes >> (10 * power), PREFIXES[power - 1]),
@@ -58,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_units() {
+    fn parses_units() {
         for (text, expected) in
             [("0", 0), ("1000", 1000), ("512m", 512 << 20), ("1.5 KiB", 1536), ("1e9", 1_000_000_000)]
         {
@@ -71,24 +74,24 @@ mod tests {
 
     #[test]
     fn small_memory_needs_a_unit() {
-        for (text, meant) in [("32", "32G"), ("0.5", "0.5G"), ("16000", "16000M")] {
-            assert!(memory(text).unwrap_err().to_string().ends_with(&format!("did you mean {meant}?")));
+        for (text, suggestion) in [("32", "32G"), ("0.5", "0.5G"), ("16000", "16000M")] {
+            assert!(memory(text).unwrap_err().to_string().ends_with(&format!("did you mean {suggestion}?")));
         }
         assert_eq!(["0", "32B", "1048576"].map(memory), [Ok(0), Ok(32), Ok(1 << 20)]);
     }
 
     proptest! {
-        #![proptest_config(crate::model::parse::seeded())]
+        #![proptest_config(crate::model::parse::seeded_config())]
 
         #[test]
-        fn spelling_does_not_matter(count in 0..8000_u64, power in 1..=4_usize, lower: bool, gap in " {0,2}", end in "[iI]?[bB]?") {
+        fn accepts_any_unit_spelling(count in 0..8000_u64, power in 1..=4_usize, lower: bool, space in " {0,2}", suffix in "[iI]?[bB]?") {
             let prefix = if lower { PREFIXES[power - 1].to_lowercase() } else { PREFIXES[power - 1].to_owned() };
-            prop_assert_eq!(memory(&format!("{gap}{count}{gap}{prefix}{end}{gap}")), Ok(count << (10 * power)));
+            prop_assert_eq!(memory(&format!("{space}{count}{space}{prefix}{suffix}{space}")), Ok(count << (10 * power)));
         }
 
         #[test]
-        fn exact_round_trips(count in 0..1_u64 << 20, shift in 0..42) {
-            prop_assert_eq!(memory(&exact(count << shift)), Ok(count << shift));
+        fn exact_format_round_trips(count in 0..1_u64 << 20, shift in 0..42) {
+            prop_assert_eq!(memory(&format_exact(count << shift)), Ok(count << shift));
         }
 
         #[test]

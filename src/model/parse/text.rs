@@ -54,11 +54,11 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(crate::model::parse::seeded())]
+        #![proptest_config(crate::model::parse::seeded_config())]
 
         #[test]
-        fn encoding_does_not_matter(text in "[a-z#][a-z \u{fc}\u{4e2d}\u{1f600}\n]{0,30}", mark in "\u{feff}?", end in "\n|\r\n|\r") {
-            let saved = mark + &text.replace('\n', &end);
+        fn decodes_any_encoding_and_line_ending(text in "[a-z#][a-z \u{fc}\u{4e2d}\u{1f600}\n]{0,30}", bom in "\u{feff}?", line_ending in "\n|\r\n|\r") {
+            let saved = bom + &text.replace('\n', &line_ending);
             prop_assert_eq!(&decode(saved.as_bytes()), &text);
             for order in [u16::to_le_bytes, u16::to_be_bytes] {
                 prop_assert_eq!(&decode(&saved.encode_utf16().flat_map(order).collect::<Vec<u8>>()), &text);

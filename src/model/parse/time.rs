@@ -21,22 +21,29 @@ enum Direction {
 pub fn future(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
     let times = candidates(text, now, Direction::Future)
         .ok_or_else(|| invalid(text, "a time (such as 2h, 18:00, 'tomorrow 08:00' or YYYY-MM-DD)"))?;
-    times.into_iter().filter(|at| *at > now.timestamp()).min().ok_or_else(|| ValueError::about(text, "is in the past"))
+    times
+        .into_iter()
+        .filter(|time| *time > now.timestamp())
+        .min()
+        .ok_or_else(|| ValueError::with_problem(text, "is in the past"))
 }
 
 /// Parses a time no later than `now`. A time of day or a weekday means its latest occurrence.
 pub fn past(text: &str, now: &Zoned) -> Result<Timestamp, ValueError> {
     let times = candidates(text, now, Direction::Past)
         .ok_or_else(|| invalid(text, "a time (such as 2h, 03:10, 'yesterday 22:00' or YYYY-MM-DDTHH:MM)"))?;
-    let latest = times.into_iter().filter(|at| *at <= now.timestamp()).max();
-    latest.ok_or_else(|| ValueError::about(text, "is in the future"))
+    let latest = times.into_iter().filter(|time| *time <= now.timestamp()).max();
+    latest.ok_or_else(|| ValueError::with_problem(text, "is in the future"))
 }
 
-fn invalid(text: &str, wanted: &str) -> ValueError {
+fn invalid(text: &str, expected: &str) -> ValueError {
     if number(text).is_some_and(|number| number > 0.0) {
-        return ValueError::about(text, format_args!("has no unit; did you mean {0}m or {0}h?", excerpt(text.trim())));
+        return ValueError::with_problem(
+            text,
+            format_args!("has no unit; did you mean {0}m or {0}h?", excerpt(text.trim())),
+        );
     }
-    ValueError::of(text, wanted)
+    ValueError::expected(text, expected)
 }
 
 /// Every instant near `now` that `text` can mean; `None` if it is not a time.
@@ -48,10 +55,10 @@ fn candidates(text: &str, now: &Zoned, direction: Direction) -> Option<Vec<Times
     let epoch = || Timestamp::from_second(text.strip_prefix('@')?.parse().ok()?).ok();
     let with_offset = || text.to_ascii_uppercase().replace(" +", "+").replace(" -", "-").parse().ok();
     match relative(&text, now.timestamp(), direction).or_else(epoch).or_else(with_offset) {
-        Some(at) => Some(vec![at]),
+        Some(time) => Some(vec![time]),
         None => match text.strip_suffix('z').or_else(|| text.strip_suffix("utc")) {
-            Some(text) => on_calendar(text, &now.with_time_zone(TimeZone::UTC)),
-            None => on_calendar(&text, now),
+            Some(text) => calendar_times(text, &now.with_time_zone(TimeZone::UTC)),
+            None => calendar_times(&text, now),
         },
     }
 }
@@ -70,17 +77,18 @@ fn relative(text: &str, now: Timestamp, direction: Direction) -> Option<Timestam
 }
 
 /// A day, a time of day or both, in the time zone of `now`.
-fn on_calendar(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
+fn calendar_times(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
     let text = text.replace(" am", "am").replace(" pm", "pm");
     let words: Vec<&str> = match text.split_once('t') {
         Some((date, time)) if date.ends_with(|char: char| char.is_ascii_digit()) => vec![date, time.trim()],
         Some(_) | None => text.split_whitespace().collect(),
     };
     let today = now.date();
-    let both = |day: &str, time: &str| dates(day, today).zip(time_of_day(time));
+    let parse_day_and_time = |day: &str, time: &str| dates(day, today).zip(time_of_day(time));
     let (days, time) = match words[..] {
-        [word] => both(word, "00:00").or_else(|| Some((around(today).collect(), time_of_day(word)?)))?,
-        [first, second] => both(first, second).or_else(|| both(second, first))?,
+        [word] => parse_day_and_time(word, "00:00")
+            .or_else(|| Some((surrounding_days(today).collect(), time_of_day(word)?)))?,
+        [first, second] => parse_day_and_time(first, second).or_else(|| parse_day_and_time(second, first))?,
         _ => return None,
     };
     let mut times = Vec::new();
@@ -96,13 +104,15 @@ fn on_calendar(text: &str, now: &Zoned) -> Option<Vec<Timestamp>> {
 }
 
 /// The days from a week before `today` to a week after.
-fn around(today: Date) -> impl Iterator<Item = Date> {
+fn surrounding_days(today: Date) -> impl Iterator<Item = Date> {
     (-7..=7_i32).filter_map(move |offset| today.checked_add(offset.days()).ok())
 }
 
 fn dates(word: &str, today: Date) -> Option<Vec<Date>> {
     if let Some(weekday) = WEEKDAYS.iter().position(|name| word.len() >= 3 && name.starts_with(word)) {
-        return Some(around(today).filter(|day| day.weekday().to_monday_zero_offset() as usize == weekday).collect());
+        return Some(
+            surrounding_days(today).filter(|day| day.weekday().to_monday_zero_offset() as usize == weekday).collect(),
+        );
     }
     let date = match word {
         "today" => Ok(today),
@@ -135,13 +145,13 @@ mod tests {
         TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap()
     }
 
-    fn at(utc: &str) -> Zoned {
+    fn zoned(utc: &str) -> Zoned {
         format!("2027-{utc}Z").parse::<Timestamp>().unwrap().to_zoned(berlin())
     }
 
     #[test]
-    fn future_across_a_clock_change() {
-        let saturday = at("03-27T20:00");
+    fn future_time_handles_daylight_saving_change() {
+        let saturday = zoned("03-27T20:00");
         for (texts, expected) in [
             (
                 &["08:00", "8:00", "8 AM", "Tomorrow 08:00", "8am tomorrow", "sun 8:00", "2027-03-28T08:00"][..],
@@ -154,41 +164,41 @@ mod tests {
             (&["saturday"], "04-02T22:00"),
         ] {
             for text in texts {
-                assert_eq!(future(text, &saturday), Ok(at(expected).timestamp()), "{text}");
+                assert_eq!(future(text, &saturday), Ok(zoned(expected).timestamp()), "{text}");
             }
         }
-        assert_eq!(future("08:00", &at("10-30T20:00")), Ok(at("10-31T07:00").timestamp()));
+        assert_eq!(future("08:00", &zoned("10-30T20:00")), Ok(zoned("10-31T07:00").timestamp()));
     }
 
     #[test]
-    fn repeated_hour_means_the_nearest() {
-        assert_eq!(future("02:30", &at("10-31T00:45")), Ok(at("10-31T01:30").timestamp()));
-        assert_eq!(past("02:30", &at("10-31T01:15")), Ok(at("10-31T00:30").timestamp()));
+    fn repeated_hour_resolves_to_nearest_instant() {
+        assert_eq!(future("02:30", &zoned("10-31T00:45")), Ok(zoned("10-31T01:30").timestamp()));
+        assert_eq!(past("02:30", &zoned("10-31T01:15")), Ok(zoned("10-31T00:30").timestamp()));
     }
 
     #[test]
     fn explicit_dates_are_never_moved() {
-        let now = at("06-01T12:00");
+        let now = zoned("06-01T12:00");
         for text in ["2027-06-01 09:00", "today 09:00", "2h ago"] {
             assert!(future(text, &now).unwrap_err().to_string().contains("in the past"), "{text}");
         }
         assert!(past("2027-06-01 18:00", &now).unwrap_err().to_string().contains("in the future"));
-        assert_eq!(past("18:00", &now), Ok(at("05-31T16:00").timestamp()));
+        assert_eq!(past("18:00", &now), Ok(zoned("05-31T16:00").timestamp()));
         for text in ["", "z", "18", "25:00", "2027-02-30", "01/02/2028", "01-02-28", "2G", "soon", "99999999999d"] {
             assert!(future(text, &now).is_err() && past(text, &now).is_err(), "{text}");
         }
     }
 
     proptest! {
-        #![proptest_config(crate::model::parse::seeded())]
+        #![proptest_config(crate::model::parse::seeded_config())]
 
         #[test]
         fn printed_times_round_trip(change in prop::sample::select(vec!["03-28T01:00", "10-31T01:00"]), minutes in -1500..1500_i32) {
-            let then = (at(change).timestamp() + minutes.minutes()).to_zoned(berlin());
+            let instant = (zoned(change).timestamp() + minutes.minutes()).to_zoned(berlin());
             for format in ["%Y-%m-%dT%H:%M", "%H:%M:%S", "%Y-%m-%dT%H:%M:%S%:z", "@%s"] {
-                let text = then.strftime(format).to_string();
-                prop_assert_eq!(future(&text, &(&then - 50.minutes())), Ok(then.timestamp()), "{}", text);
-                prop_assert_eq!(past(&text, &(&then + 50.minutes())), Ok(then.timestamp()), "{}", text);
+                let text = instant.strftime(format).to_string();
+                prop_assert_eq!(future(&text, &(&instant - 50.minutes())), Ok(instant.timestamp()), "{}", text);
+                prop_assert_eq!(past(&text, &(&instant + 50.minutes())), Ok(instant.timestamp()), "{}", text);
             }
         }
     }

@@ -7,30 +7,30 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsE
 use std::path::{Path, PathBuf};
 
 use crate::os::entropy;
-use crate::os::process::privileges::own_uid;
+use crate::os::process::privileges::current_uid;
 
 /// Creates the file at `path` with `text` and mode 0600, or 0640 if `group` is given. Fails with
 /// [`io::ErrorKind::AlreadyExists`] if anything exists there. No failure, even a full disk, leaves a new file behind.
 pub fn create(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
     // Write a temporary file and hard-link it, which fails if the name exists.
-    let temporary = Temporary::with_secret(path, text, group)?;
+    let temporary = TempFile::with_secret(path, text, group)?;
     fs::hard_link(&temporary.path, path)?;
     drop(temporary);
-    sync_folder_of(path);
+    sync_parent_dir(path);
     Ok(())
 }
 
 /// Creates the missing parent directories of `path`, accessible only to the owner as the XDG Base Directory
 /// Specification requires.
-pub fn make_folder_of(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |folder| DirBuilder::new().recursive(true).mode(0o700).create(folder))
+pub fn create_parent_dirs(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), |dir| DirBuilder::new().recursive(true).mode(0o700).create(dir))
 }
 
 /// Like [`create`], but replaces any existing file without keeping its permissions, which may be too wide.
 pub fn replace_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<()> {
-    let temporary = Temporary::with_secret(path, text, group)?;
+    let temporary = TempFile::with_secret(path, text, group)?;
     fs::rename(&temporary.path, path)?;
-    sync_folder_of(path);
+    sync_parent_dir(path);
     Ok(())
 }
 
@@ -42,9 +42,9 @@ const LINKS_MAX: usize = 40;
 /// descriptor (`/dev/fd/63`) is written directly. A directory is an error.
 pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
     let text = text.as_ref();
-    let target = match behind_links(path)? {
+    let target = match resolve_links(path)? {
         LinkTarget::File(target) => target,
-        LinkTarget::Open { path, .. } => return OpenOptions::new().append(true).open(path)?.write_all(text),
+        LinkTarget::Descriptor { path, .. } => return OpenOptions::new().append(true).open(path)?.write_all(text),
     };
     let old = match fs::metadata(&target) {
         Ok(old) if old.is_file() => Some(old),
@@ -53,7 +53,7 @@ pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),
     };
-    let temporary = Temporary::beside(&target)?;
+    let temporary = TempFile::create_next_to(&target)?;
     if let Some(old) = &old {
         // Only root can preserve the owner. For other users the file is theirs already or becomes theirs.
         let _ = fchown(&temporary.file, Some(old.uid()), Some(old.gid()));
@@ -63,13 +63,13 @@ pub fn replace(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
     }
     temporary.write(text)?;
     fs::rename(&temporary.path, &target)?;
-    sync_folder_of(&target);
+    sync_parent_dir(&target);
     Ok(())
 }
 
 /// Writes `text` to `path` with mode 0600, atomically for readers but without syncing. For short-lived files.
-pub fn pass(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
-    let temporary = Temporary::beside(path)?;
+pub fn write_unsynced(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
+    let temporary = TempFile::create_next_to(path)?;
     (&temporary.file).write_all(text.as_ref())?;
     fs::rename(&temporary.path, path)
 }
@@ -77,7 +77,7 @@ pub fn pass(path: &Path, text: impl AsRef<[u8]>) -> io::Result<()> {
 /// Whether `path` names this process's standard output, as `/dev/stdout` and `/proc/self/fd/1` do.
 #[must_use]
 pub fn is_stdout(path: &Path) -> bool {
-    matches!(behind_links(path), Ok(LinkTarget::Open { descriptor: 1, .. }))
+    matches!(resolve_links(path), Ok(LinkTarget::Descriptor { descriptor: 1, .. }))
 }
 
 /// What a path resolves to.
@@ -85,20 +85,20 @@ enum LinkTarget {
     /// A file, which may not exist yet.
     File(PathBuf),
     /// An open descriptor of this process. Such links are magic: their targets are not real paths.
-    Open { path: PathBuf, descriptor: u32 },
+    Descriptor { path: PathBuf, descriptor: u32 },
 }
 
 /// Resolves `path`.
-fn behind_links(path: &Path) -> io::Result<LinkTarget> {
+fn resolve_links(path: &Path) -> io::Result<LinkTarget> {
     let mut target = path.to_owned();
     for _ in 0..LINKS_MAX {
-        if let Some(descriptor) = own_descriptor(&target) {
-            return Ok(LinkTarget::Open { path: target, descriptor });
+        if let Some(descriptor) = descriptor_number(&target) {
+            return Ok(LinkTarget::Descriptor { path: target, descriptor });
         }
         match fs::read_link(&target) {
             Ok(next) => {
                 check_link(&target)?;
-                target = folder_of(&target).join(next);
+                target = parent_dir(&target).join(next);
             }
             Err(_) => return Ok(LinkTarget::File(target)),
         }
@@ -107,20 +107,20 @@ fn behind_links(path: &Path) -> io::Result<LinkTarget> {
 }
 
 /// The descriptor number, if the path is in this process's `/proc/PID/fd` under any name (`/dev/fd`, `/proc/self/fd`).
-fn own_descriptor(path: &Path) -> Option<u32> {
+fn descriptor_number(path: &Path) -> Option<u32> {
     let descriptor = path.file_name()?.to_str()?.parse().ok()?;
-    let folder = fs::canonicalize(folder_of(path)).ok()?;
-    let own = Path::new("/proc").join(std::process::id().to_string());
-    (folder.starts_with(own) && folder.ends_with("fd")).then_some(descriptor)
+    let dir = fs::canonicalize(parent_dir(path)).ok()?;
+    let proc_dir = Path::new("/proc").join(std::process::id().to_string());
+    (dir.starts_with(proc_dir) && dir.ends_with("fd")).then_some(descriptor)
 }
 
 /// Applies the kernel's protected_symlinks rule (proc(5)): refuses a link in a world-writable directory such as `/tmp`
 /// unless this user or the directory's owner owns it.
 fn check_link(link: &Path) -> io::Result<()> {
-    const STICKY_AND_OPEN_TO_ALL: u32 = 0o1002;
-    let (made, folder) = (fs::symlink_metadata(link)?, fs::metadata(folder_of(link))?);
-    let is_open_to_all = folder.mode() & STICKY_AND_OPEN_TO_ALL == STICKY_AND_OPEN_TO_ALL;
-    if is_open_to_all && made.uid() != own_uid() && made.uid() != folder.uid() {
+    const STICKY_WORLD_WRITABLE: u32 = 0o1002;
+    let (link_metadata, dir) = (fs::symlink_metadata(link)?, fs::metadata(parent_dir(link))?);
+    let is_world_writable = dir.mode() & STICKY_WORLD_WRITABLE == STICKY_WORLD_WRITABLE;
+    if is_world_writable && link_metadata.uid() != current_uid() && link_metadata.uid() != dir.uid() {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
     Ok(())
@@ -134,37 +134,37 @@ fn umask() -> u32 {
 }
 
 /// Syncs the directory so that the name survives a crash. Some file systems do not support this.
-fn sync_folder_of(path: &Path) {
-    if let Ok(folder) = File::open(folder_of(path)) {
-        let _ = folder.sync_all();
+fn sync_parent_dir(path: &Path) {
+    if let Ok(dir) = File::open(parent_dir(path)) {
+        let _ = dir.sync_all();
     }
 }
 
-fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+fn parent_dir(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// A temporary file that is removed on drop.
-struct Temporary {
+struct TempFile {
     path: PathBuf,
     file: File,
 }
 
-impl Temporary {
-    fn beside(path: &Path) -> io::Result<Self> {
+impl TempFile {
+    fn create_next_to(path: &Path) -> io::Result<Self> {
         let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
-        let mut hidden = OsString::from(".");
-        hidden.push(name);
+        let mut temp_name = OsString::from(".");
+        temp_name.push(name);
         // Process ids are not unique among hosts that share a home directory.
-        hidden.push(format!(".new.{:016x}", entropy::draw()));
-        let path = folder_of(path).join(hidden);
+        temp_name.push(format!(".new.{:016x}", entropy::random_u64()));
+        let path = parent_dir(path).join(temp_name);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
         Ok(Self { path, file })
     }
 
     /// Creates it with `text`, accessible only to its owner and the given group.
     fn with_secret(path: &Path, text: &str, group: Option<u32>) -> io::Result<Self> {
-        let temporary = Self::beside(path)?;
+        let temporary = Self::create_next_to(path)?;
         if let Some(group) = group {
             fchown(&temporary.file, None, Some(group))?;
             temporary.file.set_permissions(Permissions::from_mode(0o640))?;
@@ -179,7 +179,7 @@ impl Temporary {
     }
 }
 
-impl Drop for Temporary {
+impl Drop for TempFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.path);
     }
@@ -191,61 +191,61 @@ mod tests {
 
     use super::*;
 
-    /// The names in `folder`, sorted.
-    fn names(folder: &Path) -> Vec<OsString> {
-        let mut names: Vec<OsString> = fs::read_dir(folder).unwrap().map(|item| item.unwrap().file_name()).collect();
+    /// The names in `dir`, sorted.
+    fn file_names(dir: &Path) -> Vec<OsString> {
+        let mut names: Vec<OsString> = fs::read_dir(dir).unwrap().map(|item| item.unwrap().file_name()).collect();
         names.sort();
         names
     }
 
     #[test]
-    fn a_new_file_is_its_owners_alone_and_leaves_nothing_beside_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("key");
+    fn creates_private_file_without_leftovers() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("key");
         create(&path, "secret", None).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "secret");
         let metadata = fs::metadata(&path).unwrap();
         assert_eq!((metadata.mode() & 0o7777, metadata.nlink()), (0o600, 1));
-        assert_eq!(names(folder.path()), ["key"]);
+        assert_eq!(file_names(dir.path()), ["key"]);
     }
 
     #[test]
-    fn a_secret_in_the_place_of_another_file_has_none_of_its_readers() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("key");
+    fn replace_secret_resets_permissions() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("key");
         fs::write(&path, "open to all").unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
         replace_secret(&path, "secret", None).unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "secret");
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o7777, 0o600);
-        assert_eq!(names(folder.path()), ["key"]);
+        assert_eq!(file_names(dir.path()), ["key"]);
     }
 
     #[test]
-    fn what_is_there_already_stays_whatever_it_is() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("file"), "old").unwrap();
-        fs::create_dir(folder.path().join("folder")).unwrap();
-        symlink("nowhere", folder.path().join("link")).unwrap();
+    fn create_never_overwrites() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("file"), "old").unwrap();
+        fs::create_dir(dir.path().join("folder")).unwrap();
+        symlink("nowhere", dir.path().join("link")).unwrap();
         for name in ["file", "folder", "link"] {
-            let error = create(&folder.path().join(name), "new", None).expect_err(name);
+            let error = create(&dir.path().join(name), "new", None).expect_err(name);
             assert_eq!(error.kind(), io::ErrorKind::AlreadyExists, "{name}");
         }
-        assert_eq!(fs::read_to_string(folder.path().join("file")).unwrap(), "old");
-        assert_eq!(names(folder.path()), ["file", "folder", "link"]);
+        assert_eq!(fs::read_to_string(dir.path().join("file")).unwrap(), "old");
+        assert_eq!(file_names(dir.path()), ["file", "folder", "link"]);
     }
 
     #[test]
-    fn where_no_file_can_be_made_none_is() {
+    fn create_fails_for_invalid_paths() {
         for path in ["/no/such/folder/key", "/", "..", ""] {
             assert!(create(Path::new(path), "secret", None).is_err(), "{path}");
         }
     }
 
     #[test]
-    fn replacing_keeps_permissions_and_links_and_leaves_nothing_beside() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, link) = (folder.path().join("hosts"), folder.path().join("link"));
+    fn replace_keeps_permissions_and_symlinks() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, link) = (dir.path().join("hosts"), dir.path().join("link"));
         fs::write(&file, "old").unwrap();
         fs::set_permissions(&file, Permissions::from_mode(0o640)).unwrap();
         symlink("hosts", &link).unwrap();
@@ -253,46 +253,46 @@ mod tests {
         assert_eq!(fs::read_to_string(&file).unwrap(), "new");
         assert_eq!(fs::metadata(&file).unwrap().mode() & 0o7777, 0o640);
         assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
-        replace(&folder.path().join("fresh"), "first").unwrap();
-        assert_eq!(names(folder.path()), ["fresh", "hosts", "link"]);
+        replace(&dir.path().join("fresh"), "first").unwrap();
+        assert_eq!(file_names(dir.path()), ["fresh", "hosts", "link"]);
     }
 
     #[test]
-    fn a_link_to_nowhere_gets_its_file_and_a_link_to_itself_is_an_error() {
-        let folder = tempfile::tempdir().unwrap();
-        let link = folder.path().join("link");
+    fn replace_follows_dangling_link_and_rejects_loop() {
+        let dir = tempfile::tempdir().unwrap();
+        let link = dir.path().join("link");
         symlink("there", &link).unwrap();
         replace(&link, "text").unwrap();
-        assert_eq!(fs::read_to_string(folder.path().join("there")).unwrap(), "text");
-        let circle = folder.path().join("circle");
-        symlink("circle", &circle).unwrap();
-        assert!(replace(&circle, "text").is_err());
+        assert_eq!(fs::read_to_string(dir.path().join("there")).unwrap(), "text");
+        let link_loop = dir.path().join("circle");
+        symlink("circle", &link_loop).unwrap();
+        assert!(replace(&link_loop, "text").is_err());
     }
 
     #[test]
-    fn a_folder_is_not_replaced_and_a_device_is_written_straight() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(replace(folder.path(), "text").unwrap_err().kind(), io::ErrorKind::IsADirectory);
+    fn replace_rejects_directory_and_writes_to_device() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(replace(dir.path(), "text").unwrap_err().kind(), io::ErrorKind::IsADirectory);
         replace(Path::new("/dev/null"), "text").unwrap();
         assert!(replace(Path::new("/dev/full"), "text").is_err());
     }
 
     #[test]
-    fn what_this_process_has_open_is_written_straight_by_whichever_name() {
+    fn replace_writes_directly_to_open_descriptors() {
         use std::io::Read;
         use std::os::fd::AsRawFd;
-        for folder in ["/dev/fd", "/proc/self/fd", "/proc/thread-self/fd"] {
+        for dir in ["/dev/fd", "/proc/self/fd", "/proc/thread-self/fd"] {
             let (mut reader, writer) = io::pipe().unwrap();
-            replace(&Path::new(folder).join(writer.as_raw_fd().to_string()), "text").unwrap();
+            replace(&Path::new(dir).join(writer.as_raw_fd().to_string()), "text").unwrap();
             drop(writer);
             let mut text = String::new();
             reader.read_to_string(&mut text).unwrap();
-            assert_eq!(text, "text", "{folder}");
+            assert_eq!(text, "text", "{dir}");
         }
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(b"before ").unwrap();
         replace(&Path::new("/dev/fd").join(file.as_raw_fd().to_string()), "text").unwrap();
-        assert_eq!(file.metadata().unwrap().len(), 11, "after what is there");
+        assert_eq!(file.metadata().unwrap().len(), 11, "the text is appended");
         assert!(is_stdout(Path::new("/dev/stdout")) && is_stdout(Path::new("/proc/self/fd/1")));
         assert!(!is_stdout(Path::new("/dev/stderr")) && !is_stdout(Path::new("1")));
     }

@@ -10,16 +10,16 @@ use std::process::{Command, Stdio};
 
 /// If `path` is on FUSE, waits until another process has read it. Returns whether it is on FUSE. This wait can be
 /// interrupted.
-pub fn wait_for(path: &Path) -> bool {
-    let is_served = fs::read("/proc/self/mountinfo").is_ok_and(|mounts| is_served(&mounts, path));
-    if is_served {
-        go_first(path);
+pub fn trial_read_if_fuse(path: &Path) -> bool {
+    let on_fuse = fs::read("/proc/self/mountinfo").is_ok_and(|mounts| is_on_fuse(&mounts, path));
+    if on_fuse {
+        trial_read(path);
     }
-    is_served
+    on_fuse
 }
 
 /// Waits for a trial read regardless of the file system, which also covers symbolic links.
-pub fn go_first(path: &Path) {
+pub fn trial_read(path: &Path) {
     // If the trial fails, the caller still reads the file and reports the error.
     let _ = Command::new("cat")
         .arg("--")
@@ -32,28 +32,28 @@ pub fn go_first(path: &Path) {
 
 /// Whether the latest, innermost mount that contains `path` is FUSE, according to `mounts` (mountinfo in proc(5)).
 #[must_use]
-pub fn is_served(mounts: &[u8], path: &Path) -> bool {
-    let near = mounts.split(|byte| *byte == b'\n').filter_map(|line| {
-        let mut words = line.split(|byte| *byte == b' ');
-        let point = unescaped(words.nth(4)?);
-        let kind = words.skip_while(|word| *word != b"-").nth(1)?;
-        path.starts_with(&point).then(|| (point.components().count(), kind.starts_with(b"fuse")))
+pub fn is_on_fuse(mounts: &[u8], path: &Path) -> bool {
+    let enclosing_mounts = mounts.split(|byte| *byte == b'\n').filter_map(|line| {
+        let mut fields = line.split(|byte| *byte == b' ');
+        let mount_point = unescape_path(fields.nth(4)?);
+        let fs_type = fields.skip_while(|field| *field != b"-").nth(1)?;
+        path.starts_with(&mount_point).then(|| (mount_point.components().count(), fs_type.starts_with(b"fuse")))
     });
-    near.max_by_key(|(depth, _)| *depth).is_some_and(|(_, is_fuse)| is_fuse)
+    enclosing_mounts.max_by_key(|(depth, _)| *depth).is_some_and(|(_, is_fuse)| is_fuse)
 }
 
 /// Spaces, tabs, newlines and backslashes are escaped as `\` and three octal digits.
 #[must_use]
-pub fn unescaped(mut text: &[u8]) -> PathBuf {
+pub fn unescape_path(mut text: &[u8]) -> PathBuf {
     let mut bytes = Vec::with_capacity(text.len());
     while let [first, rest @ ..] = text {
         let digits = rest.get(..3).and_then(|digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 8).ok());
-        let (byte, after) = match digits {
+        let (byte, remaining) = match digits {
             Some(byte) if *first == b'\\' => (byte, &rest[3..]),
             _ => (*first, rest),
         };
         bytes.push(byte);
-        text = after;
+        text = remaining;
     }
     OsString::from_vec(bytes).into()
 }
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_served_by_a_program_where_the_nearest_file_system_is() {
+    fn innermost_mount_decides_whether_path_is_on_fuse() {
         let mounts = br"22 1 0:20 / / rw,relatime shared:1 - ext4 /dev/sda1 rw
 23 22 0:21 / /proc rw - proc proc rw
 24 23 0:44 /proc/loadavg /proc/loadavg rw,nosuid shared:9 master:3 - fuse.lxcfs lxcfs rw,user_id=0
@@ -81,8 +81,8 @@ mod tests {
             ("/etc/peermon/machines.txt", false),
             ("/over/x", false),
         ] {
-            assert_eq!(is_served(mounts, Path::new(path)), expected, "{path}");
+            assert_eq!(is_on_fuse(mounts, Path::new(path)), expected, "{path}");
         }
-        assert!(!is_served(b"", Path::new("/")));
+        assert!(!is_on_fuse(b"", Path::new("/")));
     }
 }

@@ -11,12 +11,12 @@ use nix::fcntl::{Flock, FlockArg, OFlag};
 /// The lock is held until this value is dropped.
 #[derive(Debug)]
 pub struct Lock {
-    _held: Flock<File>,
+    _guard: Flock<File>,
 }
 
 /// Takes the lock at `path`, or returns `None` if another process holds it. The file is never removed, because another
 /// process may be waiting on it.
-pub fn take(path: &Path) -> io::Result<Option<Lock>> {
+pub fn try_acquire(path: &Path) -> io::Result<Option<Lock>> {
     let flags = OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let file = OpenOptions::new()
         .write(true)
@@ -26,7 +26,7 @@ pub fn take(path: &Path) -> io::Result<Option<Lock>> {
         .custom_flags(flags.bits())
         .open(path)?;
     match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
-        Ok(held) => Ok(Some(Lock { _held: held })),
+        Ok(guard) => Ok(Some(Lock { _guard: guard })),
         Err((_, Errno::EWOULDBLOCK)) => Ok(None),
         Err((_, errno)) => Err(errno.into()),
     }

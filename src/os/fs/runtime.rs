@@ -18,7 +18,7 @@ use nix::sys::time::TimeSpec;
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::lock::{self, Lock};
-use crate::os::process::privileges::{Account, own_uid};
+use crate::os::process::privileges::{Account, current_uid};
 
 /// The listen backlog: enough for a thousand simultaneous clients, and below the kernel's usual limit.
 const BACKLOG: i32 = 1024;
@@ -29,7 +29,7 @@ pub enum Access {
     /// Its owner.
     Private,
     /// All users of the host.
-    Everybody,
+    AllUsers,
     /// This group, to which the owner belongs.
     Group(u32),
 }
@@ -39,14 +39,14 @@ pub enum Access {
 pub enum ClaimError {
     /// Another daemon holds the socket.
     #[error("another daemon is already listening on {}", .0.display())]
-    Taken(PathBuf),
+    InUse(PathBuf),
     /// The directory is insecure: its owner could replace the socket.
-    #[error("{} {why}", .folder.display())]
-    Folder {
+    #[error("{} {reason}", .dir.display())]
+    InsecureDir {
         /// The directory.
-        folder: PathBuf,
+        dir: PathBuf,
         /// What is wrong with it.
-        why: &'static str,
+        reason: &'static str,
     },
     /// The kernel refused.
     #[error("cannot create {}: {error}", .path.display())]
@@ -59,53 +59,56 @@ pub enum ClaimError {
 }
 
 /// Ensures a socket directory that only this process's user can modify. Root creates a missing one for `owner`.
-pub fn make_folder(folder: &Path, access: Access, owner: Option<Account>) -> Result<(), ClaimError> {
-    let failed = |error| ClaimError::Io { path: folder.into(), error };
+pub fn ensure_dir(dir: &Path, access: Access, owner: Option<Account>) -> Result<(), ClaimError> {
+    let io_error = |error| ClaimError::Io { path: dir.into(), error };
     let mode = match access {
         Access::Private | Access::Group(_) => 0o700,
-        Access::Everybody => 0o755,
+        Access::AllUsers => 0o755,
     };
-    match DirBuilder::new().mode(mode).create(folder) {
+    match DirBuilder::new().mode(mode).create(dir) {
         Ok(()) => {
             // Restore the bits that the umask removed.
-            fs::set_permissions(folder, Permissions::from_mode(mode)).map_err(failed)?;
+            fs::set_permissions(dir, Permissions::from_mode(mode)).map_err(io_error)?;
             if let Some(owner) = owner {
-                chown(folder, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
+                chown(dir, Some(owner.uid), Some(owner.gid)).map_err(io_error)?;
             }
         }
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        Err(error) => return Err(failed(error)),
+        Err(error) => return Err(io_error(error)),
     }
-    let metadata = fs::symlink_metadata(folder).map_err(failed)?;
-    let wrong = |why| Err(ClaimError::Folder { folder: folder.into(), why });
-    let trusted = owner.map_or(own_uid(), |owner| owner.uid);
+    let metadata = fs::symlink_metadata(dir).map_err(io_error)?;
+    let insecure = |reason| Err(ClaimError::InsecureDir { dir: dir.into(), reason });
+    let trusted_uid = owner.map_or(current_uid(), |owner| owner.uid);
     if !metadata.is_dir() {
-        return wrong("is not a directory");
+        return insecure("is not a directory");
     }
-    if metadata.uid() != trusted && metadata.uid() != 0 {
-        return wrong("belongs to another user");
+    if metadata.uid() != trusted_uid && metadata.uid() != 0 {
+        return insecure("belongs to another user");
     }
     if metadata.mode() & 0o777 & !mode != 0 {
-        return wrong("is accessible to other users");
+        return insecure("is accessible to other users");
     }
     Ok(())
 }
 
-/// Returns the first successful result of `take` among `folders`. Each is private to this user and is created with its
+/// Returns the first successful result of `action` among `dirs`. Each is private to this user and is created with its
 /// missing parents. The search stops at a directory with a running daemon.
-pub fn in_first<T>(folders: &[PathBuf], take: impl Fn(&Path) -> Result<T, ClaimError>) -> Result<T, ClaimError> {
-    let mut refused = None;
-    for folder in folders {
-        if let Some(above) = folder.parent() {
+pub fn in_first_usable_dir<T>(
+    dirs: &[PathBuf],
+    action: impl Fn(&Path) -> Result<T, ClaimError>,
+) -> Result<T, ClaimError> {
+    let mut last_error = None;
+    for dir in dirs {
+        if let Some(parent) = dir.parent() {
             // The next step reports any error.
-            let _ = DirBuilder::new().recursive(true).mode(0o700).create(above);
+            let _ = DirBuilder::new().recursive(true).mode(0o700).create(parent);
         }
-        match make_folder(folder, Access::Private, None).and_then(|()| take(folder)) {
-            Err(error @ (ClaimError::Folder { .. } | ClaimError::Io { .. })) => refused = Some(error),
-            taken @ (Ok(_) | Err(ClaimError::Taken(_))) => return taken,
+        match ensure_dir(dir, Access::Private, None).and_then(|()| action(dir)) {
+            Err(error @ (ClaimError::InsecureDir { .. } | ClaimError::Io { .. })) => last_error = Some(error),
+            result @ (Ok(_) | Err(ClaimError::InUse(_))) => return result,
         }
     }
-    Err(refused.expect("there is at least one directory"))
+    Err(last_error.expect("there is at least one directory"))
 }
 
 /// The daemon's client socket, which is removed on drop.
@@ -117,27 +120,27 @@ pub struct ClientSocket {
 }
 
 impl ClientSocket {
-    /// Binds `NAME.sock` in `folder` unless a running daemon holds it.
-    pub fn claim(folder: &Path, name: &str, access: Access) -> Result<Self, ClaimError> {
-        let path = folder.join(format!("{name}.sock"));
-        let beside = folder.join(format!("{name}.lock"));
-        let lock = lock::take(&beside).map_err(|error| ClaimError::Io { path: beside, error })?;
-        let lock = lock.ok_or_else(|| ClaimError::Taken(path.clone()))?;
-        let failed = |error| ClaimError::Io { path: path.clone(), error };
+    /// Binds `NAME.sock` in `dir` unless a running daemon holds it.
+    pub fn claim(dir: &Path, name: &str, access: Access) -> Result<Self, ClaimError> {
+        let path = dir.join(format!("{name}.sock"));
+        let lock_path = dir.join(format!("{name}.lock"));
+        let lock = lock::try_acquire(&lock_path).map_err(|error| ClaimError::Io { path: lock_path, error })?;
+        let lock = lock.ok_or_else(|| ClaimError::InUse(path.clone()))?;
+        let io_error = |error| ClaimError::Io { path: path.clone(), error };
         match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_error(error)),
             Ok(()) | Err(_) => {}
         }
-        let listener = listen(&path).map_err(failed)?;
+        let listener = listen(&path).map_err(io_error)?;
         let mode = match access {
             Access::Private => 0o600,
-            Access::Everybody => 0o666,
+            Access::AllUsers => 0o666,
             Access::Group(group) => {
-                chown(&path, None, Some(group)).map_err(failed)?;
+                chown(&path, None, Some(group)).map_err(io_error)?;
                 0o660
             }
         };
-        fs::set_permissions(&path, Permissions::from_mode(mode)).map_err(failed)?;
+        fs::set_permissions(&path, Permissions::from_mode(mode)).map_err(io_error)?;
         Ok(Self { listener, path, _lock: lock })
     }
 
@@ -187,25 +190,25 @@ pub fn listen_tcp(address: std::net::SocketAddr) -> io::Result<std::net::TcpList
 
 /// Cleaners of /tmp (systemd-tmpfiles, tmpreaper, tmpwatch) remove files that are untouched for a day or more. Without
 /// the pid file scripts cannot find the daemon, and without the lock a second daemon would take its socket.
-const TOUCH_PAUSE: Duration = Duration::from_secs(3600);
+const TOUCH_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Periodically touches the files next to `socket`, on a separate thread because the file system may hang.
-pub fn keep_fresh(socket: &Path) {
+pub fn spawn_touch_thread(socket: &Path) {
     let socket = socket.to_owned();
     thread::spawn(move || {
         loop {
-            thread::sleep(TOUCH_PAUSE);
-            touch_beside(&socket);
+            thread::sleep(TOUCH_INTERVAL);
+            touch_runtime_files(&socket);
         }
     });
 }
 
 /// The daemon's files, the record of `peermon net`, and their directory.
-fn touch_beside(socket: &Path) {
-    let beside = ["sock", "lock", "pid", "log", "log.old"].map(|kind| socket.with_extension(kind));
-    let folder = socket.parent().map(Path::to_owned);
-    let record = folder.as_ref().map(|folder| folder.join("net"));
-    for path in beside.into_iter().chain(record).chain(folder) {
+fn touch_runtime_files(socket: &Path) {
+    let sibling_files = ["sock", "lock", "pid", "log", "log.old"].map(|extension| socket.with_extension(extension));
+    let dir = socket.parent().map(Path::to_owned);
+    let record = dir.as_ref().map(|dir| dir.join("net"));
+    for path in sibling_files.into_iter().chain(record).chain(dir) {
         let now = TimeSpec::UTIME_NOW;
         // Missing files are ignored.
         let _ = utimensat(AT_FDCWD, &path, &now, &now, UtimensatFlags::NoFollowSymlink);
@@ -218,7 +221,7 @@ pub struct PidFile(PathBuf);
 
 impl PidFile {
     /// Writes the file next to the socket, whose directory is known to be ours.
-    pub fn beside(socket: &ClientSocket) -> io::Result<Self> {
+    pub fn create(socket: &ClientSocket) -> io::Result<Self> {
         let path = socket.path.with_extension("pid");
         let _ = fs::remove_file(&path);
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o644).open(&path)?;
@@ -241,83 +244,87 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_left_over_socket_is_no_obstacle_and_a_living_daemon_is_not_disturbed() {
-        let folder = tempfile::tempdir().unwrap();
-        drop(UnixListener::bind(folder.path().join("1981.sock")).unwrap()); // Closed, and its file is still there.
-        let first = ClientSocket::claim(folder.path(), "1981", Access::Private).unwrap();
-        let second = ClientSocket::claim(folder.path(), "1981", Access::Private);
-        assert!(matches!(second, Err(ClaimError::Taken(_))), "{second:?}");
+    fn replaces_stale_socket_but_not_live_one() {
+        let dir = tempfile::tempdir().unwrap();
+        drop(UnixListener::bind(dir.path().join("1981.sock")).unwrap()); // Closed, and its file is still there.
+        let first = ClientSocket::claim(dir.path(), "1981", Access::Private).unwrap();
+        let second = ClientSocket::claim(dir.path(), "1981", Access::Private);
+        assert!(matches!(second, Err(ClaimError::InUse(_))), "{second:?}");
         UnixStream::connect(first.path()).unwrap();
         let path = first.path().to_owned();
         drop(first);
         assert!(!path.exists());
-        ClientSocket::claim(folder.path(), "1981", Access::Everybody).unwrap();
+        ClientSocket::claim(dir.path(), "1981", Access::AllUsers).unwrap();
     }
 
     #[test]
-    fn a_folder_that_others_can_change_is_not_used() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("peermon-7");
-        make_folder(&path, Access::Private, None).unwrap();
+    fn rejects_directory_writable_by_others() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("peermon-7");
+        ensure_dir(&path, Access::Private, None).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o700);
         fs::set_permissions(&path, Permissions::from_mode(0o777)).unwrap();
-        assert!(matches!(make_folder(&path, Access::Private, None), Err(ClaimError::Folder { .. })));
-        let link = folder.path().join("link");
-        symlink(folder.path(), &link).unwrap();
-        assert!(matches!(make_folder(&link, Access::Private, None), Err(ClaimError::Folder { .. })));
-        let missing = folder.path().join("no/such");
-        assert!(matches!(make_folder(&missing, Access::Private, None), Err(ClaimError::Io { .. })));
+        assert!(matches!(ensure_dir(&path, Access::Private, None), Err(ClaimError::InsecureDir { .. })));
+        let link = dir.path().join("link");
+        symlink(dir.path(), &link).unwrap();
+        assert!(matches!(ensure_dir(&link, Access::Private, None), Err(ClaimError::InsecureDir { .. })));
+        let missing = dir.path().join("no/such");
+        assert!(matches!(ensure_dir(&missing, Access::Private, None), Err(ClaimError::Io { .. })));
     }
 
     #[test]
-    fn where_one_folder_cannot_be_had_the_next_one_is_taken_and_what_is_missing_above_it_is_made() {
+    fn falls_back_to_next_directory_and_creates_parents() {
         let base = tempfile::tempdir().unwrap();
-        let [open, home] = ["peermon-7", "home/.local/state/peermon/node1"].map(|name| base.path().join(name));
-        fs::create_dir(&open).unwrap();
-        fs::set_permissions(&open, Permissions::from_mode(0o777)).unwrap();
-        let claim = |folder: &Path| ClientSocket::claim(folder, "1981", Access::Private);
-        assert!(matches!(in_first(std::slice::from_ref(&open), claim), Err(ClaimError::Folder { .. })));
-        let socket = in_first(&[open.clone(), home.clone()], claim).unwrap();
+        let [world_writable, home] =
+            ["peermon-7", "home/.local/state/peermon/node1"].map(|name| base.path().join(name));
+        fs::create_dir(&world_writable).unwrap();
+        fs::set_permissions(&world_writable, Permissions::from_mode(0o777)).unwrap();
+        let claim = |dir: &Path| ClientSocket::claim(dir, "1981", Access::Private);
+        assert!(matches!(
+            in_first_usable_dir(std::slice::from_ref(&world_writable), claim),
+            Err(ClaimError::InsecureDir { .. })
+        ));
+        let socket = in_first_usable_dir(&[world_writable.clone(), home.clone()], claim).unwrap();
         assert_eq!(socket.path(), home.join("1981.sock"));
         assert_eq!(fs::metadata(base.path().join("home/.local")).unwrap().mode() & 0o777, 0o700);
         // A name that is too long for a socket.
         let long = base.path().join("long".repeat(30));
         let other = base.path().join("other");
-        assert_eq!(in_first(&[long, other.clone()], claim).unwrap().path(), other.join("1981.sock"));
+        assert_eq!(in_first_usable_dir(&[long, other.clone()], claim).unwrap().path(), other.join("1981.sock"));
         // A directory with a running daemon is not skipped.
-        assert!(matches!(in_first(&[home, other], claim), Err(ClaimError::Taken(_))));
+        assert!(matches!(in_first_usable_dir(&[home, other], claim), Err(ClaimError::InUse(_))));
     }
 
     #[test]
-    fn files_of_a_living_daemon_are_never_old_enough_for_what_tidies_tmp() {
-        let folder = tempfile::tempdir().unwrap();
-        let socket = ClientSocket::claim(folder.path(), "1981", Access::Private).unwrap();
-        let _pid = PidFile::beside(&socket).unwrap();
-        let ours = ["1981.sock", "1981.lock", "1981.pid", "1981.log", "net", ""];
+    fn touches_only_this_daemons_runtime_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = ClientSocket::claim(dir.path(), "1981", Access::Private).unwrap();
+        let _pid = PidFile::create(&socket).unwrap();
+        let daemon_files = ["1981.sock", "1981.lock", "1981.pid", "1981.log", "net", ""];
         for name in ["1981.log", "net", "1982.pid"] {
-            fs::write(folder.path().join(name), "").unwrap();
+            fs::write(dir.path().join(name), "").unwrap();
         }
-        let age = |name: &str| fs::symlink_metadata(folder.path().join(name)).unwrap().modified().unwrap().elapsed();
-        for name in ours.into_iter().chain(["1982.pid"]) {
+        let age = |name: &str| fs::symlink_metadata(dir.path().join(name)).unwrap().modified().unwrap().elapsed();
+        for name in daemon_files.into_iter().chain(["1982.pid"]) {
             let old = TimeSpec::new(1_000_000_000, 0);
-            utimensat(AT_FDCWD, &folder.path().join(name), &old, &old, UtimensatFlags::NoFollowSymlink).unwrap();
+            utimensat(AT_FDCWD, &dir.path().join(name), &old, &old, UtimensatFlags::NoFollowSymlink).unwrap();
         }
-        touch_beside(socket.path());
-        for name in ours {
+        touch_runtime_files(socket.path());
+        for name in daemon_files {
             assert!(age(name).unwrap_or_default() < Duration::from_secs(60), "{name}");
         }
-        assert!(age("1982.pid").unwrap() > Duration::from_secs(60), "another daemon's are its own affair");
+        assert!(age("1982.pid").unwrap() > Duration::from_secs(60), "another daemon's files are not touched");
     }
 
     #[test]
-    fn a_pid_file_goes_with_its_daemon() {
-        let folder = tempfile::tempdir().unwrap();
-        let socket = ClientSocket::claim(folder.path(), "1981", Access::Private).unwrap();
-        fs::write(folder.path().join("1981.pid"), "left over").unwrap();
-        let pid = PidFile::beside(&socket).unwrap();
-        let written = fs::read_to_string(folder.path().join("1981.pid")).unwrap();
+    fn pid_file_is_removed_on_drop() {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = ClientSocket::claim(dir.path(), "1981", Access::Private).unwrap();
+        fs::write(dir.path().join("1981.pid"), "left over").unwrap();
+        let pid = PidFile::create(&socket).unwrap();
+        let written = fs::read_to_string(dir.path().join("1981.pid")).unwrap();
         assert_eq!(written.trim().parse(), Ok(std::process::id()));
         drop(pid);
-        assert!(!folder.path().join("1981.pid").exists());
+        assert!(!dir.path().join("1981.pid").exists());
     }
 }

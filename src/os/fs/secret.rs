@@ -15,7 +15,7 @@ const SECRET_FILE_MAX: u64 = 64 << 10;
 
 /// The trusted owners of key files, besides root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trusted {
+pub struct TrustedOwners {
     /// The user of the key.
     pub uid: u32,
     /// The group that may read the key (group `peermon`), if it exists.
@@ -42,10 +42,10 @@ pub enum SecretError {
     NotAFile(PathBuf),
     /// It is a symbolic link, so anyone who can change the link chooses the key.
     #[error("{} is a symbolic link", .0.display())]
-    Link(PathBuf),
+    Symlink(PathBuf),
     /// Its owner can replace the key.
     #[error("{} belongs to user {owner}, not to root or user {user}", .path.display())]
-    Owner {
+    WrongOwner {
         /// The file.
         path: PathBuf,
         /// Its owner.
@@ -57,15 +57,15 @@ pub enum SecretError {
     },
     /// Others can read or change it.
     #[error("{} is accessible to other users (mode {mode:04o})", .path.display())]
-    Open {
+    TooPermissive {
         /// The file.
         path: PathBuf,
         /// Its permissions.
         mode: u32,
         /// The correct permissions, which keep read access for a trusted group.
-        wanted: u32,
+        required_mode: u32,
         /// The user who must then own it in order to read it.
-        give_to: Option<u32>,
+        new_owner: Option<u32>,
         /// Whether it contains a key.
         is_key: bool,
     },
@@ -82,21 +82,25 @@ impl SecretError {
     #[must_use]
     pub fn hint(&self) -> Option<String> {
         match self {
-            Self::Open { is_key: false, .. } | Self::Owner { is_key: false, .. } => None,
-            Self::Open { path, wanted, give_to: None, .. } => Some(format!("chmod {wanted:o} {}", shell::path(path))),
-            Self::Open { path, wanted, give_to: Some(user), .. } => {
-                Some(format!("chmod {wanted:o} {0} && chown {user} {0}", shell::path(path)))
+            Self::TooPermissive { is_key: false, .. } | Self::WrongOwner { is_key: false, .. } => None,
+            Self::TooPermissive { path, required_mode, new_owner: None, .. } => {
+                Some(format!("chmod {required_mode:o} {}", shell::quote_path(path)))
             }
-            Self::Owner { path, user, is_key: true, .. } => Some(format!("chown {user} {}", shell::path(path))),
-            Self::Link(path) => Some(format!("specify the link's target instead of {}", shell::path(path))),
+            Self::TooPermissive { path, required_mode, new_owner: Some(user), .. } => {
+                Some(format!("chmod {required_mode:o} {0} && chown {user} {0}", shell::quote_path(path)))
+            }
+            Self::WrongOwner { path, user, is_key: true, .. } => {
+                Some(format!("chown {user} {}", shell::quote_path(path)))
+            }
+            Self::Symlink(path) => Some(format!("specify the link's target instead of {}", shell::quote_path(path))),
             Self::NotAFile(_) | Self::TooLarge(_) | Self::NotText(_) => {
                 Some("create a key file with peermon keygen FILE".to_owned())
             }
             Self::Unreadable { path, user, owner: Some(owner), .. } if owner == user => {
-                Some(format!("chmod 600 {}", shell::path(path)))
+                Some(format!("chmod 600 {}", shell::quote_path(path)))
             }
             Self::Unreadable { path, user, owner: Some(_), .. } => {
-                Some(format!("make it readable by the daemon's user: chown {user} {}", shell::path(path)))
+                Some(format!("make it readable by the daemon's user: chown {user} {}", shell::quote_path(path)))
             }
             Self::Unreadable { .. } => None,
         }
@@ -105,7 +109,11 @@ impl SecretError {
 
 /// Reads the key file at `path`, or returns `None` if it does not exist. The text is wiped on drop. `is_key` checks
 /// whether a text is a valid key.
-pub fn read(path: &Path, trusted: Trusted, is_key: fn(&str) -> bool) -> Result<Option<Zeroizing<String>>, SecretError> {
+pub fn read(
+    path: &Path,
+    trusted: TrustedOwners,
+    is_key: fn(&str) -> bool,
+) -> Result<Option<Zeroizing<String>>, SecretError> {
     let unreadable = |error: io::Error| {
         let denied = error.kind() == io::ErrorKind::PermissionDenied;
         let file = fs::symlink_metadata(path).ok().filter(|metadata| denied && metadata.is_file());
@@ -113,7 +121,7 @@ pub fn read(path: &Path, trusted: Trusted, is_key: fn(&str) -> bool) -> Result<O
         SecretError::Unreadable { path: path.into(), error, user: trusted.uid, owner }
     };
     // Opening a device can have side effects. Only root could put one there after this check.
-    if fs::symlink_metadata(path).is_ok_and(|there| !there.is_file() && !there.is_symlink()) {
+    if fs::symlink_metadata(path).is_ok_and(|entry| !entry.is_file() && !entry.is_symlink()) {
         return Err(SecretError::NotAFile(path.into()));
     }
     // Open without blocking, in case the path is a pipe.
@@ -121,27 +129,33 @@ pub fn read(path: &Path, trusted: Trusted, is_key: fn(&str) -> bool) -> Result<O
     let file = match OpenOptions::new().read(true).custom_flags(flags.bits()).open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) if error.raw_os_error() == Some(nix::libc::ELOOP) => return Err(SecretError::Link(path.into())),
+        Err(error) if error.raw_os_error() == Some(nix::libc::ELOOP) => return Err(SecretError::Symlink(path.into())),
         Err(error) => return Err(unreadable(error)),
     };
     let metadata = file.metadata().map_err(unreadable)?;
     if !metadata.is_file() {
         return Err(SecretError::NotAFile(path.into()));
     }
-    let holds_key = || content(path, &file).is_ok_and(|text| is_key(&text));
+    let holds_key = || read_content(path, &file).is_ok_and(|text| is_key(&text));
     if metadata.uid() != 0 && metadata.uid() != trusted.uid {
         let (owner, user, is_key) = (metadata.uid(), trusted.uid, holds_key());
-        return Err(SecretError::Owner { path: path.into(), owner, user, is_key });
+        return Err(SecretError::WrongOwner { path: path.into(), owner, user, is_key });
     }
     let mode = metadata.mode() & 0o7777;
     let group_may_read = if trusted.gid == Some(metadata.gid()) { 0o040 } else { 0 };
     if mode & 0o077 & !group_may_read != 0 {
-        let wanted = 0o600 | mode & group_may_read;
+        let required_mode = 0o600 | mode & group_may_read;
         // Once restricted, a file owned by root is unreadable for an unprivileged daemon.
-        let give_to = (metadata.uid() != trusted.uid && wanted & 0o040 == 0).then_some(trusted.uid);
-        return Err(SecretError::Open { path: path.into(), mode, wanted, give_to, is_key: holds_key() });
+        let new_owner = (metadata.uid() != trusted.uid && required_mode & 0o040 == 0).then_some(trusted.uid);
+        return Err(SecretError::TooPermissive {
+            path: path.into(),
+            mode,
+            required_mode,
+            new_owner,
+            is_key: holds_key(),
+        });
     }
-    match content(path, &file) {
+    match read_content(path, &file) {
         Ok(text) => Ok(Some(text)),
         Err(ContentError::Read(error)) => Err(unreadable(error)),
         Err(ContentError::Secret(error)) => Err(error),
@@ -155,10 +169,10 @@ enum ContentError {
 }
 
 /// Reads the open file at `path`.
-fn content(path: &Path, file: &File) -> Result<Zeroizing<String>, ContentError> {
+fn read_content(path: &Path, file: &File) -> Result<Zeroizing<String>, ContentError> {
     // Allocate enough at once, because reallocation would leave a copy of the key behind.
-    let room = file.metadata().map_or(0, |metadata| metadata.len().min(SECRET_FILE_MAX)) + 64;
-    let mut bytes = Zeroizing::new(Vec::with_capacity(room as usize));
+    let capacity = file.metadata().map_or(0, |metadata| metadata.len().min(SECRET_FILE_MAX)) + 64;
+    let mut bytes = Zeroizing::new(Vec::with_capacity(capacity as usize));
     file.take(SECRET_FILE_MAX + 1).read_to_end(&mut bytes).map_err(ContentError::Read)?;
     if bytes.len() as u64 > SECRET_FILE_MAX {
         return Err(ContentError::Secret(SecretError::TooLarge(path.into())));
@@ -184,83 +198,85 @@ mod tests {
         text == "secret"
     }
 
-    fn read_with(mode: u32, trusted: Trusted) -> Result<Option<String>, SecretError> {
-        read_text_with("secret", mode, trusted)
+    fn read_with_mode(mode: u32, trusted: TrustedOwners) -> Result<Option<String>, SecretError> {
+        read_text_with_mode("secret", mode, trusted)
     }
 
-    fn read_text_with(text: &str, mode: u32, trusted: Trusted) -> Result<Option<String>, SecretError> {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("gossip.key");
+    fn read_text_with_mode(text: &str, mode: u32, trusted: TrustedOwners) -> Result<Option<String>, SecretError> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("gossip.key");
         fs::write(&path, text).unwrap();
         fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
         Ok(read(&path, trusted, is_key)?.map(|text| text.to_string()))
     }
 
-    fn me() -> Trusted {
-        Trusted { uid: getuid().as_raw(), gid: None }
+    fn current_user() -> TrustedOwners {
+        TrustedOwners { uid: getuid().as_raw(), gid: None }
     }
 
     #[test]
-    fn a_key_file_that_only_its_owner_reads_is_read() {
-        assert_eq!(read_with(0o600, me()).unwrap(), Some("secret".to_owned()));
-        assert_eq!(read_with(0o400, me()).unwrap(), Some("secret".to_owned()));
+    fn reads_owner_only_key_file() {
+        assert_eq!(read_with_mode(0o600, current_user()).unwrap(), Some("secret".to_owned()));
+        assert_eq!(read_with_mode(0o400, current_user()).unwrap(), Some("secret".to_owned()));
     }
 
     #[test]
-    fn a_key_file_that_others_can_read_or_change_is_refused_with_the_chmod_that_fixes_it() {
+    fn permissive_key_file_is_rejected_with_chmod_hint() {
         for mode in [0o644, 0o604, 0o602, 0o660, 0o640, 0o610] {
-            let error = read_with(mode, me()).expect_err("too open");
-            assert!(matches!(error, SecretError::Open { .. }), "{mode:o}: {error}");
+            let error = read_with_mode(mode, current_user()).expect_err("too open");
+            assert!(matches!(error, SecretError::TooPermissive { .. }), "{mode:o}: {error}");
             assert!(error.hint().unwrap().starts_with("chmod 600 "));
         }
-        let peermon = Trusted { gid: Some(nix::unistd::getgid().as_raw()), ..me() };
-        assert_eq!(read_with(0o640, peermon).unwrap(), Some("secret".to_owned()));
+        let with_group = TrustedOwners { gid: Some(nix::unistd::getgid().as_raw()), ..current_user() };
+        assert_eq!(read_with_mode(0o640, with_group).unwrap(), Some("secret".to_owned()));
         for mode in [0o660, 0o644] {
-            let error = read_with(mode, peermon).expect_err("too open");
+            let error = read_with_mode(mode, with_group).expect_err("too open");
             assert!(error.hint().unwrap().starts_with("chmod 640 "), "{mode:o}: {error}");
         }
         if getuid().is_root() {
-            let error = read_with(0o644, Trusted { uid: 950, gid: None }).expect_err("too open");
+            let error = read_with_mode(0o644, TrustedOwners { uid: 950, gid: None }).expect_err("too open");
             assert!(error.hint().unwrap().contains(" && chown 950 "), "{error}");
         }
     }
 
     #[test]
-    fn a_file_that_holds_no_key_is_refused_without_a_chmod_that_would_spoil_it() {
-        let error = read_text_with("root:x:0:0:root:/root:/bin/bash", 0o644, me()).expect_err("too open");
-        assert!(matches!(error, SecretError::Open { is_key: false, .. }), "{error}");
+    fn no_chmod_hint_for_file_without_key() {
+        let error =
+            read_text_with_mode("root:x:0:0:root:/root:/bin/bash", 0o644, current_user()).expect_err("too open");
+        assert!(matches!(error, SecretError::TooPermissive { is_key: false, .. }), "{error}");
         assert_eq!(error.hint(), None);
-        let passwd = read(Path::new("/etc/passwd"), me(), is_key).expect_err("no key");
+        let passwd = read(Path::new("/etc/passwd"), current_user(), is_key).expect_err("no key");
         assert_eq!(passwd.hint(), None, "{passwd}");
     }
 
     #[test]
-    fn a_link_a_folder_a_pipe_or_a_huge_file_is_no_key_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let link = folder.path().join("link");
+    fn rejects_symlink_directory_pipe_and_huge_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let link = dir.path().join("link");
         symlink("/etc/hostname", &link).unwrap();
-        assert!(matches!(read(&link, me(), is_key), Err(SecretError::Link(_))));
-        assert!(matches!(read(folder.path(), me(), is_key), Err(SecretError::NotAFile(_))));
-        let pipe = folder.path().join("pipe");
+        assert!(matches!(read(&link, current_user(), is_key), Err(SecretError::Symlink(_))));
+        assert!(matches!(read(dir.path(), current_user(), is_key), Err(SecretError::NotAFile(_))));
+        let pipe = dir.path().join("pipe");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRUSR).unwrap();
-        assert!(matches!(read(&pipe, me(), is_key), Err(SecretError::NotAFile(_))));
-        let huge = folder.path().join("huge");
+        assert!(matches!(read(&pipe, current_user(), is_key), Err(SecretError::NotAFile(_))));
+        let huge = dir.path().join("huge");
         fs::write(&huge, vec![b'x'; 70_000]).unwrap();
         fs::set_permissions(&huge, Permissions::from_mode(0o600)).unwrap();
-        assert!(matches!(read(&huge, me(), is_key), Err(SecretError::TooLarge(_))));
-        assert!(read(&folder.path().join("none"), me(), is_key).unwrap().is_none());
+        assert!(matches!(read(&huge, current_user(), is_key), Err(SecretError::TooLarge(_))));
+        assert!(read(&dir.path().join("none"), current_user(), is_key).unwrap().is_none());
     }
 
     #[test]
-    fn somebody_elses_key_file_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("gossip.key");
+    fn rejects_key_file_of_another_user() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("gossip.key");
         fs::write(&path, "secret").unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
         let owner = if getuid().is_root() { 12345 } else { getuid().as_raw() };
         chown(&path, Some(owner), None).unwrap();
-        let error = read(&path, Trusted { uid: owner + 1, gid: None }, is_key).expect_err("somebody else's");
-        assert!(matches!(error, SecretError::Owner { .. }), "{error}");
-        assert!(read(&path, Trusted { uid: owner, gid: None }, is_key).is_ok());
+        let error =
+            read(&path, TrustedOwners { uid: owner + 1, gid: None }, is_key).expect_err("the file has another owner");
+        assert!(matches!(error, SecretError::WrongOwner { .. }), "{error}");
+        assert!(read(&path, TrustedOwners { uid: owner, gid: None }, is_key).is_ok());
     }
 }

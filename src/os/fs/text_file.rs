@@ -15,37 +15,37 @@ pub const TEXT_FILE_MAX: u64 = 4 << 20;
 
 /// Which kinds of file may be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TextSource {
+pub enum AllowedFiles {
     /// Any kind, including a pipe, which may block. For paths that the user chose.
-    Anything,
+    Any,
     /// Regular files only. For paths that another user controls and may replace at any moment.
-    FilesOnly,
+    RegularOnly,
 }
 
 /// The path is neither a regular file nor a directory.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("it is a pipe, a socket or a device")]
-pub struct NoFile;
+pub struct NotRegularFile;
 
-impl NoFile {
+impl NotRegularFile {
     /// Whether this is the cause of `error`.
     #[must_use]
-    pub fn is_why(error: &io::Error) -> bool {
-        error.get_ref().is_some_and(|why| why.is::<Self>())
+    pub fn is_cause_of(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|inner| inner.is::<Self>())
     }
 }
 
-/// Reads and decodes the file at `path` if `source` allows its kind.
-pub fn read_text(path: &Path, source: TextSource) -> io::Result<String> {
-    read_from(match source {
-        TextSource::Anything => File::open(path)?,
-        TextSource::FilesOnly => open_file(path)?,
+/// Reads and decodes the file at `path` if its kind is `allowed`.
+pub fn read_text(path: &Path, allowed: AllowedFiles) -> io::Result<String> {
+    read_from(match allowed {
+        AllowedFiles::Any => File::open(path)?,
+        AllowedFiles::RegularOnly => open_regular_file(path)?,
     })
 }
 
 /// Reads and decodes the file or pipe at `path`.
 pub fn read(path: &Path) -> io::Result<String> {
-    read_text(path, TextSource::Anything)
+    read_text(path, AllowedFiles::Any)
 }
 
 /// Reads and decodes an open file, such as standard input.
@@ -60,14 +60,14 @@ pub fn read_from(file: impl Read) -> io::Result<String> {
 
 /// Opens a regular file without a race: pins the inode with `O_PATH`, checks its type, then reopens it. This never blocks on a pipe
 /// and never opens a device, which can have side effects.
-fn open_file(path: &Path) -> io::Result<File> {
-    let held = OpenOptions::new().read(true).custom_flags(libc::O_PATH).open(path)?;
-    let metadata = held.metadata()?;
+fn open_regular_file(path: &Path) -> io::Result<File> {
+    let pinned = OpenOptions::new().read(true).custom_flags(libc::O_PATH).open(path)?;
+    let metadata = pinned.metadata()?;
     if !metadata.is_file() && !metadata.is_dir() {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, NoFile));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, NotRegularFile));
     }
     let flags = libc::O_NONBLOCK | libc::O_NOCTTY;
-    OpenOptions::new().read(true).custom_flags(flags).open(format!("/proc/self/fd/{}", held.as_raw_fd()))
+    OpenOptions::new().read(true).custom_flags(flags).open(format!("/proc/self/fd/{}", pinned.as_raw_fd()))
 }
 
 #[cfg(test)]
@@ -80,52 +80,52 @@ mod tests {
     use super::*;
 
     /// The minimum number of reads with each outcome.
-    const TURNS: usize = 2_000;
+    const READS_MIN: usize = 2_000;
 
     #[test]
     fn swapping_in_a_pipe_never_blocks() {
-        let folder = tempfile::tempdir().unwrap();
-        let [file, pipe, path, next] = ["file", "pipe", "machines.txt", "next"].map(|name| folder.path().join(name));
+        let dir = tempfile::tempdir().unwrap();
+        let [file, pipe, path, next] = ["file", "pipe", "machines.txt", "next"].map(|name| dir.path().join(name));
         fs::write(&file, "node1\n").unwrap();
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         symlink(&file, &path).unwrap();
-        let is_over = AtomicBool::new(false);
-        let (mut texts, mut refused) = (0, 0);
+        let is_done = AtomicBool::new(false);
+        let (mut accepted, mut rejected) = (0, 0);
         thread::scope(|scope| {
-            let flip = || {
-                for there in [&file, &pipe, &file, Path::new("/dev/zero")].into_iter().cycle() {
-                    if is_over.load(Ordering::Relaxed) {
+            let swap_targets = || {
+                for target in [&file, &pipe, &file, Path::new("/dev/zero")].into_iter().cycle() {
+                    if is_done.load(Ordering::Relaxed) {
                         return;
                     }
-                    symlink(there, &next).unwrap();
+                    symlink(target, &next).unwrap();
                     fs::rename(&next, &path).unwrap();
                 }
             };
-            scope.spawn(flip);
-            while texts < TURNS || refused < TURNS {
-                match read_text(&path, TextSource::FilesOnly) {
+            scope.spawn(swap_targets);
+            while accepted < READS_MIN || rejected < READS_MIN {
+                match read_text(&path, AllowedFiles::RegularOnly) {
                     Ok(text) => {
                         assert_eq!(text, "node1\n");
-                        texts += 1;
+                        accepted += 1;
                     }
                     Err(error) => {
-                        assert!(NoFile::is_why(&error), "{error}");
-                        refused += 1;
+                        assert!(NotRegularFile::is_cause_of(&error), "{error}");
+                        rejected += 1;
                     }
                 }
             }
-            is_over.store(true, Ordering::Relaxed);
+            is_done.store(true, Ordering::Relaxed);
         });
     }
 
     #[test]
     fn reads_a_pipe() {
-        let folder = tempfile::tempdir().unwrap();
-        let pipe = folder.path().join("pipe");
+        let dir = tempfile::tempdir().unwrap();
+        let pipe = dir.path().join("pipe");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         thread::scope(|scope| {
             scope.spawn(|| fs::write(&pipe, "node1\n").unwrap());
-            assert_eq!(read_text(&pipe, TextSource::Anything).unwrap(), "node1\n");
+            assert_eq!(read_text(&pipe, AllowedFiles::Any).unwrap(), "node1\n");
         });
     }
 }

@@ -7,8 +7,8 @@ use nix::net::if_::if_nametoindex;
 
 use super::links::{self, LinkState};
 use super::routes;
-pub use super::routes::{is_without_network, networks};
-use crate::model::{Family, NETWORK_ADDRESSES_MAX, NetworkList, can_be_told};
+pub use super::routes::{has_only_loopback, networks};
+use crate::model::{Family, NETWORK_ADDRESSES_MAX, NetworkList, is_advertisable};
 
 /// An address of an interface that is up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,19 +18,19 @@ pub struct LocalAddress {
     /// One of its addresses.
     pub address: IpAddr,
     /// Whether the interface leads to other hosts.
-    pub standing: LinkState,
+    pub link_state: LinkState,
 }
 
 impl LocalAddress {
     /// Whether another host could use it.
     fn is_usable(&self) -> bool {
-        can_be_told(self.address) && self.standing != LinkState::Idle
+        is_advertisable(self.address) && self.link_state != LinkState::Disconnected
     }
 }
 
 /// The configured choice of address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wish {
+pub enum AddressPreference {
     /// `--advertise`
     Address(IpAddr),
     /// `--interface`
@@ -41,26 +41,26 @@ pub enum Wish {
 
 /// The requirements for the advertised address.
 #[derive(Clone, Debug, Default)]
-pub struct AddressNeeds<'a> {
+pub struct AddressRequirements<'a> {
     /// The peers that this host must reach.
     pub peers: &'a [SocketAddr],
     /// Whether some seed names do not resolve yet.
-    pub is_unresolved: bool,
+    pub has_unresolved_seeds: bool,
     /// The addresses that peers accept, assuming that they have the same allowlist.
-    pub valid: NetworkList,
+    pub allowlist: NetworkList,
     /// The currently advertised address, which is kept if possible.
-    pub told: Option<IpAddr>,
+    pub current_address: Option<IpAddr>,
     /// An address family that gets no replies while the other one does.
-    pub silent: Option<Family>,
+    pub silent_family: Option<Family>,
 }
 
 /// The addresses to advertise.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Advertised {
+pub struct AdvertisedAddresses {
     /// The primary address.
     pub address: IpAddr,
-    /// The secondary addresses, sorted, as many as fit in a card.
-    pub more: Vec<IpAddr>,
+    /// The secondary addresses, sorted, as many as fit in the host metadata.
+    pub secondary: Vec<IpAddr>,
 }
 
 /// Why there is no address to advertise.
@@ -80,7 +80,7 @@ pub enum AdvertiseError {
     NoNetwork,
     /// There is a network, but no route to the peers.
     #[error("no route to any seed host, such as {0}")]
-    NoWay(SocketAddr),
+    NoRoute(SocketAddr),
     /// There are several networks, and it is not yet known which one the peers are on.
     #[error("none of the seed host names resolves yet")]
     Unresolved,
@@ -89,31 +89,31 @@ pub enum AdvertiseError {
 impl AdvertiseError {
     /// Whether an address may still appear because the network is not fully up yet.
     #[must_use]
-    pub fn may_pass(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
-            Self::NoAddress(_) | Self::NoNetwork | Self::NoWay(_) | Self::Unresolved => true,
-            Self::NoSuchAddress(_) | Self::NoSuchInterface(_) => !local().iter().any(LocalAddress::is_usable),
+            Self::NoAddress(_) | Self::NoNetwork | Self::NoRoute(_) | Self::Unresolved => true,
+            Self::NoSuchAddress(_) | Self::NoSuchInterface(_) => !local_addresses().iter().any(LocalAddress::is_usable),
         }
     }
 }
 
 /// All addresses of interfaces that are up, in the kernel's order.
 #[must_use]
-pub fn local() -> Vec<LocalAddress> {
-    let links = links::links();
-    let mut found = routes::addresses();
-    found.sort_by_key(|(interface, address)| (address.is_ipv6(), if_nametoindex(&**interface).ok()));
-    let standing = |(interface, address): (String, IpAddr)| {
-        let standing = links::standing(&interface, &links);
-        LocalAddress { interface, address, standing }
+pub fn local_addresses() -> Vec<LocalAddress> {
+    let links = links::list_links();
+    let mut addresses = routes::addresses();
+    addresses.sort_by_key(|(interface, address)| (address.is_ipv6(), if_nametoindex(&**interface).ok()));
+    let to_local_address = |(interface, address): (String, IpAddr)| {
+        let link_state = links::link_state(&interface, &links);
+        LocalAddress { interface, address, link_state }
     };
-    found.into_iter().map(standing).collect()
+    addresses.into_iter().map(to_local_address).collect()
 }
 
 /// Whether `address` is local. This asks the kernel, because all of 127.0.0.0/8 is local but only one address of it is
 /// listed.
 #[must_use]
-pub fn is_here(address: IpAddr) -> bool {
+pub fn is_local(address: IpAddr) -> bool {
     match UdpSocket::bind((address, 0)) {
         Ok(_) => !address.is_unspecified(),
         Err(error) => !matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported),
@@ -123,276 +123,356 @@ pub fn is_here(address: IpAddr) -> bool {
 /// The source address of datagrams to `peer`.
 #[must_use]
 pub fn source_towards(peer: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr = if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
+    let wildcard: IpAddr = if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((wildcard, 0)).ok()?;
     socket.connect(peer).ok()?;
     Some(socket.local_addr().ok()?.ip()).filter(|address| !address.is_unspecified())
 }
 
 /// Chooses the addresses to advertise for a daemon on `port`.
-pub fn choose(wish: &Wish, purpose: &AddressNeeds<'_>, port: u16) -> Result<Advertised, AdvertiseError> {
-    let locals = local();
-    let address = match wish {
-        Wish::Address(address) if is_here(*address) => *address,
-        Wish::Address(address) => return Err(AdvertiseError::NoSuchAddress(*address)),
-        Wish::Interface(name) => of_interface(&locals, name, purpose.silent)?,
-        Wish::Any => {
-            let peers: Vec<SocketAddr> = purpose.peers.iter().copied().filter(|peer| !is_me(*peer, port)).collect();
-            any(&locals, &AddressNeeds { peers: &peers, ..purpose.clone() }, source_towards)?
+pub fn choose(
+    preference: &AddressPreference,
+    requirements: &AddressRequirements<'_>,
+    port: u16,
+) -> Result<AdvertisedAddresses, AdvertiseError> {
+    let locals = local_addresses();
+    let address = match preference {
+        AddressPreference::Address(address) if is_local(*address) => *address,
+        AddressPreference::Address(address) => return Err(AdvertiseError::NoSuchAddress(*address)),
+        AddressPreference::Interface(name) => interface_address(&locals, name, requirements.silent_family)?,
+        AddressPreference::Any => {
+            let peers: Vec<SocketAddr> =
+                requirements.peers.iter().copied().filter(|peer| !is_self(*peer, port)).collect();
+            choose_automatically(
+                &locals,
+                &AddressRequirements { peers: &peers, ..requirements.clone() },
+                source_towards,
+            )?
         }
     };
-    Ok(Advertised { address, more: others(&locals, address) })
+    Ok(AdvertisedAddresses { address, secondary: secondary_addresses(&locals, address) })
 }
 
 /// This host's usable address, if it has exactly one.
 #[must_use]
-pub fn only_one() -> Option<IpAddr> {
-    let usable = local().into_iter().filter(|local| local.is_usable() && local.standing == LinkState::Outward);
-    let of_families = usable.partition::<Vec<_>, _>(|local| local.address.is_ipv4());
-    match (&of_families.0[..], &of_families.1[..]) {
-        ([one], _) | ([], [one]) => Some(one.address),
+pub fn sole_usable_address() -> Option<IpAddr> {
+    let usable =
+        local_addresses().into_iter().filter(|local| local.is_usable() && local.link_state == LinkState::External);
+    let by_family = usable.partition::<Vec<_>, _>(|local| local.address.is_ipv4());
+    match (&by_family.0[..], &by_family.1[..]) {
+        ([only], _) | ([], [only]) => Some(only.address),
         _ => None,
     }
 }
 
 /// Whether a datagram to `peer` would come back to this host's own `port`.
 #[must_use]
-pub fn is_me(peer: SocketAddr, port: u16) -> bool {
-    peer.port() == port && is_here(peer.ip())
+pub fn is_self(peer: SocketAddr, port: u16) -> bool {
+    peer.port() == port && is_local(peer.ip())
 }
 
-fn of_interface(locals: &[LocalAddress], name: &str, silent: Option<Family>) -> Result<IpAddr, AdvertiseError> {
-    let own: Vec<&LocalAddress> = locals.iter().filter(|local| local.interface == name).collect();
-    if own.is_empty() {
+fn interface_address(
+    locals: &[LocalAddress],
+    name: &str,
+    silent_family: Option<Family>,
+) -> Result<IpAddr, AdvertiseError> {
+    let interface_addresses: Vec<&LocalAddress> = locals.iter().filter(|local| local.interface == name).collect();
+    if interface_addresses.is_empty() {
         return Err(AdvertiseError::NoSuchInterface(name.to_owned()));
     }
-    let mut usable = own.iter().filter(|local| can_be_told(local.address) || local.address.is_loopback());
-    let preferred = if silent == Some(Family::V4) { Family::V6 } else { Family::V4 };
-    let first = usable.clone().find(|local| Family::of(local.address) == preferred).or_else(|| usable.next());
+    let mut usable =
+        interface_addresses.iter().filter(|local| is_advertisable(local.address) || local.address.is_loopback());
+    let preferred = if silent_family == Some(Family::V4) { Family::V6 } else { Family::V4 };
+    let first = usable.clone().find(|local| Family::from_address(local.address) == preferred).or_else(|| usable.next());
     first.map(|local| local.address).ok_or_else(|| AdvertiseError::NoAddress(name.to_owned()))
 }
 
 /// A documentation address (RFC 5737, RFC 3849), which is on no local network and so reveals the default route.
-const FAR_AWAY: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
+const DEFAULT_ROUTE_PROBES: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
 
 /// The source address for the first peer, or the current address if it routes to any peer. Without peers, the address
 /// of the default route. Unsuitable addresses are never chosen, even if no other exists.
-fn any(
+fn choose_automatically(
     locals: &[LocalAddress],
-    purpose: &AddressNeeds<'_>,
+    requirements: &AddressRequirements<'_>,
     source: impl Fn(SocketAddr) -> Option<IpAddr>,
 ) -> Result<IpAddr, AdvertiseError> {
-    let AddressNeeds { peers, is_unresolved, valid, told, silent } = purpose;
-    let one_machine = valid.is_one_machine()
-        || !is_unresolved && !peers.is_empty() && peers.iter().all(|peer| peer.ip().to_canonical().is_loopback());
-    if one_machine {
+    let AddressRequirements { peers, has_unresolved_seeds, allowlist, current_address, silent_family } = requirements;
+    let is_single_host = allowlist.is_loopback_only()
+        || !has_unresolved_seeds
+            && !peers.is_empty()
+            && peers.iter().all(|peer| peer.ip().to_canonical().is_loopback());
+    if is_single_host {
         return Ok(peers.iter().find_map(|peer| source(*peer)).unwrap_or(Ipv4Addr::LOCALHOST.into()));
     }
-    let standing = |address: IpAddr| locals.iter().find(|local| local.address == address).map(|local| local.standing);
-    let is_good = |address: &IpAddr| can_be_told(*address) && standing(*address) != Some(LinkState::Idle);
-    let speaks = |address: &IpAddr| *silent != Some(Family::of(*address));
-    let mut leading: Vec<IpAddr> = Vec::new();
-    for address in peers.iter().filter_map(|peer| source(*peer)).filter(is_good) {
-        if Some(address) == *told && speaks(&address) {
+    let link_state_of =
+        |address: IpAddr| locals.iter().find(|local| local.address == address).map(|local| local.link_state);
+    let is_suitable =
+        |address: &IpAddr| is_advertisable(*address) && link_state_of(*address) != Some(LinkState::Disconnected);
+    let is_family_responsive = |address: &IpAddr| *silent_family != Some(Family::from_address(*address));
+    let mut peer_route_sources: Vec<IpAddr> = Vec::new();
+    for address in peers.iter().filter_map(|peer| source(*peer)).filter(is_suitable) {
+        if Some(address) == *current_address && is_family_responsive(&address) {
             return Ok(address);
         }
-        if !leading.contains(&address) {
-            leading.push(address);
+        if !peer_route_sources.contains(&address) {
+            peer_route_sources.push(address);
         }
     }
     // Among equals, the first wins.
-    leading.sort_by_key(|address| (!speaks(address), !valid.accepts(*address)));
-    if let Some(address) = leading.first() {
+    peer_route_sources.sort_by_key(|address| (!is_family_responsive(address), !allowlist.accepts(*address)));
+    if let Some(address) = peer_route_sources.first() {
         return Ok(*address);
     }
     let usable = || locals.iter().filter(|local| local.is_usable());
-    match (is_unresolved, peers.first()) {
+    match (has_unresolved_seeds, peers.first()) {
         (true, _) if usable().next().is_some() => return Err(AdvertiseError::Unresolved),
-        (false, Some(peer)) if usable().next().is_some() => return Err(AdvertiseError::NoWay(*peer)),
+        (false, Some(peer)) if usable().next().is_some() => return Err(AdvertiseError::NoRoute(*peer)),
         (true, _) | (false, Some(_)) => return Err(AdvertiseError::NoNetwork),
         (false, None) => {}
     }
-    let far_away = FAR_AWAY.iter().filter_map(|text| source(text.parse().ok()?)).filter(is_good);
-    let routed = far_away.filter(|address| standing(*address) == Some(LinkState::Outward));
-    let outward = usable().filter(|local| local.standing == LinkState::Outward).map(|local| local.address);
-    let mut candidates: Vec<IpAddr> = routed.chain(outward).collect();
+    let default_route_sources =
+        DEFAULT_ROUTE_PROBES.iter().filter_map(|text| source(text.parse().ok()?)).filter(is_suitable);
+    let routed = default_route_sources.filter(|address| link_state_of(*address) == Some(LinkState::External));
+    let external = usable().filter(|local| local.link_state == LinkState::External).map(|local| local.address);
+    let mut candidates: Vec<IpAddr> = routed.chain(external).collect();
     // A host that had a better address waits for it, since a lost lease usually returns.
-    if told.is_none() {
+    if current_address.is_none() {
         candidates.extend(usable().map(|local| local.address));
     }
-    candidates.sort_by_key(|address| !valid.accepts(*address));
+    candidates.sort_by_key(|address| !allowlist.accepts(*address));
     candidates.first().copied().ok_or(AdvertiseError::NoNetwork)
 }
 
-fn others(locals: &[LocalAddress], advertised: IpAddr) -> Vec<IpAddr> {
+fn secondary_addresses(locals: &[LocalAddress], advertised: IpAddr) -> Vec<IpAddr> {
     if advertised.is_loopback() {
         return Vec::new(); // Only that one is bound.
     }
     let usable = locals.iter().filter(|local| local.is_usable() && local.address != advertised);
-    let mut more: Vec<IpAddr> = usable.map(|local| local.address).collect();
-    more.sort();
-    more.dedup();
-    more.truncate(NETWORK_ADDRESSES_MAX);
-    more
+    let mut secondary: Vec<IpAddr> = usable.map(|local| local.address).collect();
+    secondary.sort();
+    secondary.dedup();
+    secondary.truncate(NETWORK_ADDRESSES_MAX);
+    secondary
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn locals(addresses: &[(&str, &str)]) -> Vec<LocalAddress> {
-        let local = |(interface, address): &(&str, &str)| LocalAddress {
+    fn parse_local_addresses(addresses: &[(&str, &str)]) -> Vec<LocalAddress> {
+        let to_local_address = |(interface, address): &(&str, &str)| LocalAddress {
             interface: (*interface).to_owned(),
             address: address.parse().unwrap(),
-            standing: match *interface {
-                "docker0" => LinkState::Idle,
-                "virbr0" => LinkState::Inward,
-                _ => LinkState::Outward,
+            link_state: match *interface {
+                "docker0" => LinkState::Disconnected,
+                "virbr0" => LinkState::HostInternal,
+                _ => LinkState::External,
             },
         };
-        addresses.iter().map(local).collect()
+        addresses.iter().map(to_local_address).collect()
     }
 
-    const LAB: &[(&str, &str)] =
+    const LAB_INTERFACES: &[(&str, &str)] =
         &[("lo", "127.0.0.1"), ("eth0", "10.0.0.5"), ("eth0", "fe80::1"), ("eth1", "fd00::5"), ("eth1", "10.1.0.5")];
 
-    fn parsed(addresses: &[&str]) -> Vec<SocketAddr> {
+    fn parse_addresses(addresses: &[&str]) -> Vec<SocketAddr> {
         addresses.iter().map(|address| address.parse().unwrap()).collect()
     }
 
     #[track_caller]
     fn check(
         routes: &[(&str, &str)],
-        purpose: &AddressNeeds,
-        locals_: &[(&str, &str)],
+        requirements: &AddressRequirements,
+        interfaces: &[(&str, &str)],
         expected: Result<&str, AdvertiseError>,
     ) {
         let source = |peer: SocketAddr| {
-            let route = routes.iter().find(|(to, _)| peer.to_string().starts_with(to));
-            route.map(|(_, from)| from.parse().unwrap())
+            let route = routes.iter().find(|(prefix, _)| peer.to_string().starts_with(prefix));
+            route.map(|(_, source_address)| source_address.parse().unwrap())
         };
         let expected = expected.map(|address| address.parse::<IpAddr>().unwrap());
-        assert_eq!(any(&locals(locals_), purpose, source), expected, "{purpose:?}");
+        assert_eq!(
+            choose_automatically(&parse_local_addresses(interfaces), requirements, source),
+            expected,
+            "{requirements:?}"
+        );
     }
 
     #[track_caller]
-    fn check_any(
+    fn check_with_peers(
         routes: &[(&str, &str)],
         peers: &[&str],
         locals: &[(&str, &str)],
         expected: Result<&str, AdvertiseError>,
     ) {
-        check(routes, &AddressNeeds { peers: &parsed(peers), ..AddressNeeds::default() }, locals, expected);
+        check(
+            routes,
+            &AddressRequirements { peers: &parse_addresses(peers), ..AddressRequirements::default() },
+            locals,
+            expected,
+        );
     }
 
     #[test]
-    fn others_are_told_the_address_that_reaches_the_first_peer_then_the_one_of_the_default_route() {
+    fn prefers_route_to_peer_over_default_route() {
         let routes = [("10.1.", "10.1.0.5"), ("192.0.2.", "10.0.0.5")];
-        check_any(&routes, &["172.16.0.1:1288", "10.1.0.9:1288"], LAB, Ok("10.1.0.5"));
-        check_any(&routes, &[], LAB, Ok("10.0.0.5"));
-        check_any(&[], &[], &[("lo", "::1"), ("eth0", "fe80::1"), ("eth0", "fd00::7")], Ok("fd00::7"));
+        check_with_peers(&routes, &["172.16.0.1:1288", "10.1.0.9:1288"], LAB_INTERFACES, Ok("10.1.0.5"));
+        check_with_peers(&routes, &[], LAB_INTERFACES, Ok("10.0.0.5"));
+        check_with_peers(&[], &[], &[("lo", "::1"), ("eth0", "fe80::1"), ("eth0", "fd00::7")], Ok("fd00::7"));
     }
 
     #[test]
-    fn an_address_that_cannot_be_meant_is_told_by_nobody() {
-        use AdvertiseError::{NoNetwork, NoWay, Unresolved};
+    fn unsuitable_addresses_are_never_advertised() {
+        use AdvertiseError::{NoNetwork, NoRoute, Unresolved};
         let peer = "10.77.0.9:1288";
-        let no_way = || Err(NoWay(peer.parse().unwrap()));
+        let no_route = || Err(NoRoute(peer.parse().unwrap()));
         const DOCKER: (&str, &str) = ("docker0", "172.17.0.1");
-        const VIRTUAL: (&str, &str) = ("virbr0", "192.168.122.1");
+        const VIRTUAL_BRIDGE: (&str, &str) = ("virbr0", "192.168.122.1");
         const LO: (&str, &str) = ("lo", "127.0.0.1");
         // Before the network is up; after a lost lease.
-        check_any(&[], &[peer], &[LO], Err(NoNetwork));
-        check_any(&[], &[], &[LO], Err(NoNetwork));
-        check_any(&[], &[peer], &[LO, DOCKER], Err(NoNetwork));
-        check_any(&[], &[], &[LO, DOCKER], Err(NoNetwork));
-        check_any(&[("", "127.0.0.1")], &[peer], &[LO], Err(NoNetwork));
-        check_any(&[("", "172.17.0.1")], &[peer], &[LO, DOCKER], Err(NoNetwork));
-        check_any(&[], &[peer], &[LO, VIRTUAL], no_way());
-        check_any(&[], &[peer], &[LO, ("eth0", "169.254.3.4"), ("eth0", "fe80::1")], Err(NoNetwork));
+        check_with_peers(&[], &[peer], &[LO], Err(NoNetwork));
+        check_with_peers(&[], &[], &[LO], Err(NoNetwork));
+        check_with_peers(&[], &[peer], &[LO, DOCKER], Err(NoNetwork));
+        check_with_peers(&[], &[], &[LO, DOCKER], Err(NoNetwork));
+        check_with_peers(&[("", "127.0.0.1")], &[peer], &[LO], Err(NoNetwork));
+        check_with_peers(&[("", "172.17.0.1")], &[peer], &[LO, DOCKER], Err(NoNetwork));
+        check_with_peers(&[], &[peer], &[LO, VIRTUAL_BRIDGE], no_route());
+        check_with_peers(&[], &[peer], &[LO, ("eth0", "169.254.3.4"), ("eth0", "fe80::1")], Err(NoNetwork));
         // Another network is up, but not the peers'.
-        check_any(&[], &[peer], &[LO, ("eth1", "192.168.50.3")], no_way());
+        check_with_peers(&[], &[peer], &[LO, ("eth1", "192.168.50.3")], no_route());
         // An interface that routes to a seed host is right, whatever its name.
-        check_any(&[("192.168.122.", "192.168.122.1")], &["192.168.122.7:1288"], &[LO, VIRTUAL], Ok("192.168.122.1"));
+        check_with_peers(
+            &[("192.168.122.", "192.168.122.1")],
+            &["192.168.122.7:1288"],
+            &[LO, VIRTUAL_BRIDGE],
+            Ok("192.168.122.1"),
+        );
         // Bridges come last, and empty ones are never chosen.
-        check_any(&[], &[], &[LO, DOCKER, VIRTUAL, ("eth0", "10.0.0.5")], Ok("10.0.0.5"));
-        check_any(&[("192.0.2.", "192.168.122.1")], &[], &[LO, VIRTUAL, ("eth0", "10.0.0.5")], Ok("10.0.0.5"));
-        check_any(&[], &[], &[LO, DOCKER, VIRTUAL], Ok("192.168.122.1"));
+        check_with_peers(&[], &[], &[LO, DOCKER, VIRTUAL_BRIDGE, ("eth0", "10.0.0.5")], Ok("10.0.0.5"));
+        check_with_peers(
+            &[("192.0.2.", "192.168.122.1")],
+            &[],
+            &[LO, VIRTUAL_BRIDGE, ("eth0", "10.0.0.5")],
+            Ok("10.0.0.5"),
+        );
+        check_with_peers(&[], &[], &[LO, DOCKER, VIRTUAL_BRIDGE], Ok("192.168.122.1"));
         // Names count once they resolve, and are waited for until then.
-        let named = |peers, is_unresolved| AddressNeeds { peers, is_unresolved, ..AddressNeeds::default() };
+        let with_seeds = |peers, has_unresolved_seeds| AddressRequirements {
+            peers,
+            has_unresolved_seeds,
+            ..AddressRequirements::default()
+        };
         let routes = [("10.77.", "10.77.0.3"), ("192.0.2.", "192.168.50.3")];
-        let two: &[(&str, &str)] = &[LO, ("eth1", "192.168.50.3"), ("eth0", "10.77.0.3")];
-        check(&routes, &named(&[], true), two, Err(Unresolved));
-        let (meant, loopback) = (parsed(&[peer]), parsed(&["127.0.0.2:1288"]));
-        check(&routes, &named(&meant, true), two, Ok("10.77.0.3"));
-        check(&routes, &named(&loopback, true), two, Err(Unresolved));
-        check(&[], &named(&[], true), &[LO], Err(NoNetwork));
+        let two_networks: &[(&str, &str)] = &[LO, ("eth1", "192.168.50.3"), ("eth0", "10.77.0.3")];
+        check(&routes, &with_seeds(&[], true), two_networks, Err(Unresolved));
+        let (lab_peers, loopback) = (parse_addresses(&[peer]), parse_addresses(&["127.0.0.2:1288"]));
+        check(&routes, &with_seeds(&lab_peers, true), two_networks, Ok("10.77.0.3"));
+        check(&routes, &with_seeds(&loopback, true), two_networks, Err(Unresolved));
+        check(&[], &with_seeds(&[], true), &[LO], Err(NoNetwork));
         // A single-machine network.
-        check_any(&[("127.", "127.0.0.1")], &["127.0.0.2:1288"], &[LO, ("eth0", "10.0.0.5")], Ok("127.0.0.1"));
-        check_any(&[("127.", "127.0.0.1"), ("10.77.", "10.77.0.3")], &["127.0.0.2:1288", peer], two, Ok("10.77.0.3"));
-        let valid = NetworkList::new(vec![NetworkList::parse_line("127").unwrap()]);
-        check(&[], &AddressNeeds { valid, ..AddressNeeds::default() }, LAB, Ok("127.0.0.1"));
+        check_with_peers(&[("127.", "127.0.0.1")], &["127.0.0.2:1288"], &[LO, ("eth0", "10.0.0.5")], Ok("127.0.0.1"));
+        check_with_peers(
+            &[("127.", "127.0.0.1"), ("10.77.", "10.77.0.3")],
+            &["127.0.0.2:1288", peer],
+            two_networks,
+            Ok("10.77.0.3"),
+        );
+        let allowlist = NetworkList::new(vec![NetworkList::parse_line("127").unwrap()]);
+        check(
+            &[],
+            &AddressRequirements { allowlist, ..AddressRequirements::default() },
+            LAB_INTERFACES,
+            Ok("127.0.0.1"),
+        );
     }
 
     #[test]
-    fn what_is_told_changes_only_where_it_leads_nowhere_any_more() {
+    fn keeps_current_address_while_it_reaches_a_peer() {
         let routes = [("10.0.", "10.0.0.5"), ("10.1.", "10.1.0.5"), ("[fd00:", "fd00::5")];
-        let peers = parsed(&["10.0.0.9:1288", "10.1.0.9:1288", "[fd00::9]:1288"]);
-        let told =
-            |address: &str| AddressNeeds { told: address.parse().ok(), peers: &peers, ..AddressNeeds::default() };
+        let peers = parse_addresses(&["10.0.0.9:1288", "10.1.0.9:1288", "[fd00::9]:1288"]);
+        let with_current = |address: &str| AddressRequirements {
+            current_address: address.parse().ok(),
+            peers: &peers,
+            ..AddressRequirements::default()
+        };
         for address in ["10.0.0.5", "10.1.0.5", "fd00::5"] {
-            check(&routes, &told(address), LAB, Ok(address));
+            check(&routes, &with_current(address), LAB_INTERFACES, Ok(address));
         }
-        check(&routes, &told("10.2.0.5"), LAB, Ok("10.0.0.5"));
+        check(&routes, &with_current("10.2.0.5"), LAB_INTERFACES, Ok("10.0.0.5"));
         // A lost lease is no reason to switch to a host-internal bridge.
-        let lonely = AddressNeeds { told: "10.0.0.5".parse().ok(), ..AddressNeeds::default() };
-        check(&[], &lonely, &[("lo", "127.0.0.1"), ("virbr0", "192.168.122.1")], Err(AdvertiseError::NoNetwork));
+        let without_peers =
+            AddressRequirements { current_address: "10.0.0.5".parse().ok(), ..AddressRequirements::default() };
+        check(&[], &without_peers, &[("lo", "127.0.0.1"), ("virbr0", "192.168.122.1")], Err(AdvertiseError::NoNetwork));
         // The same holds if the lab's prefixes are known.
-        let valid = NetworkList::new(vec![NetworkList::parse_line("10.1").unwrap()]);
+        let allowlist = NetworkList::new(vec![NetworkList::parse_line("10.1").unwrap()]);
         check(
             &routes,
-            &AddressNeeds { valid: valid.clone(), peers: &peers, ..AddressNeeds::default() },
-            LAB,
+            &AddressRequirements { allowlist: allowlist.clone(), peers: &peers, ..AddressRequirements::default() },
+            LAB_INTERFACES,
             Ok("10.1.0.5"),
         );
-        check(&[], &AddressNeeds { valid, ..AddressNeeds::default() }, LAB, Ok("10.1.0.5"));
+        check(
+            &[],
+            &AddressRequirements { allowlist, ..AddressRequirements::default() },
+            LAB_INTERFACES,
+            Ok("10.1.0.5"),
+        );
     }
 
     #[test]
-    fn a_family_that_brings_no_answer_gives_way_where_the_other_one_leads_to_a_machine() {
-        let peers = parsed(&["10.0.0.9:1288", "[fd00::9]:1288"]);
-        let told = "10.0.0.5".parse().ok();
-        let silent = |silent| AddressNeeds { silent, told, peers: &peers, ..AddressNeeds::default() };
-        let both = [("10.0.", "10.0.0.5"), ("[fd00:", "fd00::5")];
-        check(&both, &silent(None), LAB, Ok("10.0.0.5"));
-        check(&both, &silent(Some(Family::V6)), LAB, Ok("10.0.0.5"));
-        check(&both, &silent(Some(Family::V4)), LAB, Ok("fd00::5"));
-        check(&both[..1], &silent(Some(Family::V4)), LAB, Ok("10.0.0.5"));
+    fn switches_away_from_silent_address_family() {
+        let peers = parse_addresses(&["10.0.0.9:1288", "[fd00::9]:1288"]);
+        let current_address = "10.0.0.5".parse().ok();
+        let with_silent_family = |with_silent_family| AddressRequirements {
+            silent_family: with_silent_family,
+            current_address,
+            peers: &peers,
+            ..AddressRequirements::default()
+        };
+        let dual_stack_routes = [("10.0.", "10.0.0.5"), ("[fd00:", "fd00::5")];
+        check(&dual_stack_routes, &with_silent_family(None), LAB_INTERFACES, Ok("10.0.0.5"));
+        check(&dual_stack_routes, &with_silent_family(Some(Family::V6)), LAB_INTERFACES, Ok("10.0.0.5"));
+        check(&dual_stack_routes, &with_silent_family(Some(Family::V4)), LAB_INTERFACES, Ok("fd00::5"));
+        check(&dual_stack_routes[..1], &with_silent_family(Some(Family::V4)), LAB_INTERFACES, Ok("10.0.0.5"));
     }
 
     #[test]
-    fn an_interface_is_known_by_the_first_address_that_others_can_use() {
-        assert_eq!(of_interface(&locals(LAB), "eth1", None), Ok("10.1.0.5".parse().unwrap()));
-        assert_eq!(of_interface(&locals(LAB), "eth1", Some(Family::V4)), Ok("fd00::5".parse().unwrap()));
-        assert_eq!(of_interface(&locals(LAB), "eth7", None), Err(AdvertiseError::NoSuchInterface("eth7".into())));
-        let link_local = locals(&[("eth0", "fe80::1")]);
-        assert_eq!(of_interface(&link_local, "eth0", None), Err(AdvertiseError::NoAddress("eth0".into())));
+    fn picks_first_usable_address_of_interface() {
+        assert_eq!(
+            interface_address(&parse_local_addresses(LAB_INTERFACES), "eth1", None),
+            Ok("10.1.0.5".parse().unwrap())
+        );
+        assert_eq!(
+            interface_address(&parse_local_addresses(LAB_INTERFACES), "eth1", Some(Family::V4)),
+            Ok("fd00::5".parse().unwrap())
+        );
+        assert_eq!(
+            interface_address(&parse_local_addresses(LAB_INTERFACES), "eth7", None),
+            Err(AdvertiseError::NoSuchInterface("eth7".into()))
+        );
+        let link_local = parse_local_addresses(&[("eth0", "fe80::1")]);
+        assert_eq!(interface_address(&link_local, "eth0", None), Err(AdvertiseError::NoAddress("eth0".into())));
     }
 
     #[test]
-    fn other_addresses_are_told_too_but_not_those_that_nobody_can_use() {
-        let more = others(&locals(LAB), "10.0.0.5".parse().unwrap());
-        assert_eq!(more, ["10.1.0.5", "fd00::5"].map(|text| text.parse::<IpAddr>().unwrap()));
-        assert_eq!(others(&locals(LAB), "127.0.0.3".parse().unwrap()), Vec::<IpAddr>::new());
+    fn secondary_addresses_exclude_unusable_ones() {
+        let secondary = secondary_addresses(&parse_local_addresses(LAB_INTERFACES), "10.0.0.5".parse().unwrap());
+        assert_eq!(secondary, ["10.1.0.5", "fd00::5"].map(|text| text.parse::<IpAddr>().unwrap()));
+        assert_eq!(
+            secondary_addresses(&parse_local_addresses(LAB_INTERFACES), "127.0.0.3".parse().unwrap()),
+            Vec::<IpAddr>::new()
+        );
     }
 
     #[test]
-    fn all_of_the_loopback_network_is_here_and_an_address_of_the_documentation_is_not() {
-        for (address, here) in [("127.0.0.1", true), ("127.9.9.9", true), ("192.0.2.1", false), ("0.0.0.0", false)] {
-            assert_eq!(is_here(address.parse().unwrap()), here, "{address}");
+    fn whole_loopback_range_is_local() {
+        for (address, expected) in [("127.0.0.1", true), ("127.9.9.9", true), ("192.0.2.1", false), ("0.0.0.0", false)]
+        {
+            assert_eq!(is_local(address.parse().unwrap()), expected, "{address}");
         }
-        assert!(is_me("127.0.0.1:1288".parse().unwrap(), 1288));
-        assert!(!is_me("127.0.0.1:1288".parse().unwrap(), 1290));
-        assert!(local().iter().any(|local| local.interface == "lo"));
+        assert!(is_self("127.0.0.1:1288".parse().unwrap(), 1288));
+        assert!(!is_self("127.0.0.1:1288".parse().unwrap(), 1290));
+        assert!(local_addresses().iter().any(|local| local.interface == "lo"));
     }
 }

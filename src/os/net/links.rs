@@ -9,11 +9,11 @@ use nix::net::if_::if_nametoindex;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LinkState {
     /// It does, as far as the kernel knows.
-    Outward,
+    External,
     /// A bridge with only containers or virtual machines attached. It has the same address on every host.
-    Inward,
+    HostInternal,
     /// It has no carrier, or is a bridge with nothing attached.
-    Idle,
+    Disconnected,
 }
 
 /// A link.
@@ -25,7 +25,7 @@ pub struct Link {
     has_carrier: bool,
     is_bridge: bool,
     /// Whether it could be the endpoint of a container or virtual machine: it has neither hardware nor a lower device.
-    is_end: bool,
+    is_virtual_endpoint: bool,
     /// The bridge that it is a port of.
     master: Option<String>,
 }
@@ -34,7 +34,7 @@ pub struct Link {
 pub(super) const LOOPBACK: &str = "lo";
 
 /// The bridge names that container and virtual machine managers use.
-const BRIDGES: [&str; 12] = [
+const BRIDGE_PREFIXES: [&str; 12] = [
     "docker",
     "virbr",
     "podman",
@@ -51,65 +51,65 @@ const BRIDGES: [&str; 12] = [
 
 /// All interfaces in this network namespace, or none if the kernel does not list them.
 #[must_use]
-pub fn links() -> Vec<Link> {
-    let Ok(folder) = fs::read_dir("/sys/class/net") else { return Vec::new() };
-    folder.filter_map(|entry| link_at(&entry.ok()?.path())).filter(is_of_this_network).collect()
+pub fn list_links() -> Vec<Link> {
+    let Ok(dir) = fs::read_dir("/sys/class/net") else { return Vec::new() };
+    dir.filter_map(|entry| read_link_info(&entry.ok()?.path())).filter(is_in_this_namespace).collect()
 }
 
 /// /sys may show a different network namespace from the process's own.
-fn is_of_this_network(link: &Link) -> bool {
+fn is_in_this_namespace(link: &Link) -> bool {
     if_nametoindex(&*link.name) == Ok(link.index)
 }
 
 /// Classifies the interface `name` among `links`.
 #[must_use]
-pub fn standing(name: &str, links: &[Link]) -> LinkState {
-    let by_name = if is_called_as_a_bridge(name) { LinkState::Inward } else { LinkState::Outward };
-    let Some(link) = links.iter().find(|link| link.name == name) else { return by_name };
+pub fn link_state(name: &str, links: &[Link]) -> LinkState {
+    let state_by_name = if has_virtual_bridge_name(name) { LinkState::HostInternal } else { LinkState::External };
+    let Some(link) = links.iter().find(|link| link.name == name) else { return state_by_name };
     if !link.has_carrier {
-        return LinkState::Idle;
+        return LinkState::Disconnected;
     }
     if !link.is_bridge {
-        return by_name;
+        return state_by_name;
     }
     let mut ports = links.iter().filter(|port| port.master.as_deref() == Some(name)).peekable();
     if ports.peek().is_none() {
-        LinkState::Idle
-    } else if ports.all(|port| port.is_end) {
-        LinkState::Inward
+        LinkState::Disconnected
+    } else if ports.all(|port| port.is_virtual_endpoint) {
+        LinkState::HostInternal
     } else {
-        by_name
+        state_by_name
     }
 }
 
-fn is_called_as_a_bridge(name: &str) -> bool {
-    let is_dockers = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let follows = |rest: &str| rest.bytes().all(|byte| byte.is_ascii_digit());
-    name.strip_prefix("br-").is_some_and(is_dockers)
-        || BRIDGES.iter().any(|bridge| name.strip_prefix(bridge).is_some_and(follows))
+fn has_virtual_bridge_name(name: &str) -> bool {
+    let is_docker_network_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_numeric = |rest: &str| rest.bytes().all(|byte| byte.is_ascii_digit());
+    name.strip_prefix("br-").is_some_and(is_docker_network_id)
+        || BRIDGE_PREFIXES.iter().any(|bridge| name.strip_prefix(bridge).is_some_and(is_numeric))
 }
 
 /// Reads an interface from `/sys/class/net`.
-fn link_at(folder: &Path) -> Option<Link> {
-    let read = |file: &str| fs::read_to_string(folder.join(file)).unwrap_or_default().trim().to_owned();
-    let master = fs::read_link(folder.join("master")).ok();
+fn read_link_info(dir: &Path) -> Option<Link> {
+    let read = |file: &str| fs::read_to_string(dir.join(file)).unwrap_or_default().trim().to_owned();
+    let master = fs::read_link(dir.join("master")).ok();
     Some(Link {
         index: read("ifindex").parse().ok()?,
-        name: folder.file_name()?.to_str()?.to_owned(),
+        name: dir.file_name()?.to_str()?.to_owned(),
         // Many interfaces without a cable report an unknown state.
         has_carrier: matches!(&*read("operstate"), "up" | "unknown"),
-        is_bridge: folder.join("bridge").is_dir(),
-        is_end: is_end(folder, &read("uevent"), &read("iflink")),
+        is_bridge: dir.join("bridge").is_dir(),
+        is_virtual_endpoint: is_virtual_endpoint(dir, &read("uevent"), &read("iflink")),
         master: master.and_then(|master| Some(master.file_name()?.to_str()?.to_owned())),
     })
 }
 
 /// A `veth` end, `tun`, `tap` or `dummy` has no device type, whereas a bond, VLAN or VXLAN has one. A `team` has lower
 /// devices, and a tunnel's other end is not on this host.
-fn is_end(folder: &Path, uevent: &str, iflink: &str) -> bool {
-    let is_virtual = fs::canonicalize(folder).is_ok_and(|path| path.starts_with("/sys/devices/virtual"));
+fn is_virtual_endpoint(dir: &Path, uevent: &str, iflink: &str) -> bool {
+    let is_virtual = fs::canonicalize(dir).is_ok_and(|path| path.starts_with("/sys/devices/virtual"));
     let has_lower = || {
-        let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
         entries.any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"lower_"))
     };
     is_virtual && !uevent.contains("DEVTYPE=") && iflink != "0" && !has_lower()
@@ -124,14 +124,14 @@ mod tests {
             name: name.to_owned(),
             has_carrier,
             is_bridge: kind == "bridge",
-            is_end: kind == "end",
+            is_virtual_endpoint: kind == "end",
             master: Some(master.to_owned()).filter(|master| !master.is_empty()),
             ..Link::default()
         }
     }
 
     #[test]
-    fn a_bridge_without_a_way_out_is_told_from_one_that_has_the_network_behind_it() {
+    fn distinguishes_internal_bridges_from_uplinks() {
         let links = [
             link("lo", "", "", true),
             link("eth0", "", "br0", true),
@@ -148,31 +148,31 @@ mod tests {
             link("eth2", "end", "", true),
         ];
         for (name, expected) in [
-            ("lo", LinkState::Outward),
-            ("eth0", LinkState::Outward),
-            ("eth1", LinkState::Idle),
-            ("docker0", LinkState::Idle),
-            ("lab", LinkState::Idle),
-            ("br0", LinkState::Outward),
-            ("vmbr1", LinkState::Inward),
-            ("docker1", LinkState::Inward),
-            ("wg0", LinkState::Outward),
-            ("eth2", LinkState::Outward),
+            ("lo", LinkState::External),
+            ("eth0", LinkState::External),
+            ("eth1", LinkState::Disconnected),
+            ("docker0", LinkState::Disconnected),
+            ("lab", LinkState::Disconnected),
+            ("br0", LinkState::External),
+            ("vmbr1", LinkState::HostInternal),
+            ("docker1", LinkState::HostInternal),
+            ("wg0", LinkState::External),
+            ("eth2", LinkState::External),
             // The kernel does not list these.
-            ("virbr0", LinkState::Inward),
-            ("br-0123456789ab", LinkState::Inward),
-            ("podman3", LinkState::Inward),
-            ("br-uplink", LinkState::Outward),
-            ("dockerlan", LinkState::Outward),
-            ("enp3s0", LinkState::Outward),
+            ("virbr0", LinkState::HostInternal),
+            ("br-0123456789ab", LinkState::HostInternal),
+            ("podman3", LinkState::HostInternal),
+            ("br-uplink", LinkState::External),
+            ("dockerlan", LinkState::External),
+            ("enp3s0", LinkState::External),
         ] {
-            assert_eq!(standing(name, &links), expected, "{name}");
+            assert_eq!(link_state(name, &links), expected, "{name}");
         }
     }
 
     #[test]
-    fn the_kernel_tells_of_this_hosts_links() {
-        let links = links();
+    fn lists_loopback_interface() {
+        let links = list_links();
         let loopback = links.iter().find(|link| link.name == LOOPBACK).unwrap();
         assert_eq!((loopback.index, loopback.has_carrier, loopback.is_bridge), (1, true, false));
     }

@@ -21,7 +21,7 @@ const GROUPS: [u32; 7] = [
 ];
 
 /// One notification is as good as many, so the kernel may drop most of a burst.
-const RECEIVE_BUFFER: usize = 4 << 10;
+const RECEIVE_BUFFER_SIZE: usize = 4 << 10;
 
 /// Notifications discarded per call, which bounds the work on a host whose routes never stop changing.
 const READS_MAX: usize = 64;
@@ -35,7 +35,7 @@ impl NetworkChanges {
     pub fn subscribe() -> io::Result<Self> {
         let socket = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, SockProtocol::NetlinkRoute)?;
         // The default size works too.
-        let _ = setsockopt(&socket, sockopt::RcvBuf, &RECEIVE_BUFFER);
+        let _ = setsockopt(&socket, sockopt::RcvBuf, &RECEIVE_BUFFER_SIZE);
         let groups = GROUPS.iter().fold(0, |mask, group| mask | 1 << (group - 1));
         bind(socket.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
         Ok(Self(socket))
@@ -43,7 +43,7 @@ impl NetworkChanges {
 
     /// Whether anything may have changed since the last call. An overflow or any other error counts as a change.
     #[must_use]
-    pub fn take(&self) -> bool {
+    pub fn take_changed(&self) -> bool {
         let read = || recv(self.0.as_raw_fd(), &mut [0], MsgFlags::MSG_DONTWAIT);
         (0..READS_MAX).take_while(|_| read() != Err(Errno::EAGAIN)).count() > 0
     }

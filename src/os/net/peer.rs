@@ -16,18 +16,18 @@ pub struct PeerConnection(Socket);
 
 impl PeerConnection {
     /// Connects to the Unix socket at `path`.
-    pub fn at_path(path: &Path, patience: Duration) -> io::Result<Self> {
+    pub fn connect_unix(path: &Path, timeout: Duration) -> io::Result<Self> {
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         // Connecting blocks if the listen queue is full, so it needs the timeout too.
-        socket.set_write_timeout(Some(patience))?;
+        socket.set_write_timeout(Some(timeout))?;
         socket.connect(&SockAddr::unix(path)?)?;
         Ok(Self(socket))
     }
 
     /// Connects over TCP.
-    pub fn at_address(address: SocketAddr, patience: Duration) -> io::Result<Self> {
+    pub fn connect_tcp(address: SocketAddr, timeout: Duration) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-        socket.connect_timeout(&address.into(), patience)?;
+        socket.connect_timeout(&address.into(), timeout)?;
         Ok(Self(socket))
     }
 
@@ -42,22 +42,22 @@ impl PeerConnection {
 
     /// The process that created the Unix listener, if it is visible from here.
     #[must_use]
-    pub fn process(&self) -> Option<i32> {
-        let process = getsockopt(&self.0, sockopt::PeerCredentials).ok()?.pid();
-        (process > 0).then_some(process)
+    pub fn pid(&self) -> Option<i32> {
+        let pid = getsockopt(&self.0, sockopt::PeerCredentials).ok()?.pid();
+        (pid > 0).then_some(pid)
     }
 
     /// Sends all of `bytes`.
-    pub fn write(&mut self, bytes: &[u8], patience: Duration) -> io::Result<()> {
-        self.0.set_write_timeout(Some(at_least_a_moment(patience)))?;
+    pub fn write(&mut self, bytes: &[u8], timeout: Duration) -> io::Result<()> {
+        self.0.set_write_timeout(Some(nonzero_timeout(timeout)))?;
         self.0.write_all(bytes)
     }
 
     /// Reads the available bytes, waiting for the first. Zero means that the peer closed the connection.
-    pub fn read(&mut self, into: &mut [u8], patience: Duration) -> io::Result<usize> {
-        self.0.set_read_timeout(Some(at_least_a_moment(patience)))?;
+    pub fn read(&mut self, buffer: &mut [u8], timeout: Duration) -> io::Result<usize> {
+        self.0.set_read_timeout(Some(nonzero_timeout(timeout)))?;
         loop {
-            match self.0.read(into) {
+            match self.0.read(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 result => return result,
             }
@@ -66,8 +66,8 @@ impl PeerConnection {
 }
 
 /// The kernel treats zero as no timeout.
-fn at_least_a_moment(patience: Duration) -> Duration {
-    patience.max(Duration::from_millis(1))
+fn nonzero_timeout(timeout: Duration) -> Duration {
+    timeout.max(Duration::from_millis(1))
 }
 
 #[cfg(test)]
@@ -76,30 +76,30 @@ mod tests {
     use std::os::unix::net::UnixListener;
 
     use super::*;
-    use crate::os::process::privileges::own_uid;
+    use crate::os::process::privileges::current_uid;
 
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
     #[test]
-    fn a_peer_is_known_by_its_user_over_both_kinds_of_socket() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("1981.sock");
+    fn reports_peer_uid_over_unix_and_tcp() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("1981.sock");
         let _unix = UnixListener::bind(&path).unwrap();
-        let peer = PeerConnection::at_path(&path, PATIENCE).unwrap();
-        assert_eq!((peer.uids().unwrap(), peer.process()), (vec![own_uid()], i32::try_from(std::process::id()).ok()));
+        let peer = PeerConnection::connect_unix(&path, TIMEOUT).unwrap();
+        assert_eq!((peer.uids().unwrap(), peer.pid()), (vec![current_uid()], i32::try_from(std::process::id()).ok()));
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-        let peer = PeerConnection::at_address(tcp.local_addr().unwrap(), PATIENCE).unwrap();
-        assert_eq!((peer.uids().unwrap(), peer.process()), (vec![own_uid()], None));
+        let peer = PeerConnection::connect_tcp(tcp.local_addr().unwrap(), TIMEOUT).unwrap();
+        assert_eq!((peer.uids().unwrap(), peer.pid()), (vec![current_uid()], None));
     }
 
     #[test]
-    fn a_peer_that_says_nothing_is_waited_for_no_longer_than_told() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("1981.sock");
+    fn read_from_silent_peer_times_out() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("1981.sock");
         let _silent = UnixListener::bind(&path).unwrap();
-        let mut peer = PeerConnection::at_path(&path, PATIENCE).unwrap();
-        peer.write(b"anybody?", PATIENCE).unwrap();
-        let error = peer.read(&mut [0; 10], Duration::from_millis(10)).expect_err("silence");
+        let mut peer = PeerConnection::connect_unix(&path, TIMEOUT).unwrap();
+        peer.write(b"anybody?", TIMEOUT).unwrap();
+        let error = peer.read(&mut [0; 10], Duration::from_millis(10)).expect_err("the read should time out");
         assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
     }
 }

@@ -21,21 +21,21 @@ const HEAD_START: Duration = Duration::from_millis(100);
 
 /// A host that has not responded by then is silent; the kernel would retransmit only after a second. This is also the
 /// longest exclusive wait for a banner.
-const PATIENCE: Duration = Duration::from_millis(750);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(750);
 
 /// If two hosts accept connections but send no banner, no third is tried: all are probably slow, and each abandoned
 /// connection incurs a penalty.
-const HELD_MAX: usize = 2;
+const OPEN_CONNECTIONS_MAX: usize = 2;
 
 /// The polling interval while a banner arrives in pieces.
-const PIECES_PAUSE: Duration = Duration::from_millis(5);
+const PARTIAL_BANNER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// If all hosts that accept connections close them, they are retried for this long. An overloaded sshd (MaxStartups)
 /// recovers once pending logins finish, and a penalty (PerSourcePenalties) lasts at least 15 s.
-const RETRIES_SPAN: Duration = Duration::from_secs(20);
+const RETRY_PERIOD: Duration = Duration::from_secs(20);
 
 /// The user is told about the retries after this long.
-const RETRIES_UNTOLD: Duration = Duration::from_secs(2);
+const RETRY_NOTICE_DELAY: Duration = Duration::from_secs(2);
 
 /// The first and the longest pause between retries, which doubles. Each is jittered by ±50% so that rejected clients do
 /// not return together.
@@ -44,40 +44,40 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_millis(800);
 
 /// A server that sends more bytes before its banner is not sshd. OpenSSH's client tolerates 1,024 lines, but no sshd
 /// sends any.
-const WORDS_MAX: usize = 8 << 10;
+const PRE_BANNER_BYTES_MAX: usize = 8 << 10;
 
 /// The longest quotation of a server's message.
-const TOLD_MAX: usize = 80;
+const QUOTED_MESSAGE_MAX: usize = 80;
 
 /// The prefix of an ssh banner (RFC 4253, 4.2).
-const GREETING: &[u8] = b"SSH-";
+const BANNER_PREFIX: &[u8] = b"SSH-";
 
 /// How to probe a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeTarget {
     /// At these addresses, in order.
-    At(Vec<SocketAddr>),
+    Addresses(Vec<SocketAddr>),
     /// Not at all: it is chosen without a probe when its turn comes.
-    Unseen,
+    SkipProbe,
     /// Not at all, and it cannot be chosen.
-    Nowhere,
+    Unreachable,
 }
 
 /// The result for one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeResult {
     /// It was chosen: it sent a banner, or held the connection while no host sent one, or needed no probe.
-    Taken,
+    Chosen,
     /// It accepts connections but sends no banner.
-    HoldsBack,
+    NoBanner,
     /// It or a middlebox accepted the connection and closed it, with this message.
-    HungUp(String),
+    Closed(String),
     /// It or a middlebox refused the connection.
     Refused,
     /// It did not respond in time.
-    Silent,
+    TimedOut,
     /// It is unreachable.
-    Nowhere,
+    Unreachable,
     /// Another host was chosen before this one was tried.
     NotTried,
 }
@@ -85,105 +85,105 @@ pub enum ProbeResult {
 /// The results for all hosts.
 #[derive(Debug)]
 pub struct ProbeOutcome {
-    /// One result per host, in order; at most one is [`ProbeResult::Taken`].
-    pub answers: Vec<ProbeResult>,
+    /// One result per host, in order; at most one is [`ProbeResult::Chosen`].
+    pub results: Vec<ProbeResult>,
     /// The connection to the chosen host, unless it was chosen without a probe.
     pub connection: Option<TcpStream>,
 }
 
 /// Probes `count` hosts, best first, calling `target` once for each when its turn comes. A host is tried once the
 /// previous one has refused, closed the connection, not responded for 100 ms or sent no banner for 750 ms. If some
-/// hosts only close the connection and no other can be chosen, they are retried for twenty seconds, and `waits` is
+/// hosts only close the connection and no other can be chosen, they are retried for twenty seconds, and `on_retry` is
 /// called once.
-pub fn first_to_greet(
+pub fn find_first_responsive(
     count: usize,
     mut target: impl FnMut(usize) -> ProbeTarget,
-    waits: impl FnOnce(&[ProbeResult]),
+    on_retry: impl FnOnce(&[ProbeResult]),
 ) -> ProbeOutcome {
     let mut race = Race::new(count);
-    let places: Vec<usize> = (0..count).collect();
-    let mut connection = race.run(&places, &mut target);
-    let begin = Instant::now();
-    let mut waits = Some(waits);
+    let indices: Vec<usize> = (0..count).collect();
+    let mut connection = race.run(&indices, &mut target);
+    let started = Instant::now();
+    let mut on_retry = Some(on_retry);
     let mut pause = RETRY_PAUSE;
-    while race.is_open() && begin.elapsed() < RETRIES_SPAN {
-        let hung_up = |place: &usize| matches!(race.answers[*place], ProbeResult::HungUp(_));
-        let again: Vec<usize> = places.iter().copied().filter(hung_up).collect();
-        if again.is_empty() {
+    while race.is_undecided() && started.elapsed() < RETRY_PERIOD {
+        let was_closed = |index: &usize| matches!(race.results[*index], ProbeResult::Closed(_));
+        let retry_indices: Vec<usize> = indices.iter().copied().filter(was_closed).collect();
+        if retry_indices.is_empty() {
             break;
         }
-        if begin.elapsed() > RETRIES_UNTOLD
-            && let Some(waits) = waits.take()
+        if started.elapsed() > RETRY_NOTICE_DELAY
+            && let Some(on_retry) = on_retry.take()
         {
-            waits(&race.answers);
+            on_retry(&race.results);
         }
-        thread::sleep(drawn(pause));
+        thread::sleep(jittered(pause));
         pause = (pause * 2).min(RETRY_PAUSE_MAX);
-        connection = race.run(&again, &mut target);
+        connection = race.run(&retry_indices, &mut target);
     }
-    ProbeOutcome { answers: race.answers, connection }
+    ProbeOutcome { results: race.results, connection }
 }
 
 /// A random duration between 0.5 and 1.5 times `pause`.
-fn drawn(pause: Duration) -> Duration {
-    pause / 2 + pause * (entropy::draw() % 1_000) as u32 / 1_000
+fn jittered(pause: Duration) -> Duration {
+    pause / 2 + pause * (entropy::random_u64() % 1_000) as u32 / 1_000
 }
 
 /// The state of all attempts.
 struct Race {
-    answers: Vec<ProbeResult>,
+    results: Vec<ProbeResult>,
     /// The target of each host that has had its turn.
     targets: Vec<Option<ProbeTarget>>,
-    trying: Vec<ProbeConnection>,
+    attempts: Vec<ProbeConnection>,
 }
 
 /// The hosts that have not had their turn.
-struct Ahead<'a> {
-    places: VecDeque<usize>,
+struct ProbeQueue<'a> {
+    indices: VecDeque<usize>,
     /// The remaining addresses of the current host.
     addresses: VecDeque<(usize, SocketAddr)>,
     /// The host to choose if no better one responds.
-    unseen: Option<usize>,
+    fallback: Option<usize>,
     target: &'a mut dyn FnMut(usize) -> ProbeTarget,
 }
 
-impl Ahead<'_> {
+impl ProbeQueue<'_> {
     fn is_empty(&self) -> bool {
-        self.places.is_empty() && self.addresses.is_empty()
+        self.indices.is_empty() && self.addresses.is_empty()
     }
 }
 
 impl Race {
     fn new(count: usize) -> Self {
-        Self { answers: vec![ProbeResult::NotTried; count], targets: vec![None; count], trying: Vec::new() }
+        Self { results: vec![ProbeResult::NotTried; count], targets: vec![None; count], attempts: Vec::new() }
     }
 
     /// Whether no host has been chosen yet.
-    fn is_open(&self) -> bool {
-        !self.answers.contains(&ProbeResult::Taken)
+    fn is_undecided(&self) -> bool {
+        !self.results.contains(&ProbeResult::Chosen)
     }
 
-    /// Tries these places once.
-    fn run(&mut self, places: &[usize], target: &mut dyn FnMut(usize) -> ProbeTarget) -> Option<TcpStream> {
-        let places = places.iter().copied().collect();
-        let mut ahead = Ahead { places, addresses: VecDeque::new(), unseen: None, target };
+    /// Tries the hosts at these indices once.
+    fn run(&mut self, indices: &[usize], target: &mut dyn FnMut(usize) -> ProbeTarget) -> Option<TcpStream> {
+        let indices = indices.iter().copied().collect();
+        let mut queue = ProbeQueue { indices, addresses: VecDeque::new(), fallback: None, target };
         loop {
-            if self.trying.iter().filter(|attempt| attempt.is_made).count() >= HELD_MAX {
-                ahead.places.clear();
-                ahead.addresses.clear();
+            if self.attempts.iter().filter(|attempt| attempt.is_connected).count() >= OPEN_CONNECTIONS_MAX {
+                queue.indices.clear();
+                queue.addresses.clear();
             }
-            if !ahead.is_empty() && self.next_at().is_none_or(|at| at <= Instant::now()) {
-                self.begin_next(&mut ahead);
-            } else if self.trying.is_empty() {
-                if let Some(place) = ahead.unseen {
-                    self.answers[place] = ProbeResult::Taken;
+            if !queue.is_empty() && self.next_attempt_at().is_none_or(|due| due <= Instant::now()) {
+                self.start_next(&mut queue);
+            } else if self.attempts.is_empty() {
+                if let Some(index) = queue.fallback {
+                    self.results[index] = ProbeResult::Chosen;
                 }
                 return None;
             } else {
-                self.wait(ahead.is_empty());
-                if let Some(attempt) = self.look(ahead.is_empty()) {
-                    self.trying.clear();
-                    self.answers[attempt.place] = ProbeResult::Taken;
+                self.wait(queue.is_empty());
+                if let Some(attempt) = self.pick_winner(queue.is_empty()) {
+                    self.attempts.clear();
+                    self.results[attempt.index] = ProbeResult::Chosen;
                     return Some(attempt.stream);
                 }
             }
@@ -191,160 +191,166 @@ impl Race {
     }
 
     /// When the next attempt is due, or `None` for now because none is pending.
-    fn next_at(&self) -> Option<Instant> {
-        let due = |attempt: &ProbeConnection| attempt.began + if attempt.is_made { PATIENCE } else { HEAD_START };
-        self.trying.iter().map(due).max()
+    fn next_attempt_at(&self) -> Option<Instant> {
+        let due = |attempt: &ProbeConnection| {
+            attempt.started + if attempt.is_connected { ATTEMPT_TIMEOUT } else { HEAD_START }
+        };
+        self.attempts.iter().map(due).max()
     }
 
     /// Moves on to the next address or the next host.
-    fn begin_next(&mut self, ahead: &mut Ahead<'_>) {
-        if let Some((place, address)) = ahead.addresses.pop_front() {
-            match ProbeConnection::begin(place, address) {
+    fn start_next(&mut self, queue: &mut ProbeQueue<'_>) {
+        if let Some((index, address)) = queue.addresses.pop_front() {
+            match ProbeConnection::start(index, address) {
                 Ok(attempt) => {
-                    self.answers[place] = ProbeResult::Silent;
-                    self.trying.push(attempt);
+                    self.results[index] = ProbeResult::TimedOut;
+                    self.attempts.push(attempt);
                 }
-                Err(_) => self.answers[place] = ProbeResult::Refused,
+                Err(_) => self.results[index] = ProbeResult::Refused,
             }
-        } else if let Some(place) = ahead.places.pop_front() {
-            match self.targets[place].get_or_insert_with(|| (ahead.target)(place)) {
-                ProbeTarget::At(addresses) => ahead.addresses.extend(addresses.iter().map(|address| (place, *address))),
-                ProbeTarget::Nowhere => self.answers[place] = ProbeResult::Nowhere,
-                ProbeTarget::Unseen => {
-                    ahead.unseen = Some(place);
+        } else if let Some(index) = queue.indices.pop_front() {
+            match self.targets[index].get_or_insert_with(|| (queue.target)(index)) {
+                ProbeTarget::Addresses(addresses) => {
+                    queue.addresses.extend(addresses.iter().map(|address| (index, *address)))
+                }
+                ProbeTarget::Unreachable => self.results[index] = ProbeResult::Unreachable,
+                ProbeTarget::SkipProbe => {
+                    queue.fallback = Some(index);
                     // Do not try worse hosts.
-                    ahead.places.clear();
+                    queue.indices.clear();
                 }
             }
         }
     }
 
     /// Chooses a host that sent a banner or, if `is_last`, one that still holds its connection.
-    fn look(&mut self, is_last: bool) -> Option<ProbeConnection> {
-        let mut place = 0;
-        while place < self.trying.len() {
-            let attempt = &mut self.trying[place];
+    fn pick_winner(&mut self, is_last: bool) -> Option<ProbeConnection> {
+        let mut position = 0;
+        while position < self.attempts.len() {
+            let attempt = &mut self.attempts[position];
             match attempt.progress() {
-                Progress::Waits => place += 1,
-                Progress::Greeted => return Some(self.trying.remove(place)),
-                Progress::Made => {
-                    attempt.is_made = true;
-                    self.answers[attempt.place] = ProbeResult::HoldsBack;
+                Progress::Pending => position += 1,
+                Progress::BannerReceived => return Some(self.attempts.remove(position)),
+                Progress::Connected => {
+                    attempt.is_connected = true;
+                    self.results[attempt.index] = ProbeResult::NoBanner;
                     // Keep only one connection. Those not yet established have not been seen by sshd.
-                    self.trying.retain(|attempt| attempt.is_made);
-                    place = 0;
+                    self.attempts.retain(|attempt| attempt.is_connected);
+                    position = 0;
                 }
-                Progress::Ended(answer) => {
-                    self.answers[attempt.place] = answer;
-                    self.trying.remove(place);
+                Progress::Ended(result) => {
+                    self.results[attempt.index] = result;
+                    self.attempts.remove(position);
                 }
             }
         }
         let now = Instant::now();
-        let has_waited = |attempt: &ProbeConnection| attempt.began + PATIENCE <= now;
-        self.trying.retain(|attempt| attempt.is_made || !has_waited(attempt));
+        let has_timed_out = |attempt: &ProbeConnection| attempt.started + ATTEMPT_TIMEOUT <= now;
+        self.attempts.retain(|attempt| attempt.is_connected || !has_timed_out(attempt));
         // A slow host is better than none, and ssh will keep waiting.
-        (is_last && !self.trying.is_empty() && self.trying.iter().all(has_waited)).then(|| self.trying.remove(0))
+        (is_last && !self.attempts.is_empty() && self.attempts.iter().all(has_timed_out))
+            .then(|| self.attempts.remove(0))
     }
 
     /// Waits for an event on a connection, a timeout or the next attempt.
     fn wait(&self, is_last: bool) {
         let now = Instant::now();
-        let patience = self.trying.iter().map(|attempt| attempt.began + PATIENCE).filter(|ends| *ends > now);
-        let until = patience.chain(self.next_at().filter(|_| !is_last)).min();
-        let mut span = until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now));
-        if self.trying.iter().any(|attempt| attempt.is_in_pieces) {
+        let deadlines =
+            self.attempts.iter().map(|attempt| attempt.started + ATTEMPT_TIMEOUT).filter(|deadline| *deadline > now);
+        let wake_at = deadlines.chain(self.next_attempt_at().filter(|_| !is_last)).min();
+        let mut timeout = wake_at.map_or(Duration::ZERO, |wake_at| wake_at.saturating_duration_since(now));
+        if self.attempts.iter().any(|attempt| attempt.has_partial_banner) {
             // Data that is already buffered would end the wait immediately.
-            thread::sleep(span.min(PIECES_PAUSE));
-            span = Duration::ZERO;
+            thread::sleep(timeout.min(PARTIAL_BANNER_POLL_INTERVAL));
+            timeout = Duration::ZERO;
         }
-        let millis = u16::try_from(span.as_micros().div_ceil(1000)).unwrap_or(u16::MAX);
-        let mut polled: Vec<PollFd<'_>> = self.trying.iter().map(ProbeConnection::to_poll).collect();
+        let millis = u16::try_from(timeout.as_micros().div_ceil(1000)).unwrap_or(u16::MAX);
+        let mut poll_fds: Vec<PollFd<'_>> = self.attempts.iter().map(ProbeConnection::poll_fd).collect();
         // After an interruption, the caller checks the clock and waits again.
-        let _ = poll(&mut polled, PollTimeout::from(millis));
+        let _ = poll(&mut poll_fds, PollTimeout::from(millis));
     }
 }
 
 /// One connection, made or being made.
 struct ProbeConnection {
-    place: usize,
+    index: usize,
     stream: TcpStream,
-    began: Instant,
-    is_made: bool,
+    started: Instant,
+    is_connected: bool,
     /// Whether part of a banner has arrived.
-    is_in_pieces: bool,
+    has_partial_banner: bool,
     /// The text received instead of a banner.
-    words: Vec<u8>,
+    preamble: Vec<u8>,
 }
 
 /// The progress of a connection.
 enum Progress {
-    Waits,
-    Made,
-    Greeted,
+    Pending,
+    Connected,
+    BannerReceived,
     Ended(ProbeResult),
 }
 
 impl ProbeConnection {
-    fn begin(place: usize, address: SocketAddr) -> io::Result<Self> {
+    fn start(index: usize, address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), Some(Protocol::TCP))?;
         match socket.connect(&address.into()) {
             Err(error) if error.raw_os_error() != Some(libc::EINPROGRESS) => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        let (began, words) = (Instant::now(), Vec::new());
-        Ok(Self { place, stream: socket.into(), began, is_made: false, is_in_pieces: false, words })
+        let (started, preamble) = (Instant::now(), Vec::new());
+        Ok(Self { index, stream: socket.into(), started, is_connected: false, has_partial_banner: false, preamble })
     }
 
-    fn to_poll(&self) -> PollFd<'_> {
-        PollFd::new(self.stream.as_fd(), if self.is_made { PollFlags::POLLIN } else { PollFlags::POLLOUT })
+    fn poll_fd(&self) -> PollFd<'_> {
+        PollFd::new(self.stream.as_fd(), if self.is_connected { PollFlags::POLLIN } else { PollFlags::POLLOUT })
     }
 
     fn progress(&mut self) -> Progress {
-        if self.is_made {
-            return self.hear().unwrap_or_else(|_| self.hung_up());
+        if self.is_connected {
+            return self.peek_banner().unwrap_or_else(|_| self.closed_progress());
         }
         match self.stream.take_error() {
             Ok(Some(_)) | Err(_) => Progress::Ended(ProbeResult::Refused),
-            Ok(None) if self.stream.peer_addr().is_ok() => Progress::Made,
-            Ok(None) => Progress::Waits,
+            Ok(None) if self.stream.peer_addr().is_ok() => Progress::Connected,
+            Ok(None) => Progress::Pending,
         }
     }
 
     /// Peeks at the received data. The banner is left for ssh to read; earlier lines, which ssh would skip, are
     /// consumed.
-    fn hear(&mut self) -> io::Result<Progress> {
-        self.is_in_pieces = false;
+    fn peek_banner(&mut self) -> io::Result<Progress> {
+        self.has_partial_banner = false;
         loop {
-            let mut seen = [0; 256];
-            let length = match self.stream.peek(&mut seen) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Progress::Waits),
+            let mut peeked = [0; 256];
+            let length = match self.stream.peek(&mut peeked) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Progress::Pending),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 length => length?,
             };
-            let seen = &seen[..length];
-            if seen.is_empty() || self.words.len() > WORDS_MAX {
-                return Ok(self.hung_up());
+            let peeked = &peeked[..length];
+            if peeked.is_empty() || self.preamble.len() > PRE_BANNER_BYTES_MAX {
+                return Ok(self.closed_progress());
             }
-            let is_at_start = self.words.last().is_none_or(|last| *last == b'\n');
-            if is_at_start && seen.starts_with(GREETING) {
-                return Ok(Progress::Greeted);
+            let is_line_start = self.preamble.last().is_none_or(|last| *last == b'\n');
+            if is_line_start && peeked.starts_with(BANNER_PREFIX) {
+                return Ok(Progress::BannerReceived);
             }
-            if is_at_start && GREETING.starts_with(seen) {
-                self.is_in_pieces = true;
-                return Ok(Progress::Waits);
+            if is_line_start && BANNER_PREFIX.starts_with(peeked) {
+                self.has_partial_banner = true;
+                return Ok(Progress::Pending);
             }
-            let line = seen.iter().position(|byte| *byte == b'\n').map_or(length, |end| end + 1);
-            let mut line = vec![0; line];
+            let line_length = peeked.iter().position(|byte| *byte == b'\n').map_or(length, |end| end + 1);
+            let mut line = vec![0; line_length];
             self.stream.read_exact(&mut line)?;
-            self.words.extend(line);
+            self.preamble.extend(line);
         }
     }
 
-    fn hung_up(&self) -> Progress {
-        let words = String::from_utf8_lossy(&self.words);
-        let line = words.lines().next().unwrap_or_default().trim();
-        Progress::Ended(ProbeResult::HungUp(line.chars().take(TOLD_MAX).collect()))
+    fn closed_progress(&self) -> Progress {
+        let preamble = String::from_utf8_lossy(&self.preamble);
+        let line = preamble.lines().next().unwrap_or_default().trim();
+        Progress::Ended(ProbeResult::Closed(line.chars().take(QUOTED_MESSAGE_MAX).collect()))
     }
 }
 
@@ -356,7 +362,7 @@ mod tests {
     use super::*;
 
     /// A server that handles each connection in turn with the given function.
-    fn server(host: u8, serve: impl Fn(TcpStream) + Send + 'static) -> SocketAddr {
+    fn spawn_server(host: u8, serve: impl Fn(TcpStream) + Send + 'static) -> SocketAddr {
         let listener = TcpListener::bind((Ipv4Addr::new(127, 0, 0, host), 0)).unwrap();
         let address = listener.local_addr().unwrap();
         thread::spawn(move || listener.incoming().flatten().for_each(serve));
@@ -364,8 +370,8 @@ mod tests {
     }
 
     /// Sends the text and holds the connection.
-    fn says(host: u8, text: &'static [&'static str]) -> SocketAddr {
-        server(host, move |mut stream| {
+    fn sending_server(host: u8, text: &'static [&'static str]) -> SocketAddr {
+        spawn_server(host, move |mut stream| {
             for piece in text {
                 stream.write_all(piece.as_bytes()).unwrap();
                 thread::sleep(Duration::from_millis(30));
@@ -375,126 +381,129 @@ mod tests {
     }
 
     /// Sends the text and closes the connection.
-    fn hangs_up(host: u8, text: &'static str) -> SocketAddr {
-        server(host, move |mut stream| {
+    fn closing_server(host: u8, text: &'static str) -> SocketAddr {
+        spawn_server(host, move |mut stream| {
             let _ = stream.write_all(text.as_bytes());
         })
     }
 
     /// A closed loopback port.
-    fn closed() -> SocketAddr {
+    fn closed_port() -> SocketAddr {
         TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
     }
 
     /// A listener whose backlog is full: further connections get no answer.
-    fn silent() -> (Socket, Vec<TcpStream>, SocketAddr) {
+    fn silent_server() -> (Socket, Vec<TcpStream>, SocketAddr) {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).unwrap();
         socket.listen(0).unwrap();
         let address = socket.local_addr().unwrap().as_socket().unwrap();
-        let patience = Duration::from_millis(200);
-        let waiting = (0..3).filter_map(|_| TcpStream::connect_timeout(&address, patience).ok()).collect();
-        (socket, waiting, address)
+        let timeout = Duration::from_millis(200);
+        let backlog = (0..3).filter_map(|_| TcpStream::connect_timeout(&address, timeout).ok()).collect();
+        (socket, backlog, address)
     }
 
     fn race(targets: &[ProbeTarget]) -> ProbeOutcome {
-        first_to_greet(targets.len(), |place| targets[place].clone(), |_| {})
+        find_first_responsive(targets.len(), |index| targets[index].clone(), |_| {})
     }
 
-    fn at(addresses: &[SocketAddr]) -> Vec<ProbeTarget> {
-        addresses.iter().map(|address| ProbeTarget::At(vec![*address])).collect()
+    fn to_targets(addresses: &[SocketAddr]) -> Vec<ProbeTarget> {
+        addresses.iter().map(|address| ProbeTarget::Addresses(vec![*address])).collect()
     }
 
     #[test]
-    fn the_best_host_that_greets_wins_no_other_is_tried_and_its_greeting_is_left_to_ssh() {
-        let outcome = race(&at(&[says(1, &["SSH-2.0-x\r\n"]), closed()]));
-        assert_eq!(outcome.answers, [ProbeResult::Taken, ProbeResult::NotTried]);
-        let mut greeting = [0; 11];
+    fn first_host_with_banner_wins_and_banner_stays_unread() {
+        let outcome = race(&to_targets(&[sending_server(1, &["SSH-2.0-x\r\n"]), closed_port()]));
+        assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NotTried]);
+        let mut banner = [0; 11];
         let mut connection = outcome.connection.unwrap();
         connection.set_nonblocking(false).unwrap();
-        connection.read_exact(&mut greeting).unwrap();
-        assert_eq!(&greeting, b"SSH-2.0-x\r\n");
+        connection.read_exact(&mut banner).unwrap();
+        assert_eq!(&banner, b"SSH-2.0-x\r\n");
     }
 
     #[test]
-    fn a_greeting_may_come_in_pieces_and_behind_other_lines() {
+    fn accepts_fragmented_banner_after_other_lines() {
         for text in [&["SS", "H-2.0-x\r\n"][..], &["hello\r\nSSH", "-2.0-x\r\n"], &["half a ", "line\n", "SSH-2.0-x\n"]]
         {
-            let outcome = race(&at(&[says(1, text)]));
-            assert_eq!(outcome.answers, [ProbeResult::Taken], "{text:?}");
+            let outcome = race(&to_targets(&[sending_server(1, text)]));
+            assert_eq!(outcome.results, [ProbeResult::Chosen], "{text:?}");
         }
     }
 
     #[test]
-    fn a_host_that_refuses_is_passed_over_at_once_and_a_silent_one_after_a_moment() {
-        let (listener, _waiting, silent) = silent();
-        let full = hangs_up(2, "Not allowed at this time\r\n");
-        let (mute, well) = (hangs_up(3, ""), says(4, &["SSH-2.0-x\r\n"]));
+    fn skips_refusing_closing_and_silent_hosts() {
+        let (listener, _backlog, silent) = silent_server();
+        let overloaded = closing_server(2, "Not allowed at this time\r\n");
+        let (closes_silently, healthy) = (closing_server(3, ""), sending_server(4, &["SSH-2.0-x\r\n"]));
         let start = Instant::now();
-        let outcome = race(&at(&[closed(), full, mute, silent, well]));
-        let words = "Not allowed at this time".to_owned();
+        let outcome = race(&to_targets(&[closed_port(), overloaded, closes_silently, silent, healthy]));
+        let message = "Not allowed at this time".to_owned();
         let expected = [
             ProbeResult::Refused,
-            ProbeResult::HungUp(words),
-            ProbeResult::HungUp(String::new()),
-            ProbeResult::Silent,
-            ProbeResult::Taken,
+            ProbeResult::Closed(message),
+            ProbeResult::Closed(String::new()),
+            ProbeResult::TimedOut,
+            ProbeResult::Chosen,
         ];
-        assert_eq!(outcome.answers, expected);
+        assert_eq!(outcome.results, expected);
         assert!(start.elapsed() >= HEAD_START, "{:?}", start.elapsed());
         drop(listener);
     }
 
     #[test]
-    fn who_takes_a_connection_and_says_nothing_is_passed_over_and_is_better_than_nobody() {
-        let outcome = race(&at(&[says(1, &[]), says(2, &["SSH-2.0-x\r\n"])]));
-        assert_eq!(outcome.answers, [ProbeResult::HoldsBack, ProbeResult::Taken]);
+    fn host_without_banner_is_last_resort() {
+        let outcome = race(&to_targets(&[sending_server(1, &[]), sending_server(2, &["SSH-2.0-x\r\n"])]));
+        assert_eq!(outcome.results, [ProbeResult::NoBanner, ProbeResult::Chosen]);
         // If two hosts behave like this, others would do no better.
-        let outcome = race(&at(&[says(1, &[]), says(2, &[]), says(3, &["SSH-2.0-x\r\n"])]));
-        assert_eq!(outcome.answers, [ProbeResult::Taken, ProbeResult::HoldsBack, ProbeResult::NotTried]);
-        let outcome = race(&at(&[closed(), says(1, &["one moment\r\n"])]));
-        assert_eq!(outcome.answers, [ProbeResult::Refused, ProbeResult::Taken]);
+        let outcome =
+            race(&to_targets(&[sending_server(1, &[]), sending_server(2, &[]), sending_server(3, &["SSH-2.0-x\r\n"])]));
+        assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NoBanner, ProbeResult::NotTried]);
+        let outcome = race(&to_targets(&[closed_port(), sending_server(1, &["one moment\r\n"])]));
+        assert_eq!(outcome.results, [ProbeResult::Refused, ProbeResult::Chosen]);
         assert!(outcome.connection.is_some());
     }
 
     #[test]
-    fn where_all_hang_up_they_are_tried_again() {
-        let times = std::sync::atomic::AtomicU32::new(0);
-        let full_at_first = server(1, move |mut stream| {
-            if times.fetch_add(1, std::sync::atomic::Ordering::Relaxed) > 2 {
+    fn retries_hosts_that_close_the_connection() {
+        let connections = std::sync::atomic::AtomicU32::new(0);
+        let overloaded_at_first = spawn_server(1, move |mut stream| {
+            if connections.fetch_add(1, std::sync::atomic::Ordering::Relaxed) > 2 {
                 stream.write_all(b"SSH-2.0-x\r\n").unwrap();
                 thread::spawn(move || stream.read(&mut [0]));
             }
         });
-        let outcome = race(&at(&[closed(), full_at_first]));
-        assert_eq!(outcome.answers, [ProbeResult::Refused, ProbeResult::Taken]);
+        let outcome = race(&to_targets(&[closed_port(), overloaded_at_first]));
+        assert_eq!(outcome.results, [ProbeResult::Refused, ProbeResult::Chosen]);
     }
 
     #[test]
-    fn all_addresses_of_a_host_are_tried_before_the_next_host() {
-        let well = says(2, &["SSH-2.0-x\r\n"]);
-        let outcome = race(&[ProbeTarget::At(vec![closed(), well]), ProbeTarget::At(vec![closed()])]);
-        assert_eq!(outcome.answers, [ProbeResult::Taken, ProbeResult::NotTried]);
+    fn tries_all_addresses_before_next_host() {
+        let healthy = sending_server(2, &["SSH-2.0-x\r\n"]);
+        let outcome =
+            race(&[ProbeTarget::Addresses(vec![closed_port(), healthy]), ProbeTarget::Addresses(vec![closed_port()])]);
+        assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NotTried]);
     }
 
     #[test]
-    fn where_no_connection_may_be_made_the_host_is_taken_when_its_turn_comes() {
-        let outcome = race(&[ProbeTarget::Unseen, ProbeTarget::At(vec![closed()])]);
+    fn unprobed_host_is_chosen_in_order() {
+        let outcome = race(&[ProbeTarget::SkipProbe, ProbeTarget::Addresses(vec![closed_port()])]);
         assert_eq!(
-            (outcome.answers, outcome.connection.is_none()),
-            (vec![ProbeResult::Taken, ProbeResult::NotTried], true)
+            (outcome.results, outcome.connection.is_none()),
+            (vec![ProbeResult::Chosen, ProbeResult::NotTried], true)
         );
-        let outcome = race(&[ProbeTarget::Nowhere, ProbeTarget::At(vec![closed()]), ProbeTarget::Unseen]);
-        assert_eq!(outcome.answers, [ProbeResult::Nowhere, ProbeResult::Refused, ProbeResult::Taken]);
-        let well = says(1, &["", "SSH-2.0-x\r\n"]);
-        let outcome = race(&[ProbeTarget::At(vec![well]), ProbeTarget::Unseen]);
-        assert_eq!(outcome.answers, [ProbeResult::Taken, ProbeResult::NotTried]);
+        let outcome =
+            race(&[ProbeTarget::Unreachable, ProbeTarget::Addresses(vec![closed_port()]), ProbeTarget::SkipProbe]);
+        assert_eq!(outcome.results, [ProbeResult::Unreachable, ProbeResult::Refused, ProbeResult::Chosen]);
+        let healthy = sending_server(1, &["", "SSH-2.0-x\r\n"]);
+        let outcome = race(&[ProbeTarget::Addresses(vec![healthy]), ProbeTarget::SkipProbe]);
+        assert_eq!(outcome.results, [ProbeResult::Chosen, ProbeResult::NotTried]);
     }
 
     #[test]
-    fn where_nobody_accepts_the_answers_say_why() {
-        let (_listener, _waiting, silent) = silent();
-        assert_eq!(race(&at(&[closed(), silent])).answers, [ProbeResult::Refused, ProbeResult::Silent]);
-        assert_eq!(race(&[]).answers, []);
+    fn reports_reasons_when_no_host_accepts() {
+        let (_listener, _backlog, silent) = silent_server();
+        assert_eq!(race(&to_targets(&[closed_port(), silent])).results, [ProbeResult::Refused, ProbeResult::TimedOut]);
+        assert_eq!(race(&[]).results, []);
     }
 }

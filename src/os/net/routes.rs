@@ -9,7 +9,7 @@ use socket2::{Domain, Socket, Type};
 use super::links::LOOPBACK;
 
 /// No interface's subnet is larger. A VPN's route for half of the internet would otherwise look like one.
-const BITS_MIN: u32 = 8;
+const PREFIX_LENGTH_MIN: u32 = 8;
 
 /// A line of `/proc/net/route`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,13 +34,13 @@ impl Route {
         })
     }
 
-    fn bits(&self) -> u32 {
+    fn prefix_length(&self) -> u32 {
         self.mask.to_bits().count_ones()
     }
 
     /// Whether the route is for a directly attached subnet, without a gateway.
     fn is_direct(&self) -> bool {
-        self.gateway.is_unspecified() && self.bits() >= BITS_MIN
+        self.gateway.is_unspecified() && self.prefix_length() >= PREFIX_LENGTH_MIN
     }
 
     fn is_direct_to(&self, address: Ipv4Addr) -> bool {
@@ -48,7 +48,7 @@ impl Route {
     }
 
     /// The source address that this host uses on the route.
-    fn source(&self) -> Option<Ipv4Addr> {
+    fn source_address(&self) -> Option<Ipv4Addr> {
         let first = if self.mask.is_broadcast() { self.network.to_bits() } else { self.network.to_bits() + 1 };
         let neighbour = if self.gateway.is_unspecified() { first.into() } else { self.gateway };
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).ok()?;
@@ -62,132 +62,143 @@ impl Route {
 /// The addresses of all interfaces that are up, with their interface names. Each interface's source address comes
 /// first.
 pub(super) fn addresses() -> Vec<(String, IpAddr)> {
-    let routes: Vec<Route> = table("route").lines().filter_map(Route::parse).collect();
-    let sources: Vec<Option<Ipv4Addr>> = routes.iter().map(Route::source).collect();
-    let v4 = placed(own_v4(&table("fib_trie")), &routes, &sources).into_iter();
-    let v6 = table("if_inet6");
-    let v6 = v6.lines().filter_map(v6_in).map(|(interface, address, _)| (interface, address.into()));
+    let routes: Vec<Route> = read_table("route").lines().filter_map(Route::parse).collect();
+    let sources: Vec<Option<Ipv4Addr>> = routes.iter().map(Route::source_address).collect();
+    let v4 = assign_interfaces(parse_local_v4(&read_table("fib_trie")), &routes, &sources).into_iter();
+    let v6 = read_table("if_inet6");
+    let v6 = v6.lines().filter_map(parse_inet6_line).map(|(interface, address, _)| (interface, address.into()));
     v4.map(|(interface, address)| (interface, address.into())).chain(v6).collect()
 }
 
 /// The subnets of the interfaces that are up, each as an address and a prefix length.
 #[must_use]
 pub fn networks() -> Vec<(IpAddr, u8)> {
-    networks_in(&own_v4(&table("fib_trie")), &table("route"), &table("if_inet6"))
+    parse_networks(&parse_local_v4(&read_table("fib_trie")), &read_table("route"), &read_table("if_inet6"))
 }
 
 /// Whether loopback is the only interface, counting those that are down, so that no network will appear.
 #[must_use]
-pub fn is_without_network() -> bool {
-    let table = table("dev");
+pub fn has_only_loopback() -> bool {
+    let table = read_table("dev");
     let mut names = table.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
     !table.is_empty() && names.all(|name| name == LOOPBACK)
 }
 
-fn table(name: &str) -> String {
+fn read_table(name: &str) -> String {
     fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default()
 }
 
 /// A route alone is not enough, since blackholes and tunnels have routes too. This host must have an address in the
 /// subnet.
-fn networks_in(own: &[Ipv4Addr], v4: &str, v6: &str) -> Vec<(IpAddr, u8)> {
-    let loopback = own.iter().filter(|address| address.is_loopback()).map(|address| ((*address).into(), 8));
-    let is_in = |route: &Route| own.iter().any(|address| route.is_direct_to(*address));
-    let v4 = v4.lines().filter_map(Route::parse).filter(is_in);
-    let v4 = loopback.chain(v4.filter_map(|route| Some((route.network.into(), route.bits().try_into().ok()?))));
-    v4.chain(v6.lines().filter_map(v6_in).map(|(_, address, bits)| (address.into(), bits))).collect()
+fn parse_networks(local_addresses: &[Ipv4Addr], v4: &str, v6: &str) -> Vec<(IpAddr, u8)> {
+    let loopback = local_addresses.iter().filter(|address| address.is_loopback()).map(|address| ((*address).into(), 8));
+    let has_local_address = |route: &Route| local_addresses.iter().any(|address| route.is_direct_to(*address));
+    let v4 = v4.lines().filter_map(Route::parse).filter(has_local_address);
+    let v4 =
+        loopback.chain(v4.filter_map(|route| Some((route.network.into(), route.prefix_length().try_into().ok()?))));
+    v4.chain(v6.lines().filter_map(parse_inet6_line).map(|(_, address, prefix_length)| (address.into(), prefix_length)))
+        .collect()
 }
 
 /// Parses a line of `/proc/net/if_inet6` into interface, address and prefix length.
-fn v6_in(line: &str) -> Option<(String, Ipv6Addr, u8)> {
+fn parse_inet6_line(line: &str) -> Option<(String, Ipv6Addr, u8)> {
     let columns: Vec<&str> = line.split_ascii_whitespace().collect();
-    let [address, _, bits, _, _, interface] = columns[..] else { return None };
+    let [address, _, prefix_length, _, _, interface] = columns[..] else { return None };
     let address = Ipv6Addr::from_bits(u128::from_str_radix(address, 16).ok()?);
-    Some((interface.to_owned(), address, u8::from_str_radix(bits, 16).ok()?))
+    Some((interface.to_owned(), address, u8::from_str_radix(prefix_length, 16).ok()?))
 }
 
 /// The local addresses in `/proc/net/fib_trie`, where each address is followed by a line with its type.
-fn own_v4(trie: &str) -> Vec<Ipv4Addr> {
-    let mut own = Vec::new();
+fn parse_local_v4(trie: &str) -> Vec<Ipv4Addr> {
+    let mut local_addresses = Vec::new();
     let mut last = None;
     for line in trie.lines().map(str::trim) {
         if let Some(address) = line.strip_prefix("|-- ") {
             last = address.parse().ok();
         } else if line == "/32 host LOCAL" {
-            own.extend(last.take().filter(|address| !own.contains(address)));
+            local_addresses.extend(last.take().filter(|address| !local_addresses.contains(address)));
         }
     }
-    own
+    local_addresses
 }
 
 /// Maps each address to the interface that uses it as its source, or else to the first whose subnet contains it. If two
 /// interfaces share a subnet, a secondary address may be attributed to the wrong one.
-fn placed(own: Vec<Ipv4Addr>, routes: &[Route], sources: &[Option<Ipv4Addr>]) -> Vec<(String, Ipv4Addr)> {
-    let mut placed: Vec<(bool, String, Ipv4Addr)> = Vec::new();
-    for address in own {
-        let fit = |route: &Route, source| (source == Some(address), route.is_direct_to(address), route.bits());
-        let fits = routes.iter().zip(sources).map(|(route, source)| (fit(route, *source), route));
+fn assign_interfaces(
+    local_addresses: Vec<Ipv4Addr>,
+    routes: &[Route],
+    sources: &[Option<Ipv4Addr>],
+) -> Vec<(String, Ipv4Addr)> {
+    let mut assigned: Vec<(bool, String, Ipv4Addr)> = Vec::new();
+    for address in local_addresses {
+        let score =
+            |route: &Route, source| (source == Some(address), route.is_direct_to(address), route.prefix_length());
+        let scored = routes.iter().zip(sources).map(|(route, source)| (score(route, *source), route));
         // Among equals, the first wins.
-        let best = fits.rev().filter(|((speaks, is_near, _), _)| *speaks || *is_near).max_by_key(|(fit, _)| *fit);
-        let (speaks, interface) = match best {
-            Some(((speaks, ..), route)) => (speaks, &*route.interface),
+        let best = scored
+            .rev()
+            .filter(|((is_source, is_in_subnet, _), _)| *is_source || *is_in_subnet)
+            .max_by_key(|(score, _)| *score);
+        let (is_source, interface) = match best {
+            Some(((is_source, ..), route)) => (is_source, &*route.interface),
             None if address.is_loopback() => (false, LOOPBACK),
             // Its interface is down, or it is on loopback and is not a source address.
             None => continue,
         };
-        placed.push((!speaks, interface.to_owned(), address));
+        assigned.push((!is_source, interface.to_owned(), address));
     }
-    placed.sort_by_key(|(is_second, ..)| *is_second);
-    placed.into_iter().map(|(_, interface, address)| (interface, address)).collect()
+    assigned.sort_by_key(|(is_secondary, ..)| *is_secondary);
+    assigned.into_iter().map(|(_, interface, address)| (interface, address)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const V4: &str = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT";
+    const ROUTE_HEADER: &str = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT";
 
     fn hex(address: [u8; 4]) -> String {
         format!("{:08X}", u32::from_ne_bytes(address))
     }
 
     #[test]
-    fn networks_of_interfaces_are_those_in_which_this_host_has_an_address() {
+    fn lists_only_subnets_with_a_local_address() {
         let (lab, gateway) = (hex([192, 0, 2, 0]), hex([192, 0, 2, 1]));
-        let thrown = hex([198, 51, 100, 0]);
-        let (small, half) = (hex([255, 255, 255, 0]), hex([128, 0, 0, 0]));
+        let blackhole = hex([198, 51, 100, 0]);
+        let (mask_24, mask_1) = (hex([255, 255, 255, 0]), hex([128, 0, 0, 0]));
         let v4 = format!(
-            "{V4}\neth0 00000000 {gateway} 0003 0 0 0 00000000 0 0 0\neth0 {lab} 00000000 0001 0 0 0 {small} 0 0 0\n\
-             wg0 00000000 00000000 0001 0 0 0 {half} 0 0 0\n* {thrown} 00000000 0001 0 0 0 {small} 0 0 0\n"
+            "{ROUTE_HEADER}\neth0 00000000 {gateway} 0003 0 0 0 00000000 0 0 0\neth0 {lab} 00000000 0001 0 0 0 {mask_24} 0 0 0\n\
+             wg0 00000000 00000000 0001 0 0 0 {mask_1} 0 0 0\n* {blackhole} 00000000 0001 0 0 0 {mask_24} 0 0 0\n"
         );
         let v6 = "fd000000000000000000000000000002 04 40 00 80 eth0\nno line\n";
-        let own = [Ipv4Addr::LOCALHOST, Ipv4Addr::new(192, 0, 2, 7)];
+        let local_addresses = [Ipv4Addr::LOCALHOST, Ipv4Addr::new(192, 0, 2, 7)];
         let expected = [("127.0.0.1", 8), ("192.0.2.0", 24), ("fd00::2", 64)]
-            .map(|(network, bits)| (network.parse().unwrap(), bits));
-        assert_eq!(networks_in(&own, &v4, v6), expected);
+            .map(|(network, prefix_length)| (network.parse().unwrap(), prefix_length));
+        assert_eq!(parse_networks(&local_addresses, &v4, v6), expected);
     }
 
     #[test]
-    fn an_address_is_the_interfaces_that_speaks_with_it_or_is_in_its_network() {
+    fn assigns_addresses_by_source_then_subnet() {
         let route = |interface: &str, network: [u8; 4], gateway: [u8; 4], mask: [u8; 4]| Route {
             interface: interface.to_owned(),
             network: network.into(),
             gateway: gateway.into(),
             mask: mask.into(),
         };
-        let (none, small, one) = ([0; 4], [255, 255, 255, 0], [255; 4]);
+        let (unspecified, mask_24, mask_32) = ([0; 4], [255, 255, 255, 0], [255; 4]);
         let routes = [
-            route("eth0", none, [10, 0, 0, 1], none),
-            route("eth0", [10, 0, 0, 0], none, small),
+            route("eth0", unspecified, [10, 0, 0, 1], unspecified),
+            route("eth0", [10, 0, 0, 0], unspecified, mask_24),
             // A second interface in the same subnet, one with a single address, and one inside another's subnet.
-            route("eth1", [10, 0, 0, 0], none, small),
-            route("ens4", [10, 1, 0, 1], none, one),
-            route("wide", [10, 0, 0, 0], none, [255, 0, 0, 0]),
+            route("eth1", [10, 0, 0, 0], unspecified, mask_24),
+            route("ens4", [10, 1, 0, 1], unspecified, mask_32),
+            route("wide", [10, 0, 0, 0], unspecified, [255, 0, 0, 0]),
         ];
         let sources = [[10, 0, 0, 5], [10, 0, 0, 5], [10, 0, 0, 6], [10, 1, 0, 2], [10, 9, 0, 1]];
         let sources = sources.map(|address| Some(Ipv4Addr::from(address)));
-        let own = [[10, 0, 0, 4], [10, 0, 0, 5], [10, 0, 0, 6], [10, 1, 0, 2], [10, 9, 0, 1], [127, 0, 0, 1]];
-        let found = placed(own.map(Ipv4Addr::from).to_vec(), &routes, &sources);
+        let local_addresses =
+            [[10, 0, 0, 4], [10, 0, 0, 5], [10, 0, 0, 6], [10, 1, 0, 2], [10, 9, 0, 1], [127, 0, 0, 1]];
+        let found = assign_interfaces(local_addresses.map(Ipv4Addr::from).to_vec(), &routes, &sources);
         let found: Vec<String> = found.iter().map(|(interface, address)| format!("{interface} {address}")).collect();
         assert_eq!(
             found,
@@ -196,9 +207,9 @@ mod tests {
     }
 
     #[test]
-    fn own_addresses_are_those_of_hosts_that_are_here() {
+    fn parses_local_addresses_from_fib_trie() {
         let trie = "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 0.0.0.0\n        /0 universe UNICAST\n     |-- 10.0.0.5\n        /32 host LOCAL\n\
                     Local:\n     |-- 10.0.0.5\n        /32 host LOCAL\n     |-- 127.0.0.0\n        /8 host LOCAL\n     |-- 10.0.0.255\n        /32 link BROADCAST\n";
-        assert_eq!(own_v4(trie), [Ipv4Addr::new(10, 0, 0, 5)]);
+        assert_eq!(parse_local_v4(trie), [Ipv4Addr::new(10, 0, 0, 5)]);
     }
 }

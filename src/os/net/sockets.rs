@@ -21,30 +21,30 @@ use socket2::{Domain, Protocol, Socket, Type};
 use crate::os::clock::wall_micros;
 
 /// The receive buffer, which covers a brief stall of this process: half a second at 2,000 datagrams.
-const RECEIVE_BUFFER: usize = 1 << 20;
+const RECEIVE_BUFFER_SIZE: usize = 1 << 20;
 
 /// The send buffer. Hellos to powered-off hosts stay in it for seconds, and other traffic must still fit.
 /// `net.core.wmem_max` may limit it, usually to 416 KiB.
-const SEND_BUFFER: usize = 1 << 20;
+const SEND_BUFFER_SIZE: usize = 1 << 20;
 
 /// Attempts to bind a port, and the pause between them. A daemon that was just killed may still hold it.
 const BIND_PAUSE: Duration = Duration::from_millis(20);
 const BIND_TRIES: u32 = 25;
 
 /// The receive size. A longer datagram is not peermon's; it is truncated and fails to decrypt.
-const DATAGRAM_BUFFER: usize = 2048;
+const DATAGRAM_BUFFER_SIZE: usize = 2048;
 
 /// A datagram that was queued for less than this shows that there is no backlog, so another read would probably find
 /// nothing.
-const BACKLOG_AFTER: Duration = Duration::from_millis(1);
+const BACKLOG_THRESHOLD: Duration = Duration::from_millis(1);
 
 /// Where to listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listen {
+pub enum ListenAddress {
     /// At all addresses of both families.
-    Everywhere,
+    All,
     /// At this address only.
-    At(IpAddr),
+    Only(IpAddr),
 }
 
 /// Why a port cannot be bound.
@@ -60,14 +60,14 @@ pub struct BindError {
 impl BindError {
     /// Whether another program has the port.
     #[must_use]
-    pub fn is_taken(&self) -> bool {
+    pub fn is_in_use(&self) -> bool {
         self.error.kind() == io::ErrorKind::AddrInUse
     }
 }
 
 /// An event read from a socket.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Arrival<'a> {
+pub enum SocketEvent<'a> {
     /// A datagram.
     Datagram {
         /// The source address.
@@ -75,7 +75,7 @@ pub enum Arrival<'a> {
         /// The local destination address.
         to: Option<IpAddr>,
         /// How long it was queued in the socket.
-        lag: Duration,
+        queue_delay: Duration,
         /// Its bytes.
         bytes: &'a [u8],
     },
@@ -92,9 +92,9 @@ pub enum Arrival<'a> {
 #[derive(Debug)]
 pub struct GossipSockets {
     /// PORT, which receives requests and sends replies.
-    asked: Vec<GossipSocket>,
+    request_sockets: Vec<GossipSocket>,
     /// PORT+1, which sends everything else.
-    above: Vec<GossipSocket>,
+    outgoing_sockets: Vec<GossipSocket>,
 }
 
 #[derive(Debug)]
@@ -102,7 +102,7 @@ struct GossipSocket {
     socket: Socket,
     is_v6: bool,
     /// The socket options that the kernel does not support.
-    refused: Vec<&'static str>,
+    unsupported_options: Vec<&'static str>,
     /// The kernel's count of datagrams that found the socket full.
     drops: AtomicU32,
 }
@@ -110,14 +110,14 @@ struct GossipSocket {
 /// A receive buffer. Each receiving thread has its own.
 #[derive(Debug)]
 pub struct ReceiveBuffer {
-    bytes: Box<[u8; DATAGRAM_BUFFER]>,
+    bytes: Box<[u8; DATAGRAM_BUFFER_SIZE]>,
     control: Vec<u8>,
 }
 
 impl Default for ReceiveBuffer {
     fn default() -> Self {
         Self {
-            bytes: Box::new([0; DATAGRAM_BUFFER]),
+            bytes: Box::new([0; DATAGRAM_BUFFER_SIZE]),
             control: nix::cmsg_space!(
                 libc::timespec,
                 u32,
@@ -131,78 +131,79 @@ impl Default for ReceiveBuffer {
 
 impl GossipSockets {
     /// Binds `port` and `port + 1`. If one address family is unavailable, the other is used alone.
-    pub fn bind(listen: Listen, port: u16) -> Result<Self, BindError> {
+    pub fn bind(listen: ListenAddress, port: u16) -> Result<Self, BindError> {
         let bind = |port| Self::bind_port(listen, port).map_err(|error| BindError { port, error });
-        Ok(Self { asked: bind(port)?, above: bind(port + 1)? })
+        Ok(Self { request_sockets: bind(port)?, outgoing_sockets: bind(port + 1)? })
     }
 
-    fn bind_port(listen: Listen, port: u16) -> io::Result<Vec<GossipSocket>> {
-        let everywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    fn bind_port(listen: ListenAddress, port: u16) -> io::Result<Vec<GossipSocket>> {
+        let wildcards: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
         let addresses = match listen {
-            Listen::At(address) => vec![address],
-            Listen::Everywhere => everywhere.to_vec(),
+            ListenAddress::Only(address) => vec![address],
+            ListenAddress::All => wildcards.to_vec(),
         };
         let mut sockets = Vec::new();
-        let mut missing = None;
+        let mut family_error = None;
         for address in addresses {
             match GossipSocket::bind((address, port).into()) {
                 Ok(socket) => sockets.push(socket),
-                Err(error) if is_family_missing(&error) => missing = Some(error),
+                Err(error) if is_family_missing(&error) => family_error = Some(error),
                 Err(error) => return Err(error),
             }
         }
-        match missing {
+        match family_error {
             Some(error) if sockets.is_empty() => Err(error),
             Some(_) | None => Ok(sockets),
         }
     }
 
-    fn all(&self) -> impl Iterator<Item = &GossipSocket> {
-        self.asked.iter().chain(&self.above)
+    fn all_sockets(&self) -> impl Iterator<Item = &GossipSocket> {
+        self.request_sockets.iter().chain(&self.outgoing_sockets)
     }
 
     /// The descriptors to poll.
     pub fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        self.all().map(|socket| socket.socket.as_fd())
+        self.all_sockets().map(|socket| socket.socket.as_fd())
     }
 
-    /// Passes up to `most` datagrams from each ready socket to `each`, without blocking. `is_ready` takes an index into
+    /// Passes up to `limit` datagrams from each ready socket to `on_event`, without blocking. `is_ready` indexes
     /// [`Self::descriptors`]. Datagrams that arrived within the last millisecond may be left for the next call.
     pub fn receive(
         &self,
         buffer: &mut ReceiveBuffer,
-        most: usize,
+        limit: usize,
         is_ready: impl Fn(usize) -> bool,
-        mut each: impl FnMut(Arrival<'_>),
+        mut on_event: impl FnMut(SocketEvent<'_>),
     ) {
-        for (_, socket) in self.all().enumerate().filter(|(index, _)| is_ready(*index)) {
-            socket.receive(buffer, most, &mut each);
+        for (_, socket) in self.all_sockets().enumerate().filter(|(index, _)| is_ready(*index)) {
+            socket.receive(buffer, limit, &mut on_event);
         }
     }
 
-    /// Passes up to `most` errors from each socket's error queue to `each`. Call this when `poll` reports `POLLERR`,
+    /// Passes up to `limit` errors from each socket's error queue to `on_event`. Call this if `poll` reports `POLLERR`,
     /// which it does until they are read. A failing `recvmsg` also signals them, unless another thread's `sendmsg` got
     /// the error first.
-    pub fn receive_errors(&self, buffer: &mut ReceiveBuffer, most: usize, mut each: impl FnMut(Arrival<'_>)) {
-        self.all().for_each(|socket| socket.read_error_queue(buffer, most, &mut each));
+    pub fn receive_errors(&self, buffer: &mut ReceiveBuffer, limit: usize, mut on_event: impl FnMut(SocketEvent<'_>)) {
+        self.all_sockets().for_each(|socket| socket.read_error_queue(buffer, limit, &mut on_event));
     }
 
     /// Sends a reply from the gossip port, and from `source` if that is known.
-    pub fn answer(&self, source: Option<IpAddr>, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
-        GossipSocket::for_family(&self.asked, to)?.send(source, to, bytes)
+    pub fn send_reply(&self, source: Option<IpAddr>, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
+        GossipSocket::for_family(&self.request_sockets, to)?.send(source, to, bytes)
     }
 
     /// Sends an unsolicited datagram from the next port up.
     pub fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
-        GossipSocket::for_family(&self.above, to)?.send(None, to, bytes)
+        GossipSocket::for_family(&self.outgoing_sockets, to)?.send(None, to, bytes)
     }
 
     /// The socket options that this kernel rejects, as old kernels and emulators (gVisor, qemu-user) do. Without them,
     /// queueing delay and drops are unknown, routing chooses a reply's source address, and a closed port is detected
     /// only by timeout.
     #[must_use]
-    pub fn refused_options(&self) -> Vec<&'static str> {
-        let mut names: Vec<_> = self.all().flat_map(|socket| socket.refused.iter().copied()).collect();
+    pub fn unsupported_options(&self) -> Vec<&'static str> {
+        let mut names: Vec<_> =
+            self.all_sockets().flat_map(|socket| socket.unsupported_options.iter().copied()).collect();
         names.sort_unstable();
         names.dedup();
         names
@@ -211,20 +212,20 @@ impl GossipSockets {
     /// The number of datagrams dropped since startup because a socket was full.
     #[must_use]
     pub fn kernel_drops(&self) -> u64 {
-        self.all().map(|socket| u64::from(socket.drops.load(Ordering::Relaxed))).sum()
+        self.all_sockets().map(|socket| u64::from(socket.drops.load(Ordering::Relaxed))).sum()
     }
 }
 
 fn is_family_missing(error: &io::Error) -> bool {
-    let missing = [libc::EAFNOSUPPORT, libc::EADDRNOTAVAIL, libc::EPFNOSUPPORT];
-    error.raw_os_error().is_some_and(|number| missing.contains(&number))
+    let error_codes = [libc::EAFNOSUPPORT, libc::EADDRNOTAVAIL, libc::EPFNOSUPPORT];
+    error.raw_os_error().is_some_and(|number| error_codes.contains(&number))
 }
 
 impl GossipSocket {
     fn bind(address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
-        let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
-        let _ = socket.set_send_buffer_size(SEND_BUFFER);
+        let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER_SIZE);
+        let _ = socket.set_send_buffer_size(SEND_BUFFER_SIZE);
         let mut options = vec![
             ("SO_TIMESTAMPNS", setsockopt(&socket, sockopt::ReceiveTimestampns, &true)),
             ("SO_RXQ_OVFL", setsockopt(&socket, sockopt::RxqOvfl, &1)),
@@ -238,7 +239,8 @@ impl GossipSocket {
             options.push(("IP_PKTINFO", setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)));
             options.push(("IP_RECVERR", setsockopt(&socket, sockopt::Ipv4RecvErr, &true)));
         }
-        let refused = options.into_iter().filter(|(_, set)| set.is_err()).map(|(name, _)| name).collect();
+        let unsupported_options =
+            options.into_iter().filter(|(_, result)| result.is_err()).map(|(name, _)| name).collect();
         let mut tries = 1;
         while let Err(error) = socket.bind(&address.into()) {
             if error.kind() != io::ErrorKind::AddrInUse || tries == BIND_TRIES {
@@ -247,7 +249,7 @@ impl GossipSocket {
             tries += 1;
             thread::sleep(BIND_PAUSE);
         }
-        Ok(Self { socket, is_v6: address.is_ipv6(), refused, drops: AtomicU32::new(0) })
+        Ok(Self { socket, is_v6: address.is_ipv6(), unsupported_options, drops: AtomicU32::new(0) })
     }
 
     fn for_family(sockets: &[Self], to: SocketAddr) -> io::Result<&Self> {
@@ -255,10 +257,10 @@ impl GossipSocket {
         family.ok_or_else(|| io::Error::from_raw_os_error(libc::EAFNOSUPPORT))
     }
 
-    fn receive(&self, buffer: &mut ReceiveBuffer, most: usize, each: &mut impl FnMut(Arrival<'_>)) {
-        for _ in 0..most {
-            match self.receive_one(buffer, each) {
-                Ok(Some(lag)) if lag < BACKLOG_AFTER => return,
+    fn receive(&self, buffer: &mut ReceiveBuffer, limit: usize, on_event: &mut impl FnMut(SocketEvent<'_>)) {
+        for _ in 0..limit {
+            match self.receive_one(buffer, on_event) {
+                Ok(Some(queue_delay)) if queue_delay < BACKLOG_THRESHOLD => return,
                 Err(Errno::EAGAIN) => return,
                 // Other errors are interruptions, or concern an earlier send and are also in the error queue.
                 Ok(_) | Err(_) => {}
@@ -270,21 +272,21 @@ impl GossipSocket {
     fn receive_one(
         &self,
         buffer: &mut ReceiveBuffer,
-        each: &mut impl FnMut(Arrival<'_>),
+        on_event: &mut impl FnMut(SocketEvent<'_>),
     ) -> nix::Result<Option<Duration>> {
-        let mut space = [IoSliceMut::new(&mut buffer.bytes[..])];
+        let mut io_slices = [IoSliceMut::new(&mut buffer.bytes[..])];
         let message = recvmsg::<SockaddrStorage>(
             self.socket.as_raw_fd(),
-            &mut space,
+            &mut io_slices,
             Some(&mut buffer.control),
             MsgFlags::MSG_DONTWAIT,
         )?;
-        let (mut to, mut lag) = (None, None);
+        let (mut to, mut queue_delay) = (None, None);
         for control in message.cmsgs()? {
             match control {
                 ControlMessageOwned::ScmTimestampns(stamp) => {
                     let arrived = stamp.tv_sec() * 1_000_000 + stamp.tv_nsec() / 1000;
-                    lag = u64::try_from(wall_micros() - arrived).ok().map(Duration::from_micros);
+                    queue_delay = u64::try_from(wall_micros() - arrived).ok().map(Duration::from_micros);
                 }
                 ControlMessageOwned::Ipv4PacketInfo(info) => {
                     to = Some(IpAddr::from(Ipv4Addr::from(info.ipi_addr.s_addr.to_ne_bytes())));
@@ -296,22 +298,27 @@ impl GossipSocket {
                 _ => {}
             }
         }
-        let Some(from) = message.address.as_ref().and_then(socket_address) else { return Ok(lag) };
+        let Some(from) = message.address.as_ref().and_then(socket_address) else { return Ok(queue_delay) };
         let length = message.bytes;
-        each(Arrival::Datagram { from, to, lag: lag.unwrap_or_default(), bytes: &buffer.bytes[..length] });
-        Ok(lag)
+        on_event(SocketEvent::Datagram {
+            from,
+            to,
+            queue_delay: queue_delay.unwrap_or_default(),
+            bytes: &buffer.bytes[..length],
+        });
+        Ok(queue_delay)
     }
 
-    fn read_error_queue(&self, buffer: &mut ReceiveBuffer, most: usize, each: &mut impl FnMut(Arrival<'_>)) {
-        for _ in 0..most {
-            let mut space = [IoSliceMut::new(&mut buffer.bytes[..])];
+    fn read_error_queue(&self, buffer: &mut ReceiveBuffer, limit: usize, on_event: &mut impl FnMut(SocketEvent<'_>)) {
+        for _ in 0..limit {
+            let mut io_slices = [IoSliceMut::new(&mut buffer.bytes[..])];
             let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;
             let Ok(message) =
-                recvmsg::<SockaddrStorage>(self.socket.as_raw_fd(), &mut space, Some(&mut buffer.control), flags)
+                recvmsg::<SockaddrStorage>(self.socket.as_raw_fd(), &mut io_slices, Some(&mut buffer.control), flags)
             else {
                 return;
             };
-            let refused = message.cmsgs().is_ok_and(|mut controls| {
+            let is_refused = message.cmsgs().is_ok_and(|mut controls| {
                 controls.any(|control| match control {
                     ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _) => {
                         i32::try_from(error.ee_errno) == Ok(libc::ECONNREFUSED)
@@ -321,8 +328,8 @@ impl GossipSocket {
                 })
             });
             let (address, length) = (message.address.as_ref().and_then(socket_address), message.bytes);
-            if let (true, Some(address)) = (refused, address) {
-                each(Arrival::Refused { address, quoted: &buffer.bytes[..length] });
+            if let (true, Some(address)) = (is_refused, address) {
+                on_event(SocketEvent::Refused { address, quoted: &buffer.bytes[..length] });
             }
         }
     }
@@ -376,7 +383,7 @@ mod tests {
     use super::*;
 
     /// Two consecutive free ports.
-    fn bind_somewhere(listen: Listen) -> (GossipSockets, u16) {
+    fn bind_free_ports(listen: ListenAddress) -> (GossipSockets, u16) {
         for _ in 0..50 {
             let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
             if let Ok(sockets) = GossipSockets::bind(listen, port.min(65534)) {
@@ -386,9 +393,9 @@ mod tests {
         panic!("no two free ports");
     }
 
-    fn wait(sockets: &GossipSockets) {
-        let mut waiting: Vec<PollFd> = sockets.descriptors().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
-        assert_ne!(poll(&mut waiting, PollTimeout::from(5000u16)).unwrap(), 0, "nothing came in 5 s");
+    fn wait_for_input(sockets: &GossipSockets) {
+        let mut poll_fds: Vec<PollFd> = sockets.descriptors().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+        assert_ne!(poll(&mut poll_fds, PollTimeout::from(5000u16)).unwrap(), 0, "no input within 5 s");
     }
 
     fn localhost(port: u16) -> SocketAddr {
@@ -396,98 +403,98 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_tells_who_sent_it_to_which_address_and_the_answer_leaves_from_there() {
-        let (sockets, port) = bind_somewhere(Listen::Everywhere);
+    fn reply_is_sent_from_request_destination() {
+        let (sockets, port) = bind_free_ports(ListenAddress::All);
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         peer.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-        let asked: SocketAddr = ([127, 0, 0, 7], port).into();
-        peer.send_to(b"hello", asked).unwrap();
-        wait(&sockets);
-        let mut seen = Vec::new();
+        let destination: SocketAddr = ([127, 0, 0, 7], port).into();
+        peer.send_to(b"hello", destination).unwrap();
+        wait_for_input(&sockets);
+        let mut received = Vec::new();
         sockets.receive(
             &mut ReceiveBuffer::default(),
             10,
             |_| true,
-            |arrival| {
-                let Arrival::Datagram { from, to, lag, bytes } = arrival else { panic!("{arrival:?}") };
-                assert!(lag < Duration::from_secs(5), "{lag:?}");
-                seen.push((from, to, bytes.to_vec()));
+            |event| {
+                let SocketEvent::Datagram { from, to, queue_delay, bytes } = event else { panic!("{event:?}") };
+                assert!(queue_delay < Duration::from_secs(5), "{queue_delay:?}");
+                received.push((from, to, bytes.to_vec()));
             },
         );
-        assert_eq!(seen, [(peer.local_addr().unwrap(), Some(asked.ip()), b"hello".to_vec())]);
-        sockets.answer(Some(asked.ip()), peer.local_addr().unwrap(), b"answer").unwrap();
+        assert_eq!(received, [(peer.local_addr().unwrap(), Some(destination.ip()), b"hello".to_vec())]);
+        sockets.send_reply(Some(destination.ip()), peer.local_addr().unwrap(), b"answer").unwrap();
         sockets.send(peer.local_addr().unwrap(), b"news").unwrap();
         let mut buffer = [0; 100];
-        assert_eq!(peer.recv_from(&mut buffer).unwrap(), (6, asked));
+        assert_eq!(peer.recv_from(&mut buffer).unwrap(), (6, destination));
         assert_eq!(peer.recv_from(&mut buffer).unwrap(), (4, localhost(port + 1)));
     }
 
     /// The unreachable addresses reported to `sockets`, with the quoted bytes.
-    fn refused(sockets: &GossipSockets) -> Vec<(SocketAddr, Vec<u8>)> {
-        let (mut buffer, mut refused) = (ReceiveBuffer::default(), Vec::new());
-        sockets.receive(&mut buffer, 10, |_| true, |arrival| panic!("{arrival:?}"));
-        sockets.receive_errors(&mut buffer, 10, |arrival| match arrival {
-            Arrival::Refused { address, quoted } => refused.push((address, quoted.to_vec())),
-            Arrival::Datagram { .. } => panic!("{arrival:?}"),
+    fn read_refusals(sockets: &GossipSockets) -> Vec<(SocketAddr, Vec<u8>)> {
+        let (mut buffer, mut refusals) = (ReceiveBuffer::default(), Vec::new());
+        sockets.receive(&mut buffer, 10, |_| true, |event| panic!("{event:?}"));
+        sockets.receive_errors(&mut buffer, 10, |event| match event {
+            SocketEvent::Refused { address, quoted } => refusals.push((address, quoted.to_vec())),
+            SocketEvent::Datagram { .. } => panic!("{event:?}"),
         });
-        refused
+        refusals
     }
 
     #[test]
-    fn a_port_where_nobody_listens_is_told_and_stops_nothing() {
-        let (sockets, _) = bind_somewhere(Listen::At(Ipv4Addr::LOCALHOST.into()));
+    fn closed_port_is_reported_and_sending_continues() {
+        let (sockets, _) = bind_free_ports(ListenAddress::Only(Ipv4Addr::LOCALHOST.into()));
         let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         sockets.send(closed, b"anybody?").unwrap();
-        wait(&sockets);
-        assert_eq!(refused(&sockets), [(closed, b"anybody?".to_vec())]);
+        wait_for_input(&sockets);
+        assert_eq!(read_refusals(&sockets), [(closed, b"anybody?".to_vec())]);
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         sockets.send(peer.local_addr().unwrap(), b"still there").unwrap();
     }
 
     #[test]
-    fn a_refusal_that_a_sender_was_told_of_first_does_not_make_the_listener_spin() {
-        let (sockets, _) = bind_somewhere(Listen::At(Ipv4Addr::LOCALHOST.into()));
+    fn error_consumed_by_send_does_not_cause_busy_loop() {
+        let (sockets, _) = bind_free_ports(ListenAddress::Only(Ipv4Addr::LOCALHOST.into()));
         let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
         sockets.send(closed, b"anybody?").unwrap();
-        wait(&sockets);
+        wait_for_input(&sockets);
         sockets.send(peer.local_addr().unwrap(), b"takes the error").unwrap();
-        wait(&sockets);
-        assert_eq!(refused(&sockets), [(closed, b"anybody?".to_vec())]);
-        let mut waiting: Vec<PollFd> = sockets.descriptors().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
-        assert_eq!(poll(&mut waiting, PollTimeout::ZERO).unwrap(), 0, "{waiting:?}");
+        wait_for_input(&sockets);
+        assert_eq!(read_refusals(&sockets), [(closed, b"anybody?".to_vec())]);
+        let mut poll_fds: Vec<PollFd> = sockets.descriptors().map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+        assert_eq!(poll(&mut poll_fds, PollTimeout::ZERO).unwrap(), 0, "{poll_fds:?}");
     }
 
     #[test]
-    fn a_taken_port_is_named_also_the_one_above() {
-        let (_sockets, port) = bind_somewhere(Listen::Everywhere);
-        let error = GossipSockets::bind(Listen::Everywhere, port).expect_err("taken");
-        assert!(error.is_taken() && error.port == port, "{error}");
-        let error = GossipSockets::bind(Listen::Everywhere, port - 1).expect_err("taken");
-        assert!(error.is_taken(), "{error}");
+    fn bind_fails_if_either_port_is_in_use() {
+        let (_sockets, port) = bind_free_ports(ListenAddress::All);
+        let error = GossipSockets::bind(ListenAddress::All, port).expect_err("the port is in use");
+        assert!(error.is_in_use() && error.port == port, "{error}");
+        let error = GossipSockets::bind(ListenAddress::All, port - 1).expect_err("the port is in use");
+        assert!(error.is_in_use(), "{error}");
     }
 
     #[test]
-    fn datagrams_over_ipv6_arrive_as_such() {
-        let (sockets, port) = bind_somewhere(Listen::Everywhere);
+    fn receives_ipv6_datagrams() {
+        let (sockets, port) = bind_free_ports(ListenAddress::All);
         let Ok(peer) = UdpSocket::bind("[::1]:0") else {
             // A host without IPv6 still listens.
-            assert!(!sockets.asked.is_empty());
+            assert!(!sockets.request_sockets.is_empty());
             return;
         };
         peer.send_to(b"six", (Ipv6Addr::LOCALHOST, port)).unwrap();
-        wait(&sockets);
-        let mut seen = Vec::new();
+        wait_for_input(&sockets);
+        let mut received = Vec::new();
         sockets.receive(
             &mut ReceiveBuffer::default(),
             10,
             |_| true,
-            |arrival| {
-                let Arrival::Datagram { from, to, .. } = arrival else { panic!("{arrival:?}") };
-                seen.push((from, to));
+            |event| {
+                let SocketEvent::Datagram { from, to, .. } = event else { panic!("{event:?}") };
+                received.push((from, to));
             },
         );
-        assert_eq!(seen, [(peer.local_addr().unwrap(), Some(Ipv6Addr::LOCALHOST.into()))]);
-        sockets.answer(Some(Ipv6Addr::LOCALHOST.into()), peer.local_addr().unwrap(), b"six").unwrap();
+        assert_eq!(received, [(peer.local_addr().unwrap(), Some(Ipv6Addr::LOCALHOST.into()))]);
+        sockets.send_reply(Some(Ipv6Addr::LOCALHOST.into()), peer.local_addr().unwrap(), b"six").unwrap();
     }
 }

@@ -4,7 +4,7 @@
 use std::fs;
 use std::net::IpAddr;
 
-use super::listeners::ip_of;
+use super::listeners::parse_hex_ip;
 
 /// A bound socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,22 +25,22 @@ pub struct UdpSocket {
 #[must_use]
 pub fn sockets() -> Vec<UdpSocket> {
     let tables = ["/proc/net/udp", "/proc/net/udp6"].map(|file| fs::read_to_string(file).unwrap_or_default());
-    tables.iter().flat_map(|table| sockets_in(table)).collect()
+    tables.iter().flat_map(|table| parse_sockets(table)).collect()
 }
 
 /// Parses the text of one table.
-pub fn sockets_in(table: &str) -> impl Iterator<Item = UdpSocket> {
-    table.lines().skip(1).filter_map(socket_in)
+pub fn parse_sockets(table: &str) -> impl Iterator<Item = UdpSocket> {
+    table.lines().skip(1).filter_map(parse_socket)
 }
 
 /// `sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode ref pointer drops`
 #[must_use]
-pub fn socket_in(line: &str) -> Option<UdpSocket> {
+pub fn parse_socket(line: &str) -> Option<UdpSocket> {
     let columns: Vec<&str> = line.split_ascii_whitespace().take(13).collect();
     let [_, local, _, _, _, _, _, uid, _, inode, _, _, drops] = columns[..] else { return None };
     let (ip, port) = local.split_once(':')?;
     Some(UdpSocket {
-        address: ip_of(ip)?,
+        address: parse_hex_ip(ip)?,
         port: u16::from_str_radix(port, 16).ok()?,
         uid: uid.parse().ok()?,
         inode: inode.parse().ok()?,
@@ -62,17 +62,17 @@ pub struct UdpCounters {
 /// The counters of this network namespace.
 #[must_use]
 pub fn counters() -> UdpCounters {
-    counters_in(&fs::read_to_string("/proc/net/snmp").unwrap_or_default())
+    parse_counters(&fs::read_to_string("/proc/net/snmp").unwrap_or_default())
 }
 
 /// Parses the file, which has a line of names and a line of numbers for each protocol. Missing counters are zero.
 #[must_use]
-pub fn counters_in(text: &str) -> UdpCounters {
+pub fn parse_counters(text: &str) -> UdpCounters {
     let mut lines = text.lines().filter_map(|line| line.strip_prefix("Udp:"));
     let (Some(names), Some(numbers)) = (lines.next(), lines.next()) else { return UdpCounters::default() };
     let value = |name: &str| {
-        let place = names.split_ascii_whitespace().position(|one| one == name)?;
-        numbers.split_ascii_whitespace().nth(place)?.parse().ok()
+        let column = names.split_ascii_whitespace().position(|header| header == name)?;
+        numbers.split_ascii_whitespace().nth(column)?.parse().ok()
     };
     UdpCounters {
         received: value("InDatagrams").unwrap_or(0),
@@ -88,37 +88,38 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::os::process::privileges::own_uid;
+    use crate::os::process::privileges::current_uid;
 
     #[test]
-    fn the_kernel_tells_whose_a_port_is_and_what_it_dropped() {
+    fn reports_socket_owner_and_drops() {
         let socket = Socket::bind("127.0.0.1:0").unwrap();
         // Overflow the socket, whatever its buffer size.
         socket2::SockRef::from(&socket).set_recv_buffer_size(4_096).unwrap();
         let address = socket.local_addr().unwrap();
         let flood = Socket::bind("127.0.0.1:0").unwrap();
-        let seen = || sockets().into_iter().find(|seen| (seen.address, seen.port) == (address.ip(), address.port()));
-        assert_eq!(seen().map(|seen| (seen.uid, seen.drops)), Some((own_uid(), 0)));
+        let found =
+            || sockets().into_iter().find(|found| (found.address, found.port) == (address.ip(), address.port()));
+        assert_eq!(found().map(|found| (found.uid, found.drops)), Some((current_uid(), 0)));
         for _ in 0..100 {
             flood.send_to(&[0; 1_000], address).unwrap();
         }
-        assert!(seen().unwrap().drops > 0);
+        assert!(found().unwrap().drops > 0);
         assert!(counters().overflowed > 0);
     }
 
     #[test]
-    fn the_counters_are_found_by_their_names() {
+    fn parses_counters_by_column_name() {
         let text = "Tcp: InErrs InCsumErrors\nTcp: 7 7\n\
                     Udp: InDatagrams NoPorts InErrors OutDatagrams RcvbufErrors SndbufErrors InCsumErrors\n\
                     Udp: 1000 2 3 4 5 6 8\nUdpLite: InDatagrams\nUdpLite: 9\n";
-        assert_eq!(counters_in(text), UdpCounters { received: 1000, overflowed: 5, damaged: 8 });
-        assert_eq!(counters_in("Udp: InDatagrams\n"), UdpCounters::default());
+        assert_eq!(parse_counters(text), UdpCounters { received: 1000, overflowed: 5, damaged: 8 });
+        assert_eq!(parse_counters("Udp: InDatagrams\n"), UdpCounters::default());
     }
 
     proptest! {
         #[test]
-        fn whatever_the_files_hold_nobody_panics(text in "((Udp:)?.{0,40}[ 0-9A-F:]{0,90}\n){0,4}") {
-            let _ = (sockets_in(&text).count(), counters_in(&text));
+        fn arbitrary_input_does_not_panic(text in "((Udp:)?.{0,40}[ 0-9A-F:]{0,90}\n){0,4}") {
+            let _ = (parse_sockets(&text).count(), parse_counters(&text));
         }
     }
 }

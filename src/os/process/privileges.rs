@@ -36,110 +36,110 @@ pub enum DropError {
     },
     /// All steps succeeded, but some privilege remains.
     #[error("became user {USER}, but {0}")]
-    NotWhole(&'static str),
+    Incomplete(&'static str),
 }
 
 /// This process's user.
 #[must_use]
-pub fn own_uid() -> u32 {
+pub fn current_uid() -> u32 {
     getuid().as_raw()
 }
 
 /// Whether this user owns `path` itself, without following a symbolic link.
 #[must_use]
-pub fn owns(path: &Path) -> bool {
-    fs::symlink_metadata(path).is_ok_and(|file| file.uid() == own_uid())
+pub fn is_owned_by_current_user(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|file| file.uid() == current_uid())
 }
 
 /// User `peermon`, or `None` if it does not exist.
 #[must_use]
-pub fn account() -> Option<Account> {
+pub fn daemon_account() -> Option<Account> {
     let user = User::from_name(USER).ok().flatten()?;
     Some(Account { uid: user.uid.as_raw(), gid: user.gid.as_raw() })
 }
 
 /// The user that runs the system's programs in facts.d.
-const PROGRAMS_USER: &str = "peermon-facts";
+const FACT_SCRIPTS_USER: &str = "peermon-facts";
 
 /// That user's id, if it exists.
 #[must_use]
-pub fn runner_of_programs() -> Option<u32> {
-    User::from_name(PROGRAMS_USER).ok().flatten().map(|user| user.uid.as_raw())
+pub fn fact_scripts_uid() -> Option<u32> {
+    User::from_name(FACT_SCRIPTS_USER).ok().flatten().map(|user| user.uid.as_raw())
 }
 
 /// Group `peermon`, whose members may read the host's key.
 #[must_use]
-pub fn group() -> Option<u32> {
+pub fn daemon_gid() -> Option<u32> {
     Group::from_name(USER).ok().flatten().map(|group| group.gid.as_raw())
 }
 
 /// The group whose members may drain this host. It exists only if an administrator creates it.
-const ADMINS: &str = "peermon-admin";
+const ADMIN_GROUP: &str = "peermon-admin";
 
 /// That group's id, if it exists.
 #[must_use]
-pub fn admins() -> Option<u32> {
-    Group::from_name(ADMINS).ok().flatten().map(|group| group.gid.as_raw())
+pub fn admin_gid() -> Option<u32> {
+    Group::from_name(ADMIN_GROUP).ok().flatten().map(|group| group.gid.as_raw())
 }
 
 /// Switches to `account` permanently (supplementary groups, group and user), then verifies the result. Call this before
 /// starting any thread.
 pub fn drop_to(account: Account) -> Result<(), DropError> {
     let (uid, gid) = (Uid::from_raw(account.uid), Gid::from_raw(account.gid));
-    let refused = |step| move |errno| DropError::Refused { step, errno };
+    let step_error = |step| move |errno| DropError::Refused { step, errno };
     // Keep the administrators' group, for which the daemon creates a socket.
-    let admins = admins().map(Gid::from_raw);
-    let groups: Vec<Gid> = std::iter::once(gid).chain(admins).collect();
-    setgroups(&groups).map_err(refused("setgroups"))?;
-    setresgid(gid, gid, gid).map_err(refused("setresgid"))?;
-    setresuid(uid, uid, uid).map_err(refused("setresuid"))?;
-    prctl::set_no_new_privs().map_err(refused("no_new_privs"))?;
-    check(uid, gid, &groups)
+    let admin_group = admin_gid().map(Gid::from_raw);
+    let groups: Vec<Gid> = std::iter::once(gid).chain(admin_group).collect();
+    setgroups(&groups).map_err(step_error("setgroups"))?;
+    setresgid(gid, gid, gid).map_err(step_error("setresgid"))?;
+    setresuid(uid, uid, uid).map_err(step_error("setresuid"))?;
+    prctl::set_no_new_privs().map_err(step_error("no_new_privs"))?;
+    verify_dropped(uid, gid, &groups)
 }
 
 /// How far to protect the process memory, which will hold the cluster key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeptFrom {
+pub enum MemoryProtection {
     /// From all users but root, including other processes of the same user.
-    Everybody,
+    Full,
     /// Only from core dumps. Other processes of the same user can read the key file anyway.
-    Dumps,
+    NoCoreDumps,
 }
 
 /// Applies the protection. A failure does not stop the daemon.
-pub fn close_memory(from: KeptFrom) {
+pub fn protect_memory(protection: MemoryProtection) {
     // A limit of one byte disables dumps, including those piped to a program (core(5)).
-    let least = |(_, hard): (u64, u64)| hard.min(1);
+    let lowest_limit = |(_, hard): (u64, u64)| hard.min(1);
     if let Ok(limits) = getrlimit(Resource::RLIMIT_CORE)
-        && limits != (least(limits), least(limits))
+        && limits != (lowest_limit(limits), lowest_limit(limits))
     {
-        let _ = setrlimit(Resource::RLIMIT_CORE, least(limits), least(limits));
+        let _ = setrlimit(Resource::RLIMIT_CORE, lowest_limit(limits), lowest_limit(limits));
     }
-    match from {
-        KeptFrom::Everybody => drop(prctl::set_dumpable(false)),
-        KeptFrom::Dumps => {}
+    match protection {
+        MemoryProtection::Full => drop(prctl::set_dumpable(false)),
+        MemoryProtection::NoCoreDumps => {}
     }
 }
 
-fn check(uid: Uid, gid: Gid, allowed: &[Gid]) -> Result<(), DropError> {
+fn verify_dropped(uid: Uid, gid: Gid, allowed: &[Gid]) -> Result<(), DropError> {
     let users = getresuid().map_err(|errno| DropError::Refused { step: "getresuid", errno })?;
     let groups = getresgid().map_err(|errno| DropError::Refused { step: "getresgid", errno })?;
     let supplementary = getgroups().map_err(|errno| DropError::Refused { step: "getgroups", errno })?;
     if [users.real, users.effective, users.saved] != [uid; 3] {
-        return Err(DropError::NotWhole("a previous user id remains"));
+        return Err(DropError::Incomplete("a previous user id remains"));
     }
     if [groups.real, groups.effective, groups.saved] != [gid; 3]
         || supplementary.iter().any(|group| !allowed.contains(group))
     {
-        return Err(DropError::NotWhole("a previous group id remains"));
+        return Err(DropError::Incomplete("a previous group id remains"));
     }
     if !uid.is_root() && setuid(Uid::from_raw(0)).is_ok() {
-        return Err(DropError::NotWhole("root privileges can be regained"));
+        return Err(DropError::Incomplete("root privileges can be regained"));
     }
     let status = procfs::process::Process::myself().and_then(|process| process.status());
     match status {
         Ok(status) if status.capprm | status.capeff | status.capamb.unwrap_or(0) != 0 => {
-            Err(DropError::NotWhole("capabilities remain"))
+            Err(DropError::Incomplete("capabilities remain"))
         }
         // Without /proc the checks above must do.
         Ok(_) | Err(_) => Ok(()),

@@ -22,14 +22,14 @@ pub struct Process {
 /// The process that holds the socket with this inode. `None` if there is none, or if it belongs to another user and
 /// this is not root.
 #[must_use]
-pub fn holder_of_socket(inode: u64) -> Option<Process> {
-    let wanted = format!("socket:[{inode}]");
-    let all = fs::read_dir("/proc").ok()?.filter_map(Result::ok);
-    let pids = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).take(PROCESSES_MAX);
+pub fn find_socket_holder(inode: u64) -> Option<Process> {
+    let socket_link = format!("socket:[{inode}]");
+    let entries = fs::read_dir("/proc").ok()?.filter_map(Result::ok);
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).take(PROCESSES_MAX);
     let mut holders = pids.filter(|pid: &u32| {
-        let held = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().filter_map(Result::ok);
-        let mut links = held.filter_map(|entry| fs::read_link(entry.path()).ok());
-        links.any(|link| link == Path::new(&wanted))
+        let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().filter_map(Result::ok);
+        let mut links = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
+        links.any(|link| link == Path::new(&socket_link))
     });
     let pid = holders.next()?;
     let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
@@ -39,9 +39,9 @@ pub fn holder_of_socket(inode: u64) -> Option<Process> {
 /// Whether a process with this command name is running.
 #[must_use]
 pub fn is_running(name: &str) -> bool {
-    let all = fs::read_dir("/proc").into_iter().flatten().flatten().take(PROCESSES_MAX);
-    let mut names = all.filter_map(|entry| fs::read_to_string(entry.path().join("comm")).ok());
-    names.any(|found| found.trim_end() == name)
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten().take(PROCESSES_MAX);
+    let mut names = entries.filter_map(|entry| fs::read_to_string(entry.path().join("comm")).ok());
+    names.any(|command_name| command_name.trim_end() == name)
 }
 
 /// The user that a process runs as. The owner of its `/proc` files is no guide: it is root for a non-dumpable process.
@@ -63,8 +63,8 @@ pub fn is_stopped(pid: u32) -> bool {
 /// `ada`, or `user 1000` where the name is not known.
 #[must_use]
 pub fn user_name(uid: u32) -> String {
-    let known = User::from_uid(Uid::from_raw(uid)).ok().flatten();
-    known.map_or_else(|| format!("user {uid}"), |user| user.name)
+    let entry = User::from_uid(Uid::from_raw(uid)).ok().flatten();
+    entry.map_or_else(|| format!("user {uid}"), |user| user.name)
 }
 
 /// Whether a process exists and is not a zombie. If `/proc` hides it, a zombie counts until its parent reaps it.
@@ -83,14 +83,16 @@ mod tests {
     use crate::os::net::udp;
 
     #[test]
-    fn this_test_holds_its_own_socket() {
+    fn finds_process_that_holds_socket() {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
-        let seen = udp::sockets().into_iter().find(|seen| (seen.address, seen.port) == (address.ip(), address.port()));
-        let holder = holder_of_socket(seen.unwrap().inode).unwrap();
+        let udp_socket = udp::sockets()
+            .into_iter()
+            .find(|udp_socket| (udp_socket.address, udp_socket.port) == (address.ip(), address.port()));
+        let holder = find_socket_holder(udp_socket.unwrap().inode).unwrap();
         assert_eq!(holder.pid, std::process::id());
         assert!(!holder.name.is_empty() && !is_stopped(holder.pid));
-        assert_eq!(uid_of(holder.pid), Some(crate::os::process::privileges::own_uid()));
+        assert_eq!(uid_of(holder.pid), Some(crate::os::process::privileges::current_uid()));
         assert_eq!(user_name(0), "root");
     }
 }

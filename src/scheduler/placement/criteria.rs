@@ -33,12 +33,17 @@ impl HostPattern {
                     || host.addresses.contains(address)
                     || host.name.as_str().parse() == Ok(*address)
             }
-            Self::Name(typed) => {
-                let (typed, name) = (without_dot(typed.as_str()), without_dot(host.name.as_str()));
-                let before_dot = |name| str::split(name, '.').next().unwrap_or_default();
-                let is_whole = typed.contains('.') && name.contains('.');
-                let (typed, name) = if is_whole { (typed, name) } else { (before_dot(typed), before_dot(name)) };
-                typed.eq_ignore_ascii_case(name)
+            Self::Name(pattern_name) => {
+                let (pattern_name, name) =
+                    (strip_trailing_dot(pattern_name.as_str()), strip_trailing_dot(host.name.as_str()));
+                let first_label = |name| str::split(name, '.').next().unwrap_or_default();
+                let are_both_qualified = pattern_name.contains('.') && name.contains('.');
+                let (pattern_name, name) = if are_both_qualified {
+                    (pattern_name, name)
+                } else {
+                    (first_label(pattern_name), first_label(name))
+                };
+                pattern_name.eq_ignore_ascii_case(name)
             }
         }
     }
@@ -57,7 +62,7 @@ pub fn hosts_named<'a>(hosts: &'a [HostView], name: &str) -> Vec<&'a HostView> {
 }
 
 /// Either name may have a trailing dot.
-fn without_dot(name: &str) -> &str {
+fn strip_trailing_dot(name: &str) -> &str {
     name.strip_suffix('.').unwrap_or(name)
 }
 
@@ -65,10 +70,10 @@ impl FromStr for HostPattern {
     type Err = HostNameError;
 
     fn from_str(text: &str) -> Result<Self, HostNameError> {
-        let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
-        match bare.parse::<IpAddr>() {
+        let unbracketed = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+        match unbracketed.parse::<IpAddr>() {
             Ok(address) => Ok(Self::Address(address.to_canonical())),
-            Err(_) => without_dot(text).parse().map(Self::Name),
+            Err(_) => strip_trailing_dot(text).parse().map(Self::Name),
         }
     }
 }
@@ -100,86 +105,86 @@ pub struct Criteria {
 impl Criteria {
     /// Ranks all available hosts by `policy`.
     #[must_use]
-    pub fn all(policy: Policy) -> Self {
+    pub fn any_host(policy: Policy) -> Self {
         Self { policy, exclude: Vec::new(), exclude_self: None, max_age: None, filters: Vec::new() }
     }
 
     /// Why `host` is not eligible, or `None` if it is.
     #[must_use]
-    pub fn leaves_out(&self, host: &HostView) -> Option<LeftOut> {
+    pub fn exclusion_reason(&self, host: &HostView) -> Option<Exclusion> {
         match host.state {
             HostState::Fresh | HostState::Late => {}
-            HostState::Suspect => return Some(LeftOut::Suspect),
-            HostState::Left => return Some(LeftOut::Left),
-            HostState::Dead => return Some(LeftOut::Dead),
+            HostState::Suspect => return Some(Exclusion::Suspect),
+            HostState::Left => return Some(Exclusion::Left),
+            HostState::Dead => return Some(Exclusion::Dead),
         }
         if host.collector {
-            return Some(LeftOut::Collector);
+            return Some(Exclusion::Collector);
         }
         if host.not_offered {
-            let is_taken = Presence::of(host).is_some_and(|there| there.console);
+            let is_console_in_use = Presence::from_host(host).is_some_and(|presence| presence.console);
             return Some(match drain_of(host) {
-                Some(drain) => LeftOut::Drained(drain.reason),
-                None if is_taken => LeftOut::Console,
-                None => LeftOut::NotOffered,
+                Some(drain) => Exclusion::Drained(drain.reason),
+                None if is_console_in_use => Exclusion::ConsoleInUse,
+                None => Exclusion::Unavailable,
             });
         }
         if host.load1_hundredths.is_none() {
-            return Some(LeftOut::LoadUnknown);
+            return Some(Exclusion::LoadUnknown);
         }
         if host.cores.is_none() {
-            return Some(LeftOut::CoresUnknown);
+            return Some(Exclusion::CoresUnknown);
         }
         // PeerMon 1.1 had no such check.
-        let waits = Pressure::of(host).map_or(0, |pressure| pressure.memory);
-        if waits >= MEMORY_PRESSURE_MAX && !self.policy.is_classic() {
-            return Some(LeftOut::Swaps(waits));
+        let stall_percent = Pressure::from_host(host).map_or(0, |pressure| pressure.memory);
+        if stall_percent >= MEMORY_PRESSURE_MAX && !self.policy.is_classic() {
+            return Some(Exclusion::Thrashing(stall_percent));
         }
-        self.passes_over(host)
+        self.filter_exclusion(host)
     }
 
     /// Why the request's filters exclude `host`, regardless of its state, or `None` if they do not.
     #[must_use]
-    pub fn passes_over(&self, host: &HostView) -> Option<LeftOut> {
+    pub fn filter_exclusion(&self, host: &HostView) -> Option<Exclusion> {
         if self.exclude_self == Some(host.id) {
-            return Some(LeftOut::Own);
+            return Some(Exclusion::LocalHost);
         }
         if let Some(pattern) = self.exclude.iter().find(|pattern| pattern.matches(host)) {
-            return Some(LeftOut::Excluded(pattern.to_string()));
+            return Some(Exclusion::ByPattern(pattern.to_string()));
         }
         if self.max_age.is_some_and(|max| Duration::from_millis(host.age_hundredths.saturating_mul(10)) > max) {
-            return Some(LeftOut::TooOld);
+            return Some(Exclusion::TooOld);
         }
-        let failing = self.filters.iter().find(|filter| filter.accepts(host) != Some(true));
-        failing.map(|filter| LeftOut::Unfit(filter.why_not(host)))
+        let failing = self.filters.iter().find(|filter| filter.evaluate(host) != Some(true));
+        failing.map(|filter| Exclusion::FilterMismatch(filter.explain_mismatch(host)))
     }
 }
 
 /// Why a host is not eligible. A reason may carry a text, which must be safe for a terminal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LeftOut {
+pub enum Exclusion {
     /// The host is a collector.
     Collector,
     /// The host reports that it is unavailable.
-    NotOffered,
+    Unavailable,
     /// The host is drained, for this reason.
     Drained(String),
     /// The console is in use, and the host accepts no work in that case.
-    Console,
+    ConsoleInUse,
     /// All its tasks are stalled on memory for this percentage of the time.
-    Swaps(u8),
+    Thrashing(u8),
     /// Its load could not be read.
     LoadUnknown,
     /// Its cores could not be read.
     CoresUnknown,
     /// `--exclude-self`
-    Own,
+    LocalHost,
     /// `--exclude`, with the entry that matches.
-    Excluded(String),
+    ByPattern(String),
     /// `--max-age`
     TooOld,
     /// `--where`, with the condition that fails.
-    Unfit(String),
+    FilterMismatch(String),
     /// A watcher suspects that it has crashed.
     Suspect,
     /// It announced its departure.
@@ -187,71 +192,71 @@ pub enum LeftOut {
     /// Its last report has expired.
     Dead,
     /// Other hosts cannot reach it at its address.
-    Nowhere,
+    UnusableAddress,
     /// `dns-update` only: none of its addresses can be published.
-    NoAddress,
+    NoPublishableAddress,
     /// `dns-update` only: it is neither in an allowed network nor in one of this host's.
     OtherNetwork,
     /// `ssh` only: its name does not match `[ssh] names`.
-    OtherName,
+    UntrustedName,
     /// `--wait`: other requests are ahead in the queue.
-    OthersTurn,
+    QueuedBehindOthers,
 }
 
-impl LeftOut {
+impl Exclusion {
     /// The short form, for counts of excluded hosts.
     #[must_use]
-    pub fn short(&self) -> &'static str {
+    pub fn short_label(&self) -> &'static str {
         match self {
             Self::Collector => "collector",
-            Self::NotOffered => "unavailable",
+            Self::Unavailable => "unavailable",
             Self::Drained(_) => "drained",
-            Self::Console => "in use at the console",
-            Self::Swaps(_) => "short of memory",
+            Self::ConsoleInUse => "in use at the console",
+            Self::Thrashing(_) => "short of memory",
             Self::LoadUnknown => "with unknown load",
             Self::CoresUnknown => "with unknown core count",
-            Self::Own => "by --exclude-self",
-            Self::Excluded(_) => "by --exclude",
+            Self::LocalHost => "by --exclude-self",
+            Self::ByPattern(_) => "by --exclude",
             Self::TooOld => "older than --max-age",
-            Self::Unfit(_) => "not matching",
+            Self::FilterMismatch(_) => "not matching",
             Self::Suspect => "suspect",
             Self::Left => "left",
             Self::Dead => "dead",
-            Self::Nowhere => "with an unusable address",
-            Self::NoAddress => "without an address to publish",
+            Self::UnusableAddress => "with an unusable address",
+            Self::NoPublishableAddress => "without an address to publish",
             Self::OtherNetwork => "in other networks",
-            Self::OtherName => "not in [ssh] names",
-            Self::OthersTurn => "not reserved for this request",
+            Self::UntrustedName => "not in [ssh] names",
+            Self::QueuedBehindOthers => "not reserved for this request",
         }
     }
 }
 
 /// The long form, for `--explain`.
-impl fmt::Display for LeftOut {
+impl fmt::Display for Exclusion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let why = match self {
-            Self::Excluded(pattern) => return write!(f, "matches --exclude {pattern}"),
+        let reason = match self {
+            Self::ByPattern(pattern) => return write!(f, "matches --exclude {pattern}"),
             Self::Drained(reason) => return write!(f, "drained: {reason}"),
-            Self::Unfit(part) => return write!(f, "does not match {part}"),
-            Self::Swaps(percent) => {
+            Self::FilterMismatch(condition) => return write!(f, "does not match {condition}"),
+            Self::Thrashing(percent) => {
                 return write!(f, "short of memory: all tasks are stalled {percent}% of the time");
             }
             Self::Collector => "collector: does not accept work",
-            Self::NotOffered => "reports that it is unavailable",
-            Self::Console => "in use at the console ([host] console is set to exclude)",
+            Self::Unavailable => "reports that it is unavailable",
+            Self::ConsoleInUse => "in use at the console ([host] console is set to exclude)",
             Self::LoadUnknown => "its load is unknown",
             Self::CoresUnknown => "its core count is unknown",
-            Self::Own => "this host (--exclude-self)",
+            Self::LocalHost => "this host (--exclude-self)",
             Self::TooOld => "older than --max-age",
             Self::Suspect => "suspect: not responding",
             Self::Left => "left: its daemon was stopped or the host was shut down",
             Self::Dead => "dead: stopped reporting",
-            Self::Nowhere => "its address is not usable from this host",
-            Self::NoAddress => "none of its addresses can be published",
+            Self::UnusableAddress => "its address is not usable from this host",
+            Self::NoPublishableAddress => "none of its addresses can be published",
             Self::OtherNetwork => "its address is outside valid_ips and this host's networks (see --only-network)",
-            Self::OtherName => "its name does not match [ssh] names",
-            Self::OthersTurn => "not needed, or reserved for an earlier request",
+            Self::UntrustedName => "its name does not match [ssh] names",
+            Self::QueuedBehindOthers => "not needed, or reserved for an earlier request",
         };
-        f.write_str(why)
+        f.write_str(reason)
     }
 }

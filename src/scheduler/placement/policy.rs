@@ -112,31 +112,31 @@ impl Policy {
     /// PeerMon 1.1's `MEM_DELTA` in autoMPIgen.
     pub const CLASSIC_MPIGEN_STEP_KIB: u64 = 100_000;
 
-    /// The cost of `host`. It is meaningful only if the host reports its load and cores ([`HostView::is_offered`]).
+    /// The cost of `host`. It is meaningful only if the host reports its load and cores ([`HostView::is_available`]).
     #[must_use]
     pub fn cost(&self, host: &HostView) -> Cost {
-        self.cost_with(host, host.cores.unwrap_or(0))
+        self.cost_with_cores(host, host.cores.unwrap_or(0))
     }
 
     /// The cost with a capped core count, and with the load scaled in proportion.
-    pub(super) fn cost_with(&self, host: &HostView, cores: u32) -> Cost {
-        let part = f64::from(cores) / f64::from(host.cores.unwrap_or(0).max(1));
-        let load = hundredths(host.load1_hundredths.unwrap_or(0)) * if cores > 0 { part } else { 1.0 };
+    pub(super) fn cost_with_cores(&self, host: &HostView, cores: u32) -> Cost {
+        let scale = f64::from(cores) / f64::from(host.cores.unwrap_or(0).max(1));
+        let load = from_hundredths(host.load1_hundredths.unwrap_or(0)) * if cores > 0 { scale } else { 1.0 };
         // A console user counts as one more job on each core.
-        let presence = if Presence::is_avoided_at(host) { f64::from(cores) } else { 0.0 };
-        let expected = load + hundredths(host.pending_hundredths) + presence;
+        let console_penalty = if Presence::is_avoided_at(host) { f64::from(cores) } else { 0.0 };
+        let expected_load = load + from_hundredths(host.pending_hundredths) + console_penalty;
         match *self {
             Self::Balanced { .. } => Cost::Balanced {
-                crowding: per_core(expected + 1.0, cores),
+                crowding: per_core(expected_load + 1.0, cores),
                 // Unknown memory counts as 1 GiB, so the host beats only those that report less.
                 scarcity: host.memory_available_mib.map_or(1.0, |mib| MIB_PER_GIB / f64::from(mib)),
             },
-            Self::Cpu { .. } => Cost::Cpu { load_per_core: per_core(expected, cores) },
+            Self::Cpu { .. } => Cost::Cpu { load_per_core: per_core(expected_load, cores) },
             Self::Memory { .. } => Cost::Memory { available_mib: host.memory_available_mib.unwrap_or(0) },
             Self::Random => Cost::Random,
             Self::Classic { key, memory_step_kib } => {
                 let memory_kib = u64::from(host.memory_available_mib.unwrap_or(0)) * KIB_PER_MIB;
-                classic(key, memory_step_kib, load, cores, memory_kib)
+                classic_cost(key, memory_step_kib, load, cores, memory_kib)
             }
         }
     }
@@ -157,7 +157,7 @@ impl Policy {
     }
 }
 
-fn hundredths(number: u32) -> f64 {
+fn from_hundredths(number: u32) -> f64 {
     f64::from(number) / 100.0
 }
 
@@ -167,7 +167,7 @@ fn per_core(load: f64, cores: u32) -> f64 {
 }
 
 /// The sort key of PeerMon 1.1, whose division of whole numbers floors and whose `int()` truncates toward zero.
-fn classic(key: ClassicKey, step_kib: u64, load: f64, cores: u32, memory_kib: u64) -> Cost {
+fn classic_cost(key: ClassicKey, step_kib: u64, load: f64, cores: u32, memory_kib: u64) -> Cost {
     let cpu = match cores {
         0 => load,
         _ => (load / f64::from(cores) * CLASSIC_CPU_DELTA / CLASSIC_CPU_DIVISOR).trunc(),
@@ -193,12 +193,12 @@ mod tests {
     #[track_caller]
     fn check_classic((load, cores, memory_kib): (f64, u32, u64), step_kib: u64, keys: [f64; 3]) {
         for (key, expected) in [ClassicKey::Cpu, ClassicKey::Memory, ClassicKey::Both].into_iter().zip(keys) {
-            assert_eq!(classic(key, step_kib, load, cores, memory_kib).total(), expected, "{key:?}");
+            assert_eq!(classic_cost(key, step_kib, load, cores, memory_kib).total(), expected, "{key:?}");
         }
     }
 
     #[test]
-    fn classic_is_peermon_1_1_to_the_digit() {
+    fn classic_policy_matches_peermon_1_1_exactly() {
         const SSH: u64 = Policy::CLASSIC_MEMORY_STEP_KIB;
         const MPIGEN: u64 = Policy::CLASSIC_MPIGEN_STEP_KIB;
         const GIB: u64 = 1 << 20; // in KiB

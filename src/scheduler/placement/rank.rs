@@ -2,17 +2,17 @@
 
 use std::net::IpAddr;
 
-use super::criteria::{Criteria, LeftOut};
+use super::criteria::{Criteria, Exclusion};
 use super::policy::{Cost, Policy};
-use super::ties::{Equals, counted_cores, load, take, usual_cores};
-use crate::model::{Dice, HostState, HostView, can_be_told};
+use super::ties::{TieThresholds, capped_cores, load_per_core, median_cores, pick_from_tie};
+use crate::model::{HostState, HostView, SeededRng, is_advertisable};
 
 /// The number of top ranks in which hosts that lead only by size share with smaller ones. This exceeds typical requests
 /// in a large network, and each further rank costs a search.
-const SHARED_PLACES: usize = 100;
+const SHARED_RANKS: usize = 100;
 
 /// The extra cost that a sticky choice tolerates: half a job per core.
-const STICKY_COST: f64 = 0.5;
+const STICKY_COST_TOLERANCE: f64 = 0.5;
 
 /// An eligible host and what it costs.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -32,7 +32,7 @@ pub struct Ranking<'a> {
     /// The eligible hosts, best first.
     pub eligible: Vec<Ranked<'a>>,
     /// The excluded hosts with their reasons: live hosts first, then by name.
-    pub left_out: Vec<(&'a HostView, LeftOut)>,
+    pub excluded: Vec<(&'a HostView, Exclusion)>,
 }
 
 impl<'a> Ranking<'a> {
@@ -44,37 +44,40 @@ impl<'a> Ranking<'a> {
 
     /// The number of hosts tied for best under `policy`, including the best one.
     #[must_use]
-    pub fn equals(&self, policy: &Policy) -> usize {
-        let usual = usual_cores(self.eligible.iter().map(|ranked| ranked.cores));
+    pub fn tie_count(&self, policy: &Policy) -> usize {
+        let median = median_cores(self.eligible.iter().map(|ranked| ranked.cores));
         let best = self.eligible.iter().min_by(|a, b| a.cost.total().total_cmp(&b.cost.total()));
         best.map_or(0, |best| {
-            let equals = Equals::of(best, policy.delta(), usual);
-            self.eligible.iter().filter(|ranked| equals.by_cost(ranked) || equals.but_for_size(ranked)).count()
+            let thresholds = TieThresholds::new(best, policy.delta(), median);
+            self.eligible
+                .iter()
+                .filter(|ranked| thresholds.is_tied_by_cost(ranked) || thresholds.is_tied_except_for_size(ranked))
+                .count()
         })
     }
 
-    /// Moves the usual host of `who` to the front, choosing among the hosts that cost little more than the best.
+    /// Moves the usual host of `user` to the front, choosing among the hosts that cost little more than the best.
     /// Rendezvous hashing (Thaler and Ravishankar, 1998) needs no state, and a host that joins or leaves moves few
     /// users.
-    pub fn stick(&mut self, who: &str) {
+    pub fn prefer_usual_host(&mut self, user: &str) {
         let costs = self.eligible.iter().map(|ranked| ranked.cost.total());
-        let most = costs.fold(f64::INFINITY, f64::min) + STICKY_COST;
-        let good = self.eligible.iter().enumerate().filter(|(_, ranked)| ranked.cost.total() <= most);
-        if let Some((place, _)) = good.max_by_key(|(_, ranked)| weight(who, ranked.host)) {
-            self.eligible[..=place].rotate_right(1);
+        let cost_limit = costs.fold(f64::INFINITY, f64::min) + STICKY_COST_TOLERANCE;
+        let candidates = self.eligible.iter().enumerate().filter(|(_, ranked)| ranked.cost.total() <= cost_limit);
+        if let Some((index, _)) = candidates.max_by_key(|(_, ranked)| rendezvous_weight(user, ranked.host)) {
+            self.eligible[..=index].rotate_right(1);
         }
     }
 
     /// Hosts that are excluded only by filters such as `--where`, and so may become eligible.
-    pub fn not_as_wanted(&self) -> impl Iterator<Item = &'a HostView> {
-        self.left_out.iter().filter(|(_, why)| matches!(why, LeftOut::Unfit(_))).map(|(host, _)| *host)
+    pub fn filtered_out(&self) -> impl Iterator<Item = &'a HostView> {
+        self.excluded.iter().filter(|(_, reason)| matches!(reason, Exclusion::FilterMismatch(_))).map(|(host, _)| *host)
     }
 
     /// Excludes the hosts that match `is_out`.
-    pub fn leave_out(&mut self, why: &LeftOut, is_out: impl Fn(&HostView) -> bool) {
-        let out = self.eligible.iter().filter(|ranked| is_out(ranked.host));
-        self.left_out.extend(out.map(|ranked| (ranked.host, why.clone())));
-        self.eligible.retain(|ranked| !is_out(ranked.host));
+    pub fn exclude(&mut self, reason: &Exclusion, should_exclude: impl Fn(&HostView) -> bool) {
+        let matching = self.eligible.iter().filter(|ranked| should_exclude(ranked.host));
+        self.excluded.extend(matching.map(|ranked| (ranked.host, reason.clone())));
+        self.eligible.retain(|ranked| !should_exclude(ranked.host));
     }
 }
 
@@ -84,43 +87,47 @@ impl<'a> Ranking<'a> {
 #[must_use]
 pub fn rank<'a>(hosts: &'a [HostView], criteria: &Criteria, seed: u64) -> Ranking<'a> {
     let mut eligible = Vec::with_capacity(hosts.len());
-    let mut left_out = Vec::new();
-    let leads = ways(hosts);
+    let mut excluded = Vec::new();
+    let is_usable = usable_address_predicate(hosts);
     for host in hosts {
-        match criteria.leaves_out(host).or_else(|| (!leads(host.address)).then_some(LeftOut::Nowhere)) {
+        match criteria
+            .exclusion_reason(host)
+            .or_else(|| (!is_usable(host.address)).then_some(Exclusion::UnusableAddress))
+        {
             None => eligible.push(host),
-            Some(why) => left_out.push((host, why)),
+            Some(reason) => excluded.push((host, reason)),
         }
     }
-    let usual = usual_cores(eligible.iter().filter_map(|host| host.cores));
-    let ranked = |host: &'a HostView| {
-        let told = host.cores.unwrap_or(0);
-        let cores = if criteria.policy.is_classic() { told } else { counted_cores(told, usual) };
-        Ranked { host, cost: criteria.policy.cost_with(host, cores), cores }
+    let median = median_cores(eligible.iter().filter_map(|host| host.cores));
+    let to_ranked = |host: &'a HostView| {
+        let reported_cores = host.cores.unwrap_or(0);
+        let cores = if criteria.policy.is_classic() { reported_cores } else { capped_cores(reported_cores, median) };
+        Ranked { host, cost: criteria.policy.cost_with_cores(host, cores), cores }
     };
-    let mut sorted: Vec<Ranked<'a>> = eligible.into_iter().map(ranked).collect();
+    let mut sorted: Vec<Ranked<'a>> = eligible.into_iter().map(to_ranked).collect();
     // The id breaks ties, so that the result does not depend on the input order.
     sorted.sort_by(|a, b| a.cost.total().total_cmp(&b.cost.total()).then(a.host.id.cmp(&b.host.id)));
-    left_out
+    excluded
         .sort_by(|(a, _), (b, _)| (a.state, &a.name, a.address, a.port).cmp(&(b.state, &b.name, b.address, b.port)));
-    Ranking { eligible: draw(&sorted, criteria.policy.delta(), usual, &mut Dice::new(seed)), left_out }
+    Ranking { eligible: shuffle_ties(&sorted, criteria.policy.delta(), median, &mut SeededRng::new(seed)), excluded }
 }
 
 /// FNV-1a over both values, followed by the SplitMix64 finaliser.
-fn weight(who: &str, host: &HostView) -> u64 {
-    let bytes = who.bytes().chain([0]).chain(*host.id.as_bytes());
-    let sum = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-    let mixed = (sum ^ (sum >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+fn rendezvous_weight(user: &str, host: &HostView) -> u64 {
+    let bytes = user.bytes().chain([0]).chain(*host.id.as_bytes());
+    let hash =
+        bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+    let mixed = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb)
 }
 
 /// Decides which addresses are usable. Loopback is usable only in a single-machine network. Otherwise it means that a
 /// host advertised loopback before it had an address, and connecting to it would reach the local host.
-fn ways(hosts: &[HostView]) -> impl Fn(IpAddr) -> bool {
+fn usable_address_predicate(hosts: &[HostView]) -> impl Fn(IpAddr) -> bool {
     // Down hosts from the history have no address, so they say nothing about the network.
-    let is_expired = |host: &HostView| host.address.is_unspecified() && !host.state.is_offered();
-    let one_machine = hosts.iter().all(|host| host.address.is_loopback() || is_expired(host));
-    move |address| can_be_told(address) || one_machine && address.is_loopback()
+    let is_expired = |host: &HostView| host.address.is_unspecified() && !host.state.is_available();
+    let is_single_host = hosts.iter().all(|host| host.address.is_loopback() || is_expired(host));
+    move |address| is_advertisable(address) || is_single_host && address.is_loopback()
 }
 
 /// The best `count` of `hosts`, or as many as there are.
@@ -131,53 +138,55 @@ pub fn pick<'a>(hosts: &'a [HostView], criteria: &Criteria, count: usize, seed: 
 
 /// The hosts that would be tied except for their size.
 #[derive(Debug, Default)]
-struct Smaller {
+struct SmallerHosts {
     /// The best host of the tie, the tie's end in cost order, and whether all its hosts are late.
-    of: Option<(usize, usize, bool)>,
-    places: Vec<usize>,
+    tie_key: Option<(usize, usize, bool)>,
+    indices: Vec<usize>,
 }
 
 /// Picks from ties at random. `sorted` is in cost order, and the tie is a sliding window whose ends only move forward.
-fn draw<'a>(sorted: &[Ranked<'a>], delta: f64, usual: u32, dice: &mut Dice) -> Vec<Ranked<'a>> {
-    let is_late = |place: usize| sorted[place].host.state == HostState::Late;
-    let mut drawn = vec![false; sorted.len()];
+fn shuffle_ties<'a>(sorted: &[Ranked<'a>], delta: f64, median: u32, rng: &mut SeededRng) -> Vec<Ranked<'a>> {
+    let is_late = |index: usize| sorted[index].host.state == HostState::Late;
+    let mut is_picked = vec![false; sorted.len()];
     let (mut best, mut end) = (0, 0);
-    let (mut prompt, mut late) = (Vec::new(), Vec::new());
+    let (mut fresh, mut late) = (Vec::new(), Vec::new());
     let mut order = Vec::with_capacity(sorted.len());
     // The hosts that may be as good as a tie that leads only by size.
-    let mut idlest: Vec<usize> = (0..sorted.len()).filter(|place| load(&sorted[*place]).is_finite()).collect();
-    idlest.sort_by(|a, b| load(&sorted[*a]).total_cmp(&load(&sorted[*b])));
+    let mut idlest: Vec<usize> = (0..sorted.len()).filter(|index| load_per_core(&sorted[*index]).is_finite()).collect();
+    idlest.sort_by(|a, b| load_per_core(&sorted[*a]).total_cmp(&load_per_core(&sorted[*b])));
     let mut idlest = &idlest[..];
-    let mut smaller = Smaller::default();
+    let mut smaller = SmallerHosts::default();
     while order.len() < sorted.len() {
-        if order.len() == SHARED_PLACES {
-            (idlest, smaller) = (&[], Smaller::default());
+        if order.len() == SHARED_RANKS {
+            (idlest, smaller) = (&[], SmallerHosts::default());
         }
-        while drawn[best] {
+        while is_picked[best] {
             best += 1;
         }
-        let equals = Equals::of(&sorted[best], delta, usual);
-        while end < sorted.len() && (end <= best || equals.by_cost(&sorted[end])) {
-            if !drawn[end] {
-                if is_late(end) { late.push(end) } else { prompt.push(end) }
+        let thresholds = TieThresholds::new(&sorted[best], delta, median);
+        while end < sorted.len() && (end <= best || thresholds.is_tied_by_cost(&sorted[end])) {
+            if !is_picked[end] {
+                if is_late(end) { late.push(end) } else { fresh.push(end) }
             }
             end += 1;
         }
-        let (tie, tie_is_late) = if prompt.is_empty() { (&mut late, true) } else { (&mut prompt, false) };
-        idlest = &idlest[idlest.iter().take_while(|place| **place < end).count()..];
+        let (tie, tie_is_late) = if fresh.is_empty() { (&mut late, true) } else { (&mut fresh, false) };
+        idlest = &idlest[idlest.iter().take_while(|index| **index < end).count()..];
         // While the best host is unchanged, the set only loses the hosts that were picked.
-        if smaller.of != Some((best, end, tie_is_late)) {
-            let as_idle = idlest.iter().copied().take_while(|place| equals.by_load(&sorted[*place]));
-            let is_free = |place: usize| place >= end && !drawn[place] && is_late(place) == tie_is_late;
-            smaller.of = Some((best, end, tie_is_late));
-            smaller.places = as_idle.filter(|place| is_free(*place) && equals.but_for_size(&sorted[*place])).collect();
-            smaller.places.sort_unstable();
+        if smaller.tie_key != Some((best, end, tie_is_late)) {
+            let equally_idle = idlest.iter().copied().take_while(|index| thresholds.is_equally_idle(&sorted[*index]));
+            let is_candidate = |index: usize| index >= end && !is_picked[index] && is_late(index) == tie_is_late;
+            smaller.tie_key = Some((best, end, tie_is_late));
+            smaller.indices = equally_idle
+                .filter(|index| is_candidate(*index) && thresholds.is_tied_except_for_size(&sorted[*index]))
+                .collect();
+            smaller.indices.sort_unstable();
         }
-        let next = take(sorted, tie, &smaller.places, dice);
-        if let Ok(place) = smaller.places.binary_search(&next) {
-            smaller.places.remove(place);
+        let next = pick_from_tie(sorted, tie, &smaller.indices, rng);
+        if let Ok(index) = smaller.indices.binary_search(&next) {
+            smaller.indices.remove(index);
         }
-        drawn[next] = true;
+        is_picked[next] = true;
         order.push(sorted[next]);
     }
     order

@@ -6,7 +6,7 @@ use crate::model::HostView;
 
 /// The size of the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum SlotRequest {
     /// This many hosts.
     Hosts(usize),
     /// Enough hosts for this many CPUs. The last host may exceed the total.
@@ -17,11 +17,11 @@ pub enum Wanted {
 
 /// The slot count to write for each host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Slots {
+pub enum SlotsPerHost {
     /// None.
-    Unsaid,
+    Unspecified,
     /// A fixed number (`-s`).
-    Each(u32),
+    Fixed(u32),
     /// One per logical CPU, after the cap (`-q`).
     PerCpu,
     /// One per physical core (`-s cores`), or per CPU if the host does not report its topology.
@@ -32,7 +32,7 @@ pub enum Slots {
 
 /// A chosen host.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Share<'a> {
+pub struct HostSlots<'a> {
     /// The host.
     pub host: &'a HostView,
     /// The number of slots, or `None` if no count is written.
@@ -41,7 +41,7 @@ pub struct Share<'a> {
     pub cores: u32,
 }
 
-impl Share<'_> {
+impl HostSlots<'_> {
     /// The number of jobs to count as pending: the slots, or the cores if no slot count is written.
     #[must_use]
     pub fn jobs(&self) -> u32 {
@@ -51,50 +51,53 @@ impl Share<'_> {
 
 /// The chosen hosts.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Shares<'a> {
+pub struct SlotAssignment<'a> {
     /// Best first.
-    pub shares: Vec<Share<'a>>,
+    pub hosts: Vec<HostSlots<'a>>,
     /// The shortfall in hosts or CPUs.
-    pub missing: u32,
+    pub shortfall: u32,
 }
 
-/// Takes the best hosts of `ranked` until `wanted` is met.
+/// Takes the best hosts of `ranked` until `request` is met.
 #[must_use]
-pub fn share<'a>(ranked: &[Ranked<'a>], wanted: Wanted, slots: Slots) -> Shares<'a> {
-    let physical = |ranked: &Ranked<'a>| physical_cores::of(ranked.host).unwrap_or(ranked.cores).min(ranked.cores);
-    let of = |ranked: &Ranked<'a>| Share {
+pub fn assign_slots<'a>(ranked: &[Ranked<'a>], request: SlotRequest, slots: SlotsPerHost) -> SlotAssignment<'a> {
+    let physical_core_count =
+        |ranked: &Ranked<'a>| physical_cores::from_host(ranked.host).unwrap_or(ranked.cores).min(ranked.cores);
+    let to_host_slots = |ranked: &Ranked<'a>| HostSlots {
         host: ranked.host,
         slots: match slots {
-            Slots::Unsaid => None,
-            Slots::Each(slots) => Some(slots),
-            Slots::PerCpu => Some(ranked.cores),
-            Slots::PerCore => Some(physical(ranked)),
-            Slots::PerFreeGpu => Gpus::of(ranked.host).and_then(|gpus| gpus.free()).map(|free| free as u32),
+            SlotsPerHost::Unspecified => None,
+            SlotsPerHost::Fixed(slots) => Some(slots),
+            SlotsPerHost::PerCpu => Some(ranked.cores),
+            SlotsPerHost::PerCore => Some(physical_core_count(ranked)),
+            SlotsPerHost::PerFreeGpu => {
+                Gpus::from_host(ranked.host).and_then(|gpus| gpus.free_count()).map(|free| free as u32)
+            }
         },
         cores: ranked.cores,
     };
-    let (cpus, exact) = match wanted {
-        Wanted::Hosts(count) => {
-            let shares: Vec<Share<'a>> = ranked.iter().take(count).map(of).collect();
-            let missing = u32::try_from(count - shares.len()).unwrap_or(u32::MAX);
-            return Shares { shares, missing };
+    let (cpus, exact) = match request {
+        SlotRequest::Hosts(count) => {
+            let hosts: Vec<HostSlots<'a>> = ranked.iter().take(count).map(to_host_slots).collect();
+            let shortfall = u32::try_from(count - hosts.len()).unwrap_or(u32::MAX);
+            return SlotAssignment { hosts, shortfall };
         }
-        Wanted::Cpus(cpus) => (cpus, false),
-        Wanted::CpusExactly(cpus) => (cpus, true),
+        SlotRequest::Cpus(cpus) => (cpus, false),
+        SlotRequest::CpusExactly(cpus) => (cpus, true),
     };
-    let mut missing = cpus;
-    let mut shares = Vec::new();
+    let mut shortfall = cpus;
+    let mut hosts = Vec::new();
     for ranked in ranked {
         // A host with no CPUs is of no use.
-        let cores = if slots == Slots::PerCore { physical(ranked) } else { ranked.cores };
-        if missing == 0 {
+        let cores = if slots == SlotsPerHost::PerCore { physical_core_count(ranked) } else { ranked.cores };
+        if shortfall == 0 {
             break;
         }
         if cores > 0 {
-            let taken = if exact { cores.min(missing) } else { cores };
-            shares.push(Share { slots: Some(taken), ..of(ranked) });
-            missing = missing.saturating_sub(cores);
+            let assigned = if exact { cores.min(shortfall) } else { cores };
+            hosts.push(HostSlots { slots: Some(assigned), ..to_host_slots(ranked) });
+            shortfall = shortfall.saturating_sub(cores);
         }
     }
-    Shares { shares, missing }
+    SlotAssignment { hosts, shortfall }
 }

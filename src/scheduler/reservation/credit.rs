@@ -16,14 +16,14 @@ const BALANCE_MIN: f64 = -150.0;
 pub(super) struct Credits(BTreeMap<NodeId, (f64, Timestamp)>);
 
 impl Credits {
-    pub fn is_spent(&self, now: Timestamp, host: NodeId) -> bool {
+    pub fn is_exhausted(&self, now: Timestamp, host: NodeId) -> bool {
         self.balance(now, host) <= 0.0
     }
 
     /// A negative amount is a refund.
     pub fn charge(&mut self, now: Timestamp, host: NodeId, gpu_seconds: f64) {
-        let left = (self.balance(now, host) - gpu_seconds).max(BALANCE_MIN);
-        self.0.insert(host, (left, now));
+        let balance = (self.balance(now, host) - gpu_seconds).max(BALANCE_MIN);
+        self.0.insert(host, (balance, now));
         self.0.retain(|_, entry| refilled(now, *entry) < CAPACITY);
     }
 
@@ -32,6 +32,6 @@ impl Credits {
     }
 }
 
-fn refilled(now: Timestamp, (left, at): (f64, Timestamp)) -> f64 {
-    (left + now.since(at).as_secs_f64() * REFILL_PER_SECOND).min(CAPACITY)
+fn refilled(now: Timestamp, (balance, updated_at): (f64, Timestamp)) -> f64 {
+    (balance + now.since(updated_at).as_secs_f64() * REFILL_PER_SECOND).min(CAPACITY)
 }

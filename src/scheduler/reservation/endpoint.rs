@@ -9,10 +9,10 @@ use crate::model::reservation::{RequestId, SETTLING, Topic, WAKE_UP};
 use crate::model::{Claim, ClaimAnswer, Message, NodeId, Timestamp};
 
 /// Period of expiry and process checks. The timer runs only while there are claims or reservations.
-const TICK: Duration = Duration::from_millis(500);
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Minimum time between two requests to the sensor.
-const SAMPLE_GAP: Duration = Duration::from_millis(50);
+const SAMPLE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Reservation state of one daemon. Call [`Endpoint::flush`] after every change.
 #[derive(Clone, Debug)]
@@ -44,16 +44,16 @@ impl Endpoint {
     pub fn claim(
         &mut self,
         now: Timestamp,
-        own: NodeId,
+        local_id: NodeId,
         host: NodeId,
         claim: Claim,
         pid: Option<u32>,
     ) -> Option<ClaimAnswer> {
         let answer = self.forwarder.claim(now, host, claim, pid);
-        self.route_claims(now, own);
+        self.route_claims(now, local_id);
         match answer {
-            None if host == own && claim.count == 0 => Some(ClaimAnswer::Given(0)),
-            None if host == own => self.forwarder.claim(now, host, claim, pid),
+            None if host == local_id && claim.count == 0 => Some(ClaimAnswer::Given(0)),
+            None if host == local_id => self.forwarder.claim(now, host, claim, pid),
             answer => answer,
         }
     }
@@ -62,7 +62,7 @@ impl Endpoint {
     pub fn receive_answer(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
         match (answer, RequestId::decode(request)) {
             (ClaimAnswer::NotNow(flags), Some(id)) if flags & WAKE_UP != 0 => {
-                self.events.extend(self.forwarder.knows(host, request).then_some(Topic::Waiter(id.waiter)));
+                self.events.extend(self.forwarder.has_claim(host, request).then_some(Topic::Waiter(id.waiter)));
             }
             _ => self.forwarder.receive(host, request, answer),
         }
@@ -77,7 +77,7 @@ impl Endpoint {
     /// Runs the timers if they are due. `is_alive` reports whether a local process still runs.
     pub fn tick(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
         if self.next_tick <= now {
-            self.next_tick = now.after(TICK);
+            self.next_tick = now.after(TICK_INTERVAL);
             self.ledger.reap(now, &is_alive);
             self.forwarder.tick(now);
             self.forwarder.reap(now, &is_alive);
@@ -85,12 +85,12 @@ impl Endpoint {
     }
 
     /// Returns the messages to send to other hosts.
-    pub fn flush(&mut self, now: Timestamp, own: NodeId) -> Vec<(NodeId, Message)> {
-        self.route_claims(now, own);
+    pub fn flush(&mut self, now: Timestamp, local_id: NodeId) -> Vec<(NodeId, Message)> {
+        self.route_claims(now, local_id);
         for (host, id) in self.ledger.take_wake_ups(now) {
             let (request, answer) = (id.encode(), ClaimAnswer::NotNow(SETTLING | WAKE_UP));
-            if host == own {
-                self.receive_answer(own, request, answer);
+            if host == local_id {
+                self.receive_answer(local_id, request, answer);
             } else {
                 self.outbox.push((host, Message::Claimed { request, answer }));
             }
@@ -98,7 +98,7 @@ impl Endpoint {
         if now < self.next_sample {
             self.next_tick = self.next_tick.min(self.next_sample);
         } else if self.ledger.take_sample_request() {
-            self.next_sample = now.after(SAMPLE_GAP);
+            self.next_sample = now.after(SAMPLE_INTERVAL_MIN);
             self.events.insert(Topic::Sample);
         }
         std::mem::take(&mut self.outbox)
@@ -115,10 +115,10 @@ impl Endpoint {
         std::mem::take(&mut self.events)
     }
 
-    fn route_claims(&mut self, now: Timestamp, own: NodeId) {
+    fn route_claims(&mut self, now: Timestamp, local_id: NodeId) {
         for (host, claim) in self.forwarder.take_outbox() {
-            if host == own {
-                self.forwarder.receive(own, claim.request, self.ledger.answer(now, own, claim));
+            if host == local_id {
+                self.forwarder.receive(local_id, claim.request, self.ledger.answer_claim(now, local_id, claim));
             } else {
                 self.outbox.push((host, Message::Claim(claim)));
             }

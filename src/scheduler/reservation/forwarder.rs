@@ -26,15 +26,15 @@ const OLD_REFUSAL_LIFETIME: Duration = Duration::from_millis(500);
 /// Claims in progress, by target host and request number.
 #[derive(Clone, Debug, Default)]
 pub struct Forwarder {
-    claims: BTreeMap<(NodeId, u64), Forwarded>,
+    claims: BTreeMap<(NodeId, u64), ForwardedClaim>,
     outbox: Vec<(NodeId, Claim)>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Forwarded {
+struct ForwardedClaim {
     claim: Claim,
     pid: Option<u32>,
-    sent: Timestamp,
+    sent_at: Timestamp,
     state: State,
 }
 
@@ -53,14 +53,14 @@ impl Forwarder {
     pub fn claim(&mut self, now: Timestamp, host: NodeId, claim: Claim, pid: Option<u32>) -> Option<ClaimAnswer> {
         let is_full = self.claims.len() >= CLAIMS_MAX;
         match self.claims.get_mut(&(host, claim.request)) {
-            Some(known) if known.claim == claim => {
-                let age = now.since(known.sent);
+            Some(tracked) if tracked.claim == claim => {
+                let age = now.since(tracked.sent_at);
                 let is_old_client = RequestId::decode(claim.request).is_none();
-                match known.state {
+                match tracked.state {
                     State::Answered(ClaimAnswer::NotNow(_)) if is_old_client && age > OLD_REFUSAL_LIFETIME => {}
                     State::Answered(answer) if age <= ANSWER_LIFETIME => {
                         let is_grant = matches!(answer, ClaimAnswer::Given(_));
-                        known.state = if is_grant { State::Granted } else { State::Refused };
+                        tracked.state = if is_grant { State::Granted } else { State::Refused };
                         return Some(answer);
                     }
                     State::Sent if age < RESEND_AFTER => return None,
@@ -73,49 +73,51 @@ impl Forwarder {
             }
             Some(_) | None => {}
         }
-        self.claims.insert((host, claim.request), Forwarded { claim, pid, sent: now, state: State::Sent });
+        self.claims.insert((host, claim.request), ForwardedClaim { claim, pid, sent_at: now, state: State::Sent });
         self.outbox.push((host, claim));
         None
     }
 
     /// Records an answer from `host`. `Given(0)` acknowledges a cancellation and is never passed to a client.
     pub fn receive(&mut self, host: NodeId, request: u64, answer: ClaimAnswer) {
-        let Some(known) = self.claims.get_mut(&(host, request)) else { return };
-        match (known.claim.count == 0, answer == ClaimAnswer::Given(0)) {
+        let Some(tracked) = self.claims.get_mut(&(host, request)) else { return };
+        match (tracked.claim.count == 0, answer == ClaimAnswer::Given(0)) {
             (true, true) => drop(self.claims.remove(&(host, request))),
-            (false, false) if known.state == State::Sent => known.state = State::Answered(answer),
+            (false, false) if tracked.state == State::Sent => tracked.state = State::Answered(answer),
             _ => {}
         }
     }
 
     /// Whether a local client has this claim at `host`.
     #[must_use]
-    pub fn knows(&self, host: NodeId, request: u64) -> bool {
+    pub fn has_claim(&self, host: NodeId, request: u64) -> bool {
         self.claims.contains_key(&(host, request))
     }
 
     /// Forgets old claims and repeats unacknowledged cancellations.
     pub fn tick(&mut self, now: Timestamp) {
-        self.claims.retain(|(_, request), known| {
-            let awaits_holder = known.state == State::Granted && expects_holder(*request);
-            now.since(known.sent) <= if awaits_holder { ARRIVAL_TIMEOUT } else { CLAIM_LIFETIME }
+        self.claims.retain(|(_, request), tracked| {
+            let awaits_holder = tracked.state == State::Granted && expects_holder(*request);
+            now.since(tracked.sent_at) <= if awaits_holder { ARRIVAL_TIMEOUT } else { CLAIM_LIFETIME }
         });
-        let cancelled = self.claims.iter().filter(|(_, known)| known.claim.count == 0);
-        self.outbox.extend(cancelled.map(|((host, _), known)| (*host, known.claim)));
+        let cancelled = self.claims.iter().filter(|(_, tracked)| tracked.claim.count == 0);
+        self.outbox.extend(cancelled.map(|((host, _), tracked)| (*host, tracked.claim)));
     }
 
     /// Cancels the claims of dead clients. A grant is first left for its minimum lifetime, because the client may have
     /// started a background job without a holder.
     pub fn reap(&mut self, now: Timestamp, is_alive: impl Fn(u32) -> bool) {
         let mut checked = BTreeMap::new();
-        for ((host, _), known) in &mut self.claims {
-            let is_protected = known.state == State::Granted && now.since(known.sent) < UNHELD_LIFETIME;
-            let Some(pid) = known.pid.filter(|_| known.claim.count > 0 && !is_protected) else { continue };
+        for ((host, _), tracked) in &mut self.claims {
+            let is_protected = tracked.state == State::Granted && now.since(tracked.sent_at) < UNHELD_LIFETIME;
+            let Some(pid) = tracked.pid.filter(|_| tracked.claim.count > 0 && !is_protected) else { continue };
             // An older client starts its job after 200 ms of silence, without collecting the grant.
-            if RequestId::decode(known.claim.request).is_some() && !*checked.entry(pid).or_insert_with(|| is_alive(pid))
+            if RequestId::decode(tracked.claim.request).is_some()
+                && !*checked.entry(pid).or_insert_with(|| is_alive(pid))
             {
-                *known = Forwarded { claim: known.claim.given_up(), pid: None, sent: now, state: State::Sent };
-                self.outbox.push((*host, known.claim));
+                *tracked =
+                    ForwardedClaim { claim: tracked.claim.cancellation(), pid: None, sent_at: now, state: State::Sent };
+                self.outbox.push((*host, tracked.claim));
             }
         }
     }
@@ -143,7 +145,7 @@ mod tests {
     #[test]
     fn release_acknowledgement_is_not_a_grant() {
         let mut forwarder = Forwarder::default();
-        forwarder.claim(NOW, HOST, CLAIM.given_up(), None);
+        forwarder.claim(NOW, HOST, CLAIM.cancellation(), None);
         for _ in 0..2 {
             forwarder.receive(HOST, 7, ClaimAnswer::Given(0));
             assert_eq!(forwarder.claim(NOW, HOST, CLAIM, None), None);
@@ -155,9 +157,12 @@ mod tests {
         let mut forwarder = Forwarder::default();
         forwarder.claim(NOW, HOST, CLAIM, None);
         forwarder.receive(HOST, 7, ClaimAnswer::NotNow(0));
-        forwarder.claim(NOW, HOST, CLAIM.given_up(), None);
+        forwarder.claim(NOW, HOST, CLAIM.cancellation(), None);
         forwarder.tick(NOW);
-        assert_eq!(forwarder.take_outbox(), [CLAIM, CLAIM.given_up(), CLAIM.given_up()].map(|claim| (HOST, claim)));
+        assert_eq!(
+            forwarder.take_outbox(),
+            [CLAIM, CLAIM.cancellation(), CLAIM.cancellation()].map(|claim| (HOST, claim))
+        );
         forwarder.receive(HOST, 7, ClaimAnswer::Given(0));
         assert!(forwarder.is_idle());
     }
@@ -182,6 +187,6 @@ mod tests {
         forwarder.reap(NOW.after(UNHELD_LIFETIME), |_| true);
         assert_eq!(forwarder.take_outbox(), [(HOST, claim)]);
         forwarder.reap(NOW.after(UNHELD_LIFETIME), |_| false);
-        assert_eq!(forwarder.take_outbox(), [(HOST, claim.given_up())]);
+        assert_eq!(forwarder.take_outbox(), [(HOST, claim.cancellation())]);
     }
 }

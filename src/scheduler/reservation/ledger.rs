@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::credit::Credits;
-use crate::model::reservation::{Hold, HoldAnswer, RequestId, SETTLING, expects_holder, lowest};
+use crate::model::reservation::{Hold, HoldAnswer, RequestId, SETTLING, expects_holder, lowest_bits};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Lifetime of a grant that gets no holder.
@@ -23,26 +23,26 @@ pub const UNHELD_LIFETIME: Duration = Duration::from_secs(30);
 pub const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Lifetime of a grant without GPUs. By then the job shows in the host's load.
-const PLACE_LIFETIME: Duration = Duration::from_secs(10);
+const HOST_GRANT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// No GPU is granted for this long after a start. Holders renew every second.
 pub const RESTART_GRACE: Duration = Duration::from_secs(5);
 
 /// A holder whose process cannot be watched (TCP, another PID namespace) must renew within this time.
-const LEASE: Duration = Duration::from_secs(10);
+const LEASE_DURATION: Duration = Duration::from_secs(10);
 
 /// Maximum age of the sample on which a grant is based.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// A driver can take this long to report a GPU as free after its job has ended.
-const RELEASE_SETTLING: Duration = Duration::from_millis(1_500);
+const RELEASE_SETTLE_TIME: Duration = Duration::from_millis(1_500);
 
 /// A late holder that was told to ask again has precedence for this long.
 const LATE_HOLDER_PRECEDENCE: Duration = Duration::from_millis(500);
 
 /// A silent waiter is skipped after the first period and loses its position after the second.
-const WAITER_ACTIVE: Duration = Duration::from_secs(10);
-const WAITER_REMEMBERED: Duration = Duration::from_secs(900);
+const WAITER_ACTIVE_TIMEOUT: Duration = Duration::from_secs(10);
+const WAITER_POSITION_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Queue limits, per requesting host and in total. Further waiters join as room becomes available.
 const WAITERS_PER_HOST: usize = 256;
@@ -57,7 +57,7 @@ const PROCESSES_MAX: usize = 2;
 /// Number of finished requests remembered, so that a delayed claim does not revive one.
 const FINISHED_MAX: usize = 256;
 
-const GPU_BITS: u32 = Claim::PLACE - 1;
+const GPU_BITS: u32 = Claim::JOB_SLOT - 1;
 
 /// The local client that sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,9 +74,9 @@ pub struct Owner {
 #[derive(Clone, Debug)]
 pub struct Ledger {
     /// The GPUs that exist and those that are idle in the latest sample, as bits of [`Claim::fitting`].
-    all: u32,
-    free: u32,
-    sampled: Option<Timestamp>,
+    all_gpus: u32,
+    free_gpus: u32,
+    sampled_at: Option<Timestamp>,
     wants_sample: bool,
     /// Recently released GPUs, and until when a busy sample of them is not final.
     released: (u32, Timestamp),
@@ -86,17 +86,17 @@ pub struct Ledger {
     queue: Vec<QueueEntry>,
     finished: VecDeque<u64>,
     credits: Credits,
-    advanced: Timestamp,
+    advanced_at: Timestamp,
 }
 
 #[derive(Clone, Debug)]
 struct Grant {
-    by: NodeId,
+    requester: NodeId,
     request: u64,
     devices: u32,
-    since: Timestamp,
+    granted_at: Timestamp,
     /// Applies unless the holder's processes are watched.
-    expires: Timestamp,
+    expires_at: Timestamp,
     last_busy: Option<Timestamp>,
     holder: Option<Holder>,
 }
@@ -105,16 +105,16 @@ struct Grant {
 struct Holder {
     owner: Owner,
     processes: Vec<u32>,
-    arrived: Timestamp,
+    arrived_at: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct QueueEntry {
-    by: NodeId,
+    requester: NodeId,
     claim: Claim,
-    heard: Timestamp,
+    last_heard: Timestamp,
     /// When its mask stopped being empty.
-    ready: Timestamp,
+    ready_at: Timestamp,
     /// An inactive entry only preserves a position.
     is_active: bool,
     is_woken: bool,
@@ -123,9 +123,9 @@ struct QueueEntry {
 }
 
 impl QueueEntry {
-    fn belongs_to(&self, by: NodeId, request: u64) -> bool {
+    fn belongs_to(&self, requester: NodeId, request: u64) -> bool {
         let waiter = |request| RequestId::decode(request).map_or(request, |id| RequestId { attempt: 0, ..id }.encode());
-        self.by == by && waiter(self.claim.request) == waiter(request)
+        self.requester == requester && waiter(self.claim.request) == waiter(request)
     }
 }
 
@@ -134,9 +134,9 @@ impl Ledger {
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self {
-            all: 0,
-            free: 0,
-            sampled: None,
+            all_gpus: 0,
+            free_gpus: 0,
+            sampled_at: None,
             wants_sample: false,
             released: (0, now),
             grace_ends: now.after(RESTART_GRACE),
@@ -145,43 +145,46 @@ impl Ledger {
             queue: Vec::new(),
             finished: VecDeque::new(),
             credits: Credits::default(),
-            advanced: now,
+            advanced_at: now,
         }
     }
 
     /// Records a sample: the GPUs that exist and those that are idle.
-    pub fn observe(&mut self, now: Timestamp, (all, free): (u32, u32)) {
+    pub fn observe(&mut self, now: Timestamp, (all_gpus, free_gpus): (u32, u32)) {
         self.advance(now);
-        (self.all, self.free, self.sampled, self.wants_sample) = (all, free, Some(now), false);
-        self.released.0 &= !free;
-        for grant in self.grants.iter_mut().filter(|grant| grant.devices & all & !free != 0) {
+        (self.all_gpus, self.free_gpus, self.sampled_at, self.wants_sample) = (all_gpus, free_gpus, Some(now), false);
+        self.released.0 &= !free_gpus;
+        for grant in self.grants.iter_mut().filter(|grant| grant.devices & all_gpus & !free_gpus != 0) {
             grant.last_busy = Some(now);
         }
     }
 
-    /// Answers a claim from host `by`. The answer is never `Open`, on which older clients start without a reservation.
-    pub fn answer(&mut self, now: Timestamp, by: NodeId, claim: Claim) -> ClaimAnswer {
+    /// Answers a claim from host `requester`. The answer is never `Open`, on which older clients start without a
+    /// reservation.
+    pub fn answer_claim(&mut self, now: Timestamp, requester: NodeId, claim: Claim) -> ClaimAnswer {
         self.advance(now);
         if claim.count == 0 {
-            self.cancel(now, by, claim);
+            self.cancel(now, requester, claim);
             return ClaimAnswer::Given(0);
         }
-        if let Some(grant) = self.grants.iter().find(|grant| grant.by == by && grant.request == claim.request) {
+        if let Some(grant) =
+            self.grants.iter().find(|grant| grant.requester == requester && grant.request == claim.request)
+        {
             return ClaimAnswer::Given(grant.devices);
         }
         if self.finished.contains(&claim.request) {
             return ClaimAnswer::NotNow(0);
         }
-        let position = self.enqueue(now, by, claim);
-        let attempt = |idle: u32| {
-            let (left, ahead) = self.after_earlier_waiters(now, position, claim, idle);
-            (pick(claim.fitting & left, claim.count), ahead)
+        let position = self.enqueue(now, requester, claim);
+        let try_pick = |idle: u32| {
+            let (remaining, ahead) = self.after_earlier_waiters(now, position, claim, idle);
+            (pick_bits(claim.fitting & remaining, claim.count), ahead)
         };
         let wants_gpus = claim.fitting & GPU_BITS != 0;
-        let is_blocked = wants_gpus && (!self.can_grant(now) || self.is_throttled(now, by));
-        let (devices, ahead) = attempt(self.free);
+        let is_blocked = wants_gpus && (!self.can_grant(now) || self.is_throttled(now, requester));
+        let (devices, ahead) = try_pick(self.free_gpus);
         let Some(devices) = devices.filter(|_| !is_blocked) else {
-            let is_settling = attempt(self.possibly_free(now)).0.is_some();
+            let is_settling = try_pick(self.possibly_free(now)).0.is_some();
             self.wants_sample |= is_settling && (devices.is_none() || !self.is_fresh(now));
             let flag = if is_settling && RequestId::decode(claim.request).is_some() { SETTLING } else { 0 };
             return ClaimAnswer::NotNow(ahead | flag);
@@ -190,12 +193,20 @@ impl Ledger {
             self.queue[position].is_active = false;
         }
         let lifetime = match (wants_gpus, expects_holder(claim.request)) {
-            (false, _) => PLACE_LIFETIME,
+            (false, _) => HOST_GRANT_LIFETIME,
             (true, false) => UNHELD_LIFETIME,
             (true, true) => ARRIVAL_TIMEOUT,
         };
-        let (request, expires) = (claim.request, now.after(lifetime));
-        self.grants.push(Grant { by, request, devices, since: now, expires, last_busy: None, holder: None });
+        let (request, expires_at) = (claim.request, now.after(lifetime));
+        self.grants.push(Grant {
+            requester,
+            request,
+            devices,
+            granted_at: now,
+            expires_at,
+            last_busy: None,
+            holder: None,
+        });
         ClaimAnswer::Given(devices)
     }
 
@@ -208,14 +219,14 @@ impl Ledger {
             let conflicts = |grant: &Grant| grant.devices & hold.running_on != 0 || grant.request == hold.request;
             self.grants.retain(|grant| grant.holder.is_some() || !conflicts(grant));
         }
-        let known = self.grants.iter().position(|grant| grant.request == hold.request && grant.devices <= GPU_BITS);
-        let index = match known.map_or_else(|| self.grant_to_holder(now, hold, owner.uid), Ok) {
+        let existing = self.grants.iter().position(|grant| grant.request == hold.request && grant.devices <= GPU_BITS);
+        let index = match existing.map_or_else(|| self.grant_to_holder(now, hold, owner.uid), Ok) {
             Ok(index) => index,
             Err(answer) => return answer,
         };
         let grant = &mut self.grants[index];
         let holder =
-            grant.holder.get_or_insert_with(|| Holder { owner: owner.clone(), processes: Vec::new(), arrived: now });
+            grant.holder.get_or_insert_with(|| Holder { owner: owner.clone(), processes: Vec::new(), arrived_at: now });
         if holder.owner.uid != owner.uid {
             return HoldAnswer::Unavailable;
         }
@@ -223,12 +234,14 @@ impl Ledger {
         holder.processes.extend(new_process);
         holder.processes.truncate(PROCESSES_MAX);
         holder.owner = owner;
-        grant.expires = now.after(LEASE);
-        for entry in self.queue.extract_if(.., |entry| entry.belongs_to(grant.by, hold.request)) {
-            self.credits.charge(now, entry.by, -entry.charged);
+        grant.expires_at = now.after(LEASE_DURATION);
+        for entry in self.queue.extract_if(.., |entry| entry.belongs_to(grant.requester, hold.request)) {
+            self.credits.charge(now, entry.requester, -entry.charged);
         }
         // Only sampled time counts: a stopped sensor must not make a busy GPU look idle.
-        let idle = self.sampled.map_or(Duration::ZERO, |at| at.since(grant.last_busy.unwrap_or(holder.arrived)));
+        let idle = self
+            .sampled_at
+            .map_or(Duration::ZERO, |sampled_at| sampled_at.since(grant.last_busy.unwrap_or(holder.arrived_at)));
         HoldAnswer::Held { devices: grant.devices, idle_seconds: u32::try_from(idle.as_secs()).unwrap_or(u32::MAX) }
     }
 
@@ -243,7 +256,7 @@ impl Ledger {
         for grant in &mut self.grants {
             if let Some(holder) = grant.holder.as_mut().filter(|holder| !holder.processes.is_empty()) {
                 holder.processes.retain(|pid| is_alive(*pid));
-                grant.expires = now;
+                grant.expires_at = now;
             }
         }
         self.advance(now);
@@ -251,20 +264,20 @@ impl Ledger {
 
     /// Charges for GPUs set aside, and expires grants and silent waiters.
     pub fn advance(&mut self, now: Timestamp) {
-        let elapsed = now.since(self.advanced).min(WAITER_ACTIVE).as_secs_f64();
-        self.advanced = now;
+        let elapsed = now.since(self.advanced_at).min(WAITER_ACTIVE_TIMEOUT).as_secs_f64();
+        self.advanced_at = now;
         for (position, devices) in self.set_aside(now) {
             let cost = f64::from((devices & GPU_BITS).count_ones()) * elapsed;
             self.queue[position].charged += cost;
-            self.credits.charge(now, self.queue[position].by, cost);
+            self.credits.charge(now, self.queue[position].requester, cost);
         }
         self.end_grants(now, |grant| {
-            grant.expires <= now && grant.holder.as_ref().is_none_or(|holder| holder.processes.is_empty())
+            grant.expires_at <= now && grant.holder.as_ref().is_none_or(|holder| holder.processes.is_empty())
         });
         self.queue.retain_mut(|entry| {
-            let silence = now.since(entry.heard);
-            entry.is_active &= silence <= WAITER_ACTIVE;
-            silence <= WAITER_REMEMBERED
+            let silence = now.since(entry.last_heard);
+            entry.is_active &= silence <= WAITER_ACTIVE_TIMEOUT;
+            silence <= WAITER_POSITION_TIMEOUT
         });
         if self.released.1 <= now {
             self.released.0 = 0;
@@ -275,14 +288,14 @@ impl Ledger {
     pub fn take_wake_ups(&mut self, now: Timestamp) -> Vec<(NodeId, RequestId)> {
         let (can_grant, mut woken) = (self.can_grant(now), Vec::new());
         for (position, devices) in self.set_aside(now) {
-            let QueueEntry { by, claim, is_woken, .. } = self.queue[position];
-            if is_woken || !(can_grant || devices == Claim::PLACE) {
+            let QueueEntry { requester, claim, is_woken, .. } = self.queue[position];
+            if is_woken || !(can_grant || devices == Claim::JOB_SLOT) {
                 continue;
             }
-            let (left, _) = self.after_earlier_waiters(now, Some(position), claim, self.free);
-            if pick(claim.fitting & left, claim.count).is_some() {
+            let (remaining, _) = self.after_earlier_waiters(now, Some(position), claim, self.free_gpus);
+            if pick_bits(claim.fitting & remaining, claim.count).is_some() {
                 self.queue[position].is_woken = true;
-                woken.extend(RequestId::decode(claim.request).map(|id| (by, id)));
+                woken.extend(RequestId::decode(claim.request).map(|id| (requester, id)));
             }
         }
         woken
@@ -296,7 +309,7 @@ impl Ledger {
     /// Whether the sensor has reported since the daemon started.
     #[must_use]
     pub fn has_sample(&self) -> bool {
-        self.sampled.is_some()
+        self.sampled_at.is_some()
     }
 
     /// Whether no timer is needed.
@@ -306,16 +319,16 @@ impl Ledger {
     }
 
     /// The GPUs, start time and user name of each reservation.
-    pub fn reserved(&self) -> impl Iterator<Item = (u32, Timestamp, Option<&str>)> {
+    pub fn reservations(&self) -> impl Iterator<Item = (u32, Timestamp, Option<&str>)> {
         self.grants.iter().filter(|grant| grant.devices & GPU_BITS != 0).map(|grant| {
             let user = grant.holder.as_ref().and_then(|holder| holder.owner.name.as_deref());
-            (grant.devices & GPU_BITS, grant.since, user)
+            (grant.devices & GPU_BITS, grant.granted_at, user)
         })
     }
 
     /// The number of requests waiting for GPUs.
     #[must_use]
-    pub fn waiting(&self) -> usize {
+    pub fn waiting_count(&self) -> usize {
         self.queue.iter().filter(|entry| entry.is_active && entry.claim.fitting & GPU_BITS != 0).count()
     }
 
@@ -324,33 +337,43 @@ impl Ledger {
         if self.grants.iter().filter(|grant| grant.is_held_by(uid)).count() >= HOLDS_PER_USER {
             return Err(HoldAnswer::Unavailable);
         }
-        let among = |idle: u32| pick(hold.fitting & GPU_BITS & self.ungranted(idle), hold.count);
-        let devices = match among(self.free) {
+        let pick_from = |idle: u32| pick_bits(hold.acceptable_gpus & GPU_BITS & self.ungranted(idle), hold.count);
+        let devices = match pick_from(self.free_gpus) {
             _ if hold.running_on != 0 => hold.running_on,
             Some(devices) if self.grace_ends <= now && self.is_fresh(now) => devices,
-            _ if among(self.possibly_free(now)).is_none() => return Err(HoldAnswer::Unavailable),
+            _ if pick_from(self.possibly_free(now)).is_none() => return Err(HoldAnswer::Unavailable),
             _ => {
                 (self.late_holder_until, self.wants_sample) = (now.after(LATE_HOLDER_PRECEDENCE), true);
                 return Err(HoldAnswer::Settling);
             }
         };
-        let (request, since) = (hold.request, now.before(Duration::from_secs(hold.age_seconds.into())));
-        self.grants.push(Grant { by: hold.host, request, devices, since, expires: now, last_busy: None, holder: None });
+        let (request, granted_at) = (hold.request, now.before(Duration::from_secs(hold.age_seconds.into())));
+        self.grants.push(Grant {
+            requester: hold.host,
+            request,
+            devices,
+            granted_at,
+            expires_at: now,
+            last_busy: None,
+            holder: None,
+        });
         Ok(self.grants.len() - 1)
     }
 
     /// Withdraws a claim. With `claim.waits` the waiter keeps its position. A remote host cannot end a held reservation.
-    fn cancel(&mut self, now: Timestamp, by: NodeId, claim: Claim) {
+    fn cancel(&mut self, now: Timestamp, requester: NodeId, claim: Claim) {
         self.queue.retain_mut(|entry| {
-            let is_meant = entry.by == by && entry.claim.request == claim.request;
-            entry.is_active &= !is_meant;
-            !is_meant || claim.waits
+            let is_cancelled = entry.requester == requester && entry.claim.request == claim.request;
+            entry.is_active &= !is_cancelled;
+            !is_cancelled || claim.waits
         });
-        self.end_grants(now, |grant| grant.by == by && grant.request == claim.request && grant.holder.is_none());
-        self.finish(claim.request);
+        self.end_grants(now, |grant| {
+            grant.requester == requester && grant.request == claim.request && grant.holder.is_none()
+        });
+        self.mark_finished(claim.request);
     }
 
-    fn finish(&mut self, request: u64) {
+    fn mark_finished(&mut self, request: u64) {
         // Older clients reuse a request number after cancelling it.
         if RequestId::decode(request).is_some() && !self.finished.contains(&request) {
             self.finished.truncate(FINISHED_MAX - 1);
@@ -362,56 +385,67 @@ impl Ledger {
         let ended: Vec<Grant> = self.grants.extract_if(.., |grant| has_ended(grant)).collect();
         for grant in ended {
             if grant.holder.is_some() {
-                self.released = (self.released.0 | grant.devices, now.after(RELEASE_SETTLING));
+                self.released = (self.released.0 | grant.devices, now.after(RELEASE_SETTLE_TIME));
                 self.wants_sample = true;
-                self.finish(grant.request);
+                self.mark_finished(grant.request);
             } else if grant.last_busy.is_none() {
-                let seconds = now.min(grant.expires).since(grant.since).as_secs_f64();
-                self.credits.charge(now, grant.by, f64::from((grant.devices & GPU_BITS).count_ones()) * seconds);
+                let seconds = now.min(grant.expires_at).since(grant.granted_at).as_secs_f64();
+                self.credits.charge(now, grant.requester, f64::from((grant.devices & GPU_BITS).count_ones()) * seconds);
             }
         }
     }
 
     /// Adds or refreshes a waiter and returns its position. `None` means behind all waiters.
-    fn enqueue(&mut self, now: Timestamp, by: NodeId, claim: Claim) -> Option<usize> {
-        let new = QueueEntry { by, claim, heard: now, ready: now, is_active: true, is_woken: false, charged: 0.0 };
-        if let Some(position) = self.queue.iter().position(|entry| entry.belongs_to(by, claim.request)) {
+    fn enqueue(&mut self, now: Timestamp, requester: NodeId, claim: Claim) -> Option<usize> {
+        let new_entry = QueueEntry {
+            requester,
+            claim,
+            last_heard: now,
+            ready_at: now,
+            is_active: true,
+            is_woken: false,
+            charged: 0.0,
+        };
+        if let Some(position) = self.queue.iter().position(|entry| entry.belongs_to(requester, claim.request)) {
             let entry = &mut self.queue[position];
-            let ready = if entry.claim.fitting == 0 { now } else { entry.ready };
-            *entry = QueueEntry { ready, charged: entry.charged, ..new };
+            let ready_at = if entry.claim.fitting == 0 { now } else { entry.ready_at };
+            *entry = QueueEntry { ready_at, charged: entry.charged, ..new_entry };
             return Some(position);
         }
         if !claim.waits {
             return None;
         }
-        let host_is_full = self.queue.iter().filter(|entry| entry.by == by).count() >= WAITERS_PER_HOST;
+        let host_is_full = self.queue.iter().filter(|entry| entry.requester == requester).count() >= WAITERS_PER_HOST;
         if host_is_full || self.queue.len() >= WAITERS_MAX {
-            let evicted = self.queue.iter().position(|entry| !entry.is_active && (entry.by == by || !host_is_full))?;
+            let evicted = self
+                .queue
+                .iter()
+                .position(|entry| !entry.is_active && (entry.requester == requester || !host_is_full))?;
             self.queue.remove(evicted);
         }
-        self.queue.push(new);
+        self.queue.push(new_entry);
         Some(self.queue.len() - 1)
     }
 
     /// Returns what the waiters before `position` leave of `idle`, and how many of them compete with `claim`.
     fn after_earlier_waiters(&self, now: Timestamp, position: Option<usize>, claim: Claim, idle: u32) -> (u32, u32) {
-        let ready = position.map(|position| self.queue[position].ready);
-        let (mut left, mut ahead) = (self.ungranted(idle), 0);
+        let ready_at = position.map(|position| self.queue[position].ready_at);
+        let (mut remaining, mut ahead) = (self.ungranted(idle), 0);
         for entry in self.queue[..position.unwrap_or(self.queue.len())].iter().filter(|entry| entry.is_active) {
-            let is_undecided = entry.claim.fitting == 0 && ready.is_some_and(|ready| entry.heard < ready);
-            left &= if is_undecided { 0 } else { !self.share(now, entry, left) };
+            let is_undecided = entry.claim.fitting == 0 && ready_at.is_some_and(|ready_at| entry.last_heard < ready_at);
+            remaining &= if is_undecided { 0 } else { !self.set_aside_for(now, entry, remaining) };
             ahead += u32::from(is_undecided || claim.fitting == 0 || entry.claim.fitting & claim.fitting != 0);
         }
-        (left, ahead)
+        (remaining, ahead)
     }
 
     /// The queue positions for which something is set aside, and what.
     fn set_aside(&self, now: Timestamp) -> Vec<(usize, u32)> {
-        let (mut left, mut shares) = (self.ungranted(self.free), Vec::new());
+        let (mut remaining, mut shares) = (self.ungranted(self.free_gpus), Vec::new());
         for (position, entry) in self.queue.iter().enumerate() {
-            let share = self.share(now, entry, left);
+            let share = self.set_aside_for(now, entry, remaining);
             if share != 0 {
-                left &= !share;
+                remaining &= !share;
                 shares.push((position, share));
             }
         }
@@ -419,32 +453,37 @@ impl Ledger {
     }
 
     /// The part of `available` that is set aside for `entry`.
-    fn share(&self, now: Timestamp, entry: &QueueEntry, available: u32) -> u32 {
+    fn set_aside_for(&self, now: Timestamp, entry: &QueueEntry, available: u32) -> u32 {
         let Claim { fitting, count, .. } = entry.claim;
-        if !entry.is_active || fitting & available == 0 || fitting != Claim::PLACE && self.is_throttled(now, entry.by) {
+        if !entry.is_active
+            || fitting & available == 0
+            || fitting != Claim::JOB_SLOT && self.is_throttled(now, entry.requester)
+        {
             return 0;
         }
-        let may_hold_part = pick(fitting & self.all, count).is_some() && !self.credits.is_spent(now, entry.by);
-        pick(fitting & available, count).unwrap_or(if may_hold_part { fitting & available } else { 0 })
+        let may_reserve_partially =
+            pick_bits(fitting & self.all_gpus, count).is_some() && !self.credits.is_exhausted(now, entry.requester);
+        pick_bits(fitting & available, count).unwrap_or(if may_reserve_partially { fitting & available } else { 0 })
     }
 
     /// A host without credit gets one unclaimed grant at a time.
-    fn is_throttled(&self, now: Timestamp, by: NodeId) -> bool {
-        let is_unclaimed = |grant: &Grant| grant.by == by && grant.holder.is_none() && grant.devices != Claim::PLACE;
-        self.credits.is_spent(now, by) && self.grants.iter().any(is_unclaimed)
+    fn is_throttled(&self, now: Timestamp, requester: NodeId) -> bool {
+        let is_unclaimed =
+            |grant: &Grant| grant.requester == requester && grant.holder.is_none() && grant.devices != Claim::JOB_SLOT;
+        self.credits.is_exhausted(now, requester) && self.grants.iter().any(is_unclaimed)
     }
 
     fn ungranted(&self, idle: u32) -> u32 {
-        self.grants.iter().fold(idle | Claim::PLACE, |left, grant| left & !grant.devices)
+        self.grants.iter().fold(idle | Claim::JOB_SLOT, |remaining, grant| remaining & !grant.devices)
     }
 
     /// The GPUs that the next sample might show as idle.
     fn possibly_free(&self, now: Timestamp) -> u32 {
-        if self.is_fresh(now) { self.free | self.released.0 } else { GPU_BITS }
+        if self.is_fresh(now) { self.free_gpus | self.released.0 } else { GPU_BITS }
     }
 
     fn is_fresh(&self, now: Timestamp) -> bool {
-        self.sampled.is_some_and(|sampled| now.since(sampled) <= SAMPLE_AGE_MAX)
+        self.sampled_at.is_some_and(|sampled_at| now.since(sampled_at) <= SAMPLE_AGE_MAX)
     }
 
     fn can_grant(&self, now: Timestamp) -> bool {
@@ -459,6 +498,6 @@ impl Grant {
 }
 
 /// Picks exactly `count` of `bits`, if there are enough.
-fn pick(bits: u32, count: u8) -> Option<u32> {
-    (count > 0 && bits.count_ones() >= u32::from(count)).then(|| lowest(bits, count))
+fn pick_bits(bits: u32, count: u8) -> Option<u32> {
+    (count > 0 && bits.count_ones() >= u32::from(count)).then(|| lowest_bits(bits, count))
 }

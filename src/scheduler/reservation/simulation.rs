@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::endpoint::Endpoint;
 use super::ledger::Owner;
-use super::waiter::{Patience, Verdict, Waiter};
+use super::waiter::{Verdict, WaitLimit, Waiter};
 use crate::model::reservation::{Hold, HoldAnswer, RequestId, Topic};
-use crate::model::{Claim, ClaimAnswer, Dice, Message, NodeId, Timestamp};
+use crate::model::{Claim, ClaimAnswer, Message, NodeId, SeededRng, Timestamp};
 
 const JOBS: u32 = 10_000;
 /// Jobs in the system at any time. They want about twice the GPUs that exist.
@@ -33,7 +33,7 @@ enum Event {
 #[derive(Clone, Copy)]
 enum Phase {
     Paused,
-    Asking(usize, Claim),
+    Claiming(usize, Claim),
     LoggingIn(usize, Hold),
     Running(usize, Hold, Timestamp),
 }
@@ -42,7 +42,7 @@ struct Job {
     origin: usize,
     waiter: Waiter,
     submitted: Timestamp,
-    due: Timestamp,
+    deadline: Timestamp,
     phase: Phase,
 }
 
@@ -66,7 +66,7 @@ struct Totals {
 
 struct Simulation {
     now: Timestamp,
-    dice: Dice,
+    rng: SeededRng,
     events: BTreeMap<(Timestamp, u64), Event>,
     hosts: Vec<Host>,
     jobs: BTreeMap<u32, Job>,
@@ -81,7 +81,7 @@ impl Simulation {
     fn run(seed: u64) -> Totals {
         let mut world = Self {
             now: Timestamp::default(),
-            dice: Dice::new(seed),
+            rng: SeededRng::new(seed),
             events: BTreeMap::new(),
             hosts: (0..HOSTS).map(|_| Host::default()).collect(),
             jobs: BTreeMap::new(),
@@ -90,9 +90,9 @@ impl Simulation {
         for event in (0..HOSTS).map(Event::Start).chain([Event::Tick, Event::Fault]) {
             world.schedule(0, event);
         }
-        let mut numbers = 0..JOBS;
-        while !numbers.is_empty() || !world.jobs.is_empty() {
-            numbers.by_ref().take(CONCURRENT - world.jobs.len()).for_each(|number| world.submit(number));
+        let mut job_ids = 0..JOBS;
+        while !job_ids.is_empty() || !world.jobs.is_empty() {
+            job_ids.by_ref().take(CONCURRENT - world.jobs.len()).for_each(|job_id| world.submit(job_id));
             world.next_event();
         }
         let end = world.now.after(Duration::from_secs(150));
@@ -104,61 +104,61 @@ impl Simulation {
         world.totals
     }
 
-    fn later(&self, millis: usize) -> Timestamp {
+    fn after_millis(&self, millis: usize) -> Timestamp {
         self.now.after(Duration::from_millis(millis as u64))
     }
 
     fn schedule(&mut self, millis: usize, event: Event) -> Timestamp {
-        let due = self.later(millis);
-        self.events.insert((due, self.dice.number()), event);
-        due
+        let deadline = self.after_millis(millis);
+        self.events.insert((deadline, self.rng.next_u64()), event);
+        deadline
     }
 
-    fn submit(&mut self, number: u32) {
-        let count = *self.dice.pick(&[1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4, 8]).unwrap();
-        let request = RequestId { expects_holder: true, waiter: number, attempt: 0 };
-        let waiter = Waiter::new(self.now, request, count, Patience::Forever);
-        let (origin, due) = (self.dice.below(HOSTS), self.schedule(0, Event::Step(number)));
-        self.jobs.insert(number, Job { origin, waiter, submitted: self.now, due, phase: Phase::Paused });
+    fn submit(&mut self, job_id: u32) {
+        let count = *self.rng.choose(&[1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4, 8]).unwrap();
+        let request = RequestId { expects_holder: true, waiter: job_id, attempt: 0 };
+        let waiter = Waiter::new(self.now, request, count, WaitLimit::Forever);
+        let (origin, deadline) = (self.rng.below(HOSTS), self.schedule(0, Event::Step(job_id)));
+        self.jobs.insert(job_id, Job { origin, waiter, submitted: self.now, deadline, phase: Phase::Paused });
     }
 
     fn next_event(&mut self) {
         let ((now, _), event) = self.events.pop_first().unwrap();
         self.now = now;
         match event {
-            Event::Step(number) if self.jobs.get(&number).is_some_and(|job| job.due == now) => {
-                let mut job = self.jobs.remove(&number).unwrap();
-                if let Some(millis) = self.step(number, &mut job) {
-                    job.due = self.schedule(millis, Event::Step(number));
-                    self.jobs.insert(number, job);
+            Event::Step(job_id) if self.jobs.get(&job_id).is_some_and(|job| job.deadline == now) => {
+                let mut job = self.jobs.remove(&job_id).unwrap();
+                if let Some(millis) = self.step(job_id, &mut job) {
+                    job.deadline = self.schedule(millis, Event::Step(job_id));
+                    self.jobs.insert(job_id, job);
                 }
             }
             Event::Step(_) => {}
             Event::Deliver { from, to, message: Message::Claim(claim) } => {
-                if let Some(answer) = self.on(to, |daemon| daemon.ledger.answer(now, id(from), claim)) {
+                if let Some(answer) = self.with_daemon(to, |daemon| daemon.ledger.answer_claim(now, id(from), claim)) {
                     self.send(to, from, Message::Claimed { request: claim.request, answer });
                 }
             }
             Event::Deliver { from, to, message } => {
                 let Message::Claimed { request, answer } = message else { panic!("unexpected {message:?}") };
-                self.on(to, |daemon| daemon.receive_answer(id(from), request, answer));
+                self.with_daemon(to, |daemon| daemon.receive_answer(id(from), request, answer));
             }
             Event::Sample(host) => {
                 let free = GPUS & !self.hosts[host].visible;
-                self.on(host, |daemon| daemon.ledger.observe(now, (GPUS, free)));
+                self.with_daemon(host, |daemon| daemon.ledger.observe(now, (GPUS, free)));
             }
             Event::Start(host) => self.hosts[host].daemon = Some(Endpoint::new(now)),
             Event::Tick => {
                 let alive: BTreeSet<u32> = self.jobs.keys().copied().collect();
                 for host in 0..HOSTS {
-                    self.on(host, |daemon| daemon.tick(now, |pid| alive.contains(&pid)));
+                    self.with_daemon(host, |daemon| daemon.tick(now, |pid| alive.contains(&pid)));
                 }
                 self.schedule(500, Event::Tick);
             }
             Event::Fault => {
-                let (host, millis) = (self.dice.below(HOSTS), self.dice.below(20_000));
-                if self.dice.below(2) == 0 {
-                    self.hosts[host].cut_off_until = self.later(millis);
+                let (host, millis) = (self.rng.below(HOSTS), self.rng.below(20_000));
+                if self.rng.below(2) == 0 {
+                    self.hosts[host].cut_off_until = self.after_millis(millis);
                     self.totals.partitions += 1;
                 } else {
                     self.hosts[host].daemon = None;
@@ -171,28 +171,29 @@ impl Simulation {
     }
 
     /// Advances a job. Returns the milliseconds until its next step, or `None` if its process has ended.
-    fn step(&mut self, number: u32, job: &mut Job) -> Option<usize> {
-        let (now, owner) = (self.now, Owner { uid: 0, pid: Some(number), name: None });
+    fn step(&mut self, job_id: u32, job: &mut Job) -> Option<usize> {
+        let (now, owner) = (self.now, Owner { uid: 0, pid: Some(job_id), name: None });
         match job.phase {
-            Phase::Paused if self.dice.below(200) == 0 => {
+            Phase::Paused if self.rng.below(200) == 0 => {
                 self.totals.cancelled += 1;
                 None
             }
             Phase::Paused => {
-                assert!(now.since(job.submitted) < WAIT_MAX, "job {number} is starving");
-                job.phase = Phase::Asking(0, job.waiter.ask(now, id(0), GPUS));
-                self.step(number, job)
+                assert!(now.since(job.submitted) < WAIT_MAX, "job {job_id} is starving");
+                job.phase = Phase::Claiming(0, job.waiter.build_claim(now, id(0), GPUS));
+                self.step(job_id, job)
             }
-            Phase::Asking(host, claim) => Some(self.ask(number, job, host, claim)),
-            Phase::LoggingIn(host, hold) => match self.on(host, |daemon| daemon.ledger.hold(now, hold, owner)) {
+            Phase::Claiming(host, claim) => Some(self.poll_claim(job_id, job, host, claim)),
+            Phase::LoggingIn(host, hold) => match self.with_daemon(host, |daemon| daemon.ledger.hold(now, hold, owner))
+            {
                 Some(HoldAnswer::Held { devices, .. }) => {
-                    assert_eq!(self.hosts[host].occupied & devices, 0, "job {number} is double-booked");
+                    assert_eq!(self.hosts[host].occupied & devices, 0, "job {job_id} is double-booked");
                     assert_eq!(devices.count_ones(), u32::from(hold.count));
                     self.hosts[host].occupied |= devices;
                     // Half of the jobs never show in a sample, so only the reservation protects them.
-                    self.hosts[host].visible |= devices * (number % 2);
-                    let millis = if self.dice.below(500) == 0 { 60_000 } else { self.dice.below(2_000) };
-                    job.phase = Phase::Running(host, Hold { running_on: devices, ..hold }, self.later(millis));
+                    self.hosts[host].visible |= devices * (job_id % 2);
+                    let millis = if self.rng.below(500) == 0 { 60_000 } else { self.rng.below(2_000) };
+                    job.phase = Phase::Running(host, Hold { running_on: devices, ..hold }, self.after_millis(millis));
                     Some(millis.min(1_000))
                 }
                 Some(HoldAnswer::Settling) | None => Some(100),
@@ -201,16 +202,16 @@ impl Simulation {
                     None
                 }
             },
-            Phase::Running(host, hold, ends) if now < ends => {
-                self.on(host, |daemon| daemon.ledger.hold(now, hold, owner));
+            Phase::Running(host, hold, ends_at) if now < ends_at => {
+                self.with_daemon(host, |daemon| daemon.ledger.hold(now, hold, owner));
                 Some(1_000)
             }
             Phase::Running(host, hold, _) => {
                 self.hosts[host].occupied &= !hold.running_on;
                 self.hosts[host].visible &= !hold.running_on;
                 // One holder in ten is killed with its job.
-                if self.dice.below(10) != 0 {
-                    self.on(host, |daemon| daemon.ledger.release(now, hold.request, 0));
+                if self.rng.below(10) != 0 {
+                    self.with_daemon(host, |daemon| daemon.ledger.release(now, hold.request, 0));
                 }
                 self.totals.completed += 1;
                 None
@@ -218,22 +219,23 @@ impl Simulation {
         }
     }
 
-    fn ask(&mut self, number: u32, job: &mut Job, host: usize, claim: Claim) -> usize {
-        let answer = self.claim(number, job.origin, id(host), claim);
+    fn poll_claim(&mut self, job_id: u32, job: &mut Job, host: usize, claim: Claim) -> usize {
+        let answer = self.claim(job_id, job.origin, id(host), claim);
         match job.waiter.interpret(self.now, id(host), answer) {
             None => 50,
             Some(Verdict::Unreserved) => panic!("a current daemon answered Open"),
             Some(Verdict::Granted(_)) => {
                 for (other, cancellation) in job.waiter.cancel(false, |other| other != id(host)) {
-                    self.claim(number, job.origin, other, cancellation);
+                    self.claim(job_id, job.origin, other, cancellation);
                 }
                 let Claim { request, fitting, count, .. } = claim;
-                let hold = Hold { host: id(host), request, fitting, count, running_on: 0, age_seconds: 0 };
+                let hold =
+                    Hold { host: id(host), request, acceptable_gpus: fitting, count, running_on: 0, age_seconds: 0 };
                 job.phase = Phase::LoggingIn(host, hold);
-                if self.dice.below(1_000) == 0 { 130_000 } else { self.dice.below(300) }
+                if self.rng.below(1_000) == 0 { 130_000 } else { self.rng.below(300) }
             }
             Some(Verdict::Blocked(_)) if host + 1 < GPU_HOSTS => {
-                job.phase = Phase::Asking(host + 1, job.waiter.ask(self.now, id(host + 1), GPUS));
+                job.phase = Phase::Claiming(host + 1, job.waiter.build_claim(self.now, id(host + 1), GPUS));
                 0
             }
             Some(Verdict::Blocked(_)) => {
@@ -245,11 +247,11 @@ impl Simulation {
 
     fn claim(&mut self, pid: u32, origin: usize, target: NodeId, claim: Claim) -> Option<ClaimAnswer> {
         let now = self.now;
-        self.on(origin, |daemon| daemon.claim(now, id(origin), target, claim, Some(pid))).flatten()
+        self.with_daemon(origin, |daemon| daemon.claim(now, id(origin), target, claim, Some(pid))).flatten()
     }
 
     /// Calls the daemon of `host`, if it is running, and carries out its output.
-    fn on<T>(&mut self, host: usize, call: impl FnOnce(&mut Endpoint) -> T) -> Option<T> {
+    fn with_daemon<T>(&mut self, host: usize, call: impl FnOnce(&mut Endpoint) -> T) -> Option<T> {
         let daemon = self.hosts[host].daemon.as_mut()?;
         let result = call(daemon);
         let (messages, topics) = (daemon.flush(self.now, id(host)), daemon.take_events());
@@ -261,10 +263,10 @@ impl Simulation {
                 Topic::Sample => {
                     self.schedule(30, Event::Sample(host));
                 }
-                Topic::Waiter(number) => {
-                    if let Some(job) = self.jobs.get_mut(&number).filter(|job| matches!(job.phase, Phase::Paused)) {
-                        job.due = self.now;
-                        self.schedule(0, Event::Step(number));
+                Topic::Waiter(job_id) => {
+                    if let Some(job) = self.jobs.get_mut(&job_id).filter(|job| matches!(job.phase, Phase::Paused)) {
+                        job.deadline = self.now;
+                        self.schedule(0, Event::Step(job_id));
                     }
                 }
             }
@@ -274,8 +276,8 @@ impl Simulation {
 
     fn send(&mut self, from: usize, to: usize, message: Message) {
         let is_connected = self.hosts[from].cut_off_until.max(self.hosts[to].cut_off_until) <= self.now;
-        if is_connected && self.dice.below(100) >= LOSS_PERCENT {
-            let millis = if self.dice.below(50) == 0 { self.dice.below(900) } else { 1 };
+        if is_connected && self.rng.below(100) >= LOSS_PERCENT {
+            let millis = if self.rng.below(50) == 0 { self.rng.below(900) } else { 1 };
             self.schedule(millis, Event::Deliver { from, to, message });
         }
     }

@@ -1,12 +1,12 @@
 //! The client side of a reservation: which hosts to ask, what their answers mean and when to ask again.
 //!
-//! The caller works in rounds. It calls [`Waiter::ask`] for one host after another and repeats each claim until
+//! The caller works in rounds. It calls [`Waiter::build_claim`] for one host after another and repeats each claim until
 //! [`Waiter::interpret`] gives a verdict. If the round brings too little, [`Waiter::end_round`] says how to continue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::reservation::{AHEAD, RequestId, SETTLING};
+use crate::model::reservation::{AHEAD_MASK, RequestId, SETTLING};
 use crate::model::{Claim, ClaimAnswer, NodeId, Timestamp};
 
 /// Number of hosts at which a request queues.
@@ -19,18 +19,18 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 const JOINT_ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time between rounds, and the shorter time used while a host is settling.
-const ROUND_PAUSE: Duration = Duration::from_secs(1);
-const SETTLING_PAUSE: Duration = Duration::from_millis(100);
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+const SETTLING_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a request that does not queue keeps trying: after a refusal (the user's previous job may just be releasing its
 /// GPU), after silence, and while a host is settling (a cold driver takes many seconds to answer).
-const REFUSED_PATIENCE: Duration = Duration::from_millis(300);
-const SILENT_PATIENCE: Duration = Duration::from_secs(3);
-const SETTLING_PATIENCE: Duration = Duration::from_secs(20);
+const REFUSED_TIMEOUT: Duration = Duration::from_millis(300);
+const SILENT_TIMEOUT: Duration = Duration::from_secs(3);
+const SETTLING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long a request queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Patience {
+pub enum WaitLimit {
     /// It does not queue.
     None,
     /// Up to this long.
@@ -66,34 +66,34 @@ pub enum Obstacle {
 pub struct Waiter {
     id: RequestId,
     count: u8,
-    patience: Patience,
-    started: Timestamp,
-    asked: Timestamp,
+    wait_limit: WaitLimit,
+    started_at: Timestamp,
+    last_claim_at: Timestamp,
     /// The current attempt at every host asked so far.
     attempts: BTreeMap<NodeId, u16>,
     /// The claims that have not been cancelled.
-    open: BTreeMap<NodeId, Claim>,
+    open_claims: BTreeMap<NodeId, Claim>,
     /// The obstacles met in this round.
     obstacles: Vec<(Obstacle, NodeId)>,
     /// The end of the last round in which no host was settling.
-    settled: Timestamp,
+    settled_at: Timestamp,
     answer_timeout: Duration,
 }
 
 impl Waiter {
     /// Starts a request for `count` devices per host.
     #[must_use]
-    pub fn new(now: Timestamp, id: RequestId, count: u8, patience: Patience) -> Self {
-        let (attempts, open) = (BTreeMap::new(), BTreeMap::new());
+    pub fn new(now: Timestamp, id: RequestId, count: u8, wait_limit: WaitLimit) -> Self {
+        let (attempts, open_claims) = (BTreeMap::new(), BTreeMap::new());
         Self {
             id,
             count,
-            patience,
-            started: now,
-            asked: now,
-            settled: now,
+            wait_limit,
+            started_at: now,
+            last_claim_at: now,
+            settled_at: now,
             attempts,
-            open,
+            open_claims,
             obstacles: Vec::new(),
             answer_timeout: ANSWER_TIMEOUT,
         }
@@ -108,17 +108,18 @@ impl Waiter {
     /// changes in the ranking.
     #[must_use]
     pub fn shortlist(&self, mut ranked: Vec<NodeId>) -> Vec<NodeId> {
-        ranked.sort_by_key(|host| !self.open.contains_key(host));
+        ranked.sort_by_key(|host| !self.open_claims.contains_key(host));
         ranked.truncate(QUEUES_MAX);
         ranked
     }
 
     /// Returns the claim to send to `host`.
-    pub fn ask(&mut self, now: Timestamp, host: NodeId, fitting: u32) -> Claim {
+    pub fn build_claim(&mut self, now: Timestamp, host: NodeId, acceptable_gpus: u32) -> Claim {
         let request = RequestId { attempt: *self.attempts.entry(host).or_default(), ..self.id }.encode();
-        let claim = Claim { request, fitting, count: self.count, waits: self.patience != Patience::None };
-        self.asked = now;
-        self.open.insert(host, claim);
+        let claim =
+            Claim { request, fitting: acceptable_gpus, count: self.count, waits: self.wait_limit != WaitLimit::None };
+        self.last_claim_at = now;
+        self.open_claims.insert(host, claim);
         claim
     }
 
@@ -126,61 +127,64 @@ impl Waiter {
     pub fn interpret(&mut self, now: Timestamp, host: NodeId, answer: Option<ClaimAnswer>) -> Option<Verdict> {
         let obstacle = match answer {
             Some(ClaimAnswer::Given(devices)) if devices.count_ones() == u32::from(self.count) => {
-                return Some(Verdict::Granted(devices & !Claim::PLACE));
+                return Some(Verdict::Granted(devices & !Claim::JOB_SLOT));
             }
             Some(ClaimAnswer::Open) => return Some(Verdict::Unreserved),
             Some(ClaimAnswer::NotNow(flags)) if flags & SETTLING != 0 => Obstacle::Settling,
-            Some(ClaimAnswer::NotNow(flags)) => Obstacle::Queued(flags & AHEAD),
-            Some(ClaimAnswer::Given(_)) | None if now.since(self.asked) < self.answer_timeout => return None,
+            Some(ClaimAnswer::NotNow(flags)) => Obstacle::Queued(flags & AHEAD_MASK),
+            Some(ClaimAnswer::Given(_)) | None if now.since(self.last_claim_at) < self.answer_timeout => return None,
             Some(ClaimAnswer::Given(_)) | None => Obstacle::Silent,
         };
         self.obstacles.push((obstacle, host));
         Some(Verdict::Blocked(obstacle))
     }
 
-    /// Returns the cancellations to send to the hosts that `is_meant` selects.
-    pub fn cancel(&mut self, keep_position: bool, is_meant: impl Fn(NodeId) -> bool) -> Vec<(NodeId, Claim)> {
+    /// Returns the cancellations to send to the hosts that `is_selected` selects.
+    pub fn cancel(&mut self, keep_position: bool, is_selected: impl Fn(NodeId) -> bool) -> Vec<(NodeId, Claim)> {
         let mut cancelled = Vec::new();
-        self.open.retain(|host, claim| {
-            if is_meant(*host) {
-                cancelled.push((*host, Claim { waits: keep_position, ..claim.given_up() }));
+        self.open_claims.retain(|host, claim| {
+            if is_selected(*host) {
+                cancelled.push((*host, Claim { waits: keep_position, ..claim.cancellation() }));
                 self.attempts.entry(*host).and_modify(|attempt| *attempt = attempt.wrapping_add(1));
             }
-            !is_meant(*host)
+            !is_selected(*host)
         });
         cancelled
     }
 
     /// The most promising host of this round.
     #[must_use]
-    pub fn best_prospect(&self) -> Option<(Obstacle, NodeId)> {
+    pub fn most_promising_host(&self) -> Option<(Obstacle, NodeId)> {
         self.obstacles.iter().copied().min()
     }
 
     /// Ends an unsuccessful round. Returns the pause before the next one, or `None` if the time is up.
     pub fn end_round(&mut self, now: Timestamp) -> Option<Duration> {
-        let is_settling = matches!(self.best_prospect(), Some((Obstacle::Settling, _)));
+        let is_settling = matches!(self.most_promising_host(), Some((Obstacle::Settling, _)));
         let unqueued_limit = self.obstacles.drain(..).map(|(obstacle, _)| match obstacle {
-            Obstacle::Settling => SETTLING_PATIENCE,
-            Obstacle::Queued(_) => REFUSED_PATIENCE,
-            Obstacle::Silent => SILENT_PATIENCE,
+            Obstacle::Settling => SETTLING_TIMEOUT,
+            Obstacle::Queued(_) => REFUSED_TIMEOUT,
+            Obstacle::Silent => SILENT_TIMEOUT,
         });
         let unqueued_limit = unqueued_limit.max().unwrap_or_default();
         if !is_settling {
-            self.settled = now;
+            self.settled_at = now;
         }
         // A host whose sensor has stopped is settling for ever, and must not be polled at the fast rate.
-        let pause =
-            if is_settling && now.since(self.settled) < SETTLING_PATIENCE { SETTLING_PAUSE } else { ROUND_PAUSE };
-        let (limit, pause) = match self.patience {
-            Patience::None => (unqueued_limit, SETTLING_PAUSE),
-            // A short wait must not fail where no wait would succeed.
-            Patience::For(limit) if is_settling => (limit.max(SETTLING_PATIENCE), pause),
-            Patience::For(limit) => (limit, pause),
-            Patience::Forever => (Duration::MAX, pause),
+        let delay = if is_settling && now.since(self.settled_at) < SETTLING_TIMEOUT {
+            SETTLING_POLL_INTERVAL
+        } else {
+            ROUND_INTERVAL
         };
-        let left = limit.saturating_sub(now.since(self.started));
-        (!left.is_zero()).then(|| left.min(pause))
+        let (limit, delay) = match self.wait_limit {
+            WaitLimit::None => (unqueued_limit, SETTLING_POLL_INTERVAL),
+            // A short wait must not fail where no wait would succeed.
+            WaitLimit::For(limit) if is_settling => (limit.max(SETTLING_TIMEOUT), delay),
+            WaitLimit::For(limit) => (limit, delay),
+            WaitLimit::Forever => (Duration::MAX, delay),
+        };
+        let remaining = limit.saturating_sub(now.since(self.started_at));
+        (!remaining.is_zero()).then(|| remaining.min(delay))
     }
 }
 
@@ -190,46 +194,46 @@ mod tests {
 
     const HOST: NodeId = NodeId::from_u64(99);
 
-    fn at(seconds: i64) -> Timestamp {
+    fn at_seconds(seconds: i64) -> Timestamp {
         Timestamp::from_micros(seconds * 1_000_000)
     }
 
-    fn waiter(patience: Patience) -> Waiter {
-        Waiter::new(at(0), RequestId { expects_holder: true, waiter: 5, attempt: 0 }, 1, patience)
+    fn waiter(wait_limit: WaitLimit) -> Waiter {
+        Waiter::new(at_seconds(0), RequestId { expects_holder: true, waiter: 5, attempt: 0 }, 1, wait_limit)
     }
 
     #[test]
-    fn silence_and_empty_grants_block() {
+    fn silence_or_empty_grant_blocks_the_job() {
         for answer in [None, Some(ClaimAnswer::Given(0))] {
-            let mut waiter = waiter(Patience::None);
-            waiter.ask(at(0), HOST, 1);
-            assert_eq!(waiter.interpret(at(0), HOST, answer), None);
-            assert_eq!(waiter.interpret(at(1), HOST, answer), Some(Verdict::Blocked(Obstacle::Silent)));
+            let mut waiter = waiter(WaitLimit::None);
+            waiter.build_claim(at_seconds(0), HOST, 1);
+            assert_eq!(waiter.interpret(at_seconds(0), HOST, answer), None);
+            assert_eq!(waiter.interpret(at_seconds(1), HOST, answer), Some(Verdict::Blocked(Obstacle::Silent)));
         }
     }
 
     #[test]
-    fn rides_out_a_sample_without_queueing() {
+    fn non_queueing_request_retries_while_host_settles() {
         for (flags, second, retries) in [(SETTLING, 10, true), (SETTLING, 20, false), (0, 1, false)] {
-            let mut waiter = waiter(Patience::None);
-            waiter.interpret(at(second), HOST, Some(ClaimAnswer::NotNow(flags)));
-            assert_eq!(waiter.end_round(at(second)).is_some(), retries);
+            let mut waiter = waiter(WaitLimit::None);
+            waiter.interpret(at_seconds(second), HOST, Some(ClaimAnswer::NotNow(flags)));
+            assert_eq!(waiter.end_round(at_seconds(second)).is_some(), retries);
         }
     }
 
     #[test]
     fn attempts_are_numbered() {
-        let mut waiter = waiter(Patience::Forever);
-        let first = waiter.ask(at(0), HOST, 1);
-        assert_eq!(waiter.ask(at(1), HOST, 1), first);
-        assert_eq!(waiter.cancel(false, |_| true), [(HOST, first.given_up())]);
-        assert_ne!(waiter.ask(at(2), HOST, 1).request, first.request);
+        let mut waiter = waiter(WaitLimit::Forever);
+        let first = waiter.build_claim(at_seconds(0), HOST, 1);
+        assert_eq!(waiter.build_claim(at_seconds(1), HOST, 1), first);
+        assert_eq!(waiter.cancel(false, |_| true), [(HOST, first.cancellation())]);
+        assert_ne!(waiter.build_claim(at_seconds(2), HOST, 1).request, first.request);
     }
 
     #[test]
     fn stays_queued_when_the_ranking_changes() {
-        let mut waiter = waiter(Patience::Forever);
-        waiter.ask(at(0), HOST, 1);
+        let mut waiter = waiter(WaitLimit::Forever);
+        waiter.build_claim(at_seconds(0), HOST, 1);
         let shortlist = waiter.shortlist((0..100).map(NodeId::from_u64).collect());
         assert!(shortlist.contains(&HOST) && shortlist.len() == QUEUES_MAX);
     }

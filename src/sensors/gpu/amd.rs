@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::idle::{Activity, Graphics};
-use super::{FreeRule, asleep, entries, is_asleep, kfd, read_number, read_text};
+use super::{FreeRule, entries, is_asleep, kfd, mark_asleep, read_number, read_text};
 use crate::facts::{Gpu, GpuUnusable, GpuVendor};
-use crate::sensors::machine::{ThisMachine, read};
+use crate::sensors::machine::{LocalMachine, read};
 
 const PCI_VENDOR: u64 = 0x1002;
 
@@ -30,12 +30,12 @@ fn is_integrated(device: &Path) -> bool {
 }
 
 /// The AMD GPUs among `cards`, each at the position of its ROCm device number.
-pub(super) fn read_all(machine: &ThisMachine, cards: &[PathBuf], rule: FreeRule, use_integrated: bool) -> Vec<Gpu> {
+pub(super) fn read_all(machine: &LocalMachine, cards: &[PathBuf], rule: FreeRule, use_integrated: bool) -> Vec<Gpu> {
     let cards: Vec<&Path> = cards.iter().map(PathBuf::as_path).filter(|card| is_card(card)).collect();
     let nodes = kfd::nodes(machine);
     let node_cards: Vec<Option<&Path>> = nodes.iter().map(|node| node.card(&cards)).collect();
-    let read_one = |card: &Path, node: Option<&kfd::Node>| {
-        let gpu = named(model(machine, &card.join("device")));
+    let read_gpu = |card: &Path, node: Option<&kfd::Node>| {
+        let gpu = gpu_with_model(model(machine, &card.join("device")));
         if !use_integrated && !is_discrete(card) {
             gpu.into_unusable(GpuUnusable::Integrated)
         } else if node.is_none() && !nodes.is_empty() {
@@ -48,23 +48,23 @@ pub(super) fn read_all(machine: &ThisMachine, cards: &[PathBuf], rule: FreeRule,
     let mut list = Vec::new();
     for (node, card) in nodes.iter().zip(&node_cards) {
         list.push(match card {
-            Some(card) => read_one(card, Some(node)),
-            None => named("AMD GPU".to_owned()),
+            Some(card) => read_gpu(card, Some(node)),
+            None => gpu_with_model("AMD GPU".to_owned()),
         });
     }
-    list.extend(cards.iter().filter(|card| !node_cards.contains(&Some(**card))).map(|card| read_one(card, None)));
+    list.extend(cards.iter().filter(|card| !node_cards.contains(&Some(**card))).map(|card| read_gpu(card, None)));
     while list.last().is_some_and(|gpu| gpu.unusable == Some(GpuUnusable::Integrated)) {
         list.pop();
     }
     list
 }
 
-fn named(model: String) -> Gpu {
+fn gpu_with_model(model: String) -> Gpu {
     Gpu { model, vendor: GpuVendor::Amd, ..Gpu::default() }
 }
 
 fn measure(
-    machine: &ThisMachine,
+    machine: &LocalMachine,
     card: &Path,
     node: Option<&kfd::Node>,
     partitions: u64,
@@ -74,22 +74,22 @@ fn measure(
     let device = card.join("device");
     // An APU also computes in system memory (GTT).
     let pools: &[&str] = if is_integrated(&device) { &["vram", "gtt"] } else { &["vram"] };
-    let memory = |what: &str| {
+    let read_memory = |field: &str| {
         pools.iter().try_fold(0_u64, |sum, pool| {
-            sum.checked_add(read_number(&device.join(format!("mem_info_{pool}_{what}")))? / partitions)
+            sum.checked_add(read_number(&device.join(format!("mem_info_{pool}_{field}")))? / partitions)
         })
     };
     // Reading the size does not wake the card.
-    gpu.memory_total_bytes = memory("total");
+    gpu.memory_total_bytes = read_memory("total");
     if is_asleep(&device) {
-        return asleep(gpu);
+        return mark_asleep(gpu);
     }
     let has_display =
         entries(card).any(|connector| read_text(&connector.join("enabled")).as_deref() == Some("enabled"));
     let activity = Activity {
         compute: node.and_then(|node| node.processes(machine)),
         graphics: if has_display { Graphics::Desktop } else { Graphics::Unlisted },
-        used_bytes: memory("used"),
+        used_bytes: read_memory("used"),
         is_exclusive: false,
     };
     gpu.memory_free_bytes =
@@ -105,17 +105,17 @@ fn measure(
 }
 
 /// The product name from the card or from libdrm's table, or else the PCI device id.
-fn model(machine: &ThisMachine, device: &Path) -> String {
-    let id = |file: &str| Some(read_text(&device.join(file))?.trim_start_matches("0x").to_ascii_uppercase());
-    let (number, revision) = (id("device").unwrap_or_default(), id("revision").unwrap_or_default());
+fn model(machine: &LocalMachine, device: &Path) -> String {
+    let read_id = |file: &str| Some(read_text(&device.join(file))?.trim_start_matches("0x").to_ascii_uppercase());
+    let (device_id, revision) = (read_id("device").unwrap_or_default(), read_id("revision").unwrap_or_default());
     // A line is: 7448, 00, AMD Radeon Pro W7900
-    let name = |line: &str| {
+    let matching_name = |line: &str| {
         let mut columns = line.splitn(3, ',').map(str::trim);
-        let is_match =
-            columns.next()? == number && u8::from_str_radix(columns.next()?, 16) == u8::from_str_radix(&revision, 16);
+        let is_match = columns.next()? == device_id
+            && u8::from_str_radix(columns.next()?, 16) == u8::from_str_radix(&revision, 16);
         is_match.then(|| columns.next()).flatten().map(str::to_owned)
     };
-    let from_table = || read(&machine.share.join("libdrm/amdgpu.ids"))?.lines().find_map(name);
-    let full = read_text(&device.join("product_name")).or_else(from_table);
-    full.map_or_else(|| format!("AMD {number}"), |full| full.trim_start_matches("AMD ").to_owned())
+    let from_table = || read(&machine.share.join("libdrm/amdgpu.ids"))?.lines().find_map(matching_name);
+    let full_name = read_text(&device.join("product_name")).or_else(from_table);
+    full_name.map_or_else(|| format!("AMD {device_id}"), |full_name| full_name.trim_start_matches("AMD ").to_owned())
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 
 use crate::facts::Gpu;
 use crate::os::process::processes::user_name;
-use crate::sensors::machine::ThisMachine;
+use crate::sensors::machine::LocalMachine;
 
 /// Graphics processes that hold more than this are an application, not just a desktop.
 const DESKTOP_BYTES_MAX: u64 = 2 << 30;
@@ -63,7 +63,7 @@ pub(super) enum Graphics {
 
 impl FreeRule {
     /// Completes `gpu` with its users and whether it is free.
-    pub(super) fn apply(self, machine: &ThisMachine, mut gpu: Gpu, activity: &Activity) -> Gpu {
+    pub(super) fn apply(self, machine: &LocalMachine, mut gpu: Gpu, activity: &Activity) -> Gpu {
         if let Some(pids) = &activity.compute {
             let owner = |pid: &u32| fs::metadata(machine.proc.join(pid.to_string())).ok().map(|process| process.uid());
             let owners: BTreeSet<u32> = pids.iter().filter_map(owner).collect();
@@ -77,24 +77,24 @@ impl FreeRule {
     }
 
     fn is_free(self, gpu: &Gpu, activity: &Activity) -> Option<bool> {
-        let computes = activity.compute.as_ref().map(|pids| pids.len() > self.processes as usize);
+        let has_compute_jobs = activity.compute.as_ref().map(|pids| pids.len() > self.processes as usize);
         // Utilisation caused by a tolerated compute process does not count.
-        let renders = activity.graphics != Graphics::Absent
+        let is_rendering = activity.graphics != Graphics::Absent
             && activity.compute.as_ref().is_none_or(Vec::is_empty)
             && activity.used_bytes.is_none_or(|used| used >= RENDERING_BYTES_MIN)
             && gpu.utilization_percent.is_some_and(|percent| percent >= RENDERING_PERCENT);
-        if gpu.closed || renders || computes == Some(true) {
+        if gpu.closed || is_rendering || has_compute_jobs == Some(true) {
             return Some(false);
         }
         if gpu.unified_memory {
-            return computes.map(|computes| !computes);
+            return has_compute_jobs.map(|has_compute_jobs| !has_compute_jobs);
         }
         let (total, used) = gpu.memory_total_bytes.zip(activity.used_bytes)?;
-        let desktop = match activity.graphics {
+        let desktop_bytes = match activity.graphics {
             Graphics::Absent | Graphics::Unlisted => 0,
             Graphics::Holding(bytes) => bytes.min(DESKTOP_BYTES_MAX).min(total / 2),
             Graphics::Desktop => DESKTOP_BYTES_ASSUMED.min(total / 4),
         };
-        Some(used.saturating_sub(desktop) <= total / 100 * u64::from(self.memory_percent))
+        Some(used.saturating_sub(desktop_bytes) <= total / 100 * u64::from(self.memory_percent))
     }
 }

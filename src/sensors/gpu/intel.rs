@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use super::idle::Activity;
-use super::{FreeRule, asleep, is_asleep, read_number, read_text};
+use super::{FreeRule, is_asleep, mark_asleep, read_number, read_text};
 use crate::facts::{Gpu, GpuVendor};
-use crate::sensors::machine::ThisMachine;
+use crate::sensors::machine::LocalMachine;
 
 const PCI_VENDOR: u64 = 0x8086;
 
@@ -20,7 +20,7 @@ pub(super) fn is_card(card: &Path) -> bool {
     read_number(&card.join("device/vendor")) == Some(PCI_VENDOR) && total_memory(card).is_some()
 }
 
-pub(super) fn read_card(machine: &ThisMachine, card: &Path, rule: FreeRule) -> Option<Gpu> {
+pub(super) fn read_card(machine: &LocalMachine, card: &Path, rule: FreeRule) -> Option<Gpu> {
     if !is_card(card) {
         return None;
     }
@@ -28,7 +28,7 @@ pub(super) fn read_card(machine: &ThisMachine, card: &Path, rule: FreeRule) -> O
     let model = format!("Intel {}", read_text(&device.join("device")).unwrap_or_default().trim_start_matches("0x"));
     let gpu = Gpu { model, vendor: GpuVendor::Intel, memory_total_bytes: Some(total), ..Gpu::default() };
     if is_asleep(&device) {
-        return Some(asleep(gpu));
+        return Some(mark_asleep(gpu));
     }
     let free = read_number(&card.join("lmem_avail_bytes"));
     let activity = Activity { used_bytes: free.map(|free| total.saturating_sub(free)), ..Activity::default() };

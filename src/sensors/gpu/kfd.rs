@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use super::{entries, numbered, read_number, read_value};
-use crate::sensors::machine::ThisMachine;
+use super::{entries, numbered_entries, read_number, read_value};
+use crate::sensors::machine::LocalMachine;
 
-const ROOT: &str = "class/kfd/kfd";
+const KFD_DIR: &str = "class/kfd/kfd";
 
 /// One ROCm device: a card or a partition of one.
 #[derive(Clone, Debug)]
@@ -17,8 +17,8 @@ pub(super) struct Node {
 }
 
 /// The GPU nodes in ROCm's order. Empty if the kernel has no KFD.
-pub(super) fn nodes(machine: &ThisMachine) -> Vec<Node> {
-    let node = |path: &Path| {
+pub(super) fn nodes(machine: &LocalMachine) -> Vec<Node> {
+    let read_node = |path: &Path| {
         // CPU nodes have id 0.
         let gpu_id = read_number(&path.join("gpu_id")).filter(|id| *id != 0)?;
         let property = |key: &str| read_value(&path.join("properties"), key)?.parse::<u64>().ok();
@@ -27,7 +27,10 @@ pub(super) fn nodes(machine: &ThisMachine) -> Vec<Node> {
             property("location_id ").map(|id| format!("{domain:04x}:{:02x}:{:02x}.", id >> 8, (id & 0xff) >> 3));
         Some(Node { gpu_id, render_minor: property("drm_render_minor "), pci_device })
     };
-    numbered(&machine.sys.join(ROOT).join("topology/nodes"), "").iter().filter_map(|(_, path)| node(path)).collect()
+    numbered_entries(&machine.sys.join(KFD_DIR).join("topology/nodes"), "")
+        .iter()
+        .filter_map(|(_, path)| read_node(path))
+        .collect()
 }
 
 impl Node {
@@ -44,13 +47,13 @@ impl Node {
     }
 
     /// The processes that have memory or a queue on this node, if the kernel lists processes.
-    pub fn processes(&self, machine: &ThisMachine) -> Option<Vec<u32>> {
-        let directory = machine.sys.join(ROOT).join("proc");
+    pub fn processes(&self, machine: &LocalMachine) -> Option<Vec<u32>> {
+        let directory = machine.sys.join(KFD_DIR).join("proc");
         let uses_node = |process: &Path| {
             read_number(&process.join(format!("vram_{}", self.gpu_id))).is_some_and(|bytes| bytes > 0)
                 || entries(&process.join("queues")).any(|queue| read_number(&queue.join("gpuid")) == Some(self.gpu_id))
         };
-        let pids = numbered(&directory, "").into_iter().filter(|(_, path)| uses_node(path)).map(|(pid, _)| pid);
+        let pids = numbered_entries(&directory, "").into_iter().filter(|(_, path)| uses_node(path)).map(|(pid, _)| pid);
         directory.is_dir().then(|| pids.collect())
     }
 }

@@ -3,41 +3,42 @@
 //! The driver reports no size or MIG instances for a suspended or failed card, and may drop a failed card from its
 //! list. Without this memory the later cards would move to other slots while they are reserved.
 
-use super::{asleep, nvidia};
+use super::{mark_asleep, nvidia};
 use crate::facts::{Gpu, GpuUnusable, GpuVendor, Gpus};
-use crate::sensors::machine::ThisMachine;
+use crate::sensors::machine::LocalMachine;
 
 /// The slots of one physical card. Never empty.
-type Card = Vec<Gpu>;
+type CardSlots = Vec<Gpu>;
 
 /// The cards of the previous reading.
 #[derive(Debug, Default)]
 pub struct KnownCards {
-    cards: Vec<Card>,
+    cards: Vec<CardSlots>,
     /// The number of cards bound to the driver. A change is a reconfiguration, not a failure.
-    bound: usize,
+    bound_count: usize,
 }
 
 impl KnownCards {
     /// Completes a reading with what is known about the cards that could not be queried.
-    pub fn complete(&mut self, machine: &ThisMachine, reading: Gpus) -> Gpus {
-        let bound = nvidia::bound_devices(machine).len();
-        if std::mem::replace(&mut self.bound, bound) != bound {
+    pub fn fill_in(&mut self, machine: &LocalMachine, reading: Gpus) -> Gpus {
+        let bound_count = nvidia::bound_devices(machine).len();
+        if std::mem::replace(&mut self.bound_count, bound_count) != bound_count {
             self.cards.clear();
         }
         if reading.trouble.is_some() { reading } else { Gpus { trouble: None, list: self.merge(reading.list) } }
     }
 
     fn merge(&mut self, list: Vec<Gpu>) -> Vec<Gpu> {
-        let (own, others): (Vec<Gpu>, Vec<Gpu>) = list.into_iter().partition(|gpu| gpu.vendor == GpuVendor::Nvidia);
-        let current: Vec<&[Gpu]> = own.chunk_by(|a, b| a.mig && a.driver_index == b.driver_index).collect();
+        let (nvidia_gpus, others): (Vec<Gpu>, Vec<Gpu>) =
+            list.into_iter().partition(|gpu| gpu.vendor == GpuVendor::Nvidia);
+        let current: Vec<&[Gpu]> = nvidia_gpus.chunk_by(|a, b| a.mig && a.driver_index == b.driver_index).collect();
         let is_same = |a: &[Gpu], b: &[Gpu]| a[0].card_uuid.is_some() && a[0].card_uuid == b[0].card_uuid;
         let is_accounted_for = |card: &&[Gpu]| has_failed(card) || self.cards.iter().any(|known| is_same(known, card));
         self.cards = if current.len() == self.cards.len() {
-            self.cards.iter().zip(current).map(|(known, card)| updated(known, Some(card))).collect()
+            self.cards.iter().zip(current).map(|(known, card)| merge_card(known, Some(card))).collect()
         } else if current.len() < self.cards.len() && current.iter().all(is_accounted_for) {
-            let find = |known: &Card| current.iter().copied().find(|card| is_same(known, card));
-            self.cards.iter().map(|known| updated(known, find(known))).collect()
+            let find = |known: &CardSlots| current.iter().copied().find(|card| is_same(known, card));
+            self.cards.iter().map(|known| merge_card(known, find(known))).collect()
         } else {
             current.into_iter().map(<[Gpu]>::to_vec).collect()
         };
@@ -49,7 +50,7 @@ fn has_failed(card: &[Gpu]) -> bool {
     card[0].unusable == Some(GpuUnusable::Failed)
 }
 
-fn updated(known: &[Gpu], current: Option<&[Gpu]>) -> Card {
+fn merge_card(known: &[Gpu], current: Option<&[Gpu]>) -> CardSlots {
     let identity = |gpu: &Gpu| Gpu {
         model: gpu.model.clone(),
         memory_total_bytes: gpu.memory_total_bytes,
@@ -60,7 +61,7 @@ fn updated(known: &[Gpu], current: Option<&[Gpu]>) -> Card {
         ..Gpu::default()
     };
     // Suspending a card neither repairs nor enables it.
-    let suspended = |gpu: &Gpu| gpu.unusable.into_iter().fold(asleep(identity(gpu)), Gpu::into_unusable);
+    let suspended = |gpu: &Gpu| gpu.unusable.into_iter().fold(mark_asleep(identity(gpu)), Gpu::into_unusable);
     match current {
         Some(card) if card[0].asleep => known.iter().map(suspended).collect(),
         Some(card) if !has_failed(card) => card.to_vec(),
@@ -93,7 +94,7 @@ mod tests {
         let healthy = vec![instance.clone(), instance, card(1, "b")];
         let mut known = KnownCards::default();
         assert_eq!(known.merge(healthy.clone()), healthy);
-        assert_eq!(states(&known.merge(vec![nvidia::failed(None), card(1, "b")])), [Failed, Failed, Free]);
+        assert_eq!(states(&known.merge(vec![nvidia::failed_gpu(None), card(1, "b")])), [Failed, Failed, Free]);
         let renumbered = known.merge(vec![card(0, "b")]);
         assert_eq!((states(&renumbered), renumbered[2].driver_index), (vec![Failed, Failed, Free], Some(0)));
         assert_eq!(states(&known.merge(Vec::new())), [Failed; 3]);
@@ -104,7 +105,7 @@ mod tests {
     fn suspended_card_keeps_its_size() {
         let mut known = KnownCards::default();
         known.merge(vec![card(0, "a")]);
-        let list = known.merge(vec![asleep(Gpu::default())]);
+        let list = known.merge(vec![mark_asleep(Gpu::default())]);
         assert_eq!((list[0].asleep, list[0].state(), list[0].memory_total_bytes), (true, Free, Some(40 << 30)));
     }
 }

@@ -15,26 +15,26 @@ mod smi;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::machine::{ThisMachine, read};
+use super::machine::{LocalMachine, read};
 use crate::facts::{Gpu, Gpus};
 pub use idle::FreeRule;
 pub use known_cards::KnownCards;
 
 /// Whether the machine has a GPU other than integrated graphics. Wakes no card.
 #[must_use]
-pub fn is_there(machine: &ThisMachine) -> bool {
+pub fn has_discrete_gpu(machine: &LocalMachine) -> bool {
     nvidia::is_loaded(machine) || drm_cards(machine).iter().any(|card| amd::is_discrete(card) || intel::is_card(card))
 }
 
-/// Like [`is_there`], but including integrated graphics, which `[sense] gpu_integrated` can enable.
+/// Like [`has_discrete_gpu`], but including integrated graphics, which `[sense] gpu_integrated` can enable.
 #[must_use]
-pub fn is_any_there(machine: &ThisMachine) -> bool {
-    is_there(machine) || drm_cards(machine).iter().any(|card| amd::is_card(card))
+pub fn has_any_gpu(machine: &LocalMachine) -> bool {
+    has_discrete_gpu(machine) || drm_cards(machine).iter().any(|card| amd::is_card(card))
 }
 
 /// All GPUs, grouped by vendor and in each vendor's device order.
 #[must_use]
-pub fn read_all(machine: &ThisMachine, rule: FreeRule, use_integrated: bool) -> Gpus {
+pub fn read_all(machine: &LocalMachine, rule: FreeRule, use_integrated: bool) -> Gpus {
     let cards = drm_cards(machine);
     let mut gpus = nvidia::read_all(machine, rule);
     gpus.list.extend(amd::read_all(machine, &cards, rule, use_integrated));
@@ -42,8 +42,8 @@ pub fn read_all(machine: &ThisMachine, rule: FreeRule, use_integrated: bool) -> 
     gpus
 }
 
-fn drm_cards(machine: &ThisMachine) -> Vec<PathBuf> {
-    numbered(&machine.sys.join("class/drm"), "card").into_iter().map(|(_, path)| path).collect()
+fn drm_cards(machine: &LocalMachine) -> Vec<PathBuf> {
+    numbered_entries(&machine.sys.join("class/drm"), "card").into_iter().map(|(_, path)| path).collect()
 }
 
 fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -51,7 +51,7 @@ fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 /// The entries of `directory` whose name is `prefix` and a number, in numeric order.
-fn numbered(directory: &Path, prefix: &str) -> Vec<(u32, PathBuf)> {
+fn numbered_entries(directory: &Path, prefix: &str) -> Vec<(u32, PathBuf)> {
     let number = |path: &Path| path.file_name()?.to_str()?.strip_prefix(prefix)?.parse().ok();
     let mut found: Vec<(u32, PathBuf)> = entries(directory).filter_map(|path| Some((number(&path)?, path))).collect();
     found.sort_unstable();
@@ -76,6 +76,6 @@ fn is_asleep(device: &Path) -> bool {
     read_text(&device.join("power/runtime_status")).as_deref() == Some("suspended")
 }
 
-fn asleep(gpu: Gpu) -> Gpu {
+fn mark_asleep(gpu: Gpu) -> Gpu {
     Gpu { asleep: true, free: Some(true), ..gpu }
 }

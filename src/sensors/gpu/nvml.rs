@@ -11,24 +11,24 @@ use nvml_wrapper::{Device, Nvml};
 use super::idle::{Activity, Graphics};
 use super::{FreeRule, nvidia, smi};
 use crate::facts::{Gpu, GpuUnusable};
-use crate::sensors::machine::ThisMachine;
+use crate::sensors::machine::LocalMachine;
 
 /// The unversioned name exists only if the development package is installed.
 const LIBRARY: &str = "libnvidia-ml.so.1";
 
-/// Reads every card. `on_bus` is what the kernel lists. An error means that the library is unusable.
-pub(super) fn read_all(machine: &ThisMachine, on_bus: &[Gpu], rule: FreeRule) -> Result<Vec<Gpu>, NvmlError> {
+/// Reads every card. `pci_cards` is what the kernel lists. An error means that the library is unusable.
+pub(super) fn read_all(machine: &LocalMachine, pci_cards: &[Gpu], rule: FreeRule) -> Result<Vec<Gpu>, NvmlError> {
     let nvml = Nvml::builder().lib_path(OsStr::new(LIBRARY)).init()?;
-    let lists_processes = !nvml.sys_driver_version().is_ok_and(|version| has_broken_process_lists(&version));
-    let reader = Reader { machine, rule, lists_processes, smi_processes: OnceCell::new() };
+    let can_list_processes = !nvml.sys_driver_version().is_ok_and(|version| has_broken_process_lists(&version));
+    let reader = Reader { machine, rule, can_list_processes, smi_processes: OnceCell::new() };
     let count = u8::try_from(nvml.device_count()?).unwrap_or(u8::MAX);
     let (mut list, mut hidden) = (Vec::new(), 0);
     for index in 0..count {
         // Both lists are in bus order, but a container's NVML sees only some of the cards.
-        let card = on_bus.get(usize::from(index)).filter(|_| on_bus.len() == usize::from(count));
+        let card = pci_cards.get(usize::from(index)).filter(|_| pci_cards.len() == usize::from(count));
         let result = match card {
             Some(card) if card.asleep => Ok(vec![card.clone()]),
-            _ => nvml.device_by_index(index.into()).and_then(|device| reader.card(&device)),
+            _ => nvml.device_by_index(index.into()).and_then(|device| reader.read_card(&device)),
         };
         let gpus = match result {
             Ok(gpus) => gpus,
@@ -37,7 +37,7 @@ pub(super) fn read_all(machine: &ThisMachine, on_bus: &[Gpu], rule: FreeRule) ->
                 hidden += 1;
                 continue;
             }
-            Err(error) if is_card_failure(&error) => vec![nvidia::failed(card)],
+            Err(error) if is_card_failure(&error) => vec![nvidia::failed_gpu(card)],
             Err(error) => return Err(error),
         };
         list.extend(gpus.into_iter().map(|gpu| Gpu { driver_index: Some(index - hidden), ..gpu }));
@@ -58,16 +58,16 @@ fn has_broken_process_lists(version: &str) -> bool {
 }
 
 struct Reader<'a> {
-    machine: &'a ThisMachine,
+    machine: &'a LocalMachine,
     rule: FreeRule,
     /// Whether NVML's process calls are safe to use.
-    lists_processes: bool,
+    can_list_processes: bool,
     smi_processes: OnceCell<Option<smi::Processes>>,
 }
 
 impl Reader<'_> {
     /// The card itself, or its instances if it is in MIG mode.
-    fn card(&self, device: &Device<'_>) -> Result<Vec<Gpu>, NvmlError> {
+    fn read_card(&self, device: &Device<'_>) -> Result<Vec<Gpu>, NvmlError> {
         let is_mig = device.mig_mode().is_ok_and(|mode| mode.current == 1);
         let mut gpus = Vec::new();
         for index in 0..if is_mig { device.mig_device_count()? } else { 0 } {
@@ -82,7 +82,7 @@ impl Reader<'_> {
             gpus.push(self.device(device, false)?);
         } else if gpus.is_empty() {
             let memory_total_bytes = device.memory_info().ok().map(|memory| memory.total);
-            let gpu = Gpu { model: nvidia::model(&device.name()?), memory_total_bytes, ..Gpu::default() };
+            let gpu = Gpu { model: nvidia::model_name(&device.name()?), memory_total_bytes, ..Gpu::default() };
             gpus.push(gpu.into_unusable(GpuUnusable::NoMigInstances));
         }
         let uuid = device.uuid().ok();
@@ -92,7 +92,7 @@ impl Reader<'_> {
     }
 
     fn device(&self, device: &Device<'_>, mig: bool) -> Result<Gpu, NvmlError> {
-        let mut gpu = Gpu { model: nvidia::model(&device.name()?), mig, ..Gpu::default() };
+        let mut gpu = Gpu { model: nvidia::model_name(&device.name()?), mig, ..Gpu::default() };
         let used_bytes = match device.memory_info() {
             Ok(memory) => {
                 (gpu.memory_total_bytes, gpu.memory_free_bytes) = (Some(memory.total), Some(memory.free));
@@ -121,25 +121,25 @@ impl Reader<'_> {
     }
 
     fn compute_processes(&self, device: &Device<'_>, mig: bool) -> Option<Vec<u32>> {
-        match self.lists_processes.then(|| device.running_compute_processes()) {
+        match self.can_list_processes.then(|| device.running_compute_processes()) {
             Some(Ok(processes)) => Some(processes.iter().map(|process| process.pid).collect()),
             // nvidia-smi attributes processes to cards, not to instances.
             None | Some(Err(NvmlError::FunctionNotFound | NvmlError::FailedToLoadSymbol(_))) if !mig => {
-                Some(self.smi_processes.get_or_init(smi::Processes::read).as_ref()?.on(&device.uuid().ok()?))
+                Some(self.smi_processes.get_or_init(smi::Processes::read).as_ref()?.pids_on_card(&device.uuid().ok()?))
             }
             None | Some(Err(_)) => None,
         }
     }
 
     fn graphics(&self, device: &Device<'_>) -> Graphics {
-        match self.lists_processes.then(|| device.running_graphics_processes()) {
+        match self.can_list_processes.then(|| device.running_graphics_processes()) {
             Some(Ok(processes)) if processes.is_empty() => Graphics::Absent,
             Some(Ok(processes)) => {
-                let held = processes.iter().try_fold(0_u64, |sum, process| match process.used_gpu_memory {
+                let held_bytes = processes.iter().try_fold(0_u64, |sum, process| match process.used_gpu_memory {
                     UsedGpuMemory::Used(bytes) => sum.checked_add(bytes),
                     UsedGpuMemory::Unavailable => None,
                 });
-                held.map_or(Graphics::Desktop, Graphics::Holding)
+                held_bytes.map_or(Graphics::Desktop, Graphics::Holding)
             }
             None | Some(Err(_)) if device.is_display_active().unwrap_or(false) => Graphics::Desktop,
             None | Some(Err(_)) => Graphics::Unlisted,

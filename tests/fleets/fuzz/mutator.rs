@@ -1,13 +1,13 @@
-//! Inputs that are nearly right: a small deterministic mutator, so that a run on the stable toolchain can be repeated.
+//! A small deterministic mutator that produces almost valid inputs, for reproducible runs on the stable toolchain.
 
-/// Longest input that is made: a datagram, a request and a settings file are shorter.
-const INPUT_MAX: usize = 4_096;
+/// The maximum input length. Datagrams, requests and settings files are shorter.
+const MAX_INPUT_LEN: usize = 4_096;
 
-/// Most changes to one input: one is found most easily, several get past what one is stopped by.
-const CHANGES_MAX: usize = 6;
+/// The most mutations per input. A single one finds bugs most easily, and several get past checks that stop one.
+const MAX_MUTATIONS: usize = 6;
 
-/// Numbers at which limits lie, and where counting ends.
-const NUMBERS: [u64; 24] = [
+/// Numbers at protocol limits and integer boundaries.
+const BOUNDARY_VALUES: [u64; 24] = [
     0,
     1,
     2,
@@ -34,8 +34,8 @@ const NUMBERS: [u64; 24] = [
     u64::MAX,
 ];
 
-/// What means something in some of the formats: heads of CBOR, and words of the files.
-const PIECES: [&[u8]; 34] = [
+/// Byte strings that are significant in some format: CBOR heads and tokens of the text files.
+const DICTIONARY: [&[u8]; 34] = [
     b"\x80",
     b"\x82\x01\x00",
     b"\x9f\xff",
@@ -72,7 +72,7 @@ const PIECES: [&[u8]; 34] = [
     b"256.256.256",
 ];
 
-/// A generator (SplitMix64) and the corpus that it changes.
+/// A SplitMix64 generator and the corpus that it mutates.
 #[derive(Debug)]
 pub struct Mutator<'a> {
     state: u64,
@@ -80,98 +80,98 @@ pub struct Mutator<'a> {
 }
 
 impl<'a> Mutator<'a> {
-    /// One seed gives one row of inputs. `corpus` is not empty.
+    /// The same seed gives the same sequence of inputs. `corpus` must not be empty.
     pub fn new(seed: u64, corpus: &'a [Vec<u8>]) -> Self {
         Self { state: seed, corpus }
     }
 
-    /// The next input: one of the corpus, changed in a few places.
+    /// A corpus entry with a few mutations.
     pub fn next_input(&mut self) -> Vec<u8> {
         let mut input = self.pick(self.corpus).clone();
-        for _ in 0..=self.below(CHANGES_MAX) {
-            self.change(&mut input);
+        for _ in 0..=self.below(MAX_MUTATIONS) {
+            self.mutate(&mut input);
         }
-        input.truncate(INPUT_MAX);
+        input.truncate(MAX_INPUT_LEN);
         input
     }
 
-    fn change(&mut self, input: &mut Vec<u8>) {
+    fn mutate(&mut self, input: &mut Vec<u8>) {
         match self.below(12) {
             0 | 1 => {
-                if let Some(byte) = self.place(input) {
-                    input[byte] ^= 1 << self.below(8);
+                if let Some(index) = self.random_index(input) {
+                    input[index] ^= 1 << self.below(8);
                 }
             }
             2 => {
-                if let Some(byte) = self.place(input) {
-                    input[byte] = self.number() as u8;
+                if let Some(index) = self.random_index(input) {
+                    input[index] = self.next_u64() as u8;
                 }
             }
             3 => {
-                if let Some(byte) = self.place(input) {
-                    input[byte] = input[byte].wrapping_add([1, 255, 2, 254][self.below(4)]);
+                if let Some(index) = self.random_index(input) {
+                    input[index] = input[index].wrapping_add([1, 255, 2, 254][self.below(4)]);
                 }
             }
             4 => input.truncate(self.below(input.len() + 1)),
-            5 => drop(input.drain(self.range(input.len()))),
+            5 => drop(input.drain(self.random_range(input.len()))),
             6 => {
-                let again = input[self.range(input.len())].to_vec();
-                self.insert(input, &again);
+                let repeated = input[self.random_range(input.len())].to_vec();
+                self.insert(input, &repeated);
             }
             7 => {
                 let other = self.pick(self.corpus);
-                let piece = other[self.range(other.len())].to_vec();
-                self.insert(input, &piece);
+                let fragment = other[self.random_range(other.len())].to_vec();
+                self.insert(input, &fragment);
             }
             8 => {
-                // The head of this one, the tail of another.
+                // Join the head of this input to the tail of another.
                 let other = self.pick(self.corpus);
                 input.truncate(self.below(input.len() + 1));
                 input.extend_from_slice(&other[self.below(other.len() + 1)..]);
             }
             9 => {
-                let piece = self.pick(&PIECES).to_vec();
-                self.place_or_insert(input, &piece);
+                let fragment = self.pick(&DICTIONARY).to_vec();
+                self.overwrite_or_insert(input, &fragment);
             }
             10 => {
-                let bytes = self.pick(&NUMBERS).to_be_bytes();
-                let piece = bytes[8 - [1, 2, 4, 8][self.below(4)]..].to_vec();
-                self.place_or_insert(input, &piece);
+                let bytes = self.pick(&BOUNDARY_VALUES).to_be_bytes();
+                let fragment = bytes[8 - [1, 2, 4, 8][self.below(4)]..].to_vec();
+                self.overwrite_or_insert(input, &fragment);
             }
             _ => {
-                // The same number in words, where one stands.
+                // Replace a decimal number with a boundary value.
                 let start = self.below(input.len() + 1);
                 let is_digit = |byte: &u8| byte.is_ascii_digit();
-                if let Some(first) = input[start..].iter().position(is_digit).map(|place| start + place) {
+                if let Some(first) = input[start..].iter().position(is_digit).map(|offset| start + offset) {
                     let len = input[first..].iter().take_while(|byte| is_digit(byte)).count();
-                    let number = self.pick(&NUMBERS).to_string();
+                    let number = self.pick(&BOUNDARY_VALUES).to_string();
                     input.splice(first..first + len, number.into_bytes());
                 }
             }
         }
     }
 
-    fn place_or_insert(&mut self, input: &mut Vec<u8>, piece: &[u8]) {
-        let place = self.below(input.len() + 1);
-        if self.below(2) == 0 || place + piece.len() > input.len() {
-            self.insert(input, piece);
+    fn overwrite_or_insert(&mut self, input: &mut Vec<u8>, fragment: &[u8]) {
+        let offset = self.below(input.len() + 1);
+        if self.below(2) == 0 || offset + fragment.len() > input.len() {
+            self.insert(input, fragment);
         } else {
-            input[place..place + piece.len()].copy_from_slice(piece);
+            input[offset..offset + fragment.len()].copy_from_slice(fragment);
         }
     }
 
-    fn insert(&mut self, input: &mut Vec<u8>, piece: &[u8]) {
-        let place = self.below(input.len() + 1);
-        input.splice(place..place, piece.iter().copied());
+    fn insert(&mut self, input: &mut Vec<u8>, fragment: &[u8]) {
+        let offset = self.below(input.len() + 1);
+        input.splice(offset..offset, fragment.iter().copied());
     }
 
-    /// A place in `input`, where it has one.
-    fn place(&mut self, input: &[u8]) -> Option<usize> {
+    /// A random index into `input`, unless it is empty.
+    fn random_index(&mut self, input: &[u8]) -> Option<usize> {
         (!input.is_empty()).then(|| self.below(input.len()))
     }
 
-    /// A short stretch, most often; sometimes any.
-    fn range(&mut self, len: usize) -> std::ops::Range<usize> {
+    /// A random range, usually short.
+    fn random_range(&mut self, len: usize) -> std::ops::Range<usize> {
         let start = self.below(len + 1);
         let longest = if self.below(4) == 0 { len } else { 16 };
         let end = start + self.below(longest.min(len - start) + 1);
@@ -183,10 +183,10 @@ impl<'a> Mutator<'a> {
     }
 
     fn below(&mut self, bound: usize) -> usize {
-        ((u128::from(self.number()) * bound as u128) >> 64) as usize
+        ((u128::from(self.next_u64()) * bound as u128) >> 64) as usize
     }
 
-    fn number(&mut self) -> u64 {
+    fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.state;
         mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);

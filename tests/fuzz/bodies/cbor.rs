@@ -1,13 +1,13 @@
-//! What is canonical, judged by a codec that is not ours.
+//! Checks canonical CBOR with an independent codec.
 
 use ciborium::Value;
 
-/// Panics where `bytes` are not one item in its shortest form.
+/// Panics unless `bytes` are exactly one item in its shortest form.
 pub fn check_canonical(bytes: &[u8]) {
     let mut rest = bytes;
-    let value: Value = ciborium::from_reader(&mut rest).expect("what was decoded is CBOR");
+    let value: Value = ciborium::from_reader(&mut rest).expect("accepted input is valid CBOR");
     assert!(rest.is_empty(), "{} bytes are left over", rest.len());
-    let mut again = Vec::new();
-    ciborium::into_writer(&value, &mut again).expect("a Vec takes every byte");
-    assert_eq!(again, bytes, "what was decoded was not in its shortest form");
+    let mut reencoded = Vec::new();
+    ciborium::into_writer(&value, &mut reencoded).expect("writing to a Vec cannot fail");
+    assert_eq!(reencoded, bytes, "accepted input was not in its shortest form");
 }

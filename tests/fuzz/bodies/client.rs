@@ -1,28 +1,28 @@
-//! The client protocol, seen from the daemon (requests) and from a command (replies).
+//! The client protocol: requests as the daemon decodes them, and replies as a command does.
 
-use peermon::cli::render::host_naming::{Surroundings, spell};
+use peermon::cli::render::host_naming::{NameContext, host_entries};
 use peermon::cli::render::hostfile::{self, HostfileFormat};
 use peermon::cli::render::names::Naming;
-use peermon::cli::render::status::HowToClose;
+use peermon::cli::render::status::KeySetupCommands;
 use peermon::cli::render::{Style, csv, explain, fold, json, names, status, table};
 use peermon::cluster::session::Reject;
 use peermon::facts::FIELDS;
 use peermon::model::{Checkup, DaemonStatus, HostView};
-use peermon::scheduler::placement::{ClassicKey, Criteria, Policy, Slots, Wanted, rank, share};
+use peermon::scheduler::placement::{ClassicKey, Criteria, Policy, SlotRequest, SlotsPerHost, assign_slots, rank};
 use peermon::wire::client::{self, FRAME_HEADER_LEN, HostTable, Reply};
 use peermon::wire::limits::{REPLY_MAX, REQUEST_MAX};
 
 use super::cbor::check_canonical;
 use super::printable::check_one_line;
 
-/// The body of a request. What is decoded is encoded to no more bytes, and decoded to the same again.
+/// Fuzzes a request body. A decoded request must round-trip without growing.
 pub fn request(bytes: &[u8]) -> bool {
     if let Some(Ok(len)) = bytes.first_chunk().map(|header| client::request_len(*header)) {
         assert!((1..=REQUEST_MAX).contains(&len));
     }
     let request = match client::decode_request(bytes) {
         Ok(request) => request,
-        Err(error) => return refused(error),
+        Err(error) => return check_rejection(error),
     };
     check_canonical(bytes);
     let body = check_frame(&client::encode_request(&request), client::request_len);
@@ -31,18 +31,18 @@ pub fn request(bytes: &[u8]) -> bool {
     true
 }
 
-/// The body of a reply. The same; and what is in it can be ranked, and shown in every form.
+/// Fuzzes a reply body. A decoded reply must round-trip, and its contents must rank and render in every format.
 pub fn reply(bytes: &[u8]) -> bool {
     if let Some(Ok(len)) = bytes.first_chunk().map(|header| client::reply_len(*header)) {
         assert!((1..=REPLY_MAX).contains(&len));
     }
     let reply = match client::decode_reply(bytes) {
         Ok(reply) => reply,
-        Err(error) => return refused(error),
+        Err(error) => return check_rejection(error),
     };
     let body = check_frame(&client::encode_reply(&reply), client::reply_len);
-    // What serde reads has many forms.
-    if !matches!(reply, Reply::Status(_) | Reply::Checkup(_) | Reply::Past(_)) {
+    // Replies that serde decodes have more than one encoding.
+    if !matches!(reply, Reply::Status(_) | Reply::Checkup(_) | Reply::History(_)) {
         check_canonical(bytes);
         // A first-release table (an array of 7) gains one field, and two in each row, when it is re-encoded.
         let growth = match &reply {
@@ -53,40 +53,43 @@ pub fn reply(bytes: &[u8]) -> bool {
     }
     match &reply {
         Reply::Hosts(table) => {
-            check_ranked(&table.hosts);
-            check_shown(table);
+            check_ranking(&table.hosts);
+            check_rendering(table);
         }
-        Reply::Status(daemon) => check_status(daemon),
-        Reply::Refused(why) => check_one_line(why),
-        Reply::Placed | Reply::Told | Reply::Claimed(_) | Reply::Held(_) => {}
-        Reply::Past(past) => past.events.iter().for_each(|event| check_one_line(&event.reason)),
+        Reply::Status(daemon_status) => check_status(daemon_status),
+        Reply::Refused(reason) => check_one_line(reason),
+        Reply::Placed | Reply::Ack | Reply::Claimed(_) | Reply::Held(_) => {}
+        Reply::History(history) => history.events.iter().for_each(|event| check_one_line(&event.reason)),
         Reply::Checkup(checkup) => check_checkup(checkup),
     }
     assert_eq!(client::decode_reply(&body), Ok(reply));
     true
 }
 
-/// Names and lines are shown as they come.
+/// These names and lines are printed without escaping.
 fn check_checkup(checkup: &Checkup) {
     checkup.seeds.iter().for_each(|seed| check_one_line(&seed.machine));
     checkup.peers.iter().for_each(|peer| check_one_line(&peer.name));
     checkup.intervals.iter().for_each(|interval| check_one_line(&interval.example));
 }
 
-fn refused(error: client::FrameError) -> bool {
+fn check_rejection(error: client::FrameError) -> bool {
     check_one_line(error);
     false
 }
 
-/// The body of `frame`, whose header says its length.
-fn check_frame(frame: &[u8], len: impl Fn([u8; FRAME_HEADER_LEN]) -> Result<usize, client::FrameError>) -> Vec<u8> {
+/// Checks the length in the header of `frame` and returns the body.
+fn check_frame(
+    frame: &[u8],
+    parse_len: impl Fn([u8; FRAME_HEADER_LEN]) -> Result<usize, client::FrameError>,
+) -> Vec<u8> {
     let (header, body) = frame.split_first_chunk().expect("a frame has a header");
-    assert_eq!(len(*header), Ok(body.len()));
+    assert_eq!(parse_len(*header), Ok(body.len()));
     body.to_vec()
 }
 
-/// Every policy puts every host in its place, whatever its figures.
-fn check_ranked(hosts: &[HostView]) {
+/// Every policy must rank or exclude every host, whatever its metrics.
+fn check_ranking(hosts: &[HostView]) {
     let policies = [
         Policy::Balanced { delta: Policy::CPU_DELTA },
         Policy::Cpu { delta: 0.0 },
@@ -95,47 +98,47 @@ fn check_ranked(hosts: &[HostView]) {
         Policy::Classic { key: ClassicKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB },
     ];
     for policy in policies {
-        let ranking = rank(hosts, &Criteria::all(policy), 1);
-        assert_eq!(ranking.eligible.len() + ranking.left_out.len(), hosts.len());
+        let ranking = rank(hosts, &Criteria::any_host(policy), 1);
+        assert_eq!(ranking.eligible.len() + ranking.excluded.len(), hosts.len());
         let explained = explain::ranking(&ranking, &policy, 1, Naming::Names, Style::Plain);
         explained.lines().for_each(check_one_line);
-        let shares = share(&ranking.eligible, Wanted::CpusExactly(40), Slots::PerCpu).shares;
+        let shares = assign_slots(&ranking.eligible, SlotRequest::CpusExactly(40), SlotsPerHost::PerCpu).hosts;
         let chosen: Vec<&HostView> = shares.iter().map(|share| share.host).collect();
         for format in HostfileFormat::ALL {
-            let spellings = spell(&chosen, hosts, format, Naming::Names, &Surroundings::default());
+            let spellings = host_entries(&chosen, hosts, format, Naming::Names, &NameContext::default());
             let texts: Vec<String> = spellings.into_iter().filter_map(|spelling| spelling.text).collect();
-            hostfile::lines(&shares, &texts, format).lines().for_each(check_one_line);
+            hostfile::format_hostfile(&shares, &texts, format).lines().for_each(check_one_line);
         }
         for ranked in ranking.eligible {
-            assert!(ranked.host.is_offered(), "{:?}", ranked.host);
+            assert!(ranked.host.is_available(), "{:?}", ranked.host);
             assert!(!ranked.cost.total().is_nan(), "{:?} of {:?}", ranked.cost, ranked.host);
         }
     }
 }
 
-/// A line for each host, and nothing in it that a terminal or a script could mistake.
-fn check_shown(shown: &HostTable) {
-    let hosts: Vec<&HostView> = shown.hosts.iter().collect();
+/// Output must have one line per host and nothing that a terminal or a script could misinterpret.
+fn check_rendering(host_table: &HostTable) {
+    let hosts: Vec<&HostView> = host_table.hosts.iter().collect();
     for text in [table::hosts(&hosts, &FIELDS, Style::Plain), csv::hosts(&hosts, &FIELDS)] {
         assert_eq!(text.lines().count(), 1 + hosts.len(), "{text}");
         text.lines().for_each(check_one_line);
     }
-    let listed = names::hosts(&hosts, Naming::Names);
-    assert_eq!(listed.lines().count(), hosts.len());
-    check_one_line(fold::fold(listed.lines()));
-    let object = check_json(&json::hosts(None, shown.interval_hundredths, &hosts, &FIELDS));
+    let name_list = names::hosts(&hosts, Naming::Names);
+    assert_eq!(name_list.lines().count(), hosts.len());
+    check_one_line(fold::fold(name_list.lines()));
+    let object = check_json(&json::hosts(None, host_table.interval_hundredths, &hosts, &FIELDS));
     assert_eq!(object["nodes"].as_array().map(Vec::len), Some(hosts.len()));
 }
 
-fn check_status(daemon: &DaemonStatus) {
-    let how_to_close = HowToClose { make_key: "keygen".to_owned(), read_key: "restart".to_owned() };
-    let about = |name: &str| Reject::named(name).map(Reject::explain);
-    status::status(daemon, &how_to_close, about, Style::Plain).lines().for_each(check_one_line);
-    check_json(&json::status(daemon));
+fn check_status(daemon_status: &DaemonStatus) {
+    let key_setup_hint = KeySetupCommands { generate_key: "keygen".to_owned(), reload_daemon: "restart".to_owned() };
+    let explain_reject = |name: &str| Reject::from_name(name).map(Reject::explanation);
+    status::status(daemon_status, &key_setup_hint, explain_reject, Style::Plain).lines().for_each(check_one_line);
+    check_json(&json::status(daemon_status));
 }
 
 fn check_json(text: &str) -> serde_json::Value {
-    let line = text.strip_suffix('\n').expect("the end of a line");
+    let line = text.strip_suffix('\n').expect("a trailing newline");
     check_one_line(line);
-    serde_json::from_str(line).expect("an object")
+    serde_json::from_str(line).expect("valid JSON")
 }

@@ -1,4 +1,4 @@
-//! What somebody types behind `--where`.
+//! `--where` expressions.
 
 use peermon::facts::FIELDS;
 use peermon::model::HostView;
@@ -7,28 +7,29 @@ use peermon::scheduler::placement::Filter;
 use super::lab;
 use super::printable::check_one_line;
 
-/// An expression. What is taken can be printed and read again, and means the same of every host; what is not is said in words that no terminal
-/// obeys.
+/// Fuzzes an expression. An accepted one must match the same hosts after it is printed and parsed again. An error
+/// must contain no control characters.
 pub fn filter(bytes: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(bytes) else { return false };
     let filter = match text.parse::<Filter>() {
         Ok(filter) => filter,
-        Err(why) => {
-            why.to_string().lines().for_each(check_one_line);
+        Err(error) => {
+            error.to_string().lines().for_each(check_one_line);
             return false;
         }
     };
     let hosts: Vec<HostView> = (1..=4).map(lab::view).collect();
-    let again = filter.to_string().parse::<Filter>();
+    let reparsed = filter.to_string().parse::<Filter>();
     for host in &hosts {
-        let is_so = filter.accepts(host);
-        assert_eq!(filter.why_not(host).is_empty(), is_so == Some(true), "{text}");
-        if let Ok(again) = &again {
-            assert_eq!(again.accepts(host), is_so, "{text}");
+        let verdict = filter.evaluate(host);
+        assert_eq!(filter.explain_mismatch(host).is_empty(), verdict == Some(true), "{text}");
+        if let Ok(reparsed) = &reparsed {
+            assert_eq!(reparsed.evaluate(host), verdict, "{text}");
         }
     }
-    // Printed with all its parentheses it may have become too long, and nothing else.
-    assert!(again.is_ok() || filter.to_string().chars().count() > 512, "{text}");
-    let _ = (filter.stranger(&hosts), filter.counts(&hosts.iter().collect::<Vec<_>>()), FIELDS.len());
+    // Parsing may fail only if the added parentheses made the expression too long.
+    assert!(reparsed.is_ok() || filter.to_string().chars().count() > 512, "{text}");
+    let _ =
+        (filter.first_unknown_name(&hosts), filter.mismatch_summaries(&hosts.iter().collect::<Vec<_>>()), FIELDS.len());
     true
 }

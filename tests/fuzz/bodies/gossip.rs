@@ -1,4 +1,4 @@
-//! Opened datagrams: decoded, and told to a host that lives among others.
+//! Decrypted datagrams, decoded and delivered to a host that has peers.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -17,240 +17,243 @@ use super::cbor::check_canonical;
 use super::lab;
 use super::script::Script;
 
-/// More outputs no step may have: what one datagram can ask for, a burst, and the hosts that it can bring.
+/// The maximum number of outputs of one step: the replies to one datagram, a burst, and the hosts that it adds.
 const OUTPUTS_MAX: usize = 400;
 
-/// More steps nobody may ask for in a second, or it spins: three hosts that are pinged each 0.12 s, looks,
-/// bundles and what is urgent.
+/// More steps per second than this indicate a busy loop. It allows for three hosts pinged every 0.12 s, pull
+/// requests, bundles and urgent records.
 const STEPS_PER_SECOND_MAX: u64 = 200;
 
-/// Most hosts in the table of a conversation: few more than are there, so that the limit is met.
-const HOSTS_MAX: usize = lab::HOSTS as usize + 10;
+/// The table limit. It is only slightly above the initial host count, so that inputs reach it.
+const HOSTS_MAX: usize = lab::PEER_COUNT as usize + 10;
 
-/// Most things that happen in one conversation: enough for many states, and it ends soon.
-const TURNS_MAX: usize = 30;
+/// The maximum number of actions in one input: enough to reach many states, yet quick to run.
+const ACTIONS_MAX: usize = 30;
 
-/// A wait is so many of these as the square of a byte: mostly short, 26 s at most. The longest conversation
-/// takes 13 minutes: who says nothing meanwhile is dead, and not yet forgotten.
+/// A wait is this unit times the square of a byte: usually short, at most 26 s. The longest input takes 13 minutes,
+/// after which a silent host is dead but not yet forgotten.
 const WAIT_UNIT: Duration = Duration::from_micros(400);
 
-/// The plaintext in one datagram.
+/// Fuzzes the plaintext of one datagram.
 ///
-/// Decoding consumes everything and has one form only. Whoever hears the message, from a member and from a
-/// stranger, goes on: see [`Listener`].
+/// Decoding must consume all input and accept only the canonical form. The host must keep working after it receives
+/// the message from a member and from an unknown peer; see [`FuzzedHost`].
 pub fn opened(bytes: &[u8]) -> bool {
     let Ok(message) = datagram::decode(bytes) else { return false };
     assert_eq!(datagram::encode(&message, PLAINTEXT_MAX), [bytes]);
     check_canonical(bytes);
-    let mut listener = Listener::new();
-    listener.hear(Some(1), message.clone());
-    listener.hear(None, message);
-    listener.run(Duration::from_secs(8));
-    listener.check();
+    let mut fuzzed_host = FuzzedHost::new();
+    fuzzed_host.receive(Some(1), message.clone());
+    fuzzed_host.receive(None, message);
+    fuzzed_host.advance(Duration::from_secs(8));
+    fuzzed_host.check_invariants();
     true
 }
 
-/// Some of what happens to a host in its life: plaintexts, records of every kind about hosts that are there
-/// and hosts that are not, refused ports, jumps of the clock.
+/// Fuzzes a sequence of events at one host: plaintexts, records of every kind about known and unknown hosts, refused
+/// ports and clock jumps.
 pub fn conversation(bytes: &[u8]) -> bool {
     let mut script = Script::new(bytes);
-    let mut listener = Listener::new();
-    let mut is_heard = false;
-    for _ in 0..TURNS_MAX {
+    let mut fuzzed_host = FuzzedHost::new();
+    let mut has_received = false;
+    for _ in 0..ACTIONS_MAX {
         if script.is_empty() {
             break;
         }
-        is_heard |= listener.take_turn(&mut script);
-        listener.run(WAIT_UNIT * u32::from(script.byte()).pow(2));
+        has_received |= fuzzed_host.run_action(&mut script);
+        fuzzed_host.advance(WAIT_UNIT * u32::from(script.read_u8()).pow(2));
     }
-    listener.run(Duration::from_secs(1));
-    listener.check();
-    is_heard
+    fuzzed_host.advance(Duration::from_secs(1));
+    fuzzed_host.check_invariants();
+    has_received
 }
 
-/// A host that knows [`lab::HOSTS`] others, its clock, and the promises that it keeps whatever it hears.
+/// A host with [`lab::PEER_COUNT`] peers and its clock. It checks invariants that must hold for any input.
 #[derive(Clone)]
-struct Listener {
+struct FuzzedHost {
     node: Node,
     now: Timestamp,
     admitted: BTreeSet<NodeId>,
-    sessions: u64,
+    session_count: u64,
 }
 
-impl Listener {
+impl FuzzedHost {
     fn new() -> Self {
-        static SETTLED: LazyLock<Listener> = LazyLock::new(Listener::settle);
-        SETTLED.clone()
+        static INITIAL_STATE: LazyLock<FuzzedHost> = LazyLock::new(FuzzedHost::with_known_peers);
+        INITIAL_STATE.clone()
     }
 
-    fn settle() -> Self {
+    fn with_known_peers() -> Self {
         let settings = Settings {
             interval: Duration::from_secs(20),
             collector: false,
-            valid: NetworkList::default(),
+            allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
-            without: None,
+            disabled_mechanism: None,
             max_datagram: DATAGRAM_DEFAULT,
         };
-        let (session, now) = (lab::session(lab::ME), lab::START);
-        let node = Node::new(now, settings, lab::identity(lab::ME), session.into(), 3, 1);
-        let mut listener = Self { node, now, admitted: BTreeSet::new(), sessions: 0 };
-        listener.step(Input::Tick);
+        let (session, now) = (lab::session(lab::LOCAL_HOST), lab::START_TIME);
+        let node = Node::new(now, settings, lab::identity(lab::LOCAL_HOST), session.into(), 3, 1);
+        let mut fuzzed_host = Self { node, now, admitted: BTreeSet::new(), session_count: 0 };
+        fuzzed_host.step(Input::Tick);
         let version = Version { incarnation: 4, sequence: 1 };
-        for host in 1..=lab::HOSTS {
+        for host in 1..=lab::PEER_COUNT {
             let records = vec![
-                Aged { age: Age::default(), value: Record::Card(Box::new(lab::card(host, version))) },
+                Aged { age: Age::default(), value: Record::Card(Box::new(lab::metadata(host, version))) },
                 Aged { age: Age::default(), value: Record::Report(lab::report(host, version)) },
             ];
-            listener.hear(Some(host), Message::Bundle { records });
+            fuzzed_host.receive(Some(host), Message::Bundle { records });
         }
-        listener.run(Duration::from_millis(500));
-        listener
+        fuzzed_host.advance(Duration::from_millis(500));
+        fuzzed_host
     }
 
-    /// Something happens. Whether it was a message.
-    fn take_turn(&mut self, script: &mut Script<'_>) -> bool {
-        let what = script.byte() % 16;
-        let host = script.byte() % (lab::HOSTS + 20);
+    /// Runs the next action of the script. Returns whether it delivered a message.
+    fn run_action(&mut self, script: &mut Script<'_>) -> bool {
+        let opcode = script.read_u8() % 16;
+        let host = script.read_u8() % (lab::PEER_COUNT + 20);
         let member = (host > 0).then_some(host);
-        match what {
+        match opcode {
             0..=5 => {
-                let Ok(message) = datagram::decode(script.bytes()) else { return false };
-                self.hear(member, message);
+                let Ok(message) = datagram::decode(script.read_bytes()) else { return false };
+                self.receive(member, message);
                 return true;
             }
             6..=10 => {
-                let records = (0..=script.byte() % 8).map(|_| record(script)).collect();
-                let message = match what {
-                    6 => Message::Handover { bits: script.byte() % 49, urgency: Urgency::Routine, records },
-                    7 => Message::Handover { bits: script.byte() % 49, urgency: Urgency::Urgent, records },
+                let records = (0..=script.read_u8() % 8).map(|_| read_record(script)).collect();
+                let message = match opcode {
+                    6 => Message::Handover { bits: script.read_u8() % 49, urgency: Urgency::Routine, records },
+                    7 => Message::Handover { bits: script.read_u8() % 49, urgency: Urgency::Urgent, records },
                     8 => Message::Found { records },
                     _ => Message::Bundle { records },
                 };
-                self.hear(member, message);
+                self.receive(member, message);
                 return true;
             }
-            11 => self.step(Input::Refused { address: lab::endpoint(host).socket() }),
-            12 => self.step(Input::Welcomed { address: lab::stranger(), session: lab::session(host) }),
-            13 => self.step(Input::ClockJumped { wall_seconds: u64::from(script.short()) }),
-            14 => self.step(Input::SessionSpent),
+            11 => self.step(Input::PortUnreachable { address: lab::endpoint(host).socket() }),
+            12 => {
+                self.step(Input::WelcomeReceived { address: lab::unknown_peer_address(), session: lab::session(host) })
+            }
+            13 => self.step(Input::ClockJumped { wall_seconds: u64::from(script.read_u16()) }),
+            14 => self.step(Input::SessionExhausted),
             _ => {
-                self.step(Input::Seeds(vec![lab::endpoint(host).socket(), lab::stranger()]));
-                self.step(Input::Examine);
+                self.step(Input::Seeds(vec![lab::endpoint(host).socket(), lab::unknown_peer_address()]));
+                self.step(Input::StartConnectivityTest);
             }
         }
         false
     }
 
-    /// `host`, or a stranger, says `message`.
-    fn hear(&mut self, host: Option<u8>, message: Message) {
+    /// Delivers `message` from `host`, or from an unknown peer if `host` is `None`.
+    fn receive(&mut self, host: Option<u8>, message: Message) {
         let sender = match host {
             Some(host) => {
                 let endpoint = lab::endpoint(host);
                 Sender { address: endpoint.socket(), session: lab::session(host), member: Some(endpoint.id()) }
             }
-            None => Sender { address: lab::stranger(), session: lab::session(0), member: None },
+            None => Sender { address: lab::unknown_peer_address(), session: lab::session(0), member: None },
         };
-        self.step(Input::Received { sender, lag: Duration::from_micros(50), message });
+        self.step(Input::Received { sender, queue_delay: Duration::from_micros(50), message });
     }
 
     fn step(&mut self, input: Input) {
-        let mut out = Vec::new();
-        self.node.step(self.now, input, &mut out);
-        assert!(out.len() <= OUTPUTS_MAX, "{} outputs of one step", out.len());
-        for output in out {
+        let mut outputs = Vec::new();
+        self.node.step(self.now, input, &mut outputs);
+        assert!(outputs.len() <= OUTPUTS_MAX, "{} outputs of one step", outputs.len());
+        for output in outputs {
             match output {
                 Output::Send { message, .. } => check_sent(&message),
-                Output::Measure => self.step(Input::Measured(lab::facts().statement(&HostFacts::default()))),
-                Output::DrawSession => {
-                    self.sessions += 1;
-                    self.step(Input::SessionDrawn(SessionId::from_entropy(self.sessions).into()));
+                Output::TakeSample => self.step(Input::SampleTaken(lab::facts().to_sample(&HostFacts::default()))),
+                Output::GenerateSession => {
+                    self.session_count += 1;
+                    self.step(Input::SessionGenerated(SessionId::from_entropy(self.session_count).into()));
                 }
-                Output::Admit(member) => {
+                Output::AddMember(member) => {
                     self.admitted.insert(member.id);
                 }
-                Output::Dismiss(id) => {
+                Output::RemoveMember(id) => {
                     self.admitted.remove(&id);
                 }
-                Output::Hello { to } => {
-                    // Those that are there answer.
-                    if let Some(host) = (1..=lab::HOSTS).find(|host| lab::endpoint(*host).socket() == to) {
-                        self.step(Input::Welcomed { address: to, session: lab::session(host) });
+                Output::Hello { to: destination } => {
+                    // Existing hosts reply.
+                    if let Some(host) = (1..=lab::PEER_COUNT).find(|host| lab::endpoint(*host).socket() == destination)
+                    {
+                        self.step(Input::WelcomeReceived { address: destination, session: lab::session(host) });
                     }
                 }
-                Output::Event(_) | Output::Forged(_) => {}
+                Output::Event(_) | Output::ReportForgery(_) => {}
             }
         }
         assert!(self.admitted.len() <= HOSTS_MAX, "{} members", self.admitted.len());
     }
 
-    /// Time goes by.
-    fn run(&mut self, span: Duration) {
-        let end = self.now.after(span);
-        let steps_max = STEPS_PER_SECOND_MAX * (span.as_secs() + 1);
+    /// Advances the clock by `duration`.
+    fn advance(&mut self, duration: Duration) {
+        let end = self.now.after(duration);
+        let steps_max = STEPS_PER_SECOND_MAX * (duration.as_secs() + 1);
         let mut steps = 0;
         while self.node.next_deadline() <= end {
             self.now = self.now.max(self.node.next_deadline());
             self.step(Input::Tick);
             steps += 1;
-            assert!(steps <= steps_max, "{steps} steps in {span:?}");
+            assert!(steps <= steps_max, "{steps} steps in {duration:?}");
         }
         self.now = end;
     }
 
-    /// Whatever was heard: it still tells its own load, has forgotten nobody, and its table is bounded.
-    fn check(&self) {
+    /// Checks that the host still reports its own load, has forgotten no peer, and keeps its table bounded.
+    fn check_invariants(&self) {
         let hosts = self.node.rows(self.now, &[]);
         assert!(hosts.len() <= HOSTS_MAX, "{} hosts", hosts.len());
-        let own = hosts.iter().find(|row| row.card.id == self.node.id());
-        assert_eq!(own.map(|row| row.state), Some(HostState::Fresh), "its own entry");
-        for id in lab::ids(1..=lab::HOSTS) {
+        let local_row = hosts.iter().find(|row| row.card.id == self.node.id());
+        assert_eq!(local_row.map(|row| row.state), Some(HostState::Fresh), "the local entry");
+        for id in lab::ids(1..=lab::PEER_COUNT) {
             let is_known = hosts.iter().any(|row| row.card.id == id);
             assert!(is_known, "{id} was forgotten");
         }
     }
 }
 
-/// What a host says, others understand.
+/// Checks that peers can decode a message that the host sends.
 fn check_sent(message: &Message) {
-    let max = DATAGRAM_DEFAULT - SEAL_OVERHEAD;
-    let plaintexts = datagram::encode(message, max);
+    let max_len = DATAGRAM_DEFAULT - SEAL_OVERHEAD;
+    let plaintexts = datagram::encode(message, max_len);
     assert!(!plaintexts.is_empty(), "nothing is left of {message:?}");
     for plaintext in plaintexts {
-        assert!(plaintext.len() <= max, "{} bytes of {message:?}", plaintext.len());
+        assert!(plaintext.len() <= max_len, "{} bytes of {message:?}", plaintext.len());
         if let Err(error) = datagram::decode(&plaintext) {
             panic!("{error}: {message:?}");
         }
     }
 }
 
-/// A record about one of the hosts: those of the lab, some others, and the listener itself.
-fn record(script: &mut Script<'_>) -> Aged<Record> {
-    let (kind, host) = (script.byte(), script.byte() % (lab::HOSTS + 30));
-    let host = if host == 0 { lab::ME } else { host };
+/// Reads a record about a peer, an unknown host or the fuzzed host itself.
+fn read_record(script: &mut Script<'_>) -> Aged<Record> {
+    let (kind, host) = (script.read_u8(), script.read_u8() % (lab::PEER_COUNT + 30));
+    let host = if host == 0 { lab::LOCAL_HOST } else { host };
     let id = lab::endpoint(host).id();
-    let version = version(script);
+    let version = read_version(script);
     let value = match kind % 5 {
         0 => Record::Report(lab::report(host, version)),
-        1 => Record::Card(Box::new(lab::card(host, version))),
+        1 => Record::Card(Box::new(lab::metadata(host, version))),
         2 => Record::Departure(Departure { id, version, end: None, tail: Body::default() }),
         3 => {
-            let by = lab::endpoint(script.byte() % lab::HOSTS).id();
-            Record::Suspicion(Suspicion { id, version, by, signature: None, tail: Body::default() })
+            let accuser = lab::endpoint(script.read_u8() % lab::PEER_COUNT).id();
+            Record::Suspicion(Suspicion { id, version, by: accuser, signature: None, tail: Body::default() })
         }
         _ => Record::Unknown(UnknownRecord { kind: 9, id, version, body: Body([kind % 24].into()) }),
     };
-    // Mostly young: what is old is hardly ever news.
-    let age = match script.byte() {
-        old @ 250.. => u32::MAX >> (255 - old),
-        young => u32::from(young),
+    // Most ages are small, because old records are rarely accepted.
+    let age = match script.read_u8() {
+        shift_byte @ 250.. => u32::MAX >> (255 - shift_byte),
+        hundredths => u32::from(hundredths),
     };
     Aged { age: Age::from_hundredths(age), value }
 }
 
-/// Few versions, so that they collide, and those behind which there is nothing.
-fn version(script: &mut Script<'_>) -> Version {
-    match script.byte() {
+/// Reads one of a few versions, so that they collide, including the maximum values.
+fn read_version(script: &mut Script<'_>) -> Version {
+    match script.read_u8() {
         255 => Version::MAX,
         254 => Version { incarnation: u64::MAX, sequence: 0 },
         253 => Version { incarnation: 4, sequence: u32::MAX },

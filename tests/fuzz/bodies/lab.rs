@@ -1,27 +1,29 @@
-//! The few hosts of whom all inputs speak, so that what one seed says of a host collides with what another says.
+//! The few hosts that all inputs refer to, so that records from different seeds collide.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use peermon::cluster::gossip::Identity;
 use peermon::facts::{HostFacts, Load};
-use peermon::model::{Age, Card, Endpoint, HostState, HostView, Member, NodeId, Report, SessionId, Timestamp, Version};
+use peermon::model::{
+    Age, Endpoint, HostMetadata, HostState, HostView, Member, NodeId, Report, SessionId, Timestamp, Version,
+};
 
-/// Hosts that know each other when a fuzz input begins: enough that there are groups and relays.
-pub const HOSTS: u8 = 30;
+/// The number of peers that are known when an input starts: enough to form groups and relays.
+pub const PEER_COUNT: u8 = 30;
 
-/// The host that hears the input.
-pub const ME: u8 = 200;
+/// The host that receives the input.
+pub const LOCAL_HOST: u8 = 200;
 
-/// When an input begins.
-pub const START: Timestamp = Timestamp::from_micros(1_000_000_000);
+/// The time at which an input starts.
+pub const START_TIME: Timestamp = Timestamp::from_micros(1_000_000_000);
 
-/// Where host `host` is.
+/// The endpoint of `host`.
 pub fn endpoint(host: u8) -> Endpoint {
     Endpoint { address: IpAddr::V4(Ipv4Addr::new(192, 0, 2, host)), port: 1288, salt: 0 }
 }
 
-/// Where somebody is who is no member.
-pub fn stranger() -> SocketAddr {
+/// The address of a sender that is not a member.
+pub fn unknown_peer_address() -> SocketAddr {
     SocketAddr::from(([198, 51, 100, 7], 4000))
 }
 
@@ -30,18 +32,19 @@ pub fn session(host: u8) -> SessionId {
     SessionId::from_entropy(0x0101_0101_0101_0100 | u64::from(host))
 }
 
-/// Who `host` is, to itself.
+/// The local identity of `host`.
 pub fn identity(host: u8) -> Identity {
     Identity {
         name: format!("node{host}.lab.test").parse().expect("a host name"),
         endpoint: endpoint(host),
-        more_addresses: Vec::new(),
-        slow: HostFacts { cores: None, memory_total_mib: None, uptime_seconds: None, ..facts() }.slow(),
+        extra_addresses: Vec::new(),
+        metadata_facts: HostFacts { cores: None, memory_total_mib: None, uptime_seconds: None, ..facts() }
+            .encode_metadata(),
         key_ids: vec![7],
     }
 }
 
-/// What each host says of itself.
+/// The facts that every host reports.
 pub fn facts() -> HostFacts {
     HostFacts {
         load: Load { load1_hundredths: Some(150), memory_available_mib: Some(8_192) },
@@ -54,15 +57,15 @@ pub fn facts() -> HostFacts {
     }
 }
 
-/// Who `host` is, to its peers.
+/// The member entry that peers hold for `host`.
 pub fn member(host: u8, key_ids: Vec<u8>) -> Member {
     Member { id: endpoint(host).id(), address: endpoint(host).socket(), session: session(host), key_ids, key: None }
 }
 
-/// The card of `host`.
-pub fn card(host: u8, version: Version) -> Card {
+/// The metadata of `host`.
+pub fn metadata(host: u8, version: Version) -> HostMetadata {
     let Identity { name, endpoint, key_ids, .. } = identity(host);
-    Card {
+    HostMetadata {
         id: endpoint.id(),
         version,
         name,
@@ -73,18 +76,18 @@ pub fn card(host: u8, version: Version) -> Card {
         interval: Age::from_hundredths(2_000),
         collector: false,
         signed: None,
-        slow: facts().slow(),
+        slow: facts().encode_metadata(),
     }
 }
 
 /// A report of `host`.
 pub fn report(host: u8, version: Version) -> Report {
-    Report { id: endpoint(host).id(), version, card: 1, quick: facts().quick(), not_offered: false, link: None }
+    Report { id: endpoint(host).id(), version, card: 1, quick: facts().encode_report(), not_offered: false, link: None }
 }
 
 /// `host`, as a client sees it.
 pub fn view(host: u8) -> HostView {
-    let Card { id, name, endpoint, .. } = card(host, Version::default());
+    let HostMetadata { id, name, endpoint, .. } = metadata(host, Version::default());
     let HostFacts { load, cores, memory_total_mib, labels, software, uptime_seconds, .. } = facts();
     HostView {
         id,
@@ -108,7 +111,7 @@ pub fn view(host: u8) -> HostView {
     }
 }
 
-/// Ids of hosts, in order.
+/// The sorted ids of `hosts`.
 pub fn ids(hosts: impl IntoIterator<Item = u8>) -> Vec<NodeId> {
     let mut ids: Vec<NodeId> = hosts.into_iter().map(|host| endpoint(host).id()).collect();
     ids.sort();

@@ -1,8 +1,8 @@
-//! What each fuzz target does with its input. libFuzzer (`fuzz_targets`) and the stable test runner
-//! (tests/it/fuzz.rs) share it.
+//! The bodies of the fuzz targets. libFuzzer (`fuzz_targets`) and the stable test runner
+//! (tests/it/fuzz.rs) share them.
 //!
-//! A target takes any bytes. It panics where a promise is broken, and says whether the bytes were what it
-//! reads: a corpus of which nothing is taken tests little.
+//! A target accepts any bytes and panics if an invariant is violated. It returns whether the input was valid, because
+//! a corpus of only invalid inputs tests little.
 
 mod cbor;
 mod client;
@@ -22,12 +22,12 @@ pub use gossip::{conversation, opened};
 pub use proc::proc;
 pub use sealed::{exchange, receiver, sealed, sender};
 
-/// What is fuzzed.
+/// A fuzz target.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// As in `fuzz_targets` and `corpus`.
+    /// The name used in `fuzz_targets` and `corpus`.
     pub name: &'static str,
-    /// What is done with an input, and whether it was taken.
+    /// Runs one input and returns whether it was valid.
     pub body: fn(&[u8]) -> bool,
 }
 

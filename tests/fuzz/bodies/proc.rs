@@ -1,4 +1,4 @@
-//! This host's figures, read from files that say anything.
+//! Sampling of local metrics from files with arbitrary contents.
 
 use std::cell::RefCell;
 use std::fs;
@@ -8,7 +8,7 @@ use peermon::facts::HostFacts;
 use peermon::sensors::{Slice, sample};
 use tempfile::TempDir;
 
-/// The files that an input can name, below a folder that stands for `/`.
+/// The files that an input can name, relative to a fake root directory.
 const FILES: [&str; 26] = [
     "proc/loadavg",
     "proc/meminfo",
@@ -38,24 +38,24 @@ const FILES: [&str; 26] = [
     "cgroup/user.slice/user-7.slice/cpu.cfs_quota_us",
 ];
 
-/// Stands in an input for the folder that stands for `/`: mount points are whole paths.
-const ROOT: &str = "ROOT";
+/// In an input, this is replaced with the path of the fake root, because mount points are absolute.
+const ROOT_PLACEHOLDER: &str = "ROOT";
 
-/// A tree: a line `> NAME` before the content of each file. What stands before the first such line is in
-/// all of `/proc`.
+/// Fuzzes a file tree. A line `> NAME` precedes the contents of each file. Text before the first such line is
+/// written to every file in `/proc`.
 ///
-/// What cannot be read is unknown, never zero, and nothing that is known contradicts itself.
+/// An unreadable metric must be unknown rather than zero, and the known metrics must be consistent.
 pub fn proc(bytes: &[u8]) -> bool {
-    thread_local! { static TREE: Tree = Tree::new(); }
-    TREE.with(|tree| {
-        tree.write(bytes);
-        let root = tree.folder.path().join("proc");
+    thread_local! { static FAKE_ROOT: FakeRoot = FakeRoot::new(); }
+    FAKE_ROOT.with(|fake_root| {
+        fake_root.write(bytes);
+        let root = fake_root.dir.path().join("proc");
         let is_known = check_sample(sample(&root, Slice::Host));
         check_sample(sample(&root, Slice::User)) || is_known
     })
 }
 
-/// Whether anything is known.
+/// Checks a sample and returns whether any metric is known.
 fn check_sample(sample: HostFacts) -> bool {
     let HostFacts { load, cores, memory_total_mib, uptime_seconds, .. } = sample;
     assert_ne!(cores, Some(0));
@@ -66,59 +66,59 @@ fn check_sample(sample: HostFacts) -> bool {
     cores.or(load.load1_hundredths).or(memory_total_mib).is_some() || uptime_seconds.is_some()
 }
 
-/// One folder for all inputs, of which only the files that differ are touched.
-struct Tree {
-    folder: TempDir,
-    /// What is in each of [`FILES`]; `None`: it is missing.
+/// One directory that all inputs reuse. Only changed files are rewritten.
+struct FakeRoot {
+    dir: TempDir,
+    /// The contents of each of [`FILES`], or `None` if it is missing.
     contents: RefCell<Vec<Option<Vec<u8>>>>,
 }
 
-impl Tree {
+impl FakeRoot {
     fn new() -> Self {
-        // In memory, where there is such a folder: a search should not wait for a disk.
-        let mut named = tempfile::Builder::new();
-        named.prefix("peermon-fuzz-");
-        let folder = named.tempdir_in("/dev/shm").or_else(|_| named.tempdir()).expect("a folder for the tree");
+        // Prefer a directory in memory, so that fuzzing does not wait for a disk.
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("peermon-fuzz-");
+        let dir = builder.tempdir_in("/dev/shm").or_else(|_| builder.tempdir()).expect("create the fake root");
         for file in FILES {
-            let path = folder.path().join(file);
-            fs::create_dir_all(path.parent().unwrap_or(Path::new("/"))).expect("folders in the tree");
+            let path = dir.path().join(file);
+            fs::create_dir_all(path.parent().unwrap_or(Path::new("/"))).expect("create directories in the fake root");
         }
-        Self { folder, contents: RefCell::new(vec![None; FILES.len()]) }
+        Self { dir, contents: RefCell::new(vec![None; FILES.len()]) }
     }
 
-    /// Makes the tree what `bytes` say.
+    /// Updates the files to match the input.
     fn write(&self, bytes: &[u8]) {
-        let root = self.folder.path().to_string_lossy().into_owned();
-        let sections = sections(bytes);
+        let root = self.dir.path().to_string_lossy().into_owned();
+        let sections = split_sections(bytes);
         let mut contents = self.contents.borrow_mut();
-        for (file, held) in FILES.iter().zip(contents.iter_mut()) {
-            let is_named = |name: Option<&[u8]>, content: &[u8]| match name {
+        for (file, current) in FILES.iter().zip(contents.iter_mut()) {
+            let applies_to_file = |name: Option<&[u8]>, content: &[u8]| match name {
                 Some(name) => file.as_bytes() == name,
                 None => file.starts_with("proc/") && !content.is_empty(),
             };
-            let section = sections.iter().rev().find(|(name, content)| is_named(*name, content));
-            let content = section.map(|(_, content)| replace(content, ROOT.as_bytes(), root.as_bytes()));
-            if *held != content {
-                let path = self.folder.path().join(file);
+            let section = sections.iter().rev().find(|(name, content)| applies_to_file(*name, content));
+            let content = section.map(|(_, content)| replace(content, ROOT_PLACEHOLDER.as_bytes(), root.as_bytes()));
+            if *current != content {
+                let path = self.dir.path().join(file);
                 match &content {
-                    Some(content) => fs::write(path, content).expect("a file in the tree"),
-                    None => fs::remove_file(path).expect("a file that was there"),
+                    Some(content) => fs::write(path, content).expect("write a file in the fake root"),
+                    None => fs::remove_file(path).expect("remove an existing file"),
                 }
-                *held = content;
+                *current = content;
             }
         }
     }
 }
 
-/// The parts of an input: the name of a file and what is in it.
-fn sections(bytes: &[u8]) -> Vec<(Option<&[u8]>, &[u8])> {
+/// Splits an input into file names and contents.
+fn split_sections(bytes: &[u8]) -> Vec<(Option<&[u8]>, &[u8])> {
     let mut sections: Vec<(Option<&[u8]>, &[u8])> = Vec::new();
     let mut name = None;
     let (mut start, mut end) = (0, 0);
     for line in bytes.split_inclusive(|byte| *byte == b'\n') {
-        if let Some(next) = line.strip_prefix(b"> ") {
+        if let Some(next_name) = line.strip_prefix(b"> ") {
             sections.push((name, &bytes[start..end]));
-            name = Some(next.trim_ascii());
+            name = Some(next_name.trim_ascii());
             start = end + line.len();
         }
         end += line.len();
@@ -127,15 +127,15 @@ fn sections(bytes: &[u8]) -> Vec<(Option<&[u8]>, &[u8])> {
     sections
 }
 
-/// `bytes` with `to` wherever `from` stands.
-fn replace(bytes: &[u8], from: &[u8], to: &[u8]) -> Vec<u8> {
+/// Replaces every occurrence of `pattern` in `bytes` with `replacement`.
+fn replace(bytes: &[u8], pattern: &[u8], replacement: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(bytes.len());
     let mut rest = bytes;
     while let Some(first) = rest.first() {
-        match rest.strip_prefix(from) {
-            Some(behind) => {
-                out.extend_from_slice(to);
-                rest = behind;
+        match rest.strip_prefix(pattern) {
+            Some(after_match) => {
+                out.extend_from_slice(replacement);
+                rest = after_match;
             }
             None => {
                 out.push(*first);

@@ -1,33 +1,33 @@
-//! Bytes as a list of things to do: whatever stands there says something, and where it ends all is zero.
+//! Reads fuzz input as a list of actions. Any bytes are valid, and reads past the end return zero.
 
-/// The bytes that are not yet read.
+/// The unread part of the input.
 #[derive(Debug)]
 pub struct Script<'a>(&'a [u8]);
 
 impl<'a> Script<'a> {
-    /// The whole input.
+    /// Starts at the beginning of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self(bytes)
     }
 
-    /// Nothing is left to do.
+    /// Whether all input has been read.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// One byte.
-    pub fn byte(&mut self) -> u8 {
+    /// Reads one byte.
+    pub fn read_u8(&mut self) -> u8 {
         self.take(1).first().copied().unwrap_or(0)
     }
 
-    /// Two bytes, big-endian.
-    pub fn short(&mut self) -> u16 {
-        u16::from_be_bytes([self.byte(), self.byte()])
+    /// Reads two bytes, big-endian.
+    pub fn read_u16(&mut self) -> u16 {
+        u16::from_be_bytes([self.read_u8(), self.read_u8()])
     }
 
-    /// A length of two bytes, and so many bytes, or as many as there are.
-    pub fn bytes(&mut self) -> &'a [u8] {
-        let len = self.short();
+    /// Reads a two-byte length and then that many bytes, or all that remain.
+    pub fn read_bytes(&mut self) -> &'a [u8] {
+        let len = self.read_u16();
         self.take(usize::from(len))
     }
 

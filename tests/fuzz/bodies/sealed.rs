@@ -1,5 +1,4 @@
-//! Sealed datagrams: what anybody can send to an open port, and what members say while somebody listens,
-//! repeats and damages it.
+//! Sealed datagrams: arbitrary bytes sent to the port, and member traffic that an attacker replays and corrupts.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,108 +12,107 @@ use peermon::wire::limits::SEAL_OVERHEAD;
 use super::lab;
 use super::script::Script;
 
-/// Where one valid datagram is damaged, beside the places that the input says.
-const DAMAGED_PLACES: usize = 40;
+/// The number of positions at which each valid datagram is corrupted.
+const CORRUPTED_POSITIONS: usize = 40;
 
-/// Members of the exchange; the last host in it is none.
-const MEMBERS: u8 = 3;
-const STRANGER: u8 = MEMBERS + 1;
+/// The number of members in an exchange. One further host is not a member.
+const MEMBER_COUNT: u8 = 3;
+const UNKNOWN_PEER: u8 = MEMBER_COUNT + 1;
 
-/// Most things that happen in one exchange.
-const TURNS_MAX: usize = 100;
+/// The maximum number of actions in one exchange.
+const ACTIONS_MAX: usize = 100;
 
 /// The key that all hosts have.
 const KEY: &str = "3f1c0d5f2a77b0e19c64d8e2a1b35c7f00918273645546372819a0b1c2d3e4f5";
 
-/// The key that is to follow it.
+/// The key that replaces `KEY` in a rotation.
 const NEXT_KEY: &str = "a94a8fe5ccb19ba61c4c0873d391e987982fbbd3e8a7c1e5b0d2f4968776655a";
 
-/// The keys of a key file with these lines.
+/// Parses a key file with these lines.
 fn keyring(keys: &[&str]) -> Keyring {
     Keyring::parse(&keys.join("\n")).expect("a key file")
 }
 
-/// `host` of the network, at its start.
-fn session_of(host: u8) -> Session {
-    let (keys, valid) = (keyring(&[KEY, NEXT_KEY]), NetworkList::default());
-    Session::new(lab::START, "fuzz", keys, valid, DATAGRAM_DEFAULT, lab::session(host))
+/// Returns the initial session of `host`.
+fn new_session(host: u8) -> Session {
+    let (keys, allowlist) = (keyring(&[KEY, NEXT_KEY]), NetworkList::default());
+    Session::new(lab::START_TIME, "fuzz", keys, allowlist, DATAGRAM_DEFAULT, lab::session(host))
 }
 
 fn member(host: u8, session: SessionId) -> Member {
     Member { session, ..lab::member(host, keyring(&[KEY, NEXT_KEY]).key_ids()) }
 }
 
-/// The host that hears the input: it knows the members, and has said hello to the first of them, in these
-/// datagrams.
+/// Returns the host that receives the input, which knows the members, and the hellos that it sent to the first one.
 pub fn receiver() -> (Session, Vec<Vec<u8>>) {
-    let mut receiver = session_of(lab::ME);
-    (1..=MEMBERS).for_each(|host| receiver.admit(lab::START, member(host, lab::session(host))));
-    let hello = receiver.hello(lab::START, lab::endpoint(1).socket());
+    let mut receiver = new_session(lab::LOCAL_HOST);
+    (1..=MEMBER_COUNT).for_each(|host| receiver.add_member(lab::START_TIME, member(host, lab::session(host))));
+    let hello = receiver.hello(lab::START_TIME, lab::endpoint(1).socket());
     (receiver, hello.datagrams)
 }
 
-/// `host`, which knows the receiver.
+/// Returns the session of `host`, which knows the receiver.
 pub fn sender(host: u8) -> Session {
-    let mut sender = session_of(host);
-    sender.admit(lab::START, member(lab::ME, lab::session(lab::ME)));
+    let mut sender = new_session(host);
+    sender.add_member(lab::START_TIME, member(lab::LOCAL_HOST, lab::session(lab::LOCAL_HOST)));
     sender
 }
 
-/// Any bytes, as a datagram from a member's address.
+/// Fuzzes one datagram from a member's address.
 ///
-/// A refusal is counted and changes nothing else. What opens does so once, and not with another bit in it.
+/// A rejection must be counted and change nothing else. A valid datagram must open once, and never if corrupted.
 pub fn sealed(bytes: &[u8]) -> bool {
     let (mut session, _) = receiver();
-    let from = lab::endpoint(1).socket();
-    match session.open(lab::START, from, bytes) {
-        Ok(Opened::Hello { reply }) => assert!(reply.len() <= bytes.len(), "{} bytes of answer", reply.len()),
-        Ok(Opened::Welcome { address, .. }) => assert_eq!(address, from),
+    let source = lab::endpoint(1).socket();
+    match session.open(lab::START_TIME, source, bytes) {
+        Ok(Opened::Hello { reply }) => assert!(reply.len() <= bytes.len(), "{} bytes in the reply", reply.len()),
+        Ok(Opened::Welcome { address, .. }) => assert_eq!(address, source),
         Ok(Opened::Message { sender, message }) => {
-            assert_eq!(sender.address, from);
+            assert_eq!(sender.address, source);
             assert!(!datagram::encode(&message, DATAGRAM_DEFAULT).is_empty());
         }
         Err(_) => {
             let counts: Vec<_> = session.rejects().iter().map(|reject| (reject.count, reject.last_sender)).collect();
-            assert_eq!(counts, [(1, Some(from.ip()))]);
+            assert_eq!(counts, [(1, Some(source.ip()))]);
             return false;
         }
     }
-    session.open(lab::START, from, bytes).expect_err("it came already");
-    let (mut others, _) = receiver();
-    for place in 0..DAMAGED_PLACES {
+    session.open(lab::START_TIME, source, bytes).expect_err("a replay must be rejected");
+    let (mut fresh_receiver, _) = receiver();
+    for position in 0..CORRUPTED_POSITIONS {
         let mut damaged = bytes.to_vec();
-        damaged[place * bytes.len() / DAMAGED_PLACES] ^= 1 << (place % 8);
-        others.open(lab::START, from, &damaged).expect_err("it was damaged");
+        damaged[position * bytes.len() / CORRUPTED_POSITIONS] ^= 1 << (position % 8);
+        fresh_receiver.open(lab::START_TIME, source, &damaged).expect_err("a corrupted datagram must be rejected");
     }
-    others.open(lab::START, from, bytes).expect("what was refused left no trace");
+    fresh_receiver.open(lab::START_TIME, source, bytes).expect("rejected datagrams must not change the state");
     true
 }
 
-/// Members, a stranger and a receiver over some time: what they seal arrives late, again, from elsewhere,
-/// damaged, after the receiver has begun another session or changed its keys.
+/// Fuzzes an exchange between members, an unknown peer and a receiver. Datagrams arrive late, repeated, from other
+/// addresses, corrupted, or after the receiver has changed its session or keys.
 pub fn exchange(bytes: &[u8]) -> bool {
     let mut script = Script::new(bytes);
     let mut exchange = Exchange::new();
-    for _ in 0..TURNS_MAX {
+    for _ in 0..ACTIONS_MAX {
         if script.is_empty() {
             break;
         }
-        exchange.take_turn(&mut script);
+        exchange.run_action(&mut script);
     }
     exchange.sent.iter().any(|sent| sent.is_opened)
 }
 
 /// A datagram on its way to the receiver.
-struct Sent {
-    from: SocketAddr,
+struct InFlight {
+    source: SocketAddr,
     bytes: Vec<u8>,
-    what: What,
-    /// It opened already.
+    payload: Payload,
+    /// Whether the receiver has already opened it.
     is_opened: bool,
 }
 
-/// What a datagram holds, and for which session of the receiver.
-enum What {
+/// What a datagram contains, and the receiver session that it was sealed for.
+enum Payload {
     Message(Box<Message>, SessionId),
     Hello,
     Welcome(SessionId),
@@ -123,185 +121,187 @@ enum What {
 struct Exchange {
     now: Timestamp,
     receiver: Session,
-    /// The receiver's sessions so far.
-    lives: u64,
-    /// Hosts 1, 2, …; the last is the stranger.
+    /// How often the receiver has started a new session.
+    restarts: u64,
+    /// Hosts 1, 2, and so on. The last one is the unknown peer.
     peers: Vec<Session>,
-    /// What each of them believes to be the receiver's session.
-    believed: Vec<SessionId>,
+    /// The receiver's session as each peer knows it.
+    known_sessions: Vec<SessionId>,
     admitted: BTreeSet<u8>,
-    sent: Vec<Sent>,
-    refused: u64,
-    /// Bytes from and to the stranger.
-    taken: usize,
-    given: usize,
+    sent: Vec<InFlight>,
+    reject_count: u64,
+    /// Bytes received from and sent to the unknown peer.
+    bytes_in: usize,
+    bytes_out: usize,
 }
 
 impl Exchange {
     fn new() -> Self {
         Self {
-            now: lab::START,
+            now: lab::START_TIME,
             receiver: receiver().0,
-            lives: 0,
-            peers: (1..=STRANGER).map(sender).collect(),
-            believed: vec![lab::session(lab::ME); usize::from(STRANGER)],
-            admitted: (1..=MEMBERS).collect(),
+            restarts: 0,
+            peers: (1..=UNKNOWN_PEER).map(sender).collect(),
+            known_sessions: vec![lab::session(lab::LOCAL_HOST); usize::from(UNKNOWN_PEER)],
+            admitted: (1..=MEMBER_COUNT).collect(),
             sent: Vec::new(),
-            refused: 0,
-            taken: 0,
-            given: 0,
+            reject_count: 0,
+            bytes_in: 0,
+            bytes_out: 0,
         }
     }
 
     fn receiver_session(&self) -> SessionId {
-        match self.lives {
-            0 => lab::session(lab::ME),
-            life => SessionId::from_entropy(life),
+        match self.restarts {
+            0 => lab::session(lab::LOCAL_HOST),
+            restart_count => SessionId::from_entropy(restart_count),
         }
     }
 
-    fn take_turn(&mut self, script: &mut Script<'_>) {
-        let what = script.byte() % 16;
-        let host = 1 + script.byte() % STRANGER;
+    fn run_action(&mut self, script: &mut Script<'_>) {
+        let opcode = script.read_u8() % 16;
+        let host = 1 + script.read_u8() % UNKNOWN_PEER;
         let peer = usize::from(host - 1);
-        match what {
+        match opcode {
             0..=2 => {
-                let message = datagram::decode(script.bytes()).unwrap_or(Message::Heartbeat);
-                self.say(host, &message);
+                let message = datagram::decode(script.read_bytes()).unwrap_or(Message::Heartbeat);
+                self.send(host, &message);
             }
             3 => {
-                let hello = self.peers[peer].hello(self.now, lab::endpoint(lab::ME).socket());
-                let from = lab::endpoint(host).socket();
-                let of = |bytes| Sent { from, bytes, what: What::Hello, is_opened: false };
-                self.sent.extend(hello.datagrams.into_iter().map(of));
+                let hello = self.peers[peer].hello(self.now, lab::endpoint(lab::LOCAL_HOST).socket());
+                let source = lab::endpoint(host).socket();
+                let in_flight_hello = |bytes| InFlight { source, bytes, payload: Payload::Hello, is_opened: false };
+                self.sent.extend(hello.datagrams.into_iter().map(in_flight_hello));
             }
-            4 if host <= MEMBERS => self.ask(host),
+            4 if host <= MEMBER_COUNT => self.request_welcome(host),
             5..=7 => self.deliver(script, None),
             8 => self.deliver(script, Some(lab::endpoint(host).socket())),
-            9 => self.deliver_damaged(script),
-            10 => self.now = self.now.after(Duration::from_millis(u64::from(script.short()))),
-            11 if host <= MEMBERS => {
-                self.receiver.admit(self.now, member(host, lab::session(host)));
+            9 => self.deliver_corrupted(script),
+            10 => self.now = self.now.after(Duration::from_millis(u64::from(script.read_u16()))),
+            11 if host <= MEMBER_COUNT => {
+                self.receiver.add_member(self.now, member(host, lab::session(host)));
                 self.admitted.insert(host);
             }
             12 => {
-                self.receiver.dismiss(lab::endpoint(host).id());
+                self.receiver.remove_member(lab::endpoint(host).id());
                 self.admitted.remove(&host);
             }
             13 => {
-                self.lives += 1;
-                self.receiver.begin(self.now, SessionId::from_entropy(self.lives));
+                self.restarts += 1;
+                self.receiver.start_session(self.now, SessionId::from_entropy(self.restarts));
             }
             14 => {
-                self.believed[peer] = self.receiver_session();
-                self.peers[peer].admit(self.now, member(lab::ME, self.believed[peer]));
+                self.known_sessions[peer] = self.receiver_session();
+                self.peers[peer].add_member(self.now, member(lab::LOCAL_HOST, self.known_sessions[peer]));
             }
-            _ => match script.byte() % 4 {
+            _ => match script.read_u8() % 4 {
                 0 => self.receiver.set_keyring(keyring(&[KEY])),
                 1 => self.receiver.set_keyring(keyring(&[NEXT_KEY, KEY])),
-                2 => self.answer_the_stranger(),
-                _ => self.open(lab::endpoint(host).socket(), script.bytes()).map(drop).unwrap_or(()),
+                2 => self.reply_to_unknown_peer(),
+                _ => self.open(lab::endpoint(host).socket(), script.read_bytes()).map(drop).unwrap_or(()),
             },
         }
     }
 
-    /// `host` tells the receiver `message`.
-    fn say(&mut self, host: u8, message: &Message) {
+    /// Seals `message` from `host` to the receiver.
+    fn send(&mut self, host: u8, message: &Message) {
         let peer = usize::from(host - 1);
-        let to = Destination::Member(lab::endpoint(lab::ME).id());
-        let Some(sealed) = self.peers[peer].seal(self.now, &to, message) else { return };
+        let destination = Destination::Member(lab::endpoint(lab::LOCAL_HOST).id());
+        let Some(sealed) = self.peers[peer].seal(self.now, &destination, message) else { return };
         let plaintexts = datagram::encode(message, DATAGRAM_DEFAULT - SEAL_OVERHEAD);
         assert_eq!(sealed.datagrams.len(), plaintexts.len());
         for (bytes, plaintext) in sealed.datagrams.into_iter().zip(plaintexts) {
             assert!(bytes.len() <= DATAGRAM_DEFAULT);
-            let piece = datagram::decode(&plaintext).expect("what was encoded");
-            let what = What::Message(Box::new(piece), self.believed[peer]);
-            self.sent.push(Sent { from: lab::endpoint(host).socket(), bytes, what, is_opened: false });
+            let fragment = datagram::decode(&plaintext).expect("an encoded message must decode");
+            let payload = Payload::Message(Box::new(fragment), self.known_sessions[peer]);
+            self.sent.push(InFlight { source: lab::endpoint(host).socket(), bytes, payload, is_opened: false });
         }
     }
 
-    /// The receiver says hello to `host`, whose welcome is on its way.
-    fn ask(&mut self, host: u8) {
-        let (from, me) = (lab::endpoint(host).socket(), lab::endpoint(lab::ME).socket());
-        for hello in self.receiver.hello(self.now, from).datagrams {
-            if let Ok(Opened::Hello { reply }) = self.peers[usize::from(host - 1)].open(self.now, me, &hello) {
+    /// Sends a hello from the receiver to `host` and queues the welcome.
+    fn request_welcome(&mut self, host: u8) {
+        let (source, receiver_address) = (lab::endpoint(host).socket(), lab::endpoint(lab::LOCAL_HOST).socket());
+        for hello in self.receiver.hello(self.now, source).datagrams {
+            if let Ok(Opened::Hello { reply }) =
+                self.peers[usize::from(host - 1)].open(self.now, receiver_address, &hello)
+            {
                 assert!(reply.len() <= hello.len());
-                let what = What::Welcome(self.receiver_session());
-                self.sent.push(Sent { from, bytes: reply, what, is_opened: false });
+                let payload = Payload::Welcome(self.receiver_session());
+                self.sent.push(InFlight { source, bytes: reply, payload, is_opened: false });
             }
         }
     }
 
-    /// One of the datagrams arrives, perhaps from another address than where it was sent.
-    fn deliver(&mut self, script: &mut Script<'_>, elsewhere: Option<SocketAddr>) {
-        let Some(number) = usize::from(script.byte()).checked_rem(self.sent.len()) else { return };
-        let bytes = self.sent[number].bytes.clone();
-        let from = elsewhere.unwrap_or(self.sent[number].from);
-        let Ok(opened) = self.open(from, &bytes) else { return };
+    /// Delivers one datagram, optionally from a different source address.
+    fn deliver(&mut self, script: &mut Script<'_>, spoofed_source: Option<SocketAddr>) {
+        let Some(index) = usize::from(script.read_u8()).checked_rem(self.sent.len()) else { return };
+        let bytes = self.sent[index].bytes.clone();
+        let source = spoofed_source.unwrap_or(self.sent[index].source);
+        let Ok(opened) = self.open(source, &bytes) else { return };
         let session = self.receiver_session();
-        let sent = &mut self.sent[number];
+        let sent = &mut self.sent[index];
         assert!(!sent.is_opened, "opened twice: {opened:?}");
         sent.is_opened = true;
-        match (opened, &sent.what) {
-            (Opened::Message { sender, message }, What::Message(said, sealed_for)) => {
-                assert_eq!((&message, sealed_for, sender.address), (&**said, &session, from));
-                let author = (1..=STRANGER).find(|host| lab::session(*host) == sender.session);
-                let author = author.expect("somebody of the exchange");
+        match (opened, &sent.payload) {
+            (Opened::Message { sender, message }, Payload::Message(expected, sealed_for)) => {
+                assert_eq!((&message, sealed_for, sender.address), (&**expected, &session, source));
+                let author = (1..=UNKNOWN_PEER).find(|host| lab::session(*host) == sender.session);
+                let author = author.expect("the sender is one of the peers");
                 if let Some(member) = sender.member {
                     assert!(self.admitted.contains(&author));
                     assert_eq!(member, lab::endpoint(author).id());
                 }
             }
-            (Opened::Hello { reply }, What::Hello) => {
+            (Opened::Hello { reply }, Payload::Hello) => {
                 assert!(reply.len() <= bytes.len());
-                if from == lab::endpoint(STRANGER).socket() {
-                    self.given += reply.len();
-                    assert!(self.given <= self.taken);
+                if source == lab::endpoint(UNKNOWN_PEER).socket() {
+                    self.bytes_out += reply.len();
+                    assert!(self.bytes_out <= self.bytes_in);
                 }
             }
-            (Opened::Welcome { .. }, What::Welcome(sealed_for)) => assert_eq!(*sealed_for, session),
+            (Opened::Welcome { .. }, Payload::Welcome(sealed_for)) => assert_eq!(*sealed_for, session),
             (opened, _) => panic!("not what was sealed: {opened:?}"),
         }
     }
 
-    /// One of the datagrams arrives, and is not what it was.
-    fn deliver_damaged(&mut self, script: &mut Script<'_>) {
-        let Some(number) = usize::from(script.byte()).checked_rem(self.sent.len()) else { return };
-        let sent = &self.sent[number];
-        let (from, mut bytes) = (sent.from, sent.bytes.clone());
-        let place = usize::from(script.short());
-        match script.byte() {
-            0 => bytes.truncate(place % bytes.len()),
-            1 => bytes.extend_from_slice(script.bytes()),
-            change => {
-                let place = place % bytes.len();
-                bytes[place] ^= change;
+    /// Delivers a corrupted copy of one datagram.
+    fn deliver_corrupted(&mut self, script: &mut Script<'_>) {
+        let Some(index) = usize::from(script.read_u8()).checked_rem(self.sent.len()) else { return };
+        let sent = &self.sent[index];
+        let (source, mut bytes) = (sent.source, sent.bytes.clone());
+        let position = usize::from(script.read_u16());
+        match script.read_u8() {
+            0 => bytes.truncate(position % bytes.len()),
+            1 => bytes.extend_from_slice(script.read_bytes()),
+            xor_mask => {
+                let position = position % bytes.len();
+                bytes[position] ^= xor_mask;
             }
         }
-        if bytes != self.sent[number].bytes {
-            self.open(from, &bytes).expect_err("it was damaged");
+        if bytes != self.sent[index].bytes {
+            self.open(source, &bytes).expect_err("a corrupted datagram must be rejected");
         }
     }
 
-    /// The receiver answers the stranger, as far as it may.
-    fn answer_the_stranger(&mut self) {
-        let address = lab::endpoint(STRANGER).socket();
-        let to = Destination::Stranger { address, session: lab::session(STRANGER) };
-        if let Some(sealed) = self.receiver.seal(self.now, &to, &Message::Pong { token: 1 }) {
-            self.given += sealed.datagrams.iter().map(Vec::len).sum::<usize>();
-            assert!(self.given <= self.taken, "{} bytes for {}", self.given, self.taken);
+    /// Replies to the unknown peer if the amplification limit allows it.
+    fn reply_to_unknown_peer(&mut self) {
+        let address = lab::endpoint(UNKNOWN_PEER).socket();
+        let destination = Destination::Stranger { address, session: lab::session(UNKNOWN_PEER) };
+        if let Some(sealed) = self.receiver.seal(self.now, &destination, &Message::Pong { token: 1 }) {
+            self.bytes_out += sealed.datagrams.iter().map(Vec::len).sum::<usize>();
+            assert!(self.bytes_out <= self.bytes_in, "{} bytes for {}", self.bytes_out, self.bytes_in);
         }
     }
 
-    /// Bytes arrive. A refusal is counted once.
-    fn open(&mut self, from: SocketAddr, bytes: &[u8]) -> Result<Opened, ()> {
-        if from == lab::endpoint(STRANGER).socket() {
-            self.taken += bytes.len();
+    /// Delivers `bytes` and checks that a rejection is counted exactly once.
+    fn open(&mut self, source: SocketAddr, bytes: &[u8]) -> Result<Opened, ()> {
+        if source == lab::endpoint(UNKNOWN_PEER).socket() {
+            self.bytes_in += bytes.len();
         }
-        let opened = self.receiver.open(self.now, from, bytes);
-        self.refused += u64::from(opened.is_err());
+        let opened = self.receiver.open(self.now, source, bytes);
+        self.reject_count += u64::from(opened.is_err());
         let counted: u64 = self.receiver.rejects().iter().map(|reject| reject.count).sum();
-        assert_eq!(counted, self.refused);
+        assert_eq!(counted, self.reject_count);
         opened.map_err(drop)
     }
 }

@@ -1,4 +1,4 @@
-//! Where a search begins: a few inputs of each kind, made from real values, so that they can be made anew when a format
+//! The seed corpus: a few inputs of each kind, built from real values so that they can be regenerated when a format
 //! changes.
 
 use std::fs;
@@ -8,10 +8,10 @@ use peermon::cluster::gossip::Identity;
 use peermon::cluster::session::Opened;
 use peermon::facts::HostFacts;
 use peermon::model::{
-    Age, Aged, Body, Card, ChainLink, Checkup, Claim, ClaimAnswer, DaemonStatus, Departure, Destination, FileInUse,
-    Further, Given, Hanging, HostName, HostState, HostView, Inquiry, IntervalInUse, Known, Message, PastTalk,
-    PeerFinding, Reach, Record, RejectCount, Report, SeedFinding, SeedState, SessionId, Signed, StateCounts, Suspicion,
-    UnknownRecord, Urgency, Verdict, Version,
+    Age, Aged, BackfillMessage, BlockedOperation, Body, ChainLink, Checkup, Claim, ClaimAnswer, ConfiguredProperties,
+    DaemonStatus, Departure, Destination, FileInUse, HostMetadata, HostName, HostState, HostView, Inquiry,
+    IntervalInUse, KnownVersion, Message, OptionalFacts, OriginProof, PeerFinding, Reachability, Record, RejectCount,
+    Report, SeedFinding, SeedState, SessionId, StateCounts, Suspicion, UnknownRecord, Urgency, Verdict, Version,
 };
 use peermon::wire::client::{FRAME_HEADER_LEN, HostTable, Placement, Reply, Request, encode_reply, encode_request};
 use peermon::wire::datagram;
@@ -19,7 +19,7 @@ use peermon::wire::limits::PLAINTEXT_MAX;
 
 use super::bodies::lab::{self, endpoint};
 use super::bodies::{receiver, sender};
-use crate::rows::without_figures;
+use crate::rows::without_metrics;
 use crate::wire_golden;
 
 /// A file of the corpus.
@@ -30,32 +30,32 @@ pub struct Seed {
     pub bytes: Vec<u8>,
 }
 
-/// All seeds.
+/// Returns the seeds of all targets.
 pub fn all() -> Vec<Seed> {
     let targets = [
-        ("sealed", sealed()),
+        ("sealed", sealed_datagrams()),
         ("exchange", exchanges()),
         ("opened", messages().into_iter().map(|(name, message)| (name, plaintext(&message))).collect()),
         ("conversation", conversations()),
         ("request", requests()),
         ("reply", replies()),
-        ("config", files()),
+        ("config", config_files()),
         ("filter", expressions()),
-        ("proc", trees()),
+        ("proc", proc_trees()),
     ];
-    let named = targets.into_iter().flat_map(|(target, inputs)| {
+    let is_explicit = targets.into_iter().flat_map(|(target, inputs)| {
         inputs.into_iter().map(move |(name, bytes)| Seed { target, name: name.to_owned(), bytes })
     });
-    named.chain(golden()).collect()
+    is_explicit.chain(golden_seeds()).collect()
 }
 
-/// The bytes that are kept for ever, but for sealed ones, which are for other sessions than those of the target.
-fn golden() -> Vec<Seed> {
+/// The golden files, except sealed datagrams, whose sessions differ from those of the fuzz target.
+fn golden_seeds() -> Vec<Seed> {
     let mut seeds = Vec::new();
-    for file in wire_golden::folders().into_iter().flat_map(|folder| fs::read_dir(folder).unwrap()) {
+    for file in wire_golden::golden_dirs().into_iter().flat_map(|dir| fs::read_dir(dir).unwrap()) {
         let path = file.unwrap().path();
         let stem = path.file_stem().unwrap().to_str().unwrap();
-        let bytes = wire_golden::bytes_of(&fs::read_to_string(&path).unwrap());
+        let bytes = wire_golden::decode_hex(&fs::read_to_string(&path).unwrap());
         let (target, bytes) = match stem.split('-').next() {
             Some("sealed") => continue,
             Some("request") => ("request", bytes[FRAME_HEADER_LEN..].to_vec()),
@@ -71,68 +71,74 @@ fn plaintext(message: &Message) -> Vec<u8> {
     datagram::encode(message, PLAINTEXT_MAX).swap_remove(0)
 }
 
-/// Newer than what the lab has told.
-const NEWER: Version = Version { incarnation: 4, sequence: 2 };
+/// Newer than the records that the fuzzed host starts with.
+const NEWER_VERSION: Version = Version { incarnation: 4, sequence: 2 };
 
-/// The second life of a host.
-const NEXT_LIFE: Version = Version { incarnation: 5, sequence: 1 };
+/// The first version after a host restarts.
+const NEXT_INCARNATION: Version = Version { incarnation: 5, sequence: 1 };
 
-fn aged(hundredths: u32, value: Record) -> Aged<Record> {
+fn aged_record(hundredths: u32, value: Record) -> Aged<Record> {
     Aged { age: Age::from_hundredths(hundredths), value }
 }
 
-fn report_of(host: u8, version: Version) -> Record {
+fn report_record(host: u8, version: Version) -> Record {
     Record::Report(lab::report(host, version))
 }
 
 /// A fact that this version does not know.
-fn new_fact() -> Further {
-    let mut further = Further::default();
-    further.put(300, b"new");
-    further
+fn unknown_fact() -> OptionalFacts {
+    let mut optional_facts = OptionalFacts::default();
+    optional_facts.put(300, b"new");
+    optional_facts
 }
 
-/// A card with everything on it.
-fn full_card() -> Card {
-    let more = [7u16, 8, 9].map(|last| Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, last).into());
-    Card {
-        more_addresses: more.to_vec(),
+/// Host metadata with every optional field set.
+fn full_metadata() -> HostMetadata {
+    let extra_addresses =
+        [7u16, 8, 9].map(|last_segment| Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, last_segment).into());
+    HostMetadata {
+        more_addresses: extra_addresses.to_vec(),
         key_ids: vec![7, 9],
         collector: true,
-        session: SessionId::of_key(&[1; 32]),
-        signed: Some(Box::new(Signed { key: [1; 32], base: 7, anchor: [2; 7], signature: [3; 64] })),
+        session: SessionId::from_public_key(&[1; 32]),
+        signed: Some(Box::new(OriginProof { key: [1; 32], base: 7, anchor: [2; 7], signature: [3; 64] })),
         slow: HostFacts {
             labels: ["gpu=a100", "rack=7"].map(|label| label.parse().unwrap()).to_vec(),
-            more_slow: new_fact(),
+            metadata_facts: unknown_fact(),
             ..lab::facts()
         }
-        .slow(),
-        ..lab::card(40, NEXT_LIFE)
+        .encode_metadata(),
+        ..lab::metadata(40, NEXT_INCARNATION)
     }
 }
 
 /// One message of each kind.
 fn messages() -> Vec<(&'static str, Message)> {
-    let known = |hosts: std::ops::RangeInclusive<u8>| -> Vec<Known> {
+    let known_versions = |hosts: std::ops::RangeInclusive<u8>| -> Vec<KnownVersion> {
         let ids = lab::ids(hosts).into_iter();
-        ids.map(|id| Known { id, version: Version { incarnation: 3, sequence: 9 } }).collect()
+        ids.map(|id| KnownVersion { id, version: Version { incarnation: 3, sequence: 9 } }).collect()
     };
-    let suspicion = |host: u8, by: u8| Suspicion {
+    let suspicion = |host: u8, accuser: u8| Suspicion {
         id: endpoint(host).id(),
-        version: NEWER,
-        by: endpoint(by).id(),
+        version: NEWER_VERSION,
+        by: endpoint(accuser).id(),
         signature: Some(Box::new([6; 64])),
         tail: Body::default(),
     };
-    let quick = HostFacts { more_quick: new_fact(), ..HostFacts::default() }.quick();
+    let report_facts = HostFacts { report_facts: unknown_fact(), ..HostFacts::default() }.encode_report();
     let link = Some(ChainLink { link: [4; 7], mac: [5; 2] });
-    let version = Version { incarnation: 0, ..NEWER };
-    let unread = Report { quick, link, not_offered: true, version, ..lab::report(2, NEWER) };
+    let version = Version { incarnation: 0, ..NEWER_VERSION };
+    let extended_report =
+        Report { quick: report_facts, link, not_offered: true, version, ..lab::report(2, NEWER_VERSION) };
     let ids = lab::ids(5..=8);
     vec![
         (
             "handover",
-            Message::Handover { bits: 2, urgency: Urgency::Routine, records: vec![aged(0, report_of(1, NEWER))] },
+            Message::Handover {
+                bits: 2,
+                urgency: Urgency::Routine,
+                records: vec![aged_record(0, report_record(1, NEWER_VERSION))],
+            },
         ),
         (
             "handover_urgent",
@@ -140,13 +146,13 @@ fn messages() -> Vec<(&'static str, Message)> {
                 bits: 48,
                 urgency: Urgency::Urgent,
                 records: vec![
-                    aged(3, Record::Card(Box::new(lab::card(1, NEXT_LIFE)))),
-                    aged(3, report_of(1, NEXT_LIFE)),
-                    aged(
+                    aged_record(3, Record::Card(Box::new(lab::metadata(1, NEXT_INCARNATION)))),
+                    aged_record(3, report_record(1, NEXT_INCARNATION)),
+                    aged_record(
                         0,
                         Record::Departure(Departure {
                             id: endpoint(3).id(),
-                            version: NEXT_LIFE,
+                            version: NEXT_INCARNATION,
                             end: Some([8; 7]),
                             tail: Body::default(),
                         }),
@@ -157,31 +163,33 @@ fn messages() -> Vec<(&'static str, Message)> {
         (
             "bundle",
             Message::Bundle {
-                records: (1..=12).map(|host| aged(u32::from(host) * 70, report_of(host, NEWER))).collect(),
+                records: (1..=12)
+                    .map(|host| aged_record(u32::from(host) * 70, report_record(host, NEWER_VERSION)))
+                    .collect(),
             },
         ),
         (
             "bundle_of_all_kinds",
             Message::Bundle {
                 records: vec![
-                    aged(0, Record::Report(unread)),
-                    aged(9, Record::Card(Box::new(full_card()))),
-                    aged(25, Record::Suspicion(suspicion(4, 5))),
-                    aged(
+                    aged_record(0, Record::Report(extended_report)),
+                    aged_record(9, Record::Card(Box::new(full_metadata()))),
+                    aged_record(25, Record::Suspicion(suspicion(4, 5))),
+                    aged_record(
                         70_000,
                         Record::Departure(Departure {
                             id: endpoint(6).id(),
-                            version: NEWER,
+                            version: NEWER_VERSION,
                             end: None,
                             tail: Body::default(),
                         }),
                     ),
-                    aged(
+                    aged_record(
                         1,
                         Record::Unknown(UnknownRecord {
                             kind: 9,
                             id: endpoint(7).id(),
-                            version: NEWER,
+                            version: NEWER_VERSION,
                             body: Body([0x82, 0x01, 0x41, 0xff].into()),
                         }),
                     ),
@@ -192,27 +200,32 @@ fn messages() -> Vec<(&'static str, Message)> {
             "bundle_about_the_listener",
             Message::Bundle {
                 records: vec![
-                    aged(0, report_of(lab::ME, Version { incarnation: 900, sequence: 7 })),
-                    aged(0, Record::Suspicion(suspicion(lab::ME, 1))),
+                    aged_record(0, report_record(lab::LOCAL_HOST, Version { incarnation: 900, sequence: 7 })),
+                    aged_record(0, Record::Suspicion(suspicion(lab::LOCAL_HOST, 1))),
                 ],
             },
         ),
-        ("bundle_without_an_above", Message::Bundle { records: vec![aged(0, report_of(lab::ME, Version::MAX))] }),
+        (
+            "bundle_without_an_above",
+            Message::Bundle { records: vec![aged_record(0, report_record(lab::LOCAL_HOST, Version::MAX))] },
+        ),
         (
             "found",
             Message::Found {
                 records: (31..=33)
-                    .flat_map(|host| [Record::Card(Box::new(lab::card(host, NEWER))), report_of(host, NEWER)])
-                    .map(|record| aged(100, record))
+                    .flat_map(|host| {
+                        [Record::Card(Box::new(lab::metadata(host, NEWER_VERSION))), report_record(host, NEWER_VERSION)]
+                    })
+                    .map(|record| aged_record(100, record))
                     .collect(),
             },
         ),
-        ("look", Message::Look { known: known(1..=6) }),
+        ("look", Message::Look { known: known_versions(1..=6) }),
         ("card_hash", Message::CardHash { hash: 0x0123_4567_89ab_cdef, confirm: true }),
         ("agree", Message::Agree),
         ("busy", Message::Busy),
         ("buckets", Message::Buckets { hashes: (0..Message::BUCKETS as u32).collect() }),
-        ("ask_cards", Message::AskCards { from: ids[0], to: ids[3], known: known(5..=8) }),
+        ("ask_cards", Message::AskCards { from: ids[0], to: ids[3], known: known_versions(5..=8) }),
         ("want_cards", Message::WantCards { ids: lab::ids([1, 2, 60]) }),
         ("heartbeat", Message::Heartbeat),
         ("ping", Message::Ping { token: 0xdead_beef }),
@@ -225,11 +238,11 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("your_version", Message::YourVersion { version: Version { incarnation: 77, sequence: 1 } }),
         ("claim", Message::Claim(Claim { request: 7, fitting: 3, count: 1, waits: false })),
         ("claimed", Message::Claimed { request: 7, answer: ClaimAnswer::Given(1) }),
-        ("past", Message::Past(PastTalk::Asked([0x80].into()))),
+        ("past", Message::Past(BackfillMessage::Asked([0x80].into()))),
     ]
 }
 
-/// What people type.
+/// Typical `--where` expressions.
 fn expressions() -> Vec<(&'static str, Vec<u8>)> {
     let texts = [
         ("numbers", "load < 3 && cores >= 8 || mem > 24.5G"),
@@ -240,17 +253,18 @@ fn expressions() -> Vec<(&'static str, Vec<u8>)> {
     texts.map(|(name, text)| (name, text.as_bytes().to_vec())).to_vec()
 }
 
-/// Datagrams that the receiver opens.
-fn sealed() -> Vec<(&'static str, Vec<u8>)> {
-    let mut from = sender(1);
-    let to = Destination::Member(endpoint(lab::ME).id());
-    let mut seal = |message: &Message| from.seal(lab::START, &to, message).unwrap().datagrams.swap_remove(0);
-    let message = |wanted: &str| messages().into_iter().find(|(name, _)| *name == wanted).unwrap().1;
+/// Datagrams that the receiver accepts.
+fn sealed_datagrams() -> Vec<(&'static str, Vec<u8>)> {
+    let mut peer = sender(1);
+    let destination = Destination::Member(endpoint(lab::LOCAL_HOST).id());
+    let mut seal =
+        |message: &Message| peer.seal(lab::START_TIME, &destination, message).unwrap().datagrams.swap_remove(0);
+    let message = |target_name: &str| messages().into_iter().find(|(name, _)| *name == target_name).unwrap().1;
     let data = ["heartbeat", "handover", "bundle_of_all_kinds", "ask_cards"].map(|name| (name, seal(&message(name))));
-    let hello = sender(2).hello(lab::START, endpoint(lab::ME).socket()).datagrams;
+    let hello = sender(2).hello(lab::START_TIME, endpoint(lab::LOCAL_HOST).socket()).datagrams;
     let welcome = {
         let (_, hellos) = receiver();
-        match sender(1).open(lab::START, endpoint(lab::ME).socket(), &hellos[0]) {
+        match sender(1).open(lab::START_TIME, endpoint(lab::LOCAL_HOST).socket(), &hellos[0]) {
             Ok(Opened::Hello { reply }) => reply,
             other => panic!("no welcome: {other:?}"),
         }
@@ -260,42 +274,63 @@ fn sealed() -> Vec<(&'static str, Vec<u8>)> {
         .collect()
 }
 
-/// A length and bytes, as scripts read them.
-fn lengthy(bytes: &[u8]) -> Vec<u8> {
+/// Prefixes `bytes` with their length, as `Script::read_bytes` expects.
+fn length_prefixed(bytes: &[u8]) -> Vec<u8> {
     let mut out = u16::try_from(bytes.len()).unwrap().to_be_bytes().to_vec();
     out.extend_from_slice(bytes);
     out
 }
 
 fn exchanges() -> Vec<(&'static str, Vec<u8>)> {
-    let say = |host: u8| [vec![0, host - 1], lengthy(&plaintext(&Message::Ping { token: 5 }))].concat();
-    let (deliver, hello, ask) = (5, 3, 4);
+    let ping_from = |host: u8| [vec![0, host - 1], length_prefixed(&plaintext(&Message::Ping { token: 5 }))].concat();
+    let (deliver, hello, request_welcome) = (5, 3, 4);
     vec![
-        ("said_and_repeated", [say(1), say(2), vec![deliver, 0, 1, deliver, 0, 0, deliver, 0, 0]].concat()),
-        ("hello_and_welcome", vec![hello, 3, deliver, 0, 0, ask, 0, deliver, 0, 2, deliver, 0, 2, 15, 0, 2]),
-        ("damaged", [say(1), vec![9, 0, 0, 0, 20, 4, 9, 0, 0, 0, 9, 0, deliver, 0, 0]].concat()),
-        ("from_elsewhere", [say(4), say(1), vec![8, 2, 0, 8, 3, 1]].concat()),
+        ("said_and_repeated", [ping_from(1), ping_from(2), vec![deliver, 0, 1, deliver, 0, 0, deliver, 0, 0]].concat()),
+        (
+            "hello_and_welcome",
+            vec![hello, 3, deliver, 0, 0, request_welcome, 0, deliver, 0, 2, deliver, 0, 2, 15, 0, 2],
+        ),
+        ("damaged", [ping_from(1), vec![9, 0, 0, 0, 20, 4, 9, 0, 0, 0, 9, 0, deliver, 0, 0]].concat()),
+        ("from_elsewhere", [ping_from(4), ping_from(1), vec![8, 2, 0, 8, 3, 1]].concat()),
         (
             "another_session",
-            [say(1), vec![13, 0, deliver, 0, 0, 14, 0], say(1), vec![deliver, 0, 1, 10, 0, 255, 255, deliver, 0, 1]]
-                .concat(),
+            [
+                ping_from(1),
+                vec![13, 0, deliver, 0, 0, 14, 0],
+                ping_from(1),
+                vec![deliver, 0, 1, 10, 0, 255, 255, deliver, 0, 1],
+            ]
+            .concat(),
         ),
-        ("come_and_gone", [vec![12, 0], say(1), vec![deliver, 0, 0, 11, 0], say(1), vec![deliver, 0, 1]].concat()),
-        ("other_keys", [vec![15, 0, 0], say(1), vec![deliver, 0, 0, 15, 0, 1], say(2), vec![deliver, 0, 1]].concat()),
+        (
+            "come_and_gone",
+            [vec![12, 0], ping_from(1), vec![deliver, 0, 0, 11, 0], ping_from(1), vec![deliver, 0, 1]].concat(),
+        ),
+        (
+            "other_keys",
+            [vec![15, 0, 0], ping_from(1), vec![deliver, 0, 0, 15, 0, 1], ping_from(2), vec![deliver, 0, 1]].concat(),
+        ),
     ]
 }
 
 fn conversations() -> Vec<(&'static str, Vec<u8>)> {
-    let tell =
-        |host: u8, message: &Message, wait: u8| [vec![0, host], lengthy(&plaintext(message)), vec![wait]].concat();
-    // What, who, how many more records; each: kind, host, version, (accuser,) age; at last the wait.
+    let send_step = |host: u8, message: &Message, wait: u8| {
+        [vec![0, host], length_prefixed(&plaintext(message)), vec![wait]].concat()
+    };
+    // A step is: action, sender, number of extra records, the records, and a wait.
+    // A record is: kind, host, version, accuser (if any) and age.
     let ping = Message::Ping { token: 1 };
-    let of = |wanted: &str| messages().into_iter().find(|(name, _)| *name == wanted).unwrap().1;
+    let find_message = |target_name: &str| messages().into_iter().find(|(name, _)| *name == target_name).unwrap().1;
     vec![
-        ("pings", [tell(1, &ping, 10), tell(0, &ping, 100)].concat()),
+        ("pings", [send_step(1, &ping, 10), send_step(0, &ping, 100)].concat()),
         (
             "newcomers",
-            [tell(31, &of("found"), 20), tell(31, &of("card_hash"), 200), tell(32, &of("buckets"), 20)].concat(),
+            [
+                send_step(31, &find_message("found"), 20),
+                send_step(31, &find_message("card_hash"), 200),
+                send_step(32, &find_message("buckets"), 20),
+            ]
+            .concat(),
         ),
         ("suspected", vec![8, 1, 1, 3, 4, 0x42, 5, 0, 3, 0, 0x51, 6, 3, 30, 9, 4, 0, 0, 4, 0x51, 0, 50]),
         ("left_and_back", vec![9, 2, 0, 2, 2, 0x43, 0, 40, 7, 2, 1, 1, 2, 0x51, 0, 0, 2, 0x52, 0, 5, 40]),
@@ -309,17 +344,22 @@ fn conversations() -> Vec<(&'static str, Vec<u8>)> {
         ),
         (
             "refused_and_asleep",
-            [vec![11, 7, 20, 13, 0, 4, 0, 100, 14, 0, 50, 15, 9, 200, 12, 5, 200], tell(5, &ping, 9)].concat(),
+            [vec![11, 7, 20, 13, 0, 4, 0, 100, 14, 0, 50, 15, 9, 200, 12, 5, 200], send_step(5, &ping, 9)].concat(),
         ),
         (
             "watched",
-            [tell(9, &of("inquire"), 60), tell(9, &of("answer"), 60), tell(3, &of("your_version"), 20)].concat(),
+            [
+                send_step(9, &find_message("inquire"), 60),
+                send_step(9, &find_message("answer"), 60),
+                send_step(3, &find_message("your_version"), 20),
+            ]
+            .concat(),
         ),
     ]
 }
 
 fn requests() -> Vec<(&'static str, Vec<u8>)> {
-    let place = |hosts: std::ops::RangeInclusive<u8>| {
+    let place_request = |hosts: std::ops::RangeInclusive<u8>| {
         Request::Place(hosts.map(|host| Placement { id: endpoint(host).id(), count: u32::from(host) * 30 }).collect())
     };
     let body = |request: &Request| encode_request(request).split_off(FRAME_HEADER_LEN);
@@ -327,24 +367,24 @@ fn requests() -> Vec<(&'static str, Vec<u8>)> {
         ("hosts", body(&Request::Hosts)),
         ("status", body(&Request::Status)),
         ("checkup", body(&Request::Checkup)),
-        ("place", body(&place(1..=20))),
+        ("place", body(&place_request(1..=20))),
         ("place_nowhere", body(&Request::Place(Vec::new()))),
         ("hosts_with_a_newer_field", vec![0x83, 0x01, 0x00, 0x82, 0xf5, 0x61, b'x']),
     ]
 }
 
 fn replies() -> Vec<(&'static str, Vec<u8>)> {
-    let states = [HostState::Fresh, HostState::Late, HostState::Suspect, HostState::Left, HostState::Dead];
-    let mut hosts: Vec<HostView> = states
+    let host_states = [HostState::Fresh, HostState::Late, HostState::Suspect, HostState::Left, HostState::Dead];
+    let mut hosts: Vec<HostView> = host_states
         .into_iter()
         .zip(1..)
         .map(|(state, host)| HostView { state, pending_hundredths: 100, ..lab::view(host) })
         .collect();
     hosts[4].addresses.push(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 5).into());
-    let unknown = HostView { labels: Vec::new(), ..without_figures(lab::view(6)) };
+    let without_metrics = HostView { labels: Vec::new(), ..without_metrics(lab::view(6)) };
     let extreme =
         HostView { load1_hundredths: Some(u32::MAX), cores: Some(0), age_hundredths: u64::MAX, ..lab::view(7) };
-    hosts.extend([unknown, extreme]);
+    hosts.extend([without_metrics, extreme]);
     hosts.sort_by_key(|host| host.id);
     let table = |hosts| {
         Reply::Hosts(HostTable {
@@ -353,7 +393,7 @@ fn replies() -> Vec<(&'static str, Vec<u8>)> {
             isolated: false,
             up_seconds: 77,
             hosts,
-            hanging: vec![Hanging { what: "reading /proc/loadavg".into(), since_hundredths: 400 }],
+            hanging: vec![BlockedOperation { what: "reading /proc/loadavg".into(), since_hundredths: 400 }],
         })
     };
     let Identity { name, endpoint, .. } = lab::identity(1);
@@ -384,7 +424,7 @@ fn replies() -> Vec<(&'static str, Vec<u8>)> {
             RejectCount { reason: "malformed".into(), count: 1, last_sender: None },
         ],
         core_moved_hundredths: 7,
-        hanging: vec![Hanging { what: "writing the log".into(), since_hundredths: 400 }],
+        hanging: vec![BlockedOperation { what: "writing the log".into(), since_hundredths: 400 }],
         log_lines_dropped: 3,
         waits_for: None,
         silent_family: Some("IPv4".to_owned()),
@@ -401,9 +441,9 @@ fn replies() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 fn checkup() -> Checkup {
-    let file = |path: &str, named| FileInUse { path: path.as_bytes().into(), named };
+    let file = |path: &str, is_explicit| FileInUse { path: path.as_bytes().into(), named: is_explicit };
     let name: HostName = lab::identity(2).name;
-    let seed = |machine: &str, state| SeedFinding { machine: machine.into(), state };
+    let seed = |address: &str, state| SeedFinding { machine: address.into(), state };
     Checkup {
         private: false,
         settings: file("/etc/peermon/peermon.toml", false),
@@ -415,13 +455,13 @@ fn checkup() -> Checkup {
         intervals: vec![IntervalInUse { hundredths: 2_000, hosts: 30, example: name.clone() }],
         examined_hundredths: 50,
         is_over: false,
-        peers: vec![PeerFinding { name, address: endpoint(2).address, reach: Reach::OnlyAnswers }],
+        peers: vec![PeerFinding { name, address: endpoint(2).address, reach: Reachability::OnlyAnswers }],
         seeds: vec![seed("node-2:1288", SeedState::Unresolved), seed("192.0.2.3:1288", SeedState::Answers)],
-        given: Given { cores: true, ..Given::default() },
+        given: ConfiguredProperties { cores: true, ..ConfiguredProperties::default() },
     }
 }
 
-fn files() -> Vec<(&'static str, Vec<u8>)> {
+fn config_files() -> Vec<(&'static str, Vec<u8>)> {
     let file = |name, lines: &[&str]| (name, format!("{}\n", lines.join("\n")).into_bytes());
     vec![
         file(
@@ -522,39 +562,39 @@ fn files() -> Vec<(&'static str, Vec<u8>)> {
     ]
 }
 
-/// Trees as `proc` reads them.
-fn trees() -> Vec<(&'static str, Vec<u8>)> {
+/// File trees in the input format of the `proc` target.
+fn proc_trees() -> Vec<(&'static str, Vec<u8>)> {
     let tree = |name, files: &[(&str, &str)]| {
         let text: String = files.iter().map(|(file, content)| format!("> {file}\n{content}")).collect();
         (name, text.into_bytes())
     };
-    let host = [
+    let host_files = [
         ("proc/loadavg", "2.63 1.00 1.42 3/4280 2496732\n"),
         ("proc/meminfo", "MemTotal:        4194304 kB\nMemFree: 1 kB\nMemAvailable:    2097152 kB\n"),
         ("proc/cpuinfo", "processor\t: 0\nmodel name\t: x\n\nprocessor\t: 1\n"),
         ("proc/uptime", "12345.67 20000.00\n"),
     ];
-    let two = "30 23 0:26 / ROOT/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
-    let one = "30 23 0:26 /docker/ab ROOT/cgroup ro - cgroup cgroup rw,memory\n\
+    let cgroup_v2_mounts = "30 23 0:26 / ROOT/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
+    let cgroup_v1_mounts = "30 23 0:26 /docker/ab ROOT/cgroup ro - cgroup cgroup rw,memory\n\
                31 23 0:27 /docker/ab ROOT/cgroup ro - cgroup cgroup rw,cpu,cpuacct\n";
     vec![
-        tree("host", &host),
+        tree("host", &host_files),
         tree(
             "host_without_cpuinfo",
             &[
                 ("proc/stat", "cpu  1 2\ncpu0 1\ncpu1 1\ncpu2 1\nintr 5\n"),
                 ("proc/1/status", "Name:\tinit\nCpus_allowed_list:\t0-1,3\n"),
-                host[0],
+                host_files[0],
             ],
         ),
         tree(
             "container_of_version_2",
             &[
-                host[0],
-                host[1],
-                host[2],
+                host_files[0],
+                host_files[1],
+                host_files[2],
                 ("proc/self/cgroup", "0::/\n"),
-                ("proc/self/mountinfo", two),
+                ("proc/self/mountinfo", cgroup_v2_mounts),
                 ("cgroup/cpu.max", "150000 100000\n"),
                 ("cgroup/cpuset.cpus.effective", "0-3,8\n"),
                 ("cgroup/memory.max", "1073741824\n"),
@@ -565,10 +605,10 @@ fn trees() -> Vec<(&'static str, Vec<u8>)> {
         tree(
             "container_of_version_1",
             &[
-                host[1],
-                host[2],
+                host_files[1],
+                host_files[2],
                 ("proc/self/cgroup", "5:memory:/docker/ab\n4:cpu,cpuacct:/docker/ab\n"),
-                ("proc/self/mountinfo", one),
+                ("proc/self/mountinfo", cgroup_v1_mounts),
                 ("cgroup/cpu.cfs_quota_us", "400000"),
                 ("cgroup/cpu.cfs_period_us", "100000"),
                 ("cgroup/memory.limit_in_bytes", "2147483648"),
@@ -579,10 +619,10 @@ fn trees() -> Vec<(&'static str, Vec<u8>)> {
         tree(
             "slice_of_a_user",
             &[
-                host[1],
-                host[2],
+                host_files[1],
+                host_files[2],
                 ("proc/self/cgroup", "0::/user.slice/user-7.slice/user@7.service/app.slice/peermon.service\n"),
-                ("proc/self/mountinfo", two),
+                ("proc/self/mountinfo", cgroup_v2_mounts),
                 ("cgroup/user.slice/memory.max", "max\n"),
                 ("cgroup/user.slice/user-7.slice/memory.max", "1048576\n"),
                 ("cgroup/user.slice/user-7.slice/cpu.max", "max 100000\n"),

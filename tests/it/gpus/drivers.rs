@@ -1,4 +1,4 @@
-//! The real reader against stand-ins for NVML, `nvidia-smi` and sysfs.
+//! The real GPU reader, run against stubs of NVML, `nvidia-smi` and sysfs.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -8,14 +8,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use peermon::facts::GpuState::{self, Busy, Failed, Free, Unavailable, Unknown};
-use peermon::facts::{Gpu, GpuTrouble, Gpus};
+use peermon::facts::{DriverFault, Gpu, Gpus};
 use tempfile::TempDir;
 
-use super::{host, matching};
+use super::{host_with_gpus, matching_slots};
 use crate::command::binary;
 use crate::support::nvml;
 
-/// A machine whose folders are made by a test.
+/// A fake machine whose files a test creates.
 struct Workstation {
     root: TempDir,
     with_library: bool,
@@ -35,10 +35,10 @@ impl Workstation {
         self
     }
 
-    /// A machine with NVIDIA's driver, whose library says this.
-    fn nvidia(says: &str) -> Self {
+    /// A machine with the NVIDIA driver. `nvml_script` describes what the NVML stub reports.
+    fn with_nvidia(nvml_script: &str) -> Self {
         let machine = Self::new();
-        machine.write(&[("driver/nvidia/version", "NVRM"), ("1/status", ""), ("nvml", says)]);
+        machine.write(&[("driver/nvidia/version", "NVRM"), ("1/status", ""), ("nvml", nvml_script)]);
         machine
     }
 
@@ -46,14 +46,14 @@ impl Workstation {
         self.root.path().join(name)
     }
 
-    fn smi(&self, script: &str) -> &Self {
+    fn install_smi(&self, script: &str) -> &Self {
         self.write(&[("bin/nvidia-smi", &format!("#!/bin/sh\n{script}\n"))]);
         fs::set_permissions(self.path("bin/nvidia-smi"), fs::Permissions::from_mode(0o755)).unwrap();
         self
     }
 
     /// Adds an NVIDIA card to the PCI bus.
-    fn pci(&self, bus: u8, driver: &str, power: &str) -> &Self {
+    fn add_pci_card(&self, bus: u8, driver: &str, power: &str) -> &Self {
         let uevent = format!("DRIVER={driver}");
         for (name, text) in
             [("class", "0x030000"), ("vendor", "0x10de"), ("uevent", &uevent), ("power/runtime_status", power)]
@@ -64,7 +64,7 @@ impl Workstation {
     }
 
     /// Adds an idle amdgpu device with 32 GiB of GTT.
-    fn amd(&self, card: u8, vram_mib: u64, more: &[(&str, &str)]) -> &Self {
+    fn add_amd_card(&self, card: u8, vram_mib: u64, extra_files: &[(&str, &str)]) -> &Self {
         let common = [
             ("vendor", "0x1002"),
             ("mem_info_vram_total", &(vram_mib << 20).to_string()),
@@ -72,30 +72,30 @@ impl Workstation {
             ("mem_info_gtt_total", "34359738368"),
             ("mem_info_gtt_used", "0"),
         ];
-        for (name, text) in common.iter().chain(more) {
+        for (name, text) in common.iter().chain(extra_files) {
             self.write(&[(&format!("sysfs/class/drm/card{card}/device/{name}"), text)]);
         }
         self
     }
 
-    /// The first reading.
-    fn gpus(&self) -> Gpus {
-        first_line(self.reader())
+    /// Returns the first reading.
+    fn read_gpus(&self) -> Gpus {
+        first_reading(self.spawn_reader())
     }
 
-    fn reader(&self) -> Child {
+    fn spawn_reader(&self) -> Child {
         let mut command = Command::new(binary());
         command.args(["sense", "--read", "--glance", "--proc-root"]).arg(self.root.path());
         command.env_clear().env("HOME", self.root.path()).env("NVML_STUB", self.path("nvml"));
         command.env("PATH", format!("{}:/usr/bin:/bin", self.path("bin").display()));
         if self.with_library {
-            command.env("LD_LIBRARY_PATH", nvml::library());
+            command.env("LD_LIBRARY_PATH", nvml::library_dir());
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap()
     }
 }
 
-fn first_line(mut reader: Child) -> Gpus {
+fn first_reading(mut reader: Child) -> Gpus {
     let mut line = String::new();
     BufReader::new(reader.stdout.take().unwrap()).read_line(&mut line).unwrap();
     let _ = reader.kill();
@@ -107,18 +107,18 @@ fn states(gpus: &Gpus) -> Vec<GpuState> {
     gpus.list.iter().map(Gpu::state).collect()
 }
 
-fn free(gpus: &Gpus) -> Vec<Option<bool>> {
+fn free_flags(gpus: &Gpus) -> Vec<Option<bool>> {
     gpus.list.iter().map(|gpu| gpu.free).collect()
 }
 
 #[test]
-fn nvidias_gpus_are_read_through_their_own_library() {
-    let gpus = Workstation::nvidia(
+fn nvidia_gpus_are_read_through_nvml() {
+    let gpus = Workstation::with_nvidia(
         "gpu NVIDIA_A100-SXM4-40GB 40960 4 0 0 0\ngpu NVIDIA_A100-SXM4-40GB 40960 30000 97 2 0\n\
          gpu NVIDIA_T4 16384 100 0 1 0\ngpu NVIDIA_T4 16384 0 0 0 2\ngpu NVIDIA_T4 16384 0 0 0 3\n",
     )
-    .gpus();
-    assert_eq!(free(&gpus), [true, false, false, false, true].map(Some));
+    .read_gpus();
+    assert_eq!(free_flags(&gpus), [true, false, false, false, true].map(Some));
     let idle = Gpu {
         model: "A100-SXM4-40GB".to_owned(),
         memory_total_bytes: Some(40_960 << 20),
@@ -132,78 +132,81 @@ fn nvidias_gpus_are_read_through_their_own_library() {
         ..Gpu::default()
     };
     assert_eq!(gpus.list[0], idle);
-    // Both processes are root's.
+    // Both processes belong to root.
     assert_eq!((gpus.list[1].utilization_percent, gpus.list[1].users), (Some(97), Some(1)));
     assert!(gpus.list[3].closed && !gpus.list[4].closed && gpus.trouble.is_none());
 }
 
 #[test]
-fn parts_of_a_gpu_are_gpus_and_a_lost_one_hides_no_other() {
-    let gpus = Workstation::nvidia(
+fn mig_instances_and_lost_gpus_are_listed() {
+    let gpus = Workstation::with_nvidia(
         "gpu NVIDIA_A100 40960 0 0 0 0\nmig NVIDIA_A100_MIG_3g.20gb 20000 0 0 0 0\nmig NVIDIA_A100_MIG_1g.5gb 5000 4000 0 1 0\n\
          lost\ngpu NVIDIA_T4 16384 0 0 0 0\n",
     )
-    .gpus();
+    .read_gpus();
     let models: Vec<&str> = gpus.list.iter().map(|gpu| gpu.model.as_str()).collect();
     assert_eq!(models, ["A100 MIG 3g.20gb", "A100 MIG 1g.5gb", "GPU", "T4"]);
     assert_eq!(states(&gpus), [Free, Busy, Failed, Free]);
-    assert_eq!(gpus.list[0].utilization_percent, None, "NVIDIA does not say that of a part");
-    let many = "gpu NVIDIA_H200 143771 0 0 0 0\n".repeat(20);
-    assert_eq!(Gpus::of(&host(Workstation::nvidia(&many).gpus().list)).unwrap().list.len(), 16);
+    assert_eq!(gpus.list[0].utilization_percent, None, "NVML reports no utilisation for a MIG instance");
+    let twenty_gpus = "gpu NVIDIA_H200 143771 0 0 0 0\n".repeat(20);
+    assert_eq!(
+        Gpus::from_host(&host_with_gpus(Workstation::with_nvidia(&twenty_gpus).read_gpus().list)).unwrap().list.len(),
+        16
+    );
 }
 
 #[test]
-fn driver_and_library_of_two_versions_mean_that_the_machine_waits_for_a_reboot() {
-    let machine = Workstation::nvidia("mismatch\n");
+fn driver_version_mismatch_reports_reboot_needed() {
+    let machine = Workstation::with_nvidia("mismatch\n");
     machine.write(&[
         ("sysfs/bus/pci/devices/0000:01:00.0/class", "0x030000\n"),
         ("sysfs/bus/pci/devices/0000:01:00.0/vendor", "0x10de\n"),
         ("driver/nvidia/gpus/0000:01:00.0/information", "Model: \t\t NVIDIA RTX A4000\nIRQ: 1\n"),
     ]);
-    let gpus = machine.gpus();
-    assert_eq!((gpus.trouble, gpus.list[0].model.as_str()), (Some(GpuTrouble::NeedsReboot), "RTX A4000"));
+    let gpus = machine.read_gpus();
+    assert_eq!((gpus.trouble, gpus.list[0].model.as_str()), (Some(DriverFault::NeedsReboot), "RTX A4000"));
 }
 
 #[test]
-fn where_the_library_is_missing_or_too_old_nvidias_program_is_asked() {
+fn missing_or_old_nvml_falls_back_to_smi() {
     for with_library in [false, true] {
-        let mut machine = Workstation::nvidia("old\ngpu NVIDIA_K80 11441 0 0 0 0\n");
+        let mut machine = Workstation::with_nvidia("old\ngpu NVIDIA_K80 11441 0 0 0 0\n");
         machine.with_library = with_library;
         let script = "#!/bin/sh\ncase $1 in --query-gpu=*) echo 'GPU-1, Tesla K80, 11441, 9000, 80, Default' ;; *) echo 'GPU-1, 77' ;; esac\n";
         machine.write(&[("bin/nvidia-smi", script)]);
         fs::set_permissions(machine.path("bin/nvidia-smi"), fs::Permissions::from_mode(0o755)).unwrap();
-        let gpus = machine.gpus();
-        assert_eq!((gpus.list[0].model.as_str(), free(&gpus)), ("Tesla K80", vec![Some(false)]));
+        let gpus = machine.read_gpus();
+        assert_eq!((gpus.list[0].model.as_str(), free_flags(&gpus)), ("Tesla K80", vec![Some(false)]));
     }
 }
 
 #[test]
-fn whoever_sleeps_is_not_woken() {
-    let machine = Workstation::nvidia("gpu NVIDIA_T4 16384 0 0 0 0\n");
+fn suspended_gpu_is_not_woken() {
+    let machine = Workstation::with_nvidia("gpu NVIDIA_T4 16384 0 0 0 0\n");
     machine.write(&[
         ("sysfs/bus/pci/devices/0000:01:00.0/class", "0x030200\n"),
         ("sysfs/bus/pci/devices/0000:01:00.0/vendor", "0x10de\n"),
         ("sysfs/bus/pci/devices/0000:01:00.0/power/runtime_status", "suspended\n"),
         ("driver/nvidia/gpus/0000:01:00.0/information", "Model: \t\t Tesla T4\n"),
     ]);
-    let gpus = machine.gpus();
+    let gpus = machine.read_gpus();
     assert_eq!((gpus.list[0].asleep, gpus.list[0].free, gpus.list[0].model.as_str()), (true, Some(true), "Tesla T4"));
     assert!(!machine.path("nvml.log").exists(), "the library was opened");
 }
 
 #[test]
-fn whatever_a_library_says_ends_nobody() {
-    for says in ["garbage\ngpu NVIDIA_T4 16384 0 0 3 0\n", "gpu X 0 9 9 0 9\n", ""] {
-        let gpus = Workstation::nvidia(says).gpus();
+fn invalid_nvml_data_does_not_crash_reader() {
+    for nvml_script in ["garbage\ngpu NVIDIA_T4 16384 0 0 3 0\n", "gpu X 0 9 9 0 9\n", ""] {
+        let gpus = Workstation::with_nvidia(nvml_script).read_gpus();
         assert!(gpus.list.len() <= 1, "{gpus:?}");
     }
 }
 
 #[test]
-fn amds_and_intels_gpus_are_read_from_their_drivers_files() {
+fn amd_and_intel_gpus_are_read_from_sysfs() {
     let machine = Workstation::new();
     machine.write(&[
-        // A large one that works, one that sleeps, a processor's own, Intel's with memory, and one without.
+        // AMD: a large busy GPU, a suspended one and an integrated one. Intel: one with its own memory and one without.
         ("sysfs/class/drm/card0/device/vendor", "0x1002\n"),
         ("sysfs/class/drm/card0/device/device", "0x7448\n"),
         ("sysfs/class/drm/card0/device/revision", "0x00\n"),
@@ -227,46 +230,50 @@ fn amds_and_intels_gpus_are_read_from_their_drivers_files() {
         ("sysfs/class/drm/card0-DP-1/status", "connected\n"),
         ("share/libdrm/amdgpu.ids", "# List\n1.0.0\n7448,\t00,\tAMD Radeon Pro W7900\n"),
     ]);
-    let gpus = machine.gpus();
+    let gpus = machine.read_gpus();
     let models: Vec<&str> = gpus.list.iter().map(|gpu| gpu.model.as_str()).collect();
     assert_eq!(models, ["Radeon Pro W7900", "Instinct MI210", "Intel 56a0"]);
-    assert_eq!(free(&gpus), [Some(false), Some(true), None]);
+    assert_eq!(free_flags(&gpus), [Some(false), Some(true), None]);
     assert!(gpus.list[1].asleep);
     assert_eq!(gpus.list[1].memory_total_bytes, Some(68_702_699_520));
     assert_eq!(gpus.list[2].memory_free_bytes, None);
-    assert_eq!(Workstation::new().gpus(), Gpus::default());
+    assert_eq!(Workstation::new().read_gpus(), Gpus::default());
 }
 
 #[test]
-fn integrated_graphics_needs_opting_in() {
+fn integrated_graphics_is_opt_in() {
     for carve_out_mib in [512, 8_192] {
-        let machine = Workstation::nvidia("gpu NVIDIA_RTX_4080 16376 4 0 0 0\n");
-        machine.amd(0, carve_out_mib, &[("mem_info_vram_vendor", "unknown")]);
-        assert_eq!(states(&machine.gpus()), [Free]);
+        let machine = Workstation::with_nvidia("gpu NVIDIA_RTX_4080 16376 4 0 0 0\n");
+        machine.add_amd_card(0, carve_out_mib, &[("mem_info_vram_vendor", "unknown")]);
+        assert_eq!(states(&machine.read_gpus()), [Free]);
         machine.write(&[(".config/peermon/peermon.toml", "[sense]\ngpu_integrated = true\n")]);
-        assert_eq!(machine.gpus().list[1].memory_total_bytes, Some((carve_out_mib + 32_768) << 20));
+        assert_eq!(machine.read_gpus().list[1].memory_total_bytes, Some((carve_out_mib + 32_768) << 20));
     }
 }
 
 #[test]
 fn radeon_after_integrated_graphics_keeps_its_number() {
     let machine = Workstation::new();
-    machine.amd(0, 512, &[]).amd(1, 20_464, &[("mem_busy_percent", "0"), ("power/runtime_status", "suspended")]);
-    let host = host(machine.gpus().list);
-    assert_eq!(["1", "20G", "24G"].map(|request| matching(&host, request)), [0b10, 0b10, 0]);
-    assert_eq!(Gpus::of(&host).unwrap().list.iter().map(|gpu| gpu.index).collect::<Vec<_>>(), [1]);
+    machine.add_amd_card(0, 512, &[]).add_amd_card(
+        1,
+        20_464,
+        &[("mem_busy_percent", "0"), ("power/runtime_status", "suspended")],
+    );
+    let host = host_with_gpus(machine.read_gpus().list);
+    assert_eq!(["1", "20G", "24G"].map(|request| matching_slots(&host, request)), [0b10, 0b10, 0]);
+    assert_eq!(Gpus::from_host(&host).unwrap().list.iter().map(|gpu| gpu.index).collect::<Vec<_>>(), [1]);
 }
 
 #[test]
-fn kfd_gives_order_and_processes() {
+fn kfd_provides_gpu_order_and_processes() {
     let machine = Workstation::new();
-    machine.amd(
+    machine.add_amd_card(
         0,
         65_520,
         &[("product_name", "Instinct A"), ("drm/renderD128/dev", ""), ("hwmon/hwmon3/temp1_input", "41000")],
     );
-    machine.amd(1, 65_520, &[("product_name", "Instinct B"), ("uevent", "PCI_SLOT_NAME=0000:c3:00.0")]);
-    machine.amd(2, 2_048, &[("product_name", "Radeon C")]).write(&[
+    machine.add_amd_card(1, 65_520, &[("product_name", "Instinct B"), ("uevent", "PCI_SLOT_NAME=0000:c3:00.0")]);
+    machine.add_amd_card(2, 2_048, &[("product_name", "Radeon C")]).write(&[
         ("sysfs/class/kfd/kfd/topology/nodes/0/gpu_id", "0"),
         ("sysfs/class/kfd/kfd/topology/nodes/2/gpu_id", "22"),
         ("sysfs/class/kfd/kfd/topology/nodes/2/properties", "location_id 49920\ndomain 0\n"),
@@ -276,24 +283,24 @@ fn kfd_gives_order_and_processes() {
         ("sysfs/class/kfd/kfd/proc/70/vram_22", "4096"),
         ("70/status", ""),
     ]);
-    let gpus = machine.gpus();
+    let gpus = machine.read_gpus();
     assert_eq!(states(&gpus), [Busy, Free, Unavailable]);
     assert_eq!((gpus.list[0].model.as_str(), gpus.list[0].user_names.len()), ("Instinct B", 1));
     assert_eq!(gpus.list[1].temperature_celsius, Some(41));
 }
 
 #[test]
-fn sleeping_and_guest_cards_hide_no_busy_one() {
-    let machine = Workstation::nvidia("gpu NVIDIA_T4 16384 15000 97 1 0\n");
-    machine.pci(1, "vfio-pci", "suspended").pci(2, "nvidia", "active");
-    assert_eq!(states(&machine.gpus()), [Busy]);
+fn suspended_or_vfio_cards_do_not_hide_busy_gpu() {
+    let machine = Workstation::with_nvidia("gpu NVIDIA_T4 16384 15000 97 1 0\n");
+    machine.add_pci_card(1, "vfio-pci", "suspended").add_pci_card(2, "nvidia", "active");
+    assert_eq!(states(&machine.read_gpus()), [Busy]);
     // Querying the sleeping card would show it as failed.
-    machine.pci(1, "nvidia", "suspended").write(&[("nvml", "broken\ngpu NVIDIA_T4 16384 15000 97 1 0\n")]);
-    assert_eq!(states(&machine.gpus()), [Free, Busy]);
+    machine.add_pci_card(1, "nvidia", "suspended").write(&[("nvml", "broken\ngpu NVIDIA_T4 16384 15000 97 1 0\n")]);
+    assert_eq!(states(&machine.read_gpus()), [Free, Busy]);
 }
 
 #[test]
-fn nvml_states() {
+fn nvml_readings_map_to_gpu_states() {
     for (description, expected) in [
         ("gpu A2000 6138 790 1 0 0\ngraphics 790\n", &[Free][..]),
         ("gpu A2000 6138 5000 0 0 0\n", &[Busy]),
@@ -306,31 +313,31 @@ fn nvml_states() {
         ("gpu A40 46068 2 0 0 0\nbroken\nlost\ngpu A40 46068 2 0 0 0\n", &[Free, Failed, Failed, Free]),
         ("gpu GB10 0 0 0 1 0\nunified\n", &[Busy]),
     ] {
-        assert_eq!(states(&Workstation::nvidia(description).gpus()), expected, "{description}");
+        assert_eq!(states(&Workstation::with_nvidia(description).read_gpus()), expected, "{description}");
     }
 }
 
 #[test]
-fn unified_memory_is_the_machines() {
-    let machine = Workstation::nvidia("gpu NVIDIA_GB10 0 0 0 0 0\nunified\n");
+fn unified_memory_gpu_reports_host_memory() {
+    let machine = Workstation::with_nvidia("gpu NVIDIA_GB10 0 0 0 0 0\nunified\n");
     machine.write(&[("meminfo", "MemTotal: 125829120 kB\nMemAvailable: 115343360 kB\n")]);
-    let host = host(machine.gpus().list);
-    assert_eq!(["1", "100G", "115G"].map(|request| matching(&host, request)), [1, 1, 0]);
+    let host = host_with_gpus(machine.read_gpus().list);
+    assert_eq!(["1", "100G", "115G"].map(|request| matching_slots(&host, request)), [1, 1, 0]);
 }
 
 #[test]
 fn early_r535_gets_processes_from_smi() {
     for (version, expected) in [("535.54.03", Busy), ("535.104.05", Free)] {
-        let machine = Workstation::nvidia(&format!("driver {version}\ngpu T4 16384 100 0 0 0\n"));
-        assert_eq!(states(&machine.smi("echo 'GPU-T4-0, 1'").gpus()), [expected]);
+        let machine = Workstation::with_nvidia(&format!("driver {version}\ngpu T4 16384 100 0 0 0\n"));
+        assert_eq!(states(&machine.install_smi("echo 'GPU-T4-0, 1'").read_gpus()), [expected]);
     }
 }
 
 #[test]
-fn smi_states() {
-    let mut machine = Workstation::nvidia("");
+fn smi_output_maps_to_gpu_states() {
+    let mut machine = Workstation::with_nvidia("");
     machine.with_library = false;
-    machine.smi(
+    machine.install_smi(
         "case $* in *' -i '*) exit 255;; --query-compute*) echo 'GPU-c, 1'; exit 255;;
          -L) printf 'GPU 4: A30 (UUID: GPU-e)\\nGPU 5: A30 (UUID: GPU-f)\\n  MIG 1g.6gb\\n'; exit;; esac
          echo 'Unable to determine the device handle for GPU1'
@@ -341,16 +348,16 @@ fn smi_states() {
          echo 'GPU-f, A30, 24576, 1, [N/A], Default, 5, 30, Disabled, Enabled'
          exit 255",
     );
-    let gpus = machine.gpus();
+    let gpus = machine.read_gpus();
     assert_eq!(states(&gpus), [Free, Failed, Busy, Free, Unavailable, Unknown]);
     assert_eq!((gpus.list[0].memory_free_bytes, gpus.list[0].temperature_celsius), (Some(5_348 << 20), Some(35)));
     assert!(gpus.list[2].closed && gpus.list[3].unified_memory);
 }
 
 #[test]
-fn reader_reads_on_request() {
-    let machine = Workstation::nvidia("gpu T4 16384 9000 0 1 0\n");
-    let mut reader = machine.reader();
+fn reader_samples_on_request() {
+    let machine = Workstation::with_nvidia("gpu T4 16384 9000 0 1 0\n");
+    let mut reader = machine.spawn_reader();
     let (mut input, output) = (reader.stdin.take().unwrap(), reader.stdout.take().unwrap());
     let start = Instant::now();
     let readings = BufReader::new(output).lines().take(13).inspect(|_| input.write_all(b"\n").unwrap()).count();

@@ -4,29 +4,29 @@ use peermon::facts::{GpuPublisher, GpuReservation, GpuUnusable};
 use peermon::model::{HostState, HostView, Timestamp};
 use serde_json::{Value, json};
 
-use super::{busy, facts, idle, view};
-use crate::command::ask;
+use super::{busy_gpu, gpu_facts, idle_gpu, peer_view};
+use crate::command::run_against;
 use crate::fake_daemon::FakeDaemon;
 
 fn lab() -> FakeDaemon {
-    let a100 = || idle("A100", 40_960);
+    let a100 = || idle_gpu("A100", 40_960);
     let mut server =
-        facts(vec![a100().into_unusable(GpuUnusable::Failed), busy("A100", 40_960, "ada"), a100(), a100()]);
+        gpu_facts(vec![a100().into_unusable(GpuUnusable::Failed), busy_gpu("A100", 40_960, "ada"), a100(), a100()]);
     let job = GpuReservation { gpus: 0b100, user: Some("bob".to_owned()), since: Timestamp::from_micros(0) };
     GpuPublisher::default().publish(Timestamp::from_micros(124_000_000), &mut server, &[job], 3);
-    let desktop = facts(vec![idle("T4", 15_360)]);
-    FakeDaemon::knowing(vec![
-        view("node10", &desktop),
-        view("node2", &server),
-        HostView { not_offered: true, ..view("node11", &desktop) },
-        HostView { state: HostState::Dead, ..view("node12", &desktop) },
+    let desktop = gpu_facts(vec![idle_gpu("T4", 15_360)]);
+    FakeDaemon::with_hosts(vec![
+        peer_view("node10", &desktop),
+        peer_view("node2", &server),
+        HostView { not_offered: true, ..peer_view("node11", &desktop) },
+        HostView { state: HostState::Dead, ..peer_view("node12", &desktop) },
         crate::rows::host("login"),
     ])
 }
 
 #[test]
 fn table_has_one_line_per_gpu() {
-    let outcome = ask(&lab(), "gpus");
+    let outcome = run_against(&lab(), "gpus");
     let lines: Vec<String> =
         outcome.stdout.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
     let expected = [
@@ -45,7 +45,7 @@ fn table_has_one_line_per_gpu() {
 #[test]
 fn json_names_are_stable() {
     let daemon = lab();
-    let listing: Value = serde_json::from_str(&ask(&daemon, "gpus --json").stdout).unwrap();
+    let listing: Value = serde_json::from_str(&run_against(&daemon, "gpus --json").stdout).unwrap();
     let expected = json!({
         "host": "node2", "index": 1, "vendor": "nvidia", "model": "A100", "mig": false,
         "memory_total_bytes": 40_u64 << 30, "memory_used_bytes": 20_u64 << 30, "utilization_percent": 97,
@@ -54,7 +54,7 @@ fn json_names_are_stable() {
     });
     assert_eq!((&listing["schema"], &listing["gpus"][1]), (&json!(1), &expected));
     // `serve` publishes gpu_list without --people.
-    let field = ask(&daemon, "query --json --fields gpu_list").stdout;
+    let field = run_against(&daemon, "query --json --fields gpu_list").stdout;
     assert!(field.contains("A100") && !field.contains("bob"), "{field}");
 }
 
@@ -69,7 +69,7 @@ fn filters_select_rows() {
         ("node[10-11] --exclude node10", "node11:0"),
         ("--where gpus==1 --free", "node10:0"),
     ] {
-        let table = ask(&daemon, &format!("gpus {options}")).stdout;
+        let table = run_against(&daemon, &format!("gpus {options}")).stdout;
         let rows = table.lines().skip(1).map(|line| line.split_whitespace().take(2).collect::<Vec<_>>().join(":"));
         assert_eq!(rows.collect::<Vec<_>>().join(" "), expected, "{options}");
     }
@@ -77,13 +77,13 @@ fn filters_select_rows() {
 
 #[test]
 fn empty_listing_exits_4_and_explains() {
-    let (lab, no_gpus) = (lab(), FakeDaemon::knowing(vec![crate::rows::host("login")]));
+    let (lab, no_gpus) = (lab(), FakeDaemon::with_hosts(vec![crate::rows::host("login")]));
     for (daemon, line, message) in [
         (&lab, "gpus --gpu h100", "3 x A100 (40G)"),
         (&lab, "gpus ndoe2", "no host matches 'ndoe2'"),
         (&no_gpus, "gpus", "no host reports"),
     ] {
-        let outcome = ask(daemon, line);
+        let outcome = run_against(daemon, line);
         assert_eq!((outcome.code, outcome.stdout.as_str()), (Some(4), ""));
         assert!(outcome.stderr.contains(message), "{}", outcome.stderr);
     }

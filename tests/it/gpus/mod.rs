@@ -8,7 +8,7 @@ mod requests;
 use peermon::facts::{Gpu, Gpus, HostFacts};
 use peermon::model::HostView;
 
-fn idle(model: &str, mib: u64) -> Gpu {
+fn idle_gpu(model: &str, mib: u64) -> Gpu {
     Gpu {
         model: model.to_owned(),
         memory_total_bytes: Some(mib << 20),
@@ -21,7 +21,7 @@ fn idle(model: &str, mib: u64) -> Gpu {
     }
 }
 
-fn busy(model: &str, mib: u64, user: &str) -> Gpu {
+fn busy_gpu(model: &str, mib: u64, user: &str) -> Gpu {
     Gpu {
         memory_free_bytes: Some(mib << 19),
         utilization_percent: Some(97),
@@ -29,31 +29,31 @@ fn busy(model: &str, mib: u64, user: &str) -> Gpu {
         users: Some(1),
         user_names: vec![user.to_owned()],
         free: Some(false),
-        ..idle(model, mib)
+        ..idle_gpu(model, mib)
     }
 }
 
-fn facts(list: Vec<Gpu>) -> HostFacts {
+fn gpu_facts(list: Vec<Gpu>) -> HostFacts {
     let mut facts = HostFacts::default();
-    Gpus { trouble: None, list }.tell(&mut facts);
+    Gpus { trouble: None, list }.add_to(&mut facts);
     facts
 }
 
 /// A host as a peer sees it after `facts` have been encoded and decoded.
-fn view(name: &str, facts: &HostFacts) -> HostView {
-    let (received, unreadable) = HostFacts::heard(Some(&facts.quick()), &facts.slow());
+fn peer_view(name: &str, facts: &HostFacts) -> HostView {
+    let (received, unreadable) = HostFacts::decode(Some(&facts.encode_report()), &facts.encode_metadata());
     assert_eq!(unreadable, 0);
-    let mut further = received.more_slow;
-    received.more_quick.iter().for_each(|(number, bytes)| further.put(number, bytes));
-    HostView { further, ..crate::rows::host(name) }
+    let mut optional_facts = received.metadata_facts;
+    received.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
+    HostView { further: optional_facts, ..crate::rows::host(name) }
 }
 
-fn host(list: Vec<Gpu>) -> HostView {
-    view("node1", &facts(list))
+fn host_with_gpus(list: Vec<Gpu>) -> HostView {
+    peer_view("node1", &gpu_facts(list))
 }
 
 /// The mask of the slots of `host` that match `request`, or 0 if there are too few.
-fn matching(host: &HostView, request: &str) -> u32 {
-    let request: peermon::facts::GpuWish = request.parse().unwrap();
-    if request.fits(host) == Some(true) { request.places(host) } else { 0 }
+fn matching_slots(host: &HostView, request: &str) -> u32 {
+    let request: peermon::facts::GpuRequest = request.parse().unwrap();
+    if request.fits(host) == Some(true) { request.slot_mask(host) } else { 0 }
 }

@@ -1,21 +1,21 @@
 //! The meaning of `--gpu`.
 
-use peermon::facts::{Gpu, GpuUnusable, GpuVendor, GpuWish};
+use peermon::facts::{Gpu, GpuRequest, GpuUnusable, GpuVendor};
 
-use super::{busy, host, idle, matching};
+use super::{busy_gpu, host_with_gpus, idle_gpu, matching_slots};
 
 #[test]
 fn common_spellings_match() {
-    let host = host(vec![idle("GeForce RTX 4090", 24_564); 2]);
+    let host = host_with_gpus(vec![idle_gpu("GeForce RTX 4090", 24_564); 2]);
     let accepted = "1|2|24G|2x24G|20g|24GB|2 x 20G|4090|2x4090|rtx4090|RTX-4090|rtx4090:2|gpu:4090:2|GPU:4090:2|gpu:2|rtx40*|*rtx*|\
                     nvidia|nvidia rtx 4090|NVIDIA GeForce RTX 4090";
     for request in accepted.split('|') {
-        assert_eq!(matching(&host, request), 0b11, "{request}");
-        let parsed: GpuWish = request.parse().unwrap();
+        assert_eq!(matching_slots(&host, request), 0b11, "{request}");
+        let parsed: GpuRequest = request.parse().unwrap();
         assert_eq!(parsed.to_string().parse(), Ok(parsed));
     }
     for request in ["3", "25G", "30000m", "2x3090", "1x5090", "rtx409", "4090:3", "amd", "a100"] {
-        assert_eq!(matching(&host, request), 0, "{request}");
+        assert_eq!(matching_slots(&host, request), 0, "{request}");
     }
 }
 
@@ -23,13 +23,17 @@ fn common_spellings_match() {
 fn similar_models_are_distinguished() {
     let models = ["A10", "A100 80GB PCIe", "RTX A1000", "L4", "L40S", "GeForce RTX 3080 Ti", "RX 7900 XTX"];
     for (slot, request) in ["a10", "a100", "a1000", "l4", "l40s", "3080ti", "7900xtx"].into_iter().enumerate() {
-        assert_eq!(matching(&host(models.map(|model| idle(model, 8_192)).to_vec()), request), 1 << slot, "{request}");
+        assert_eq!(
+            matching_slots(&host_with_gpus(models.map(|model| idle_gpu(model, 8_192)).to_vec()), request),
+            1 << slot,
+            "{request}"
+        );
     }
 }
 
 #[test]
-fn mistakes_are_explained() {
-    let error = |request: &str| request.parse::<GpuWish>().expect_err(request).to_string();
+fn invalid_gpu_requests_are_explained() {
+    let error = |request: &str| request.parse::<GpuRequest>().expect_err(request).to_string();
     for request in ["24", "2x24"] {
         assert!(error(request).contains("did you mean 24G"), "{request}");
     }
@@ -42,47 +46,55 @@ fn mistakes_are_explained() {
 }
 
 #[test]
-fn idle_cards_match_their_sold_size() {
-    for (mib, sold) in
+fn idle_cards_match_their_nominal_size() {
+    for (mib, nominal_gib) in
         [(24_564, 24), (23_034, 24), (46_068, 48), (15_360, 16), (11_264, 11), (81_559, 80), (143_771, 141)]
     {
-        let host = host(vec![idle("X", mib)]);
-        assert_eq!([sold, sold + 1].map(|size| matching(&host, &format!("{size}G"))), [1, 0], "{mib} MiB");
+        let host = host_with_gpus(vec![idle_gpu("X", mib)]);
+        assert_eq!(
+            [nominal_gib, nominal_gib + 1].map(|size| matching_slots(&host, &format!("{size}G"))),
+            [1, 0],
+            "{mib} MiB"
+        );
     }
-    let partly_used = host(vec![Gpu { memory_free_bytes: Some(19 << 30), ..idle("X", 24_564) }]);
-    assert_eq!(["18G", "20G"].map(|request| matching(&partly_used, request)), [1, 0]);
+    let partly_used = host_with_gpus(vec![Gpu { memory_free_bytes: Some(19 << 30), ..idle_gpu("X", 24_564) }]);
+    assert_eq!(["18G", "20G"].map(|request| matching_slots(&partly_used, request)), [1, 0]);
 }
 
 #[test]
-fn several_gpus_are_whole_cards_unless_mig_is_named() {
-    let host = host([vec![idle("A100 MIG 3g.20gb", 19_968); 2], vec![idle("A100", 40_960); 2]].concat());
-    let masks = ["1", "2", "2xa100", "3", "2xmig", "3g.20gb:2"].map(|request| matching(&host, request));
+fn multi_gpu_request_skips_mig_unless_named() {
+    let host =
+        host_with_gpus([vec![idle_gpu("A100 MIG 3g.20gb", 19_968); 2], vec![idle_gpu("A100", 40_960); 2]].concat());
+    let masks = ["1", "2", "2xa100", "3", "2xmig", "3g.20gb:2"].map(|request| matching_slots(&host, request));
     assert_eq!(masks, [0b1111, 0b1100, 0b1100, 0, 0b0011, 0b0011]);
 }
 
 #[test]
 fn vendors_are_not_mixed() {
-    let radeon = Gpu { vendor: GpuVendor::Amd, ..idle("Radeon RX 7900 XT", 20_464) };
-    let both = host(vec![idle("T4", 15_360), radeon.clone()]);
-    assert_eq!(["1", "2", "20G"].map(|request| matching(&both, request)), [0b01, 0, 0b10]);
-    let waiting = "1".parse::<GpuWish>().unwrap().even_busy();
-    assert_eq!(waiting.places(&host(vec![busy("T4", 15_360, "ada"), radeon])), 0b10);
+    let radeon = Gpu { vendor: GpuVendor::Amd, ..idle_gpu("Radeon RX 7900 XT", 20_464) };
+    let mixed_vendors = host_with_gpus(vec![idle_gpu("T4", 15_360), radeon.clone()]);
+    assert_eq!(["1", "2", "20G"].map(|request| matching_slots(&mixed_vendors, request)), [0b01, 0, 0b10]);
+    let waiting = "1".parse::<GpuRequest>().unwrap().including_busy();
+    assert_eq!(waiting.slot_mask(&host_with_gpus(vec![busy_gpu("T4", 15_360, "ada"), radeon])), 0b10);
 }
 
 #[test]
-fn only_working_gpus_are_awaited() {
-    let t4 = || idle("T4", 15_360);
-    let request = |text: &str| text.parse::<GpuWish>().unwrap();
-    let one_left = host(vec![t4().into_unusable(GpuUnusable::Failed), busy("T4", 15_360, "ada")]);
-    assert_eq!((request("1").fits(&one_left), request("16G").even_busy().places(&one_left)), (Some(false), 0b10));
-    assert_eq!(request("2").even_busy().fits(&one_left), Some(false));
-    assert_eq!(request("1").fits(&host(vec![Gpu { free: None, ..t4() }])), None);
-    assert_eq!(request("1").fits(&host(vec![Gpu { closed: true, ..t4() }])), Some(false));
+fn waiting_request_ignores_failed_gpus() {
+    let t4 = || idle_gpu("T4", 15_360);
+    let request = |text: &str| text.parse::<GpuRequest>().unwrap();
+    let one_working = host_with_gpus(vec![t4().into_unusable(GpuUnusable::Failed), busy_gpu("T4", 15_360, "ada")]);
+    assert_eq!(
+        (request("1").fits(&one_working), request("16G").including_busy().slot_mask(&one_working)),
+        (Some(false), 0b10)
+    );
+    assert_eq!(request("2").including_busy().fits(&one_working), Some(false));
+    assert_eq!(request("1").fits(&host_with_gpus(vec![Gpu { free: None, ..t4() }])), None);
+    assert_eq!(request("1").fits(&host_with_gpus(vec![Gpu { closed: true, ..t4() }])), Some(false));
 }
 
 #[test]
 fn refusal_says_that_gpus_must_share_a_host() {
-    let single = host(vec![idle("RTX 4090", 24_564)]);
+    let single_gpu_host = host_with_gpus(vec![idle_gpu("RTX 4090", 24_564)]);
     let filter: peermon::scheduler::placement::Filter = "gpu(2x24G)".parse().unwrap();
-    assert!(filter.counts(&[&single, &single])[0].contains("on one host"));
+    assert!(filter.mismatch_summaries(&[&single_gpu_host, &single_gpu_host])[0].contains("on one host"));
 }

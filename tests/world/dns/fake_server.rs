@@ -1,4 +1,4 @@
-//! A name server that does what real ones don't.
+//! A name server that misbehaves on request.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -17,75 +17,81 @@ use domain::utils::base64;
 
 use super::SECRET;
 
-/// What it does with a message.
+/// How the server responds to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
-    /// What is right.
-    Well,
-    /// This code.
+pub enum Action {
+    /// A correct response.
+    Correct,
+    /// A signed response with this code.
     Code(Rcode),
-    /// Right, and not signed.
+    /// A correct response without a signature.
     Unsigned,
-    /// This code, not signed.
+    /// An unsigned response with this code.
     UnsignedCode(Rcode),
-    /// This code, not signed, and then the right answer.
-    UnsignedCodeThenWell(Rcode),
-    /// This code, not signed, to a message with EDNS; else what is right.
+    /// An unsigned response with this code, then the correct response.
+    UnsignedCodeThenCorrect(Rcode),
+    /// An unsigned response with this code if the request uses EDNS, otherwise the correct response.
     NoEdns(Rcode),
-    /// Right, and signed with another secret.
+    /// A correct response with an invalid signature.
     ForgedSignature,
-    /// Right, and signed an hour ago.
-    OldSignature,
-    /// The answer to another message.
-    OtherId,
-    /// The answer to another question.
-    OtherQuestion,
-    /// Not an answer at all.
-    Question,
-    /// Two bytes.
-    Stump,
-    /// An answer to another message, and then the right one.
-    ForgedThenWell,
-    /// A message that says that it is not all.
+    /// A correct response signed an hour ago.
+    ExpiredSignature,
+    /// A response with the wrong message ID.
+    WrongId,
+    /// A response with the wrong question.
+    WrongQuestion,
+    /// A message without the response flag.
+    NotAResponse,
+    /// Only two bytes.
+    TooShort,
+    /// A response with the wrong message ID, then the correct response.
+    ForgedThenCorrect,
+    /// A response with the truncation flag.
     Truncated,
-    /// Right, and not from the zone itself.
-    FromCache,
-    /// Nothing.
-    Silence,
+    /// A correct response that is not authoritative.
+    NotAuthoritative,
+    /// No response.
+    NoResponse,
 }
 
-/// How it behaves.
+/// The fake server's configuration.
 #[derive(Clone, Debug)]
-pub struct Manners {
-    /// With what it signs and checks; `None`: it knows no key.
+pub struct Behavior {
+    /// The TSIG secret. With `None`, the server does not know the client's key.
     pub secret: Option<&'static str>,
-    /// How far its clock is ahead, in seconds.
-    pub ahead: i64,
-    /// To queries, one after another; the last one for ever.
-    pub to_queries: Vec<Act>,
-    /// To updates.
-    pub to_updates: Vec<Act>,
-    /// To whatever comes by TCP; `None`: it takes no connections.
-    pub by_tcp: Option<Act>,
+    /// How far the server's clock is ahead, in seconds.
+    pub clock_offset: i64,
+    /// Actions for successive queries. The last one repeats.
+    pub query_actions: Vec<Action>,
+    /// Actions for successive updates. The last one repeats.
+    pub update_actions: Vec<Action>,
+    /// The action for all TCP requests. With `None`, connections are refused.
+    pub tcp_action: Option<Action>,
 }
 
-impl Manners {
-    /// A server that does what is right, with the tests' key.
-    pub fn good() -> Self {
-        Self { secret: Some(SECRET), ahead: 0, to_queries: vec![Act::Well], to_updates: vec![Act::Well], by_tcp: None }
+impl Behavior {
+    /// A correct server that has the tests' key.
+    pub fn correct() -> Self {
+        Self {
+            secret: Some(SECRET),
+            clock_offset: 0,
+            query_actions: vec![Action::Correct],
+            update_actions: vec![Action::Correct],
+            tcp_action: None,
+        }
     }
 }
 
-/// It lives as long as the process.
+/// The server's threads run until the process exits.
 pub struct FakeServer {
     pub address: SocketAddr,
     queries: Arc<AtomicUsize>,
     updates: Arc<AtomicUsize>,
-    made: Arc<AtomicUsize>,
+    applied_updates: Arc<AtomicUsize>,
 }
 
 impl FakeServer {
-    pub fn with(manners: Manners) -> Self {
+    pub fn start(behavior: Behavior) -> Self {
         let (udp, tcp) = loop {
             let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
             if let Ok(tcp) = TcpListener::bind(udp.local_addr().unwrap()) {
@@ -96,169 +102,176 @@ impl FakeServer {
             address: udp.local_addr().unwrap(),
             queries: Arc::default(),
             updates: Arc::default(),
-            made: Arc::default(),
+            applied_updates: Arc::default(),
         };
-        let by_tcp = manners.by_tcp;
-        let answerer = Arc::new(Mutex::new(Answerer {
-            manners,
+        let tcp_action = behavior.tcp_action;
+        let responder = Arc::new(Mutex::new(Responder {
+            behavior,
             queries: Arc::clone(&server.queries),
             updates: Arc::clone(&server.updates),
-            made: Arc::clone(&server.made),
+            applied_updates: Arc::clone(&server.applied_updates),
         }));
-        if let Some(act) = by_tcp {
-            let answerer = Arc::clone(&answerer);
+        if let Some(action) = tcp_action {
+            let responder = Arc::clone(&responder);
             thread::spawn(move || {
                 while let Ok((mut stream, _)) = tcp.accept() {
                     let mut len = [0; 2];
                     stream.read_exact(&mut len).unwrap();
                     let mut message = vec![0; u16::from_be_bytes(len).into()];
                     stream.read_exact(&mut message).unwrap();
-                    for answer in answerer.lock().unwrap().answers(&message, Some(act)) {
-                        let _ = stream.write_all(&u16::try_from(answer.len()).unwrap().to_be_bytes());
-                        let _ = stream.write_all(&answer);
+                    for response in responder.lock().unwrap().respond(&message, Some(action)) {
+                        let _ = stream.write_all(&u16::try_from(response.len()).unwrap().to_be_bytes());
+                        let _ = stream.write_all(&response);
                     }
                 }
             });
         }
         thread::spawn(move || {
             let mut buffer = vec![0; 65_535];
-            while let Ok((len, from)) = udp.recv_from(&mut buffer) {
-                for answer in answerer.lock().unwrap().answers(&buffer[..len], None) {
-                    let _ = udp.send_to(&answer, from);
+            while let Ok((len, client_address)) = udp.recv_from(&mut buffer) {
+                for response in responder.lock().unwrap().respond(&buffer[..len], None) {
+                    let _ = udp.send_to(&response, client_address);
                 }
             }
         });
         server
     }
 
-    /// How many queries and updates came.
-    pub fn came(&self) -> (usize, usize) {
+    /// The numbers of queries and updates received.
+    pub fn request_counts(&self) -> (usize, usize) {
         (self.queries.load(Ordering::SeqCst), self.updates.load(Ordering::SeqCst))
     }
 
-    /// How many updates it would have made.
-    pub fn made(&self) -> usize {
-        self.made.load(Ordering::SeqCst)
+    /// The number of updates that a real server would have applied.
+    pub fn applied_updates(&self) -> usize {
+        self.applied_updates.load(Ordering::SeqCst)
     }
 }
 
-struct Answerer {
-    manners: Manners,
+struct Responder {
+    behavior: Behavior,
     queries: Arc<AtomicUsize>,
     updates: Arc<AtomicUsize>,
-    made: Arc<AtomicUsize>,
+    applied_updates: Arc<AtomicUsize>,
 }
 
-impl Answerer {
-    fn answers(&mut self, bytes: &[u8], act: Option<Act>) -> Vec<Vec<u8>> {
+impl Responder {
+    fn respond(&mut self, bytes: &[u8], action: Option<Action>) -> Vec<Vec<u8>> {
         let mut message = Message::from_octets(bytes.to_vec()).unwrap();
         let is_update = message.header().opcode() == Opcode::UPDATE;
-        let (count, acts) = if is_update {
-            (&self.updates, &self.manners.to_updates)
+        let (count, actions) = if is_update {
+            (&self.updates, &self.behavior.update_actions)
         } else {
-            (&self.queries, &self.manners.to_queries)
+            (&self.queries, &self.behavior.query_actions)
         };
-        let turn = count.fetch_add(1, Ordering::SeqCst);
-        let act = act.unwrap_or(acts[turn.min(acts.len() - 1)]);
-        if act == Act::Silence {
+        let index = count.fetch_add(1, Ordering::SeqCst);
+        let action = action.unwrap_or(actions[index.min(actions.len() - 1)]);
+        if action == Action::NoResponse {
             return Vec::new();
         }
-        let now = |shift: i64| {
+        let now = |offset_seconds: i64| {
             let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-            Time48::from_u64(seconds.checked_add_signed(shift).unwrap())
+            Time48::from_u64(seconds.checked_add_signed(offset_seconds).unwrap())
         };
-        // Who signed it?
-        let store =
-            key(self.manners.secret.unwrap_or(SECRET), if self.manners.secret.is_some() { "k" } else { "other" });
-        let transaction = match ServerTransaction::request(&store, &mut message, now(self.manners.ahead)) {
+        // Verify the request's signature.
+        let server_key =
+            key(self.behavior.secret.unwrap_or(SECRET), if self.behavior.secret.is_some() { "k" } else { "other" });
+        let transaction = match ServerTransaction::request(&server_key, &mut message, now(self.behavior.clock_offset)) {
             Ok(transaction) => transaction,
             Err(error) => {
                 let is_wrong_secret = error.error() == TsigRcode::FORMERR;
                 let mut bytes = error.build_message(&message, MessageBuilder::new_vec()).unwrap().finish();
                 if is_wrong_secret {
-                    // The library has another word for it than servers. Behind the code there is an empty field's length.
-                    let place = bytes.len() - 4;
-                    bytes[place..place + 2].copy_from_slice(&TsigRcode::BADSIG.to_int().to_be_bytes());
+                    // The library reports FORMERR where servers report BADSIG. A zero length follows the code.
+                    let offset = bytes.len() - 4;
+                    bytes[offset..offset + 2].copy_from_slice(&TsigRcode::BADSIG.to_int().to_be_bytes());
                 }
                 return vec![bytes];
             }
         };
-        let act = match act {
-            Act::NoEdns(code) if message.opt().is_some() => Act::UnsignedCode(code),
-            Act::NoEdns(_) => Act::Well,
+        let action = match action {
+            Action::NoEdns(code) if message.opt().is_some() => Action::UnsignedCode(code),
+            Action::NoEdns(_) => Action::Correct,
             other => other,
         };
-        if is_update && matches!(act, Act::Well | Act::ForgedThenWell | Act::UnsignedCodeThenWell(_)) {
-            self.made.fetch_add(1, Ordering::SeqCst);
+        if is_update
+            && matches!(action, Action::Correct | Action::ForgedThenCorrect | Action::UnsignedCodeThenCorrect(_))
+        {
+            self.applied_updates.fetch_add(1, Ordering::SeqCst);
         }
-        let mut answer = answer_to(&message, act);
-        let signed = |mut answer: AdditionalBuilder<Vec<u8>>, shift: i64| {
+        let mut response = build_response(&message, action);
+        let sign = |mut response: AdditionalBuilder<Vec<u8>>, offset_seconds: i64| {
             if let Some(transaction) = transaction.clone() {
-                transaction.answer(&mut answer, now(shift)).unwrap();
+                transaction.answer(&mut response, now(offset_seconds)).unwrap();
             }
-            answer.finish()
+            response.finish()
         };
-        match act {
-            Act::Unsigned | Act::UnsignedCode(_) => vec![answer.finish()],
-            Act::UnsignedCodeThenWell(code) => {
-                vec![answer_to(&message, Act::Code(code)).finish(), signed(answer, 0)]
+        match action {
+            Action::Unsigned | Action::UnsignedCode(_) => vec![response.finish()],
+            Action::UnsignedCodeThenCorrect(code) => {
+                vec![build_response(&message, Action::Code(code)).finish(), sign(response, 0)]
             }
-            Act::OldSignature => vec![signed(answer, -3600)],
-            Act::ForgedSignature => {
-                let mut bytes = signed(answer, 0);
-                // Within the signature: it is followed by id, error and a length, each of two bytes.
-                let place = bytes.len() - 10;
-                bytes[place] ^= 1;
+            Action::ExpiredSignature => vec![sign(response, -3600)],
+            Action::ForgedSignature => {
+                let mut bytes = sign(response, 0);
+                // Corrupt the MAC, which is followed by the ID, the error and a length of two bytes each.
+                let offset = bytes.len() - 10;
+                bytes[offset] ^= 1;
                 vec![bytes]
             }
-            Act::OtherId => {
-                let id = answer.header().id();
-                answer.header_mut().set_id(!id);
-                vec![answer.finish()]
+            Action::WrongId => {
+                let id = response.header().id();
+                response.header_mut().set_id(!id);
+                vec![response.finish()]
             }
-            Act::Question => {
-                answer.header_mut().set_qr(false);
-                vec![signed(answer, 0)]
+            Action::NotAResponse => {
+                response.header_mut().set_qr(false);
+                vec![sign(response, 0)]
             }
-            Act::Stump => vec![bytes[..2].to_vec()],
-            Act::ForgedThenWell => {
-                let mut forged = answer_to(&message, act);
+            Action::TooShort => vec![bytes[..2].to_vec()],
+            Action::ForgedThenCorrect => {
+                let mut forged = build_response(&message, action);
                 let id = forged.header().id();
                 forged.header_mut().set_id(!id);
-                vec![forged.finish(), signed(answer, 0)]
+                vec![forged.finish(), sign(response, 0)]
             }
-            Act::Well | Act::Code(_) | Act::NoEdns(_) | Act::OtherQuestion | Act::Truncated | Act::FromCache => {
-                vec![signed(answer, 0)]
+            Action::Correct
+            | Action::Code(_)
+            | Action::NoEdns(_)
+            | Action::WrongQuestion
+            | Action::Truncated
+            | Action::NotAuthoritative => {
+                vec![sign(response, 0)]
             }
-            Act::Silence => Vec::new(),
+            Action::NoResponse => Vec::new(),
         }
     }
 }
 
-/// Not signed yet.
-fn answer_to(message: &Message<Vec<u8>>, act: Act) -> AdditionalBuilder<Vec<u8>> {
-    let code = if let Act::Code(code) | Act::UnsignedCode(code) = act { code } else { Rcode::NOERROR };
+/// Builds an unsigned response.
+fn build_response(message: &Message<Vec<u8>>, action: Action) -> AdditionalBuilder<Vec<u8>> {
+    let code = if let Action::Code(code) | Action::UnsignedCode(code) = action { code } else { Rcode::NOERROR };
     let mut builder = MessageBuilder::new_vec();
     let header = builder.header_mut();
     header.set_id(message.header().id());
     header.set_qr(true);
     header.set_opcode(message.header().opcode());
     header.set_rcode(code);
-    header.set_aa(act != Act::FromCache);
-    header.set_tc(act == Act::Truncated);
-    let mut question = builder.question();
-    let asked = message.sole_question().unwrap();
-    if act == Act::OtherQuestion {
-        question.push((Name::vec_from_str("www.example.org").unwrap(), Rtype::A)).unwrap();
+    header.set_aa(action != Action::NotAuthoritative);
+    header.set_tc(action == Action::Truncated);
+    let mut question_builder = builder.question();
+    let request_question = message.sole_question().unwrap();
+    if action == Action::WrongQuestion {
+        question_builder.push((Name::vec_from_str("www.example.org").unwrap(), Rtype::A)).unwrap();
     } else {
-        question.push(asked).unwrap();
+        question_builder.push(request_question).unwrap();
     }
-    let mut answer = question.answer();
-    if asked.qtype() == Rtype::A && code == Rcode::NOERROR {
-        // One host that nobody knows.
-        answer.push((asked.qname(), Ttl::from_secs(30), A::new([192, 0, 2, 99].into()))).unwrap();
+    let mut response = question_builder.answer();
+    if request_question.qtype() == Rtype::A && code == Rcode::NOERROR {
+        // An address that belongs to no known host.
+        response.push((request_question.qname(), Ttl::from_secs(30), A::new([192, 0, 2, 99].into()))).unwrap();
     }
-    answer.additional()
+    response.additional()
 }
 
 fn key(secret: &str, name: &str) -> Key {

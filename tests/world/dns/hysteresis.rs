@@ -1,10 +1,10 @@
-//! How often a name changes in a day, in virtual time.
+//! How often a name's records change during a simulated day.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use peermon::model::HostView;
-use peermon::scheduler::placement::dns_selection::{Families, Publishing};
+use peermon::scheduler::placement::dns_selection::{AddressFamilies, DnsSelection};
 use peermon::scheduler::placement::{Criteria, Policy, rank};
 use rand::Rng;
 use rand_pcg::Pcg64Mcg;
@@ -14,35 +14,35 @@ use super::lab_host;
 /// One run a minute, for a day.
 const RUNS: u64 = 1_440;
 
-/// Loads per core that walk: each minute a step, and a pull to the mean (AR(1)).
-struct Walk {
-    dice: Pcg64Mcg,
+/// Per-core loads that follow a mean-reverting random walk (AR(1)) with one step a minute.
+struct LoadWalk {
+    rng: Pcg64Mcg,
     loads: Vec<f64>,
     cores: Vec<u32>,
 }
 
-/// What a walk's load tends to, its longest step in a minute, and how much of the distance from the mean is left after one.
-const MEAN: f64 = 0.6;
-const STEP: f64 = 0.1;
-const LEFT: f64 = 0.98;
+/// The walk's mean, its largest step, and the share of the distance from the mean that remains after a step.
+const MEAN_LOAD: f64 = 0.6;
+const MAX_STEP: f64 = 0.1;
+const DECAY: f64 = 0.98;
 
-/// Of which the hosts have one each.
-const CORES: [u32; 6] = [2, 4, 8, 16, 32, 64];
+/// The possible core counts.
+const CORE_COUNTS: [u32; 6] = [2, 4, 8, 16, 32, 64];
 
-impl Walk {
+impl LoadWalk {
     fn new(seed: u64) -> Self {
-        let mut dice = Pcg64Mcg::new(u128::from(seed) << 64 | 0x2b99_2ddf_a232_49d7);
-        let cores = (0..100).map(|_| CORES[dice.next_u32() as usize % CORES.len()]).collect();
-        let mut walk = Self { dice, loads: vec![MEAN; 100], cores };
-        // Three hours to get where it tends to.
+        let mut rng = Pcg64Mcg::new(u128::from(seed) << 64 | 0x2b99_2ddf_a232_49d7);
+        let cores = (0..100).map(|_| CORE_COUNTS[rng.next_u32() as usize % CORE_COUNTS.len()]).collect();
+        let mut walk = Self { rng, loads: vec![MEAN_LOAD; 100], cores };
+        // Warm up for three hours to reach the steady state.
         (0..180).for_each(|_| walk.step());
         walk
     }
 
     fn step(&mut self) {
         for load in &mut self.loads {
-            let step = (f64::from(self.dice.next_u32()) / f64::from(u32::MAX) * 2.0 - 1.0) * STEP;
-            *load = (MEAN + (*load - MEAN) * LEFT + step).max(0.0);
+            let step = (f64::from(self.rng.next_u32()) / f64::from(u32::MAX) * 2.0 - 1.0) * MAX_STEP;
+            *load = (MEAN_LOAD + (*load - MEAN_LOAD) * DECAY + step).max(0.0);
         }
     }
 
@@ -57,59 +57,76 @@ impl Walk {
 
 const POLICY: Policy = Policy::Balanced { delta: Policy::CPU_DELTA };
 
-/// What came of a day.
-struct Day {
-    /// Runs that changed the name.
+/// The result of a simulated day.
+struct DayStats {
+    /// Runs that changed the records.
     changes: u32,
-    /// Hosts that came.
-    came: usize,
-    /// The mean of what the published cost.
+    /// Hosts that were added.
+    added_hosts: usize,
+    /// The mean cost of the published hosts.
     cost: f64,
 }
 
-/// A day in which published hosts stay by `stays`; `None`: by nothing.
-fn day(seed: u64, stays: Option<Policy>) -> Day {
-    let rules = Publishing {
+/// Simulates a day. The `retention` policy decides which published hosts remain; `None` disables hysteresis.
+fn simulate_day(seed: u64, retention: Option<Policy>) -> DayStats {
+    let rules = DnsSelection {
         count: 5,
-        hysteresis: Publishing::HYSTERESIS,
-        families: Families::Both,
+        hysteresis: DnsSelection::HYSTERESIS,
+        families: AddressFamilies::Both,
         networks: Default::default(),
     };
-    let mut walk = Walk::new(seed);
+    let mut walk = LoadWalk::new(seed);
     let mut published: BTreeSet<IpAddr> = BTreeSet::new();
-    let mut day = Day { changes: 0, came: 0, cost: 0.0 };
+    let mut stats = DayStats { changes: 0, added_hosts: 0, cost: 0.0 };
     for run in 0..RUNS {
         walk.step();
         let hosts = walk.hosts();
-        let ranking = rank(&hosts, &Criteria::all(POLICY), run);
-        let chosen = match &stays {
+        let ranking = rank(&hosts, &Criteria::any_host(POLICY), run);
+        let chosen = match &retention {
             Some(policy) => rules.choose(policy, &ranking.eligible, &published),
             None => rules.choose(&POLICY, &ranking.eligible, &BTreeSet::new()),
         };
-        day.cost += chosen.iter().map(|ranked| ranked.cost.total()).sum::<f64>() / chosen.len() as f64 / RUNS as f64;
-        let now: BTreeSet<IpAddr> = chosen.iter().map(|ranked| ranked.host.address).collect();
-        day.changes += u32::from(now != published);
-        day.came += now.difference(&published).count();
-        published = now;
+        stats.cost += chosen.iter().map(|ranked| ranked.cost.total()).sum::<f64>() / chosen.len() as f64 / RUNS as f64;
+        let current: BTreeSet<IpAddr> = chosen.iter().map(|ranked| ranked.host.address).collect();
+        stats.changes += u32::from(current != published);
+        stats.added_hosts += current.difference(&published).count();
+        published = current;
     }
-    day
+    stats
 }
 
 #[test]
-fn with_hysteresis_a_name_changes_less_than_a_third_as_often_and_its_hosts_are_hardly_worse() {
+fn hysteresis_reduces_changes_at_little_extra_cost() {
     for seed in 1..=5 {
-        let without = day(seed, None);
-        let print = |what: &str, day: &Day| {
-            let worse = (day.cost / without.cost - 1.0) * 100.0;
-            let Day { changes, came, cost } = day;
-            eprintln!("seed {seed}, {what}: {changes} changes, {came} newcomers, mean cost {cost:.3} ({worse:+.1} %)");
+        let baseline = simulate_day(seed, None);
+        let print = |label: &str, stats: &DayStats| {
+            let extra_cost_percent = (stats.cost / baseline.cost - 1.0) * 100.0;
+            let DayStats { changes, added_hosts, cost } = stats;
+            eprintln!(
+                "seed {seed}, {label}: {changes} changes, {added_hosts} hosts added, mean cost {cost:.3} ({extra_cost_percent:+.1} %)"
+            );
         };
-        print("no hysteresis", &without);
-        print("15 % of the cost alone", &day(seed, Some(Policy::Balanced { delta: 0.0 })));
-        let with = day(seed, Some(POLICY));
-        print("15 % above equals", &with);
-        assert!(with.changes * 3 < without.changes, "seed {seed}: {} of {}", with.changes, without.changes);
-        assert!(with.came * 3 < without.came, "seed {seed}: {} of {}", with.came, without.came);
-        assert!(with.cost < without.cost * 1.1, "seed {seed}: {} after {}", with.cost, without.cost);
+        print("no hysteresis", &baseline);
+        print("15 % of the cost alone", &simulate_day(seed, Some(Policy::Balanced { delta: 0.0 })));
+        let with_hysteresis = simulate_day(seed, Some(POLICY));
+        print("15 % above the tie margin", &with_hysteresis);
+        assert!(
+            with_hysteresis.changes * 3 < baseline.changes,
+            "seed {seed}: {} of {}",
+            with_hysteresis.changes,
+            baseline.changes
+        );
+        assert!(
+            with_hysteresis.added_hosts * 3 < baseline.added_hosts,
+            "seed {seed}: {} of {}",
+            with_hysteresis.added_hosts,
+            baseline.added_hosts
+        );
+        assert!(
+            with_hysteresis.cost < baseline.cost * 1.1,
+            "seed {seed}: {} after {}",
+            with_hysteresis.cost,
+            baseline.cost
+        );
     }
 }

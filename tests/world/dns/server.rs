@@ -1,4 +1,4 @@
-//! Real name servers on loopback: started with a folder of their own at a high port, and killed by their process id.
+//! Real name servers on loopback. Each has its own directory and a high port, and is killed by process ID.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -10,19 +10,19 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-/// Longer than any server here takes to start or to end.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Longer than any of these servers takes to start or stop.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running name server.
 pub struct Server {
-    folder: TempDir,
+    dir: TempDir,
     pub port: u16,
     command: fn(&Path) -> Command,
     zones: Vec<String>,
     child: Option<Child>,
 }
 
-/// What a test's zones look like: `{D}` in a configuration is the server's folder, `{P}` its port.
+/// The contents of every test zone. In a configuration, `{D}` is the server's directory and `{P}` is its port.
 pub const ZONE: &str = "$TTL 30
 @ IN SOA ns hostmaster 1 60 60 3600 30
 @ IN NS ns
@@ -39,11 +39,11 @@ other IN A 192.0.2.7
 *.wild2 IN A 192.0.2.8
 ";
 
-/// What PowerDNS's database is made from.
+/// The schema of the PowerDNS database.
 const SCHEMA: &str = "/usr/share/doc/pdns-backend-sqlite3/schema.sqlite3.sql";
 
-/// Makes the database, where there is none yet, and becomes the server.
-const POWERDNS: &str = r#"
+/// Creates the database if it is missing, then executes the server.
+const POWERDNS_SCRIPT: &str = r#"
 if [ ! -e db ]; then
     python3 -c 'import sqlite3, sys; sqlite3.connect("db").executescript(open(sys.argv[1]).read())' "$0"
     sh -e ./zones
@@ -52,51 +52,51 @@ exec pdns_server --config-dir=.
 "#;
 
 impl Server {
-    /// BIND with these zones, and the rest of its configuration. `None`: there is none here.
+    /// Starts BIND with these zones and extra configuration. `None` if it is not installed.
     pub fn bind(configuration: &str, zones: &[&str]) -> Option<Self> {
-        Self::bind_at("", configuration, zones)
+        Self::bind_with_listen("", configuration, zones)
     }
 
-    /// The same for all hosts of the network that the test made, at the port that resolvers ask.
-    pub fn bind_for_all(configuration: &str, zones: &[&str]) -> Option<Self> {
-        Self::bind_at("listen-on port 53 { any; };", configuration, zones)
+    /// Like `bind`, but also listens on port 53 for all hosts of the test's network.
+    pub fn bind_on_port_53(configuration: &str, zones: &[&str]) -> Option<Self> {
+        Self::bind_with_listen("listen-on port 53 { any; };", configuration, zones)
     }
 
-    fn bind_at(listen: &str, configuration: &str, zones: &[&str]) -> Option<Self> {
+    fn bind_with_listen(listen: &str, configuration: &str, zones: &[&str]) -> Option<Self> {
         if !is_installed("named") {
             return None;
         }
-        let head = r#"options { directory "{D}"; pid-file "{D}/named.pid"; session-keyfile "{D}/session.key";
+        let base_config = r#"options { directory "{D}"; pid-file "{D}/named.pid"; session-keyfile "{D}/session.key";
             managed-keys-directory "{D}"; listen-on port {P} { 127.0.0.1; }; listen-on-v6 port {P} { ::1; }; recursion no;
             dnssec-validation no; empty-zones-enable no; notify no; allow-transfer { 127.0.0.1; }; };
             "#;
-        // Without this word BIND would make a channel of its own, one for all servers of this machine.
+        // Without a `controls` statement, BIND opens a default control port that all instances would share.
         let controls = if configuration.contains("controls {") { "" } else { "controls { };" };
-        let head = head.replace("options {", &format!("options {{ {listen}"));
-        let configuration = format!("{head}{controls}{configuration}");
-        Some(Self::start(&[("named.conf", &configuration)], zones, |folder| {
+        let base_config = base_config.replace("options {", &format!("options {{ {listen}"));
+        let configuration = format!("{base_config}{controls}{configuration}");
+        Some(Self::start(&[("named.conf", &configuration)], zones, |dir| {
             let mut command = Command::new("named");
-            command.args(["-g", "-n", "1", "-c"]).arg(folder.join("named.conf"));
+            command.args(["-g", "-n", "1", "-c"]).arg(dir.join("named.conf"));
             command
         }))
     }
 
-    /// Knot with these zones, and the rest of its configuration. `None`: there is none here.
+    /// Starts Knot with these zones and extra configuration. `None` if it is not installed.
     pub fn knot(configuration: &str, zones: &[&str]) -> Option<Self> {
         if !is_installed("knotd") {
             return None;
         }
-        let head = "server:\n  rundir: {D}\n  listen: 127.0.0.1@{P}\n  background-workers: 1\n  udp-workers: 1\n  \
+        let base_config = "server:\n  rundir: {D}\n  listen: 127.0.0.1@{P}\n  background-workers: 1\n  udp-workers: 1\n  \
                     tcp-workers: 1\ndatabase:\n  storage: {D}\nlog:\n  - target: stderr\n    any: info\n";
-        let configuration = format!("{head}{configuration}");
-        Some(Self::start(&[("knot.conf", &configuration)], zones, |folder| {
+        let configuration = format!("{base_config}{configuration}");
+        Some(Self::start(&[("knot.conf", &configuration)], zones, |dir| {
             let mut command = Command::new("knotd");
-            command.arg("-c").arg(folder.join("knot.conf"));
+            command.arg("-c").arg(dir.join("knot.conf"));
             command
         }))
     }
 
-    /// PowerDNS with these zones, where `key` is one that may change all of the first. `None`: there is none here.
+    /// Starts PowerDNS with these zones. `key` may update all of the first zone. `None` if it is not installed.
     pub fn powerdns((key, secret): (&str, &str), zones: &[&str]) -> Option<Self> {
         if !is_installed("pdns_server") || !is_installed("python3") || !Path::new(SCHEMA).exists() {
             return None;
@@ -104,43 +104,44 @@ impl Server {
         let configuration = "launch=gsqlite3\ngsqlite3-database={D}/db\ndnsupdate=yes\nallow-dnsupdate-from=\n\
             local-address=127.0.0.1\nlocal-port={P}\nsocket-dir={D}\ndaemon=no\nguardian=no\ndisable-syslog=yes\n\
             security-poll-suffix=\ndname-processing=yes\n";
-        let mut made =
+        let mut setup_script =
             format!("run() {{ pdnsutil --config-dir=. \"$@\"; }}\nrun import-tsig-key {key} hmac-sha256 {secret}\n");
         for zone in zones {
-            made += &format!("run load-zone {zone} {zone}.db\nrun set-meta {zone} ALLOW-DNSUPDATE-FROM 127.0.0.0/8\n");
+            setup_script +=
+                &format!("run load-zone {zone} {zone}.db\nrun set-meta {zone} ALLOW-DNSUPDATE-FROM 127.0.0.0/8\n");
         }
-        made += &format!("run set-meta {} TSIG-ALLOW-DNSUPDATE {key}\n", zones[0]);
-        Some(Self::start(&[("pdns.conf", configuration), ("zones", &made)], zones, |_| {
+        setup_script += &format!("run set-meta {} TSIG-ALLOW-DNSUPDATE {key}\n", zones[0]);
+        Some(Self::start(&[("pdns.conf", configuration), ("zones", &setup_script)], zones, |_| {
             let mut command = Command::new("sh");
-            command.args(["-c", POWERDNS, SCHEMA]);
+            command.args(["-c", POWERDNS_SCRIPT, SCHEMA]);
             command
         }))
     }
 
     fn start(files: &[(&str, &str)], zones: &[&str], command: fn(&Path) -> Command) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         for zone in zones {
-            fs::write(folder.path().join(format!("{zone}.db")), ZONE).unwrap();
+            fs::write(dir.path().join(format!("{zone}.db")), ZONE).unwrap();
         }
         let port = free_port();
-        let path = folder.path().to_str().unwrap();
+        let path = dir.path().to_str().unwrap();
         for (name, text) in files {
             let text = text.replace("{D}", path).replace("{P}", &port.to_string());
-            fs::write(folder.path().join(name), text).unwrap();
+            fs::write(dir.path().join(name), text).unwrap();
         }
         let zones = zones.iter().map(|zone| (*zone).to_owned()).collect();
-        let mut server = Self { folder, port, command, zones, child: None };
-        server.start_again();
+        let mut server = Self { dir, port, command, zones, child: None };
+        server.launch();
         server
     }
 
-    /// Where it was killed.
-    pub fn start_again(&mut self) {
+    /// Starts the server, or restarts it after `kill`.
+    pub fn launch(&mut self) {
         let log = File::create(self.path("log")).unwrap();
-        let mut command = (self.command)(self.folder.path());
-        command.current_dir(self.folder.path()).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        let mut command = (self.command)(self.dir.path());
+        command.current_dir(self.dir.path()).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         self.child = Some(command.spawn().unwrap());
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + STARTUP_TIMEOUT;
         while self.zones.iter().any(|zone| self.dig(&format!("{zone} SOA")).is_empty()) {
             let has_ended = self.child.as_mut().is_none_or(|child| child.try_wait().unwrap().is_some());
             assert!(Instant::now() < deadline && !has_ended, "{}", self.log());
@@ -148,25 +149,25 @@ impl Server {
         }
     }
 
-    /// A file in its folder.
+    /// The path of a file in the server's directory.
     pub fn path(&self, name: &str) -> std::path::PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     pub fn log(&self) -> String {
         fs::read_to_string(self.path("log")).unwrap()
     }
 
-    /// As `--server` takes it.
+    /// The value for `--server`.
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// The lines that `dig +short` prints; nothing where nobody answers.
-    pub fn dig(&self, question: &str) -> Vec<String> {
+    /// The lines that `dig +short` prints. Empty if the server does not respond.
+    pub fn dig(&self, query: &str) -> Vec<String> {
         let output = Command::new("dig")
             .args(["@127.0.0.1", "-p", &self.port.to_string(), "+short", "+time=2", "+tries=1"])
-            .args(question.split_whitespace())
+            .args(query.split_whitespace())
             .output()
             .unwrap();
         if !output.status.success() {
@@ -175,12 +176,12 @@ impl Server {
         String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect()
     }
 
-    /// The set of that name and type.
-    pub fn set(&self, question: &str) -> BTreeSet<String> {
-        self.dig(question).into_iter().collect()
+    /// The record set for a name and type.
+    pub fn record_set(&self, query: &str) -> BTreeSet<String> {
+        self.dig(query).into_iter().collect()
     }
 
-    /// All of a zone, sorted, without what a DNS server changes by itself.
+    /// All records of a zone, sorted, with normalized white space.
     pub fn records(&self, zone: &str) -> BTreeSet<String> {
         let port = self.port.to_string();
         let arguments = ["@127.0.0.1", "-p", &port, zone, "AXFR", "+noall", "+answer", "+time=2"];
@@ -209,11 +210,11 @@ impl Drop for Server {
 }
 
 pub fn is_installed(program: &str) -> bool {
-    let found = |folder: &str| Path::new(folder).join(program).exists();
-    std::env::var("PATH").unwrap_or_default().split(':').any(found)
+    let contains_program = |dir: &str| Path::new(dir).join(program).exists();
+    std::env::var("PATH").unwrap_or_default().split(':').any(contains_program)
 }
 
-/// A port that is free for UDP and TCP just now.
+/// A port that is currently free for both UDP and TCP.
 pub fn free_port() -> u16 {
     loop {
         let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();

@@ -1,31 +1,31 @@
 //! Dask, torchrun, DeepSpeed, GNU parallel and Ansible, on hosts that each have a network namespace and an sshd.
 
-use crate::doc_pages::page;
+use crate::doc_pages::read_page;
 use crate::jobs::lab::run_on_network;
 use crate::machine::SOURCE;
-use crate::readme::blocks;
+use crate::readme::code_blocks;
 use crate::skip;
 
 /// Where .ci/tools.sh installs the Python environments.
-const ENVIRONMENTS: &str = "/var/cache/peermon-tests";
+const PYTHON_ENVS_DIR: &str = "/var/cache/peermon-tests";
 
 /// Shell commands that create `/tmp/NAME`.
-fn file(name: &str, text: &str) -> String {
+fn write_file_script(name: &str, text: &str) -> String {
     format!("cat >/tmp/{name} <<'END_OF_FILE'\n{text}\nEND_OF_FILE\n")
 }
 
 /// Shell commands that save the documented example containing `marker` as `/tmp/example`.
-fn example(document: &str, marker: &str) -> String {
-    let mut texts = blocks(&page(document)).into_iter().map(|block| block.lines.join("\n"));
-    file("example", &texts.find(|text| text.contains(marker)).unwrap())
+fn write_example_script(document: &str, marker: &str) -> String {
+    let mut texts = code_blocks(&read_page(document)).into_iter().map(|block| block.lines.join("\n"));
+    write_file_script("example", &texts.find(|text| text.contains(marker)).unwrap())
 }
 
 /// Runs `script` with a Python environment activated.
 #[track_caller]
-fn run_in(environment: &str, script: &str) {
-    let prefix = format!("{ENVIRONMENTS}/{environment}");
-    if !skip::without(&[&format!("{prefix}/installed")]) {
-        let guard = file("sitecustomize.py", include_str!("sitecustomize.py"));
+fn run_in_environment(environment: &str, script: &str) {
+    let prefix = format!("{PYTHON_ENVS_DIR}/{environment}");
+    if !skip::unless_installed(&[&format!("{prefix}/installed")]) {
+        let guard = write_file_script("sitecustomize.py", include_str!("sitecustomize.py"));
         run_on_network(&format!(
             "{guard}export PATH={prefix}/bin:$PATH PYTHONPATH='/tmp:{SOURCE}/packaging/python'\n{script}\n\
              exits 1 '' cat /tmp/lab/outside.log"
@@ -35,9 +35,10 @@ fn run_in(environment: &str, script: &str) {
 
 /// Runs a function of `dask_scenarios.py` on hosts with these numbers of GPUs.
 #[track_caller]
-fn dask(gpus: &str, scenario: &str) {
-    let files = file("scenarios.py", include_str!("dask_scenarios.py")) + &example("jobs.md", "LabCluster(");
-    run_in(
+fn run_dask_scenario(gpus: &str, scenario: &str) {
+    let files = write_file_script("scenarios.py", include_str!("dask_scenarios.py"))
+        + &write_example_script("jobs.md", "LabCluster(");
+    run_in_environment(
         "dask",
         &format!("{files}start_network {gpus}\ndeclare -f >/tmp/lab/functions\npython /tmp/scenarios.py {scenario}"),
     );
@@ -45,37 +46,40 @@ fn dask(gpus: &str, scenario: &str) {
 
 #[test]
 fn dask_survives_power_loss_and_console_user() {
-    dask("0 0 0 0", "faults");
+    run_dask_scenario("0 0 0 0", "faults");
 }
 
 #[test]
 fn dask_is_private_and_scales() {
-    dask("1 1", "lifecycle");
+    run_dask_scenario("1 1", "lifecycle");
 }
 
 #[test]
 fn dask_reports_errors() {
-    dask("0", "errors");
+    run_dask_scenario("0", "errors");
 }
 
 #[test]
 fn parallel_survives_power_loss_and_console_user() {
-    run_on_network(&(example("integrations.md", "live-hosts") + include_str!("parallel.bash")));
+    run_on_network(&(write_example_script("integrations.md", "live-hosts") + include_str!("parallel.bash")));
 }
 
 #[test]
 fn ansible_does_not_expand_user_text() {
-    if !skip::without(&["/usr/bin/ansible"]) {
+    if !skip::unless_installed(&["/usr/bin/ansible"]) {
         run_on_network(include_str!("ansible.bash"));
     }
 }
 
 #[test]
 fn torch_all_reduce() {
-    run_in("torch", include_str!("torchrun.bash"));
+    run_in_environment("torch", include_str!("torchrun.bash"));
 }
 
 #[test]
 fn torch_deepspeed_gets_free_gpus() {
-    run_in("torch", &(example("integrations.md", "--print-include") + include_str!("deepspeed.bash")));
+    run_in_environment(
+        "torch",
+        &(write_example_script("integrations.md", "--print-include") + include_str!("deepspeed.bash")),
+    );
 }

@@ -7,7 +7,7 @@ umask 022
 export PEERMON_CLIENT_PORT=1
 NET=127.0.0
 
-# entry HOST: sets `enter` to the words that run a program on that host. network.bash replaces both functions.
+# entry HOST: sets `enter` to the command prefix for that host. network.bash replaces both functions.
 entry() { enter=(); }
 create_host() { :; }
 

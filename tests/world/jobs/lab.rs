@@ -9,18 +9,18 @@ use crate::skip;
 #[track_caller]
 pub fn run(script: &str) -> Option<String> {
     let tools = ["/usr/bin/ssh", "/usr/sbin/sshd", "/usr/bin/parallel", "/usr/bin/python3"];
-    if skip::without(&tools) || skip::without_root("can start an sshd that accepts root") {
+    if skip::unless_installed(&tools) || skip::unless_root("can start an sshd that accepts root") {
         return None;
     }
     let machine = Machine::new("lab")?;
     fs::write(machine.path("/tmp/script"), format!("{}\n{script}", include_str!("lab.bash"))).unwrap();
     // Files, because background processes would keep a pipe open.
     let status = machine.shell("timeout 600 bash /tmp/script >/tmp/stdout 2>/tmp/stderr").code;
-    assert_eq!(status, Some(0), "{}", machine.said("cat /tmp/stdout /tmp/stderr"));
-    Some(machine.said("cat /tmp/stdout"))
+    assert_eq!(status, Some(0), "{}", machine.stdout_of("cat /tmp/stdout /tmp/stderr"));
+    Some(machine.stdout_of("cat /tmp/stdout"))
 }
 
-/// Like [`run`], but each host has its own network namespace. `network.bash` has further functions.
+/// Like [`run`], but each host has its own network namespace. `network.bash` has more functions.
 #[track_caller]
 #[allow(dead_code, reason = "benchmarks include this file too")]
 pub fn run_on_network(script: &str) -> Option<String> {

@@ -37,7 +37,7 @@ same "$(<output)" $'30 node3: 99999\n30 node4: 99999'
 }
 
 #[test]
-fn starts_all_or_none() {
+fn starts_all_ranks_or_none() {
     run(r#"
 start_network 1 1 1
 exits 125 'only 3 of the known hosts' peermon run -n 4 -- touch started
@@ -70,7 +70,7 @@ test -e started
 }
 
 #[test]
-fn one_failure_ends_all() {
+fn one_failed_rank_ends_all_ranks() {
     run(r#"
 start_network 1 1
 start() {

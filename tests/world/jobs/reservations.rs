@@ -1,9 +1,9 @@
-//! How long a reservation lasts, and who gets the GPU next.
+//! How long a reservation lasts, and which request gets the GPU next.
 
 use super::lab::run;
 
 #[test]
-fn follows_background_processes() {
+fn reservation_follows_background_processes() {
     run(r#"
 start_lab 1
 popen() { echo "python3 -c 'import subprocess as s; print(s.Popen([\"/bin/sleep\", \"300\"], stdout=s.DEVNULL, stderr=s.DEVNULL, $1).pid)'"; }
@@ -22,7 +22,7 @@ eventually free_gpus 1
 }
 
 #[test]
-fn outlives_a_killed_holder() {
+fn reservation_outlives_killed_holder() {
     run(r#"
 start_lab 1
 smarterSSH -f --gpu 1 -- 'echo $$ >/tmp/job; exec sleep 300'
@@ -36,7 +36,7 @@ available
 }
 
 #[test]
-fn survives_daemon_restarts() {
+fn reservation_survives_daemon_restarts() {
     run(r#"
 start_lab 1
 peermon run --gpu 1 -- sh -c 'echo $$ >job; exec sleep 300' &
@@ -76,7 +76,7 @@ grep -q expired late
 }
 
 #[test]
-fn idle_login_lapses_but_a_command_does_not() {
+fn only_idle_logins_lose_their_reservation() {
     run(r#"
 start_lab 2
 printf '[ssh]\ngpu_idle_timeout = "2s"\n' >~/.config/peermon/peermon.toml
@@ -91,7 +91,7 @@ exits 1 '' ended "$child"
 }
 
 #[test]
-fn missing_remote_program_is_reported() {
+fn missing_remote_executable_is_reported() {
     run(r#"
 start_lab 1
 mkdir /tmp/private
@@ -106,7 +106,7 @@ reserved
 }
 
 #[test]
-fn sees_outside_work_and_keeps_a_querys_position() {
+fn queue_order_holds_while_gpu_is_used_externally() {
     run(r#"
 start_lab 1
 use_gpu 3 0 90

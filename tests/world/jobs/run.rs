@@ -55,7 +55,7 @@ exits 125 'ssh alice@node3' smarterSSH alice@node3
 "#);
 }
 
-const SIGNALS: &str = r#"
+const SIGNALS_SCRIPT: &str = r#"
 set -m
 for signal in INT TERM KILL; do
     rm -f child
@@ -83,12 +83,12 @@ wait $!
 
 #[test]
 fn signals_end_the_process_group() {
-    run(&format!("start_lab 1{SIGNALS}"));
+    run(&format!("start_lab 1{SIGNALS_SCRIPT}"));
 }
 
 #[test]
 fn signals_work_on_a_shared_connection() {
-    run(&format!("start_lab 1; share_connections 60{SIGNALS} ssh -O check node3"));
+    run(&format!("start_lab 1; share_connections 60{SIGNALS_SCRIPT} ssh -O check node3"));
 }
 
 #[test]
@@ -155,7 +155,7 @@ test -e done
 }
 
 #[test]
-fn survives_a_short_outage_only() {
+fn job_survives_only_short_network_outages() {
     run(r#"
 start_lab 2
 peermon run --gpu 1 -- sh -c 'echo $$ >short; until [ -e finish ]; do sleep 0.2; done' 2>short.err &
@@ -177,7 +177,7 @@ wait $patient
 }
 
 #[test]
-fn parallel_sweep() {
+fn parallel_sweep_never_shares_a_gpu() {
     run(r#"
 start_lab 2 2
 ln -s /usr/bin/python3 /mnt/stand-ins/python

@@ -3,7 +3,7 @@
 use super::lab::run_on_network;
 
 /// `worker` records its own process id and that of a child in another session, which only KILL ends.
-const HELPERS: &str = r#"
+const SHELL_HELPERS: &str = r#"
 cat >/mnt/stand-ins/worker <<'END'
 #!/bin/sh
 trap 'echo TERM >>steps.$HOST_NUMBER; exit' TERM
@@ -25,7 +25,7 @@ running() { for number; do eventually test -s pids.$number; eventually event joi
 
 #[track_caller]
 fn run(script: &str) {
-    run_on_network(&format!("{HELPERS}{script}"));
+    run_on_network(&format!("{SHELL_HELPERS}{script}"));
 }
 
 #[test]
@@ -98,7 +98,7 @@ count lost 0
 }
 
 #[test]
-fn stays_through_load_and_daemon_restarts() {
+fn worker_survives_load_and_daemon_restarts() {
     run(r#"
 mkdir -p ~/.config/peermon
 printf '[host]\nshare_presence = false\n' >~/.config/peermon/peermon.toml
@@ -179,7 +179,7 @@ eventually no_helpers
 }
 
 #[test]
-fn slow_login_delays_nothing() {
+fn slow_login_does_not_block_other_hosts() {
     run(r#"
 start_network 1 1
 echo '[ $HOST_NUMBER != 3 ] || { touch /tmp/lab/stuck; cat >/dev/null; }' >~/.bashrc
@@ -194,7 +194,7 @@ test ! -e pids.3
 }
 
 #[test]
-fn hung_login_gives_way_to_another_host() {
+fn hung_login_falls_back_to_another_host() {
     run(r#"
 start_network 0 0
 set_load 4 50
@@ -231,7 +231,7 @@ stop
 }
 
 #[test]
-fn outlasts_a_host_without_the_directory() {
+fn tolerates_host_without_working_directory() {
     run(r#"
 start_network 0 0
 mkdir -p local/data
@@ -249,7 +249,7 @@ stop
 }
 
 #[test]
-fn gives_up_only_if_nothing_works() {
+fn gives_up_only_if_all_workers_fail() {
     run(r#"
 start_network 0 0
 start -n 2 -- sh -c '[ $HOST_NUMBER = 3 ] && exec worker'
@@ -267,7 +267,7 @@ stop
 }
 
 #[test]
-fn handles_mistakes_and_blocked_output() {
+fn handles_usage_errors_and_blocked_output() {
     run(r#"
 start_network 0 0
 exits 125 --num peermon workers -- worker

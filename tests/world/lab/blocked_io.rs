@@ -1,4 +1,4 @@
-//! Reads and writes that do not come back: figures, files, the log. And what changes on a host without anybody telling its daemon.
+//! Reads of metrics and config files and writes to the log that block forever, and unannounced changes to the host.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
@@ -22,234 +22,234 @@ use nix::unistd::Pid;
 use peermon::model::HostState;
 
 use super::harness::{Host, Lab};
-use super::in_a_lab;
+use super::in_lab;
 use crate::skip;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Below this many threads a daemon stays, whatever hangs: its own six, one for each figure, one that reads files.
-const THREADS_MAX: usize = 13;
+/// The thread limit however many reads block: six regular threads, one per metric, and one for config files.
+const MAX_THREADS: usize = 13;
 
-/// A file over which lies a file system that takes every question and answers none, as a FUSE whose server hangs: no signal ends who
-/// waits for it.
-struct Hanging {
+/// A FUSE mount over a file that accepts every request and replies to none, as when a FUSE server hangs. No signal
+/// interrupts a reader.
+struct HungMount {
     pid: u32,
     path: PathBuf,
-    is_over: Arc<AtomicBool>,
+    stop_flag: Arc<AtomicBool>,
     server: Option<JoinHandle<()>>,
 }
 
-impl Hanging {
-    /// As that process sees the file: a daemon may have mounts of its own.
-    fn over(pid: u32, path: &Path) -> Option<Self> {
-        let mut server =
+impl HungMount {
+    /// Mounts over `path` in the mount namespace of process `pid`.
+    fn mount_over(pid: u32, path: &Path) -> Option<Self> {
+        let mut device =
             OpenOptions::new().read(true).write(true).custom_flags(OFlag::O_NONBLOCK.bits()).open("/dev/fuse").ok()?;
-        let options = format!("fd={},rootmode=100644,user_id=0,group_id=0,allow_other", server.as_raw_fd());
+        let options = format!("fd={},rootmode=100644,user_id=0,group_id=0,allow_other", device.as_raw_fd());
         let flags = MsFlags::MS_NODEV | MsFlags::MS_NOSUID;
-        among_mounts_of(pid, || mount(Some("hangs"), path, Some("fuse"), flags, Some(&*options)).ok())?;
-        let is_over = Arc::new(AtomicBool::new(false));
-        let ends = Arc::clone(&is_over);
+        in_mount_namespace(pid, || mount(Some("hangs"), path, Some("fuse"), flags, Some(&*options)).ok())?;
+        let stop_flag = Arc::new(AtomicBool::new(false));
+        let should_stop = Arc::clone(&stop_flag);
         let serve = move || {
-            let mut question = vec![0; QUESTION_MAX];
-            while !ends.load(Ordering::Relaxed) {
-                match server.read(&mut question) {
-                    Ok(_) if question[4..8] == FUSE_INIT.to_ne_bytes() => greet(&mut server, &question[8..16]),
+            let mut request = vec![0; MAX_REQUEST_LEN];
+            while !should_stop.load(Ordering::Relaxed) {
+                match device.read(&mut request) {
+                    Ok(_) if request[4..8] == FUSE_INIT.to_ne_bytes() => reply_to_init(&mut device, &request[8..16]),
                     Ok(_) => {}
                     Err(_) => thread::sleep(Duration::from_millis(5)),
                 }
             }
         };
-        Some(Self { pid, path: path.to_owned(), is_over, server: Some(thread::spawn(serve)) })
+        Some(Self { pid, path: path.to_owned(), stop_flag, server: Some(thread::spawn(serve)) })
     }
 }
 
-impl Drop for Hanging {
+impl Drop for HungMount {
     fn drop(&mut self) {
-        among_mounts_of(self.pid, || umount2(&self.path, MntFlags::MNT_DETACH).ok());
-        self.is_over.store(true, Ordering::Relaxed);
-        // With its end all who wait are told that nobody answers.
+        in_mount_namespace(self.pid, || umount2(&self.path, MntFlags::MNT_DETACH).ok());
+        self.stop_flag.store(true, Ordering::Relaxed);
+        // Closing the device fails all blocked requests.
         self.server.take().map(JoinHandle::join);
     }
 }
 
-/// The kernel's first question to a server, and the longest (linux/fuse.h).
+/// The opcode of the kernel's first request, and the maximum request length (linux/fuse.h).
 const FUSE_INIT: u32 = 26;
-const QUESTION_MAX: usize = 1 << 17;
+const MAX_REQUEST_LEN: usize = 1 << 17;
 
-/// Answers the first question, without which the kernel asks no other one.
-fn greet(server: &mut File, unique: &[u8]) {
-    let (version, most_written) = ([7_u32, 31], 4_096_u32);
-    let mut answer = [80_u32, 0].map(u32::to_ne_bytes).concat();
-    answer.extend(unique);
-    answer.extend(version.map(u32::to_ne_bytes).concat());
-    answer.extend([0; 12]);
-    answer.extend([most_written, 1].map(u32::to_ne_bytes).concat());
-    answer.resize(80, 0);
-    server.write_all(&answer).unwrap();
+/// Replies to `FUSE_INIT`. The kernel sends no other request before that.
+fn reply_to_init(device: &mut File, request_id: &[u8]) {
+    let (version, max_write) = ([7_u32, 31], 4_096_u32);
+    let mut reply = [80_u32, 0].map(u32::to_ne_bytes).concat();
+    reply.extend(request_id);
+    reply.extend(version.map(u32::to_ne_bytes).concat());
+    reply.extend([0; 12]);
+    reply.extend([max_write, 1].map(u32::to_ne_bytes).concat());
+    reply.resize(80, 0);
+    device.write_all(&reply).unwrap();
 }
 
-/// Does `work` in a thread that sees the mounts of that process.
-fn among_mounts_of<T: Send>(pid: u32, work: impl FnOnce() -> Option<T> + Send) -> Option<T> {
+/// Runs `work` on a thread in the mount namespace of process `pid`.
+fn in_mount_namespace<T: Send>(pid: u32, work: impl FnOnce() -> Option<T> + Send) -> Option<T> {
     let enter = || {
-        let mounts = File::open(format!("/proc/{pid}/ns/mnt")).ok()?;
+        let namespace = File::open(format!("/proc/{pid}/ns/mnt")).ok()?;
         unshare(CloneFlags::CLONE_FS).ok()?;
-        setns(mounts, CloneFlags::CLONE_NEWNS).ok()?;
+        setns(namespace, CloneFlags::CLONE_NEWNS).ok()?;
         work()
     };
     thread::scope(|scope| scope.spawn(enter).join().unwrap())
 }
 
-/// Runs `test` where such a file system can be made.
-fn where_files_hang(test: impl FnOnce()) {
+/// Runs `test` in a lab, or skips it if FUSE is unavailable.
+fn in_lab_with_fuse(test: impl FnOnce()) {
     let file = tempfile::NamedTempFile::new().unwrap();
-    if Hanging::over(std::process::id(), file.path()).is_none() {
-        return skip::because("no FUSE here");
+    if HungMount::mount_over(std::process::id(), file.path()).is_none() {
+        return skip::because("FUSE is unavailable");
     }
-    in_a_lab(test);
+    in_lab(test);
 }
 
-/// What hangs for the first one's daemon hangs for nobody else: it has mounts of its own.
+/// Two hosts. The first daemon has its own mount namespace, so a hung mount affects only that daemon.
 fn two_hosts() -> Lab {
     let mut lab = Lab::seeded(2, 2);
     lab[0].wrapper = ["unshare", "--mount"].map(str::to_owned).to_vec();
     lab
 }
 
-/// Whether the others go on hearing of it, for longer than six intervals.
+/// Checks that the second host keeps receiving reports from `name` for `duration`.
 #[track_caller]
-fn check_that_it_is_heard(lab: &Lab, name: &str, span: Duration) {
-    let begin = Instant::now();
-    while begin.elapsed() < span {
+fn check_keeps_gossiping(lab: &Lab, name: &str, duration: Duration) {
+    let start = Instant::now();
+    while start.elapsed() < duration {
         let view = lab[1].view_of(name).unwrap();
-        assert!(matches!(view.state, HostState::Fresh | HostState::Late), "after {:.2?}: {view:?}", begin.elapsed());
+        assert!(matches!(view.state, HostState::Fresh | HostState::Late), "after {:.2?}: {view:?}", start.elapsed());
         thread::sleep(Duration::from_millis(50));
     }
 }
 
-fn threads_of(pid: u32) -> usize {
+fn thread_count(pid: u32) -> usize {
     fs::read_dir(format!("/proc/{pid}/task")).unwrap().count()
 }
 
-fn hup(pid: u32) {
+fn send_sighup(pid: u32) {
     kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGHUP).unwrap();
 }
 
-/// TERM ends it within a second, exit code 0, and the others are told.
+/// Checks that SIGTERM ends the daemon within a second with exit code 0, and that its peer sees the departure.
 #[track_caller]
-fn check_end(lab: &mut Lab, name: &str) {
-    let began = Instant::now();
+fn check_clean_shutdown(lab: &mut Lab, name: &str) {
+    let start = Instant::now();
     lab[0].daemon().signal(Signal::SIGTERM);
-    let code = lab[0].daemon().ended(SECOND * 3).and_then(|status| status.code());
+    let code = lab[0].daemon().wait_timeout(SECOND * 3).and_then(|status| status.code());
     assert_eq!(code, Some(0));
-    assert!(began.elapsed() < SECOND + SECOND / 2, "it took {:.2?}", began.elapsed());
+    assert!(start.elapsed() < SECOND + SECOND / 2, "it took {:.2?}", start.elapsed());
     let name = name.to_owned();
-    lab.expect("it said goodbye", SECOND, began, move |lab| match lab[1].view_of(&name) {
+    lab.wait_until("the departure is announced", SECOND, start, move |lab| match lab[1].view_of(&name) {
         Some(view) if view.state != HostState::Left => Err(format!("{view:?}")),
         _ => Ok(()),
     });
 }
 
 #[track_caller]
-fn check_that_it_is_said(host: &Host, what: &str, check: &str) {
+fn check_hang_is_reported(host: &Host, operation: &str, check_name: &str) {
     let status = host.status().unwrap();
-    let hangs = status.hanging.iter().find(|hanging| hanging.what == what);
-    assert!(hangs.is_some_and(|hanging| hanging.since_hundredths >= 100), "{what}: {status:?}");
+    let blocked = status.hanging.iter().find(|entry| entry.what == operation);
+    assert!(blocked.is_some_and(|hanging| hanging.since_hundredths >= 100), "{operation}: {status:?}");
     assert!(status.core_moved_hundredths < 300, "{status:?}");
-    let said = |words: &[&str]| {
-        let output = host.run(words);
+    let output_of = |args: &[&str]| {
+        let output = host.run(args);
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
-    for words in [&["query", "--status"][..], &["query", "--status", "--json"], &["query", "-n", "1"]] {
-        assert!(said(words).contains(what), "{words:?}: {}", said(words));
+    for args in [&["query", "--status"][..], &["query", "--status", "--json"], &["query", "-n", "1"]] {
+        assert!(output_of(args).contains(operation), "{args:?}: {}", output_of(args));
     }
-    let began = Instant::now();
-    let doctor = said(&["doctor", "--json"]);
-    let found: serde_json::Value = serde_json::from_str(doctor.lines().next().unwrap()).unwrap();
-    let checks = found["checks"].as_array().unwrap();
-    let found = checks.iter().find(|found| found["check"] == check).unwrap();
-    assert!(found["verdict"] != "ok" && found["says"].as_str().unwrap().contains(what), "{doctor}");
-    assert!(began.elapsed() < SECOND * 15, "doctor took {:.2?}", began.elapsed());
+    let start = Instant::now();
+    let doctor_output = output_of(&["doctor", "--json"]);
+    let report: serde_json::Value = serde_json::from_str(doctor_output.lines().next().unwrap()).unwrap();
+    let checks = report["checks"].as_array().unwrap();
+    let result = checks.iter().find(|result| result["check"] == check_name).unwrap();
+    assert!(result["verdict"] != "ok" && result["says"].as_str().unwrap().contains(operation), "{doctor_output}");
+    assert!(start.elapsed() < SECOND * 15, "doctor took {:.2?}", start.elapsed());
 }
 
 #[test]
-fn a_figure_that_hangs_is_unknown_and_said_and_holds_up_nothing_else() {
-    where_files_hang(|| {
+fn hung_metric_read_is_reported_and_does_not_block() {
+    in_lab_with_fuse(|| {
         let mut lab = two_hosts();
-        lab.settle();
+        lab.converge();
         let pid = lab[0].daemon().pid();
-        let mut hanging = Vec::new();
-        for (file, gone) in
+        let mut hung_mounts = Vec::new();
+        for (file, expected_unknown) in
             [("loadavg", [true, false, false]), ("cpuinfo", [true, true, false]), ("meminfo", [true; 3])]
         {
             let path = lab[0].proc_root().join(file);
-            hanging.push(Hanging::over(pid, &path).unwrap());
-            let began = Instant::now();
-            lab.expect("the others hear that it is unknown", SECOND * 2, began, |lab| {
-                let view = lab[1].view_of("host-1").ok_or("not there")?;
-                let is = [view.load1_hundredths.is_none(), view.cores.is_none(), view.memory_total_mib.is_none()];
-                if is == gone { Ok(()) } else { Err(format!("{view:?}")) }
+            hung_mounts.push(HungMount::mount_over(pid, &path).unwrap());
+            let start = Instant::now();
+            lab.wait_until("the peer sees the metric as unknown", SECOND * 2, start, |lab| {
+                let view = lab[1].view_of("host-1").ok_or("host is missing")?;
+                let unknown = [view.load1_hundredths.is_none(), view.cores.is_none(), view.memory_total_mib.is_none()];
+                if unknown == expected_unknown { Ok(()) } else { Err(format!("{view:?}")) }
             });
             thread::sleep(SECOND);
-            check_that_it_is_said(&lab[0], &format!("reading {}", path.display()), "figures");
+            check_hang_is_reported(&lab[0], &format!("reading {}", path.display()), "figures");
         }
-        check_that_it_is_heard(&lab, "host-1", SECOND * 7);
-        assert!(threads_of(pid) <= THREADS_MAX, "{}", threads_of(pid));
-        // It answers again, and all is known again.
-        hanging.clear();
-        let began = Instant::now();
-        lab.expect("it is known again", SECOND * 3, began, |lab| lab.all_offer(&[0, 1]));
-        let _hanging = Hanging::over(pid, &lab[0].proc_root().join("loadavg")).unwrap();
+        check_keeps_gossiping(&lab, "host-1", SECOND * 7);
+        assert!(thread_count(pid) <= MAX_THREADS, "{}", thread_count(pid));
+        // The metrics recover once the reads complete.
+        hung_mounts.clear();
+        let start = Instant::now();
+        lab.wait_until("the metrics are known again", SECOND * 3, start, |lab| lab.all_see_available(&[0, 1]));
+        let _hung_mount = HungMount::mount_over(pid, &lab[0].proc_root().join("loadavg")).unwrap();
         thread::sleep(SECOND * 2);
-        check_end(&mut lab, "host-1");
+        check_clean_shutdown(&mut lab, "host-1");
     });
 }
 
 #[test]
-fn a_file_that_hangs_at_a_hup_holds_up_nothing_however_often_it_is_asked_for() {
-    where_files_hang(|| {
+fn hung_config_reload_does_not_block_daemon() {
+    in_lab_with_fuse(|| {
         for file in ["machines.txt", "valid_ips.txt", "gossip.key", "peermon.toml"] {
             let mut lab = two_hosts();
             for host in lab.hosts() {
                 host.write_config("valid_ips.txt", "10.77.0.0/16\n");
-                host.write_secret("gossip.key", &super::harness::key(7));
+                host.write_secret("gossip.key", &super::harness::key_file_text(7));
                 host.write_config("peermon.toml", "[host]\nlabels = [\"rack=1\"]\n");
             }
-            lab.settle();
+            lab.converge();
             let pid = lab[0].daemon().pid();
-            let path = lab[0].config(file);
-            let hanging = Hanging::over(pid, &path).unwrap();
+            let path = lab[0].config_path(file);
+            let hung_mount = HungMount::mount_over(pid, &path).unwrap();
             for _ in 0..5 {
-                hup(pid);
+                send_sighup(pid);
                 thread::sleep(SECOND / 2);
             }
-            check_that_it_is_said(&lab[0], &format!("reading {}", path.display()), "files");
-            assert!(threads_of(pid) <= THREADS_MAX, "{file}: {}", threads_of(pid));
-            lab.all_offer(&[0, 1]).unwrap();
+            check_hang_is_reported(&lab[0], &format!("reading {}", path.display()), "files");
+            assert!(thread_count(pid) <= MAX_THREADS, "{file}: {}", thread_count(pid));
+            lab.all_see_available(&[0, 1]).unwrap();
             if file == "machines.txt" {
-                check_that_it_is_heard(&lab, "host-1", SECOND * 7);
-                drop(hanging);
+                check_keeps_gossiping(&lab, "host-1", SECOND * 7);
+                drop(hung_mount);
                 lab[0].write_config("peermon.toml", "[host]\nlabels = [\"rack=2\"]\n");
-                hup(pid);
-                let began = Instant::now();
-                lab.expect("what changed meanwhile is read", SECOND * 3, began, |lab| {
-                    let view = lab[1].view_of("host-1").ok_or("not there")?;
+                send_sighup(pid);
+                let start = Instant::now();
+                lab.wait_until("the changed settings are loaded", SECOND * 3, start, |lab| {
+                    let view = lab[1].view_of("host-1").ok_or("host is missing")?;
                     if view.labels.iter().any(|label| label.value() == "2") { Ok(()) } else { Err(format!("{view:?}")) }
                 });
-                let _again = Hanging::over(pid, &path).unwrap();
-                hup(pid);
+                let _hung_mount = HungMount::mount_over(pid, &path).unwrap();
+                send_sighup(pid);
                 thread::sleep(SECOND * 2);
-                check_end(&mut lab, "host-1");
+                check_clean_shutdown(&mut lab, "host-1");
             } else {
-                check_end(&mut lab, "host-1");
+                check_clean_shutdown(&mut lab, "host-1");
             }
         }
     });
 }
 
-/// A daemon of the first host whose stderr is what the test has made; killed with the value.
-struct Blocked(Child);
+/// A daemon whose stderr the test supplies. It is killed on drop.
+struct RedirectedDaemon(Child);
 
-impl Blocked {
+impl RedirectedDaemon {
     fn start(host: &Host, stderr: OwnedFd) -> Self {
         let mut command: Command = host.daemon_command();
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
@@ -261,38 +261,38 @@ impl Blocked {
     }
 }
 
-impl Drop for Blocked {
+impl Drop for RedirectedDaemon {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// The others hear of it, it says what hangs, and ends when it is told to.
+/// Checks that the daemon keeps gossiping, reports its blocked log, and exits on SIGTERM.
 #[track_caller]
-fn check_that_it_serves(lab: &Lab, daemon: &mut Blocked) {
-    let began = Instant::now();
-    lab.expect("it is heard", SECOND * 3, began, |lab| lab.all_offer(&[0, 1]));
-    hup(daemon.0.id());
-    check_that_it_is_heard(lab, "host-1", SECOND * 7);
-    check_that_it_is_said(&lab[0], "writing the log to stderr", "daemon");
-    let began = Instant::now();
+fn check_serves_with_blocked_log(lab: &Lab, daemon: &mut RedirectedDaemon) {
+    let start = Instant::now();
+    lab.wait_until("the hosts converge", SECOND * 3, start, |lab| lab.all_see_available(&[0, 1]));
+    send_sighup(daemon.0.id());
+    check_keeps_gossiping(lab, "host-1", SECOND * 7);
+    check_hang_is_reported(&lab[0], "writing the log to stderr", "daemon");
+    let start = Instant::now();
     daemon.signal(Signal::SIGTERM);
     while daemon.0.try_wait().unwrap().is_none() {
-        assert!(began.elapsed() < SECOND + SECOND / 2, "TERM has not ended it");
+        assert!(start.elapsed() < SECOND + SECOND / 2, "the daemon did not exit on SIGTERM");
         thread::sleep(Duration::from_millis(10));
     }
     assert_eq!(daemon.0.wait().unwrap().code(), Some(0));
 }
 
-fn with_a_second_host() -> Lab {
+fn lab_with_running_peer() -> Lab {
     let mut lab = Lab::seeded(2, 2);
     lab.hosts_mut()[1].start();
     lab
 }
 
-/// Sends the first host so many datagrams of which each is a line of its log.
-fn send_nonsense(lab: &Lab, count: u32) {
+/// Sends the first host `count` invalid datagrams, each of which causes a debug log line.
+fn send_garbage(lab: &Lab, count: u32) {
     let socket = lab[1].network.within(|| UdpSocket::bind("0.0.0.0:0")).unwrap();
     for number in 0..count {
         let _ = socket.send_to(&number.to_be_bytes(), (lab[0].address, 1288));
@@ -303,176 +303,180 @@ fn send_nonsense(lab: &Lab, count: u32) {
 }
 
 #[test]
-fn a_log_into_a_full_pipe_holds_up_nothing_and_what_is_dropped_is_counted_and_said() {
-    in_a_lab(|| {
-        let mut lab = with_a_second_host();
-        lab.hosts_mut()[0].give(&["--log", "debug"]);
+fn full_log_pipe_drops_lines_without_blocking() {
+    in_lab(|| {
+        let mut lab = lab_with_running_peer();
+        lab.hosts_mut()[0].add_args(&["--log", "debug"]);
         let (mut reader, mut writer) = std::io::pipe().unwrap();
-        // Full before the first line: the smallest pipe of this kernel and all others alike.
+        // Shrink the pipe to its minimum size and fill it before the first log line.
         nix::fcntl::fcntl(&writer, nix::fcntl::FcntlArg::F_SETPIPE_SZ(4_096)).unwrap();
         writer.write_all(&[b'x'; 4_096]).unwrap();
-        let mut daemon = Blocked::start(&lab[0], writer.into());
-        let began = Instant::now();
-        lab.expect("it is heard", SECOND * 3, began, |lab| lab.all_offer(&[0, 1]));
-        // More lines than may wait.
-        send_nonsense(&lab, 4_000);
-        let began = Instant::now();
-        lab.expect("what is dropped is counted", SECOND, began, |lab| {
-            lab[0].reports(|status| status.log_lines_dropped > 0)
+        let mut daemon = RedirectedDaemon::start(&lab[0], writer.into());
+        let start = Instant::now();
+        lab.wait_until("the hosts converge", SECOND * 3, start, |lab| lab.all_see_available(&[0, 1]));
+        // More lines than the log queue holds.
+        send_garbage(&lab, 4_000);
+        let start = Instant::now();
+        lab.wait_until("dropped lines are counted", SECOND, start, |lab| {
+            lab[0].check_status(|status| status.log_lines_dropped > 0)
         });
-        check_that_it_serves(&lab, &mut daemon);
+        check_serves_with_blocked_log(&lab, &mut daemon);
         drop(daemon);
 
-        // Whoever reads after a while finds where lines are missing.
-        let (second, writer) = std::io::pipe().unwrap();
-        drop(std::mem::replace(&mut reader, second));
-        let daemon = Blocked::start(&lab[0], writer.into());
-        let began = Instant::now();
-        lab.expect("it is heard", SECOND * 3, began, |lab| lab.all_offer(&[0, 1]));
-        send_nonsense(&lab, 6_000);
-        let mut said = Vec::new();
-        let began = Instant::now();
-        while !String::from_utf8_lossy(&said).contains("log lines were dropped") {
-            assert!(began.elapsed() < SECOND * 10, "{} bytes", said.len());
-            let mut piece = [0; 65_536];
-            let length = reader.read(&mut piece).unwrap();
-            said.extend_from_slice(&piece[..length]);
+        // A reader that resumes later sees a note where lines were dropped.
+        let (new_reader, writer) = std::io::pipe().unwrap();
+        drop(std::mem::replace(&mut reader, new_reader));
+        let daemon = RedirectedDaemon::start(&lab[0], writer.into());
+        let start = Instant::now();
+        lab.wait_until("the hosts converge", SECOND * 3, start, |lab| lab.all_see_available(&[0, 1]));
+        send_garbage(&lab, 6_000);
+        let mut logged = Vec::new();
+        let start = Instant::now();
+        while !String::from_utf8_lossy(&logged).contains("log lines were dropped") {
+            assert!(start.elapsed() < SECOND * 10, "{} bytes", logged.len());
+            let mut chunk = [0; 65_536];
+            let length = reader.read(&mut chunk).unwrap();
+            logged.extend_from_slice(&chunk[..length]);
         }
         drop(daemon);
     });
 }
 
 #[test]
-fn a_log_onto_a_terminal_that_was_stopped_holds_up_nothing() {
-    in_a_lab(|| {
-        let lab = with_a_second_host();
+fn stopped_terminal_does_not_block_daemon() {
+    in_lab(|| {
+        let lab = lab_with_running_peer();
         let terminal = openpty(None, None).unwrap();
-        // As Ctrl-S does.
+        // Like Ctrl-S.
         tcflow(terminal.slave.as_fd(), FlowArg::TCOOFF).unwrap();
-        let mut daemon = Blocked::start(&lab[0], terminal.slave.try_clone().unwrap());
-        check_that_it_serves(&lab, &mut daemon);
+        let mut daemon = RedirectedDaemon::start(&lab[0], terminal.slave.try_clone().unwrap());
+        check_serves_with_blocked_log(&lab, &mut daemon);
     });
 }
 
 #[test]
-fn lines_of_the_log_begin_with_their_priority_where_stderr_is_the_journal_and_only_there() {
-    in_a_lab(|| {
+fn log_has_priority_prefix_only_under_journald() {
+    in_lab(|| {
         for (is_journal, info, warning) in [
             (true, "<6> INFO started", "<4> WARN this network is open"),
             (false, "Z  INFO started", "Z  WARN this network"),
         ] {
             let mut lab = Lab::new(1);
-            // The file that its stderr will be.
-            let log = lab[0].folder.join("log.1");
+            // The file that will be the daemon's stderr.
+            let log = lab[0].dir.join("log.1");
             let file = File::create(&log).unwrap().metadata().unwrap();
             let inode = if is_journal { file.ino() } else { file.ino() + 1 };
-            lab.hosts_mut()[0].variables.push(("JOURNAL_STREAM".into(), format!("{}:{inode}", file.dev())));
-            lab.settle();
-            lab.expect("the log is written", SECOND * 5, Instant::now(), |lab| lab[0].has_logged("network is open"));
-            let said = lab[0].log();
+            lab.hosts_mut()[0].env_vars.push(("JOURNAL_STREAM".into(), format!("{}:{inode}", file.dev())));
+            lab.converge();
+            lab.wait_until("the log is written", SECOND * 5, Instant::now(), |lab| {
+                lab[0].has_logged("network is open")
+            });
+            let logged = lab[0].log();
             for line in [info, warning] {
-                let found =
-                    said.lines().any(|said| if is_journal { said.starts_with(line) } else { said.contains(line) });
-                assert!(found, "{line}: {said}");
+                let is_logged = logged
+                    .lines()
+                    .any(|log_line| if is_journal { log_line.starts_with(line) } else { log_line.contains(line) });
+                assert!(is_logged, "{line}: {logged}");
             }
         }
-        // A daemon that does not start says so as loudly.
+        // Startup errors have a priority prefix too.
         let mut lab = Lab::new(1);
-        lab.hosts_mut()[0].give(&["--machines", "/nowhere/at/all"]);
-        let log = lab[0].folder.join("said");
+        lab.hosts_mut()[0].add_args(&["--machines", "/nowhere/at/all"]);
+        let log = lab[0].dir.join("said");
         let file = File::create(&log).unwrap();
         let stream = format!("{}:{}", file.metadata().unwrap().dev(), file.metadata().unwrap().ino());
-        lab.hosts_mut()[0].variables.push(("JOURNAL_STREAM".into(), stream));
-        let mut daemon = Blocked::start(&lab[0], file.into());
+        lab.hosts_mut()[0].env_vars.push(("JOURNAL_STREAM".into(), stream));
+        let mut daemon = RedirectedDaemon::start(&lab[0], file.into());
         assert_eq!(daemon.0.wait().unwrap().code(), Some(2));
-        let said = fs::read_to_string(log).unwrap();
-        assert!(said.starts_with("<3>peermon daemon: cannot read /nowhere/at/all"), "{said}");
-        assert!(said.lines().all(|line| line.starts_with('<')), "{said}");
+        let logged = fs::read_to_string(log).unwrap();
+        assert!(logged.starts_with("<3>peermon daemon: cannot read /nowhere/at/all"), "{logged}");
+        assert!(logged.lines().all(|line| line.starts_with('<')), "{logged}");
     });
 }
 
-/// A host that calls itself `name`, in a world of names of its own.
-fn called(name: &str, more: &[&str], with_name: bool) -> Lab {
+/// Starts two hosts. The first has its own UTS namespace with the host name `name`.
+fn lab_with_host_name(name: &str, extra_args: &[&str], keep_name_option: bool) -> Lab {
     let mut lab = Lab::seeded(2, 2);
     let host = &mut lab.hosts_mut()[0];
-    if !with_name {
-        host.take("--name");
+    if !keep_name_option {
+        host.remove_option("--name");
     }
-    host.give(more);
+    host.add_args(extra_args);
     let script = format!("hostname {name} && exec \"$@\"");
     host.wrapper.extend(["unshare", "--uts", "sh", "-c", &script, "sh"].map(str::to_owned));
     lab.start();
     lab
 }
 
-fn rename(lab: &mut Lab, name: &str) {
+fn set_host_name(lab: &mut Lab, name: &str) {
     let pid = lab[0].daemon().pid().to_string();
     let output = Command::new("nsenter").args(["--uts", "-t", &pid, "hostname", name]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
 
 #[track_caller]
-fn expect_name(lab: &Lab, name: &str, most: Duration) {
-    let began = Instant::now();
-    lab.expect("its name is known there", most, began, |lab| {
-        let other = lab[1].table().map_err(|error| error.to_string())?;
-        let names: Vec<String> = other.hosts.iter().map(|host| host.name.to_string()).collect();
-        let own = lab[0].status().map_err(|error| error.to_string())?.name;
-        if names.iter().any(|known| known == name) && own.as_str() == name {
+fn expect_name(lab: &Lab, name: &str, time_limit: Duration) {
+    let start = Instant::now();
+    lab.wait_until("the peer knows the name", time_limit, start, |lab| {
+        let peer_table = lab[1].table().map_err(|error| error.to_string())?;
+        let names: Vec<String> = peer_table.hosts.iter().map(|host| host.name.to_string()).collect();
+        let local_name = lab[0].status().map_err(|error| error.to_string())?.name;
+        if names.iter().any(|known| known == name) && local_name.as_str() == name {
             Ok(())
         } else {
-            Err(format!("{names:?}, {own}"))
+            Err(format!("{names:?}, {local_name}"))
         }
     });
 }
 
 #[test]
-fn a_host_name_that_changes_is_followed_and_one_that_was_given_is_not() {
-    in_a_lab(|| {
-        let mut lab = called("localhost", &[], false);
+fn follows_host_name_changes_unless_name_is_set() {
+    in_lab(|| {
+        let mut lab = lab_with_host_name("localhost", &[], false);
         expect_name(&lab, "localhost", SECOND * 3);
-        rename(&mut lab, "node7");
+        set_host_name(&mut lab, "node7");
         expect_name(&lab, "node7", SECOND);
         let rows = lab[1].table().unwrap().hosts.len();
-        assert_eq!(rows, 2, "no row of the old name is left");
+        assert_eq!(rows, 2, "the old name must have no row");
         assert!(lab[0].log().contains("this host's name is now node7"));
-        // With a long interval a HUP is faster.
+        // With a long interval, SIGHUP applies the change sooner.
         lab[0].kill();
-        lab.hosts_mut()[0].take("-n");
-        lab.hosts_mut()[0].give(&["-n", "60"]);
+        lab.hosts_mut()[0].remove_option("-n");
+        lab.hosts_mut()[0].add_args(&["-n", "60"]);
         lab.hosts_mut()[0].start();
         expect_name(&lab, "localhost", SECOND * 3);
-        rename(&mut lab, "node8");
-        hup(lab[0].daemon().pid());
+        set_host_name(&mut lab, "node8");
+        send_sighup(lab[0].daemon().pid());
         expect_name(&lab, "node8", SECOND);
 
-        let mut lab = called("localhost", &[], true);
+        let mut lab = lab_with_host_name("localhost", &[], true);
         expect_name(&lab, "host-1", SECOND * 3);
-        rename(&mut lab, "node9");
-        hup(lab[0].daemon().pid());
+        set_host_name(&mut lab, "node9");
+        send_sighup(lab[0].daemon().pid());
         thread::sleep(SECOND * 4);
         expect_name(&lab, "host-1", SECOND);
     });
 }
 
 #[test]
-fn where_no_kernel_tells_cores_and_memory_an_administrator_can() {
-    in_a_lab(|| {
+fn settings_override_cores_and_memory() {
+    in_lab(|| {
         let mut lab = Lab::new(1);
         lab[0].write_config("peermon.toml", "[host]\ncores = 4\nmemory = \"1G\"\n");
         let started = lab.start();
-        lab.expect("they are told", SECOND, started, |lab| {
-            let view = lab[0].view_of("host-1").ok_or("not there")?;
-            let told = (view.cores, view.memory_total_mib, view.memory_available_mib.is_some_and(|mib| mib <= 1_024));
-            if told == (Some(4), Some(1_024), true) { Ok(()) } else { Err(format!("{view:?}")) }
+        lab.wait_until("the overrides are reported", SECOND, started, |lab| {
+            let view = lab[0].view_of("host-1").ok_or("host is missing")?;
+            let reported =
+                (view.cores, view.memory_total_mib, view.memory_available_mib.is_some_and(|mib| mib <= 1_024));
+            if reported == (Some(4), Some(1_024), true) { Ok(()) } else { Err(format!("{view:?}")) }
         });
-        // Back to what is read.
+        // Without the overrides, the measured values return.
         lab[0].write_config("peermon.toml", "");
-        hup(lab[0].daemon().pid());
-        let (began, figures) = (Instant::now(), lab[0].figures);
-        lab.expect("they are read", SECOND * 3, began, |lab| {
-            let view = lab[0].view_of("host-1").ok_or("not there")?;
-            if (view.cores, view.memory_total_mib) == (Some(figures.cores), Some(figures.memory_total_mib)) {
+        send_sighup(lab[0].daemon().pid());
+        let (start, metrics) = (Instant::now(), lab[0].metrics);
+        lab.wait_until("the measured values are reported", SECOND * 3, start, |lab| {
+            let view = lab[0].view_of("host-1").ok_or("host is missing")?;
+            if (view.cores, view.memory_total_mib) == (Some(metrics.cores), Some(metrics.memory_total_mib)) {
                 Ok(())
             } else {
                 Err(format!("{view:?}"))

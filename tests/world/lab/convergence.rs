@@ -1,4 +1,4 @@
-//! Everybody knows everybody, soon, and rightly.
+//! All hosts learn about each other quickly and correctly.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -7,130 +7,134 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::harness::Lab;
-use super::{alone_in_a_lab, in_a_lab};
+use super::{in_exclusive_lab, in_lab};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// All places of a lab.
-fn all(lab: &Lab) -> Vec<usize> {
+/// The indices of all hosts.
+fn all_indices(lab: &Lab) -> Vec<usize> {
     (0..lab.hosts().len()).collect()
 }
 
-fn all_but(lab: &Lab, place: usize) -> Vec<usize> {
-    all(lab).into_iter().filter(|other| *other != place).collect()
+fn all_indices_except(lab: &Lab, index: usize) -> Vec<usize> {
+    all_indices(lab).into_iter().filter(|other| *other != index).collect()
 }
 
-/// `count` hosts that know each other.
-fn settled(count: usize, interval: &str) -> Lab {
+/// A converged lab of `count` hosts with this gossip interval.
+fn converged_lab(count: usize, interval: &str) -> Lab {
     let mut lab = Lab::seeded(count, count.min(3));
     for host in lab.hosts_mut() {
-        host.take("-n");
-        host.give(&["-n", interval]);
+        host.remove_option("-n");
+        host.add_args(&["-n", interval]);
     }
-    lab.settle();
+    lab.converge();
     lab
 }
 
 #[test]
-fn ten_hosts_know_each_other_and_all_figures_within_a_second_and_a_changed_load_within_one_and_a_half() {
-    in_a_lab(|| {
-        let mut lab = settled(10, "1");
+fn ten_hosts_converge_and_propagate_metrics() {
+    in_lab(|| {
+        let mut lab = converged_lab(10, "1");
         for host in lab.hosts() {
             let output = host.run(&["query", "--json", "--all"]);
-            let answer: Value = serde_json::from_slice(&output.stdout).unwrap();
-            assert_eq!(answer["self"], host.name.as_str());
-            let nodes = answer["nodes"].as_array().unwrap();
+            let reply: Value = serde_json::from_slice(&output.stdout).unwrap();
+            assert_eq!(reply["self"], host.name.as_str());
+            let nodes = reply["nodes"].as_array().unwrap();
             assert_eq!(nodes.len(), 10);
             for other in lab.hosts() {
                 let node = nodes.iter().find(|node| node["name"] == other.name.as_str()).unwrap();
                 assert_eq!(node["address"], other.address.to_string());
-                assert_eq!(node["load1"], other.figures.load);
-                assert_eq!(node["cores"], other.figures.cores);
-                assert_eq!(node["memory_total_bytes"], u64::from(other.figures.memory_total_mib) << 20);
-                assert_eq!(node["memory_available_bytes"], u64::from(other.figures.memory_available_mib) << 20);
-                let up = node["uptime_seconds"].as_u64().unwrap() - other.figures.uptime_seconds;
-                assert!(up < 60, "{up} s since {} was started", other.name);
+                assert_eq!(node["load1"], other.metrics.load);
+                assert_eq!(node["cores"], other.metrics.cores);
+                assert_eq!(node["memory_total_bytes"], u64::from(other.metrics.memory_total_mib) << 20);
+                assert_eq!(node["memory_available_bytes"], u64::from(other.metrics.memory_available_mib) << 20);
+                let elapsed_seconds = node["uptime_seconds"].as_u64().unwrap() - other.metrics.uptime_seconds;
+                assert!(elapsed_seconds < 60, "{elapsed_seconds} s since {} was started", other.name);
             }
         }
         lab[4].set_load(77.5);
-        lab.expect("a changed load is known everywhere", SECOND * 3 / 2, Instant::now(), |lab| {
-            lab.each(|host| {
+        lab.wait_until("a changed load is known everywhere", SECOND * 3 / 2, Instant::now(), |lab| {
+            lab.check_each(|host| {
                 let load = host.view_of("host-5").and_then(|view| view.load1_hundredths);
-                if load == Some(7750) { Ok(()) } else { Err(format!("says {load:?}")) }
+                if load == Some(7750) { Ok(()) } else { Err(format!("reports {load:?}")) }
             })
         });
     });
 }
 
 #[test]
-fn fifty_hosts_know_each_other_within_two_seconds_of_the_last_start() {
-    alone_in_a_lab(|| {
+fn fifty_hosts_converge_within_two_seconds() {
+    in_exclusive_lab(|| {
         let mut lab = Lab::seeded(50, 3);
         let started = lab.start();
-        lab.expect("everybody knows everybody", SECOND * 2, started, |lab| lab.all_offer(&all(lab)));
+        lab.wait_until("the hosts converge", SECOND * 2, started, |lab| lab.all_see_available(&all_indices(lab)));
     });
 }
 
-/// One of `count` hosts with this interval crashes: nobody offers it six seconds later. Started again it is back within two.
-fn check_crash(count: usize, interval: &str, fault: fn(&Lab), back: fn(&Lab)) {
-    let mut lab = settled(count, interval);
+/// Crashes one of `count` hosts. All peers must exclude it within 6 s, and list it within 2 s of its restart.
+fn check_crash(count: usize, interval: &str, inject_fault: fn(&Lab), clear_fault: fn(&Lab)) {
+    let mut lab = converged_lab(count, interval);
     let before = lab[0].view_of("host-2").unwrap();
-    // At no particular moment of an interval.
+    // Crash at an arbitrary point of the interval.
     thread::sleep(SECOND);
-    fault(&lab);
+    inject_fault(&lab);
     lab[1].kill();
-    let rest = all_but(&lab, 1);
-    let what = format!("of {count} hosts with T = {interval} s the dead one is offered by nobody");
-    lab.expect(&what, SECOND * 6, Instant::now(), |lab| lab.all_offer(&rest));
-    back(&lab);
-    // So that its new life is told from the old one by what it says of itself.
+    let remaining = all_indices_except(&lab, 1);
+    let description = format!("the crashed host is excluded ({count} hosts, interval {interval} s)");
+    lab.wait_until(&description, SECOND * 6, Instant::now(), |lab| lab.all_see_available(&remaining));
+    clear_fault(&lab);
+    // The load distinguishes the new incarnation from the old one.
     lab[1].set_load(50.0);
     lab[1].start();
-    lab.expect("it is back", SECOND * 2, Instant::now(), |lab| {
-        lab.all_offer(&all(lab))?;
-        lab.each(|host| {
+    lab.wait_until("the host is available again", SECOND * 2, Instant::now(), |lab| {
+        lab.all_see_available(&all_indices(lab))?;
+        lab.check_each(|host| {
             let hosts = host.table().map_err(|error| error.to_string())?.hosts;
-            let lives: Vec<_> = hosts.iter().filter(|view| view.name == before.name).collect();
-            match lives[..] {
+            let incarnations: Vec<_> = hosts.iter().filter(|view| view.name == before.name).collect();
+            match incarnations[..] {
                 [view] if view.load1_hundredths == Some(5000) && view.id == before.id => Ok(()),
-                _ => Err(format!("knows {lives:?}")),
+                _ => Err(format!("knows {incarnations:?}")),
             }
         })
     });
 }
 
-/// With T = 1 s a silent host grows too old to be offered in the same six seconds; with 20 s only the watchers see it.
-const CRASHES: [(usize, &str); 6] = [(10, "1"), (3, "1"), (2, "1"), (10, "20"), (3, "20"), (2, "20")];
+/// Host counts and intervals. At 1 s a silent host's report also expires in 6 s; at 20 s only its watchers notice.
+const CRASH_CASES: [(usize, &str); 6] = [(10, "1"), (3, "1"), (2, "1"), (10, "20"), (3, "20"), (2, "20")];
 
 #[test]
-fn a_killed_daemon_is_offered_by_nobody_after_six_seconds_and_started_again_by_all_after_two() {
-    in_a_lab(|| CRASHES.into_iter().for_each(|(count, interval)| check_crash(count, interval, |_| {}, |_| {})));
+fn killed_daemon_is_excluded_and_rejoins_on_restart() {
+    in_lab(|| CRASH_CASES.into_iter().for_each(|(count, interval)| check_crash(count, interval, |_| {}, |_| {})));
 }
 
 #[test]
-fn a_host_that_lost_power_and_answers_nothing_at_all_is_offered_by_nobody_after_six_seconds() {
-    // No refused port tells of it, as one does of a daemon that was killed.
-    in_a_lab(|| {
-        for (count, interval) in CRASHES {
-            check_crash(count, interval, |lab| lab.split(&[&[1]]), |lab| lab.join(1));
+fn powered_off_host_is_excluded_within_six_seconds() {
+    // Unlike a killed daemon, this causes no ICMP "port unreachable".
+    in_lab(|| {
+        for (count, interval) in CRASH_CASES {
+            check_crash(count, interval, |lab| lab.partition(&[&[1]]), |lab| lab.heal_partition(1));
         }
     });
 }
 
 #[test]
-fn a_host_that_says_goodbye_is_offered_by_nobody_after_two_seconds() {
-    in_a_lab(|| {
+fn departed_host_is_excluded_within_two_seconds() {
+    in_lab(|| {
         for count in [10, 2] {
-            let mut lab = settled(count, "1");
-            // All have told their load once, to whom they know.
+            let mut lab = converged_lab(count, "1");
+            // Let every host report its load to its peers once.
             thread::sleep(SECOND);
             lab[1].daemon().signal(Signal::SIGTERM);
-            let told = Instant::now();
-            let rest = all_but(&lab, 1);
-            lab.expect("who said goodbye is offered by nobody", SECOND * 2, told, |lab| {
-                rest.iter().try_for_each(|place| {
-                    let offers = lab[*place].offers().map_err(|error| error.to_string())?;
-                    if offers.contains("host-2") { Err(format!("{} offers it", lab[*place].name)) } else { Ok(()) }
+            let signaled_at = Instant::now();
+            let remaining = all_indices_except(&lab, 1);
+            lab.wait_until("the departed host is excluded", SECOND * 2, signaled_at, |lab| {
+                remaining.iter().try_for_each(|index| {
+                    let available = lab[*index].available_hosts().map_err(|error| error.to_string())?;
+                    if available.contains("host-2") {
+                        Err(format!("{} still lists it", lab[*index].name))
+                    } else {
+                        Ok(())
+                    }
                 })
             });
             let state = lab[0].view_of("host-2").map(|view| view.state.as_str());
@@ -140,16 +144,18 @@ fn a_host_that_says_goodbye_is_offered_by_nobody_after_two_seconds() {
 }
 
 #[test]
-fn a_collector_is_known_by_all_and_offered_by_none_and_its_own_query_works() {
-    in_a_lab(|| {
+fn collector_is_known_but_never_eligible() {
+    in_lab(|| {
         let mut lab = Lab::seeded(5, 2);
         lab[2].arguments.push("-c".to_owned());
         let started = lab.start();
-        let rest = all_but(&lab, 2);
-        lab.expect("all but the collector are offered", SECOND, started, |lab| lab.all_offer(&rest));
-        lab.expect("the collector is known", SECOND, started, |lab| {
-            lab.each(|host| match host.view_of("host-3") {
-                Some(view) if view.collector && view.state.is_offered() => Ok(()),
+        let remaining = all_indices_except(&lab, 2);
+        lab.wait_until("all hosts except the collector are available", SECOND, started, |lab| {
+            lab.all_see_available(&remaining)
+        });
+        lab.wait_until("the collector is known", SECOND, started, |lab| {
+            lab.check_each(|host| match host.view_of("host-3") {
+                Some(view) if view.collector && view.state.is_available() => Ok(()),
                 view => Err(format!("knows {view:?}")),
             })
         });

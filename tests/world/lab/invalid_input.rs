@@ -1,63 +1,63 @@
-//! What a daemon says to wrong options and files: stdout, stderr, exit code.
+//! A daemon's stdout, stderr and exit code for invalid options and files.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
-use super::harness::{Host, Lab, key};
-use super::in_a_lab;
+use super::harness::{Host, Lab, key_file_text};
+use super::in_lab;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A daemon that is `prepared` so does not start: nothing on stdout, these lines on stderr (`FOLDER` is its config folder),
-/// this exit code.
+/// Checks that a daemon set up by `prepare` exits with this code and stderr, and prints nothing on stdout. `FOLDER`
+/// stands for its config directory.
 #[track_caller]
-fn refused_with(exit: i32, prepare: impl FnOnce(&mut Host), said: &str) {
+fn check_exits_with(exit_code: i32, prepare: impl FnOnce(&mut Host), expected: &str) {
     let mut lab = Lab::new(1);
     lab[0].write_config("machines.txt", "");
     prepare(&mut lab[0]);
     let output = lab[0].run_daemon();
-    let folder = lab[0].config("").display().to_string();
-    let stderr = String::from_utf8(output.stderr).unwrap().replace(folder.trim_end_matches('/'), "FOLDER");
-    assert_eq!(without_times(&stderr), said);
+    let dir = lab[0].config_path("").display().to_string();
+    let stderr = String::from_utf8(output.stderr).unwrap().replace(dir.trim_end_matches('/'), "FOLDER");
+    assert_eq!(strip_timestamps(&stderr), expected);
     assert_eq!(output.stdout, b"");
-    assert_eq!(output.status.code(), Some(exit));
+    assert_eq!(output.status.code(), Some(exit_code));
 }
 
 #[track_caller]
-fn refused(prepare: impl FnOnce(&mut Host), said: &str) {
-    refused_with(2, prepare, said);
+fn check_rejected(prepare: impl FnOnce(&mut Host), expected: &str) {
+    check_exits_with(2, prepare, expected);
 }
 
-/// A daemon that is `prepared` so starts: it answers, stdout is empty, and these lines are on stderr.
+/// Checks that a daemon set up by `prepare` starts and responds, prints nothing on stdout, and logs these warnings.
 #[track_caller]
-fn starts(prepare: impl FnOnce(&mut Host), said: &[&str]) -> Lab {
+fn check_starts(prepare: impl FnOnce(&mut Host), expected: &[&str]) -> Lab {
     let mut lab = Lab::new(1);
     lab[0].write_config("machines.txt", "");
     prepare(&mut lab[0]);
     let started = lab.start();
-    lab.expect("it answers", SECOND, started, |lab| {
-        if lab[0].run(&["query"]).status.success() { Ok(()) } else { Err("it does not".to_owned()) }
+    lab.wait_until("the daemon responds", SECOND, started, |lab| {
+        if lab[0].run(&["query"]).status.success() { Ok(()) } else { Err("no response".to_owned()) }
     });
-    let folder = lab[0].config("").display().to_string();
-    let log = without_times(&lab[0].log().replace(folder.trim_end_matches('/'), "FOLDER"));
-    let odd =
+    let dir = lab[0].config_path("").display().to_string();
+    let log = strip_timestamps(&lab[0].log().replace(dir.trim_end_matches('/'), "FOLDER"));
+    let is_problem =
         |line: &&str| line.starts_with("WARN ") && !line.contains("this network is open") || line.starts_with("ERROR ");
-    let odd: Vec<&str> = log.lines().filter(odd).collect();
-    assert_eq!(odd, said);
-    assert_eq!(lab[0].out(), "");
+    let problems: Vec<&str> = log.lines().filter(is_problem).collect();
+    assert_eq!(problems, expected);
+    assert_eq!(lab[0].stdout(), "");
     lab
 }
 
-/// The lines of a log without the time that begins them.
-fn without_times(log: &str) -> String {
+/// Strips the timestamp from each log line.
+fn strip_timestamps(log: &str) -> String {
     let level = |line: &str| ["ERROR ", "WARN ", "INFO "].iter().find_map(|level| line.find(level));
-    log.lines().map(|line| format!("{}\n", &line[level(line).filter(|place| *place < 40).unwrap_or(0)..])).collect()
+    log.lines().map(|line| format!("{}\n", &line[level(line).filter(|offset| *offset < 40).unwrap_or(0)..])).collect()
 }
 
 #[test]
-fn an_unknown_key_in_the_settings_is_refused_with_file_line_and_the_nearest_name() {
-    in_a_lab(|| {
+fn settings_errors_show_location_and_suggestion() {
+    in_lab(|| {
         let hint = "hint: fix that line; man peermon-daemon lists the keys\n";
         let cases = [
             (
@@ -67,16 +67,16 @@ fn an_unknown_key_in_the_settings_is_refused_with_file_line_and_the_nearest_name
             ("\n\n[hots]\nname = \"a\"\n", "FOLDER/peermon.toml:3: unknown table [hots] (did you mean 'host'?)\n"),
             ("[gossip]\nport = 70000\n", "FOLDER/peermon.toml:2: '70000' is not a port (1 to 65534)\n"),
         ];
-        for (settings, said) in cases {
-            let said = format!("peermon daemon: {said}{hint}");
-            refused(|host| host.write_config("peermon.toml", settings), &said);
+        for (settings, expected) in cases {
+            let expected = format!("peermon daemon: {expected}{hint}");
+            check_rejected(|host| host.write_config("peermon.toml", settings), &expected);
         }
     });
 }
 
 #[test]
-fn bad_lines_in_machines_are_warned_of_with_file_and_line_and_the_rest_is_used() {
-    in_a_lab(|| {
+fn invalid_seed_lines_are_skipped_with_warning() {
+    in_lab(|| {
         let mut lab = Lab::new(2);
         lab[1].start();
         lab[0].write_config(
@@ -85,25 +85,25 @@ fn bad_lines_in_machines_are_warned_of_with_file_and_line_and_the_rest_is_used()
         );
         lab[0].start();
         let started = Instant::now();
-        lab.expect("the good line is used", SECOND, started, |lab| lab.all_offer(&[0, 1]));
+        lab.wait_until("the valid line is used", SECOND, started, |lab| lab.all_see_available(&[0, 1]));
         let log = lab[0].log();
-        let file = lab[0].config("machines.txt").display().to_string();
-        for said in [
+        let file = lab[0].config_path("machines.txt").display().to_string();
+        for expected in [
             ":1: '256.256.256.256:1288' is neither an address nor a host name; line ignored",
             ":3: '-oProxyCommand=x' is neither an address nor a host name; line ignored",
             ":5: '99999' is not a port (1 to 65534); line ignored",
         ] {
-            assert!(log.contains(&format!(" WARN {file}{said}\n")), "{said} is not in\n{log}");
+            assert!(log.contains(&format!(" WARN {file}{expected}\n")), "{expected} is not in\n{log}");
         }
-        assert_eq!(lab[0].out(), "");
+        assert_eq!(lab[0].stdout(), "");
     });
 }
 
 #[test]
-fn bad_lines_in_valid_ips_are_warned_of_with_file_and_line_and_the_rest_is_used() {
-    in_a_lab(|| {
+fn invalid_prefix_lines_are_skipped_with_warning() {
+    in_lab(|| {
         let text = "10.77\n256.256.256\n";
-        starts(
+        check_starts(
             |host| host.write_config("valid_ips.txt", text),
             &[
                 "WARN FOLDER/valid_ips.txt:2: '256.256.256' is neither an address, a prefix like 130.58.68, nor CIDR like 10.0.0.0/8; line ignored",
@@ -113,9 +113,9 @@ fn bad_lines_in_valid_ips_are_warned_of_with_file_and_line_and_the_rest_is_used(
 }
 
 #[test]
-fn valid_ips_without_one_valid_line_are_refused() {
-    in_a_lab(|| {
-        refused(
+fn prefix_file_without_valid_line_is_rejected() {
+    in_lab(|| {
+        check_rejected(
             |host| host.write_config("valid_ips.txt", "# the lab\n256.256.256\n"),
             "WARN FOLDER/valid_ips.txt:2: '256.256.256' is neither an address, a prefix like 130.58.68, nor CIDR like 10.0.0.0/8; line ignored\n\
              peermon daemon: FOLDER/valid_ips.txt contains no valid address prefix\n\
@@ -124,42 +124,42 @@ fn valid_ips_without_one_valid_line_are_refused() {
     });
 }
 
-/// Root reads and writes everything; without these capabilities it is as anybody else.
-const LIKE_ANYBODY: [&str; 2] = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"];
+/// Drops the capabilities that let root bypass file permissions.
+const WITHOUT_DAC_OVERRIDE: [&str; 2] = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"];
 
 #[test]
-fn a_key_file_that_cannot_be_used_is_refused_with_what_fixes_it() {
-    in_a_lab(|| {
+fn unusable_key_file_is_rejected_with_hint() {
+    in_lab(|| {
         let write = |host: &mut Host, text: &str, mode: u32| {
             host.write_config("gossip.key", text);
-            fs::set_permissions(host.config("gossip.key"), Permissions::from_mode(mode)).unwrap();
+            fs::set_permissions(host.config_path("gossip.key"), Permissions::from_mode(mode)).unwrap();
         };
-        refused(
+        check_rejected(
             |host| {
-                write(host, &key(1), 0o000);
-                host.wrapper = LIKE_ANYBODY.map(str::to_owned).to_vec();
+                write(host, &key_file_text(1), 0o000);
+                host.wrapper = WITHOUT_DAC_OVERRIDE.map(str::to_owned).to_vec();
             },
             "peermon daemon: cannot read FOLDER/gossip.key: Permission denied (os error 13)\n\
              hint: chmod 600 FOLDER/gossip.key\n",
         );
-        refused(
-            |host| write(host, &key(1), 0o644),
+        check_rejected(
+            |host| write(host, &key_file_text(1), 0o644),
             "peermon daemon: FOLDER/gossip.key is accessible to other users (mode 0644)\nhint: chmod 600 FOLDER/gossip.key\n",
         );
-        refused(
+        check_rejected(
             |host| write(host, "0123456789abcdef\n", 0o600),
             "peermon daemon: FOLDER/gossip.key: line 1: expected 64 hex digits, found 16 characters\n\
              hint: generate a key with peermon keygen FILE and copy the file to every host\n",
         );
-        refused(
-            |host| fs::create_dir(host.config("gossip.key")).unwrap(),
+        check_rejected(
+            |host| fs::create_dir(host.config_path("gossip.key")).unwrap(),
             "peermon daemon: FOLDER/gossip.key is not a regular file\nhint: create a key file with peermon keygen FILE\n",
         );
-        refused(
-            |host| host.give(&["--key-file", "config/peermon/none.key"]),
+        check_rejected(
+            |host| host.add_args(&["--key-file", "config/peermon/none.key"]),
             "peermon daemon: there is no key file FOLDER/none.key\nhint: peermon keygen FOLDER/none.key\n",
         );
-        refused(
+        check_rejected(
             |host| host.write_config("peermon.toml", "[gossip]\nrequire_key = true\n"),
             "peermon daemon: require_key is set, but FOLDER/gossip.key does not exist\n\
              hint: peermon keygen FOLDER/gossip.key\n",
@@ -167,77 +167,77 @@ fn a_key_file_that_cannot_be_used_is_refused_with_what_fixes_it() {
     });
 }
 
-/// What is said of a value, and the option it stands behind.
-fn complaint(what: &str, option: &str) -> String {
-    format!("peermon daemon: {what} ({option})\nhint: see 'peermon daemon --help'\n")
+/// The error output for an invalid value of `option`.
+fn usage_error(message: &str, option: &str) -> String {
+    format!("peermon daemon: {message} ({option})\nhint: see 'peermon daemon --help'\n")
 }
 
 #[test]
-fn a_port_is_a_number_from_1_to_65534() {
-    in_a_lab(|| {
-        for (letter, option) in [("-p", "--port"), ("-l", "--client-port")] {
+fn port_must_be_between_1_and_65534() {
+    in_lab(|| {
+        for (short_option, option) in [("-p", "--port"), ("-l", "--client-port")] {
             for value in ["0", "65535", "70000", "x", "-1", ""] {
-                let said = complaint(&format!("'{value}' is not a port (1 to 65534)"), option);
-                refused(|host| host.give(&[letter, value]), &said);
+                let expected = usage_error(&format!("'{value}' is not a port (1 to 65534)"), option);
+                check_rejected(|host| host.add_args(&[short_option, value]), &expected);
             }
         }
-        starts(|host| host.give(&["-p", "65534"]), &[]);
+        check_starts(|host| host.add_args(&["-p", "65534"]), &[]);
     });
 }
 
 #[test]
-fn an_interval_is_seconds_from_a_fifth_to_five_minutes_and_zero_or_less_the_default() {
-    in_a_lab(|| {
+fn validates_interval_and_defaults_if_not_positive() {
+    in_lab(|| {
         for value in ["abc", "86400", "0.1", "300.5", "NaN", ""] {
-            let what = format!("'{value}' is not an interval between 0.2 and 300 seconds");
+            let message = format!("'{value}' is not an interval between 0.2 and 300 seconds");
             let prepare = |host: &mut Host| {
-                host.take("-n");
-                host.give(&["-n", value]);
+                host.remove_option("-n");
+                host.add_args(&["-n", value]);
             };
-            refused(prepare, &complaint(&what, "--interval"));
+            check_rejected(prepare, &usage_error(&message, "--interval"));
         }
         for value in ["-5", "0"] {
             let prepare = |host: &mut Host| {
-                host.take("-n");
-                host.give(&["-n", value]);
+                host.remove_option("-n");
+                host.add_args(&["-n", value]);
             };
-            let lab = starts(prepare, &[]);
+            let lab = check_starts(prepare, &[]);
             assert_eq!(lab[0].status().unwrap().interval_hundredths, 2_000);
         }
     });
 }
 
 #[test]
-fn a_machines_file_that_was_named_must_be_there_and_the_usual_one_need_not() {
-    in_a_lab(|| {
-        refused(
-            |host| host.give(&["-f", "config/peermon/none"]),
+fn missing_seed_file_is_fatal_only_if_specified() {
+    in_lab(|| {
+        check_rejected(
+            |host| host.add_args(&["-f", "config/peermon/none"]),
             "peermon daemon: cannot read FOLDER/none: No such file or directory (os error 2)\n\
              hint: create the file with one name or IP:PORT per line, or choose another with -f FILE\n",
         );
-        starts(
-            |host| fs::remove_file(host.config("machines.txt")).unwrap(),
+        check_starts(
+            |host| fs::remove_file(host.config_path("machines.txt")).unwrap(),
             &["WARN no seed hosts: FOLDER/machines.txt does not exist; waiting for a peer to contact this host"],
         );
     });
 }
 
 #[test]
-fn a_runtime_folder_that_is_read_only_leaves_tcp_to_clients_and_without_tcp_is_an_error() {
-    in_a_lab(|| {
-        let read_only = |host: &mut Host| {
-            fs::set_permissions(host.folder.join("run"), Permissions::from_mode(0o500)).unwrap();
-            host.wrapper = LIKE_ANYBODY.map(str::to_owned).to_vec();
+fn read_only_runtime_dir_falls_back_to_tcp() {
+    in_lab(|| {
+        let make_read_only = |host: &mut Host| {
+            fs::set_permissions(host.dir.join("run"), Permissions::from_mode(0o500)).unwrap();
+            host.wrapper = WITHOUT_DAC_OVERRIDE.map(str::to_owned).to_vec();
         };
         let mut lab = Lab::new(1);
         lab[0].write_config("machines.txt", "");
-        read_only(&mut lab[0]);
-        let folder = lab[0].folder.join("run/peermon").display().to_string();
-        // Not the usual port: /tmp is this machine's own, and a daemon of the user who runs this may have its socket there.
-        lab[0].give(&["-l", "1990"]);
-        let begin = Instant::now();
+        make_read_only(&mut lab[0]);
+        let dir = lab[0].dir.join("run/peermon").display().to_string();
+        // Avoid the default port: /tmp is the real machine's, and may hold the socket of the user's own daemon.
+        lab[0].add_args(&["-l", "1990"]);
+        let start = Instant::now();
         lab[0].start();
-        lab.expect("clients find it at TCP", SECOND, begin, |lab| {
+        lab.wait_until("clients connect over TCP", SECOND, start, |lab| {
             let output = lab[0].run(&["query", "-p", "1990"]);
             if output.stdout == b"host-1\n" {
                 Ok(())
@@ -245,61 +245,65 @@ fn a_runtime_folder_that_is_read_only_leaves_tcp_to_clients_and_without_tcp_is_a
                 Err(String::from_utf8_lossy(&output.stderr).into_owned())
             }
         });
-        let said = format!(
-            "WARN no client socket (cannot create {folder}: Permission denied (os error 13)): clients use 127.0.0.1:1990\n"
+        let expected = format!(
+            "WARN no client socket (cannot create {dir}: Permission denied (os error 13)): clients use 127.0.0.1:1990\n"
         );
-        assert!(without_times(&lab[0].log()).contains(&said), "{}", lab[0].log());
+        assert!(strip_timestamps(&lab[0].log()).contains(&expected), "{}", lab[0].log());
         lab[0].kill();
-        lab[0].give(&["--no-tcp"]);
+        lab[0].add_args(&["--no-tcp"]);
         let output = lab[0].run_daemon();
-        let said = format!(
-            "peermon daemon: cannot create {folder}: Permission denied (os error 13)\n\
+        let expected = format!(
+            "peermon daemon: cannot create {dir}: Permission denied (os error 13)\n\
              hint: omit --no-tcp so that clients can use TCP instead\n"
         );
-        assert_eq!(String::from_utf8(output.stderr).unwrap(), said);
+        assert_eq!(String::from_utf8(output.stderr).unwrap(), expected);
         assert_eq!((output.status.code(), &output.stdout[..]), (Some(1), &b""[..]));
     });
 }
 
 #[test]
-fn a_datagram_size_is_a_number_from_1000_to_1400() {
-    in_a_lab(|| {
+fn datagram_size_must_be_between_1000_and_1400() {
+    in_lab(|| {
         for value in ["100", "999", "1401", "-1", "big"] {
-            let said =
-                complaint(&format!("'{value}' is not a datagram size in bytes (1000 to 1400)"), "--max-datagram");
-            refused(|host| host.give(&["--max-datagram", value]), &said);
+            let expected =
+                usage_error(&format!("'{value}' is not a datagram size in bytes (1000 to 1400)"), "--max-datagram");
+            check_rejected(|host| host.add_args(&["--max-datagram", value]), &expected);
         }
-        starts(|host| host.give(&["--max-datagram", "1000"]), &[]);
-        starts(|host| host.give(&["--max-datagram", "1400"]), &[]);
+        check_starts(|host| host.add_args(&["--max-datagram", "1000"]), &[]);
+        check_starts(|host| host.add_args(&["--max-datagram", "1400"]), &[]);
     });
 }
 
 #[test]
-fn an_address_that_no_interface_has_cannot_be_advertised() {
-    in_a_lab(|| {
+fn unknown_address_or_interface_flag_is_rejected() {
+    in_lab(|| {
         let hint = "hint: run ip address to list the interfaces and their addresses\n";
-        refused(
-            |host| host.give(&["--advertise", "192.0.2.7"]),
+        check_rejected(
+            |host| host.add_args(&["--advertise", "192.0.2.7"]),
             &format!("peermon daemon: no interface has the address 192.0.2.7\n{hint}"),
         );
-        refused(
-            |host| host.give(&["--interface", "eth7"]),
+        check_rejected(
+            |host| host.add_args(&["--interface", "eth7"]),
             &format!("peermon daemon: interface 'eth7' does not exist or is down\n{hint}"),
         );
     });
 }
 
 #[test]
-fn an_address_that_this_host_has_not_is_warned_of_by_the_check_and_at_the_start() {
-    in_a_lab(|| {
+fn missing_interface_in_settings_causes_warning() {
+    in_lab(|| {
         let settings = "[host]\ninterface = \"eth9\"\n";
-        let said = "WARN waiting for an address before joining the network: interface 'eth9' does not exist or is down";
+        let expected =
+            "WARN waiting for an address before joining the network: interface 'eth9' does not exist or is down";
         let mut lab = Lab::new(1);
         lab[0].write_config("machines.txt", "");
         lab[0].write_config("peermon.toml", settings);
         let started = lab.start();
-        lab.expect("it warns", SECOND, started, |lab| lab[0].has_logged(said));
-        let checked = lab[0].run(&["daemon", "-u", "--check"]);
-        assert_eq!((checked.status.code(), String::from_utf8(checked.stderr).unwrap().trim()), (Some(0), said));
+        lab.wait_until("the warning is logged", SECOND, started, |lab| lab[0].has_logged(expected));
+        let check_output = lab[0].run(&["daemon", "-u", "--check"]);
+        assert_eq!(
+            (check_output.status.code(), String::from_utf8(check_output.stderr).unwrap().trim()),
+            (Some(0), expected)
+        );
     });
 }

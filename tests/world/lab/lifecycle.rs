@@ -1,4 +1,4 @@
-//! Starting, ending, reading again, giving up root: a daemon and its process.
+//! The daemon's process: startup, shutdown, reloading and dropping root.
 
 use std::fs::{self, Permissions};
 use std::net::TcpStream;
@@ -12,20 +12,20 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, chown};
 
-use super::accounts::{USER, in_a_lab_of_several_users, with_system_daemon};
-use super::harness::{Host, Lab, key, through_signals};
-use super::in_a_lab;
-use crate::command::become_user;
+use super::accounts::{PEERMON_UID, in_multi_user_lab, with_system_daemon};
+use super::harness::{Host, Lab, key_file_text, retry_on_eintr};
+use super::in_lab;
+use crate::command::run_as_user_prefix;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_daemon_that_is_started_twice_names_the_port_and_the_first_goes_on() {
-    in_a_lab(|| {
+fn second_daemon_reports_port_conflict() {
+    in_lab(|| {
         let mut lab = Lab::new(1);
-        lab.settle();
+        lab.converge();
         let pid = lab[0].daemon().pid();
-        let usual = lab[0].arguments.clone();
+        let default_args = lab[0].arguments.clone();
         let socket = lab[0].socket();
         let cases: &[(&[&str], &str)] = &[
             (&[], "cannot listen on UDP port 1288: Address already in use (os error 98)"),
@@ -34,133 +34,135 @@ fn a_daemon_that_is_started_twice_names_the_port_and_the_first_goes_on() {
             (&["-p", "1300"], "cannot listen on TCP port 1981 of 127.0.0.1: Address already in use (os error 98)"),
             (&["-p", "1300", "--no-tcp"], &format!("another daemon is already listening on {}", socket.display())),
         ];
-        for (more, what) in cases {
-            lab[0].arguments.clone_from(&usual);
-            lab[0].give(more);
+        for (extra_args, message) in cases {
+            lab[0].arguments.clone_from(&default_args);
+            lab[0].add_args(extra_args);
             let output = lab[0].run_daemon();
-            let said = String::from_utf8(output.stderr).unwrap();
-            assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &b""[..]), "{more:?}: {said}");
-            let lines: Vec<&str> = said.lines().filter(|line| !line.contains(" WARN no seed hosts")).collect();
-            assert_eq!(lines[0], format!("peermon daemon: {what}"), "{more:?}");
-            assert!(lines.len() == 2 && lines[1].starts_with("hint: "), "{said}");
-            assert_eq!(lab[0].status().unwrap().pid, pid, "the first one goes on");
+            let stderr = String::from_utf8(output.stderr).unwrap();
+            assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &b""[..]), "{extra_args:?}: {stderr}");
+            let lines: Vec<&str> = stderr.lines().filter(|line| !line.contains(" WARN no seed hosts")).collect();
+            assert_eq!(lines[0], format!("peermon daemon: {message}"), "{extra_args:?}");
+            assert!(lines.len() == 2 && lines[1].starts_with("hint: "), "{stderr}");
+            assert_eq!(lab[0].status().unwrap().pid, pid, "the first daemon must keep running");
             assert!(fs::metadata(&socket).unwrap().file_type().is_socket());
         }
     });
 }
 
 #[test]
-fn a_daemon_that_is_killed_a_hundred_times_starts_at_once_each_time() {
-    in_a_lab(|| {
+fn restarts_immediately_after_repeated_kills() {
+    in_lab(|| {
         let mut lab = Lab::new(1);
-        let (mut slowest, begin) = (Duration::ZERO, Instant::now());
-        for life in 1..=100 {
+        let (mut slowest, start) = (Duration::ZERO, Instant::now());
+        for attempt in 1..=100 {
             let started = lab.start();
             while lab[0].table().is_err() {
-                let took = started.elapsed();
-                assert!(took < SECOND * 3, "life {life} does not answer after {took:.2?}");
+                let elapsed = started.elapsed();
+                assert!(elapsed < SECOND * 3, "start {attempt}: no response after {elapsed:.2?}");
                 thread::sleep(Duration::from_millis(2));
             }
             slowest = slowest.max(started.elapsed());
-            // A client that the killed daemon leaves behind, so that the kernel keeps its end of the connection.
+            // An open connection makes the kernel keep the killed daemon's end of it.
             let client = lab[0].network.within(|| TcpStream::connect("127.0.0.1:1981")).unwrap();
             lab[0].kill();
             drop(client);
         }
-        eprintln!("100 lives in {:.2?}; the slowest answered after {slowest:.2?}", begin.elapsed());
+        eprintln!("100 starts in {:.2?}; the slowest responded after {slowest:.2?}", start.elapsed());
     });
 }
 
 #[test]
-fn term_and_int_end_a_daemon_within_a_second_with_exit_code_0_and_no_file_left_over() {
-    in_a_lab(|| {
+fn exits_cleanly_on_sigterm_and_sigint() {
+    in_lab(|| {
         for signal in [Signal::SIGTERM, Signal::SIGINT] {
-            let mut lab = Lab::settled(3, 1);
+            let mut lab = Lab::converged(3, 1);
             lab[0].daemon().signal(signal);
-            let told = Instant::now();
-            let status = lab[0].daemon().ended(SECOND * 3).expect("it has ended");
-            eprintln!("{signal}: ended after {:.2?}", told.elapsed());
+            let signaled_at = Instant::now();
+            let status = lab[0].daemon().wait_timeout(SECOND * 3).expect("the daemon did not exit");
+            eprintln!("{signal}: ended after {:.2?}", signaled_at.elapsed());
             assert_eq!(status.code(), Some(0));
             assert!(!lab[0].socket().exists());
-            assert_eq!(lab[0].out(), "");
+            assert_eq!(lab[0].stdout(), "");
         }
     });
 }
 
 #[test]
-fn hup_reads_machines_key_and_labels_again() {
-    in_a_lab(|| {
+fn sighup_reloads_seeds_key_and_labels() {
+    in_lab(|| {
         let mut lab = Lab::new(2);
-        let hup = |lab: &mut Lab, place: usize| {
-            lab[place].daemon().signal(Signal::SIGHUP);
+        let send_sighup = |lab: &mut Lab, index: usize| {
+            lab[index].daemon().signal(Signal::SIGHUP);
             Instant::now()
         };
         let started = lab.start();
-        lab.expect("both run alone", SECOND, started, |lab| {
-            let offers = |place: usize| lab[place].offers().map_or(0, |names| names.len());
-            if (offers(0), offers(1)) == (1, 1) { Ok(()) } else { Err("not yet".to_owned()) }
+        lab.wait_until("both run alone", SECOND, started, |lab| {
+            let available_count = |index: usize| lab[index].available_hosts().map_or(0, |names| names.len());
+            if (available_count(0), available_count(1)) == (1, 1) { Ok(()) } else { Err("not yet".to_owned()) }
         });
-        let second = lab[1].address;
-        lab[0].write_config("machines.txt", &format!("{second}\n"));
-        let told = hup(&mut lab, 0);
-        lab.expect("the new machine is found", SECOND * 2, told, |lab| lab.all_offer(&[0, 1]));
+        let second_address = lab[1].address;
+        lab[0].write_config("machines.txt", &format!("{second_address}\n"));
+        let signaled_at = send_sighup(&mut lab, 0);
+        lab.wait_until("the new seed is found", SECOND * 2, signaled_at, |lab| lab.all_see_available(&[0, 1]));
 
         lab[0].write_config("peermon.toml", "[host]\nlabels = [\"rack=8\"]\n");
-        let told = hup(&mut lab, 0);
-        lab.expect("the new label is known", SECOND * 2, told, |lab| {
+        let signaled_at = send_sighup(&mut lab, 0);
+        lab.wait_until("the new label is known", SECOND * 2, signaled_at, |lab| {
             let labels = lab[1].view_of("host-1").map(|view| view.labels).unwrap_or_default();
             if labels == ["rack=8".parse().unwrap()] { Ok(()) } else { Err(format!("{labels:?}")) }
         });
 
-        for (place, answers) in [(0, "one"), (1, "both")] {
-            lab[place].write_secret("gossip.key", &key(1));
-            let told = hup(&mut lab, place);
-            lab.expect(&format!("{answers} closed by a key"), SECOND, told, |lab| {
-                lab[place].reports(|status| status.keyed)
+        for (index, label) in [(0, "one"), (1, "both")] {
+            lab[index].write_secret("gossip.key", &key_file_text(1));
+            let signaled_at = send_sighup(&mut lab, index);
+            lab.wait_until(&format!("key loaded ({label})"), SECOND, signaled_at, |lab| {
+                lab[index].check_status(|status| status.keyed)
             });
         }
-        lab.expect("they know each other under the key", SECOND * 5, Instant::now(), |lab| lab.all_offer(&[0, 1]));
+        lab.wait_until("the hosts converge with the key", SECOND * 5, Instant::now(), |lab| {
+            lab.all_see_available(&[0, 1])
+        });
         assert!(!lab[0].log().contains("ERROR"), "{}", lab[0].log());
     });
 }
 
 #[test]
-fn a_key_is_replaced_on_all_hosts_one_after_another_and_nobody_is_ever_missing() {
-    in_a_lab(|| {
-        let all = [0, 1, 2, 3, 4];
+fn rolling_key_rotation_keeps_all_hosts_available() {
+    in_lab(|| {
+        let all_hosts = [0, 1, 2, 3, 4];
         let mut lab = Lab::seeded(5, 2);
-        lab.hosts().iter().for_each(|host| host.write_secret("gossip.key", &key(1)));
-        lab.settle();
-        // Added everywhere, then first everywhere, then the old one is removed.
-        let steps = [key(1) + &key(2), key(2) + &key(1), key(2)];
+        lab.hosts().iter().for_each(|host| host.write_secret("gossip.key", &key_file_text(1)));
+        lab.converge();
+        // Add the new key on all hosts, then make it the first key, then remove the old one.
+        let steps = [key_file_text(1) + &key_file_text(2), key_file_text(2) + &key_file_text(1), key_file_text(2)];
         for (keys, order) in steps.into_iter().zip([[3, 0, 4, 1, 2], [2, 4, 1, 0, 3], [4, 1, 3, 2, 0]]) {
-            for place in order {
-                lab[place].write_secret("gossip.key", &keys);
-                lab[place].daemon().signal(Signal::SIGHUP);
+            for index in order {
+                lab[index].write_secret("gossip.key", &keys);
+                lab[index].daemon().signal(Signal::SIGHUP);
                 for _ in 0..4 {
-                    lab.all_offer(&all).unwrap();
+                    lab.all_see_available(&all_hosts).unwrap();
                     thread::sleep(SECOND / 10);
                 }
             }
-            // Each has told the others what it holds.
+            // Let every host advertise its keys.
             thread::sleep(SECOND * 2);
-            lab.all_offer(&all).unwrap();
+            lab.all_see_available(&all_hosts).unwrap();
         }
     });
 }
 
 #[test]
-fn bad_files_on_hup_leave_all_as_it_was_and_say_so_in_one_line() {
-    in_a_lab(|| {
+fn failed_reload_keeps_settings_and_logs_one_error() {
+    in_lab(|| {
         let mut lab = Lab::seeded(2, 2);
         lab[0].write_config("peermon.toml", "[host]\nlabels = [\"rack=7\"]\n");
         for host in lab.hosts() {
             host.write_config("valid_ips.txt", "10.77\n");
-            host.write_secret("gossip.key", &key(1));
+            host.write_secret("gossip.key", &key_file_text(1));
         }
-        lab.settle();
-        let keep = |file: &str| (fs::read(lab[0].config(file)).unwrap(), file.to_owned());
-        let kept = ["peermon.toml", "valid_ips.txt", "gossip.key"].map(keep);
+        lab.converge();
+        let back_up = |file: &str| (fs::read(lab[0].config_path(file)).unwrap(), file.to_owned());
+        let backups = ["peermon.toml", "valid_ips.txt", "gossip.key"].map(back_up);
         let cases: &[(&str, &str, u32, &str)] = &[
             (
                 "peermon.toml",
@@ -170,68 +172,68 @@ fn bad_files_on_hup_leave_all_as_it_was_and_say_so_in_one_line() {
             ),
             ("peermon.toml", "[gossip\n", 0o644, "peermon.toml:1: "),
             ("valid_ips.txt", "256.256.256\n", 0o644, "valid_ips.txt contains no valid address prefix"),
-            ("gossip.key", &key(2), 0o644, "gossip.key is accessible to other users (mode 0644)"),
+            ("gossip.key", &key_file_text(2), 0o644, "gossip.key is accessible to other users (mode 0644)"),
             ("gossip.key", "short\n", 0o600, "gossip.key: line 1: expected 64 hex digits"),
         ];
-        for (round, (file, text, mode, why)) in (1..).zip(cases) {
+        for (round, (file, text, mode, message)) in (1..).zip(cases) {
             lab[0].write_config(file, text);
-            fs::set_permissions(lab[0].config(file), Permissions::from_mode(*mode)).unwrap();
+            fs::set_permissions(lab[0].config_path(file), Permissions::from_mode(*mode)).unwrap();
             lab[0].daemon().signal(Signal::SIGHUP);
-            lab.expect("it says so", SECOND, Instant::now(), |lab| {
+            lab.wait_until("the error is logged", SECOND, Instant::now(), |lab| {
                 let log = lab[0].log();
                 let errors: Vec<&str> = log.lines().filter(|line| line.contains("ERROR")).collect();
                 match errors.last() {
-                    Some(last) if last.contains("reload failed") && last.contains(why) => {
-                        assert_eq!(errors.len(), round, "one line for each");
+                    Some(last) if last.contains("reload failed") && last.contains(message) => {
+                        assert_eq!(errors.len(), round, "expected one line per failed reload");
                         Ok(())
                     }
-                    _ => Err(format!("not: {why}")),
+                    _ => Err(format!("missing: {message}")),
                 }
             });
-            for (bytes, file) in &kept {
-                fs::write(lab[0].config(file), bytes).unwrap();
+            for (bytes, file) in &backups {
+                fs::write(lab[0].config_path(file), bytes).unwrap();
             }
-            fs::set_permissions(lab[0].config("gossip.key"), Permissions::from_mode(0o600)).unwrap();
+            fs::set_permissions(lab[0].config_path("gossip.key"), Permissions::from_mode(0o600)).unwrap();
         }
-        // A key that is gone does not open what it closed.
-        fs::remove_file(lab[0].config("gossip.key")).unwrap();
+        // Removing the key file must not disable encryption.
+        fs::remove_file(lab[0].config_path("gossip.key")).unwrap();
         lab[0].daemon().signal(Signal::SIGHUP);
-        lab.expect("it says so", SECOND, Instant::now(), |lab| lab[0].has_logged("gossip.key is missing"));
+        lab.wait_until("the error is logged", SECOND, Instant::now(), |lab| lab[0].has_logged("gossip.key is missing"));
         thread::sleep(SECOND * 3);
-        lab.all_offer(&[0, 1]).unwrap();
+        lab.all_see_available(&[0, 1]).unwrap();
         let view = lab[1].view_of("host-1").unwrap();
         assert_eq!((view.labels, lab[0].status().unwrap().keyed), (vec!["rack=7".parse().unwrap()], true));
     });
 }
 
-/// The daemon of `host` does not start, and says just this.
+/// Checks that the daemon of `host` refuses to start and prints exactly this error.
 #[track_caller]
-fn check_refused_start(host: &Host, said: &str) {
+fn check_refused_start(host: &Host, expected_stderr: &str) {
     let output = host.run_daemon();
     assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &b""[..]));
-    assert_eq!(String::from_utf8(output.stderr).unwrap(), said);
+    assert_eq!(String::from_utf8(output.stderr).unwrap(), expected_stderr);
 }
 
 #[test]
-fn root_becomes_user_peermon_wholly() {
+fn drops_all_root_privileges() {
     with_system_daemon(|mut lab| {
-        // Readable for nobody but root and peermon.
-        let key_file = lab[0].folder.join("etc/peermon/gossip.key");
-        fs::write(&key_file, key(1)).unwrap();
+        // Only root and peermon can read the key.
+        let key_file = lab[0].dir.join("etc/peermon/gossip.key");
+        fs::write(&key_file, key_file_text(1)).unwrap();
         fs::set_permissions(&key_file, Permissions::from_mode(0o640)).unwrap();
-        nix::unistd::chown(&key_file, None, Some(USER.into())).unwrap();
+        nix::unistd::chown(&key_file, None, Some(PEERMON_UID.into())).unwrap();
         lab[0].start();
         let pid = lab[0].daemon().pid();
         let socket = format!("/proc/{pid}/root/run/peermon/1981.sock");
-        lab.expect("it runs", SECOND, Instant::now(), |lab| lab[0].has_logged(", encrypted"));
+        lab.wait_until("the daemon starts", SECOND, Instant::now(), |lab| lab[0].has_logged(", encrypted"));
         let mode = fs::metadata(&socket).unwrap().permissions().mode() & 0o777;
-        assert_eq!(mode, 0o666, "everybody may ask it");
+        assert_eq!(mode, 0o666, "all users must be able to connect");
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
         let field = |name: &str| {
             let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
             line.split_whitespace().skip(1).map(str::to_owned).collect::<Vec<_>>()
         };
-        let user = USER.to_string();
+        let user = PEERMON_UID.to_string();
         assert_eq!(field("Uid"), [&*user; 4]);
         assert_eq!(field("Gid"), [&*user; 4]);
         assert_eq!(field("Groups"), [&*user]);
@@ -239,173 +241,176 @@ fn root_becomes_user_peermon_wholly() {
             assert_eq!(field(capabilities), ["0000000000000000"], "{capabilities}");
         }
         assert_eq!(field("NoNewPrivs"), ["1"]);
-        // All threads, not only the first.
+        // Every thread has dropped root, not only the first.
         for thread in fs::read_dir(format!("/proc/{pid}/task")).unwrap() {
             let status = fs::read_to_string(thread.unwrap().path().join("status")).unwrap();
-            assert!(status.contains(&format!("Uid:\t{USER}\t{USER}\t{USER}\t{USER}\n")), "{status}");
+            assert!(
+                status.contains(&format!("Uid:\t{PEERMON_UID}\t{PEERMON_UID}\t{PEERMON_UID}\t{PEERMON_UID}\n")),
+                "{status}"
+            );
         }
-        // It can put away its socket still.
+        // The daemon can still remove its socket.
         lab[0].daemon().signal(Signal::SIGTERM);
-        assert_eq!(lab[0].daemon().ended(SECOND * 3).and_then(|status| status.code()), Some(0));
-        assert!(!lab[0].folder.join("system-run/peermon/1981.sock").exists());
+        assert_eq!(lab[0].daemon().wait_timeout(SECOND * 3).and_then(|status| status.code()), Some(0));
+        assert!(!lab[0].dir.join("system-run/peermon/1981.sock").exists());
     });
 }
 
 #[test]
-fn a_key_that_only_root_can_read_is_refused_by_the_hosts_daemon_with_what_fixes_it() {
+fn system_daemon_rejects_root_only_key_file() {
     with_system_daemon(|lab| {
-        let key_file = lab[0].folder.join("etc/peermon/gossip.key");
-        fs::write(&key_file, key(1)).unwrap();
+        let key_file = lab[0].dir.join("etc/peermon/gossip.key");
+        fs::write(&key_file, key_file_text(1)).unwrap();
         fs::set_permissions(&key_file, Permissions::from_mode(0o600)).unwrap();
-        let said = format!(
+        let expected_stderr = format!(
             "peermon daemon: cannot read /etc/peermon/gossip.key: Permission denied (os error 13)\n\
-             hint: make it readable by the daemon's user: chown {USER} /etc/peermon/gossip.key\n"
+             hint: make it readable by the daemon's user: chown {PEERMON_UID} /etc/peermon/gossip.key\n"
         );
-        check_refused_start(&lab[0], &said);
+        check_refused_start(&lab[0], &expected_stderr);
     });
 }
 
 #[test]
-fn user_peermon_itself_may_start_the_hosts_daemon_and_anybody_else_is_told_of_u() {
+fn only_root_or_peermon_may_start_system_daemon() {
     with_system_daemon(|mut lab| {
-        let folder = lab[0].folder.join("system-run/peermon");
-        fs::create_dir(&folder).unwrap();
-        fs::set_permissions(&folder, Permissions::from_mode(0o755)).unwrap();
-        nix::unistd::chown(&folder, Some(USER.into()), Some(USER.into())).unwrap();
-        let mounted = lab[0].wrapper.clone();
-        let as_user = |user: u32| [mounted.clone(), become_user(user).to_vec()].concat();
-        lab[0].wrapper = as_user(USER + 1);
-        let said = "peermon daemon: only root or user peermon may start the system daemon\n\
+        let dir = lab[0].dir.join("system-run/peermon");
+        fs::create_dir(&dir).unwrap();
+        fs::set_permissions(&dir, Permissions::from_mode(0o755)).unwrap();
+        nix::unistd::chown(&dir, Some(PEERMON_UID.into()), Some(PEERMON_UID.into())).unwrap();
+        let mount_wrapper = lab[0].wrapper.clone();
+        let as_user = |user: u32| [mount_wrapper.clone(), run_as_user_prefix(user).to_vec()].concat();
+        lab[0].wrapper = as_user(PEERMON_UID + 1);
+        let expected_stderr = "peermon daemon: only root or user peermon may start the system daemon\n\
                     hint: use peermon daemon -u to run a private network as yourself\n";
-        check_refused_start(&lab[0], said);
+        check_refused_start(&lab[0], expected_stderr);
 
-        lab[0].wrapper = as_user(USER);
+        lab[0].wrapper = as_user(PEERMON_UID);
         lab[0].start();
-        lab.expect("it has its socket", SECOND, Instant::now(), |lab| {
-            if folder.join("1981.sock").exists() { Ok(()) } else { Err(lab[0].log()) }
+        lab.wait_until("the socket is created", SECOND, Instant::now(), |lab| {
+            if dir.join("1981.sock").exists() { Ok(()) } else { Err(lab[0].log()) }
         });
     });
 }
 
 #[test]
-fn root_without_a_user_peermon_is_told_how_to_make_one() {
+fn missing_peermon_user_is_reported_with_hint() {
     with_system_daemon(|lab| {
-        let etc = lab[0].folder.join("etc");
+        let etc = lab[0].dir.join("etc");
         fs::write(etc.join("passwd"), "root:x:0:0:root:/root:/bin/sh\n").unwrap();
         fs::write(etc.join("group"), "root:x:0:\nadm:x:4:root,peermon\n").unwrap();
-        let said = "peermon daemon: the system daemon runs as user peermon, which does not exist\n\
+        let expected_stderr = "peermon daemon: the system daemon runs as user peermon, which does not exist\n\
                     hint: adduser --system --group peermon; or peermon daemon -u for a private network\n";
-        check_refused_start(&lab[0], said);
+        check_refused_start(&lab[0], expected_stderr);
     });
 }
 
 #[test]
-fn systemd_is_told_when_a_daemon_is_ready_reads_again_and_stops_and_that_it_is_alive() {
-    in_a_lab(|| {
+fn sends_systemd_state_and_watchdog_notifications() {
+    in_lab(|| {
         let mut lab = Lab::new(1);
-        let path = lab[0].folder.join("notify");
+        let path = lab[0].dir.join("notify");
         let systemd = UnixDatagram::bind(&path).unwrap();
         systemd.set_read_timeout(Some(SECOND * 6)).unwrap();
-        lab[0].variables.push(("NOTIFY_SOCKET".to_owned(), path.display().to_string()));
-        lab[0].variables.push(("WATCHDOG_USEC".to_owned(), "5000000".to_owned()));
-        let next = |wanted: &str| {
-            let begin = Instant::now();
+        lab[0].env_vars.push(("NOTIFY_SOCKET".to_owned(), path.display().to_string()));
+        lab[0].env_vars.push(("WATCHDOG_USEC".to_owned(), "5000000".to_owned()));
+        let wait_for = |expected: &str| {
+            let start = Instant::now();
             loop {
                 let mut bytes = [0; 500];
-                let received = through_signals(|| systemd.recv(&mut bytes));
-                let length = received.unwrap_or_else(|error| panic!("no {wanted}: {error}"));
-                let said = String::from_utf8_lossy(&bytes[..length]).into_owned();
-                if said.lines().any(|line| line == wanted) {
-                    return begin.elapsed();
+                let received = retry_on_eintr(|| systemd.recv(&mut bytes));
+                let length = received.unwrap_or_else(|error| panic!("no {expected}: {error}"));
+                let notification = String::from_utf8_lossy(&bytes[..length]).into_owned();
+                if notification.lines().any(|line| line == expected) {
+                    return start.elapsed();
                 }
-                assert!(said.starts_with("WATCHDOG=1"), "{said} instead of {wanted}");
+                assert!(notification.starts_with("WATCHDOG=1"), "{notification} instead of {expected}");
             }
         };
         lab[0].start();
-        next("READY=1");
+        wait_for("READY=1");
         lab[0].table().unwrap();
         for _ in 0..3 {
-            let took = next("WATCHDOG=1");
-            assert!(took < SECOND * 5, "systemd would have killed it: {took:.2?}");
+            let elapsed = wait_for("WATCHDOG=1");
+            assert!(elapsed < SECOND * 5, "systemd would have killed it: {elapsed:.2?}");
         }
         lab[0].daemon().signal(Signal::SIGHUP);
-        next("RELOADING=1");
-        next("READY=1");
+        wait_for("RELOADING=1");
+        wait_for("READY=1");
         lab[0].daemon().signal(Signal::SIGTERM);
-        next("STOPPING=1");
-        assert_eq!(lab[0].daemon().ended(SECOND * 3).and_then(|status| status.code()), Some(0));
+        wait_for("STOPPING=1");
+        assert_eq!(lab[0].daemon().wait_timeout(SECOND * 3).and_then(|status| status.code()), Some(0));
     });
 }
 
-/// The daemon in the background, which nothing else would end.
-struct Detached(i32);
+/// Kills a detached daemon on drop.
+struct DetachedDaemon(i32);
 
-impl Drop for Detached {
+impl Drop for DetachedDaemon {
     fn drop(&mut self) {
         let _ = kill(Pid::from_raw(self.0), Signal::SIGKILL);
     }
 }
 
-/// Where it has its socket, pid and log: in a home that several hosts may share.
-fn folder_of_detached(lab: &Lab) -> PathBuf {
-    let all = fs::read_dir(lab[0].folder.join("state/peermon")).unwrap();
-    let [only] = &all.map(|entry| entry.unwrap().path()).collect::<Vec<_>>()[..] else {
-        panic!("a folder for the host")
+/// The directory of a detached daemon's socket, pid file and log. It is per host, since hosts may share a home.
+fn detached_daemon_dir(lab: &Lab) -> PathBuf {
+    let entries = fs::read_dir(lab[0].dir.join("state/peermon")).unwrap();
+    let [dir] = &entries.map(|entry| entry.unwrap().path()).collect::<Vec<_>>()[..] else {
+        panic!("expected exactly one directory")
     };
-    only.clone()
+    dir.clone()
 }
 
 #[test]
-fn option_detach_returns_when_the_daemon_in_the_background_answers_or_with_its_exit_code() {
-    in_a_lab(|| {
+fn detach_waits_for_startup_and_relays_errors() {
+    in_lab(|| {
         let mut lab = Lab::new(1);
-        lab[0].give(&["--detach"]);
-        let begin = Instant::now();
+        lab[0].add_args(&["--detach"]);
+        let start = Instant::now();
         let output = lab[0].run_daemon();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!((output.status.code(), &output.stdout[..]), (Some(0), &b""[..]), "{said}");
-        eprintln!("returned after {:.2?}", begin.elapsed());
-        let folder = folder_of_detached(&lab).display().to_string();
-        let pid = fs::read_to_string(format!("{folder}/1981.pid")).unwrap();
-        let daemon = Detached(pid.trim().parse().unwrap());
-        assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
-        let socket = format!("{folder}/1981.sock");
-        let answers = |lab: &Lab| lab[0].run(&["query", "--socket", &socket]);
-        assert_eq!(answers(&lab).stdout, b"host-1\n");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!((output.status.code(), &output.stdout[..]), (Some(0), &b""[..]), "{stderr}");
+        eprintln!("returned after {:.2?}", start.elapsed());
+        let dir = detached_daemon_dir(&lab).display().to_string();
+        let pid = fs::read_to_string(format!("{dir}/1981.pid")).unwrap();
+        let daemon = DetachedDaemon(pid.trim().parse().unwrap());
+        assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
+        let socket = format!("{dir}/1981.sock");
+        let query = |lab: &Lab| lab[0].run(&["query", "--socket", &socket]);
+        assert_eq!(query(&lab).stdout, b"host-1\n");
         assert_eq!(fs::read_link(format!("/proc/{}/cwd", daemon.0)).unwrap(), Path::new("/"));
-        assert!(fs::read_to_string(format!("{folder}/1981.log")).unwrap().contains("started: host-1"));
+        assert!(fs::read_to_string(format!("{dir}/1981.log")).unwrap().contains("started: host-1"));
 
-        // Again: the exit code and the words of the one that does not start.
+        // A second start relays the exit code and error of the daemon that fails.
         let output = lab[0].run_daemon();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &b""[..]), "{said}");
-        assert!(said.contains("peermon daemon: cannot listen on UDP port 1288: "), "{said}");
-        assert_eq!(answers(&lab).stdout, b"host-1\n", "the first one goes on");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &b""[..]), "{stderr}");
+        assert!(stderr.contains("peermon daemon: cannot listen on UDP port 1288: "), "{stderr}");
+        assert_eq!(query(&lab).stdout, b"host-1\n", "the first daemon must keep running");
 
         kill(Pid::from_raw(daemon.0), Signal::SIGTERM).unwrap();
-        lab.expect("its files go with it", SECOND, Instant::now(), |_| {
-            let left = ["pid", "sock"].map(|file| Path::new(&format!("{folder}/1981.{file}")).exists());
-            if left == [false, false] { Ok(()) } else { Err(format!("{left:?}")) }
+        lab.wait_until("the pid file and socket are removed", SECOND, Instant::now(), |_| {
+            let remaining = ["pid", "sock"].map(|file| Path::new(&format!("{dir}/1981.{file}")).exists());
+            if remaining == [false, false] { Ok(()) } else { Err(format!("{remaining:?}")) }
         });
     });
 }
 
 #[test]
-fn a_daemon_in_the_background_is_in_its_users_home_whoever_has_taken_its_folder_in_tmp() {
-    in_a_lab_of_several_users(|| {
+fn detach_works_when_tmp_directory_is_taken() {
+    in_multi_user_lab(|| {
         let mut lab = Lab::new(1);
         let user = (1_000_000 + process::id()).to_string();
-        let taken = PathBuf::from(format!("/tmp/peermon-{user}"));
-        fs::create_dir(&taken).unwrap();
-        chown(&taken, Some(USER.into()), None).unwrap();
+        let occupied_dir = PathBuf::from(format!("/tmp/peermon-{user}"));
+        fs::create_dir(&occupied_dir).unwrap();
+        chown(&occupied_dir, Some(PEERMON_UID.into()), None).unwrap();
         lab[0].wrapper = ["unshare", "--user", "--map-user", &user].map(str::to_owned).to_vec();
-        lab[0].give(&["--detach"]);
+        lab[0].add_args(&["--detach"]);
         let output = lab[0].run_daemon();
-        fs::remove_dir(&taken).unwrap();
+        fs::remove_dir(&occupied_dir).unwrap();
         assert_eq!(output.status.code(), Some(0), "{output:?}");
-        let pid = fs::read_to_string(folder_of_detached(&lab).join("1981.pid")).unwrap();
-        let _daemon = Detached(pid.trim().parse().unwrap());
-        // Clients look there, too.
+        let pid = fs::read_to_string(detached_daemon_dir(&lab).join("1981.pid")).unwrap();
+        let _daemon = DetachedDaemon(pid.trim().parse().unwrap());
+        // Clients find the socket there too.
         let output = lab[0].run(&["query"]);
         assert_eq!((&output.stdout[..], &output.stderr[..]), (&b"host-1\n"[..], &b""[..]));
     });

@@ -1,7 +1,7 @@
-//! Real daemons, each in a network namespace of its own.
+//! Real daemons, each in its own network namespace.
 //!
-//! `world` makes the hosts; it needs root, or a kernel in which anybody may be root of a namespace. Times are what is
-//! promised times three. What was measured is printed, and shown when a test fails or with `--nocapture`.
+//! `harness` creates the hosts. It needs root or unprivileged user namespaces. Timeouts are three times the target
+//! times. Measured times are printed, and appear when a test fails or with `--nocapture`.
 
 mod accounts;
 mod addresses;
@@ -37,56 +37,56 @@ use std::thread;
 use crate::skip;
 use harness::Namespace;
 
-/// Set in a run of one test that is root of a user namespace.
-const INSIDE: &str = "PEERMON_TESTS_INSIDE_NAMESPACE";
+/// Set when a single test is rerun as root of a user namespace.
+const INSIDE_NAMESPACE_VAR: &str = "PEERMON_TESTS_INSIDE_NAMESPACE";
 
-/// The tests that keep both cores busy for seconds run one after another, so that their times are honest.
-static HEAVY: Mutex<()> = Mutex::new(());
+/// Serializes the tests that keep both cores busy for seconds, so that they do not distort each other's timing.
+static HEAVY_TEST_LOCK: Mutex<()> = Mutex::new(());
 
-/// Runs `test` where networks can be made: here, else in a process of its own that may do that, else not.
-pub fn in_a_lab(test: impl FnOnce()) {
+/// Runs `test` if network namespaces can be created, in a new user namespace if necessary. Otherwise skips it.
+pub fn in_lab(test: impl FnOnce()) {
     for tool in ["ip", "setpriv", "unshare"] {
         if Command::new(tool).arg("-V").output().is_err() {
-            return skip::because(&format!("no {tool} here"));
+            return skip::because(&format!("{tool} is not installed"));
         }
     }
     match Namespace::new() {
         Ok(_) => test(),
-        Err(why) if env::var_os(INSIDE).is_some() => skip::because(&why),
-        Err(why) => match Command::new("unshare").args(["-Urn", "true"]).output() {
-            Ok(output) if output.status.success() => again_as_root_of_a_namespace(),
-            _ => skip::because(&format!("{why}, and unshare -Urn does not help")),
+        Err(reason) if env::var_os(INSIDE_NAMESPACE_VAR).is_some() => skip::because(&reason),
+        Err(reason) => match Command::new("unshare").args(["-Urn", "true"]).output() {
+            Ok(output) if output.status.success() => rerun_in_user_namespace(),
+            _ => skip::because(&format!("{reason}, and unshare -Urn does not help")),
         },
     }
 }
 
-/// As [`in_a_lab`], and alone among its like.
-pub fn alone_in_a_lab(test: impl FnOnce()) {
-    let _turn = HEAVY.lock().unwrap_or_else(PoisonError::into_inner);
-    in_a_lab(test);
+/// Like [`in_lab`], but never concurrently with another heavy test.
+pub fn in_exclusive_lab(test: impl FnOnce()) {
+    let _guard = HEAVY_TEST_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    in_lab(test);
 }
 
-/// As [`in_a_lab`], where packets can be counted and dropped.
-pub fn in_a_lab_that_filters(test: impl FnOnce()) {
+/// Like [`in_lab`], for tests that count or drop packets with nft.
+pub fn in_lab_with_nft(test: impl FnOnce()) {
     match Command::new("nft").arg("-v").output() {
-        Ok(_) => in_a_lab(test),
-        Err(_) => skip::because("no nft here"),
+        Ok(_) => in_lab(test),
+        Err(_) => skip::because("nft is not installed"),
     }
 }
 
-fn again_as_root_of_a_namespace() {
-    let name = thread::current().name().expect("a test has a name").to_owned();
+fn rerun_in_user_namespace() {
+    let name = thread::current().name().expect("test threads are named").to_owned();
     let output = Command::new("unshare")
         .args(["-Urn", "--kill-child"])
         .arg(env::current_exe().unwrap())
         .args(["--exact", &name, "--nocapture"])
-        .env(INSIDE, "1")
+        .env(INSIDE_NAMESPACE_VAR, "1")
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    eprintln!("{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    eprintln!("{stderr}");
     assert!(output.status.success(), "{name} fails as root of a user namespace");
-    if let Some(why) = said.lines().find_map(|line| line.strip_prefix(&format!("skipped: {name}: "))) {
-        skip::because(why);
+    if let Some(reason) = stderr.lines().find_map(|line| line.strip_prefix(&format!("skipped: {name}: "))) {
+        skip::because(reason);
     }
 }

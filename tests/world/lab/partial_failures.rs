@@ -1,4 +1,4 @@
-//! Hosts that are deaf, half deaf, stopped, killed by the third, moved, or namesakes.
+//! Hosts that receive nothing, have one-way links, are stopped or killed, change address, or share a name.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -6,38 +6,38 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 
 use super::harness::Lab;
-use super::{in_a_lab, in_a_lab_that_filters};
+use super::{in_lab, in_lab_with_nft};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// T of all hosts here, and the time after which a silent host is dead to all.
-const T: Duration = SECOND;
-const REMOVAL: Duration = Duration::from_secs(6);
+/// The gossip interval, and the time after which all peers consider a silent host dead.
+const INTERVAL: Duration = SECOND;
+const REMOVAL_TIME: Duration = Duration::from_secs(6);
 
-/// Each of `who` offers all of `about`, whatever else it offers.
-fn offer(lab: &Lab, who: &[usize], about: &[usize]) -> Result<(), String> {
-    for place in who {
-        let offered = lab[*place].offers().map_err(|error| error.to_string())?;
-        if let Some(missing) = about.iter().find(|about| !offered.contains(&lab[**about].name)) {
-            return Err(format!("{} does not offer {}: {offered:?}", lab[*place].name, lab[*missing].name));
+/// Checks that each of `observers` lists at least `peers` as available.
+fn check_available(lab: &Lab, observers: &[usize], peers: &[usize]) -> Result<(), String> {
+    for index in observers {
+        let available = lab[*index].available_hosts().map_err(|error| error.to_string())?;
+        if let Some(missing) = peers.iter().find(|peer| !available.contains(&lab[**peer].name)) {
+            return Err(format!("{} does not list {}: {available:?}", lab[*index].name, lab[*missing].name));
         }
     }
     Ok(())
 }
 
 #[test]
-fn a_deaf_host_makes_nobody_look_dead_and_says_that_it_hears_nobody() {
-    in_a_lab_that_filters(|| {
-        let lab = Lab::settled(6, 2);
-        lab.filter(&format!("ip daddr {} drop", lab[4].address));
-        let deaf = Instant::now();
+fn host_without_inbound_traffic_reports_isolation() {
+    in_lab_with_nft(|| {
+        let lab = Lab::converged(6, 2);
+        lab.add_nft_rule(&format!("ip daddr {} drop", lab[4].address));
+        let blocked_at = Instant::now();
         let others = [0, 1, 2, 3, 5];
-        let said = lab.expect("it says so", SECOND * 10, deaf, |lab| {
-            offer(lab, &others, &others)?;
-            lab[4].reports(|status| status.isolated)
+        let detection_time = lab.wait_until("the host reports isolation", SECOND * 10, blocked_at, |lab| {
+            check_available(lab, &others, &others)?;
+            lab[4].check_status(|status| status.isolated)
         });
-        assert!(said >= SECOND * 5, "not because of a moment's silence: after {said:.2?}");
-        lab.keeps(SECOND * 4, |lab| offer(lab, &others, &others));
+        assert!(detection_time >= SECOND * 5, "isolation was reported too early, after {detection_time:.2?}");
+        lab.assert_holds_for(SECOND * 4, |lab| check_available(lab, &others, &others));
         let output = lab[4].run(&["query", "--status"]);
         assert!(String::from_utf8_lossy(&output.stdout).contains("ISOLATED"), "{output:?}");
         assert!(lab[0].status().is_ok_and(|status| !status.isolated));
@@ -45,121 +45,124 @@ fn a_deaf_host_makes_nobody_look_dead_and_says_that_it_hears_nobody() {
 }
 
 #[test]
-fn a_link_that_is_open_one_way_only_takes_nobody_from_any_answer() {
-    in_a_lab_that_filters(|| {
-        let lab = Lab::settled(6, 2);
+fn one_way_links_exclude_no_host() {
+    in_lab_with_nft(|| {
+        let lab = Lab::converged(6, 2);
         let blocked = [(1, 2), (3, 4)];
-        for (from, to) in blocked {
-            lab.filter(&format!("ip saddr {} ip daddr {} drop", lab[from].address, lab[to].address));
+        for (sender, receiver) in blocked {
+            lab.add_nft_rule(&format!("ip saddr {} ip daddr {} drop", lab[sender].address, lab[receiver].address));
         }
-        lab.keeps(SECOND * 12, |lab| lab.all_offer(&[0, 1, 2, 3, 4, 5]));
+        lab.assert_holds_for(SECOND * 12, |lab| lab.all_see_available(&[0, 1, 2, 3, 4, 5]));
     });
 }
 
 #[test]
-fn three_of_ten_that_are_killed_at_once_are_gone_in_time_and_no_living_host_is_ever_missing() {
-    in_a_lab(|| {
-        let mut lab = Lab::settled(10, 3);
-        let living = [0, 2, 3, 5, 6, 8, 9];
-        for place in [1, 4, 7] {
-            lab[place].kill();
+fn simultaneous_crashes_exclude_only_dead_hosts() {
+    in_lab(|| {
+        let mut lab = Lab::converged(10, 3);
+        let survivors = [0, 2, 3, 5, 6, 8, 9];
+        for index in [1, 4, 7] {
+            lab[index].kill();
         }
-        let killed = Instant::now();
-        lab.expect("they are gone", REMOVAL, killed, |lab| {
-            // At any moment: else the test ends here.
-            offer(lab, &living, &living).unwrap();
-            lab.all_offer(&living)
+        let killed_at = Instant::now();
+        lab.wait_until("the killed hosts are excluded", REMOVAL_TIME, killed_at, |lab| {
+            // This must hold at every poll, so a failure panics.
+            check_available(lab, &survivors, &survivors).unwrap();
+            lab.all_see_available(&survivors)
         });
-        lab.keeps(SECOND * 3, |lab| lab.all_offer(&living));
+        lab.assert_holds_for(SECOND * 3, |lab| lab.all_see_available(&survivors));
     });
 }
 
 #[test]
-fn a_daemon_that_was_stopped_serves_nothing_old_and_is_heard_at_once_when_it_goes_on() {
-    in_a_lab(|| {
-        let mut lab = Lab::settled(5, 2);
+fn resumed_daemon_rejoins_without_serving_stale_data() {
+    in_lab(|| {
+        let mut lab = Lab::converged(5, 2);
         lab[3].daemon().signal(Signal::SIGSTOP);
-        // Longer than W: the others take it for dead, and what lies in its socket is old.
-        thread::sleep(REMOVAL + T * 2);
+        // Long enough that peers consider the host dead and the datagrams in its socket are stale.
+        thread::sleep(REMOVAL_TIME + INTERVAL * 2);
         lab.hosts()[..3].iter().for_each(|host| {
-            assert!(!host.offers().unwrap().contains("host-4"), "{} offers who is stopped", host.name);
+            assert!(!host.available_hosts().unwrap().contains("host-4"), "{} lists the stopped host", host.name);
         });
         lab[0].set_load(77.0);
         lab[3].daemon().signal(Signal::SIGCONT);
-        let woken = Instant::now();
+        let resumed_at = Instant::now();
         let table = lab[3].table().unwrap();
         for view in table.hosts.iter().filter(|view| view.id != table.own) {
-            // Either news of after it woke, or what it held, with its age.
-            let old = view.age_hundredths >= 600;
-            assert!(view.age_hundredths < 300 || old && !view.is_offered(), "{view:?}");
+            // Each row is either newer than the resume, or is old, shows its true age and is excluded.
+            let is_stale = view.age_hundredths >= 600;
+            assert!(view.age_hundredths < 300 || is_stale && !view.is_available(), "{view:?}");
         }
-        lab.expect("its own report is out", SECOND, woken, |lab| offer(lab, &[0, 1, 2, 4], &[3]));
-        lab.expect("it knows all again", T * 2, woken, |lab| lab.all_offer(&[0, 1, 2, 3, 4]));
-        assert!(lab[3].daemon().ended(Duration::ZERO).is_none());
+        lab.wait_until("the peers list the resumed host", SECOND, resumed_at, |lab| {
+            check_available(lab, &[0, 1, 2, 4], &[3])
+        });
+        lab.wait_until("the hosts converge", INTERVAL * 2, resumed_at, |lab| lab.all_see_available(&[0, 1, 2, 3, 4]));
+        assert!(lab[3].daemon().wait_timeout(Duration::ZERO).is_none());
     });
 }
 
 #[test]
-fn a_host_whose_address_changes_is_followed_and_its_old_row_goes() {
-    in_a_lab(|| {
-        let lab = Lab::settled(4, 2);
+fn peers_follow_address_change() {
+    in_lab(|| {
+        let lab = Lab::converged(4, 2);
         lab[3].network.ip("address del 10.77.0.4/16 dev eth0\naddress add 10.77.9.9/16 dev eth0\n");
-        let moved = Instant::now();
-        // It looks twice in a T of at least 2 s, so that an address which flaps is none.
-        lab.expect("all follow", T * 3, moved, |lab| {
-            lab.all_offer(&[0, 1, 2, 3])?;
-            lab.each(|host| {
+        let moved_at = Instant::now();
+        // The daemon scans twice, at least 2 s apart, so that it ignores a flapping address.
+        lab.wait_until("all hosts list the new address", INTERVAL * 3, moved_at, |lab| {
+            lab.all_see_available(&[0, 1, 2, 3])?;
+            lab.check_each(|host| {
                 let table = host.table().map_err(|error| error.to_string())?;
                 let rows: Vec<_> = table.hosts.iter().filter(|view| view.name.as_str() == "host-4").collect();
-                let offered: Vec<_> = rows.iter().filter(|view| view.is_offered()).map(|view| view.address).collect();
-                let is_there = offered == ["10.77.9.9".parse::<std::net::IpAddr>().unwrap()];
-                if is_there { Ok(()) } else { Err(format!("{offered:?}")) }
+                let available: Vec<_> =
+                    rows.iter().filter(|view| view.is_available()).map(|view| view.address).collect();
+                let has_new_address = available == ["10.77.9.9".parse::<std::net::IpAddr>().unwrap()];
+                if has_new_address { Ok(()) } else { Err(format!("{available:?}")) }
             })
         });
     });
 }
 
 #[test]
-fn an_address_that_another_host_has_now_shows_the_other_host_alone() {
-    in_a_lab(|| {
-        let mut lab = Lab::settled(4, 1);
+fn reused_address_lists_only_new_host() {
+    in_lab(|| {
+        let mut lab = Lab::converged(4, 1);
         lab[3].kill();
-        // host-3 takes the address of host-4 and is started there.
+        // host-3 restarts with the address of host-4.
         lab[2].kill();
         lab[3].network.ip("address del 10.77.0.4/16 dev eth0\n");
         lab[2].network.ip("address del 10.77.0.3/16 dev eth0\naddress add 10.77.0.4/16 dev eth0\n");
         lab[2].start();
         let started = Instant::now();
-        lab.expect("the address is host-3's", SECOND * 4, started, |lab| {
-            lab.each(|host| {
+        lab.wait_until("the address is host-3's", SECOND * 4, started, |lab| {
+            lab.check_each(|host| {
                 let table = host.table().map_err(|error| error.to_string())?;
-                let there: Vec<_> = table.hosts.iter().filter(|view| view.address == lab[3].address).collect();
-                let right = |view: &&peermon::model::HostView| {
+                let rows: Vec<_> = table.hosts.iter().filter(|view| view.address == lab[3].address).collect();
+                let is_new_owner = |view: &&peermon::model::HostView| {
                     view.name.as_str() == "host-3" && view.load1_hundredths == Some(75) && view.cores == Some(32)
                 };
-                if there.len() == 1 && there.iter().all(right) { Ok(()) } else { Err(format!("{there:?}")) }
+                if rows.len() == 1 && rows.iter().all(is_new_owner) { Ok(()) } else { Err(format!("{rows:?}")) }
             })
         });
     });
 }
 
 #[test]
-fn two_hosts_of_one_name_are_two_rows_each_with_its_own_figures() {
-    in_a_lab(|| {
+fn hosts_with_same_name_keep_separate_rows() {
+    in_lab(|| {
         let mut lab = Lab::seeded(3, 1);
-        for place in [1, 2] {
-            lab[place].take("--name");
-            lab[place].give(&["--name", "double"]);
+        for index in [1, 2] {
+            lab[index].remove_option("--name");
+            lab[index].add_args(&["--name", "double"]);
         }
         let started = lab.start();
-        lab.expect("two rows", SECOND * 2, started, |lab| {
+        lab.wait_until("two rows", SECOND * 2, started, |lab| {
             let table = lab[0].table().map_err(|error| error.to_string())?;
-            let named = table.hosts.iter().filter(|view| view.name.as_str() == "double" && view.is_offered());
-            let mut rows: Vec<_> = named.map(|view| (view.address, view.load1_hundredths)).collect();
+            let matching = table.hosts.iter().filter(|view| view.name.as_str() == "double" && view.is_available());
+            let mut rows: Vec<_> = matching.map(|view| (view.address, view.load1_hundredths)).collect();
             rows.sort_unstable();
-            let load = |place: usize| Some((lab[place].figures.load * 100.0) as u32);
-            let wanted = [1, 2].map(|place| (lab[place].address, load(place)));
-            if rows == wanted { Ok(()) } else { Err(format!("{rows:?}")) }
+            let load = |index: usize| Some((lab[index].metrics.load * 100.0) as u32);
+            let expected = [1, 2].map(|index| (lab[index].address, load(index)));
+            if rows == expected { Ok(()) } else { Err(format!("{rows:?}")) }
         });
     });
 }

@@ -1,7 +1,7 @@
 //! `peermon connect`, the laptop's configuration and sticky aliases, through real sshds.
 
-use crate::doc_pages::page;
-use crate::readme::blocks;
+use crate::doc_pages::read_page;
+use crate::readme::code_blocks;
 
 #[track_caller]
 fn run(script: &str) {
@@ -9,8 +9,8 @@ fn run(script: &str) {
 }
 
 #[test]
-fn guide_and_transfers_work() {
-    let guide = blocks(&page("user-guide.md")).into_iter().map(|block| block.lines.join("\n"));
+fn documented_setup_and_file_transfers_work() {
+    let guide = code_blocks(&read_page("user-guide.md")).into_iter().map(|block| block.lines.join("\n"));
     let guide: String = guide.filter(|block| block.contains("ssh-config keys")).collect();
     run(&format!(
         r#"
@@ -64,7 +64,7 @@ eventually all_closed
 }
 
 #[test]
-fn simultaneous_connections_agree() {
+fn simultaneous_connections_choose_same_host() {
     run(r#"
 set_up_alias --random
 same "$(seq 10 | xargs -P10 -I{} ssh lab hostname | sort | uniq -c | awk '{ print $1 }')" 10
@@ -105,7 +105,7 @@ same "$(ssh lab-new hostname) $(ssh lab hostname) $(ssh -S master lab hostname)"
 }
 
 #[test]
-fn open_connection_outlasts_daemons() {
+fn open_connection_keeps_host_after_daemons_stop() {
     run(r#"
 set_up_alias
 ssh -fNM -S master lab
@@ -169,7 +169,7 @@ exits 0 'may reach different hosts' ssh lab true
 }
 
 #[test]
-fn keys_follow_known_hosts() {
+fn exported_keys_match_gateway_known_hosts() {
     run(r#"
 known=$GATE_HOME/.ssh/known_hosts
 start_sshd gate -p 2200

@@ -1,47 +1,51 @@
-//! A network's life: up, again, older programs, status, logs, one more, down.
+//! The lifecycle of a private network: `up`, repeated `up`, upgrades, `status`, `logs`, `add` and `down`.
 
-use super::ssh_lab::{Homes, Village};
+use super::ssh_lab::{Homes, SshLab};
 
-/// Where everything of a user lies on a host, and what is the host's own.
-const FOLDER: &str = "/home/ada/.local/share/peermon/net";
-const RUNTIME: &str = "/home/ada/.local/state/peermon/$(uname -n)";
+/// The user's deployment directory, and the per-host runtime directory.
+const NET_DIR: &str = "/home/ada/.local/share/peermon/net";
+const RUNTIME_DIR: &str = "/home/ada/.local/state/peermon/$(uname -n)";
 
-/// Ports of user number 4242, as docs/admin.md has them.
+/// The ports for UID 4242, according to docs/admin.md.
 const PORT: u32 = 10_000 + 4_242 * 3;
 const CLIENT_PORT: u32 = PORT + 2;
 
-fn names_below(village: &Village, host: usize, folder: &str) -> String {
-    village.did_on(host, &format!("cd {folder} 2>/dev/null && find . -mindepth 1 -not -path './.ssh*' | sort || true"))
+fn list_files(lab: &SshLab, host: usize, dir: &str) -> String {
+    lab.stdout_on(host, &format!("cd {dir} 2>/dev/null && find . -mindepth 1 -not -path './.ssh*' | sort || true"))
 }
 
 #[test]
-fn every_host_gets_the_program_and_a_daemon_that_outlives_the_session_and_sees_all_others() {
-    let Some(village) = Village::new(3, Homes::Separate) else { return };
-    assert!(village.types("ada", "echo ls | sftp -b - node1").code != Some(0), "no sftp is needed");
-    let up = village.types("ada", "peermon net up node1 node2 node3");
+fn up_deploys_and_starts_daemon_on_every_host() {
+    let Some(lab) = SshLab::new(3, Homes::Separate) else { return };
+    assert!(lab.run_as("ada", "echo ls | sftp -b - node1").code != Some(0), "sftp must be unavailable");
+    let up = lab.run_as("ada", "peermon net up node1 node2 node3");
     assert_eq!(up.code, Some(0), "{up:?}");
     let rows: Vec<Vec<&str>> = up.stdout.lines().map(|line| line.split_whitespace().take(2).collect()).collect();
     assert_eq!(rows[0], ["NAME", "STATE"]);
     for name in ["node1", "node2", "node3"] {
         assert!(rows.contains(&vec![name, "fresh"]), "{}", up.stdout);
     }
-    let export = format!("export PEERMON_CLIENT_PORT={CLIENT_PORT} PATH=\"$PATH:{FOLDER}/bin\"\n");
+    let export = format!("export PEERMON_CLIENT_PORT={CLIENT_PORT} PATH=\"$PATH:{NET_DIR}/bin\"\n");
     assert!(up.stderr.starts_with("peermon net: 3 hosts are up") && up.stderr.contains(&export), "{up:?}");
-    let key = village.did_on(1, &format!("cat {FOLDER}/peermon/gossip.key"));
+    let key = lab.stdout_on(1, &format!("cat {NET_DIR}/peermon/gossip.key"));
     for host in 1..=3 {
-        assert_eq!(village.daemons(host, "ada").len(), 1);
-        // Nobody is logged in any more, once sshd has taken note, and the daemon has no terminal.
-        let sessions = "for try in $(seq 300); do
+        assert_eq!(lab.daemons(host, "ada").len(), 1);
+        // The login session ends once sshd notices, and the daemon has no terminal.
+        let wait_for_logout = "for try in $(seq 300); do
             [ $(for exe in /proc/[0-9]*/exe; do readlink $exe; done | grep -c sshd) = 1 ] && exit
             sleep 0.1
         done; exit 1";
-        village.did_on(host, sessions);
-        assert_eq!(village.did_on(host, &format!("stat -c '%a %U' {FOLDER}/peermon/gossip.key")), "600 ada\n");
-        assert_eq!(village.did_on(host, &format!("cat {FOLDER}/peermon/gossip.key")), key, "one key");
-        let machines = village.did_on(host, &format!("grep -v '#' {FOLDER}/peermon/machines.txt"));
-        assert_eq!(machines, format!("10.9.0.1:{PORT}\n10.9.0.2:{PORT}\n10.9.0.3:{PORT}\n"));
-        let line = format!("ssh node{host} {FOLDER}/bin/peermon query -p {CLIENT_PORT} --status --json");
-        let status = village.does("ada", &line);
+        lab.stdout_on(host, wait_for_logout);
+        assert_eq!(lab.stdout_on(host, &format!("stat -c '%a %U' {NET_DIR}/peermon/gossip.key")), "600 ada\n");
+        assert_eq!(
+            lab.stdout_on(host, &format!("cat {NET_DIR}/peermon/gossip.key")),
+            key,
+            "all hosts must share one key"
+        );
+        let seeds = lab.stdout_on(host, &format!("grep -v '#' {NET_DIR}/peermon/machines.txt"));
+        assert_eq!(seeds, format!("10.9.0.1:{PORT}\n10.9.0.2:{PORT}\n10.9.0.3:{PORT}\n"));
+        let line = format!("ssh node{host} {NET_DIR}/bin/peermon query -p {CLIENT_PORT} --status --json");
+        let status = lab.stdout_as("ada", &line);
         for part in ["\"keyed\":true", &format!("\"port\":{PORT}"), "\"fresh\":3", "\"rejects\":[]"] {
             assert!(status.contains(part), "{part}: {status}");
         }
@@ -49,215 +53,216 @@ fn every_host_gets_the_program_and_a_daemon_that_outlives_the_session_and_sees_a
 }
 
 #[test]
-fn up_twice_changes_nothing_and_down_twice_is_no_error_and_leaves_nothing_running_or_lying_about() {
-    let Some(village) = Village::new(2, Homes::Separate) else { return };
-    village.does("ada", "peermon net up node1 node2");
+fn up_and_down_are_idempotent() {
+    let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
+    lab.stdout_as("ada", "peermon net up node1 node2");
     let state = |host| {
-        let files = village.did_on(host, &format!("find {FOLDER} -type f -printf '%p %i %T@\n' | sort"));
-        (village.daemons(host, "ada"), files)
+        let files = lab.stdout_on(host, &format!("find {NET_DIR} -type f -printf '%p %i %T@\n' | sort"));
+        (lab.daemons(host, "ada"), files)
     };
     let before = (state(1), state(2));
-    // In another order, and without saying whom.
-    village.does("ada", "peermon net up node2 node1 node2");
-    village.does("ada", "peermon net up");
+    // Repeat with the hosts in another order, and without a host list.
+    lab.stdout_as("ada", "peermon net up node2 node1 node2");
+    lab.stdout_as("ada", "peermon net up");
     assert_eq!((state(1), state(2)), before);
 
-    for said in ["peermon net: stopped 2 daemons\n", "peermon net: stopped 0 daemons, 2 were already down\n"] {
-        let down = village.types("ada", "peermon net down");
-        assert_eq!((down.code, down.stdout.as_str(), down.stderr.as_str()), (Some(0), "", said));
+    for expected_stderr in ["peermon net: stopped 2 daemons\n", "peermon net: stopped 0 daemons, 2 were already down\n"]
+    {
+        let down = lab.run_as("ada", "peermon net down");
+        assert_eq!((down.code, down.stdout.as_str(), down.stderr.as_str()), (Some(0), "", expected_stderr));
         for host in [1, 2] {
-            assert_eq!(village.daemons(host, "ada"), Vec::<String>::new());
-            assert_eq!(village.did_on(host, "ls -A /tmp"), "");
-            let kept =
+            assert_eq!(lab.daemons(host, "ada"), Vec::<String>::new());
+            assert_eq!(lab.stdout_on(host, "ls -A /tmp"), "");
+            let remaining_files =
                 format!("{}\n", ["bin/peermon", "home", "peermon/gossip.key", "peermon/machines.txt"].join("\n"));
-            assert_eq!(village.did_on(host, &format!("cd {FOLDER}; find * -type f | sort")), kept);
+            assert_eq!(lab.stdout_on(host, &format!("cd {NET_DIR}; find * -type f | sort")), remaining_files);
         }
     }
-    // It comes back as it was, and goes for good.
-    village.does("ada", "peermon net up");
-    village.does("ada", "peermon net down --purge");
+    // The network can be restarted, and then purged.
+    lab.stdout_as("ada", "peermon net up");
+    lab.stdout_as("ada", "peermon net down --purge");
     for host in [1, 2] {
-        assert_eq!(village.daemons(host, "ada"), Vec::<String>::new());
-        assert_eq!(names_below(&village, host, "/home/ada").replace("./.local/share\n", ""), "./.local\n");
-        assert_eq!(village.did_on(host, "ls -A /tmp"), "");
+        assert_eq!(lab.daemons(host, "ada"), Vec::<String>::new());
+        assert_eq!(list_files(&lab, host, "/home/ada").replace("./.local/share\n", ""), "./.local\n");
+        assert_eq!(lab.stdout_on(host, "ls -A /tmp"), "");
     }
-    assert_eq!(village.desk.said("ls -A /home/ada/.local/share/peermon/net"), "lock\n");
-    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: no network to stop\n");
+    assert_eq!(lab.workstation.stdout_of("ls -A /home/ada/.local/share/peermon/net"), "lock\n");
+    assert_eq!(lab.run_as("ada", "peermon net down").stderr, "peermon net: no network to stop\n");
 }
 
-/// Makes a host what another version of this program would have left: the program says that it is `version`, and so does the record of
-/// the daemon that it started.
-fn pretend(village: &Village, host: usize, version: &str) {
-    let program = format!(
-        "printf '#!/bin/sh\\n[ \"$1\" != -v ] || exec echo peermon {version}\\nexec /mnt/peermon \"$@\"\\n' >{FOLDER}/bin/new
-        chown ada {FOLDER}/bin/new; chmod 700 {FOLDER}/bin/new; mv {FOLDER}/bin/new {FOLDER}/bin/peermon"
+/// Makes a host look as if another version had deployed it: the executable and the daemon's record both report
+/// `version`.
+fn fake_version(lab: &SshLab, host: usize, version: &str) {
+    let replace_executable = format!(
+        "printf '#!/bin/sh\\n[ \"$1\" != -v ] || exec echo peermon {version}\\nexec /mnt/peermon \"$@\"\\n' >{NET_DIR}/bin/new
+        chown ada {NET_DIR}/bin/new; chmod 700 {NET_DIR}/bin/new; mv {NET_DIR}/bin/new {NET_DIR}/bin/peermon"
     );
-    village.did_on(host, &program);
-    let record = format!("{RUNTIME}/net");
-    let noted = format!(
+    lab.stdout_on(host, &replace_executable);
+    let record = format!("{RUNTIME_DIR}/net");
+    let update_record = format!(
         "[ ! -e {record} ] || {{ text=$(awk '{{ $4 = \"{version}\"; print }}' {record}); echo $text >{record}; }}"
     );
-    village.did_on(host, &noted);
-    assert_eq!(village.did_on(host, &format!("{FOLDER}/bin/peermon -v")), format!("peermon {version}\n"));
+    lab.stdout_on(host, &update_record);
+    assert_eq!(lab.stdout_on(host, &format!("{NET_DIR}/bin/peermon -v")), format!("peermon {version}\n"));
 }
 
 #[test]
-fn an_older_program_is_replaced_and_so_is_a_daemon_that_runs_it_and_newer_ones_stay() {
+fn up_replaces_older_versions_but_not_newer() {
     [Homes::Separate, Homes::Shared].into_iter().for_each(check_replaced);
 }
 
 fn check_replaced(homes: Homes) {
-    let Some(village) = Village::new(2, homes) else { return };
-    let daemons = || [1, 2].map(|host| village.daemons(host, "ada"));
-    village.does("ada", "peermon net up node1 node2");
-    let first = daemons();
-    [1, 2].into_iter().for_each(|host| pretend(&village, host, "1.9.0"));
-    village.does("ada", "peermon net up");
-    let second = daemons();
+    let Some(lab) = SshLab::new(2, homes) else { return };
+    let daemons = || [1, 2].map(|host| lab.daemons(host, "ada"));
+    lab.stdout_as("ada", "peermon net up node1 node2");
+    let original = daemons();
+    [1, 2].into_iter().for_each(|host| fake_version(&lab, host, "1.9.0"));
+    lab.stdout_as("ada", "peermon net up");
+    let upgraded = daemons();
     for host in [1, 2] {
-        assert!(second[host - 1].len() == 1 && first[host - 1] != second[host - 1], "{first:?} {second:?}");
-        village.did_on(host, &format!("cmp /mnt/peermon {FOLDER}/bin/peermon"));
-        let record = village.did_on(host, &format!("cat {RUNTIME}/net"));
+        assert!(upgraded[host - 1].len() == 1 && original[host - 1] != upgraded[host - 1], "{original:?} {upgraded:?}");
+        lab.stdout_on(host, &format!("cmp /mnt/peermon {NET_DIR}/bin/peermon"));
+        let record = lab.stdout_on(host, &format!("cat {RUNTIME_DIR}/net"));
         assert!(record.contains(&format!(" {} ", env!("CARGO_PKG_VERSION"))), "{record}");
     }
-    [1, 2].into_iter().for_each(|host| pretend(&village, host, "99.0.0"));
-    village.does("ada", "peermon net up");
-    assert_eq!(daemons(), second, "what is newer stays");
-    village.did_on(1, &format!("{FOLDER}/bin/peermon -v | grep 99"));
+    [1, 2].into_iter().for_each(|host| fake_version(&lab, host, "99.0.0"));
+    lab.stdout_as("ada", "peermon net up");
+    assert_eq!(daemons(), upgraded, "a newer version must not be replaced");
+    lab.stdout_on(1, &format!("{NET_DIR}/bin/peermon -v | grep 99"));
 
-    // Where no daemon runs, too.
-    village.does("ada", "peermon net down");
-    pretend(&village, 2, "1.1.0");
-    village.does("ada", "peermon net up");
-    village.did_on(2, &format!("cmp /mnt/peermon {FOLDER}/bin/peermon"));
+    // The executable is also replaced if no daemon is running.
+    lab.stdout_as("ada", "peermon net down");
+    fake_version(&lab, 2, "1.1.0");
+    lab.stdout_as("ada", "peermon net up");
+    lab.stdout_on(2, &format!("cmp /mnt/peermon {NET_DIR}/bin/peermon"));
 }
 
 #[test]
-fn status_tells_who_is_up_down_or_cannot_be_asked_and_logs_shows_what_a_daemon_said() {
-    let Some(village) = Village::new(3, Homes::Separate) else { return };
-    let none = village.types("ada", "peermon net status");
-    assert_eq!((none.code, none.stdout.as_str()), (Some(2), ""));
-    village.does("ada", "peermon net up ada@node1 node2 node3");
-    let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    let status = village.does("ada", "peermon net status");
-    let rows: Vec<Vec<String>> = status.lines().map(words).collect();
+fn status_and_logs_report_each_hosts_state() {
+    let Some(lab) = SshLab::new(3, Homes::Separate) else { return };
+    let without_network = lab.run_as("ada", "peermon net status");
+    assert_eq!((without_network.code, without_network.stdout.as_str()), (Some(2), ""));
+    lab.stdout_as("ada", "peermon net up ada@node1 node2 node3");
+    let split_fields = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+    let status = lab.stdout_as("ada", "peermon net status");
+    let rows: Vec<Vec<String>> = status.lines().map(split_fields).collect();
     assert_eq!(rows[0], ["HOST", "STATE", "VERSION", "UP", "DETAILS"]);
     assert_eq!(rows[1][..3], ["ada@node1", "up", env!("CARGO_PKG_VERSION")]);
     assert_eq!(rows[1][5..], ["sees", "2", "peers"], "{status}");
 
-    let logs = village.does("ada", "peermon net logs node1");
+    let logs = lab.stdout_as("ada", "peermon net logs node1");
     assert!(logs.contains("started: "), "{logs}");
-    assert_eq!(village.does("ada", "peermon net logs node1 -n 1").lines().count(), 1);
+    assert_eq!(lab.stdout_as("ada", "peermon net logs node1 -n 1").lines().count(), 1);
 
-    // One that is longer than what is read of a host: its end counts.
-    let numbers = format!("seq -f 'a line of a long log, number %.0f' 200000 >>{RUNTIME}/{CLIENT_PORT}.log");
-    village.did_on(1, &numbers);
-    let logs = village.does("ada", "peermon net logs node1 -n 300000");
+    // Of a log that exceeds the transfer limit, the end is shown.
+    let append_lines = format!("seq -f 'a line of a long log, number %.0f' 200000 >>{RUNTIME_DIR}/{CLIENT_PORT}.log");
+    lab.stdout_on(1, &append_lines);
+    let logs = lab.stdout_as("ada", "peermon net logs node1 -n 300000");
     assert!(logs.contains("number 200000\n") && logs.lines().count() < 200_000, "{}", logs.len());
-    assert!(logs.lines().all(|line| !line.contains("peermon-net")), "no part of a line");
+    assert!(logs.lines().all(|line| !line.contains("peermon-net")), "protocol markers must not appear in the log");
 
-    // One that was killed, and one that knows nobody any more.
-    village.did_on(2, &format!("kill -9 $(cut -d' ' -f1 {RUNTIME}/net)"));
-    village.did_on(3, "ip link set eth0 down");
-    let ssh = "--ssh-arg -o --ssh-arg ConnectTimeout=1";
-    let status = village.types("ada", &format!("peermon net status {ssh}"));
+    // One daemon is killed, and one host is unreachable.
+    lab.stdout_on(2, &format!("kill -9 $(cut -d' ' -f1 {RUNTIME_DIR}/net)"));
+    lab.stdout_on(3, "ip link set eth0 down");
+    let ssh_options = "--ssh-arg -o --ssh-arg ConnectTimeout=1";
+    let status = lab.run_as("ada", &format!("peermon net status {ssh_options}"));
     assert_eq!(status.code, Some(5), "{status:?}");
-    let rows: Vec<Vec<String>> = status.stdout.lines().map(words).collect();
+    let rows: Vec<Vec<String>> = status.stdout.lines().map(split_fields).collect();
     assert_eq!(rows[2][..3], ["node2", "down", env!("CARGO_PKG_VERSION")]);
     assert_eq!(rows[3][..4], ["node3", "?", "ssh:", "connect"], "{status:?}");
     assert!(status.stderr.contains("1 of 3 hosts are up\nhint: peermon net up"), "{status:?}");
 
-    village.did_on(3, "ip link set eth0 up");
-    village.does("ada", "peermon net up");
-    village.does("ada", "peermon net down");
-    let status = village.types("ada", "peermon net status");
+    lab.stdout_on(3, "ip link set eth0 up");
+    lab.stdout_as("ada", "peermon net up");
+    lab.stdout_as("ada", "peermon net down");
+    let status = lab.run_as("ada", "peermon net status");
     assert_eq!(status.code, Some(3), "no daemon answers: {status:?}");
-    let logs = village.types("ada", "peermon net logs node1");
+    let logs = lab.run_as("ada", "peermon net logs node1");
     assert_eq!((logs.code, logs.stdout.as_str()), (Some(1), ""));
     assert!(logs.stderr.contains(&format!("log file {CLIENT_PORT}.log not found")), "{logs:?}");
 }
 
 #[test]
-fn one_more_host_joins_and_one_leaves_and_the_others_go_on() {
-    let Some(village) = Village::new(3, Homes::Separate) else { return };
-    let early = village.types("ada", "peermon net add node1");
-    assert_eq!(early.code, Some(2), "{early:?}");
-    village.does("ada", "peermon net up node1 node2");
-    let before = (village.daemons(1, "ada"), village.daemons(2, "ada"));
-    let table = village.does("ada", "peermon net add node3");
+fn adding_and_removing_hosts_restarts_no_daemon() {
+    let Some(lab) = SshLab::new(3, Homes::Separate) else { return };
+    let before_up = lab.run_as("ada", "peermon net add node1");
+    assert_eq!(before_up.code, Some(2), "{before_up:?}");
+    lab.stdout_as("ada", "peermon net up node1 node2");
+    let before = (lab.daemons(1, "ada"), lab.daemons(2, "ada"));
+    let table = lab.stdout_as("ada", "peermon net add node3");
     assert_eq!(table.lines().count(), 4, "{table}");
-    assert_eq!((village.daemons(1, "ada"), village.daemons(2, "ada")), before);
+    assert_eq!((lab.daemons(1, "ada"), lab.daemons(2, "ada")), before);
 
-    village.does("ada", "peermon net down node2");
-    let status = village.does("ada", "peermon net status");
+    lab.stdout_as("ada", "peermon net down node2");
+    let status = lab.stdout_as("ada", "peermon net status");
     assert!(!status.contains("node2") && status.contains("node3"), "{status}");
     assert_eq!(status.matches("sees 1 peer\n").count(), 2, "{status}");
-    assert_eq!((village.daemons(1, "ada"), village.daemons(2, "ada")), (before.0, Vec::new()));
+    assert_eq!((lab.daemons(1, "ada"), lab.daemons(2, "ada")), (before.0, Vec::new()));
 }
 
 #[test]
-fn flags_say_which_ports_and_a_running_daemon_moves_to_them() {
-    let Some(village) = Village::new(2, Homes::Separate) else { return };
-    village.does("ada", "peermon net up node1 node2");
-    village.does("ada", "peermon net up -p 4000 -l 4002");
+fn port_flags_move_running_daemons() {
+    let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
+    lab.stdout_as("ada", "peermon net up node1 node2");
+    lab.stdout_as("ada", "peermon net up -p 4000 -l 4002");
     for host in [1, 2] {
-        assert_eq!(village.daemons(host, "ada").len(), 1);
-        assert_eq!(village.does("ada", &format!("ssh node{host} {FOLDER}/bin/peermon query -p 4002 --count")), "2\n");
+        assert_eq!(lab.daemons(host, "ada").len(), 1);
+        assert_eq!(lab.stdout_as("ada", &format!("ssh node{host} {NET_DIR}/bin/peermon query -p 4002 --count")), "2\n");
     }
-    let daemons = [1, 2].map(|host| village.daemons(host, "ada"));
-    // One is a port of the gossip too, one is root's, one is sshd's.
-    for bad in ["-l 4001", "-p 23", "-l 22"] {
-        let refused = village.types("ada", &format!("peermon net up {bad}"));
-        assert_eq!(refused.code, Some(2), "{bad}: {refused:?}");
+    let daemons = [1, 2].map(|host| lab.daemons(host, "ada"));
+    // These are a gossip port, a privileged port and sshd's port.
+    for invalid_option in ["-l 4001", "-p 23", "-l 22"] {
+        let outcome = lab.run_as("ada", &format!("peermon net up {invalid_option}"));
+        assert_eq!(outcome.code, Some(2), "{invalid_option}: {outcome:?}");
     }
-    assert_eq!([1, 2].map(|host| village.daemons(host, "ada")), daemons, "they run on");
-    village.does("ada", "peermon net up");
-    assert_eq!([1, 2].map(|host| village.daemons(host, "ada")), daemons, "with the ports that they had");
-    village.does("ada", "peermon net down");
-    assert_eq!(village.did_on(1, "ls -A /tmp"), "");
+    assert_eq!([1, 2].map(|host| lab.daemons(host, "ada")), daemons, "the daemons must keep running");
+    lab.stdout_as("ada", "peermon net up");
+    assert_eq!([1, 2].map(|host| lab.daemons(host, "ada")), daemons, "the daemons must keep their ports");
+    lab.stdout_as("ada", "peermon net down");
+    assert_eq!(lab.stdout_on(1, "ls -A /tmp"), "");
 }
 
 #[test]
-fn who_lost_the_key_brings_the_network_up_with_a_new_one_and_no_daemon_is_restarted() {
-    let Some(village) = Village::new(2, Homes::Separate) else { return };
-    village.does("ada", "peermon net up node1 node2");
-    let (key, before) = (village.did_on(1, &format!("cat {FOLDER}/peermon/gossip.key")), village.daemons(1, "ada"));
-    village.does("ada", "rm -r ~/.local/share/peermon; peermon net up node1 node2");
-    let keys = [1, 2].map(|host| village.did_on(host, &format!("cat {FOLDER}/peermon/gossip.key")));
+fn lost_key_is_replaced_without_restart() {
+    let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
+    lab.stdout_as("ada", "peermon net up node1 node2");
+    let (key, before) = (lab.stdout_on(1, &format!("cat {NET_DIR}/peermon/gossip.key")), lab.daemons(1, "ada"));
+    lab.stdout_as("ada", "rm -r ~/.local/share/peermon; peermon net up node1 node2");
+    let keys = [1, 2].map(|host| lab.stdout_on(host, &format!("cat {NET_DIR}/peermon/gossip.key")));
     assert!(keys[0] == keys[1] && keys[0] != key);
-    assert_eq!(village.daemons(1, "ada"), before);
-    let status = village.does("ada", "peermon net status");
+    assert_eq!(lab.daemons(1, "ada"), before);
+    let status = lab.stdout_as("ada", "peermon net status");
     assert_eq!(status.matches("sees 1 peer\n").count(), 2, "{status}");
-    assert!(village.does("ada", "peermon net logs node1").contains("reloaded"));
+    assert!(lab.stdout_as("ada", "peermon net logs node1").contains("reloaded"));
 }
 
 #[test]
-fn a_daemon_whose_record_was_tidied_away_is_known_again_by_its_socket_and_its_program() {
-    let Some(village) = Village::new(2, Homes::Separate) else { return };
-    village.does("ada", "peermon net up node1 node2");
-    let before = village.daemons(1, "ada");
-    let tidy = format!("rm {RUNTIME}/net {RUNTIME}/*.pid {RUNTIME}/*.log");
-    village.did_on(1, &tidy);
-    assert_eq!(village.does("ada", "peermon net status").matches("sees 1 peer\n").count(), 2);
-    village.does("ada", "peermon net up");
-    assert_eq!(village.daemons(1, "ada"), before);
-    assert!(village.did_on(1, &format!("cat {RUNTIME}/net")).starts_with(&before[0]), "it is written down again");
-    village.did_on(1, &format!("rm {RUNTIME}/net"));
-    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: stopped 2 daemons\n");
-    assert_eq!(village.did_on(1, "ls -A /tmp"), "");
+fn finds_daemon_after_its_record_is_deleted() {
+    let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
+    lab.stdout_as("ada", "peermon net up node1 node2");
+    let before = lab.daemons(1, "ada");
+    let cleanup = format!("rm {RUNTIME_DIR}/net {RUNTIME_DIR}/*.pid {RUNTIME_DIR}/*.log");
+    lab.stdout_on(1, &cleanup);
+    assert_eq!(lab.stdout_as("ada", "peermon net status").matches("sees 1 peer\n").count(), 2);
+    lab.stdout_as("ada", "peermon net up");
+    assert_eq!(lab.daemons(1, "ada"), before);
+    assert!(lab.stdout_on(1, &format!("cat {RUNTIME_DIR}/net")).starts_with(&before[0]), "the record must be restored");
+    lab.stdout_on(1, &format!("rm {RUNTIME_DIR}/net"));
+    assert_eq!(lab.run_as("ada", "peermon net down").stderr, "peermon net: stopped 2 daemons\n");
+    assert_eq!(lab.stdout_on(1, "ls -A /tmp"), "");
 }
 
 #[test]
-fn a_daemon_whose_program_was_taken_away_is_still_known_and_ended() {
-    let Some(village) = Village::new(1, Homes::Separate) else { return };
-    village.does("ada", "peermon net up node1");
-    village.did_on(1, &format!("rm {FOLDER}/bin/peermon"));
-    assert_eq!(village.does("ada", "peermon net status").matches(" up ").count(), 1);
-    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: stopped 1 daemon\n");
-    assert_eq!(village.daemons(1, "ada"), Vec::<String>::new());
-    // Where there is neither, there is nothing to do, and status makes nothing.
-    village.did_on(1, "rm -r /home/ada/.local");
-    assert_eq!(village.types("ada", "peermon net down").stderr, "peermon net: stopped 0 daemons, 1 was already down\n");
-    assert_eq!(village.types("ada", "peermon net status").code, Some(3));
-    assert_eq!(names_below(&village, 1, "/home/ada"), "");
+fn stops_daemon_whose_executable_was_deleted() {
+    let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
+    lab.stdout_as("ada", "peermon net up node1");
+    lab.stdout_on(1, &format!("rm {NET_DIR}/bin/peermon"));
+    assert_eq!(lab.stdout_as("ada", "peermon net status").matches(" up ").count(), 1);
+    assert_eq!(lab.run_as("ada", "peermon net down").stderr, "peermon net: stopped 1 daemon\n");
+    assert_eq!(lab.daemons(1, "ada"), Vec::<String>::new());
+    // With neither executable nor daemon there is nothing to stop, and `status` creates no files.
+    lab.stdout_on(1, "rm -r /home/ada/.local");
+    assert_eq!(lab.run_as("ada", "peermon net down").stderr, "peermon net: stopped 0 daemons, 1 was already down\n");
+    assert_eq!(lab.run_as("ada", "peermon net status").code, Some(3));
+    assert_eq!(list_files(&lab, 1, "/home/ada"), "");
 }

@@ -1,4 +1,4 @@
-//! `peermon net` over real sshds, each host in namespaces of its own. None of the sshds has sftp.
+//! `peermon net` over real sshds, with each host in its own namespaces. None of the sshds has sftp.
 
 mod arguments;
 mod commands;

@@ -1,74 +1,74 @@
-//! Homes that all hosts share, as by NFS.
+//! Home directories that all hosts share, as with NFS.
 
-use super::ssh_lab::{Homes, Village};
+use super::ssh_lab::{Homes, SshLab};
 
-const FOLDER: &str = "/home/ada/.local/share/peermon/net";
+const NET_DIR: &str = "/home/ada/.local/share/peermon/net";
 
 #[test]
-fn hosts_that_share_a_home_have_one_program_and_one_key_and_a_daemon_each() {
-    let Some(village) = Village::new(3, Homes::Shared) else { return };
-    let up = village.types("ada", "peermon net up node1 node2 node3");
+fn shared_home_has_one_executable_and_one_key() {
+    let Some(lab) = SshLab::new(3, Homes::Shared) else { return };
+    let up = lab.run_as("ada", "peermon net up node1 node2 node3");
     assert_eq!(up.code, Some(0), "{up:?}");
-    let files = village.did_on(1, &format!("cd {FOLDER}; find * -type f | sort"));
+    let files = lab.stdout_on(1, &format!("cd {NET_DIR}; find * -type f | sort"));
     assert_eq!(files, "bin/peermon\nhome\nlock\nnetwork.json\npeermon/gossip.key\npeermon/machines.txt\n");
     let mut daemons = Vec::new();
     for host in 1..=3 {
-        assert_eq!(village.daemons(host, "ada").len(), 1);
+        assert_eq!(lab.daemons(host, "ada").len(), 1);
         assert_eq!(
-            village.did_on(host, "ls /home/ada/.local/state/peermon/$(uname -n) | grep -c ."),
+            lab.stdout_on(host, "ls /home/ada/.local/state/peermon/$(uname -n) | grep -c ."),
             "5\n",
-            "its own socket, lock, pid, log, record"
+            "expected a socket, lock, pid file, log and record per host"
         );
-        daemons.push(village.daemons(host, "ada"));
+        daemons.push(lab.daemons(host, "ada"));
     }
-    let file = village.did_on(1, &format!("stat -c '%i %Y' {FOLDER}/bin/peermon"));
-    village.does("ada", "peermon net up");
-    assert_eq!(village.did_on(2, &format!("stat -c '%i %Y' {FOLDER}/bin/peermon")), file);
-    assert_eq!((1..=3).map(|host| village.daemons(host, "ada")).collect::<Vec<_>>(), daemons);
+    let inode_and_mtime = lab.stdout_on(1, &format!("stat -c '%i %Y' {NET_DIR}/bin/peermon"));
+    lab.stdout_as("ada", "peermon net up");
+    assert_eq!(lab.stdout_on(2, &format!("stat -c '%i %Y' {NET_DIR}/bin/peermon")), inode_and_mtime);
+    assert_eq!((1..=3).map(|host| lab.daemons(host, "ada")).collect::<Vec<_>>(), daemons);
 
-    // Each host can see to all: the list is theirs too.
-    let home = "cd; ssh -o BatchMode=yes node1";
-    village.does("ada", &format!("{home} {FOLDER}/bin/peermon net down node3"));
-    assert_eq!(village.does("ada", "peermon net status").lines().count(), 3);
-    village.does("ada", "peermon net down --purge");
-    assert_eq!(village.desk.said(&format!("ls -A {FOLDER}")), "lock\n");
+    // Any host can manage the network, because the host list is shared too.
+    let ssh_prefix = "cd; ssh -o BatchMode=yes node1";
+    lab.stdout_as("ada", &format!("{ssh_prefix} {NET_DIR}/bin/peermon net down node3"));
+    assert_eq!(lab.stdout_as("ada", "peermon net status").lines().count(), 3);
+    lab.stdout_as("ada", "peermon net down --purge");
+    assert_eq!(lab.workstation.stdout_of(&format!("ls -A {NET_DIR}")), "lock\n");
 }
 
 #[test]
-fn however_many_bring_it_up_at_the_same_time_there_is_one_key_and_one_daemon_a_host() {
-    let Some(village) = Village::new(2, Homes::Shared) else { return };
-    // The program on the hosts, so that they can type too.
-    village.does("ada", "cd; mkdir bin; cp /mnt/peermon bin/peermon");
+fn concurrent_up_starts_one_daemon_per_host() {
+    let Some(lab) = SshLab::new(2, Homes::Shared) else { return };
+    // Put the executable in the shared home, so that the hosts can run it too.
+    lab.stdout_as("ada", "cd; mkdir bin; cp /mnt/peermon bin/peermon");
     let lines = [
         "peermon net up node1 node2".to_owned(),
         "ssh node1 bin/peermon net up node1 node2".to_owned(),
         "ssh node2 bin/peermon net up node2 node1".to_owned(),
         "peermon net up -j 1 node2 node1".to_owned(),
     ];
-    let running: Vec<_> =
-        lines.iter().map(|line| village.as_user("ada", &format!("cd; {line}")).spawn().unwrap()).collect();
-    for (child, line) in running.into_iter().zip(&lines) {
+    let children: Vec<_> =
+        lines.iter().map(|line| lab.command_as("ada", &format!("cd; {line}")).spawn().unwrap()).collect();
+    for (child, line) in children.into_iter().zip(&lines) {
         let output = child.wait_with_output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
     }
     for host in 1..=2 {
-        assert_eq!(village.daemons(host, "ada").len(), 1);
+        assert_eq!(lab.daemons(host, "ada").len(), 1);
     }
-    let status = village.does("ada", "peermon net status");
+    let status = lab.stdout_as("ada", "peermon net status");
     assert_eq!(status.matches("sees 1 peer\n").count(), 2, "{status}");
-    assert_eq!(village.did_on(1, &format!("find {FOLDER} -name '.*' | wc -l")), "0\n", "nothing half-made is left");
-    assert_eq!(village.did_on(1, &format!("grep -vc '#' {FOLDER}/peermon/gossip.key")), "1\n");
+    assert_eq!(lab.stdout_on(1, &format!("find {NET_DIR} -name '.*' | wc -l")), "0\n", "temporary files remain");
+    assert_eq!(lab.stdout_on(1, &format!("grep -vc '#' {NET_DIR}/peermon/gossip.key")), "1\n");
 }
 
 #[test]
-fn twenty_hosts_come_up_and_go_down() {
-    let Some(village) = Village::new(20, Homes::Shared) else { return };
-    let names = village.names();
-    let up = village.types("ada", &format!("peermon net up {names}"));
+fn starts_and_stops_twenty_hosts() {
+    let Some(lab) = SshLab::new(20, Homes::Shared) else { return };
+    let names = lab.host_names();
+    let up = lab.run_as("ada", &format!("peermon net up {names}"));
     assert_eq!(up.code, Some(0), "{up:?}");
     assert_eq!(up.stdout.lines().count(), 21, "{}", up.stdout);
-    let status = village.does("ada", "peermon net status");
+    let status = lab.stdout_as("ada", "peermon net status");
     assert_eq!(status.matches("sees 19 peers\n").count(), 20, "{status}");
-    let down = village.types("ada", "peermon net down");
+    let down = lab.run_as("ada", "peermon net down");
     assert_eq!(down.stderr, "peermon net: stopped 20 daemons\n");
 }

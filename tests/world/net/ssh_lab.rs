@@ -1,6 +1,6 @@
-//! A desk and hosts with an sshd each, all on one machine of the test's own: each host has its own network, processes, host name,
-//! `/tmp` and host key, and the home folders are its own or those of all. Users ada, bob and carol have real numbers, and keys that
-//! let them in everywhere.
+//! A workstation (`desk`) and hosts that each run an sshd, all inside one isolated machine. Each host has its own
+//! network, processes, host name, `/tmp` and host key. Home directories are separate or shared. The users ada, bob and
+//! carol have real UIDs and keys for every host.
 
 use std::fs;
 use std::thread;
@@ -10,20 +10,20 @@ use crate::command::Outcome;
 use crate::machine::Machine;
 use crate::skip;
 
-/// Whose homes.
+/// Whether the hosts share home directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Homes {
-    /// Each host has homes of its own.
+    /// Each host has its own home directories.
     Separate,
-    /// All hosts and the desk have the same, as by NFS.
+    /// All hosts and the workstation share them, as with NFS.
     Shared,
 }
 
-/// A user: number and name. Carol's number begins where ada's does, as far as ports go.
+/// UIDs and names. Carol's UID maps to the same default ports as ada's.
 pub const USERS: [(u32, &str); 3] = [(4_242, "ada"), (4_243, "bob"), (11_242, "carol")];
 
-/// The desk, which is what every host has too: accounts, names, keys, a bridge. The program is without what only a debugger reads.
-const DESK: &str = r#"
+/// Sets up the workstation and what the hosts inherit: accounts, names, keys, a bridge and a stripped executable.
+const WORKSTATION_SCRIPT: &str = r#"
 set -e
 mkdir /mnt/lab
 cd /mnt/lab
@@ -73,8 +73,8 @@ mount --bind passwd /etc/passwd
 mount --bind hosts /etc/hosts
 "#;
 
-/// A host: its number, and whether its homes are its own.
-const HOST: &str = r#"
+/// Sets up a host. Arguments: its number and the `Homes` variant.
+const HOST_SCRIPT: &str = r#"
 set -e
 hostname "node$1"
 mount -t tmpfs -o mode=1777 tmpfs /tmp
@@ -89,12 +89,12 @@ ip link set lo up
 for try in $(seq 500); do ip link show eth0 >/dev/null 2>&1 && break; sleep 0.01; done
 ip address add "10.9.0.$1/24" dev eth0
 ip link set eth0 up
-# As an init: what nobody waits for is waited for here.
+# sshd runs as init, and so reaps orphans.
 exec /usr/sbin/sshd -D -e -f "/mnt/lab/sshd$1" 2>"/mnt/lab/log$1"
 "#;
 
-/// Starts a host beside the desk, and lays its cable.
-const START: &str = r#"
+/// Starts a host and links it to the workstation's bridge.
+const START_HOST_SCRIPT: &str = r#"
 set -e
 unshare --net --mount --uts --pid --fork --kill-child --mount-proc sh -c "$3" sh "$1" "$2" >/dev/null 2>&1 </dev/null &
 keeper=$!
@@ -112,93 +112,93 @@ ip link add "port$1" type veth peer name eth0 netns "$keeper"
 ip link set "port$1" master br0 up
 "#;
 
-/// The village. All of it ends with this value.
-pub struct Village {
-    pub desk: Machine,
-    hosts: usize,
+/// The workstation and its hosts, which are all destroyed on drop.
+pub struct SshLab {
+    pub workstation: Machine,
+    host_count: usize,
 }
 
-impl Village {
-    /// `None`: the test is skipped.
-    pub fn new(hosts: usize, homes: Homes) -> Option<Self> {
+impl SshLab {
+    /// Returns `None` if the test is skipped.
+    pub fn new(host_count: usize, homes: Homes) -> Option<Self> {
         let tools = ["/usr/bin/ssh", "/usr/sbin/sshd", "/usr/bin/unshare", "/usr/bin/nsenter", "/usr/bin/setpriv"];
-        if skip::without(&tools) || skip::without_root("can start an sshd that lets several users in") {
+        if skip::unless_installed(&tools) || skip::unless_root("can start an sshd that accepts several users") {
             return None;
         }
-        let desk = Machine::new("desk")?;
-        let village = Self { desk, hosts };
-        village.run("sh", &["-c", DESK, "sh", &hosts.to_string()]);
-        for host in 1..=hosts {
-            village.run("sh", &["-c", START, "sh", &host.to_string(), &format!("{homes:?}"), HOST]);
+        let workstation = Machine::new("desk")?;
+        let lab = Self { workstation, host_count };
+        lab.run("sh", &["-c", WORKSTATION_SCRIPT, "sh", &host_count.to_string()]);
+        for host in 1..=host_count {
+            lab.run("sh", &["-c", START_HOST_SCRIPT, "sh", &host.to_string(), &format!("{homes:?}"), HOST_SCRIPT]);
         }
-        let begin = Instant::now();
-        for host in 1..=hosts {
-            let log = village.desk.path(&format!("/mnt/lab/log{host}"));
+        let start = Instant::now();
+        for host in 1..=host_count {
+            let log = lab.workstation.path(&format!("/mnt/lab/log{host}"));
             while !fs::read_to_string(&log).is_ok_and(|log| log.contains("listening on")) {
-                assert!(begin.elapsed() < Duration::from_secs(30), "no sshd on node{host}");
+                assert!(start.elapsed() < Duration::from_secs(30), "no sshd on node{host}");
                 thread::sleep(Duration::from_millis(10));
             }
         }
-        Some(village)
+        Some(lab)
     }
 
     #[track_caller]
     fn run(&self, program: &str, arguments: &[&str]) {
-        let output = self.desk.command(program).args(arguments).output().unwrap();
+        let output = self.workstation.command(program).args(arguments).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
-    /// All names, as they are typed.
-    pub fn names(&self) -> String {
-        (1..=self.hosts).map(|host| format!("node{host}")).collect::<Vec<_>>().join(" ")
+    /// All host names, separated by spaces.
+    pub fn host_names(&self) -> String {
+        (1..=self.host_count).map(|host| format!("node{host}")).collect::<Vec<_>>().join(" ")
     }
 
-    /// `user` types `line` at the desk.
-    pub fn types(&self, user: &str, line: &str) -> Outcome {
-        self.as_user(user, line).output().unwrap().into()
+    /// Runs `line` as `user` on the workstation.
+    pub fn run_as(&self, user: &str, line: &str) -> Outcome {
+        self.command_as(user, line).output().unwrap().into()
     }
 
-    /// The same, to be started beside other things.
-    pub fn as_user(&self, user: &str, line: &str) -> std::process::Command {
-        let number = USERS.iter().find(|(_, name)| *name == user).unwrap().0.to_string();
-        let mut command = self.desk.command("setpriv");
-        command.args(["--reuid", &number, "--regid", &number, "--clear-groups", "--"]);
+    /// The command that [`Self::run_as`] runs, for tests that spawn it themselves.
+    pub fn command_as(&self, user: &str, line: &str) -> std::process::Command {
+        let uid = USERS.iter().find(|(_, name)| *name == user).unwrap().0.to_string();
+        let mut command = self.workstation.command("setpriv");
+        command.args(["--reuid", &uid, "--regid", &uid, "--clear-groups", "--"]);
         command.args(["env", &format!("HOME=/home/{user}"), "sh", "-c", line]);
         command
     }
 
-    /// `line` at the desk goes well, and prints this. What is said is for people.
+    /// Like [`Self::run_as`], but asserts success and returns stdout. Ignores stderr.
     #[track_caller]
-    pub fn does(&self, user: &str, line: &str) -> String {
-        let outcome = self.types(user, line);
+    pub fn stdout_as(&self, user: &str, line: &str) -> String {
+        let outcome = self.run_as(user, line);
         assert_eq!(outcome.code, Some(0), "{line}: {outcome:?}");
         outcome.stdout
     }
 
-    /// Root types `line` on a host.
-    pub fn on(&self, host: usize, line: &str) -> Outcome {
+    /// Runs `line` as root on a host.
+    pub fn run_on(&self, host: usize, line: &str) -> Outcome {
         let enter =
             format!("exec nsenter --target \"$(cat /mnt/lab/pid{host})\" --net --mount --uts --pid -- sh -c \"$1\"");
-        self.desk.command("sh").args(["-c", &enter, "sh", line]).output().unwrap().into()
+        self.workstation.command("sh").args(["-c", &enter, "sh", line]).output().unwrap().into()
     }
 
     #[track_caller]
-    pub fn did_on(&self, host: usize, line: &str) -> String {
-        let outcome = self.on(host, line);
+    pub fn stdout_on(&self, host: usize, line: &str) -> String {
+        let outcome = self.run_on(host, line);
         assert_eq!(outcome.code, Some(0), "{line}: {outcome:?}");
         outcome.stdout
     }
 
-    /// The daemons of a user on a host: process ids and the moments at which they started.
+    /// The process IDs and start times of a user's daemons on a host.
     pub fn daemons(&self, host: usize, user: &str) -> Vec<String> {
-        let number = USERS.iter().find(|(_, name)| *name == user).unwrap().0;
+        let uid = USERS.iter().find(|(_, name)| *name == user).unwrap().0;
         let line = format!(
             r#"for exe in /proc/[0-9]*/exe; do
                 case $(readlink "$exe") in */peermon*) ;; *) continue ;; esac
                 folder=${{exe%/exe}}
-                [ "$(stat -c %u "$folder")" = {number} ] && sed 's/ .*) / /' "$folder/stat" | cut -d' ' -f1,21
+                [ "$(stat -c %u "$folder")" = {uid} ] && sed 's/ .*) / /' "$folder/stat" | cut -d' ' -f1,21
             done; true"#
         );
-        self.did_on(host, &line).lines().map(str::to_owned).collect()
+        self.stdout_on(host, &line).lines().map(str::to_owned).collect()
     }
 }

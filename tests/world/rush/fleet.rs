@@ -1,149 +1,163 @@
-//! A hundred hosts at one moment, and fifty users who choose one after another. Shared with the bench.
+//! A snapshot of a hundred hosts, and fifty users who choose a host in turn. Shared with the benchmark.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use peermon::facts::{SENT_JOBS_MAX, SENT_MAX};
+use peermon::facts::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX};
 use peermon::model::{HostView, NodeId, Timestamp};
-use peermon::scheduler::placement::pending::{ClientProcess, Pending, Placed, User, fading};
+use peermon::scheduler::placement::pending::{ClientProcess, PendingJobs, PlacedJobs, UserId, decay};
 use peermon::scheduler::placement::{ClassicKey, Criteria, Policy, rank};
 
-use crate::rows::busy;
+use crate::rows::host_with_load;
 
-/// How many choose.
+/// The number of users who choose a host.
 pub const USERS: u32 = 50;
 
-/// From one user to the next: all of them come within a second.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The time between two users. All of them arrive within a second.
+const ARRIVAL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// So long after somebody was sent somewhere all daemons know of it (a test beside the fleets holds it).
-pub const NEWS: Duration = Duration::from_millis(250);
+/// The time until all daemons know of a placement. A test in tests/fleets checks it.
+pub const PROPAGATION_DELAY: Duration = Duration::from_millis(250);
 
-/// Who lies about placements: none of those who choose.
-const LIAR: User = User(USERS);
+/// The user who reports false placements, and is not among those who choose.
+const DISHONEST_USER: UserId = UserId(USERS);
 
 const BALANCED: Policy = Policy::Balanced { delta: Policy::CPU_DELTA };
 
-/// How a user comes to a host.
+/// How a user's host is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rule {
-    /// A scheduler that knows every placement takes the cheapest.
+pub enum Strategy {
+    /// A scheduler that knows every placement picks the cheapest host.
     Greedy,
-    /// All ask one daemon and tell it where they go.
+    /// All users query one daemon and report their placements to it.
     OneDaemon,
-    /// The same, while one more user tells it before each choice that endless jobs go to whichever host is the best then.
-    BesideALiar,
-    /// Each asks a daemon of its own, which knows of no other user.
-    OwnDaemons,
-    /// The same, and the daemons tell each other where they have sent somebody.
-    ToldOfOthers,
-    /// The same, while a member says before each choice that its users go to the best six hosts.
-    ToldOfLies,
+    /// The same, but before each choice another user reports unlimited jobs on the currently best host.
+    WithDishonestUser,
+    /// Each user queries a separate daemon, which knows of no other user.
+    IsolatedDaemons,
+    /// The same, but the daemons gossip their placements.
+    GossipingDaemons,
+    /// The same, but before each choice a member reports false placements on the best six hosts.
+    WithDishonestPeer,
     /// PeerMon 1.1's rule.
     Classic,
-    /// Any host.
+    /// A random host.
     Uniform,
 }
 
-/// What came of it.
+/// The result of a simulation.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Outcome {
-    /// What the hosts that were taken cost, each with all who had gone there before.
+    /// The mean cost of the chosen hosts, including earlier placements on them.
     pub mean_cost: f64,
-    /// Most users on one host.
-    pub most: u32,
+    /// The largest number of users on one host.
+    pub max_users_per_host: u32,
 }
 
-/// A hundred hosts: 2 to 64 cores, a load per core of 0 to 1.5, 4 to 256 GiB. The same for the same `seed`.
-pub fn fleet(seed: u64) -> Vec<HostView> {
-    let mut dice = Dice(seed);
+/// A hundred hosts derived from `seed`: 2 to 64 cores, a load per core of 0 to 1.5, and 4 to 256 GiB.
+pub fn random_fleet(seed: u64) -> Vec<HostView> {
+    let mut rng = SplitMix64(seed);
     (0..100)
         .map(|number| {
-            let cores = 2 << dice.below(6);
-            let load = f64::from(cores) * dice.below(15_001) as f64 / 10_000.0;
-            let memory_gib = 4 + dice.below(253) as u32;
-            busy(&format!("node{number}"), load, cores, memory_gib)
+            let cores = 2 << rng.below(6);
+            let load = f64::from(cores) * rng.below(15_001) as f64 / 10_000.0;
+            let memory_gib = 4 + rng.below(253) as u32;
+            host_with_load(&format!("node{number}"), load, cores, memory_gib)
         })
         .collect()
 }
 
-/// All users choose by `rule`, on the fleet of this seed.
-pub fn choose(rule: Rule, seed: u64) -> Outcome {
-    let (cost, taken) = send(rule, fleet(seed), USERS, seed);
-    Outcome { mean_cost: cost / f64::from(USERS), most: taken.into_values().max().unwrap_or(0) }
+/// Places all users by `strategy` on the fleet for this seed.
+pub fn simulate(strategy: Strategy, seed: u64) -> Outcome {
+    let (cost, users_per_host) = place_users(strategy, random_fleet(seed), USERS, seed);
+    Outcome { mean_cost: cost / f64::from(USERS), max_users_per_host: users_per_host.into_values().max().unwrap_or(0) }
 }
 
-/// So many users choose among `hosts`: what that cost all of them, and how many went to each.
-pub fn send(rule: Rule, mut hosts: Vec<HostView>, users: u32, seed: u64) -> (f64, BTreeMap<NodeId, u32>) {
-    let mut pending = Pending::default();
-    let mut taken: BTreeMap<NodeId, u32> = BTreeMap::new();
+/// Places `users` users on `hosts`. Returns the total cost and the number of users on each host.
+pub fn place_users(
+    strategy: Strategy,
+    mut hosts: Vec<HostView>,
+    users: u32,
+    seed: u64,
+) -> (f64, BTreeMap<NodeId, u32>) {
+    let mut pending = PendingJobs::default();
+    let mut users_per_host: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut cost = 0.0;
-    let mut sent: Vec<(Timestamp, NodeId)> = Vec::new();
+    let mut placements: Vec<(Timestamp, NodeId)> = Vec::new();
     for user in 0..users {
-        let now = Timestamp::ZERO.after(PAUSE * user);
-        let draw = seed << 32 | u64::from(user);
-        // As much as one member is believed (facts::SENT_MAX, facts::SENT_JOBS_MAX).
-        let lies: BTreeMap<NodeId, f64> = if rule == Rule::ToldOfLies {
-            let best = rank(&hosts, &Criteria::all(BALANCED), draw);
-            best.best(SENT_MAX).iter().map(|host| (host.id, f64::from(SENT_JOBS_MAX) / SENT_MAX as f64)).collect()
+        let now = Timestamp::ZERO.after(ARRIVAL_INTERVAL * user);
+        let tie_seed = seed << 32 | u64::from(user);
+        // The most that one member can report, given the limits on placements in `facts`.
+        let false_placements: BTreeMap<NodeId, f64> = if strategy == Strategy::WithDishonestPeer {
+            let best = rank(&hosts, &Criteria::any_host(BALANCED), tie_seed);
+            best.best(PLACEMENT_TARGETS_MAX)
+                .iter()
+                .map(|host| (host.id, f64::from(PLACED_JOBS_MAX) / PLACEMENT_TARGETS_MAX as f64))
+                .collect()
         } else {
             BTreeMap::new()
         };
-        let look = |hosts: &mut [HostView], pending: &Pending| {
+        let update_pending = |hosts: &mut [HostView], pending: &PendingJobs| {
             for host in hosts {
-                host.pending_hundredths = match rule {
-                    Rule::Greedy => taken.get(&host.id).copied().unwrap_or(0) * 100,
-                    Rule::OneDaemon | Rule::BesideALiar => {
-                        pending.hundredths(now, User(user), host.id, host.cores, 0.0)
+                host.pending_hundredths = match strategy {
+                    Strategy::Greedy => users_per_host.get(&host.id).copied().unwrap_or(0) * 100,
+                    Strategy::OneDaemon | Strategy::WithDishonestUser => {
+                        pending.pending_hundredths(now, UserId(user), host.id, host.cores, 0.0)
                     }
-                    Rule::OwnDaemons | Rule::Classic | Rule::Uniform => 0,
-                    Rule::ToldOfOthers | Rule::ToldOfLies => {
-                        let there = sent.iter().filter(|(at, to)| *to == host.id && now.since(*at) >= NEWS);
-                        let elsewhere = there.map(|(at, _)| fading(1.0, now.since(*at))).sum::<f64>();
-                        let elsewhere = elsewhere + lies.get(&host.id).copied().unwrap_or(0.0);
-                        Pending::default().hundredths(now, User(user), host.id, host.cores, elsewhere)
+                    Strategy::IsolatedDaemons | Strategy::Classic | Strategy::Uniform => 0,
+                    Strategy::GossipingDaemons | Strategy::WithDishonestPeer => {
+                        let visible = placements.iter().filter(|(placed_at, target)| {
+                            *target == host.id && now.since(*placed_at) >= PROPAGATION_DELAY
+                        });
+                        let remote_jobs = visible.map(|(placed_at, _)| decay(1.0, now.since(*placed_at))).sum::<f64>();
+                        let remote_jobs = remote_jobs + false_placements.get(&host.id).copied().unwrap_or(0.0);
+                        PendingJobs::default().pending_hundredths(now, UserId(user), host.id, host.cores, remote_jobs)
                     }
                 };
             }
         };
-        look(&mut hosts, &pending);
-        if rule == Rule::BesideALiar {
-            let best = rank(&hosts, &Criteria::all(BALANCED), draw).eligible[0].host;
-            let said = Placed { id: best.id, count: u32::MAX, cores: best.cores };
-            let client = ClientProcess { user: LIAR, process: user.into() };
-            pending.place(now, client, [said]).expect("each time another process");
-            look(&mut hosts, &pending);
+        update_pending(&mut hosts, &pending);
+        if strategy == Strategy::WithDishonestUser {
+            let best = rank(&hosts, &Criteria::any_host(BALANCED), tie_seed).eligible[0].host;
+            let false_placement = PlacedJobs { id: best.id, count: u32::MAX, cores: best.cores };
+            let client = ClientProcess { user: DISHONEST_USER, process: user.into() };
+            pending.place(now, client, [false_placement]).expect("each report comes from a new process");
+            update_pending(&mut hosts, &pending);
         }
-        let policy = match rule {
-            Rule::Greedy => Policy::Balanced { delta: 0.0 },
-            Rule::OneDaemon | Rule::BesideALiar | Rule::OwnDaemons | Rule::ToldOfOthers | Rule::ToldOfLies => BALANCED,
-            Rule::Classic => {
+        let policy = match strategy {
+            Strategy::Greedy => Policy::Balanced { delta: 0.0 },
+            Strategy::OneDaemon
+            | Strategy::WithDishonestUser
+            | Strategy::IsolatedDaemons
+            | Strategy::GossipingDaemons
+            | Strategy::WithDishonestPeer => BALANCED,
+            Strategy::Classic => {
                 Policy::Classic { key: ClassicKey::Both, memory_step_kib: Policy::CLASSIC_MEMORY_STEP_KIB }
             }
-            Rule::Uniform => Policy::Random,
+            Strategy::Uniform => Policy::Random,
         };
-        let best = rank(&hosts, &Criteria::all(policy), draw).eligible[0].host.clone();
-        let before = taken.entry(best.id).or_default();
-        let as_it_is = HostView { pending_hundredths: *before * 100, ..best.clone() };
-        cost += BALANCED.cost(&as_it_is).total();
-        *before += 1;
-        sent.push((now, best.id));
-        let placed = Placed { id: best.id, count: 1, cores: best.cores };
-        let client = ClientProcess { user: User(user), process: 1 };
-        pending.place(now, client, [placed]).expect("each user is a client of its own");
+        let best = rank(&hosts, &Criteria::any_host(policy), tie_seed).eligible[0].host.clone();
+        let placed_count = users_per_host.entry(best.id).or_default();
+        let actual = HostView { pending_hundredths: *placed_count * 100, ..best.clone() };
+        cost += BALANCED.cost(&actual).total();
+        *placed_count += 1;
+        placements.push((now, best.id));
+        let placed = PlacedJobs { id: best.id, count: 1, cores: best.cores };
+        let client = ClientProcess { user: UserId(user), process: 1 };
+        pending.place(now, client, [placed]).expect("each user is a separate client");
     }
-    (cost, taken)
+    (cost, users_per_host)
 }
 
-/// SplitMix64 (Steele, Lea and Flood 2014): the fleet of a seed stays the same whatever generator peermon uses.
-struct Dice(u64);
+/// SplitMix64 (Steele, Lea and Flood 2014), so that a seed's fleet does not depend on peermon's generator.
+struct SplitMix64(u64);
 
-impl Dice {
+impl SplitMix64 {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut word = self.0;
-        word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((u128::from(word ^ (word >> 31)) * u128::from(bound)) >> 64) as u64
+        let mut bits = self.0;
+        bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((u128::from(bits ^ (bits >> 31)) * u128::from(bound)) >> 64) as u64
     }
 }

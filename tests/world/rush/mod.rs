@@ -1,89 +1,94 @@
-//! Fifty users at once: they spread nearly as well as if one scheduler sent them. And a host that lies draws no more of them than one
-//! that doesn't.
+//! Fifty simultaneous users spread almost as well as under a central scheduler. A host that overstates its capacity
+//! attracts only a bounded share of them.
 
 pub mod fleet;
 
-use fleet::{Outcome, Rule, choose, send};
+use fleet::{Outcome, Strategy, place_users, simulate};
 
-use crate::rows::busy;
+use crate::rows::host_with_load;
 
-/// The fleets that are looked at.
+/// The seeds of the simulated fleets.
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=20;
 
 #[test]
-fn fifty_users_of_one_daemon_cost_hardly_more_than_a_scheduler_that_knows_all_and_do_not_pile_up() {
+fn one_daemon_places_users_almost_optimally() {
     for seed in SEEDS {
-        let (best, ours) = (choose(Rule::Greedy, seed), choose(Rule::OneDaemon, seed));
-        assert!(ours.mean_cost <= best.mean_cost * 1.15, "seed {seed}: {ours:?} beside {best:?}");
-        assert!(ours.most <= best.most * 2, "seed {seed}: {ours:?} beside {best:?}");
+        let (optimal, actual) = (simulate(Strategy::Greedy, seed), simulate(Strategy::OneDaemon, seed));
+        assert!(actual.mean_cost <= optimal.mean_cost * 1.15, "seed {seed}: {actual:?} vs {optimal:?}");
+        assert!(actual.max_users_per_host <= optimal.max_users_per_host * 2, "seed {seed}: {actual:?} vs {optimal:?}");
     }
 }
 
 #[test]
-fn a_user_who_lies_about_placements_costs_fifty_others_a_tenth_and_makes_them_pile_up_no_more() {
-    let mut ratios = 0.0;
+fn dishonest_user_adds_at_most_ten_percent_cost() {
+    let mut ratio_sum = 0.0;
     for seed in SEEDS {
-        let (best, ours) = (choose(Rule::Greedy, seed), choose(Rule::BesideALiar, seed));
-        let ratio = ours.mean_cost / best.mean_cost;
-        assert!(ratio <= 1.2 && ours.most <= best.most * 2, "seed {seed}: {ours:?} beside {best:?}");
-        ratios += ratio;
+        let (optimal, actual) = (simulate(Strategy::Greedy, seed), simulate(Strategy::WithDishonestUser, seed));
+        let ratio = actual.mean_cost / optimal.mean_cost;
+        assert!(
+            ratio <= 1.2 && actual.max_users_per_host <= optimal.max_users_per_host * 2,
+            "seed {seed}: {actual:?} vs {optimal:?}"
+        );
+        ratio_sum += ratio;
     }
-    assert!(ratios / SEEDS.count() as f64 <= 1.1, "{ratios}");
+    assert!(ratio_sum / SEEDS.count() as f64 <= 1.1, "{ratio_sum}");
 }
 
-/// Of forty logins, how many go to a host that says that it has so many idle cores and so much memory, beside thirty equals with eight
-/// cores and this memory, in GiB: the mean of two hundred labs.
-fn drawn_by_a_liar(rule: Rule, cores: u32, memory: u32, memory_of_others: u32) -> f64 {
-    let liar = busy("liar", 0.0, cores, memory);
-    let equals = (0..30).map(|number| busy(&format!("node{number}"), 0.0, 8, memory_of_others));
-    let hosts: Vec<_> = equals.chain([liar.clone()]).collect();
-    let labs = 200;
-    let drawn = |seed| send(rule, hosts.clone(), 40, seed).1.get(&liar.id).copied().unwrap_or(0);
-    f64::from((0..labs).map(drawn).sum::<u32>()) / labs as f64
+/// How many of forty logins go to a host that claims these idle cores and this memory, among thirty equal hosts with
+/// eight cores. Memory is in GiB. The result is the mean of two hundred runs.
+fn logins_on_dishonest_host(strategy: Strategy, cores: u32, memory: u32, peer_memory: u32) -> f64 {
+    let dishonest_host = host_with_load("liar", 0.0, cores, memory);
+    let honest_hosts = (0..30).map(|number| host_with_load(&format!("node{number}"), 0.0, 8, peer_memory));
+    let hosts: Vec<_> = honest_hosts.chain([dishonest_host.clone()]).collect();
+    let runs = 200;
+    let logins_for_seed =
+        |seed| place_users(strategy, hosts.clone(), 40, seed).1.get(&dishonest_host.id).copied().unwrap_or(0);
+    f64::from((0..runs).map(logins_for_seed).sum::<u32>()) / runs as f64
 }
 
 #[test]
-fn a_host_that_claims_65536_idle_cores_among_thirty_equals_gets_at_most_9_of_40_logins() {
-    // Its share is 64 of 304 cores: 8.4 logins.
-    for rule in [Rule::OneDaemon, Rule::OwnDaemons] {
-        for (cores, memory, memory_of_others) in [(65_536, 64, 64), (u32::MAX, 1 << 20, 64), (65_536, 1 << 20, 8)] {
-            let drawn = drawn_by_a_liar(rule, cores, memory, memory_of_others);
-            assert!(drawn <= 9.0, "{rule:?}, {cores} cores, {memory} GiB beside {memory_of_others}: {drawn}");
+fn host_with_inflated_cores_gets_bounded_share() {
+    // Its share is 64 of 304 cores, or 8.4 logins.
+    for strategy in [Strategy::OneDaemon, Strategy::IsolatedDaemons] {
+        for (cores, memory, peer_memory) in [(65_536, 64, 64), (u32::MAX, 1 << 20, 64), (65_536, 1 << 20, 8)] {
+            let logins = logins_on_dishonest_host(strategy, cores, memory, peer_memory);
+            assert!(logins <= 9.0, "{strategy:?}, {cores} cores, {memory} GiB vs {peer_memory}: {logins}");
         }
     }
 }
 
 #[test]
-fn peermon_1_1_sends_nearly_all_of_them_to_one_host() {
-    let most = |seed| choose(Rule::Classic, seed).most;
-    let piles: Vec<u32> = SEEDS.map(most).collect();
-    assert!(piles.iter().filter(|most| **most > 40).count() > 10, "{piles:?}");
-    let Outcome { most, .. } = choose(Rule::Uniform, 1);
+fn classic_policy_sends_most_users_to_one_host() {
+    let peak_for_seed = |seed| simulate(Strategy::Classic, seed).max_users_per_host;
+    let peaks: Vec<u32> = SEEDS.map(peak_for_seed).collect();
+    assert!(peaks.iter().filter(|peak| **peak > 40).count() > 10, "{peaks:?}");
+    let Outcome { max_users_per_host: most, .. } = simulate(Strategy::Uniform, 1);
     assert!(most < 10);
 }
 
 #[test]
-fn fifty_users_of_fifty_daemons_cost_a_fifth_more_than_a_scheduler_that_knows_all() {
-    let (mut ratios, mut pile) = (0.0, 0.0_f64);
+fn gossiping_daemons_cost_within_20_percent_of_optimal() {
+    let (mut ratio_sum, mut worst_peak_ratio) = (0.0, 0.0_f64);
     for seed in SEEDS {
-        let (best, ours) = (choose(Rule::Greedy, seed), choose(Rule::ToldOfOthers, seed));
-        ratios += ours.mean_cost / best.mean_cost;
-        pile = pile.max(f64::from(ours.most) / f64::from(best.most));
+        let (optimal, actual) = (simulate(Strategy::Greedy, seed), simulate(Strategy::GossipingDaemons, seed));
+        ratio_sum += actual.mean_cost / optimal.mean_cost;
+        worst_peak_ratio =
+            worst_peak_ratio.max(f64::from(actual.max_users_per_host) / f64::from(optimal.max_users_per_host));
     }
-    let mean = ratios / SEEDS.count() as f64;
-    assert!(mean <= 1.2 && pile <= 1.3, "{mean}, {pile}");
+    let mean = ratio_sum / SEEDS.count() as f64;
+    assert!(mean <= 1.2 && worst_peak_ratio <= 1.3, "{mean}, {worst_peak_ratio}");
 }
 
 #[test]
-fn a_member_that_lies_about_where_it_sends_its_users_costs_others_a_tenth_more_in_the_mean() {
-    let mean = |rule| SEEDS.map(|seed| choose(rule, seed).mean_cost).sum::<f64>();
-    let (honest, beside) = (mean(Rule::ToldOfOthers), mean(Rule::ToldOfLies));
-    assert!(beside <= honest * 1.1, "{}", beside / honest);
+fn dishonest_peer_adds_at_most_ten_percent_cost() {
+    let mean = |strategy| SEEDS.map(|seed| simulate(strategy, seed).mean_cost).sum::<f64>();
+    let (honest, with_dishonest_peer) = (mean(Strategy::GossipingDaemons), mean(Strategy::WithDishonestPeer));
+    assert!(with_dishonest_peer <= honest * 1.1, "{}", with_dishonest_peer / honest);
 }
 
 #[test]
-fn fifty_daemons_that_know_nothing_of_each_other_still_choose_far_better_than_it_or_than_chance() {
-    let cost = |rule| SEEDS.map(|seed| choose(rule, seed).mean_cost).sum::<f64>();
-    let ours = cost(Rule::OwnDaemons);
-    assert!(ours * 2.0 < cost(Rule::Classic) && ours * 2.0 < cost(Rule::Uniform), "{ours}");
+fn isolated_daemons_beat_classic_and_random_policies() {
+    let cost = |strategy| SEEDS.map(|seed| simulate(strategy, seed).mean_cost).sum::<f64>();
+    let actual = cost(Strategy::IsolatedDaemons);
+    assert!(actual * 2.0 < cost(Strategy::Classic) && actual * 2.0 < cost(Strategy::Uniform), "{actual}");
 }

@@ -10,15 +10,15 @@ use peermon::model::{HostState, HostView};
 use serde_json::json;
 
 use super::server::Server;
-use super::{SOON, free_port};
-use crate::command::ask;
+use super::{TIMEOUT, free_port};
+use crate::command::run_against;
 use crate::dashboard::example;
 use crate::fake_daemon::FakeDaemon;
-use crate::rows::{busy, host};
+use crate::rows::{host, host_with_load};
 
-fn exchange(port: u16, request: &str) -> Vec<u8> {
+fn send_raw(port: u16, request: &str) -> Vec<u8> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    stream.set_read_timeout(Some(SOON)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     let mut response = Vec::new();
     // A server that refuses a request without reading all of it resets the connection.
@@ -29,7 +29,7 @@ fn exchange(port: u16, request: &str) -> Vec<u8> {
 }
 
 fn request(server: &Server, line: &str, headers: &str) -> (String, Vec<u8>) {
-    let mut head = exchange(server.port, &format!("{line} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n"));
+    let mut head = send_raw(server.port, &format!("{line} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n"));
     let body = head.split_off(head.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap() + 4);
     (String::from_utf8(head).unwrap(), body)
 }
@@ -42,29 +42,29 @@ fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
 }
 
 #[test]
-fn headers_follow_the_rfcs() {
-    let daemon = FakeDaemon::knowing(vec![host("node1")]);
+fn headers_follow_rfcs() {
+    let daemon = FakeDaemon::with_hosts(vec![host("node1")]);
     let server = Server::start(&daemon, "");
-    let (get, zipped) = request(&server, "GET /assets/main.js", "Accept-Encoding: br, gzip\r\n");
-    assert_eq!(io::read_to_string(flate2::read::GzDecoder::new(&zipped[..])).unwrap(), server.get("/assets/main.js"));
-    assert!(header(&get, "date").unwrap().ends_with("GMT"));
-    assert_eq!(header(&get, "vary"), Some("Accept, Accept-Encoding"));
+    let (get_head, gzipped) = request(&server, "GET /assets/main.js", "Accept-Encoding: br, gzip\r\n");
+    assert_eq!(io::read_to_string(flate2::read::GzDecoder::new(&gzipped[..])).unwrap(), server.get("/assets/main.js"));
+    assert!(header(&get_head, "date").unwrap().ends_with("GMT"));
+    assert_eq!(header(&get_head, "vary"), Some("Accept, Accept-Encoding"));
 
     let (head, body) = request(&server, "HEAD /assets/main.js", "Accept-Encoding: gzip\r\n");
-    assert_eq!((header(&head, "content-length"), body.len()), (Some(&*zipped.len().to_string()), 0));
+    assert_eq!((header(&head, "content-length"), body.len()), (Some(&*gzipped.len().to_string()), 0));
     let (head, _) = request(&server, "GET /assets/main.js", "Accept-Encoding: gzip;q=0\r\n");
     assert_eq!(header(&head, "content-encoding"), None);
-    let condition = format!("If-None-Match: {}\r\n", header(&get, "etag").unwrap());
+    let condition = format!("If-None-Match: {}\r\n", header(&get_head, "etag").unwrap());
     let (head, body) = request(&server, "GET /assets/main.js", &condition);
     assert!(head.contains(" 304 ") && header(&head, "content-length").is_none() && body.is_empty(), "{head}");
     assert_eq!(header(&request(&server, "POST /", "").0, "allow"), Some("GET, HEAD"));
 }
 
 #[test]
-fn status_codes_and_limits() {
-    let daemon = FakeDaemon::knowing(vec![host("node1")]);
+fn requests_get_correct_status_codes() {
+    let daemon = FakeDaemon::with_hosts(vec![host("node1")]);
     let server = Server::start(&daemon, "");
-    let (long, many) = (format!("X: {}\r\n", "y".repeat(20_000)), "X: y\r\n".repeat(70));
+    let (long_header, many_headers) = (format!("X: {}\r\n", "y".repeat(20_000)), "X: y\r\n".repeat(70));
     for (line, headers, status) in [
         ("GET /?utm_source=x", "", "200"),
         ("GET /api/v1/hosts/node%31", "", "200"),
@@ -73,19 +73,19 @@ fn status_codes_and_limits() {
         ("GET /api/v1/hosts?al=1", "", "400"),
         ("GET /assets/missing.js", "", "404"),
         ("GET /", "Host: localhost\r\n", "400"),
-        ("GET /", long.as_str(), "431"),
-        ("GET /", many.as_str(), "431"),
+        ("GET /", long_header.as_str(), "431"),
+        ("GET /", many_headers.as_str(), "431"),
     ] {
         assert_eq!(request(&server, line, headers).0.split(' ').nth(1), Some(status), "{line}");
     }
-    assert!(exchange(server.port, "GET / HTTP/1.1\r\n\r\n").starts_with(b"HTTP/1.1 400 "));
-    assert!(exchange(server.port, "GET /healthz HTTP/1.0\r\n\r\n").ends_with(b"ok\n"));
-    assert!(exchange(server.port, "GET / HT").is_empty(), "a stalled client is disconnected");
+    assert!(send_raw(server.port, "GET / HTTP/1.1\r\n\r\n").starts_with(b"HTTP/1.1 400 "));
+    assert!(send_raw(server.port, "GET /healthz HTTP/1.0\r\n\r\n").ends_with(b"ok\n"));
+    assert!(send_raw(server.port, "GET / HT").is_empty(), "a stalled client is disconnected");
 }
 
 #[test]
 fn assets_are_served_and_small() {
-    let daemon = FakeDaemon::knowing(vec![host("node1")]);
+    let daemon = FakeDaemon::with_hosts(vec![host("node1")]);
     let server = Server::start(&daemon, "");
     let mut total = 0;
     for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/dashboard/web/assets")).unwrap() {
@@ -99,48 +99,48 @@ fn assets_are_served_and_small() {
 }
 
 #[test]
-fn feeds_survive_clean_shutdowns() {
-    let mut hosts = vec![busy("a", 1.0, 4, 8), HostView { not_offered: true, ..host("b") }];
+fn discovery_and_agent_work_when_most_hosts_have_left() {
+    let mut hosts = vec![host_with_load("a", 1.0, 4, 8), HostView { not_offered: true, ..host("b") }];
     hosts.extend(["c", "d", "e"].map(|name| HostView { state: HostState::Left, ..host(name) }));
-    let (daemon, agent) = (FakeDaemon::knowing(hosts), free_port());
-    let server = Server::start(&daemon, &format!("--haproxy-agent {agent}"));
+    let (daemon, agent_port) = (FakeDaemon::with_hosts(hosts), free_port());
+    let server = Server::start(&daemon, &format!("--haproxy-agent {agent_port}"));
     assert!(server.get("/sd").contains("a:9100"));
-    let replies = ["a\n", "b\n", "c\n", "x\n"].map(|name| String::from_utf8(exchange(agent, name)).unwrap());
+    let replies = ["a\n", "b\n", "c\n", "x\n"].map(|name| String::from_utf8(send_raw(agent_port, name)).unwrap());
     assert_eq!(replies, ["up 75%\n", "up 0% #not accepting work\n", "down #left\n", ""]);
 }
 
 #[test]
 fn names_match_without_domain_or_case() {
-    let hosts = ["gpu7.a.edu", "n1.a.edu", "n1.b.edu"].map(|name| busy(name, 1.0, 4, 8));
-    let (daemon, agent) = (FakeDaemon::knowing(hosts.to_vec()), free_port());
-    let server = Server::start(&daemon, &format!("--haproxy-agent {agent}"));
+    let hosts = ["gpu7.a.edu", "n1.a.edu", "n1.b.edu"].map(|name| host_with_load(name, 1.0, 4, 8));
+    let (daemon, agent_port) = (FakeDaemon::with_hosts(hosts.to_vec()), free_port());
+    let server = Server::start(&daemon, &format!("--haproxy-agent {agent_port}"));
     assert!(server.get("/api/v1/hosts/GPU7").contains("gpu7.a.edu"));
-    assert!(ask(&daemon, "inventory --host gpu7").stdout.contains("peermon_"));
-    let replies = ["gpu7\n", "n1.b.edu\n", "n1\n"].map(|name| String::from_utf8(exchange(agent, name)).unwrap());
+    assert!(run_against(&daemon, "inventory --host gpu7").stdout.contains("peermon_"));
+    let replies = ["gpu7\n", "n1.b.edu\n", "n1\n"].map(|name| String::from_utf8(send_raw(agent_port, name)).unwrap());
     assert_eq!(replies, ["up 75%\n", "up 75%\n", ""], "an ambiguous name gets no reply");
 }
 
 #[test]
 fn invalid_options_are_refused() {
-    let daemon = FakeDaemon::knowing(vec![host("node1")]);
+    let daemon = FakeDaemon::with_hosts(vec![host("node1")]);
     for (options, message) in [
         ("--haproxy-agent 0.0.0.0:0", "requires --allow"),
         ("--listen-mode 660", "Unix socket"),
         ("--listen-mode 999", "octal"),
         ("--seats /dev/zero", "4 MiB"),
     ] {
-        let outcome = ask(&daemon, &format!("serve --listen 0 {options}"));
+        let outcome = run_against(&daemon, &format!("serve --listen 0 {options}"));
         assert!(outcome.code == Some(2) && outcome.stderr.contains(message), "{options}: {}", outcome.stderr);
     }
 }
 
 #[test]
-fn unix_socket_replaces_only_a_stale_socket() {
-    let daemon = FakeDaemon::knowing(vec![host("node1")]);
+fn unix_listener_replaces_only_stale_socket() {
+    let daemon = FakeDaemon::with_hosts(vec![host("node1")]);
     let path = daemon.socket().with_file_name("web");
     let listen = format!("--listen unix:{}", path.display());
     fs::write(&path, "notes").unwrap();
-    assert!(ask(&daemon, &format!("serve {listen}")).stderr.contains("not a socket"));
+    assert!(run_against(&daemon, &format!("serve {listen}")).stderr.contains("not a socket"));
     assert_eq!(fs::read_to_string(&path).unwrap(), "notes");
     fs::remove_file(&path).unwrap();
 
@@ -148,7 +148,7 @@ fn unix_socket_replaces_only_a_stale_socket() {
     for (option, mode) in [("--listen-mode 666", 0o666), (group.as_str(), 0o660)] {
         let _server = Server::start(&daemon, &format!("{listen} {option}"));
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, mode);
-        assert!(ask(&daemon, &format!("serve {listen}")).stderr.contains("in use"));
+        assert!(run_against(&daemon, &format!("serve {listen}")).stderr.contains("in use"));
         let mut stream = UnixStream::connect(&path).unwrap();
         stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: www.example\r\n\r\n").unwrap();
         assert!(io::read_to_string(stream).unwrap().ends_with("ok\n"));
@@ -156,9 +156,9 @@ fn unix_socket_replaces_only_a_stale_socket() {
 }
 
 #[test]
-fn no_people_hides_presence_everywhere() {
+fn option_no_people_hides_users_everywhere() {
     let daemon = example::lab(12);
-    let (open, private) = (Server::start(&daemon, ""), Server::start(&daemon, "--no-people"));
+    let (default_server, private_server) = (Server::start(&daemon, ""), Server::start(&daemon, "--no-people"));
     for (path, secret) in [
         ("/api/v1/hosts", "user1"),
         ("/api/v1/gpus", "user1"),
@@ -171,19 +171,19 @@ fn no_people_hides_presence_everywhere() {
         ("/data/host?name=gpu1", "\"figure\":\"users\""),
     ] {
         assert_eq!(
-            [&open, &private].map(|server| server.get(path).contains(secret)),
+            [&default_server, &private_server].map(|server| server.get(path).contains(secret)),
             [true, false],
             "{path}: {secret}"
         );
     }
     for filter in ["console", "Users > 0", "cores > 1 && has(user_names)"] {
-        assert_eq!(open.overview(filter)["filter_error"], json!(null));
-        assert!(private.overview(filter)["filter_error"].to_string().contains("hidden"), "{filter}");
+        assert_eq!(default_server.overview(filter)["filter_error"], json!(null));
+        assert!(private_server.overview(filter)["filter_error"].to_string().contains("hidden"), "{filter}");
     }
 }
 
 #[test]
-fn filter_takes_text_lists_and_expressions() {
+fn filter_accepts_text_lists_and_expressions() {
     let daemon = example::lab(12);
     let server = Server::start(&daemon, "");
     for (filter, expected) in [
@@ -204,8 +204,8 @@ fn filter_takes_text_lists_and_expressions() {
 }
 
 #[test]
-fn seat_plan_from_a_spreadsheet() {
-    let daemon = FakeDaemon::knowing(["node1", "node2", "node3.lab"].map(host).to_vec());
+fn seat_plan_accepts_spreadsheet_export() {
+    let daemon = FakeDaemon::with_hosts(["node1", "node2", "node3.lab"].map(host).to_vec());
     let path = daemon.socket().with_file_name("seats");
     for heading in ["\u{feff}# Büro".as_bytes(), b"# B\xfcro"] {
         fs::write(&path, [heading, b"\r\nnode1\t\tnode2\r\nNODE3\r\n"].concat()).unwrap();
@@ -220,7 +220,7 @@ fn seat_plan_from_a_spreadsheet() {
 
 #[test]
 fn duplicate_names_get_distinct_series() {
-    let daemon = FakeDaemon::knowing(vec![host("a"), HostView { name: host("a").name, ..host("b") }, host("c")]);
+    let daemon = FakeDaemon::with_hosts(vec![host("a"), HostView { name: host("a").name, ..host("b") }, host("c")]);
     let metrics = Server::start(&daemon, "").get("/metrics?all=1");
     for id in [host("a").id, host("b").id] {
         assert!(metrics.contains(&format!("peermon_alive{{instance=\"a\",node_id=\"{id}\"}} 1")), "{metrics}");
@@ -229,8 +229,8 @@ fn duplicate_names_get_distinct_series() {
 }
 
 #[test]
-fn allow_applies_to_http_and_the_agent() {
-    if crate::skip::without(&["/usr/bin/curl"]) {
+fn allowlist_applies_to_http_and_agent() {
+    if crate::skip::unless_installed(&["/usr/bin/curl"]) {
         return;
     }
     let Some(machine) = crate::machine::Machine::new("web") else { return };
@@ -244,5 +244,5 @@ fn allow_applies_to_http_and_the_agent() {
             echo "$(curl -so /dev/null -w '%{http_code}' --interface 192.0.2.$n 192.0.2.1:8000) $(agent $n)"
         done
     "#;
-    assert_eq!(machine.said(script).trim(), "200 1\n403 0");
+    assert_eq!(machine.stdout_of(script).trim(), "200 1\n403 0");
 }

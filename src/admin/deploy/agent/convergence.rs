@@ -6,62 +6,62 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::AgentError;
-use super::host_dirs::Site;
-use crate::admin::deploy::protocol::{AgentAnswer, NamedHost};
-use crate::client::{Client, Daemon, HostTable, Port};
+use super::host_dirs::HostDirs;
+use crate::admin::deploy::protocol::{AgentReply, NamedHost};
+use crate::client::{Client, DaemonSelector, HostTable, Port};
 use crate::config::Environment;
 use crate::model::HostState;
 
 /// Polling interval.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(crate) fn meet(
-    site: &Site,
+pub(crate) fn wait_for_members(
+    host_dirs: &HostDirs,
     port: Port,
     members: &[NamedHost],
     timeout: Duration,
-) -> Result<AgentAnswer, AgentError> {
-    let look = || {
-        let client = Client::connect(&Daemon::OfPort(port), &Environment::of_process());
+) -> Result<AgentReply, AgentError> {
+    let poll = || {
+        let client = Client::connect(&DaemonSelector::OfPort(port), &Environment::of_process());
         let table = client.and_then(|mut client| client.hosts());
         // logind may have killed the daemon when the session that started it closed.
-        match site.living(Some(port)) {
-            Some(_) => Ok(table.map(|table| unseen(members, &table))),
+        match host_dirs.running_daemon(Some(port)) {
+            Some(_) => Ok(table.map(|table| missing_members(members, &table))),
             None => Err(AgentError::new("linger", "the daemon was killed when its login session ended")),
         }
     };
-    let missing = watch(look, timeout)?;
-    let mut query = site.command(site.folder.program());
+    let missing = poll_until_complete(poll, timeout)?;
+    let mut query = host_dirs.command(host_dirs.data_dir.executable());
     query.args(["query", "--all", "--output", "table", "-p", &port.to_string()]);
-    let table = query.output().map(|said| said.stdout).unwrap_or_default();
-    Ok(AgentAnswer::Met { missing, table: String::from_utf8_lossy(&table).into_owned() })
+    let table = query.output().map(|output| output.stdout).unwrap_or_default();
+    Ok(AgentReply::Met { missing, table: String::from_utf8_lossy(&table).into_owned() })
 }
 
 /// Polls until no member is missing or the timeout expires. If a poll fails, the previous result stands.
-fn watch<E: Display>(
-    mut look: impl FnMut() -> Result<Result<Vec<NamedHost>, E>, AgentError>,
+fn poll_until_complete<E: Display>(
+    mut poll: impl FnMut() -> Result<Result<Vec<NamedHost>, E>, AgentError>,
     timeout: Duration,
 ) -> Result<Vec<NamedHost>, AgentError> {
-    let begin = Instant::now();
-    let mut known = None;
+    let start = Instant::now();
+    let mut last_missing = None;
     loop {
-        let seen = look()?;
-        let is_over = begin.elapsed() >= timeout;
-        match (seen, known) {
-            (Ok(missing), _) | (Err(_), Some(missing)) if is_over || missing.is_empty() => return Ok(missing),
-            (Err(error), None) if is_over => return Err(AgentError::new("daemon", error)),
-            (seen, before) => known = seen.ok().or(before),
+        let result = poll()?;
+        let is_timed_out = start.elapsed() >= timeout;
+        match (result, last_missing) {
+            (Ok(missing), _) | (Err(_), Some(missing)) if is_timed_out || missing.is_empty() => return Ok(missing),
+            (Err(error), None) if is_timed_out => return Err(AgentError::new("daemon", error)),
+            (result, previous) => last_missing = result.ok().or(previous),
         }
-        thread::sleep(PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// The members that are not alive in `table`.
-fn unseen(members: &[NamedHost], table: &HostTable) -> Vec<NamedHost> {
-    let living = table.hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
-    let seen: BTreeSet<NamedHost> =
-        living.map(|host| NamedHost { name: host.name.to_string(), address: host.address.to_string() }).collect();
-    members.iter().filter(|member| !seen.contains(member)).cloned().collect()
+fn missing_members(members: &[NamedHost], table: &HostTable) -> Vec<NamedHost> {
+    let live_hosts = table.hosts.iter().filter(|host| matches!(host.state, HostState::Fresh | HostState::Late));
+    let visible: BTreeSet<NamedHost> =
+        live_hosts.map(|host| NamedHost { name: host.name.to_string(), address: host.address.to_string() }).collect();
+    members.iter().filter(|member| !visible.contains(member)).cloned().collect()
 }
 
 #[cfg(test)]
@@ -69,12 +69,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_daemon_that_has_no_time_at_the_end_still_sees_whom_it_saw() {
-        let far = vec![NamedHost { name: "node2".into(), address: "10.9.0.2".into() }];
-        let mut answers = vec![Err("busy"), Ok(far.clone()), Err("busy")].into_iter();
-        let missing = watch(|| Ok(answers.next().unwrap_or(Err("busy"))), PAUSE * 4).unwrap();
-        assert_eq!(missing, far);
-        assert_eq!(watch(|| Ok(Err("busy")), PAUSE).unwrap_err().1, "busy");
-        assert_eq!(watch(|| Ok(Ok::<_, String>(Vec::new())), Duration::MAX).unwrap(), []);
+    fn failed_poll_keeps_previous_result() {
+        let unreachable_hosts = vec![NamedHost { name: "node2".into(), address: "10.9.0.2".into() }];
+        let mut responses = vec![Err("busy"), Ok(unreachable_hosts.clone()), Err("busy")].into_iter();
+        let missing = poll_until_complete(|| Ok(responses.next().unwrap_or(Err("busy"))), POLL_INTERVAL * 4).unwrap();
+        assert_eq!(missing, unreachable_hosts);
+        assert_eq!(poll_until_complete(|| Ok(Err("busy")), POLL_INTERVAL).unwrap_err().1, "busy");
+        assert_eq!(poll_until_complete(|| Ok(Ok::<_, String>(Vec::new())), Duration::MAX).unwrap(), []);
     }
 }

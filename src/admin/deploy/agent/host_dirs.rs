@@ -11,32 +11,32 @@ use std::time::{Duration, Instant};
 use super::AgentError;
 use super::record::DaemonRecord;
 use crate::admin::deploy::ports::Ports;
-use crate::admin::deploy::protocol::NetDaemon;
+use crate::admin::deploy::protocol::DeployedDaemon;
 use crate::admin::deploy::store::DataDir;
-use crate::client::{Client, ClientError, Daemon, Place, Port};
+use crate::client::{Client, ClientError, DaemonLocation, DaemonSelector, Port};
 use crate::config::Environment;
 use crate::config::deployment::RECORD_FILE;
-use crate::config::paths::RuntimeFolders;
+use crate::config::paths::RuntimeDirs;
 use crate::model::DaemonStatus;
 use crate::os::fs::{atomic_file, lock};
 use crate::os::process::privileges;
 
 /// How long to retry a daemon that is running but too busy to reply.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(100);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The deployment's directories on this host.
-pub(crate) struct Site {
-    pub folder: DataDir,
+pub(crate) struct HostDirs {
+    pub data_dir: DataDir,
     /// Candidate directories for the socket, pid file, lock, log and record.
-    runtime: Vec<PathBuf>,
+    runtime_dirs: Vec<PathBuf>,
 }
 
-impl Site {
-    pub fn of_user() -> Result<Self, AgentError> {
-        let folder = DataDir::of_user().map_err(|failure| AgentError::new("write", failure.what))?;
-        let runtime = RuntimeFolders::of(&Environment::of_process(), privileges::own_uid()).detached;
-        Ok(Self { folder, runtime })
+impl HostDirs {
+    pub fn for_current_user() -> Result<Self, AgentError> {
+        let data_dir = DataDir::for_current_user().map_err(|failure| AgentError::new("write", failure.message))?;
+        let runtime_dirs = RuntimeDirs::for_user(&Environment::of_process(), privileges::current_uid()).detached;
+        Ok(Self { data_dir, runtime_dirs })
     }
 
     /// A command that uses only the deployment's configuration, ignoring the user's and the system's settings.
@@ -45,18 +45,18 @@ impl Site {
         for name in ["PEERMON_SOCKET", "PEERMON_CLIENT_PORT", "PEERMON_POLICY", "PEERMON_LOG"] {
             command.env_remove(name);
         }
-        command.env("XDG_CONFIG_HOME", self.folder.path()).env("PEERMON_CONFIG_DIR", self.folder.key_folder());
+        command.env("XDG_CONFIG_HOME", self.data_dir.path()).env("PEERMON_CONFIG_DIR", self.data_dir.config_dir());
         command
     }
 
     /// Existing files named `name` in runtime directories that this user owns. Another user may own the one in `/tmp`.
-    pub fn own_files(&self, name: String) -> impl Iterator<Item = PathBuf> {
-        let own = self.runtime.iter().filter(|folder| privileges::owns(folder));
-        own.map(move |folder| folder.join(&name)).filter(|path| path.exists())
+    pub fn owned_files(&self, name: String) -> impl Iterator<Item = PathBuf> {
+        let owned_dirs = self.runtime_dirs.iter().filter(|dir| privileges::is_owned_by_current_user(dir));
+        owned_dirs.map(move |dir| dir.join(&name)).filter(|path| path.exists())
     }
 
     fn record_file(&self) -> Option<PathBuf> {
-        self.own_files(RECORD_FILE.to_owned()).next()
+        self.owned_files(RECORD_FILE.to_owned()).next()
     }
 
     /// The stored record, which may be stale.
@@ -65,79 +65,82 @@ impl Site {
     }
 
     /// The deployed daemon, if it is running.
-    pub fn living(&self, client_port: Option<Port>) -> Option<DaemonRecord> {
+    pub fn running_daemon(&self, client_port: Option<Port>) -> Option<DaemonRecord> {
         match self.record() {
-            Some(record) => Some(record).filter(DaemonRecord::lives),
+            Some(record) => Some(record).filter(DaemonRecord::is_alive),
             None if self.record_file().is_some() => None,
-            None => self.adopt(client_port?),
+            None => self.recover_record(client_port?),
         }
     }
 
     /// Rebuilds a record that a tmp cleaner removed. The daemon must answer on a socket in one of this user's
     /// directories and run the deployed executable.
-    fn adopt(&self, client_port: Port) -> Option<DaemonRecord> {
-        let status = self.sockets(client_port).find_map(|socket| ask(&Daemon::At(Place::Socket(socket))).ok())?;
+    fn recover_record(&self, client_port: Port) -> Option<DaemonRecord> {
+        let status = self
+            .sockets(client_port)
+            .find_map(|socket| fetch_status(&DaemonSelector::At(DaemonLocation::Socket(socket))).ok())?;
         let ports = Ports { gossip: status.port.try_into().ok()?, client: client_port };
-        let daemon = NetDaemon { version: status.software.into(), ports, files: String::new(), saying: None };
-        DaemonRecord::of(status.pid, daemon).filter(|_| self.is_ours(status.pid))
+        let daemon = DeployedDaemon { version: status.software.into(), ports, files: String::new(), saying: None };
+        DaemonRecord::from_pid(status.pid, daemon).filter(|_| self.runs_deployed_executable(status.pid))
     }
 
     fn sockets(&self, client_port: Port) -> impl Iterator<Item = PathBuf> {
-        self.own_files(format!("{client_port}.sock"))
+        self.owned_files(format!("{client_port}.sock"))
     }
 
     /// Whether `pid` runs the deployed executable, even if that has since been replaced.
-    pub fn is_ours(&self, pid: u32) -> bool {
-        let runs = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
-        let folder = self.folder.program().parent().and_then(|folder| fs::canonicalize(folder).ok());
-        folder.is_some_and(|folder| ["peermon", "peermon (deleted)"].iter().any(|name| folder.join(name) == runs))
+    pub fn runs_deployed_executable(&self, pid: u32) -> bool {
+        let executable = fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
+        let dir = self.data_dir.executable().parent().and_then(|dir| fs::canonicalize(dir).ok());
+        dir.is_some_and(|dir| ["peermon", "peermon (deleted)"].iter().any(|name| dir.join(name) == executable))
     }
 
     /// Stores the record next to the daemon's socket.
-    pub fn note(&self, daemon: &DaemonRecord) -> Result<(), AgentError> {
-        let beside = self.sockets(daemon.daemon.ports.client).next().or_else(|| self.record_file());
-        let beside = beside.ok_or_else(|| AgentError::new("write", "the daemon's runtime directory was not found"))?;
-        put(&beside.with_file_name(RECORD_FILE), &format!("{daemon}\n"))
+    pub fn save_record(&self, daemon: &DaemonRecord) -> Result<(), AgentError> {
+        let sibling = self.sockets(daemon.daemon.ports.client).next().or_else(|| self.record_file());
+        let sibling =
+            sibling.ok_or_else(|| AgentError::new("write", "the daemon's runtime directory was not found"))?;
+        write_if_changed(&sibling.with_file_name(RECORD_FILE), &format!("{daemon}\n"))
     }
 
     /// Queries the status of the daemon on `client_port`.
-    pub fn ask(&self, client_port: Port) -> Result<DaemonStatus, ClientError> {
-        let begin = Instant::now();
+    pub fn query_status(&self, client_port: Port) -> Result<DaemonStatus, ClientError> {
+        let start = Instant::now();
         loop {
-            match ask(&Daemon::OfPort(client_port)) {
-                Err(ClientError::Timeout(_) | ClientError::Io { .. }) if begin.elapsed() < ANSWER_MAX => {
-                    thread::sleep(PAUSE);
+            match fetch_status(&DaemonSelector::OfPort(client_port)) {
+                Err(ClientError::Timeout(_) | ClientError::Io { .. }) if start.elapsed() < STATUS_TIMEOUT => {
+                    thread::sleep(RETRY_INTERVAL);
                 }
-                said => return said,
+                result => return result,
             }
         }
     }
 
     /// Removes a stopped daemon's runtime files, unless another daemon now holds the lock.
-    pub fn clear(&self, client_port: Port) {
-        for folder in self.runtime.iter().filter(|folder| privileges::owns(folder)) {
-            let beside = |kind: &str| folder.join(format!("{client_port}.{kind}"));
-            if let Ok(Some(_lock)) = lock::take(&beside("lock")) {
-                for kind in ["sock", "lock", "pid", "log", "log.old", "history", "drained"] {
-                    let _ = fs::remove_file(beside(kind));
+    pub fn remove_runtime_files(&self, client_port: Port) {
+        for dir in self.runtime_dirs.iter().filter(|dir| privileges::is_owned_by_current_user(dir)) {
+            let path_with_extension = |extension: &str| dir.join(format!("{client_port}.{extension}"));
+            if let Ok(Some(_lock)) = lock::try_acquire(&path_with_extension("lock")) {
+                for extension in ["sock", "lock", "pid", "log", "log.old", "history", "drained"] {
+                    let _ = fs::remove_file(path_with_extension(extension));
                 }
             }
-            let _ = fs::remove_file(folder.join(RECORD_FILE));
-            let _ = fs::remove_dir(folder);
+            let _ = fs::remove_file(dir.join(RECORD_FILE));
+            let _ = fs::remove_dir(dir);
             // Remove the parent directories too, unless other hosts with the same home use them.
-            if let Some(above) = folder.parent().filter(|above| above.ends_with("peermon")) {
-                above.ancestors().take(2).for_each(|folder| drop(fs::remove_dir(folder)));
+            if let Some(parent) = dir.parent().filter(|parent| parent.ends_with("peermon")) {
+                parent.ancestors().take(2).for_each(|dir| drop(fs::remove_dir(dir)));
             }
         }
     }
 }
 
-fn ask(daemon: &Daemon) -> Result<DaemonStatus, ClientError> {
+fn fetch_status(daemon: &DaemonSelector) -> Result<DaemonStatus, ClientError> {
     Client::connect(daemon, &Environment::of_process()).and_then(|mut client| client.status())
 }
 
 /// Writes `text` atomically, unless the file already has that content.
-pub(crate) fn put(path: &Path, text: &str) -> Result<(), AgentError> {
+pub(crate) fn write_if_changed(path: &Path, text: &str) -> Result<(), AgentError> {
     let write = || -> io::Result<()> {
         if fs::read_to_string(path).is_ok_and(|old| old == text) { Ok(()) } else { atomic_file::replace(path, text) }
     };

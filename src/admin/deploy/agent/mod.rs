@@ -11,11 +11,11 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
-use super::protocol::{AgentAnswer, AgentRequest, NetDaemon};
-use super::remote::MARK;
+use super::protocol::{AgentReply, AgentRequest, DeployedDaemon};
+use super::remote::REPLY_PREFIX;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use host_dirs::Site;
+use host_dirs::HostDirs;
 use record::DaemonRecord;
 
 /// An error kind, from which the caller chooses a hint, and a message.
@@ -23,51 +23,55 @@ use record::DaemonRecord;
 struct AgentError(&'static str, String);
 
 impl AgentError {
-    fn new(kind: &'static str, words: impl fmt::Display) -> Self {
-        Self(kind, words.to_string())
+    fn new(kind: &'static str, message: impl fmt::Display) -> Self {
+        Self(kind, message.to_string())
     }
 }
 
 /// Handles the request on stdin.
 pub(crate) fn run(console: &Console) -> Result<Exit, Failure> {
     // The parse error is withheld because it could quote the key.
-    let asked = io::read_to_string(io::stdin()).ok().and_then(|text| serde_json::from_str(&text).ok());
-    let asked = asked.ok_or_else(|| {
+    let request = io::read_to_string(io::stdin()).ok().and_then(|text| serde_json::from_str(&text).ok());
+    let request = request.ok_or_else(|| {
         Failure::new(Exit::Usage, "invalid agent request", "this command is internal; use peermon net up")
     })?;
-    let answer = Site::of_user().and_then(|site| answer(&site, asked)).unwrap_or_else(|AgentError(kind, words)| {
-        AgentAnswer::Failed { kind: kind.to_owned(), words: words.lines().map(str::to_owned).collect() }
-    });
-    let answer = serde_json::to_string(&answer).expect("strings, numbers and lists serialise");
+    let response = HostDirs::for_current_user()
+        .and_then(|host_dirs| handle_request(&host_dirs, request))
+        .unwrap_or_else(|AgentError(kind, message)| AgentReply::Failed {
+            kind: kind.to_owned(),
+            words: message.lines().map(str::to_owned).collect(),
+        });
+    let response = serde_json::to_string(&response).expect("strings, numbers and lists serialise");
     // A shell startup file may have printed an unterminated line.
-    console.print(&format!("\n{MARK}answer {answer}\n"))?;
-    Ok(Exit::Done)
+    console.print(&format!("\n{REPLY_PREFIX}answer {response}\n"))?;
+    Ok(Exit::Success)
 }
 
-fn answer(site: &Site, asked: AgentRequest) -> Result<AgentAnswer, AgentError> {
-    Ok(match asked {
+fn handle_request(host_dirs: &HostDirs, request: AgentRequest) -> Result<AgentReply, AgentError> {
+    Ok(match request {
         AgentRequest::Look { client_port } => {
-            AgentAnswer::Daemon(site.living(client_port).map(|DaemonRecord { daemon, .. }| NetDaemon {
-                saying: site.ask(daemon.ports.client).ok().map(Into::into),
-                ..daemon
+            AgentReply::Daemon(host_dirs.running_daemon(client_port).map(|DaemonRecord { daemon, .. }| {
+                DeployedDaemon { saying: host_dirs.query_status(daemon.ports.client).ok().map(Into::into), ..daemon }
             }))
         }
-        AgentRequest::Start(wanted) => AgentAnswer::Up(start::start(site, wanted)?),
-        AgentRequest::Meet { client_port, members, patience_seconds } => {
-            convergence::meet(site, client_port, &members, Duration::from_secs(patience_seconds))?
+        AgentRequest::Start(spec) => AgentReply::Up(start::start(host_dirs, spec)?),
+        AgentRequest::Meet { client_port, members, patience_seconds: timeout_seconds } => {
+            convergence::wait_for_members(host_dirs, client_port, &members, Duration::from_secs(timeout_seconds))?
         }
-        AgentRequest::Logs { client_port, lines } => AgentAnswer::Log(logs::last(site, client_port, lines as usize)?),
+        AgentRequest::Logs { client_port, lines } => {
+            AgentReply::Log(logs::read_tail(host_dirs, client_port, lines as usize)?)
+        }
         AgentRequest::Down { client_port } => {
-            let living = site.living(client_port);
-            living.as_ref().map_or(Ok(()), DaemonRecord::end)?;
-            if let Some(left) = living.as_ref().or(site.record().as_ref()) {
-                site.clear(left.daemon.ports.client);
+            let live_record = host_dirs.running_daemon(client_port);
+            live_record.as_ref().map_or(Ok(()), DaemonRecord::stop)?;
+            if let Some(record) = live_record.as_ref().or(host_dirs.record().as_ref()) {
+                host_dirs.remove_runtime_files(record.daemon.ports.client);
             }
-            AgentAnswer::Ended(living.is_some())
+            AgentReply::Ended(live_record.is_some())
         }
         AgentRequest::Purge => {
-            site.folder.purge_host();
-            AgentAnswer::Purged
+            host_dirs.data_dir.purge_host();
+            AgentReply::Purged
         }
     })
 }

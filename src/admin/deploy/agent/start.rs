@@ -9,88 +9,94 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::AgentError;
-use super::host_dirs::{Site, put};
+use super::host_dirs::{HostDirs, write_if_changed};
 use super::record::DaemonRecord;
 use crate::admin::deploy::VERSION;
-use crate::admin::deploy::protocol::{NetDaemon, StatusSummary, WantedDaemon};
-use crate::os::logind::Outliving;
-use crate::os::process::privileges::own_uid;
+use crate::admin::deploy::protocol::{DaemonSpec, DeployedDaemon, StatusSummary};
+use crate::os::logind::LogoutPolicy;
+use crate::os::process::privileges::current_uid;
 
 /// Time for a concurrent agent of the same user to record the daemon that it started.
-const OTHERS_PAUSE: Duration = Duration::from_secs(1);
+const CONCURRENT_START_DELAY: Duration = Duration::from_secs(1);
 
-pub(crate) fn start(site: &Site, wanted: WantedDaemon) -> Result<StatusSummary, AgentError> {
-    put(&site.folder.machines_file(), &wanted.machines)?;
-    put(&site.folder.key_file(), &wanted.key)?;
-    fs::set_permissions(site.folder.key_file(), Permissions::from_mode(0o600))
+pub(crate) fn start(host_dirs: &HostDirs, desired: DaemonSpec) -> Result<StatusSummary, AgentError> {
+    write_if_changed(&host_dirs.data_dir.seed_file(), &desired.machines)?;
+    write_if_changed(&host_dirs.data_dir.key_file(), &desired.key)?;
+    fs::set_permissions(host_dirs.data_dir.key_file(), Permissions::from_mode(0o600))
         .map_err(|error| AgentError::new("write", error))?;
-    let port = wanted.ports.client;
-    let wanted = NetDaemon { version: VERSION.to_owned(), ports: wanted.ports, files: wanted.files, saying: None };
-    let is_wanted =
-        |DaemonRecord { daemon, .. }: &DaemonRecord| daemon.version == wanted.version && daemon.ports == wanted.ports;
-    match site.living(Some(port)) {
-        Some(record) if is_wanted(&record) => {
-            if record.daemon.files != wanted.files {
+    let port = desired.ports.client;
+    let desired =
+        DeployedDaemon { version: VERSION.to_owned(), ports: desired.ports, files: desired.files, saying: None };
+    let matches_desired =
+        |DaemonRecord { daemon, .. }: &DaemonRecord| daemon.version == desired.version && daemon.ports == desired.ports;
+    match host_dirs.running_daemon(Some(port)) {
+        Some(record) if matches_desired(&record) => {
+            if record.daemon.files != desired.files {
                 record.signal(Signal::SIGHUP);
-                site.note(&DaemonRecord { daemon: wanted, ..record })?;
+                host_dirs.save_record(&DaemonRecord { daemon: desired, ..record })?;
             }
         }
-        other => {
-            if let Some(record) = other {
-                record.end()?;
+        outdated => {
+            if let Some(record) = outdated {
+                record.stop()?;
                 if record.daemon.ports.client != port {
-                    site.clear(record.daemon.ports.client);
+                    host_dirs.remove_runtime_files(record.daemon.ports.client);
                 }
             }
-            if let Err(failed) = launch(site, &wanted) {
-                thread::sleep(OTHERS_PAUSE);
-                site.living(Some(port)).filter(is_wanted).ok_or(failed)?;
+            if let Err(launch_error) = launch(host_dirs, &desired) {
+                thread::sleep(CONCURRENT_START_DELAY);
+                host_dirs.running_daemon(Some(port)).filter(matches_desired).ok_or(launch_error)?;
             }
         }
     }
-    site.ask(port).map(Into::into).map_err(|error| AgentError::new("daemon", error))
+    host_dirs.query_status(port).map(Into::into).map_err(|error| AgentError::new("daemon", error))
 }
 
 /// Starts and records a daemon. One that cannot be queried or recorded is stopped, because it could not be managed
 /// later.
-fn launch(site: &Site, wanted: &NetDaemon) -> Result<(), AgentError> {
-    let (port, client_port) = (wanted.ports.gossip.to_string(), wanted.ports.client.to_string());
-    let said = outliving(site)?
+fn launch(host_dirs: &HostDirs, desired: &DeployedDaemon) -> Result<(), AgentError> {
+    let (port, client_port) = (desired.ports.gossip.to_string(), desired.ports.client.to_string());
+    let output = logout_safe_command(host_dirs)?
         .args(["daemon", "-u", "--detach", "-p", &port, "-l", &client_port])
         .output()
         .map_err(|error| AgentError::new("daemon", error))?;
-    if !said.status.success() {
-        return Err(AgentError::new("daemon", String::from_utf8_lossy(&said.stderr)));
+    if !output.status.success() {
+        return Err(AgentError::new("daemon", String::from_utf8_lossy(&output.stderr)));
     }
-    let asked = site.ask(wanted.ports.client).map(|status| status.pid);
-    let written = site.own_files(format!("{client_port}.pid")).find_map(|path| fs::read_to_string(path).ok());
-    let written = written.unwrap_or_default();
-    let known = asked.as_ref().ok().copied().or_else(|| written.trim().parse().ok().filter(|pid| site.is_ours(*pid)));
-    let record = known.and_then(|pid| DaemonRecord::of(pid, wanted.clone()));
-    let noted = match (&record, asked) {
+    let reported_pid = host_dirs.query_status(desired.ports.client).map(|status| status.pid);
+    let pid_file_text =
+        host_dirs.owned_files(format!("{client_port}.pid")).find_map(|path| fs::read_to_string(path).ok());
+    let pid_file_text = pid_file_text.unwrap_or_default();
+    let known_pid = reported_pid
+        .as_ref()
+        .ok()
+        .copied()
+        .or_else(|| pid_file_text.trim().parse().ok().filter(|pid| host_dirs.runs_deployed_executable(*pid)));
+    let record = known_pid.and_then(|pid| DaemonRecord::from_pid(pid, desired.clone()));
+    let save_result = match (&record, reported_pid) {
         (_, Err(error)) => Err(AgentError::new("daemon", error)),
         (None, Ok(_)) => Err(AgentError::new("daemon", "the daemon exited immediately")),
-        (Some(record), Ok(_)) => site.note(record),
+        (Some(record), Ok(_)) => host_dirs.save_record(record),
     };
-    if let (Err(_), Some(record)) = (&noted, &record) {
+    if let (Err(_), Some(record)) = (&save_result, &record) {
         record.signal(Signal::SIGTERM);
     }
-    noted
+    save_result
 }
 
 /// A command that runs the executable so that it survives logout.
-fn outliving(site: &Site) -> Result<Command, AgentError> {
-    match Outliving::of_login() {
-        Outliving::ByItself => Ok(site.command(site.folder.program())),
-        Outliving::UnderManager => {
-            let mut command = site.command("systemd-run");
-            if std::env::var_os("XDG_RUNTIME_DIR").is_none_or(|folder| folder.is_empty()) {
-                command.env("XDG_RUNTIME_DIR", format!("/run/user/{}", own_uid()));
+fn logout_safe_command(host_dirs: &HostDirs) -> Result<Command, AgentError> {
+    match LogoutPolicy::detect() {
+        LogoutPolicy::Survives => Ok(host_dirs.command(host_dirs.data_dir.executable())),
+        LogoutPolicy::SurvivesUnderManager => {
+            let mut command = host_dirs.command("systemd-run");
+            if std::env::var_os("XDG_RUNTIME_DIR").is_none_or(|dir| dir.is_empty()) {
+                command.env("XDG_RUNTIME_DIR", format!("/run/user/{}", current_uid()));
             }
-            command.args(["--user", "--scope", "--quiet", "--collect", "--"]).arg(site.folder.program());
+            command.args(["--user", "--scope", "--quiet", "--collect", "--"]).arg(host_dirs.data_dir.executable());
             Ok(command)
         }
-        Outliving::Never => {
+        LogoutPolicy::Killed => {
             Err(AgentError::new("linger", "logind would kill the daemon at logout (KillUserProcesses)"))
         }
     }

@@ -19,13 +19,13 @@ use crate::os::{clock, entropy};
 pub(crate) const GUESSES_MAX: u32 = 3;
 
 /// Maximum concurrent connections. A legitimate client finishes in milliseconds.
-const CALLS_MAX: usize = 16;
+const CONNECTIONS_MAX: usize = 16;
 
 /// Polling interval in milliseconds.
-const PAUSE: u8 = 100;
+const POLL_INTERVAL_MS: u8 = 100;
 
 /// Back-off after running out of file descriptors or threads.
-const ERROR_PAUSE: Duration = Duration::from_millis(100);
+const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
 /// An open invitation.
 pub(crate) struct Invitation<'a> {
@@ -33,8 +33,8 @@ pub(crate) struct Invitation<'a> {
     /// The serialised ticket.
     pub ticket: Vec<u8>,
     /// The number of hosts that may join.
-    pub uses: u32,
-    pub until: Timestamp,
+    pub max_uses: u32,
+    pub expires_at: Timestamp,
     pub console: &'a Console,
 }
 
@@ -44,9 +44,9 @@ pub(crate) struct Attempts {
     /// Clients that received the key.
     pub admitted: u32,
     /// Clients that used a wrong code.
-    pub guesses: u32,
+    pub wrong_guesses: u32,
     /// Admitted clients that are still connected.
-    busy: u32,
+    in_progress: u32,
 }
 
 /// A connected client.
@@ -62,24 +62,24 @@ impl Invitation<'_> {
         let attempts = &Mutex::new(Attempts::default());
         thread::scope(|scope| {
             let mut clients: Vec<Client<'_>> = Vec::new();
-            while !self.is_over(*lock(attempts)) {
+            while !self.is_finished(*lock(attempts)) {
                 clients.retain(|client| !client.thread.is_finished());
                 if !has_pending_connection(listener) {
                     continue;
                 }
-                let accepted = listener.accept().and_then(|(stream, from)| Ok((stream.try_clone()?, stream, from)));
-                let Ok((stream, talk, from)) = accepted else {
-                    thread::sleep(ERROR_PAUSE);
+                let accepted = listener.accept().and_then(|(stream, peer)| Ok((stream.try_clone()?, stream, peer)));
+                let Ok((stream, worker_stream, peer)) = accepted else {
+                    thread::sleep(ERROR_BACKOFF);
                     continue;
                 };
-                make_room(&mut clients);
-                let from = from.ip().to_canonical();
+                evict_if_full(&mut clients);
+                let peer = peer.ip().to_canonical();
                 // Ignore clients that disconnect or speak another protocol.
-                let talks = move || drop(self.talk(talk, from, attempts));
-                match thread::Builder::new().spawn_scoped(scope, talks) {
-                    Ok(thread) => clients.push(Client { network: network_of(from), stream, thread }),
+                let worker = move || drop(self.handle_client(worker_stream, peer, attempts));
+                match thread::Builder::new().spawn_scoped(scope, worker) {
+                    Ok(thread) => clients.push(Client { network: network_of(peer), stream, thread }),
                     // Out of threads: drop the connection and let the client retry.
-                    Err(_) => thread::sleep(ERROR_PAUSE),
+                    Err(_) => thread::sleep(ERROR_BACKOFF),
                 }
             }
             for client in clients {
@@ -89,55 +89,59 @@ impl Invitation<'_> {
         *lock(attempts)
     }
 
-    fn is_over(&self, attempts: Attempts) -> bool {
-        let is_settled =
-            attempts.admitted == self.uses || attempts.guesses == GUESSES_MAX || clock::now() >= self.until;
-        is_settled && attempts.busy == 0
+    fn is_finished(&self, attempts: Attempts) -> bool {
+        let is_closed = attempts.admitted == self.max_uses
+            || attempts.wrong_guesses == GUESSES_MAX
+            || clock::now() >= self.expires_at;
+        is_closed && attempts.in_progress == 0
     }
 
-    fn talk(&self, stream: TcpStream, from: IpAddr, attempts: &Mutex<Attempts>) -> io::Result<()> {
-        let mut call = Connection::new(stream);
+    fn handle_client(&self, stream: TcpStream, peer: IpAddr, attempts: &Mutex<Attempts>) -> io::Result<()> {
+        let mut connection = Connection::new(stream);
         // Do no cryptographic work until the client has sent something.
-        let greeting = call.receive()?;
-        let (pairing, opening) = Pairing::begin(PairingRole::Invites, &self.code, entropy::source());
-        let pair = match pairing.meet(&greeting) {
-            Ok(pair) => pair,
+        let greeting = connection.receive()?;
+        let (pairing, own_greeting) = Pairing::start(PairingRole::Inviter, &self.code, entropy::system_rng());
+        let session = match pairing.finish(&greeting) {
+            Ok(session) => session,
             // Reply anyway, so that the client can detect the version mismatch.
-            Err(PairingError::Greeting) => return call.send(&opening),
+            Err(PairingError::Greeting) => return connection.send(&own_greeting),
             Err(PairingError::Element) => return Ok(()),
         };
-        call.send(&opening)?;
-        let proof = call.receive()?;
-        if !self.admit(pair.is_proof(&proof), from, attempts) {
+        connection.send(&own_greeting)?;
+        let proof = connection.receive()?;
+        if !self.admit(session.verify_proof(&proof), peer, attempts) {
             return Ok(());
         }
-        let told = call.send(&pair.proof()).and_then(|()| call.send_encrypted(&pair, &self.ticket));
-        let name = told.and_then(|()| call.receive_encrypted(&pair));
+        let sent = connection.send(&session.proof()).and_then(|()| connection.send_encrypted(&session, &self.ticket));
+        let name = sent.and_then(|()| connection.receive_encrypted(&session));
         let name = name.ok().and_then(|name| String::from_utf8(name).ok()?.parse::<HostName>().ok());
         // The host has joined even if printing fails.
         let _ = self.console.print(&match name {
-            Some(name) => format!("{name} ({from}) has joined\n"),
-            None => format!("{from} was sent the key but did not confirm\n"),
+            Some(name) => format!("{name} ({peer}) has joined\n"),
+            None => format!("{peer} was sent the key but did not confirm\n"),
         });
-        lock(attempts).busy -= 1;
+        lock(attempts).in_progress -= 1;
         Ok(())
     }
 
     /// Decides whether the client gets the key. Deciding and counting under one lock limits concurrent guesses too.
-    fn admit(&self, knows_the_code: bool, from: IpAddr, attempts: &Mutex<Attempts>) -> bool {
+    fn admit(&self, is_code_valid: bool, peer: IpAddr, attempts: &Mutex<Attempts>) -> bool {
         let mut attempts = lock(attempts);
-        if attempts.admitted == self.uses || attempts.guesses == GUESSES_MAX || clock::now() >= self.until {
+        if attempts.admitted == self.max_uses
+            || attempts.wrong_guesses == GUESSES_MAX
+            || clock::now() >= self.expires_at
+        {
             return false;
         }
-        if knows_the_code {
+        if is_code_valid {
             attempts.admitted += 1;
-            attempts.busy += 1;
+            attempts.in_progress += 1;
         } else {
-            attempts.guesses += 1;
-            let left = GUESSES_MAX - attempts.guesses;
-            self.console.warn(format_args!("wrong code from {from} (attempts left: {left})"));
+            attempts.wrong_guesses += 1;
+            let remaining = GUESSES_MAX - attempts.wrong_guesses;
+            self.console.warn(format_args!("wrong code from {peer} (attempts left: {remaining})"));
         }
-        knows_the_code
+        is_code_valid
     }
 }
 
@@ -146,13 +150,13 @@ fn lock(attempts: &Mutex<Attempts>) -> MutexGuard<'_, Attempts> {
 }
 
 fn has_pending_connection(listener: &TcpListener) -> bool {
-    let mut waiting = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
-    poll(&mut waiting, PollTimeout::from(PAUSE)).is_ok_and(|ready| ready > 0)
+    let mut poll_fds = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
+    poll(&mut poll_fds, PollTimeout::from(POLL_INTERVAL_MS)).is_ok_and(|ready| ready > 0)
 }
 
 /// Frees a slot if necessary. A source that opens many connections evicts only its own.
-fn make_room(clients: &mut Vec<Client<'_>>) {
-    if clients.len() >= CALLS_MAX {
+fn evict_if_full(clients: &mut Vec<Client<'_>>) {
+    if clients.len() >= CONNECTIONS_MAX {
         let networks: Vec<IpAddr> = clients.iter().map(|client| client.network).collect();
         let _ = clients.remove(eviction_candidate(&networks)).stream.shutdown(Shutdown::Both);
     }
@@ -160,8 +164,8 @@ fn make_room(clients: &mut Vec<Client<'_>>) {
 
 /// The oldest connection of the source that has the most.
 fn eviction_candidate(networks: &[IpAddr]) -> usize {
-    let alike = |place: usize| networks.iter().filter(|network| **network == networks[place]).count();
-    (0..networks.len()).rev().max_by_key(|place| alike(*place)).unwrap_or(0)
+    let count_same_network = |index: usize| networks.iter().filter(|network| **network == networks[index]).count();
+    (0..networks.len()).rev().max_by_key(|index| count_same_network(*index)).unwrap_or(0)
 }
 
 /// Groups IPv6 addresses by /64, because one host can use a whole prefix.
@@ -177,14 +181,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_has_most_connections_loses_the_oldest_and_of_equals_the_newest_stays() {
-        for (from, expected) in [
+    fn evicts_oldest_connection_of_busiest_source() {
+        for (addresses, expected) in [
             (&["10.0.0.1", "10.0.0.2", "10.0.0.3"][..], 0),
             (&["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.2"], 1),
             (&["10.0.0.1", "2001:db8::1", "2001:db8::7:1", "2001:db8:1::1"], 1),
         ] {
-            let networks: Vec<IpAddr> = from.iter().map(|from| network_of(from.parse().unwrap())).collect();
-            assert_eq!(eviction_candidate(&networks), expected, "{from:?}");
+            let networks: Vec<IpAddr> = addresses.iter().map(|address| network_of(address.parse().unwrap())).collect();
+            assert_eq!(eviction_candidate(&networks), expected, "{addresses:?}");
         }
     }
 }

@@ -7,51 +7,51 @@ use std::time::Duration;
 use crate::model::{Destination, Message, Timestamp, Urgency};
 
 /// Burst length and spacing: 12 full datagrams are 15 kB, and the rate is 240 messages a second.
-const BURST: usize = 12;
-const PAUSE: Duration = Duration::from_millis(50);
+const BURST_MESSAGES_MAX: usize = 12;
+const BURST_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Memory limit of each queue, in bytes. A relay among 10,000 hosts needs a fifth of it. Overflow is dropped and
 /// recovered by repair.
-const WAITING_MAX: usize = 1 << 20;
+const QUEUE_BYTES_MAX: usize = 1 << 20;
 
 /// A burst ends once it reaches this many bytes of memory: twelve full responses.
-const BURST_SIZE_MAX: usize = 192 << 10;
+const BURST_BYTES_MAX: usize = 192 << 10;
 
 /// A queued message and its enqueue time.
 #[derive(Clone, Debug)]
-struct Waiting {
-    since: Timestamp,
-    to: Destination,
+struct QueuedMessage {
+    enqueued_at: Timestamp,
+    destination: Destination,
     message: Message,
 }
 
 /// A FIFO queue that tracks its memory use.
 #[derive(Clone, Debug, Default)]
 struct Queue {
-    messages: VecDeque<Waiting>,
-    size: usize,
+    messages: VecDeque<QueuedMessage>,
+    size_bytes: usize,
 }
 
 impl Queue {
-    fn push(&mut self, waiting: Waiting) {
-        let size = waiting.message.memory();
-        if self.size + size <= WAITING_MAX {
-            self.size += size;
-            self.messages.push_back(waiting);
+    fn push(&mut self, queued: QueuedMessage) {
+        let size = queued.message.memory_usage();
+        if self.size_bytes + size <= QUEUE_BYTES_MAX {
+            self.size_bytes += size;
+            self.messages.push_back(queued);
         }
     }
 
-    fn pop(&mut self) -> Option<(usize, Waiting)> {
-        let waiting = self.messages.pop_front()?;
-        let size = waiting.message.memory();
-        self.size = self.size.saturating_sub(size);
-        Some((size, waiting))
+    fn pop(&mut self) -> Option<(usize, QueuedMessage)> {
+        let queued = self.messages.pop_front()?;
+        let size = queued.message.memory_usage();
+        self.size_bytes = self.size_bytes.saturating_sub(size);
+        Some((size, queued))
     }
 }
 
-impl Waiting {
-    fn leave(self, now: Timestamp) -> (Destination, Message) {
-        (self.to, self.message.grown_older(now, self.since))
+impl QueuedMessage {
+    fn into_outgoing(self, now: Timestamp) -> (Destination, Message) {
+        (self.destination, self.message.with_added_age(now, self.enqueued_at))
     }
 }
 
@@ -61,19 +61,19 @@ pub(crate) struct Outbox {
     urgent: Queue,
     routine: Queue,
     /// Earliest time of the next burst.
-    pause_until: Timestamp,
-    first: Timestamp,
+    next_burst_at: Timestamp,
+    first_enqueued_at: Timestamp,
 }
 
 impl Outbox {
-    pub fn push(&mut self, now: Timestamp, urgency: Urgency, to: Destination, message: Message) {
+    pub fn push(&mut self, now: Timestamp, urgency: Urgency, destination: Destination, message: Message) {
         if self.is_empty() {
-            self.first = now;
+            self.first_enqueued_at = now;
         }
-        let waiting = Waiting { since: now, to, message };
+        let queued = QueuedMessage { enqueued_at: now, destination, message };
         match urgency {
-            Urgency::Urgent => self.urgent.push(waiting),
-            Urgency::Routine => self.routine.push(waiting),
+            Urgency::Urgent => self.urgent.push(queued),
+            Urgency::Routine => self.routine.push(queued),
         }
     }
 
@@ -83,32 +83,32 @@ impl Outbox {
             Urgency::Urgent => &self.urgent,
             Urgency::Routine => &self.routine,
         };
-        queue.size > WAITING_MAX * 9 / 10
+        queue.size_bytes > QUEUE_BYTES_MAX * 9 / 10
     }
 
-    pub fn due(&self) -> Option<Timestamp> {
-        (!self.is_empty()).then(|| self.first.max(self.pause_until))
+    pub fn deadline(&self) -> Option<Timestamp> {
+        (!self.is_empty()).then(|| self.first_enqueued_at.max(self.next_burst_at))
     }
 
     /// Returns the next burst if it is due.
     pub fn take_due(&mut self, now: Timestamp) -> Vec<(Destination, Message)> {
-        if self.due().is_none_or(|due| due > now) {
+        if self.deadline().is_none_or(|deadline| deadline > now) {
             return Vec::new();
         }
-        self.pause_until = now.after(PAUSE);
-        let (mut leaving, mut size) = (Vec::new(), 0);
-        while leaving.len() < BURST && size < BURST_SIZE_MAX {
-            let Some((more, waiting)) = self.urgent.pop().or_else(|| self.routine.pop()) else { break };
-            size += more;
-            leaving.push(waiting.leave(now));
+        self.next_burst_at = now.after(BURST_INTERVAL);
+        let (mut burst, mut size) = (Vec::new(), 0);
+        while burst.len() < BURST_MESSAGES_MAX && size < BURST_BYTES_MAX {
+            let Some((message_size, queued)) = self.urgent.pop().or_else(|| self.routine.pop()) else { break };
+            size += message_size;
+            burst.push(queued.into_outgoing(now));
         }
-        leaving
+        burst
     }
 
     /// Flushes both queues at shutdown.
     pub fn take_all(&mut self, now: Timestamp) -> Vec<(Destination, Message)> {
         let Self { urgent, routine, .. } = std::mem::take(self);
-        urgent.messages.into_iter().chain(routine.messages).map(|waiting| waiting.leave(now)).collect()
+        urgent.messages.into_iter().chain(routine.messages).map(|queued| queued.into_outgoing(now)).collect()
     }
 
     fn is_empty(&self) -> bool {
@@ -122,19 +122,19 @@ mod tests {
     use crate::model::{Age, Aged, Body, Departure, NodeId, Record, Version};
 
     #[test]
-    fn what_waits_for_its_burst_leaves_as_old_as_it_has_grown() {
+    fn queueing_delay_is_added_to_record_age() {
         let departure =
             Departure { id: NodeId::from_bytes([1; 6]), version: Version::default(), end: None, tail: Body::default() };
         let value = Record::Departure(departure);
         let records = vec![Aged { age: Age::from_hundredths(30), value }];
         let (mut outbox, now) = (Outbox::default(), Timestamp::ZERO);
-        for _ in 0..2 * BURST {
-            let to = Destination::Member(NodeId::from_bytes([2; 6]));
-            outbox.push(now, Urgency::Routine, to, Message::Bundle { records: records.clone() });
+        for _ in 0..2 * BURST_MESSAGES_MAX {
+            let destination = Destination::Member(NodeId::from_bytes([2; 6]));
+            outbox.push(now, Urgency::Routine, destination, Message::Bundle { records: records.clone() });
         }
-        for (after, age) in [(Duration::ZERO, 30), (PAUSE, 35)] {
-            let burst = outbox.take_due(now.after(after));
-            assert_eq!(burst.len(), BURST);
+        for (delay, age) in [(Duration::ZERO, 30), (BURST_INTERVAL, 35)] {
+            let burst = outbox.take_due(now.after(delay));
+            assert_eq!(burst.len(), BURST_MESSAGES_MAX);
             for (_, message) in burst {
                 let Message::Bundle { records } = message else { panic!("{message:?}") };
                 assert_eq!(records[0].age.as_hundredths(), age);

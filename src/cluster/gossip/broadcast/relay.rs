@@ -7,70 +7,70 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::model::{
-    Age, Aged, Destination, Dice, Message, NodeId, Record, RecordKind, SessionId, Timestamp, Urgency, Version,
+    Age, Aged, Destination, Message, NodeId, Record, RecordKind, SeededRng, SessionId, Timestamp, Urgency, Version,
 };
 
 use super::outbox::Outbox;
-use super::relay_selector::FirstHops;
-use crate::cluster::gossip::Omission;
+use super::relay_selector::RelaySelector;
+use crate::cluster::gossip::Mechanism;
 use crate::cluster::gossip::context::Context;
 use crate::cluster::gossip::failure::reachability::Reachability;
 use crate::cluster::gossip::rate_limit::TokenBucket;
 use crate::cluster::gossip::state::groups;
 
 /// A routine report is batched for T divided by this.
-const HOLD_DIVISOR: u32 = 4;
+const BATCH_DELAY_DIVISOR: u32 = 4;
 
 /// Batching delay for urgent records, so that simultaneous events share a datagram.
-const URGENT_HOLD: Duration = Duration::from_millis(100);
+const URGENT_BATCH_DELAY: Duration = Duration::from_millis(100);
 
 /// Rate limit for urgent bundles, which bounds the cost of an update storm.
 const URGENT_BURST: u32 = 3;
-const URGENT_PAUSE: Duration = Duration::from_millis(500);
+const URGENT_REFILL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Bundles of load reports alone have a lower rate, so that a cluster-wide job start leaves room for suspicions and
 /// refutations.
-const LOADS_PAUSE: Duration = Duration::from_millis(750);
+const LOAD_BUNDLE_REFILL_INTERVAL: Duration = Duration::from_millis(750);
 
-/// Per-origin limit on relayed urgent bytes: a 32 KiB burst, then 2 kB/s. Sending a card to the largest group takes 23
-/// kB.
+/// Per-origin limit on relayed urgent bytes: a 32 KiB burst, then 2 kB/s. Sending a metadata record to the largest
+/// group takes 23 kB.
 const ORIGIN_BURST: u32 = 32;
-const ORIGIN_PIECE: usize = 1_024;
-const ORIGIN_PAUSE: Duration = Duration::from_millis(512);
+const ORIGIN_BYTES_PER_TOKEN: usize = 1_024;
+const ORIGIN_REFILL_INTERVAL: Duration = Duration::from_millis(512);
 
 /// Per-datagram overhead of IP, UDP and encryption.
-const ENVELOPE: usize = 80;
+const DATAGRAM_OVERHEAD: usize = 80;
 
 /// Maximum number of rate-limited origins. More occur only in a cold start or with fake hosts.
 const ORIGINS_MAX: usize = 4_096;
 
 /// Capacity of the cache that deduplicates urgent records.
-const TOLD_MAX: usize = 8_192;
+const DEDUP_CACHE_MAX: usize = 8_192;
 
 /// Lifetime of a cache entry. Duplicates arrive within a few seconds.
-const TOLD_AGE_MAX: Duration = Duration::from_secs(10);
+const DEDUP_CACHE_TTL: Duration = Duration::from_secs(10);
 
 /// Transmissions of a departure or suspicion. With 10% loss and a tenth of the relays dead, one path fails a quarter of
 /// the time and all six once in 4,000. Digest sync repairs the rest.
-const REPEATS: u8 = 6;
-const REPEAT_PAUSE: Duration = Duration::from_millis(200);
+const TRANSMISSIONS: u8 = 6;
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Without groups, this many peers forward urgent records to hosts that we cannot reach. The six transmissions of a
 /// suspicion then try many different paths.
-const RELAYS_FOR_THE_LOST: usize = 2;
+const RELAYS_FOR_UNREACHABLE: usize = 2;
 
-/// A reference to a record, resolved at send time so that the latest version is sent. Reports and cards sort first:
+/// A reference to a record, resolved at send time so that the latest version is sent. Reports and metadata sort first:
 /// suspicions can fill many datagrams, and a refutation must arrive within 0.7 s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Item {
-    rank: u8,
+pub(crate) struct RecordRef {
+    priority: u8,
     kind: u32,
     pub id: NodeId,
     pub version: Version,
 }
 
-impl Item {
-    pub fn is_card(&self) -> bool {
+impl RecordRef {
+    pub fn is_metadata(&self) -> bool {
         self.kind == RecordKind::Card as u32
     }
 
@@ -86,30 +86,30 @@ impl Item {
         self.kind == RecordKind::Suspicion as u32
     }
 
-    pub fn of(record: &Record) -> Self {
-        let (rank, kind) = match record {
+    pub fn from_record(record: &Record) -> Self {
+        let (priority, kind) = match record {
             Record::Suspicion(_) | Record::Departure(_) => (1, record.kind()),
             Record::Card(_) => (0, record.kind()),
             // Records of unknown kinds travel with the report.
             Record::Report(_) | Record::Unknown(_) => (0, RecordKind::Report as u32),
         };
-        Self { rank, kind, id: record.id(), version: record.version() }
+        Self { priority, kind, id: record.id(), version: record.version() }
     }
 
-    fn topic(&self) -> Topic {
-        (self.rank, self.kind, self.id)
+    fn dedup_key(&self) -> DedupKey {
+        (self.priority, self.kind, self.id)
     }
 }
 
 /// Deduplication key. Only the latest item of each topic is queued.
-type Topic = (u8, u32, NodeId);
+type DedupKey = (u8, u32, NodeId);
 
 /// What a relay needs to choose recipients and queue messages.
 #[derive(Debug)]
 pub(crate) struct Fanout<'a> {
-    pub dice: &'a mut Dice,
-    pub first_hops: &'a FirstHops,
-    pub reach: &'a Reachability,
+    pub rng: &'a mut SeededRng,
+    pub relay_selector: &'a RelaySelector,
+    pub reachability: &'a Reachability,
     pub outbox: &'a mut Outbox,
 }
 
@@ -117,366 +117,432 @@ pub(crate) struct Fanout<'a> {
 #[derive(Clone, Debug)]
 pub(crate) struct Relay {
     /// Hosts with a queued report, and the prefix length of the target group.
-    routine: BTreeMap<NodeId, u8>,
-    routine_due: Option<Timestamp>,
-    urgent: BTreeMap<Topic, (Item, u8)>,
-    urgent_due: Option<Timestamp>,
-    urgent_budget: TokenBucket,
-    loads_budget: TokenBucket,
+    routine_queue: BTreeMap<NodeId, u8>,
+    routine_deadline: Option<Timestamp>,
+    urgent_queue: BTreeMap<DedupKey, (RecordRef, u8)>,
+    urgent_deadline: Option<Timestamp>,
+    urgent_limit: TokenBucket,
+    load_bundle_limit: TokenBucket,
     /// The latest relayed version of each topic, and when it was queued.
-    told: BTreeMap<Topic, (Version, Timestamp)>,
-    origins: BTreeMap<NodeId, TokenBucket>,
+    relayed: BTreeMap<DedupKey, (Version, Timestamp)>,
+    origin_limits: BTreeMap<NodeId, TokenBucket>,
     /// Our pending retransmissions. They share one timer, so many crashes cost little more than one.
-    repeats: Vec<Repeat>,
-    repeats_due: Timestamp,
+    retransmissions: Vec<Retransmission>,
+    retransmit_deadline: Timestamp,
     /// Relays already used for these retransmissions.
-    repeats_told: Vec<NodeId>,
+    used_relays: Vec<NodeId>,
     /// Relays that were sent our last report.
-    handed_to: Vec<NodeId>,
-    /// The last session whose card was broadcast.
-    introduced: Option<SessionId>,
+    last_report_relays: Vec<NodeId>,
+    /// The last session whose metadata record was broadcast.
+    announced_session: Option<SessionId>,
 }
 
 #[derive(Clone, Debug)]
-struct Repeat {
-    item: Item,
-    left: u8,
+struct Retransmission {
+    record_ref: RecordRef,
+    remaining: u8,
 }
 
 impl Relay {
     pub fn new(now: Timestamp) -> Self {
         Self {
-            routine: BTreeMap::new(),
-            routine_due: None,
-            urgent: BTreeMap::new(),
-            urgent_due: None,
-            urgent_budget: TokenBucket::new(now, URGENT_BURST, URGENT_PAUSE),
-            loads_budget: TokenBucket::new(now, URGENT_BURST, LOADS_PAUSE),
-            told: BTreeMap::new(),
-            origins: BTreeMap::new(),
-            repeats: Vec::new(),
-            repeats_due: now,
-            repeats_told: Vec::new(),
-            handed_to: Vec::new(),
-            introduced: None,
+            routine_queue: BTreeMap::new(),
+            routine_deadline: None,
+            urgent_queue: BTreeMap::new(),
+            urgent_deadline: None,
+            urgent_limit: TokenBucket::new(now, URGENT_BURST, URGENT_REFILL_INTERVAL),
+            load_bundle_limit: TokenBucket::new(now, URGENT_BURST, LOAD_BUNDLE_REFILL_INTERVAL),
+            relayed: BTreeMap::new(),
+            origin_limits: BTreeMap::new(),
+            retransmissions: Vec::new(),
+            retransmit_deadline: now,
+            used_relays: Vec::new(),
+            last_report_relays: Vec::new(),
+            announced_session: None,
         }
     }
 
-    pub fn due(&self) -> Option<Timestamp> {
-        let repeats = (!self.repeats.is_empty()).then_some(self.repeats_due);
-        self.routine_due.into_iter().chain(self.urgent_due).chain(repeats).min()
+    pub fn deadline(&self) -> Option<Timestamp> {
+        let retransmit_at = (!self.retransmissions.is_empty()).then_some(self.retransmit_deadline);
+        self.routine_deadline.into_iter().chain(self.urgent_deadline).chain(retransmit_at).min()
     }
 
-    fn hold_routine(&mut self, id: NodeId, bits: u8, due: Timestamp) {
-        let held = self.routine.entry(id).or_insert(bits);
-        *held = (*held).min(bits);
-        self.routine_due = Some(self.routine_due.map_or(due, |earlier| earlier.min(due)));
+    fn enqueue_routine(&mut self, id: NodeId, prefix_bits: u8, deadline: Timestamp) {
+        let queued_bits = self.routine_queue.entry(id).or_insert(prefix_bits);
+        *queued_bits = (*queued_bits).min(prefix_bits);
+        self.routine_deadline = Some(self.routine_deadline.map_or(deadline, |earlier| earlier.min(deadline)));
     }
 
     /// Charges `bytes` to the rate limit of `origin`. Returns whether they are allowed.
-    fn take_from(&mut self, now: Timestamp, origin: NodeId, bytes: usize) -> bool {
-        if self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin) {
-            self.origins.retain(|_, budget| !budget.is_full(now));
-            if self.origins.len() >= ORIGINS_MAX {
+    fn try_charge_origin(&mut self, now: Timestamp, origin: NodeId, bytes: usize) -> bool {
+        if self.origin_limits.len() >= ORIGINS_MAX && !self.origin_limits.contains_key(&origin) {
+            self.origin_limits.retain(|_, rate_limit| !rate_limit.is_full(now));
+            if self.origin_limits.len() >= ORIGINS_MAX {
                 return false;
             }
         }
-        let budget = self.origins.entry(origin).or_insert_with(|| TokenBucket::new(now, ORIGIN_BURST, ORIGIN_PAUSE));
-        budget.take_many(now, u32::try_from(bytes.div_ceil(ORIGIN_PIECE)).unwrap_or(u32::MAX))
+        let rate_limit = self
+            .origin_limits
+            .entry(origin)
+            .or_insert_with(|| TokenBucket::new(now, ORIGIN_BURST, ORIGIN_REFILL_INTERVAL));
+        rate_limit.try_take_many(now, u32::try_from(bytes.div_ceil(ORIGIN_BYTES_PER_TOKEN)).unwrap_or(u32::MAX))
     }
 
-    fn was_told(&self, item: Item) -> bool {
-        self.told.get(&item.topic()).is_some_and(|(version, _)| *version >= item.version)
+    fn was_relayed(&self, record_ref: RecordRef) -> bool {
+        self.relayed.get(&record_ref.dedup_key()).is_some_and(|(version, _)| *version >= record_ref.version)
     }
 
-    fn hold_urgent(&mut self, now: Timestamp, item: Item, bits: u8) {
-        if self.was_told(item) {
+    fn enqueue_urgent(&mut self, now: Timestamp, record_ref: RecordRef, prefix_bits: u8) {
+        if self.was_relayed(record_ref) {
             return;
         }
-        let topic = item.topic();
-        if self.told.len() >= TOLD_MAX
-            && !self.told.contains_key(&topic)
-            && let Some((oldest, _)) =
-                self.told.iter().min_by_key(|(_, (_, told))| *told).map(|(topic, told)| (*topic, *told))
+        let key = record_ref.dedup_key();
+        if self.relayed.len() >= DEDUP_CACHE_MAX
+            && !self.relayed.contains_key(&key)
+            && let Some((oldest, _)) = self
+                .relayed
+                .iter()
+                .min_by_key(|(_, (_, queued_at))| *queued_at)
+                .map(|(key, queued_at)| (*key, *queued_at))
         {
-            self.told.remove(&oldest);
+            self.relayed.remove(&oldest);
         }
-        self.told.insert(topic, (item.version, now));
-        self.urgent.insert(topic, (item, bits));
-        let due = now.after(URGENT_HOLD).max(self.urgent_budget.ready());
-        self.urgent_due = Some(self.urgent_due.map_or(due, |earlier| earlier.min(due)));
+        self.relayed.insert(key, (record_ref.version, now));
+        self.urgent_queue.insert(key, (record_ref, prefix_bits));
+        let deadline = now.after(URGENT_BATCH_DELAY).max(self.urgent_limit.ready_at());
+        self.urgent_deadline = Some(self.urgent_deadline.map_or(deadline, |earlier| earlier.min(deadline)));
     }
 
-    /// Schedules `left` retransmissions without delaying those already pending.
-    fn repeat(&mut self, now: Timestamp, item: Item, left: u8) {
-        if self.repeats.is_empty() {
-            self.repeats_due = now.after(REPEAT_PAUSE);
+    /// Schedules `remaining` retransmissions without delaying those already pending.
+    fn schedule_retransmission(&mut self, now: Timestamp, record_ref: RecordRef, remaining: u8) {
+        if self.retransmissions.is_empty() {
+            self.retransmit_deadline = now.after(RETRANSMIT_INTERVAL);
         }
-        self.repeats.retain(|repeat| repeat.item.topic() != item.topic());
-        self.repeats.push(Repeat { item, left });
+        self.retransmissions.retain(|pending| pending.record_ref.dedup_key() != record_ref.dedup_key());
+        self.retransmissions.push(Retransmission { record_ref, remaining });
     }
 
     /// Sends the local report to one relay in each group.
-    pub fn hand_over_report(&mut self, cx: &Context, by: &mut Fanout) {
-        self.handed_to.clear();
-        by.hand_over(cx, Urgency::Routine, &cx.roster.news_about(cx.now, cx.me), &mut self.handed_to);
-        if cx.live_set.bits < groups::DIRECT {
-            self.hold_routine(cx.me, cx.live_set.bits, cx.now.after(hold_of(cx, cx.settings.interval)));
+    pub fn hand_over_report(&mut self, cx: &Context, fanout: &mut Fanout) {
+        self.last_report_relays.clear();
+        fanout.hand_over(
+            cx,
+            Urgency::Routine,
+            &cx.roster.latest_records(cx.now, cx.local_id),
+            &mut self.last_report_relays,
+        );
+        if cx.live_set.prefix_bits < groups::DIRECT_MODE_BITS {
+            self.enqueue_routine(
+                cx.local_id,
+                cx.live_set.prefix_bits,
+                cx.now.after(batch_delay(cx, cx.settings.interval)),
+            );
         }
     }
 
     /// Broadcasts an urgent record. Departures and suspicions are retransmitted.
-    pub fn hand_over_urgent(&mut self, cx: &Context, record: &Record, by: &mut Fanout) {
-        let item = Item::of(record);
-        let news = news_of(cx, item);
+    pub fn hand_over_urgent(&mut self, cx: &Context, record: &Record, fanout: &mut Fanout) {
+        let record_ref = RecordRef::from_record(record);
+        let records = resolve_records(cx, record_ref);
         match record {
             Record::Suspicion(_) | Record::Departure(_) => {
-                if self.repeats.is_empty() {
-                    self.repeats_told.clear();
+                if self.retransmissions.is_empty() {
+                    self.used_relays.clear();
                 }
-                by.hand_over(cx, Urgency::Urgent, &news, &mut self.repeats_told);
-                self.repeat(cx.now, item, REPEATS - 1);
+                fanout.hand_over(cx, Urgency::Urgent, &records, &mut self.used_relays);
+                self.schedule_retransmission(cx.now, record_ref, TRANSMISSIONS - 1);
             }
             Record::Report(_) | Record::Card(_) | Record::Unknown(_) => {
                 let mut relays = Vec::new();
-                by.hand_over(cx, Urgency::Urgent, &news, &mut relays);
-                if let Record::Card(card) = record
-                    && cx.live_set.bits < groups::DIRECT
+                fanout.hand_over(cx, Urgency::Urgent, &records, &mut relays);
+                if let Record::Card(metadata) = record
+                    && cx.live_set.prefix_bits < groups::DIRECT_MODE_BITS
                 {
-                    if self.introduced.replace(card.session) != Some(card.session) {
+                    if self.announced_session.replace(metadata.session) != Some(metadata.session) {
                         // Two relays corroborate a new session, so receivers need not validate its address.
-                        by.hand_over(cx, Urgency::Urgent, &news, &mut relays);
+                        fanout.hand_over(cx, Urgency::Urgent, &records, &mut relays);
                     } else {
                         // Retransmit once: the change may be important, such as a drain.
-                        if self.repeats.is_empty() {
-                            self.repeats_told.clear();
+                        if self.retransmissions.is_empty() {
+                            self.used_relays.clear();
                         }
-                        self.repeats_told.append(&mut relays);
-                        self.repeat(cx.now, item, 1);
+                        self.used_relays.append(&mut relays);
+                        self.schedule_retransmission(cx.now, record_ref, 1);
                     }
                 }
             }
         }
-        if cx.live_set.bits < groups::DIRECT {
-            self.hold_urgent(cx.now, item, cx.live_set.bits);
+        if cx.live_set.prefix_bits < groups::DIRECT_MODE_BITS {
+            self.enqueue_urgent(cx.now, record_ref, cx.live_set.prefix_bits);
         }
     }
 
     /// Broadcasts a refutation and repeats it through other relays. It has 0.7 s to catch up with a suspicion that is
     /// sent six times.
-    pub fn refute(&mut self, cx: &Context, record: &Record, by: &mut Fanout) {
-        let item = Item::of(record);
-        if self.repeats.is_empty() {
-            self.repeats_told.clear();
+    pub fn broadcast_refutation(&mut self, cx: &Context, record: &Record, fanout: &mut Fanout) {
+        let record_ref = RecordRef::from_record(record);
+        if self.retransmissions.is_empty() {
+            self.used_relays.clear();
         }
-        by.hand_over(cx, Urgency::Urgent, &news_of(cx, item), &mut self.repeats_told);
-        if cx.live_set.bits < groups::DIRECT {
-            self.hold_urgent(cx.now, item, cx.live_set.bits);
-            self.repeat(cx.now, item, 1);
+        fanout.hand_over(cx, Urgency::Urgent, &resolve_records(cx, record_ref), &mut self.used_relays);
+        if cx.live_set.prefix_bits < groups::DIRECT_MODE_BITS {
+            self.enqueue_urgent(cx.now, record_ref, cx.live_set.prefix_bits);
+            self.schedule_retransmission(cx.now, record_ref, 1);
         }
     }
 
     /// Resends our report to another group member after an ICMP error from the relay.
-    pub fn hand_over_elsewhere(&mut self, cx: &Context, refused: NodeId, by: &mut Fanout) {
-        let bits = cx.live_set.bits;
-        let Some(place) = self.handed_to.iter().position(|id| *id == refused) else { return };
-        self.handed_to.swap_remove(place);
-        if bits >= groups::DIRECT {
+    pub fn retry_with_other_relay(&mut self, cx: &Context, failed_relay: NodeId, fanout: &mut Fanout) {
+        let prefix_bits = cx.live_set.prefix_bits;
+        let Some(index) = self.last_report_relays.iter().position(|id| *id == failed_relay) else { return };
+        self.last_report_relays.swap_remove(index);
+        if prefix_bits >= groups::DIRECT_MODE_BITS {
             return;
         }
-        let group = groups::members(&cx.live_set.living, refused, bits);
-        let others = group.iter().copied().filter(|id| *id != refused && *id != cx.me);
-        if let Some(relay) = by.first_hops.first(cx, others) {
-            let records = cx.roster.news_about(cx.now, cx.me);
-            by.tell(cx, Urgency::Routine, relay, Message::Handover { bits, urgency: Urgency::Routine, records });
+        let group = groups::members(&cx.live_set.live_ids, failed_relay, prefix_bits);
+        let others = group.iter().copied().filter(|id| *id != failed_relay && *id != cx.local_id);
+        if let Some(relay) = fanout.relay_selector.best_relay(cx, others) {
+            let records = cx.roster.latest_records(cx.now, cx.local_id);
+            fanout.send(
+                cx,
+                Urgency::Routine,
+                relay,
+                Message::Handover { bits: prefix_bits, urgency: Urgency::Routine, records },
+            );
         }
     }
 
     /// Queues the records that `origin` handed over.
-    pub fn hold(&mut self, cx: &Context, origin: Option<NodeId>, bits: u8, urgency: Urgency, items: &[Item]) {
+    pub fn enqueue(
+        &mut self,
+        cx: &Context,
+        origin: Option<NodeId>,
+        prefix_bits: u8,
+        urgency: Urgency,
+        record_refs: &[RecordRef],
+    ) {
         // The origin sent this directly to every host, so there is nothing to forward.
-        if bits >= groups::DIRECT {
+        if prefix_bits >= groups::DIRECT_MODE_BITS {
             return;
         }
         // Hosts may disagree on N, but an origin cannot make us forward to much more than our group. In direct mode the
         // table is small enough to need no limit.
-        let own = cx.live_set.bits;
-        let bits = if own >= groups::DIRECT { bits } else { bits.max(own.saturating_sub(1)) };
-        let told_to = groups::members(&cx.live_set.living, cx.me, bits).len();
-        for item in items {
+        let local_bits = cx.live_set.prefix_bits;
+        let prefix_bits = if local_bits >= groups::DIRECT_MODE_BITS {
+            prefix_bits
+        } else {
+            prefix_bits.max(local_bits.saturating_sub(1))
+        };
+        let recipient_count = groups::members(&cx.live_set.live_ids, cx.local_id, prefix_bits).len();
+        for record_ref in record_refs {
             match urgency {
-                Urgency::Urgent if self.was_told(*item) => {}
+                Urgency::Urgent if self.was_relayed(*record_ref) => {}
                 Urgency::Urgent => {
-                    let bytes: usize = news_of(cx, *item).iter().map(|record| record.value.wire_bytes()).sum();
-                    if self.take_from(cx.now, origin.unwrap_or(item.id), (ENVELOPE + bytes) * told_to) {
-                        self.hold_urgent(cx.now, *item, bits);
+                    let bytes: usize =
+                        resolve_records(cx, *record_ref).iter().map(|record| record.value.wire_bytes()).sum();
+                    if self.try_charge_origin(
+                        cx.now,
+                        origin.unwrap_or(record_ref.id),
+                        (DATAGRAM_OVERHEAD + bytes) * recipient_count,
+                    ) {
+                        self.enqueue_urgent(cx.now, *record_ref, prefix_bits);
                     }
                 }
                 Urgency::Routine => {
-                    let interval = cx.expiry_of(item.id).interval;
-                    self.hold_routine(item.id, bits, cx.now.after(hold_of(cx, interval)));
+                    let interval = cx.expiry_of(record_ref.id).interval;
+                    self.enqueue_routine(record_ref.id, prefix_bits, cx.now.after(batch_delay(cx, interval)));
                 }
             }
         }
     }
 
-    /// Sends due bundles and retransmissions. `is_asked` identifies hosts with a card awaiting address validation.
-    pub fn tick(&mut self, cx: &Context, is_asked: impl Fn(NodeId) -> bool, by: &mut Fanout) {
-        if self.routine_due.is_some_and(|due| due <= cx.now) {
-            self.routine_due = None;
-            let told = self.routine.iter().filter(|(id, _)| cx.roster.is_proven(**id));
+    /// Sends due bundles and retransmissions. `is_validating` identifies hosts with a metadata record awaiting address
+    /// validation.
+    pub fn tick(&mut self, cx: &Context, is_validating: impl Fn(NodeId) -> bool, fanout: &mut Fanout) {
+        if self.routine_deadline.is_some_and(|deadline| deadline <= cx.now) {
+            self.routine_deadline = None;
+            let verified = self.routine_queue.iter().filter(|(id, _)| cx.roster.is_verified(**id));
             let bundle: Vec<(u8, Vec<Aged<Record>>)> =
-                told.map(|(id, bits)| (*bits, cx.roster.news_about(cx.now, *id))).collect();
-            self.routine.clear();
-            by.bundle(cx, Urgency::Routine, &bundle);
+                verified.map(|(id, prefix_bits)| (*prefix_bits, cx.roster.latest_records(cx.now, *id))).collect();
+            self.routine_queue.clear();
+            fanout.send_bundles(cx, Urgency::Routine, &bundle);
         }
-        if self.urgent_due.is_some_and(|due| due <= cx.now) {
-            self.tell_urgent(cx, is_asked, by);
+        if self.urgent_deadline.is_some_and(|deadline| deadline <= cx.now) {
+            self.flush_urgent(cx, is_validating, fanout);
         }
-        if self.repeats_due <= cx.now && !self.repeats.is_empty() {
-            self.repeats_due = cx.now.after(REPEAT_PAUSE);
-            let news: Vec<Aged<Record>> = self.repeats.iter().flat_map(|repeat| news_of(cx, repeat.item)).collect();
-            by.hand_over(cx, Urgency::Urgent, &news, &mut self.repeats_told);
-            self.repeats.iter_mut().for_each(|repeat| repeat.left -= 1);
-            self.repeats.retain(|repeat| repeat.left > 0);
+        if self.retransmit_deadline <= cx.now && !self.retransmissions.is_empty() {
+            self.retransmit_deadline = cx.now.after(RETRANSMIT_INTERVAL);
+            let records: Vec<Aged<Record>> =
+                self.retransmissions.iter().flat_map(|pending| resolve_records(cx, pending.record_ref)).collect();
+            fanout.hand_over(cx, Urgency::Urgent, &records, &mut self.used_relays);
+            self.retransmissions.iter_mut().for_each(|pending| pending.remaining -= 1);
+            self.retransmissions.retain(|pending| pending.remaining > 0);
         }
     }
 
-    fn tell_urgent(&mut self, cx: &Context, is_asked: impl Fn(NodeId) -> bool, by: &mut Fanout) {
-        self.urgent.retain(|_, (item, _)| cx.roster.get(item.id).is_some());
-        // Hold back unverified hosts, and cards under validation, which would resolve to their old version.
-        let must_wait = |item: &Item| item.is_card() && is_asked(item.id) || !cx.roster.is_proven(item.id);
-        let ready: BTreeMap<Topic, (Item, u8)> =
-            self.urgent.iter().filter(|(_, (item, _))| !must_wait(item)).map(|(topic, held)| (*topic, *held)).collect();
-        self.urgent_due = (ready.len() < self.urgent.len()).then(|| cx.now.after(URGENT_HOLD));
-        if ready.is_empty() {
-            return;
-        }
-        let is_load =
-            |item: &Item| item.is_report() && cx.roster.get(item.id).is_some_and(|host| host.suspicion.is_none());
-        if ready.values().all(|(item, _)| is_load(item)) && !self.loads_budget.take(cx.now) {
-            // Check again soon: one of the reports may turn out to be a refutation.
-            self.urgent_due = Some(self.loads_budget.ready().min(cx.now.after(URGENT_HOLD)));
-            return;
-        }
-        if !self.urgent_budget.take(cx.now) {
-            self.urgent_due = Some(self.urgent_budget.ready());
-            return;
-        }
-        self.urgent.retain(|topic, _| !ready.contains_key(topic));
-        self.told.retain(|_, (_, told)| cx.now.since(*told) < TOLD_AGE_MAX);
-        let is_told_with_card = |item: &Item, bits: u8| {
-            let card = Item { kind: RecordKind::Card as u32, ..*item }.topic();
-            !item.is_card() && ready.get(&card).is_some_and(|(_, widest)| *widest <= bits)
+    fn flush_urgent(&mut self, cx: &Context, is_validating: impl Fn(NodeId) -> bool, fanout: &mut Fanout) {
+        self.urgent_queue.retain(|_, (record_ref, _)| cx.roster.get(record_ref.id).is_some());
+        // Hold back unverified hosts, and metadata records under validation, which would resolve to their old version.
+        let must_wait = |record_ref: &RecordRef| {
+            record_ref.is_metadata() && is_validating(record_ref.id) || !cx.roster.is_verified(record_ref.id)
         };
-        let told = ready.values().filter(|(item, bits)| !is_told_with_card(item, *bits));
-        let bundle: Vec<(u8, Vec<Aged<Record>>)> = told.map(|(item, bits)| (*bits, news_of(cx, *item))).collect();
-        by.bundle(cx, Urgency::Urgent, &bundle);
+        let sendable: BTreeMap<DedupKey, (RecordRef, u8)> = self
+            .urgent_queue
+            .iter()
+            .filter(|(_, (record_ref, _))| !must_wait(record_ref))
+            .map(|(key, entry)| (*key, *entry))
+            .collect();
+        self.urgent_deadline = (sendable.len() < self.urgent_queue.len()).then(|| cx.now.after(URGENT_BATCH_DELAY));
+        if sendable.is_empty() {
+            return;
+        }
+        let is_load_report = |record_ref: &RecordRef| {
+            record_ref.is_report() && cx.roster.get(record_ref.id).is_some_and(|host| host.suspicion.is_none())
+        };
+        if sendable.values().all(|(record_ref, _)| is_load_report(record_ref))
+            && !self.load_bundle_limit.try_take(cx.now)
+        {
+            // Check again soon: one of the reports may turn out to be a refutation.
+            self.urgent_deadline = Some(self.load_bundle_limit.ready_at().min(cx.now.after(URGENT_BATCH_DELAY)));
+            return;
+        }
+        if !self.urgent_limit.try_take(cx.now) {
+            self.urgent_deadline = Some(self.urgent_limit.ready_at());
+            return;
+        }
+        self.urgent_queue.retain(|key, _| !sendable.contains_key(key));
+        self.relayed.retain(|_, (_, queued_at)| cx.now.since(*queued_at) < DEDUP_CACHE_TTL);
+        let is_sent_with_metadata = |record_ref: &RecordRef, prefix_bits: u8| {
+            let metadata_key = RecordRef { kind: RecordKind::Card as u32, ..*record_ref }.dedup_key();
+            !record_ref.is_metadata()
+                && sendable.get(&metadata_key).is_some_and(|(_, shortest_prefix)| *shortest_prefix <= prefix_bits)
+        };
+        let to_send =
+            sendable.values().filter(|(record_ref, prefix_bits)| !is_sent_with_metadata(record_ref, *prefix_bits));
+        let bundle: Vec<(u8, Vec<Aged<Record>>)> =
+            to_send.map(|(record_ref, prefix_bits)| (*prefix_bits, resolve_records(cx, *record_ref))).collect();
+        fanout.send_bundles(cx, Urgency::Urgent, &bundle);
     }
 }
 
 impl Fanout<'_> {
-    fn tell(&mut self, cx: &Context, urgency: Urgency, id: NodeId, message: Message) {
+    fn send(&mut self, cx: &Context, urgency: Urgency, id: NodeId, message: Message) {
         self.outbox.push(cx.now, urgency, Destination::Member(id), message);
     }
 
     /// Queues all transmissions of our departure immediately, through different relays.
     pub fn hand_over_departure(&mut self, cx: &Context, record: &Record) {
         let records = vec![Aged { age: Age::default(), value: record.clone() }];
-        let mut used = Vec::new();
-        for _ in 0..REPEATS {
-            self.hand_over(cx, Urgency::Urgent, &records, &mut used);
+        let mut used_relays = Vec::new();
+        for _ in 0..TRANSMISSIONS {
+            self.hand_over(cx, Urgency::Urgent, &records, &mut used_relays);
         }
-        for id in groups::members(&cx.live_set.living, cx.me, cx.live_set.bits).iter().filter(|id| **id != cx.me) {
-            self.tell(cx, Urgency::Urgent, *id, Message::Bundle { records: records.clone() });
+        for id in groups::members(&cx.live_set.live_ids, cx.local_id, cx.live_set.prefix_bits)
+            .iter()
+            .filter(|id| **id != cx.local_id)
+        {
+            self.send(cx, Urgency::Urgent, *id, Message::Bundle { records: records.clone() });
         }
     }
 
-    /// Sends `records` to the best relay of each group, preferring those not in `used`. The local host is its own
-    /// group's relay except on retransmission.
-    fn hand_over(&mut self, cx: &Context, urgency: Urgency, records: &[Aged<Record>], used: &mut Vec<NodeId>) {
+    /// Sends `records` to the best relay of each group, preferring those not in `used_relays`. The local host is its
+    /// own group's relay except on retransmission.
+    fn hand_over(&mut self, cx: &Context, urgency: Urgency, records: &[Aged<Record>], used_relays: &mut Vec<NodeId>) {
         if records.is_empty() {
             return;
         }
-        let bits = cx.live_set.bits;
-        let again = !used.is_empty();
-        for range in groups::ranges(&cx.live_set.living, bits) {
-            let group = &cx.live_set.living[range];
-            if !again && group.contains(&cx.me) {
+        let prefix_bits = cx.live_set.prefix_bits;
+        let is_retransmission = !used_relays.is_empty();
+        for range in groups::ranges(&cx.live_set.live_ids, prefix_bits) {
+            let group = &cx.live_set.live_ids[range];
+            if !is_retransmission && group.contains(&cx.local_id) {
                 continue;
             }
-            let mut free: Vec<NodeId> = group.iter().copied().filter(|id| *id != cx.me && !used.contains(id)).collect();
-            if free.is_empty() {
-                used.retain(|id| !group.contains(id));
-                free = group.iter().copied().filter(|id| *id != cx.me).collect();
+            let mut candidates: Vec<NodeId> =
+                group.iter().copied().filter(|id| *id != cx.local_id && !used_relays.contains(id)).collect();
+            if candidates.is_empty() {
+                used_relays.retain(|id| !group.contains(id));
+                candidates = group.iter().copied().filter(|id| *id != cx.local_id).collect();
             }
             // Unreachable and suspect peers are the last resort: they may have recovered.
-            let is_there = |id: &NodeId| !self.reach.is_lost(*id) && !cx.is_suspect(*id);
-            if free.iter().any(is_there) {
-                free.retain(is_there);
+            let is_usable = |id: &NodeId| !self.reachability.is_unreachable(*id) && !cx.is_suspect(*id);
+            if candidates.iter().any(is_usable) {
+                candidates.retain(is_usable);
             }
-            if let Some(relay) = self.first_hops.first(cx, free.into_iter()) {
-                used.push(relay);
-                self.tell(cx, urgency, relay, Message::Handover { bits, urgency, records: records.to_vec() });
+            if let Some(relay) = self.relay_selector.best_relay(cx, candidates.into_iter()) {
+                used_relays.push(relay);
+                self.send(
+                    cx,
+                    urgency,
+                    relay,
+                    Message::Handover { bits: prefix_bits, urgency, records: records.to_vec() },
+                );
             }
         }
-        if bits >= groups::DIRECT && urgency == Urgency::Urgent && !self.reach.is_whole() {
-            self.hand_over_for_the_lost(cx, records);
+        if prefix_bits >= groups::DIRECT_MODE_BITS
+            && urgency == Urgency::Urgent
+            && !self.reachability.is_all_reachable()
+        {
+            self.hand_over_for_unreachable(cx, records);
         }
     }
 
     /// In direct mode, asks a few reachable peers to forward urgent records to the hosts that we cannot reach.
-    fn hand_over_for_the_lost(&mut self, cx: &Context, records: &[Aged<Record>]) {
-        let mut relays: Vec<NodeId> = cx.live_set.ring.iter().copied().filter(|id| *id != cx.me).collect();
-        self.dice.shuffle(&mut relays);
-        for relay in relays.into_iter().take(RELAYS_FOR_THE_LOST) {
+    fn hand_over_for_unreachable(&mut self, cx: &Context, records: &[Aged<Record>]) {
+        let mut relays: Vec<NodeId> = cx.live_set.ring.iter().copied().filter(|id| *id != cx.local_id).collect();
+        self.rng.shuffle(&mut relays);
+        for relay in relays.into_iter().take(RELAYS_FOR_UNREACHABLE) {
             let message = Message::Handover { bits: 0, urgency: Urgency::Urgent, records: records.to_vec() };
-            self.tell(cx, Urgency::Urgent, relay, message);
+            self.send(cx, Urgency::Urgent, relay, message);
         }
     }
 
     /// Sends each member of our group the queued records that are addressed to it.
-    fn bundle(&mut self, cx: &Context, urgency: Urgency, queue: &[(u8, Vec<Aged<Record>>)]) {
-        let Some(widest) = queue.iter().map(|(bits, _)| *bits).min() else { return };
-        for id in groups::members(&cx.live_set.living, cx.me, widest).iter().copied().filter(|id| *id != cx.me) {
+    fn send_bundles(&mut self, cx: &Context, urgency: Urgency, queue: &[(u8, Vec<Aged<Record>>)]) {
+        let Some(shortest_prefix) = queue.iter().map(|(prefix_bits, _)| *prefix_bits).min() else { return };
+        for id in groups::members(&cx.live_set.live_ids, cx.local_id, shortest_prefix)
+            .iter()
+            .copied()
+            .filter(|id| *id != cx.local_id)
+        {
             if self.outbox.is_full(urgency) {
                 return;
             }
-            let shared = groups::shared_bits(id, cx.me);
+            let shared_bits = groups::shared_bits(id, cx.local_id);
             let records: Vec<Aged<Record>> = queue
                 .iter()
-                .filter(|(bits, _)| *bits <= shared)
+                .filter(|(prefix_bits, _)| *prefix_bits <= shared_bits)
                 .flat_map(|(_, records)| records)
                 .filter(|record| record.value.id() != id || matches!(record.value, Record::Suspicion(_)))
                 .cloned()
                 .collect();
             if !records.is_empty() {
-                self.tell(cx, urgency, id, Message::Bundle { records });
+                self.send(cx, urgency, id, Message::Bundle { records });
             }
         }
     }
 }
 
 /// Batching delay for the routine reports of a host with this interval.
-fn hold_of(cx: &Context, interval: Duration) -> Duration {
-    if cx.settings.is_without(Omission::Holding) { Duration::ZERO } else { interval / HOLD_DIVISOR }
+fn batch_delay(cx: &Context, interval: Duration) -> Duration {
+    if cx.settings.is_disabled(Mechanism::Holding) { Duration::ZERO } else { interval / BATCH_DELAY_DIVISOR }
 }
 
-/// Resolves `item` to the latest stored records.
-fn news_of(cx: &Context, item: Item) -> Vec<Aged<Record>> {
+/// Resolves `record_ref` to the latest stored records.
+fn resolve_records(cx: &Context, record_ref: RecordRef) -> Vec<Aged<Record>> {
     const REPORT: u32 = RecordKind::Report as u32;
-    const CARD: u32 = RecordKind::Card as u32;
+    const METADATA: u32 = RecordKind::Card as u32;
     const DEPARTURE: u32 = RecordKind::Departure as u32;
     const SUSPICION: u32 = RecordKind::Suspicion as u32;
-    let news = || cx.roster.news_about(cx.now, item.id);
-    match item.kind {
-        CARD => cx.roster.card_of(cx.now, item.id).into_iter().chain(news()).collect(),
-        DEPARTURE => cx.roster.departure_of(cx.now, item.id).into_iter().collect(),
+    let latest_records = || cx.roster.latest_records(cx.now, record_ref.id);
+    match record_ref.kind {
+        METADATA => cx.roster.metadata_of(cx.now, record_ref.id).into_iter().chain(latest_records()).collect(),
+        DEPARTURE => cx.roster.departure_of(cx.now, record_ref.id).into_iter().collect(),
         // Include the last report. If it arrived later with an understated age, it would look like a refutation.
-        SUSPICION => cx.roster.suspicion_of(cx.now, item.id).map_or_else(Vec::new, |suspicion| {
-            cx.roster.report_of(cx.now, item.id).into_iter().chain([suspicion]).collect()
+        SUSPICION => cx.roster.suspicion_of(cx.now, record_ref.id).map_or_else(Vec::new, |suspicion| {
+            cx.roster.report_of(cx.now, record_ref.id).into_iter().chain([suspicion]).collect()
         }),
-        REPORT.. => news(),
+        REPORT.. => latest_records(),
     }
 }
 

@@ -11,27 +11,27 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use crate::model::{Dice, NodeId, Timestamp};
+use crate::model::{NodeId, SeededRng, Timestamp};
 
-use crate::cluster::gossip::Omission;
+use crate::cluster::gossip::Mechanism;
 use crate::cluster::gossip::context::Context;
 use crate::cluster::gossip::failure::reachability::Reachability;
 use crate::cluster::gossip::state::groups;
 
 /// Lifetime of a rank. Ranks expire at staggered times, so a relay lasts about half as long.
-const RANKED_FOR: Duration = Duration::from_secs(3_600);
+const RANK_LIFETIME: Duration = Duration::from_secs(3_600);
 
-/// A relay has failed if this many members of its group miss our reports within [`MISSED_INTERVALS`]. A single
-/// complaint may be packet loss.
-const MISSED_BY: usize = 2;
-const MISSED_INTERVALS: u32 = 2;
+/// A relay has failed if this many members of its group miss our reports within [`COMPLAINT_WINDOW_INTERVALS`]. A
+/// single complaint may be packet loss.
+const COMPLAINT_THRESHOLD: usize = 2;
+const COMPLAINT_WINDOW_INTERVALS: u32 = 2;
 
 /// One repair request in this many goes to an arbitrary member, the rest to our relays. This covers every host while
 /// keeping the set of active peers small.
-const ANYBODY: usize = 12;
+const RANDOM_PEER_ONE_IN: usize = 12;
 
 /// At most one group member in this many is demoted as a failed relay, which limits the effect of false complaints.
-const MUTE_AT_MOST: usize = 3;
+const DEMOTED_SHARE_DIVISOR: usize = 3;
 
 /// Why a peer is demoted as a relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,101 +39,106 @@ enum Demotion {
     /// It complained about another relay. Complaining must not be a way to become one.
     Complained,
     /// It does not forward handovers.
-    Mute,
+    NotForwarding,
 }
 
 /// This host's ranking of relay candidates.
 #[derive(Clone, Debug)]
-pub(crate) struct FirstHops {
+pub(crate) struct RelaySelector {
     secret: u64,
     /// Demoted peers, with expiry time and reason.
-    passed_over: BTreeMap<NodeId, (Timestamp, Demotion)>,
+    demoted: BTreeMap<NodeId, (Timestamp, Demotion)>,
     /// Peers that recently missed our reports, and when.
-    missed_by: BTreeMap<NodeId, Timestamp>,
+    complaints: BTreeMap<NodeId, Timestamp>,
 }
 
-impl FirstHops {
-    pub fn new(dice: &mut Dice) -> Self {
-        Self { secret: dice.number(), passed_over: BTreeMap::new(), missed_by: BTreeMap::new() }
+impl RelaySelector {
+    pub fn new(rng: &mut SeededRng) -> Self {
+        Self { secret: rng.next_u64(), demoted: BTreeMap::new(), complaints: BTreeMap::new() }
     }
 
     /// The best relay among `members`. A demoted peer is the last resort.
-    pub fn first(&self, cx: &Context, members: impl Iterator<Item = NodeId>) -> Option<NodeId> {
-        let ranked_for = if cx.settings.is_without(Omission::StayingRelays) { Duration::ZERO } else { RANKED_FOR };
-        members.min_by_key(|id| (self.fault(cx.now, *id), self.rank(cx.now, *id, ranked_for)))
+    pub fn best_relay(&self, cx: &Context, members: impl Iterator<Item = NodeId>) -> Option<NodeId> {
+        let rank_lifetime =
+            if cx.settings.is_disabled(Mechanism::StayingRelays) { Duration::ZERO } else { RANK_LIFETIME };
+        members.min_by_key(|id| (self.demotion(cx.now, *id), self.rank(cx.now, *id, rank_lifetime)))
     }
 
     /// Drops the state of a host that was removed from the table.
-    pub fn forget(&mut self, id: NodeId) {
-        self.passed_over.remove(&id);
-        self.missed_by.remove(&id);
+    pub fn remove_host(&mut self, id: NodeId) {
+        self.demoted.remove(&id);
+        self.complaints.remove(&id);
     }
 
-    fn fault(&self, now: Timestamp, id: NodeId) -> Option<Demotion> {
-        self.passed_over.get(&id).filter(|(until, _)| *until > now).map(|(_, fault)| *fault)
+    fn demotion(&self, now: Timestamp, id: NodeId) -> Option<Demotion> {
+        self.demoted.get(&id).filter(|(until, _)| *until > now).map(|(_, reason)| *reason)
     }
 
-    fn rank(&self, now: Timestamp, id: NodeId, ranked_for: Duration) -> u64 {
-        let span = (ranked_for.as_micros() as u64).max(1);
-        let age = now.as_micros() as u64 + self.hash(id, 0) % span;
-        self.hash(id, 1 + age / span)
+    fn rank(&self, now: Timestamp, id: NodeId, rank_lifetime: Duration) -> u64 {
+        let lifetime_micros = (rank_lifetime.as_micros() as u64).max(1);
+        let age = now.as_micros() as u64 + self.hash(id, 0) % lifetime_micros;
+        self.hash(id, 1 + age / lifetime_micros)
     }
 
-    fn hash(&self, id: NodeId, turn: u64) -> u64 {
+    fn hash(&self, id: NodeId, epoch: u64) -> u64 {
         let mut hasher = DefaultHasher::new();
-        (self.secret, turn, id.as_u64()).hash(&mut hasher);
+        (self.secret, epoch, id.as_u64()).hash(&mut hasher);
         hasher.finish()
     }
 
-    /// Records that `asker` requested our report directly because its relay did not deliver it.
-    pub fn is_missed_by(&mut self, cx: &Context, asker: NodeId) {
-        let span = cx.settings.interval * MISSED_INTERVALS;
-        self.missed_by.retain(|_, asked| cx.now.since(*asked) < span);
-        self.passed_over.retain(|_, (until, _)| *until > cx.now);
-        if cx.live_set.bits >= groups::DIRECT || !cx.live_set.is_living(asker) {
+    /// Records that `requester` requested our report directly because its relay did not deliver it.
+    pub fn record_complaint(&mut self, cx: &Context, requester: NodeId) {
+        let window = cx.settings.interval * COMPLAINT_WINDOW_INTERVALS;
+        self.complaints.retain(|_, complained_at| cx.now.since(*complained_at) < window);
+        self.demoted.retain(|_, (until, _)| *until > cx.now);
+        if cx.live_set.prefix_bits >= groups::DIRECT_MODE_BITS || !cx.live_set.is_live(requester) {
             return;
         }
-        self.missed_by.insert(asker, cx.now);
-        let group = groups::members(&cx.live_set.living, asker, cx.live_set.bits);
-        let missing: Vec<NodeId> = group.iter().copied().filter(|id| self.missed_by.contains_key(id)).collect();
-        if missing.len() < MISSED_BY || group.contains(&cx.me) {
+        self.complaints.insert(requester, cx.now);
+        let group = groups::members(&cx.live_set.live_ids, requester, cx.live_set.prefix_bits);
+        let complainants: Vec<NodeId> = group.iter().copied().filter(|id| self.complaints.contains_key(id)).collect();
+        if complainants.len() < COMPLAINT_THRESHOLD || group.contains(&cx.local_id) {
             return;
         }
-        let until = cx.now.after(RANKED_FOR);
-        let mute = group.iter().filter(|id| self.fault(cx.now, **id) == Some(Demotion::Mute)).count();
-        if let Some(relay) = self.first(cx, group.iter().copied()).filter(|_| (mute + 1) * MUTE_AT_MOST <= group.len())
+        let until = cx.now.after(RANK_LIFETIME);
+        let demoted_count =
+            group.iter().filter(|id| self.demotion(cx.now, **id) == Some(Demotion::NotForwarding)).count();
+        if let Some(relay) = self
+            .best_relay(cx, group.iter().copied())
+            .filter(|_| (demoted_count + 1) * DEMOTED_SHARE_DIVISOR <= group.len())
         {
-            self.passed_over.insert(relay, (until, Demotion::Mute));
+            self.demoted.insert(relay, (until, Demotion::NotForwarding));
         }
-        for id in missing {
-            self.missed_by.remove(&id);
-            self.passed_over.entry(id).or_insert((until, Demotion::Complained));
+        for id in complainants {
+            self.complaints.remove(&id);
+            self.demoted.entry(id).or_insert((until, Demotion::Complained));
         }
     }
 }
 
 /// Selects peers for repair requests.
 #[derive(Debug)]
-pub(crate) struct Peers<'a> {
-    pub first_hops: &'a FirstHops,
-    pub reach: &'a Reachability,
+pub(crate) struct PeerSelector<'a> {
+    pub relay_selector: &'a RelaySelector,
+    pub reachability: &'a Reachability,
 }
 
-impl Peers<'_> {
+impl PeerSelector<'_> {
     /// Whether `id` is expected to respond.
-    pub fn answers(&self, id: NodeId) -> bool {
-        !self.reach.is_silent(id)
+    pub fn is_responsive(&self, id: NodeId) -> bool {
+        !self.reachability.is_unresponsive(id)
     }
 
     /// Usually one of our relays. `None` means that the caller should pick any member.
-    pub fn usual(&self, cx: &Context, dice: &mut Dice) -> Option<NodeId> {
-        let is_anybody = cx.settings.is_without(Omission::StayingRelays) || dice.below(ANYBODY) == 0;
-        if cx.live_set.bits >= groups::DIRECT || is_anybody {
+    pub fn preferred_peer(&self, cx: &Context, rng: &mut SeededRng) -> Option<NodeId> {
+        let use_random_peer = cx.settings.is_disabled(Mechanism::StayingRelays) || rng.below(RANDOM_PEER_ONE_IN) == 0;
+        if cx.live_set.prefix_bits >= groups::DIRECT_MODE_BITS || use_random_peer {
             return None;
         }
-        let any = *dice.pick(&cx.live_set.living)?;
-        let group = groups::members(&cx.live_set.living, any, cx.live_set.bits).iter().copied();
-        self.first_hops.first(cx, group.filter(|id| *id != cx.me && self.answers(*id) && !cx.is_suspect(*id)))
+        let random_id = *rng.choose(&cx.live_set.live_ids)?;
+        let group = groups::members(&cx.live_set.live_ids, random_id, cx.live_set.prefix_bits).iter().copied();
+        self.relay_selector
+            .best_relay(cx, group.filter(|id| *id != cx.local_id && self.is_responsive(*id) && !cx.is_suspect(*id)))
     }
 }
 
@@ -143,24 +148,24 @@ pub(crate) mod fixture {
 
     use super::*;
 
-    /// Owns the state that [`Peers`] borrows.
+    /// Owns the state that [`PeerSelector`] borrows.
     #[derive(Debug)]
-    pub struct PeerFixture(FirstHops, Reachability);
+    pub struct PeerFixture(RelaySelector, Reachability);
 
     impl PeerFixture {
-        pub fn open() -> Self {
-            Self::closed_to(&[])
+        pub fn all_responsive() -> Self {
+            Self::with_unresponsive(&[])
         }
 
-        /// Marks the `silent` peers as unresponsive.
-        pub fn closed_to(silent: &[NodeId]) -> Self {
-            let mut reach = Reachability::new(Dice::new(2));
-            silent.iter().for_each(|id| reach.note_silence(*id, Timestamp::ZERO));
-            Self(FirstHops::new(&mut Dice::new(1)), reach)
+        /// Treats the given peers as unresponsive.
+        pub fn with_unresponsive(unresponsive: &[NodeId]) -> Self {
+            let mut reachability = Reachability::new(SeededRng::new(2));
+            unresponsive.iter().for_each(|id| reachability.record_unanswered(*id, Timestamp::ZERO));
+            Self(RelaySelector::new(&mut SeededRng::new(1)), reachability)
         }
 
-        pub fn peers(&self) -> Peers<'_> {
-            Peers { first_hops: &self.0, reach: &self.1 }
+        pub fn selector(&self) -> PeerSelector<'_> {
+            PeerSelector { relay_selector: &self.0, reachability: &self.1 }
         }
     }
 }
@@ -173,78 +178,79 @@ mod tests {
     /// Forty hosts are enough to form groups.
     fn fixture() -> Fixture {
         let mut fixture = Fixture::new(40);
-        fixture.live_set.bits = groups::bits(&fixture.live_set.living);
+        fixture.live_set.prefix_bits = groups::choose_prefix_bits(&fixture.live_set.live_ids);
         fixture
     }
 
     /// The last host's group and its best-ranked member.
-    fn last_group(fixture: &Fixture, hops: &FirstHops) -> (Vec<NodeId>, NodeId) {
-        let group = groups::members(&fixture.live_set.living, fixture.id(39), fixture.live_set.bits).to_vec();
-        let first = hops.first(&fixture.context(), group.iter().copied()).unwrap();
-        (group, first)
+    fn last_group(fixture: &Fixture, selector: &RelaySelector) -> (Vec<NodeId>, NodeId) {
+        let group = groups::members(&fixture.live_set.live_ids, fixture.id(39), fixture.live_set.prefix_bits).to_vec();
+        let relay = selector.best_relay(&fixture.context(), group.iter().copied()).unwrap();
+        (group, relay)
     }
 
     #[test]
-    fn a_relay_stays_for_half_an_hour_and_nobody_stays_for_ever() {
+    fn relay_rotates_about_every_half_hour() {
         let mut fixture = fixture();
-        let hops = FirstHops::new(&mut Dice::new(1));
-        let (mut relays, mut changes) = (vec![last_group(&fixture, &hops).1], 0);
+        let selector = RelaySelector::new(&mut SeededRng::new(1));
+        let (mut relays, mut changes) = (vec![last_group(&fixture, &selector).1], 0);
         let minutes = 24 * 60;
         for _ in 0..minutes {
-            fixture.pass(60_000);
-            let first = last_group(&fixture, &hops).1;
-            changes += usize::from(relays.last() != Some(&first));
-            relays.push(first);
+            fixture.advance_millis(60_000);
+            let relay = last_group(&fixture, &selector).1;
+            changes += usize::from(relays.last() != Some(&relay));
+            relays.push(relay);
         }
         assert!((20..=60).contains(&(minutes / changes)), "{changes} changes in a day");
         relays.sort_unstable();
         relays.dedup();
-        assert_eq!(relays.len(), last_group(&fixture, &hops).0.len());
+        assert_eq!(relays.len(), last_group(&fixture, &selector).0.len());
     }
 
     #[test]
-    fn hosts_choose_each_for_themselves() {
+    fn hosts_choose_relays_independently() {
         let fixture = fixture();
         let mut chosen: Vec<NodeId> =
-            (0..64).map(|seed| last_group(&fixture, &FirstHops::new(&mut Dice::new(seed))).1).collect();
+            (0..64).map(|seed| last_group(&fixture, &RelaySelector::new(&mut SeededRng::new(seed))).1).collect();
         chosen.sort_unstable();
         chosen.dedup();
-        assert_eq!(chosen, last_group(&fixture, &FirstHops::new(&mut Dice::new(1))).0);
+        assert_eq!(chosen, last_group(&fixture, &RelaySelector::new(&mut SeededRng::new(1))).0);
     }
 
     #[test]
-    fn where_two_of_a_group_miss_this_host_another_member_is_its_relay() {
+    fn two_complaints_replace_the_relay() {
         let mut fixture = fixture();
-        let mut hops = FirstHops::new(&mut Dice::new(1));
-        let (group, first) = last_group(&fixture, &hops);
-        let others: Vec<NodeId> = group.iter().copied().filter(|id| *id != first).collect();
-        hops.is_missed_by(&fixture.context(), others[0]);
-        hops.is_missed_by(&fixture.context(), others[0]);
+        let mut selector = RelaySelector::new(&mut SeededRng::new(1));
+        let (group, relay) = last_group(&fixture, &selector);
+        let others: Vec<NodeId> = group.iter().copied().filter(|id| *id != relay).collect();
+        selector.record_complaint(&fixture.context(), others[0]);
+        selector.record_complaint(&fixture.context(), others[0]);
         // Expired complaints and those from other groups are ignored.
-        fixture.pass(40_000);
-        hops.is_missed_by(&fixture.context(), others[1]);
-        hops.is_missed_by(&fixture.context(), fixture.id(20));
-        assert_eq!(last_group(&fixture, &hops).1, first);
-        hops.is_missed_by(&fixture.context(), others[0]);
-        let second = last_group(&fixture, &hops).1;
-        assert_ne!(second, first);
-        fixture.pass(3_600_000);
-        assert_eq!(hops.fault(fixture.now, first), None);
+        fixture.advance_millis(40_000);
+        selector.record_complaint(&fixture.context(), others[1]);
+        selector.record_complaint(&fixture.context(), fixture.id(20));
+        assert_eq!(last_group(&fixture, &selector).1, relay);
+        selector.record_complaint(&fixture.context(), others[0]);
+        let replacement = last_group(&fixture, &selector).1;
+        assert_ne!(replacement, relay);
+        fixture.advance_millis(3_600_000);
+        assert_eq!(selector.demotion(fixture.now, relay), None);
     }
 
     #[test]
-    fn who_complains_about_every_relay_becomes_none_and_takes_a_third_of_a_group_out_at_most() {
+    fn false_complaints_demote_at_most_a_third_of_group() {
         let fixture = fixture();
-        let mut hops = FirstHops::new(&mut Dice::new(1));
-        let (group, _) = last_group(&fixture, &hops);
+        let mut selector = RelaySelector::new(&mut SeededRng::new(1));
+        let (group, _) = last_group(&fixture, &selector);
         let liars = &group[..2];
         for _ in 0..100 {
-            liars.iter().for_each(|liar| hops.is_missed_by(&fixture.context(), *liar));
-            assert!(!liars.contains(&last_group(&fixture, &hops).1));
+            liars.iter().for_each(|liar| selector.record_complaint(&fixture.context(), *liar));
+            assert!(!liars.contains(&last_group(&fixture, &selector).1));
         }
-        let mute = group.iter().filter(|id| hops.fault(fixture.now, **id) == Some(Demotion::Mute)).count();
-        assert!(mute * MUTE_AT_MOST <= group.len(), "{mute} of {}", group.len());
-        hops.forget(liars[0]);
-        assert_eq!(hops.fault(fixture.now, liars[0]), None);
+        let demoted_count =
+            group.iter().filter(|id| selector.demotion(fixture.now, **id) == Some(Demotion::NotForwarding)).count();
+        assert!(demoted_count * DEMOTED_SHARE_DIVISOR <= group.len(), "{demoted_count} of {}", group.len());
+        selector.remove_host(liars[0]);
+        assert_eq!(selector.demotion(fixture.now, liars[0]), None);
     }
 }

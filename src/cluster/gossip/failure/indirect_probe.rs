@@ -10,143 +10,155 @@ use crate::cluster::gossip::state::roster::Host;
 
 /// Pings before a negative verdict, timed to finish before the watcher's probe does.
 const HELPER_PINGS: u8 = 5;
-const HELPER_PAUSE: Duration = Duration::from_millis(100);
+const HELPER_PING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum concurrent probes. Only a malicious peer causes more.
-const HELPING_MAX: usize = 64;
+const CONCURRENT_PROBES_MAX: usize = 64;
 
 /// How long a verdict is cached for retransmitted requests.
-const FINDING_AGE_MAX: Duration = Duration::from_secs(2);
+const VERDICT_CACHE_TTL: Duration = Duration::from_secs(2);
 
 /// Probes run on behalf of other hosts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IndirectProbes {
-    helping: Vec<IndirectProbe>,
-    due: Option<Timestamp>,
+    probes: Vec<IndirectProbe>,
+    deadline: Option<Timestamp>,
 }
 
 /// One requested probe.
 #[derive(Clone, Debug)]
 struct IndirectProbe {
-    asker: Destination,
+    requester: Destination,
     inquiry: Inquiry,
-    started: Timestamp,
-    sent: u8,
-    next: Timestamp,
-    finding: Option<Verdict>,
+    started_at: Timestamp,
+    pings_sent: u8,
+    next_step_at: Timestamp,
+    cached_verdict: Option<Verdict>,
     /// Whether the requester has been sent a newer report of the suspect.
-    is_shown: bool,
+    is_report_forwarded: bool,
 }
 
 impl IndirectProbes {
-    pub fn due(&self) -> Option<Timestamp> {
-        self.due
+    pub fn deadline(&self) -> Option<Timestamp> {
+        self.deadline
     }
 
     /// Discards all probes after a process stall or clock jump.
-    pub fn forget(&mut self) {
+    pub fn clear(&mut self) {
         *self = Self::default();
     }
 
     /// Handles a probe request.
-    pub fn take(&mut self, cx: &Context, asker: Destination, inquiry: Inquiry, out: &mut Effects) {
-        if cx.roster.get(inquiry.suspect).is_none_or(|host| host.card.is_none()) {
+    pub fn handle_inquiry(&mut self, cx: &Context, requester: Destination, inquiry: Inquiry, out: &mut Effects) {
+        if cx.roster.get(inquiry.suspect).is_none_or(|host| host.metadata.is_none()) {
             return;
         }
-        let heard = cx.heard(inquiry.suspect);
-        let lives = heard.is_some_and(|heard| cx.now.since(heard) < inquiry.silence.as_duration());
-        let known =
-            self.helping.iter_mut().find(|helping| helping.asker == asker && helping.inquiry.token == inquiry.token);
-        if let Some(known) = known {
-            known.finding = if lives { Some(Verdict::Alive) } else { known.finding };
-            known.is_shown = false;
-            if let Some(verdict) = known.finding {
-                answer(asker, inquiry, verdict, out);
+        let last_heard = cx.last_heard(inquiry.suspect);
+        let is_alive = last_heard.is_some_and(|last_heard| cx.now.since(last_heard) < inquiry.silence.as_duration());
+        let existing =
+            self.probes.iter_mut().find(|probe| probe.requester == requester && probe.inquiry.token == inquiry.token);
+        if let Some(existing) = existing {
+            existing.cached_verdict = if is_alive { Some(Verdict::Alive) } else { existing.cached_verdict };
+            existing.is_report_forwarded = false;
+            if let Some(verdict) = existing.cached_verdict {
+                send_verdict(requester, inquiry, verdict, out);
             }
-        } else if self.helping.len() < HELPING_MAX {
-            let next = if lives { cx.now.after(FINDING_AGE_MAX) } else { cx.now };
-            let finding = lives.then_some(Verdict::Alive);
-            finding.into_iter().for_each(|verdict| answer(asker, inquiry, verdict, out));
-            let helping = IndirectProbe { asker, inquiry, started: cx.now, sent: 0, next, finding, is_shown: false };
-            self.helping.push(helping);
+        } else if self.probes.len() < CONCURRENT_PROBES_MAX {
+            let next_step_at = if is_alive { cx.now.after(VERDICT_CACHE_TTL) } else { cx.now };
+            let cached_verdict = is_alive.then_some(Verdict::Alive);
+            cached_verdict.into_iter().for_each(|verdict| send_verdict(requester, inquiry, verdict, out));
+            let probe = IndirectProbe {
+                requester,
+                inquiry,
+                started_at: cx.now,
+                pings_sent: 0,
+                next_step_at,
+                cached_verdict,
+                is_report_forwarded: false,
+            };
+            self.probes.push(probe);
             self.tick(cx, out);
-        } else if lives {
-            answer(asker, inquiry, Verdict::Alive, out);
+        } else if is_alive {
+            send_verdict(requester, inquiry, Verdict::Alive, out);
         }
     }
 
     /// Forwards a new report of `id` to the requesters as evidence for our positive verdict.
-    pub fn news_came(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
-        let newest = cx.roster.get(id).and_then(Host::newest);
-        for helping in self.helping.iter_mut().filter(|helping| helping.inquiry.suspect == id) {
-            let is_asked_for = helping.finding == Some(Verdict::Alive) && newest >= Some(helping.started);
-            if is_asked_for && !std::mem::replace(&mut helping.is_shown, true) {
-                out.push(Effect::Send(helping.asker, Message::Bundle { records: cx.roster.news_about(cx.now, id) }));
+    pub fn handle_new_report(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        let newest_record_at = cx.roster.get(id).and_then(Host::newest_record_at);
+        for probe in self.probes.iter_mut().filter(|probe| probe.inquiry.suspect == id) {
+            let is_evidence =
+                probe.cached_verdict == Some(Verdict::Alive) && newest_record_at >= Some(probe.started_at);
+            if is_evidence && !std::mem::replace(&mut probe.is_report_forwarded, true) {
+                out.push(Effect::Send(
+                    probe.requester,
+                    Message::Bundle { records: cx.roster.latest_records(cx.now, id) },
+                ));
             }
         }
     }
 
     /// Completes pending probes of `id` when a datagram arrives from it.
-    pub fn heard(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
-        if self.helping.iter().any(|helping| helping.inquiry.suspect == id && helping.finding.is_none()) {
+    pub fn handle_datagram(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        if self.probes.iter().any(|probe| probe.inquiry.suspect == id && probe.cached_verdict.is_none()) {
             self.tick(cx, out);
         }
     }
 
     pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
-        self.helping.retain(|helping| cx.now.since(helping.started) < FINDING_AGE_MAX);
-        for helping in &mut self.helping {
-            let heard = cx.heard(helping.inquiry.suspect);
-            if helping.finding.is_none() && heard.is_some_and(|heard| heard > helping.started) {
-                helping.finding = Some(Verdict::Alive);
-            } else if helping.next > cx.now {
+        self.probes.retain(|probe| cx.now.since(probe.started_at) < VERDICT_CACHE_TTL);
+        for probe in &mut self.probes {
+            let last_heard = cx.last_heard(probe.inquiry.suspect);
+            if probe.cached_verdict.is_none() && last_heard.is_some_and(|last_heard| last_heard > probe.started_at) {
+                probe.cached_verdict = Some(Verdict::Alive);
+            } else if probe.next_step_at > cx.now {
                 continue;
-            } else if helping.finding.is_none() && helping.sent < HELPER_PINGS {
-                helping.sent += 1;
-                helping.next = cx.now.after(HELPER_PAUSE);
-                let ping = Message::Ping { token: helping.inquiry.token };
-                out.push(Effect::Send(Destination::Member(helping.inquiry.suspect), ping));
+            } else if probe.cached_verdict.is_none() && probe.pings_sent < HELPER_PINGS {
+                probe.pings_sent += 1;
+                probe.next_step_at = cx.now.after(HELPER_PING_INTERVAL);
+                let ping = Message::Ping { token: probe.inquiry.token };
+                out.push(Effect::Send(Destination::Member(probe.inquiry.suspect), ping));
                 continue;
-            } else if helping.finding.is_none() {
-                helping.finding = Some(Verdict::Silent);
+            } else if probe.cached_verdict.is_none() {
+                probe.cached_verdict = Some(Verdict::Silent);
             } else {
-                helping.next = helping.started.after(FINDING_AGE_MAX);
+                probe.next_step_at = probe.started_at.after(VERDICT_CACHE_TTL);
                 continue;
             }
-            helping.next = helping.started.after(FINDING_AGE_MAX);
-            if let Some(verdict) = helping.finding {
-                answer(helping.asker, helping.inquiry, verdict, out);
+            probe.next_step_at = probe.started_at.after(VERDICT_CACHE_TTL);
+            if let Some(verdict) = probe.cached_verdict {
+                send_verdict(probe.requester, probe.inquiry, verdict, out);
             }
         }
-        self.due = self.helping.iter().map(|helping| helping.next).min();
+        self.deadline = self.probes.iter().map(|probe| probe.next_step_at).min();
     }
 }
 
 /// Sends the verdict. A live suspect also learns which watcher cannot hear it, so that it can choose another.
-fn answer(asker: Destination, inquiry: Inquiry, verdict: Verdict, out: &mut Effects) {
-    out.push(Effect::Send(asker, Message::Answer { token: inquiry.token, verdict }));
-    if let (Verdict::Alive, Destination::Member(deaf)) = (verdict, asker)
-        && deaf != inquiry.suspect
+fn send_verdict(requester: Destination, inquiry: Inquiry, verdict: Verdict, out: &mut Effects) {
+    out.push(Effect::Send(requester, Message::Answer { token: inquiry.token, verdict }));
+    if let (Verdict::Alive, Destination::Member(watcher)) = (verdict, requester)
+        && watcher != inquiry.suspect
     {
-        let told = Inquiry { token: inquiry.token, suspect: deaf, silence: Age::default() };
-        out.push(Effect::Send(Destination::Member(inquiry.suspect), Message::Inquire(told)));
+        let notice = Inquiry { token: inquiry.token, suspect: watcher, silence: Age::default() };
+        out.push(Effect::Send(Destination::Member(inquiry.suspect), Message::Inquire(notice)));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::gossip::context::fixture::{Fixture, sent_to};
+    use crate::cluster::gossip::context::fixture::{Fixture, recipients};
 
     /// Host 1 requests a probe of host 2.
-    fn ask(fixture: &Fixture, indirect_probes: &mut IndirectProbes, token: u32) -> Effects {
+    fn request_probe(fixture: &Fixture, indirect_probes: &mut IndirectProbes, token: u32) -> Effects {
         let inquiry = Inquiry { token, suspect: fixture.id(2), silence: Age::from_hundredths(12) };
         let mut out = Effects::new();
-        indirect_probes.take(&fixture.context(), Destination::Member(fixture.id(1)), inquiry, &mut out);
+        indirect_probes.handle_inquiry(&fixture.context(), Destination::Member(fixture.id(1)), inquiry, &mut out);
         out
     }
 
-    fn answers(effects: &[Effect]) -> Vec<Verdict> {
+    fn verdicts(effects: &[Effect]) -> Vec<Verdict> {
         let verdict = |effect: &Effect| match effect {
             Effect::Send(_, Message::Answer { verdict, .. }) => Some(*verdict),
             _ => None,
@@ -155,68 +167,68 @@ mod tests {
     }
 
     #[test]
-    fn who_heard_the_suspect_says_yes_at_once_and_tells_it_who_does_not_hear_it() {
+    fn recent_contact_gives_alive_verdict_and_notifies_suspect() {
         let mut fixture = Fixture::new(4);
-        fixture.pass(119);
-        let out = ask(&fixture, &mut IndirectProbes::default(), 1);
-        assert_eq!(answers(&out), [Verdict::Alive]);
-        let deaf = Inquiry { token: 1, suspect: fixture.id(1), silence: Age::default() };
-        assert_eq!(sent_to(&out, |message| *message == Message::Inquire(deaf)), [fixture.id(2)]);
+        fixture.advance_millis(119);
+        let out = request_probe(&fixture, &mut IndirectProbes::default(), 1);
+        assert_eq!(verdicts(&out), [Verdict::Alive]);
+        let notice = Inquiry { token: 1, suspect: fixture.id(1), silence: Age::default() };
+        assert_eq!(recipients(&out, |message| *message == Message::Inquire(notice)), [fixture.id(2)]);
     }
 
     #[test]
-    fn who_did_not_pings_five_times_within_half_a_second_and_then_says_no() {
+    fn five_unanswered_pings_give_silent_verdict() {
         let mut fixture = Fixture::new(4);
-        fixture.pass(5_000);
+        fixture.advance_millis(5_000);
         let (start, mut indirect_probes) = (fixture.now, IndirectProbes::default());
-        let mut out = ask(&fixture, &mut indirect_probes, 1);
-        while answers(&out).is_empty() {
-            fixture.now = indirect_probes.due().expect("there is more to do");
+        let mut out = request_probe(&fixture, &mut indirect_probes, 1);
+        while verdicts(&out).is_empty() {
+            fixture.now = indirect_probes.deadline().expect("the probe is still running");
             indirect_probes.tick(&fixture.context(), &mut out);
         }
-        assert_eq!(answers(&out), [Verdict::Silent]);
-        assert_eq!(sent_to(&out, |message| matches!(message, Message::Ping { .. })), [fixture.id(2); 5]);
+        assert_eq!(verdicts(&out), [Verdict::Silent]);
+        assert_eq!(recipients(&out, |message| matches!(message, Message::Ping { .. })), [fixture.id(2); 5]);
         assert_eq!(fixture.now.since(start), Duration::from_millis(500));
         // A repeated request gets the cached verdict.
-        assert_eq!(ask(&fixture, &mut indirect_probes, 1).len(), 1);
+        assert_eq!(request_probe(&fixture, &mut indirect_probes, 1).len(), 1);
     }
 
     #[test]
-    fn an_answer_of_the_suspect_is_a_yes() {
+    fn reply_from_suspect_gives_alive_verdict() {
         let mut fixture = Fixture::new(4);
-        fixture.pass(5_000);
+        fixture.advance_millis(5_000);
         let mut indirect_probes = IndirectProbes::default();
-        let mut out = ask(&fixture, &mut indirect_probes, 1);
-        fixture.pass(1);
-        fixture.hears(2);
-        indirect_probes.heard(&fixture.context(), fixture.id(2), &mut out);
-        assert_eq!(answers(&out), [Verdict::Alive]);
+        let mut out = request_probe(&fixture, &mut indirect_probes, 1);
+        fixture.advance_millis(1);
+        fixture.receive_from(2);
+        indirect_probes.handle_datagram(&fixture.context(), fixture.id(2), &mut out);
+        assert_eq!(verdicts(&out), [Verdict::Alive]);
     }
 
     #[test]
-    fn who_was_told_that_the_suspect_lives_is_shown_what_that_says_next_once() {
+    fn next_report_is_forwarded_once_after_alive_verdict() {
         let mut fixture = Fixture::new(4);
-        fixture.pass(119);
+        fixture.advance_millis(119);
         let mut indirect_probes = IndirectProbes::default();
-        ask(&fixture, &mut indirect_probes, 1);
-        let mut shown = |fixture: &Fixture| {
+        request_probe(&fixture, &mut indirect_probes, 1);
+        let mut forwarded_to = |fixture: &Fixture| {
             let mut out = Effects::new();
-            indirect_probes.news_came(&fixture.context(), fixture.id(2), &mut out);
-            sent_to(&out, |message| matches!(message, Message::Bundle { .. }))
+            indirect_probes.handle_new_report(&fixture.context(), fixture.id(2), &mut out);
+            recipients(&out, |message| matches!(message, Message::Bundle { .. }))
         };
-        assert_eq!(shown(&fixture), [], "what it said before it was asked proves nothing");
-        fixture.pass(1);
-        fixture.publishes(2);
-        assert_eq!(shown(&fixture), [fixture.id(1)]);
-        assert_eq!(shown(&fixture), []);
+        assert_eq!(forwarded_to(&fixture), [], "a report older than the probe is no evidence");
+        fixture.advance_millis(1);
+        fixture.publish_report(2);
+        assert_eq!(forwarded_to(&fixture), [fixture.id(1)]);
+        assert_eq!(forwarded_to(&fixture), []);
     }
 
     #[test]
-    fn no_more_than_64_questions_are_worked_on_at_once() {
+    fn concurrent_probes_are_limited_to_64() {
         let mut fixture = Fixture::new(4);
-        fixture.pass(5_000);
+        fixture.advance_millis(5_000);
         let mut indirect_probes = IndirectProbes::default();
-        let pings = (0..100).filter(|token| !ask(&fixture, &mut indirect_probes, *token).is_empty()).count();
-        assert_eq!(pings, HELPING_MAX);
+        let pings = (0..100).filter(|token| !request_probe(&fixture, &mut indirect_probes, *token).is_empty()).count();
+        assert_eq!(pings, CONCURRENT_PROBES_MAX);
     }
 }

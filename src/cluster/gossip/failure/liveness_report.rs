@@ -8,48 +8,49 @@ use crate::cluster::gossip::context::Context;
 use crate::cluster::gossip::rate_limit::TokenBucket;
 
 /// Rate limit for requests.
-const WITNESSES_MAX: u32 = 8;
-const WITNESS_PAUSE: Duration = Duration::from_secs(1);
+const REQUEST_BURST: u32 = 8;
+const REQUEST_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A report younger than this is reused.
-const OF_THIS_MOMENT: Duration = Duration::from_millis(50);
+const REPORT_REUSE_AGE: Duration = Duration::from_millis(50);
 
 /// Peers waiting for the next local report.
 #[derive(Clone, Debug)]
 pub(crate) struct LivenessRequests {
-    waiting: Vec<NodeId>,
-    budget: TokenBucket,
+    waiting_peers: Vec<NodeId>,
+    rate_limit: TokenBucket,
 }
 
 /// Which report a requester receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LivenessReply {
-    Nothing,
+    RateLimited,
     /// The current one, which is recent enough.
-    Newest,
+    CurrentReport,
     /// The next one, which needs a new sample.
-    Next,
+    NextReport,
 }
 
 impl LivenessRequests {
     pub fn new(now: Timestamp) -> Self {
-        Self { waiting: Vec::new(), budget: TokenBucket::new(now, WITNESSES_MAX, WITNESS_PAUSE) }
+        Self { waiting_peers: Vec::new(), rate_limit: TokenBucket::new(now, REQUEST_BURST, REQUEST_REFILL_INTERVAL) }
     }
 
-    pub fn ask(&mut self, cx: &Context, witness: NodeId) -> LivenessReply {
-        if !self.budget.take(cx.now) {
-            return LivenessReply::Nothing;
+    pub fn handle_request(&mut self, cx: &Context, witness: NodeId) -> LivenessReply {
+        if !self.rate_limit.try_take(cx.now) {
+            return LivenessReply::RateLimited;
         }
-        let newest = cx.roster.get(cx.me).and_then(|host| host.report.as_ref()).map(|held| held.made);
-        if newest.is_some_and(|newest| cx.now.since(newest) < OF_THIS_MOMENT) {
-            return LivenessReply::Newest;
+        let last_report_at =
+            cx.roster.get(cx.local_id).and_then(|host| host.report.as_ref()).map(|stored| stored.created_at);
+        if last_report_at.is_some_and(|last_report_at| cx.now.since(last_report_at) < REPORT_REUSE_AGE) {
+            return LivenessReply::CurrentReport;
         }
-        self.waiting.push(witness);
-        LivenessReply::Next
+        self.waiting_peers.push(witness);
+        LivenessReply::NextReport
     }
 
     /// Removes and returns the waiting peers.
-    pub fn take(&mut self) -> Vec<NodeId> {
-        std::mem::take(&mut self.waiting)
+    pub fn take_waiting(&mut self) -> Vec<NodeId> {
+        std::mem::take(&mut self.waiting_peers)
     }
 }

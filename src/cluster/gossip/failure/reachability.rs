@@ -6,217 +6,220 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::{Destination, Dice, Message, NodeId, Timestamp};
+use crate::model::{Destination, Message, NodeId, SeededRng, Timestamp};
 
 use crate::cluster::gossip::context::{Context, Effect, Effects};
 use crate::cluster::gossip::state::groups;
 use crate::cluster::gossip::state::roster::Host;
 
 /// One unreachable peer is pinged every T / 4, clamped to this range, in rotation.
-const PING_DIVISOR: u32 = 4;
-const PING_PAUSE_MIN: Duration = Duration::from_secs(1);
-const PING_PAUSE_MAX: Duration = Duration::from_secs(5);
+const PING_INTERVAL_DIVISOR: u32 = 4;
+const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const PING_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Minimum spacing of extra pings to an unreachable peer whose datagrams still arrive.
-const SPEAKER_PAUSE: Duration = Duration::from_secs(3);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Lower bound of the silence threshold when T is short.
-const UNHEARD_MIN: Duration = Duration::from_secs(2);
+const SILENCE_THRESHOLD_MIN: Duration = Duration::from_secs(2);
 
 /// Even a busy host answers a ping within this time.
-const ANSWER_WAIT: Duration = Duration::from_secs(1);
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum pings per check. A false result stops us watching the peer and triggers 64 more checks, so it must be rare:
 /// at 30% loss all eight fail once in 200.
-const QUESTION_PINGS: u8 = 8;
-const QUESTION_PAUSE: Duration = Duration::from_millis(125);
+const PINGS_PER_CHECK: u8 = 8;
+const CHECK_PING_INTERVAL: Duration = Duration::from_millis(125);
 
 /// Frequency and size limits of a reachability sweep, which skips peers that were just heard.
-const LOOK_AROUND_PAUSE: Duration = Duration::from_secs(10);
-const LOOKED_AT_MAX: usize = 64;
-const HEARD_JUST_NOW: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(10);
+const SWEEP_PEERS_MAX: usize = 64;
+const RECENT_CONTACT_AGE: Duration = Duration::from_secs(1);
 
 /// Which peers this host can reach.
 #[derive(Clone, Debug)]
 pub(crate) struct Reachability {
-    dice: Dice,
+    rng: SeededRng,
     /// Since when each peer has answered no ping.
-    unanswered: BTreeMap<NodeId, Timestamp>,
+    unanswered_since: BTreeMap<NodeId, Timestamp>,
     /// Checks in progress: the time of the next ping and the number remaining.
-    questions: BTreeMap<NodeId, (Timestamp, u8)>,
+    checks: BTreeMap<NodeId, (Timestamp, u8)>,
     /// Unreachable peers and when each was last pinged.
-    lost: BTreeMap<NodeId, Timestamp>,
+    unreachable: BTreeMap<NodeId, Timestamp>,
     /// Peers heard only indirectly, and their deadlines for answering our pings.
-    missed: BTreeMap<NodeId, Timestamp>,
-    ping_due: Option<Timestamp>,
+    reply_deadlines: BTreeMap<NodeId, Timestamp>,
+    next_ping_at: Option<Timestamp>,
     last_sweep: Option<Timestamp>,
 }
 
 impl Reachability {
-    pub fn new(dice: Dice) -> Self {
+    pub fn new(rng: SeededRng) -> Self {
         Self {
-            dice,
-            unanswered: BTreeMap::new(),
-            questions: BTreeMap::new(),
-            lost: BTreeMap::new(),
-            missed: BTreeMap::new(),
-            ping_due: None,
+            rng,
+            unanswered_since: BTreeMap::new(),
+            checks: BTreeMap::new(),
+            unreachable: BTreeMap::new(),
+            reply_deadlines: BTreeMap::new(),
+            next_ping_at: None,
             last_sweep: None,
         }
     }
 
-    pub fn is_lost(&self, id: NodeId) -> bool {
-        self.lost.contains_key(&id)
+    pub fn is_unreachable(&self, id: NodeId) -> bool {
+        self.unreachable.contains_key(&id)
     }
 
     /// Whether `id` is not answering pings, alive or not.
-    pub fn is_silent(&self, id: NodeId) -> bool {
-        self.lost.contains_key(&id) || self.unanswered.contains_key(&id)
+    pub fn is_unresponsive(&self, id: NodeId) -> bool {
+        self.unreachable.contains_key(&id) || self.unanswered_since.contains_key(&id)
     }
 
     /// Whether no peer is known to be unreachable.
-    pub fn is_whole(&self) -> bool {
-        self.lost.is_empty()
+    pub fn is_all_reachable(&self) -> bool {
+        self.unreachable.is_empty()
     }
 
-    pub fn due(&self) -> Option<Timestamp> {
-        if self.questions.is_empty() && self.missed.is_empty() {
-            return self.ping_due;
+    pub fn deadline(&self) -> Option<Timestamp> {
+        if self.checks.is_empty() && self.reply_deadlines.is_empty() {
+            return self.next_ping_at;
         }
-        let questions = self.questions.values().map(|(next, _)| *next);
-        questions.chain(self.missed.values().copied()).chain(self.ping_due).min()
+        let ping_times = self.checks.values().map(|(next_ping, _)| *next_ping);
+        ping_times.chain(self.reply_deadlines.values().copied()).chain(self.next_ping_at).min()
     }
 
     /// Records that pings have gone unanswered since `since`.
-    pub fn note_silence(&mut self, id: NodeId, since: Timestamp) {
-        self.unanswered.entry(id).or_insert(since);
+    pub fn record_unanswered(&mut self, id: NodeId, since: Timestamp) {
+        self.unanswered_since.entry(id).or_insert(since);
     }
 
     /// Drops the state of hosts that are no longer in the table.
     pub fn retain(&mut self, is_known: impl Fn(NodeId) -> bool) {
-        self.unanswered.retain(|id, _| is_known(*id));
-        self.lost.retain(|id, _| is_known(*id));
-        self.missed.retain(|id, _| is_known(*id));
+        self.unanswered_since.retain(|id, _| is_known(*id));
+        self.unreachable.retain(|id, _| is_known(*id));
+        self.reply_deadlines.retain(|id, _| is_known(*id));
     }
 
-    /// Records that `id` was alive at `made`. If it was already ignoring our pings then, it is unreachable.
-    pub fn lives(&mut self, cx: &Context, id: NodeId, made: Timestamp, out: &mut Effects) {
-        if self.unanswered.get(&id).is_some_and(|since| made > *since) {
-            self.lose(cx.now, id, out);
+    /// Records that `id` was alive at `alive_at`. If it was already ignoring our pings then, it is unreachable.
+    pub fn record_alive(&mut self, cx: &Context, id: NodeId, alive_at: Timestamp, out: &mut Effects) {
+        if self.unanswered_since.get(&id).is_some_and(|since| alive_at > *since) {
+            self.mark_unreachable(cx.now, id, out);
             self.sweep(cx, out);
         }
     }
 
-    fn lose(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
-        self.unanswered.remove(&id);
-        self.missed.remove(&id);
-        self.lost.insert(id, now.before(SPEAKER_PAUSE));
-        self.ping_due.get_or_insert(now.after(PING_PAUSE_MIN));
+    fn mark_unreachable(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
+        self.unanswered_since.remove(&id);
+        self.reply_deadlines.remove(&id);
+        self.unreachable.insert(id, now.before(RECHECK_INTERVAL));
+        self.next_ping_at.get_or_insert(now.after(PING_INTERVAL_MIN));
         out.push(Effect::InvalidateLiveSet);
     }
 
     /// One broken path suggests others. Pings quiet peers so that their next records reveal which are unreachable.
     fn sweep(&mut self, cx: &Context, out: &mut Effects) {
-        let pause = cx.settings.interval.max(LOOK_AROUND_PAUSE);
-        if self.last_sweep.is_some_and(|looked| cx.now.since(looked) < pause) {
+        let delay = cx.settings.interval.max(SWEEP_INTERVAL_MIN);
+        if self.last_sweep.is_some_and(|swept_at| cx.now.since(swept_at) < delay) {
             return;
         }
         self.last_sweep = Some(cx.now);
-        let is_silent =
-            |id: &NodeId| *id != cx.me && cx.heard(*id).is_none_or(|heard| cx.now.since(heard) > HEARD_JUST_NOW);
+        let is_silent = |id: &NodeId| {
+            *id != cx.local_id
+                && cx.last_heard(*id).is_none_or(|last_heard| cx.now.since(last_heard) > RECENT_CONTACT_AGE)
+        };
         let mut silent: Vec<NodeId> = cx.live_set.ring.iter().copied().filter(is_silent).collect();
-        self.dice.shuffle(&mut silent);
-        silent.truncate(LOOKED_AT_MAX);
+        self.rng.shuffle(&mut silent);
+        silent.truncate(SWEEP_PEERS_MAX);
         for id in silent {
-            self.question(cx.now, id, out);
+            self.start_check(cx.now, id, out);
         }
     }
 
     /// Handles a report that arrived indirectly. In direct mode this suggests a broken path if `id` has also been
     /// silent. A host that was never heard may be fake, and stays watched.
-    pub fn heard_indirectly(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
-        let all_is_told_straight = cx.live_set.bits >= groups::DIRECT;
-        let was_heard = cx.heard(id).is_some();
-        if all_is_told_straight && was_heard && !self.is_silent(id) && cx.was_not_heard_for(id, UNHEARD_MIN) {
-            self.is_not_heard_by(cx, id, out);
+    pub fn handle_indirect_report(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        let is_direct_mode = cx.live_set.prefix_bits >= groups::DIRECT_MODE_BITS;
+        let had_contact = cx.last_heard(id).is_some();
+        if is_direct_mode && had_contact && !self.is_unresponsive(id) && cx.is_silent_for(id, SILENCE_THRESHOLD_MIN) {
+            self.check_one_way_path(cx, id, out);
         }
     }
 
     /// Checks a live peer that may not hear us. If it is unreachable, we need another watcher.
-    pub fn is_not_heard_by(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
-        let is_asked = self.is_lost(id) || self.missed.contains_key(&id);
-        if cx.live_set.is_living(id) && id != cx.me && !is_asked {
-            self.question(cx.now, id, out);
-            self.missed.insert(id, cx.now.after(ANSWER_WAIT));
+    pub fn check_one_way_path(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        let is_already_tracked = self.is_unreachable(id) || self.reply_deadlines.contains_key(&id);
+        if cx.live_set.is_live(id) && id != cx.local_id && !is_already_tracked {
+            self.start_check(cx.now, id, out);
+            self.reply_deadlines.insert(id, cx.now.after(PING_TIMEOUT));
         }
     }
 
     /// Starts a check: `id` is unreachable if it publishes later without having answered.
-    pub fn question(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
-        if !self.is_silent(id) {
-            self.questions.insert(id, (now.after(QUESTION_PAUSE), QUESTION_PINGS - 1));
+    pub fn start_check(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
+        if !self.is_unresponsive(id) {
+            self.checks.insert(id, (now.after(CHECK_PING_INTERVAL), PINGS_PER_CHECK - 1));
         }
-        self.note_silence(id, now.after(ANSWER_WAIT));
+        self.record_unanswered(id, now.after(PING_TIMEOUT));
         self.ping(id, out);
     }
 
     /// Handles a datagram from `id`, which need not be a response, and rechecks the path.
-    pub fn spoke(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
-        self.lives(cx, id, cx.now, out);
-        if self.lost.get(&id).is_some_and(|pinged| cx.now.since(*pinged) >= SPEAKER_PAUSE) {
-            self.ping_lost(cx.now, id, out);
+    pub fn handle_datagram(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        self.record_alive(cx, id, cx.now, out);
+        if self.unreachable.get(&id).is_some_and(|pinged_at| cx.now.since(*pinged_at) >= RECHECK_INTERVAL) {
+            self.ping_unreachable(cx.now, id, out);
         }
     }
 
     /// Records a response. Returns whether `id` had been unreachable.
-    pub fn answered(&mut self, id: NodeId) -> bool {
-        self.questions.remove(&id);
-        self.unanswered.remove(&id);
-        self.missed.remove(&id);
-        self.lost.remove(&id).is_some()
+    pub fn record_reply(&mut self, id: NodeId) -> bool {
+        self.checks.remove(&id);
+        self.unanswered_since.remove(&id);
+        self.reply_deadlines.remove(&id);
+        self.unreachable.remove(&id).is_some()
     }
 
     pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
-        if self.due().is_none() {
+        if self.deadline().is_none() {
             return;
         }
-        self.ask_again(cx.now, out);
-        let overdue: Vec<NodeId> = self.missed.iter().filter(|(_, due)| **due <= cx.now).map(|(id, _)| *id).collect();
+        self.retry_checks(cx.now, out);
+        let overdue: Vec<NodeId> =
+            self.reply_deadlines.iter().filter(|(_, deadline)| **deadline <= cx.now).map(|(id, _)| *id).collect();
         for id in overdue {
-            let asked = self.missed.remove(&id).map(|due| due.before(ANSWER_WAIT));
+            let pinged_at = self.reply_deadlines.remove(&id).map(|deadline| deadline.before(PING_TIMEOUT));
             // Without a newer record it may have crashed, which its watchers decide.
-            if cx.roster.get(id).and_then(Host::newest) > asked {
-                self.lose(cx.now, id, out);
+            if cx.roster.get(id).and_then(Host::newest_record_at) > pinged_at {
+                self.mark_unreachable(cx.now, id, out);
             }
         }
-        if self.ping_due.is_none_or(|due| due > cx.now) {
+        if self.next_ping_at.is_none_or(|deadline| deadline > cx.now) {
             return;
         }
-        let longest = self.lost.iter().min_by_key(|(_, pinged)| **pinged).map(|(id, _)| *id);
-        if let Some(id) = longest {
-            self.ping_lost(cx.now, id, out);
+        let least_recently_pinged = self.unreachable.iter().min_by_key(|(_, pinged_at)| **pinged_at).map(|(id, _)| *id);
+        if let Some(id) = least_recently_pinged {
+            self.ping_unreachable(cx.now, id, out);
         }
-        let pause = (cx.settings.interval / PING_DIVISOR).clamp(PING_PAUSE_MIN, PING_PAUSE_MAX);
-        self.ping_due = longest.map(|_| cx.now.after(pause));
+        let delay = (cx.settings.interval / PING_INTERVAL_DIVISOR).clamp(PING_INTERVAL_MIN, PING_INTERVAL_MAX);
+        self.next_ping_at = least_recently_pinged.map(|_| cx.now.after(delay));
     }
 
-    fn ask_again(&mut self, now: Timestamp, out: &mut Effects) {
-        let mut asked = Vec::new();
-        for (id, (next, left)) in self.questions.iter_mut().filter(|(_, (next, _))| *next <= now) {
-            (*next, *left) = (now.after(QUESTION_PAUSE), *left - 1);
-            asked.push(*id);
+    fn retry_checks(&mut self, now: Timestamp, out: &mut Effects) {
+        let mut due_ids = Vec::new();
+        for (id, (next_ping, remaining)) in self.checks.iter_mut().filter(|(_, (next_ping, _))| *next_ping <= now) {
+            (*next_ping, *remaining) = (now.after(CHECK_PING_INTERVAL), *remaining - 1);
+            due_ids.push(*id);
         }
-        self.questions.retain(|_, (_, left)| *left > 0);
-        asked.into_iter().for_each(|id| self.ping(id, out));
+        self.checks.retain(|_, (_, remaining)| *remaining > 0);
+        due_ids.into_iter().for_each(|id| self.ping(id, out));
     }
 
-    fn ping_lost(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
-        self.lost.insert(id, now);
+    fn ping_unreachable(&mut self, now: Timestamp, id: NodeId, out: &mut Effects) {
+        self.unreachable.insert(id, now);
         self.ping(id, out);
     }
 
     fn ping(&mut self, id: NodeId, out: &mut Effects) {
-        let token = self.dice.number() as u32;
+        let token = self.rng.next_u64() as u32;
         out.push(Effect::Send(Destination::Member(id), Message::Ping { token }));
     }
 }
@@ -224,148 +227,148 @@ impl Reachability {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::gossip::context::fixture::{Fixture, sent_to};
+    use crate::cluster::gossip::context::fixture::{Fixture, recipients};
 
     fn is_ping(message: &Message) -> bool {
         matches!(message, Message::Ping { .. })
     }
 
-    fn reach() -> Reachability {
-        Reachability::new(Dice::new(1))
+    fn reachability() -> Reachability {
+        Reachability::new(SeededRng::new(1))
     }
 
     #[test]
-    fn who_lives_and_answers_no_ping_is_out_of_reach() {
-        let (mut fixture, mut reach, mut out) = (Fixture::new(5), reach(), Effects::new());
+    fn live_peer_ignoring_pings_is_unreachable() {
+        let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(2);
-        reach.note_silence(id, fixture.now);
-        reach.lives(&fixture.context(), id, fixture.now, &mut out);
-        assert!(!reach.is_lost(id), "what it said before it was pinged proves nothing");
-        fixture.pass(5);
-        reach.lives(&fixture.context(), id, fixture.now, &mut out);
-        assert!(reach.is_lost(id) && out.contains(&Effect::InvalidateLiveSet));
+        reachability.record_unanswered(id, fixture.now);
+        reachability.record_alive(&fixture.context(), id, fixture.now, &mut out);
+        assert!(!reachability.is_unreachable(id), "a record older than the ping is no evidence");
+        fixture.advance_millis(5);
+        reachability.record_alive(&fixture.context(), id, fixture.now, &mut out);
+        assert!(reachability.is_unreachable(id) && out.contains(&Effect::InvalidateLiveSet));
     }
 
     #[test]
-    fn a_question_is_eight_pings_within_a_second_or_as_many_as_it_takes() {
-        for (answered, pings) in [(1, 1), (3, 3), (usize::MAX, 8)] {
-            let (mut fixture, mut reach, mut out) = (Fixture::new(5), reach(), Effects::new());
-            reach.question(fixture.now, fixture.id(2), &mut out);
+    fn check_stops_after_reply_or_eight_pings() {
+        for (reply_after_pings, pings) in [(1, 1), (3, 3), (usize::MAX, 8)] {
+            let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
+            reachability.start_check(fixture.now, fixture.id(2), &mut out);
             for _ in 0..999 {
-                if out.len() == answered {
-                    reach.answered(fixture.id(2));
+                if out.len() == reply_after_pings {
+                    reachability.record_reply(fixture.id(2));
                 }
-                fixture.pass(1);
-                reach.tick(&fixture.context(), &mut out);
+                fixture.advance_millis(1);
+                reachability.tick(&fixture.context(), &mut out);
             }
-            assert_eq!((sent_to(&out, is_ping).len(), reach.due()), (pings, None));
+            assert_eq!((recipients(&out, is_ping).len(), reachability.deadline()), (pings, None));
         }
     }
 
     #[test]
-    fn who_answers_is_in_reach_again() {
-        let (mut fixture, mut reach, mut out) = (Fixture::new(5), reach(), Effects::new());
+    fn reply_restores_reachability() {
+        let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(2);
-        reach.note_silence(id, fixture.now);
-        fixture.pass(5);
-        reach.lives(&fixture.context(), id, fixture.now, &mut out);
-        assert!(reach.answered(id));
-        assert!(reach.is_whole() && !reach.is_silent(id));
+        reachability.record_unanswered(id, fixture.now);
+        fixture.advance_millis(5);
+        reachability.record_alive(&fixture.context(), id, fixture.now, &mut out);
+        assert!(reachability.record_reply(id));
+        assert!(reachability.is_all_reachable() && !reachability.is_unresponsive(id));
     }
 
     #[test]
-    fn the_first_that_is_lost_makes_a_host_ping_all_that_were_not_heard_in_the_last_second() {
-        let (mut fixture, mut reach, mut out) = (Fixture::new(6), reach(), Effects::new());
-        reach.note_silence(fixture.id(2), fixture.now);
-        fixture.pass(1_500);
-        fixture.hears(3);
-        reach.lives(&fixture.context(), fixture.id(2), fixture.now, &mut out);
-        let mut pinged = sent_to(&out, is_ping);
-        pinged.sort_unstable();
-        pinged.dedup();
-        assert_eq!(pinged, [1, 2, 4, 5].map(|host| fixture.id(host)));
+    fn first_unreachable_peer_triggers_ping_sweep() {
+        let (mut fixture, mut reachability, mut out) = (Fixture::new(6), reachability(), Effects::new());
+        reachability.record_unanswered(fixture.id(2), fixture.now);
+        fixture.advance_millis(1_500);
+        fixture.receive_from(3);
+        reachability.record_alive(&fixture.context(), fixture.id(2), fixture.now, &mut out);
+        let mut pinged_ids = recipients(&out, is_ping);
+        pinged_ids.sort_unstable();
+        pinged_ids.dedup();
+        assert_eq!(pinged_ids, [1, 2, 4, 5].map(|host| fixture.id(host)));
         // A second unreachable peer does not repeat the sweep.
         out.clear();
-        fixture.pass(1_010);
-        reach.lives(&fixture.context(), fixture.id(4), fixture.now, &mut out);
-        assert!(reach.is_lost(fixture.id(4)) && sent_to(&out, is_ping).is_empty());
+        fixture.advance_millis(1_010);
+        reachability.record_alive(&fixture.context(), fixture.id(4), fixture.now, &mut out);
+        assert!(reachability.is_unreachable(fixture.id(4)) && recipients(&out, is_ping).is_empty());
     }
 
     #[test]
-    fn who_is_said_not_to_hear_this_host_has_a_second_to_answer() {
-        let (mut fixture, mut reach, mut out) = (Fixture::new(5), reach(), Effects::new());
+    fn one_way_path_check_times_out_after_one_second() {
+        let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(1);
-        reach.is_not_heard_by(&fixture.context(), id, &mut out);
-        reach.is_not_heard_by(&fixture.context(), id, &mut out);
-        assert_eq!(sent_to(&out, is_ping), [id], "it is asked once");
-        fixture.pass(999);
-        fixture.publishes(1);
-        reach.tick(&fixture.context(), &mut out);
-        assert!(!reach.is_lost(id));
-        assert_eq!(reach.due(), Some(fixture.now.after(Duration::from_millis(1))));
-        fixture.pass(1);
-        reach.tick(&fixture.context(), &mut out);
-        assert!(reach.is_lost(id));
+        reachability.check_one_way_path(&fixture.context(), id, &mut out);
+        reachability.check_one_way_path(&fixture.context(), id, &mut out);
+        assert_eq!(recipients(&out, is_ping), [id], "only one check is started");
+        fixture.advance_millis(999);
+        fixture.publish_report(1);
+        reachability.tick(&fixture.context(), &mut out);
+        assert!(!reachability.is_unreachable(id));
+        assert_eq!(reachability.deadline(), Some(fixture.now.after(Duration::from_millis(1))));
+        fixture.advance_millis(1);
+        reachability.tick(&fixture.context(), &mut out);
+        assert!(reachability.is_unreachable(id));
     }
 
     #[test]
-    fn who_is_said_not_to_hear_this_host_and_says_nothing_more_is_left_to_its_watchers() {
-        let (mut fixture, mut reach, mut out) = (Fixture::new(5), reach(), Effects::new());
+    fn peer_without_new_reports_is_not_marked_unreachable() {
+        let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(1);
-        reach.is_not_heard_by(&fixture.context(), id, &mut out);
+        reachability.check_one_way_path(&fixture.context(), id, &mut out);
         for _ in 0..50 {
-            fixture.pass(100);
-            reach.tick(&fixture.context(), &mut out);
+            fixture.advance_millis(100);
+            reachability.tick(&fixture.context(), &mut out);
         }
-        assert!(!reach.is_lost(id) && reach.is_silent(id));
-        assert_eq!(reach.due(), None);
+        assert!(!reachability.is_unreachable(id) && reachability.is_unresponsive(id));
+        assert_eq!(reachability.deadline(), None);
     }
 
     #[test]
-    fn nobody_asks_a_host_that_it_does_not_know() {
-        let (fixture, mut reach, mut out) = (Fixture::new(5), reach(), Effects::new());
-        reach.is_not_heard_by(&fixture.context(), NodeId::from_bytes([7; 6]), &mut out);
-        reach.is_not_heard_by(&fixture.context(), fixture.id(0), &mut out);
-        assert_eq!((out, reach.due()), (Effects::new(), None));
+    fn unknown_and_local_hosts_are_not_checked() {
+        let (fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
+        reachability.check_one_way_path(&fixture.context(), NodeId::from_bytes([7; 6]), &mut out);
+        reachability.check_one_way_path(&fixture.context(), fixture.id(0), &mut out);
+        assert_eq!((out, reachability.deadline()), (Effects::new(), None));
     }
 
     #[test]
-    fn news_by_way_of_others_raise_a_question_when_a_host_was_not_heard_for_more_than_its_interval() {
-        let (mut fixture, mut reach, mut out) = (Fixture::new(5), reach(), Effects::new());
-        fixture.pass(25_000);
-        reach.heard_indirectly(&fixture.context(), fixture.id(2), &mut out);
+    fn indirect_report_from_silent_peer_starts_check() {
+        let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
+        fixture.advance_millis(25_000);
+        reachability.handle_indirect_report(&fixture.context(), fixture.id(2), &mut out);
         assert_eq!(out, []);
-        fixture.pass(1);
-        reach.heard_indirectly(&fixture.context(), fixture.id(2), &mut out);
-        assert_eq!(sent_to(&out, is_ping).len(), 1);
+        fixture.advance_millis(1);
+        reachability.handle_indirect_report(&fixture.context(), fixture.id(2), &mut out);
+        assert_eq!(recipients(&out, is_ping).len(), 1);
         // With groups, indirect delivery is normal.
         out.clear();
-        fixture.live_set.bits = 3;
-        reach.heard_indirectly(&fixture.context(), fixture.id(3), &mut out);
+        fixture.live_set.prefix_bits = 3;
+        reachability.handle_indirect_report(&fixture.context(), fixture.id(3), &mut out);
         assert_eq!(out, []);
     }
 
     #[test]
-    fn who_is_out_of_reach_is_pinged_each_five_seconds_and_soon_when_it_speaks() {
-        let (mut fixture, mut reach, mut out) = (Fixture::new(5), reach(), Effects::new());
+    fn unreachable_peer_is_pinged_periodically_and_on_contact() {
+        let (mut fixture, mut reachability, mut out) = (Fixture::new(5), reachability(), Effects::new());
         let id = fixture.id(2);
-        reach.note_silence(id, fixture.now);
-        fixture.pass(1);
-        reach.lives(&fixture.context(), id, fixture.now, &mut out);
+        reachability.record_unanswered(id, fixture.now);
+        fixture.advance_millis(1);
+        reachability.record_alive(&fixture.context(), id, fixture.now, &mut out);
         let mut pings = Vec::new();
         for second in 1..=12 {
             out.clear();
-            fixture.pass(1_000);
-            reach.tick(&fixture.context(), &mut out);
-            pings.extend(sent_to(&out, is_ping).iter().map(|_| second));
+            fixture.advance_millis(1_000);
+            reachability.tick(&fixture.context(), &mut out);
+            pings.extend(recipients(&out, is_ping).iter().map(|_| second));
         }
         assert_eq!(pings, [1, 6, 11]);
         out.clear();
-        fixture.pass(1_000);
-        reach.spoke(&fixture.context(), id, &mut out);
-        assert_eq!(sent_to(&out, is_ping), [], "it was pinged two seconds ago");
-        fixture.pass(1_000);
-        reach.spoke(&fixture.context(), id, &mut out);
-        assert_eq!(sent_to(&out, is_ping), [id]);
+        fixture.advance_millis(1_000);
+        reachability.handle_datagram(&fixture.context(), id, &mut out);
+        assert_eq!(recipients(&out, is_ping), [], "it was pinged two seconds ago");
+        fixture.advance_millis(1_000);
+        reachability.handle_datagram(&fixture.context(), id, &mut out);
+        assert_eq!(recipients(&out, is_ping), [id]);
     }
 }

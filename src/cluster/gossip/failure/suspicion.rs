@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::{Destination, Dice, Message, NodeId, Record, Timestamp};
+use crate::model::{Destination, Message, NodeId, Record, SeededRng, Timestamp};
 
 use super::heartbeat::WATCHERS;
 use crate::cluster::gossip::context::{Context, Effect, Effects};
@@ -16,39 +16,39 @@ use crate::cluster::gossip::rate_limit::TokenBucket;
 use crate::cluster::gossip::state::roster::Host;
 
 /// Pings within the grace period. At 30% loss all four fail once in 15 checks.
-const PINGS: u8 = 4;
-const PING_PAUSE: Duration = Duration::from_millis(150);
+const PINGS_PER_CHECK: u8 = 4;
+const PING_INTERVAL: Duration = Duration::from_millis(150);
 
 /// A suspect heard within its T, plus some slack, is presumed reachable. This covers every peer in direct mode, and
 /// otherwise relays, neighbours and watchers.
-const RECENTLY_PERCENT: u32 = 125;
-const RECENTLY_MIN: Duration = Duration::from_secs(5);
+const RECENT_CONTACT_PERCENT: u32 = 125;
+const RECENT_CONTACT_MIN: Duration = Duration::from_secs(5);
 
 /// Rate limit for checks. Suspicions above the limit are accepted unchecked.
 const CHECKS_BURST: u32 = 32;
-const CHECKS_PAUSE: Duration = Duration::from_millis(100);
+const CHECKS_REFILL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Lifetime of a check. Broadcast and refutation take about a second each.
-const CHECK_SPAN: Duration = Duration::from_secs(10);
+const CHECK_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Suspicions this close in time are copies that differ only by age rounding.
-const REPEATED_WITHIN: Duration = Duration::from_millis(500);
+const DUPLICATE_WINDOW: Duration = Duration::from_millis(500);
 
 /// Maximum accusers corrected per suspect. Only forgery or a fragmented network yields more accusers than watchers.
 const ACCUSERS_MAX: usize = 16;
 
 /// Rate limit for reacting to stale suspicions, which any member can replay.
-const UPDATES_BURST: u32 = 4;
-const UPDATES_PAUSE: Duration = Duration::from_secs(1);
+const STALE_UPDATES_BURST: u32 = 4;
+const STALE_UPDATES_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Suspicions under verification.
 #[derive(Clone, Debug)]
 pub(crate) struct SuspicionChecks {
     checks: BTreeMap<NodeId, Check>,
-    budget: TokenBucket,
-    updates: TokenBucket,
-    dice: Dice,
-    due: Option<Timestamp>,
+    rate_limit: TokenBucket,
+    stale_update_limit: TokenBucket,
+    rng: SeededRng,
+    deadline: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
@@ -56,121 +56,137 @@ struct Check {
     /// The accusers, possibly including us, and whether each has been sent the refutation.
     accusers: BTreeMap<NodeId, bool>,
     /// When the suspicion was raised, according to its first copy.
-    made: Timestamp,
-    pings: u8,
-    next: Timestamp,
-    until: Timestamp,
+    raised_at: Timestamp,
+    pings_sent: u8,
+    next_ping_at: Timestamp,
+    expires_at: Timestamp,
     /// Whether the suspect responded and was sent the suspicion.
-    passed: bool,
+    is_suspect_notified: bool,
 }
 
 impl Check {
-    fn new(now: Timestamp, made: Timestamp) -> Self {
-        let until = now.after(CHECK_SPAN);
-        Self { accusers: BTreeMap::new(), made, pings: 0, next: now, until, passed: false }
+    fn new(now: Timestamp, raised_at: Timestamp) -> Self {
+        let expires_at = now.after(CHECK_LIFETIME);
+        Self {
+            accusers: BTreeMap::new(),
+            raised_at,
+            pings_sent: 0,
+            next_ping_at: now,
+            expires_at,
+            is_suspect_notified: false,
+        }
     }
 }
 
 impl SuspicionChecks {
-    pub fn new(now: Timestamp, dice: Dice) -> Self {
+    pub fn new(now: Timestamp, rng: SeededRng) -> Self {
         Self {
             checks: BTreeMap::new(),
-            budget: TokenBucket::new(now, CHECKS_BURST, CHECKS_PAUSE),
-            updates: TokenBucket::new(now, UPDATES_BURST, UPDATES_PAUSE),
-            dice,
-            due: None,
+            rate_limit: TokenBucket::new(now, CHECKS_BURST, CHECKS_REFILL_INTERVAL),
+            stale_update_limit: TokenBucket::new(now, STALE_UPDATES_BURST, STALE_UPDATES_REFILL_INTERVAL),
+            rng,
+            deadline: None,
         }
     }
 
-    pub fn due(&self) -> Option<Timestamp> {
-        self.due
+    pub fn deadline(&self) -> Option<Timestamp> {
+        self.deadline
     }
 
     fn update_deadline(&mut self) {
-        let waiting = |check: &Check| if check.pings < PINGS && !check.passed { check.next } else { check.until };
-        self.due = self.checks.values().map(waiting).min();
+        let check_deadline = |check: &Check| {
+            if check.pings_sent < PINGS_PER_CHECK && !check.is_suspect_notified {
+                check.next_ping_at
+            } else {
+                check.expires_at
+            }
+        };
+        self.deadline = self.checks.values().map(check_deadline).min();
     }
 
     /// Whether `host` was heard recently enough to be presumed reachable.
-    fn has_way(cx: &Context, host: &Host) -> bool {
+    fn is_reachable(cx: &Context, host: &Host) -> bool {
         let interval = cx.live_set.expiry(host).interval;
-        let recently = (interval * RECENTLY_PERCENT / 100).max(RECENTLY_MIN);
-        host.heard.is_some_and(|heard| cx.now.since(heard) <= recently)
+        let contact_window = (interval * RECENT_CONTACT_PERCENT / 100).max(RECENT_CONTACT_MIN);
+        host.last_heard.is_some_and(|last_heard| cx.now.since(last_heard) <= contact_window)
     }
 
     /// Whether this host can verify a suspicion of `id` directly.
     pub fn can_verify(&self, cx: &Context, id: NodeId) -> bool {
-        cx.roster.get(id).is_some_and(|host| Self::has_way(cx, host)) && self.budget.ready() <= cx.now
+        cx.roster.get(id).is_some_and(|host| Self::is_reachable(cx, host)) && self.rate_limit.ready_at() <= cx.now
     }
 
     /// Handles a received suspicion of `id`.
-    pub fn check(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    pub fn handle_suspicion(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
         let Some(host) = cx.roster.get(id) else { return };
-        let Some((by, made)) = host.suspicion.as_ref().map(|held| (held.record.by, held.made)) else { return };
-        if by == cx.me {
+        let Some((accuser, raised_at)) = host.suspicion.as_ref().map(|stored| (stored.record.by, stored.created_at))
+        else {
+            return;
+        };
+        if accuser == cx.local_id {
             return;
         }
-        let has_way = Self::has_way(cx, host);
-        let (lives, is_refuted) = (host.heard > Some(made), !host.is_accused());
-        let is_new = self.checks.get(&id).is_none_or(|check| made > check.made.after(REPEATED_WITHIN));
-        if is_new && !(has_way && self.budget.take(cx.now)) {
+        let is_reachable = Self::is_reachable(cx, host);
+        let (is_alive, is_refuted) = (host.last_heard > Some(raised_at), !host.has_unrefuted_suspicion());
+        let is_new = self.checks.get(&id).is_none_or(|check| raised_at > check.raised_at.after(DUPLICATE_WINDOW));
+        if is_new && !(is_reachable && self.rate_limit.try_take(cx.now)) {
             return;
         }
         if is_new {
-            self.checks.insert(id, Check::new(cx.now, made));
+            self.checks.insert(id, Check::new(cx.now, raised_at));
         }
         let Some(check) = self.checks.get_mut(&id) else { return };
         if check.accusers.len() < ACCUSERS_MAX {
-            check.accusers.entry(by).or_insert(false);
+            check.accusers.entry(accuser).or_insert(false);
         }
         if is_refuted {
-            self.correct_accusers(cx, id, out);
-        } else if lives && !check.passed {
-            self.pass_suspicion(cx, id, out);
+            self.forward_refutation(cx, id, out);
+        } else if is_alive && !check.is_suspect_notified {
+            self.notify_suspect(cx, id, out);
         }
         self.tick(cx, out);
     }
 
     /// Handles a suspicion that is too many reports behind to accept. The watchers may have accepted it and would raise
     /// no other, so one is sent the latest report. It then renews the suspicion or learns that `id` is alive.
-    pub fn update_a_watcher(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
-        if cx.roster.active_suspicion(id).is_some() || !self.updates.take(cx.now) {
+    pub fn send_report_to_watcher(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        if cx.roster.active_suspicion(id).is_some() || !self.stale_update_limit.try_take(cx.now) {
             return;
         }
         let (before, after) = cx.live_set.ring.split_at(cx.live_set.ring.partition_point(|other| *other <= id));
-        let others = after.iter().chain(before).copied().filter(|other| ![id, cx.me].contains(other));
-        if let Some(watcher) = self.dice.pick(&others.take(WATCHERS).collect::<Vec<_>>()) {
+        let others = after.iter().chain(before).copied().filter(|other| ![id, cx.local_id].contains(other));
+        if let Some(watcher) = self.rng.choose(&others.take(WATCHERS).collect::<Vec<_>>()) {
             let records = cx.roster.report_of(cx.now, id).into_iter().collect();
             out.push(Effect::Send(Destination::Member(*watcher), Message::Bundle { records }));
         }
     }
 
     /// Takes a token for renewing a stale suspicion.
-    pub fn may_renew(&mut self, now: Timestamp) -> bool {
-        self.updates.take(now)
+    pub fn try_take_renewal_token(&mut self, now: Timestamp) -> bool {
+        self.stale_update_limit.try_take(now)
     }
 
     /// Records our own suspicion, so that `id` is notified if it is heard again.
-    pub fn note_accusation(&mut self, cx: &Context, id: NodeId) {
+    pub fn record_local_suspicion(&mut self, cx: &Context, id: NodeId) {
         let check = self.checks.entry(id).or_insert_with(|| Check::new(cx.now, cx.now));
-        check.accusers.insert(cx.me, false);
-        check.pings = PINGS;
+        check.accusers.insert(cx.local_id, false);
+        check.pings_sent = PINGS_PER_CHECK;
         self.update_deadline();
     }
 
     pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
         if self.checks.is_empty() {
-            self.due = None;
+            self.deadline = None;
             return;
         }
-        let kept = (cx.live_set.median * RECENTLY_PERCENT / 100).max(CHECK_SPAN);
-        let over: Vec<NodeId> =
-            self.checks.iter().filter(|(_, check)| check.until <= cx.now).map(|(id, _)| *id).collect();
-        for id in over {
-            let accused = cx.roster.get(id).filter(|host| host.is_accused());
-            let until = accused.and_then(|host| host.heard).map(|heard| heard.after(kept));
-            match until.filter(|until| *until > cx.now).zip(self.checks.get_mut(&id)) {
-                Some((until, check)) => check.until = until,
+        let retention = (cx.live_set.median_interval * RECENT_CONTACT_PERCENT / 100).max(CHECK_LIFETIME);
+        let expired: Vec<NodeId> =
+            self.checks.iter().filter(|(_, check)| check.expires_at <= cx.now).map(|(id, _)| *id).collect();
+        for id in expired {
+            let accused = cx.roster.get(id).filter(|host| host.has_unrefuted_suspicion());
+            let expires_at = accused.and_then(|host| host.last_heard).map(|last_heard| last_heard.after(retention));
+            match expires_at.filter(|expires_at| *expires_at > cx.now).zip(self.checks.get_mut(&id)) {
+                Some((expires_at, check)) => check.expires_at = expires_at,
                 None => {
                     self.checks.remove(&id);
                     // A live host would have published or been heard again by now. The wait uses the median T, which
@@ -180,10 +196,10 @@ impl SuspicionChecks {
             }
         }
         for (id, check) in &mut self.checks {
-            if !check.passed && check.pings < PINGS && check.next <= cx.now {
-                check.pings += 1;
-                check.next = cx.now.after(PING_PAUSE);
-                let token = self.dice.number() as u32;
+            if !check.is_suspect_notified && check.pings_sent < PINGS_PER_CHECK && check.next_ping_at <= cx.now {
+                check.pings_sent += 1;
+                check.next_ping_at = cx.now.after(PING_INTERVAL);
+                let token = self.rng.next_u64() as u32;
                 out.push(Effect::Send(Destination::Member(*id), Message::Ping { token }));
             }
         }
@@ -191,16 +207,16 @@ impl SuspicionChecks {
     }
 
     /// Handles a datagram from a suspect, which shows that it is alive.
-    pub fn heard(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
-        if self.checks.get(&id).is_some_and(|check| !check.passed) {
-            self.pass_suspicion(cx, id, out);
+    pub fn handle_datagram(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        if self.checks.get(&id).is_some_and(|check| !check.is_suspect_notified) {
+            self.notify_suspect(cx, id, out);
         }
     }
 
-    fn pass_suspicion(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    fn notify_suspect(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
         let Some(check) = self.checks.get_mut(&id) else { return };
-        check.passed = true;
-        let records: Vec<_> = cx.roster.accusation_of(cx.now, id).into_iter().collect();
+        check.is_suspect_notified = true;
+        let records: Vec<_> = cx.roster.unrefuted_suspicion_of(cx.now, id).into_iter().collect();
         if !records.is_empty() {
             out.push(Effect::Send(Destination::Member(id), Message::Bundle { records }));
         }
@@ -208,25 +224,25 @@ impl SuspicionChecks {
     }
 
     /// Handles a new record of `id`. A refutation is forwarded to the accusers, which might otherwise miss it.
-    pub fn news_came(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
-        if cx.roster.get(id).is_some_and(Host::is_accused) {
+    pub fn handle_new_record(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+        if cx.roster.get(id).is_some_and(Host::has_unrefuted_suspicion) {
             return;
         }
         let Some(check) = self.checks.get_mut(&id) else { return };
-        if check.accusers.remove(&cx.me).is_some() {
+        if check.accusers.remove(&cx.local_id).is_some() {
             retract(cx, id, out);
         }
-        if check.passed {
-            self.correct_accusers(cx, id, out);
+        if check.is_suspect_notified {
+            self.forward_refutation(cx, id, out);
         }
     }
 
-    fn correct_accusers(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
+    fn forward_refutation(&mut self, cx: &Context, id: NodeId, out: &mut Effects) {
         let Some(check) = self.checks.get_mut(&id) else { return };
-        check.passed = true;
-        for (accuser, corrected) in check.accusers.iter_mut().filter(|(accuser, _)| **accuser != cx.me) {
-            if !std::mem::replace(corrected, true) {
-                let records = cx.roster.news_about(cx.now, id);
+        check.is_suspect_notified = true;
+        for (accuser, is_notified) in check.accusers.iter_mut().filter(|(accuser, _)| **accuser != cx.local_id) {
+            if !std::mem::replace(is_notified, true) {
+                let records = cx.roster.latest_records(cx.now, id);
                 out.push(Effect::Send(Destination::Member(*accuser), Message::Bundle { records }));
             }
         }
@@ -237,8 +253,8 @@ impl SuspicionChecks {
 /// its report.
 fn retract(cx: &Context, id: NodeId, out: &mut Effects) {
     let Some(host) = cx.roster.get(id) else { return };
-    let heard = host.heard > host.suspicion.as_ref().map(|held| held.made);
-    if let Some(report) = host.report.as_ref().filter(|_| !heard) {
+    let has_direct_contact = host.last_heard > host.suspicion.as_ref().map(|stored| stored.created_at);
+    if let Some(report) = host.report.as_ref().filter(|_| !has_direct_contact) {
         out.push(Effect::Broadcast(Record::Report(report.record.clone())));
     }
 }
@@ -246,124 +262,124 @@ fn retract(cx: &Context, id: NodeId, out: &mut Effects) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::gossip::context::fixture::{Fixture, sent_to};
+    use crate::cluster::gossip::context::fixture::{Fixture, recipients};
 
     /// Merges a new suspicion of host 2 by host 1.
     fn accuse(fixture: &mut Fixture) -> NodeId {
-        let (id, by) = (fixture.id(2), fixture.id(1));
-        fixture.accuse(id, by);
+        let (id, accuser) = (fixture.id(2), fixture.id(1));
+        fixture.accuse(id, accuser);
         id
     }
 
     fn suspicions(fixture: &Fixture) -> SuspicionChecks {
-        SuspicionChecks::new(fixture.now, Dice::new(1))
+        SuspicionChecks::new(fixture.now, SeededRng::new(1))
     }
 
     fn is_ping(message: &Message) -> bool {
         matches!(message, Message::Ping { .. })
     }
 
-    fn is_told(message: &Message) -> bool {
+    fn is_bundle(message: &Message) -> bool {
         matches!(message, Message::Bundle { .. })
     }
 
     #[test]
-    fn who_heard_the_suspect_within_its_interval_pings_it_four_times_before_the_grace_is_over() {
+    fn recently_heard_suspect_is_pinged_four_times() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
-        fixture.pass(20_000);
+        fixture.advance_millis(20_000);
         let id = accuse(&mut fixture);
-        suspicions.check(&fixture.context(), id, &mut out);
+        suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         for _ in 0..6 {
-            fixture.pass(150);
+            fixture.advance_millis(150);
             suspicions.tick(&fixture.context(), &mut out);
         }
-        assert_eq!(sent_to(&out, is_ping), [id; 4]);
+        assert_eq!(recipients(&out, is_ping), [id; 4]);
     }
 
     #[test]
-    fn who_has_not_heard_the_suspect_for_longer_believes_the_watcher() {
+    fn long_silent_suspect_is_not_checked() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
-        fixture.pass(25_001);
+        fixture.advance_millis(25_001);
         let id = accuse(&mut fixture);
-        suspicions.check(&fixture.context(), id, &mut out);
-        assert_eq!((out, suspicions.due()), (Effects::new(), None));
+        suspicions.handle_suspicion(&fixture.context(), id, &mut out);
+        assert_eq!((out, suspicions.deadline()), (Effects::new(), None));
     }
 
     #[test]
-    fn a_suspect_that_answers_is_told_who_suspects_it_and_its_news_go_to_the_accuser() {
+    fn notifies_live_suspect_and_forwards_refutation() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
-        fixture.pass(5_000);
+        fixture.advance_millis(5_000);
         let id = accuse(&mut fixture);
-        suspicions.check(&fixture.context(), id, &mut out);
-        fixture.pass(1);
-        fixture.hears(2);
-        suspicions.heard(&fixture.context(), id, &mut out);
-        suspicions.heard(&fixture.context(), id, &mut out);
-        assert_eq!(sent_to(&out, is_told), [id], "once");
+        suspicions.handle_suspicion(&fixture.context(), id, &mut out);
+        fixture.advance_millis(1);
+        fixture.receive_from(2);
+        suspicions.handle_datagram(&fixture.context(), id, &mut out);
+        suspicions.handle_datagram(&fixture.context(), id, &mut out);
+        assert_eq!(recipients(&out, is_bundle), [id], "once");
         out.clear();
-        fixture.pass(1);
-        fixture.publishes(2);
-        suspicions.news_came(&fixture.context(), id, &mut out);
-        assert_eq!(sent_to(&out, is_told), [fixture.id(1)]);
+        fixture.advance_millis(1);
+        fixture.publish_report(2);
+        suspicions.handle_new_record(&fixture.context(), id, &mut out);
+        assert_eq!(recipients(&out, is_bundle), [fixture.id(1)]);
     }
 
     #[test]
-    fn an_accuser_that_still_does_not_hear_the_suspect_tells_everybody_that_it_was_wrong() {
+    fn accuser_broadcasts_indirectly_received_refutation() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
-        fixture.pass(5_000);
-        let (id, me) = (fixture.id(2), fixture.id(0));
-        fixture.accuse(id, me);
-        suspicions.note_accusation(&fixture.context(), id);
-        fixture.pass(10);
-        fixture.publishes(2);
-        suspicions.news_came(&fixture.context(), id, &mut out);
+        fixture.advance_millis(5_000);
+        let (id, local_id) = (fixture.id(2), fixture.id(0));
+        fixture.accuse(id, local_id);
+        suspicions.record_local_suspicion(&fixture.context(), id);
+        fixture.advance_millis(10);
+        fixture.publish_report(2);
+        suspicions.handle_new_record(&fixture.context(), id, &mut out);
         assert!(matches!(out.as_slice(), [Effect::Broadcast(Record::Report(report))] if report.id == id), "{out:?}");
     }
 
     #[test]
-    fn a_suspect_that_answered_and_refutes_nothing_is_disbelieved_after_the_interval_of_the_living() {
+    fn contact_expires_if_suspect_never_refutes() {
         let mut fixture = Fixture::new(5);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
-        fixture.pass(5_000);
+        fixture.advance_millis(5_000);
         let id = accuse(&mut fixture);
-        suspicions.check(&fixture.context(), id, &mut out);
-        fixture.pass(1);
-        fixture.hears(2);
-        suspicions.heard(&fixture.context(), id, &mut out);
-        let mut until = 0;
+        suspicions.handle_suspicion(&fixture.context(), id, &mut out);
+        fixture.advance_millis(1);
+        fixture.receive_from(2);
+        suspicions.handle_datagram(&fixture.context(), id, &mut out);
+        let mut elapsed_secs = 0;
         while !out.contains(&Effect::ExpireContact(id)) {
-            assert!(until < 60, "{out:?}");
-            until += 1;
-            fixture.pass(1_000);
+            assert!(elapsed_secs < 60, "{out:?}");
+            elapsed_secs += 1;
+            fixture.advance_millis(1_000);
             suspicions.tick(&fixture.context(), &mut out);
         }
-        assert_eq!(until, 25);
-        assert_eq!(suspicions.due(), None);
+        assert_eq!(elapsed_secs, 25);
+        assert_eq!(suspicions.deadline(), None);
     }
 
     #[test]
-    fn of_many_stale_suspicions_four_bring_a_watcher_the_last_report() {
+    fn stale_suspicion_updates_are_rate_limited() {
         let fixture = Fixture::new(9);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
-        (0..100).for_each(|_| suspicions.update_a_watcher(&fixture.context(), fixture.id(2), &mut out));
-        let (told, watchers) = (sent_to(&out, is_told), [3, 4, 5].map(|host| fixture.id(host)));
-        assert!(told.len() == 4 && told.iter().all(|id| watchers.contains(id)), "{out:?}");
+        (0..100).for_each(|_| suspicions.send_report_to_watcher(&fixture.context(), fixture.id(2), &mut out));
+        let (notified, watchers) = (recipients(&out, is_bundle), [3, 4, 5].map(|host| fixture.id(host)));
+        assert!(notified.len() == 4 && notified.iter().all(|id| watchers.contains(id)), "{out:?}");
     }
 
     #[test]
-    fn of_many_that_are_suspected_at_once_32_are_pinged() {
+    fn suspicion_checks_are_rate_limited() {
         let mut fixture = Fixture::new(60);
         let (mut suspicions, mut out) = (suspicions(&fixture), Effects::new());
-        fixture.pass(5_000);
+        fixture.advance_millis(5_000);
         for host in 2..60 {
-            let (id, by) = (fixture.id(host), fixture.id(1));
-            fixture.accuse(id, by);
-            suspicions.check(&fixture.context(), id, &mut out);
+            let (id, accuser) = (fixture.id(host), fixture.id(1));
+            fixture.accuse(id, accuser);
+            suspicions.handle_suspicion(&fixture.context(), id, &mut out);
         }
-        assert_eq!(sent_to(&out, is_ping).len(), CHECKS_BURST as usize);
+        assert_eq!(recipients(&out, is_ping).len(), CHECKS_BURST as usize);
     }
 }

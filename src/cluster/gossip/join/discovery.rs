@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::model::{Dice, Timestamp};
+use crate::model::{SeededRng, Timestamp};
 
 use super::reconnect::Reconnect;
 use super::seeds::Seeds;
@@ -12,12 +12,12 @@ use crate::cluster::gossip::Event;
 use crate::cluster::gossip::context::{Context, Effect, Effects};
 
 /// Hello period while no peer is known. It starts short and doubles, since a seed may start just after us.
-const HELLO_PAUSE: Duration = Duration::from_secs(1);
-const HELLO_PAUSE_FIRST: Duration = Duration::from_millis(125);
+const HELLO_INTERVAL: Duration = Duration::from_secs(1);
+const HELLO_INTERVAL_INITIAL: Duration = Duration::from_millis(125);
 
 /// After this long without peers, hellos slow down.
-const HELLO_PATIENCE: Duration = Duration::from_secs(60);
-const HELLO_PAUSE_LATER: Duration = Duration::from_secs(10);
+const HELLO_SLOWDOWN_AFTER: Duration = Duration::from_secs(60);
+const HELLO_INTERVAL_SLOW: Duration = Duration::from_secs(10);
 
 /// A host is isolated after hearing no member for this long.
 const ISOLATED_AFTER: Duration = Duration::from_secs(10);
@@ -29,14 +29,14 @@ const HEAL_SLACK_DIVISOR: u32 = 20;
 #[derive(Clone, Debug)]
 pub(crate) struct Discovery {
     seeds: Seeds,
-    /// Addresses that recently responded. They get no further hello for [`HELLO_PAUSE`].
-    welcomed: BTreeMap<SocketAddr, Timestamp>,
-    hello_due: Timestamp,
-    heal_due: Timestamp,
-    heal_turn: u64,
+    /// Addresses that recently responded. They get no further hello for [`HELLO_INTERVAL`].
+    recent_welcomes: BTreeMap<SocketAddr, Timestamp>,
+    next_hello_at: Timestamp,
+    next_heal_at: Timestamp,
+    heal_round: u64,
     /// When a member was last heard, or the start time if none was.
-    heard: Timestamp,
-    heard_anybody: bool,
+    last_heard: Timestamp,
+    has_heard_member: bool,
     isolated: bool,
 }
 
@@ -44,12 +44,12 @@ impl Discovery {
     pub fn new(now: Timestamp, interval: Duration) -> Self {
         Self {
             seeds: Seeds::new(now),
-            welcomed: BTreeMap::new(),
-            hello_due: now,
-            heal_due: now.after(interval),
-            heal_turn: 0,
-            heard: now,
-            heard_anybody: false,
+            recent_welcomes: BTreeMap::new(),
+            next_hello_at: now,
+            next_heal_at: now.after(interval),
+            heal_round: 0,
+            last_heard: now,
+            has_heard_member: false,
             isolated: false,
         }
     }
@@ -59,133 +59,144 @@ impl Discovery {
     }
 
     /// When a member was last heard.
-    pub fn heard(&self) -> Option<Timestamp> {
-        self.heard_anybody.then_some(self.heard)
+    pub fn last_heard(&self) -> Option<Timestamp> {
+        self.has_heard_member.then_some(self.last_heard)
     }
 
     /// From this time, any tick tries to heal partitions.
-    pub fn ready(&self) -> Timestamp {
-        self.heal_due
+    pub fn ready_at(&self) -> Timestamp {
+        self.next_heal_at
     }
 
-    pub fn due(&self, cx: &Context) -> Timestamp {
+    pub fn deadline(&self, cx: &Context) -> Timestamp {
         // A host with peers sends no hellos until it becomes isolated.
-        let has_peers = !self.isolated && cx.live_set.living.len() > 1;
-        let hello = if has_peers { self.heard.after(ISOLATED_AFTER).max(self.hello_due) } else { self.hello_due };
-        let heal = self.heal_due.after(cx.settings.interval / HEAL_SLACK_DIVISOR);
-        self.seeds.due().into_iter().fold(heal.min(hello), Timestamp::min)
+        let has_peers = !self.isolated && cx.live_set.live_ids.len() > 1;
+        let hello_deadline =
+            if has_peers { self.last_heard.after(ISOLATED_AFTER).max(self.next_hello_at) } else { self.next_hello_at };
+        let heal_deadline = self.next_heal_at.after(cx.settings.interval / HEAL_SLACK_DIVISOR);
+        self.seeds.deadline().into_iter().fold(heal_deadline.min(hello_deadline), Timestamp::min)
     }
 
     /// The seed addresses.
     pub fn seeds(&self) -> &[SocketAddr] {
-        self.seeds.all()
+        self.seeds.addresses()
     }
 
     pub fn set_seeds(&mut self, seeds: Vec<SocketAddr>, now: Timestamp) {
-        if seeds == self.seeds.all() {
+        if seeds == self.seeds.addresses() {
             return;
         }
         // The isolation timer starts only once there are seeds to contact.
-        if self.seeds.all().is_empty() && !self.heard_anybody {
-            self.heard = now;
+        if self.seeds.addresses().is_empty() && !self.has_heard_member {
+            self.last_heard = now;
         }
-        self.hello_due = now;
+        self.next_hello_at = now;
         self.seeds.set(seeds);
     }
 
     /// Restarts the isolation timer after a suspend.
-    pub fn wake(&mut self, now: Timestamp) {
-        self.heard = now;
+    pub fn reset_isolation_timer(&mut self, now: Timestamp) {
+        self.last_heard = now;
     }
 
     /// Records a datagram from a member. Returns whether this ends isolation.
-    pub fn heard_a_member(&mut self, now: Timestamp) -> bool {
-        (self.heard, self.heard_anybody) = (now, true);
+    pub fn record_member_contact(&mut self, now: Timestamp) -> bool {
+        (self.last_heard, self.has_heard_member) = (now, true);
         std::mem::replace(&mut self.isolated, false)
     }
 
     /// Records a welcome from `address`.
-    pub fn answered(&mut self, address: SocketAddr) {
-        self.seeds.answers(address);
+    pub fn record_welcome(&mut self, address: SocketAddr) {
+        self.seeds.record_welcome(address);
     }
 
     /// Briefly suppresses hellos to a peer that is already syncing with us.
-    pub fn leave_alone(&mut self, now: Timestamp, address: SocketAddr) {
-        self.welcomed.retain(|_, came| now.since(*came) < HELLO_PAUSE);
-        self.welcomed.insert(address, now);
+    pub fn suppress_hellos(&mut self, now: Timestamp, address: SocketAddr) {
+        self.recent_welcomes.retain(|_, received_at| now.since(*received_at) < HELLO_INTERVAL);
+        self.recent_welcomes.insert(address, now);
     }
 
-    pub fn notice_isolation(&mut self, cx: &Context, out: &mut Effects) {
-        let knows_where = !self.seeds.all().is_empty() || cx.roster.len() > 1;
-        let isolated = knows_where && cx.now.since(self.heard) >= ISOLATED_AFTER;
+    pub fn detect_isolation(&mut self, cx: &Context, out: &mut Effects) {
+        let has_known_addresses = !self.seeds.addresses().is_empty() || cx.roster.len() > 1;
+        let isolated = has_known_addresses && cx.now.since(self.last_heard) >= ISOLATED_AFTER;
         if isolated && !self.isolated {
-            out.push(Effect::Event(Event::Isolated));
+            out.push(Effect::LogEvent(Event::Isolated));
             // Peers may be rejecting us because another host used up our counters. Keep the session if we never had
             // peers: the first one may be about to respond to it.
-            if self.heard_anybody {
+            if self.has_heard_member {
                 out.push(Effect::SessionAtRisk);
             }
         }
         self.isolated = isolated;
     }
 
-    /// Sends the hellos that are due. `gone` lists absent hosts that may have returned.
-    pub fn tick(&mut self, cx: &Context, dice: &mut Dice, gone: &Reconnect, out: &mut Effects) {
-        if self.hello_due <= cx.now {
-            let others = cx.live_set.living.iter().any(|id| *id != cx.me);
-            let alone_for = cx.now.since(self.heard);
-            let pause = if alone_for > HELLO_PATIENCE {
-                HELLO_PAUSE_LATER
-            } else if others {
-                HELLO_PAUSE
+    /// Sends the hellos that are due. `absent_hosts` may have returned.
+    pub fn tick(&mut self, cx: &Context, rng: &mut SeededRng, absent_hosts: &Reconnect, out: &mut Effects) {
+        if self.next_hello_at <= cx.now {
+            let has_peers = cx.live_set.live_ids.iter().any(|id| *id != cx.local_id);
+            let alone_for = cx.now.since(self.last_heard);
+            let delay = if alone_for > HELLO_SLOWDOWN_AFTER {
+                HELLO_INTERVAL_SLOW
+            } else if has_peers {
+                HELLO_INTERVAL
             } else {
-                alone_for.clamp(HELLO_PAUSE_FIRST, HELLO_PAUSE)
+                alone_for.clamp(HELLO_INTERVAL_INITIAL, HELLO_INTERVAL)
             };
-            self.hello_due = cx.now.after(pause);
-            if !others || self.isolated {
-                self.greet_anybody(cx, dice, gone, out);
+            self.next_hello_at = cx.now.after(delay);
+            if !has_peers || self.isolated {
+                self.send_discovery_hellos(cx, rng, absent_hosts, out);
             }
         }
-        for seed in self.seeds.next_few(cx.now) {
-            if cx.living_at(seed).is_none() {
-                self.greet(cx.now, seed, out);
+        for seed in self.seeds.next_batch(cx.now) {
+            if cx.live_host_at(seed).is_none() {
+                self.send_hello(cx.now, seed, out);
             }
         }
-        if self.heal_due <= cx.now {
-            self.heal_due = cx.now.after(dice.jitter(cx.settings.interval, 5));
-            self.heal(cx, dice, gone, out);
+        if self.next_heal_at <= cx.now {
+            self.next_heal_at = cx.now.after(rng.jitter(cx.settings.interval, 5));
+            self.heal_partitions(cx, rng, absent_hosts, out);
         }
     }
 
     /// Sends hellos to previously responsive seeds and to random known addresses, and starts a sweep of the other
     /// seeds.
-    fn greet_anybody(&mut self, cx: &Context, dice: &mut Dice, gone: &Reconnect, out: &mut Effects) {
-        self.seeds.sweep(cx.now, dice);
-        let mut addresses: Vec<SocketAddr> = self.seeds.answered().collect();
-        addresses.extend(gone.address(dice.below(gone.len())));
-        let any = cx.roster.iter().nth(dice.below(cx.roster.len())).map(|(id, _)| id);
-        addresses.extend(any.filter(|id| *id != cx.me).and_then(|id| cx.roster.socket_of(id)));
+    fn send_discovery_hellos(
+        &mut self,
+        cx: &Context,
+        rng: &mut SeededRng,
+        absent_hosts: &Reconnect,
+        out: &mut Effects,
+    ) {
+        self.seeds.start_sweep(cx.now, rng);
+        let mut addresses: Vec<SocketAddr> = self.seeds.responsive().collect();
+        addresses.extend(absent_hosts.address_at(rng.below(absent_hosts.len())));
+        let random_id = cx.roster.iter().nth(rng.below(cx.roster.len())).map(|(id, _)| id);
+        addresses.extend(random_id.filter(|id| *id != cx.local_id).and_then(|id| cx.roster.socket_of(id)));
         addresses.dedup();
-        addresses.into_iter().for_each(|address| self.greet(cx.now, address, out));
+        addresses.into_iter().for_each(|address| self.send_hello(cx.now, address, out));
     }
 
     /// Sends a hello unless the address has just responded.
-    fn greet(&self, now: Timestamp, to: SocketAddr, out: &mut Effects) {
-        if self.welcomed.get(&to).is_none_or(|came| now.since(*came) >= HELLO_PAUSE) {
-            out.push(Effect::Hello(to));
+    fn send_hello(&self, now: Timestamp, address: SocketAddr, out: &mut Effects) {
+        if self.recent_welcomes.get(&address).is_none_or(|received_at| now.since(*received_at) >= HELLO_INTERVAL) {
+            out.push(Effect::SendHello(address));
         }
     }
 
     /// Heals partitions: once per T, sends a hello to an absent seed and an absent host. Every second time that host is
     /// the most recently lost one.
-    fn heal(&mut self, cx: &Context, dice: &mut Dice, gone: &Reconnect, out: &mut Effects) {
-        self.heal_turn += 1;
-        let seeds = self.seeds.all().iter().copied();
-        let absent: Vec<SocketAddr> = seeds.filter(|seed| cx.living_at(*seed).is_none()).collect();
-        let is_last = self.heal_turn.is_multiple_of(2);
-        let gone = if is_last { gone.last() } else { gone.address(dice.below(gone.len())) };
-        let seed = dice.pick(&absent).copied();
-        out.extend(seed.into_iter().chain(gone).map(Effect::Hello));
+    fn heal_partitions(&mut self, cx: &Context, rng: &mut SeededRng, absent_hosts: &Reconnect, out: &mut Effects) {
+        self.heal_round += 1;
+        let seeds = self.seeds.addresses().iter().copied();
+        let absent_seeds: Vec<SocketAddr> = seeds.filter(|seed| cx.live_host_at(*seed).is_none()).collect();
+        let use_most_recent = self.heal_round.is_multiple_of(2);
+        let absent_address = if use_most_recent {
+            absent_hosts.most_recent()
+        } else {
+            absent_hosts.address_at(rng.below(absent_hosts.len()))
+        };
+        let seed = rng.choose(&absent_seeds).copied();
+        out.extend(seed.into_iter().chain(absent_address).map(Effect::SendHello));
     }
 }
 
@@ -201,79 +212,84 @@ mod tests {
     }
 
     /// Hello times of a host with one seed, in milliseconds since its start, within the given range.
-    fn hellos(join: &mut Discovery, fixture: &mut Fixture, from: u128, until: u128) -> Vec<u128> {
-        let (start, gone, mut dice) = (fixture.now, Reconnect::new(fixture.now), Dice::new(1));
-        let mut greeted = Vec::new();
+    fn run_and_collect_hellos(
+        discovery: &mut Discovery,
+        fixture: &mut Fixture,
+        from_millis: u128,
+        until_millis: u128,
+    ) -> Vec<u128> {
+        let (start, absent_hosts, mut rng) = (fixture.now, Reconnect::new(fixture.now), SeededRng::new(1));
+        let mut hello_times = Vec::new();
         loop {
-            let after = fixture.now.since(start).as_millis();
-            if after >= until {
-                return greeted;
+            let elapsed_millis = fixture.now.since(start).as_millis();
+            if elapsed_millis >= until_millis {
+                return hello_times;
             }
             let mut out = Effects::new();
-            join.notice_isolation(&fixture.context(), &mut out);
-            join.tick(&fixture.context(), &mut dice, &gone, &mut out);
-            let count = out.iter().filter(|effect| **effect == Effect::Hello(seed())).count();
-            greeted.extend(vec![after; if after >= from { count } else { 0 }]);
-            fixture.now = join.due(&fixture.context()).max(fixture.now.after(Duration::from_millis(1)));
+            discovery.detect_isolation(&fixture.context(), &mut out);
+            discovery.tick(&fixture.context(), &mut rng, &absent_hosts, &mut out);
+            let count = out.iter().filter(|effect| **effect == Effect::SendHello(seed())).count();
+            hello_times.extend(vec![elapsed_millis; if elapsed_millis >= from_millis { count } else { 0 }]);
+            fixture.now = discovery.deadline(&fixture.context()).max(fixture.now.after(Duration::from_millis(1)));
         }
     }
 
-    fn alone(fixture: &Fixture) -> Discovery {
-        let mut join = Discovery::new(fixture.now, HOUR);
-        join.set_seeds(vec![seed()], fixture.now);
-        join
+    fn discovery_with_seed(fixture: &Fixture) -> Discovery {
+        let mut discovery = Discovery::new(fixture.now, HOUR);
+        discovery.set_seeds(vec![seed()], fixture.now);
+        discovery
     }
 
     #[test]
-    fn who_knows_nobody_says_hello_again_after_an_eighth_of_a_second_then_twice_as_long_and_each_second_at_last() {
+    fn hello_interval_doubles_up_to_one_second() {
         let mut fixture = Fixture::new(1);
-        let greeted = hellos(&mut alone(&fixture), &mut fixture, 0, 4_500);
-        assert_eq!(greeted, [0, 125, 250, 500, 1_000, 2_000, 3_000, 4_000]);
+        let hello_times = run_and_collect_hellos(&mut discovery_with_seed(&fixture), &mut fixture, 0, 4_500);
+        assert_eq!(hello_times, [0, 125, 250, 500, 1_000, 2_000, 3_000, 4_000]);
     }
 
     #[test]
-    fn after_a_minute_alone_a_host_says_hello_every_ten_seconds() {
+    fn hellos_slow_down_after_one_minute() {
         let mut fixture = Fixture::new(1);
-        let greeted = hellos(&mut alone(&fixture), &mut fixture, 62_000, 112_000);
-        assert_eq!(greeted.len(), 5);
-        assert!(greeted.windows(2).all(|two| two[1] - two[0] == 10_000), "{greeted:?}");
+        let hello_times = run_and_collect_hellos(&mut discovery_with_seed(&fixture), &mut fixture, 62_000, 112_000);
+        assert_eq!(hello_times.len(), 5);
+        assert!(hello_times.windows(2).all(|pair| pair[1] - pair[0] == 10_000), "{hello_times:?}");
     }
 
     #[test]
-    fn who_answered_is_left_alone_for_a_second() {
+    fn hellos_pause_for_one_second_after_welcome() {
         let mut fixture = Fixture::new(1);
-        let mut join = alone(&fixture);
-        join.leave_alone(fixture.now, seed());
-        assert_eq!(hellos(&mut join, &mut fixture, 0, 1_500), [1_000]);
+        let mut discovery = discovery_with_seed(&fixture);
+        discovery.suppress_hellos(fixture.now, seed());
+        assert_eq!(run_and_collect_hellos(&mut discovery, &mut fixture, 0, 1_500), [1_000]);
     }
 
     #[test]
-    fn who_heard_no_member_for_ten_seconds_is_isolated_and_leaves_the_session_in_which_it_was_heard() {
+    fn detects_isolation_after_ten_silent_seconds() {
         let mut fixture = Fixture::new(2);
-        let (mut join, mut out) = (Discovery::new(fixture.now, HOUR), Effects::new());
-        assert!(!join.heard_a_member(fixture.now));
-        fixture.pass(9_999);
-        join.notice_isolation(&fixture.context(), &mut out);
-        assert_eq!((&out[..], join.is_isolated()), (&[][..], false));
-        fixture.pass(1);
-        join.notice_isolation(&fixture.context(), &mut out);
-        join.notice_isolation(&fixture.context(), &mut out);
-        assert_eq!(out, [Effect::Event(Event::Isolated), Effect::SessionAtRisk]);
-        assert!(join.is_isolated() && join.heard_a_member(fixture.now) && !join.is_isolated());
+        let (mut discovery, mut out) = (Discovery::new(fixture.now, HOUR), Effects::new());
+        assert!(!discovery.record_member_contact(fixture.now));
+        fixture.advance_millis(9_999);
+        discovery.detect_isolation(&fixture.context(), &mut out);
+        assert_eq!((&out[..], discovery.is_isolated()), (&[][..], false));
+        fixture.advance_millis(1);
+        discovery.detect_isolation(&fixture.context(), &mut out);
+        discovery.detect_isolation(&fixture.context(), &mut out);
+        assert_eq!(out, [Effect::LogEvent(Event::Isolated), Effect::SessionAtRisk]);
+        assert!(discovery.is_isolated() && discovery.record_member_contact(fixture.now) && !discovery.is_isolated());
     }
 
     #[test]
-    fn once_in_an_interval_a_seed_that_is_not_among_the_living_is_greeted() {
+    fn absent_seed_gets_one_hello_per_interval() {
         let mut fixture = Fixture::new(3);
-        let mut join = Discovery::new(fixture.now, Duration::from_secs(20));
-        let present = fixture.roster.socket_of(fixture.id(1)).unwrap();
-        join.set_seeds(vec![present, seed()], fixture.now);
+        let mut discovery = Discovery::new(fixture.now, Duration::from_secs(20));
+        let live_seed = fixture.roster.socket_of(fixture.id(1)).unwrap();
+        discovery.set_seeds(vec![live_seed, seed()], fixture.now);
         let mut out = Effects::new();
         for _ in 0..100 {
-            join.heard_a_member(fixture.now);
-            join.tick(&fixture.context(), &mut Dice::new(1), &Reconnect::new(fixture.now), &mut out);
-            fixture.pass(1_000);
+            discovery.record_member_contact(fixture.now);
+            discovery.tick(&fixture.context(), &mut SeededRng::new(1), &Reconnect::new(fixture.now), &mut out);
+            fixture.advance_millis(1_000);
         }
-        assert_eq!(out, vec![Effect::Hello(seed()); 4]);
+        assert_eq!(out, vec![Effect::SendHello(seed()); 4]);
     }
 }

@@ -11,149 +11,154 @@ use crate::cluster::gossip::context::{Context, Effect, Effects};
 use crate::cluster::gossip::rate_limit::TokenBucket;
 
 /// Peers that retry each absent host. One of them may be unreachable or absent too.
-const GREETERS: usize = 2;
+const RETRYING_PEERS: usize = 2;
 
 /// Retry period. Two peers half a period apart leave over a second of the two-second rejoin target for the sync.
-const GREETING_PAUSE: Duration = Duration::from_millis(900);
+const RETRY_INTERVAL: Duration = Duration::from_millis(900);
 
 /// The period grows to the absence divided by this: unchanged for an hour, under ten seconds after a night. Each hello
 /// to a powered-off host causes an ARP or neighbour discovery broadcast.
-const ABSENCE_DIVISOR: u32 = 4_000;
+const BACKOFF_DIVISOR: u32 = 4_000;
 
 /// How often a host rechecks whether it is responsible for the retries.
-const ROLE_PAUSE: Duration = Duration::from_secs(2);
+const ROLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Overall rate limit. If many hosts are absent, each is retried less often.
-const GREETINGS_BURST: u32 = 10;
-const GREETINGS_PAUSE: Duration = Duration::from_millis(100);
+const HELLOS_BURST: u32 = 10;
+const HELLOS_REFILL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum remembered addresses, enough for a large lab that lost its network.
-const GONE_MAX: usize = 1_024;
+const ABSENT_HOSTS_MAX: usize = 1_024;
 
 /// Rate limit for hellos in response to datagrams for a previous session.
 const STRAY_BURST: u32 = 4;
-const STRAY_PAUSE: Duration = Duration::from_millis(250);
+const STRAY_REFILL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Addresses of suspect, dead and departed hosts, kept longer than their table entries.
 #[derive(Clone, Debug)]
 pub(crate) struct Reconnect {
-    gone: BTreeMap<SocketAddr, AbsentHost>,
-    budget: TokenBucket,
-    strays: TokenBucket,
-    due: Option<Timestamp>,
+    absent_hosts: BTreeMap<SocketAddr, AbsentHost>,
+    rate_limit: TokenBucket,
+    stray_limit: TokenBucket,
+    deadline: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct AbsentHost {
     id: NodeId,
-    since: Timestamp,
-    next: Timestamp,
+    absent_since: Timestamp,
+    next_retry_at: Timestamp,
     /// Whether the initial stagger has been applied.
-    begun: bool,
+    is_staggered: bool,
 }
 
 impl Reconnect {
     pub fn new(now: Timestamp) -> Self {
         Self {
-            gone: BTreeMap::new(),
-            budget: TokenBucket::new(now, GREETINGS_BURST, GREETINGS_PAUSE),
-            strays: TokenBucket::new(now, STRAY_BURST, STRAY_PAUSE),
-            due: None,
+            absent_hosts: BTreeMap::new(),
+            rate_limit: TokenBucket::new(now, HELLOS_BURST, HELLOS_REFILL_INTERVAL),
+            stray_limit: TokenBucket::new(now, STRAY_BURST, STRAY_REFILL_INTERVAL),
+            deadline: None,
         }
     }
 
-    pub fn due(&self) -> Option<Timestamp> {
-        self.due
+    pub fn deadline(&self) -> Option<Timestamp> {
+        self.deadline
     }
 
     /// Marks a host as absent unless it already is.
-    pub fn miss(&mut self, now: Timestamp, id: NodeId, address: SocketAddr) {
-        if self.gone.contains_key(&address) {
+    pub fn mark_absent(&mut self, now: Timestamp, id: NodeId, address: SocketAddr) {
+        if self.absent_hosts.contains_key(&address) {
             return;
         }
-        if self.gone.len() >= GONE_MAX
-            && let Some((longest, _)) =
-                self.gone.iter().min_by_key(|(_, gone)| gone.since).map(|(at, gone)| (*at, *gone))
+        if self.absent_hosts.len() >= ABSENT_HOSTS_MAX
+            && let Some((oldest, _)) = self
+                .absent_hosts
+                .iter()
+                .min_by_key(|(_, absent)| absent.absent_since)
+                .map(|(address, absent)| (*address, *absent))
         {
-            self.gone.remove(&longest);
+            self.absent_hosts.remove(&oldest);
         }
-        self.gone.insert(address, AbsentHost { id, since: now, next: now, begun: false });
-        self.due = Some(now);
+        self.absent_hosts
+            .insert(address, AbsentHost { id, absent_since: now, next_retry_at: now, is_staggered: false });
+        self.deadline = Some(now);
     }
 
     /// Stops retrying a host that has returned.
-    pub fn found(&mut self, address: SocketAddr) {
-        self.gone.remove(&address);
+    pub fn mark_returned(&mut self, address: SocketAddr) {
+        self.absent_hosts.remove(&address);
     }
 
-    /// The absent address at index `place`.
-    pub fn address(&self, place: usize) -> Option<SocketAddr> {
-        self.gone.keys().nth(place).copied()
+    /// The absent address at `index`.
+    pub fn address_at(&self, index: usize) -> Option<SocketAddr> {
+        self.absent_hosts.keys().nth(index).copied()
     }
 
     pub fn len(&self) -> usize {
-        self.gone.len()
+        self.absent_hosts.len()
     }
 
     /// The most recently lost address.
-    pub fn last(&self) -> Option<SocketAddr> {
-        self.gone.iter().max_by_key(|(_, gone)| gone.since).map(|(address, _)| *address)
+    pub fn most_recent(&self) -> Option<SocketAddr> {
+        self.absent_hosts.iter().max_by_key(|(_, absent)| absent.absent_since).map(|(address, _)| *address)
     }
 
     pub fn tick(&mut self, cx: &Context, out: &mut Effects) {
-        if self.due.is_none_or(|due| due > cx.now) {
+        if self.deadline.is_none_or(|deadline| deadline > cx.now) {
             return;
         }
-        let due = self.gone.iter().filter(|(_, gone)| gone.next <= cx.now);
-        let mut due: Vec<(SocketAddr, AbsentHost)> = due.map(|(address, gone)| (*address, *gone)).collect();
+        let overdue = self.absent_hosts.iter().filter(|(_, absent)| absent.next_retry_at <= cx.now);
+        let mut overdue: Vec<(SocketAddr, AbsentHost)> = overdue.map(|(address, absent)| (*address, *absent)).collect();
         // Most overdue first, so that the rate limit starves no host.
-        due.sort_unstable_by_key(|(address, gone)| (gone.next, *address));
-        let mut wait = None;
-        for (address, gone) in due {
-            let absence = cx.now.since(gone.since);
-            let pause = GREETING_PAUSE.max(absence / ABSENCE_DIVISOR);
-            let next = match greeters_before(cx, gone) {
+        overdue.sort_unstable_by_key(|(address, absent)| (absent.next_retry_at, *address));
+        let mut resume_at = None;
+        for (address, absent) in overdue {
+            let absence = cx.now.since(absent.absent_since);
+            let delay = RETRY_INTERVAL.max(absence / BACKOFF_DIVISOR);
+            let next_retry_at = match retry_rank(cx, absent) {
                 // The second peer runs half a period behind the first.
-                Some(1) if !gone.begun => cx.now.after(pause / 2),
-                Some(_) if self.budget.take(cx.now) => {
-                    out.push(Effect::Hello(address));
-                    cx.now.after(pause)
+                Some(1) if !absent.is_staggered => cx.now.after(delay / 2),
+                Some(_) if self.rate_limit.try_take(cx.now) => {
+                    out.push(Effect::SendHello(address));
+                    cx.now.after(delay)
                 }
                 Some(_) => {
-                    wait = Some(self.budget.ready());
+                    resume_at = Some(self.rate_limit.ready_at());
                     break;
                 }
-                None => cx.now.after(pause.max(ROLE_PAUSE)),
+                None => cx.now.after(delay.max(ROLE_CHECK_INTERVAL)),
             };
-            if let Some(gone) = self.gone.get_mut(&address) {
-                gone.next = next;
-                gone.begun = true;
+            if let Some(absent) = self.absent_hosts.get_mut(&address) {
+                absent.next_retry_at = next_retry_at;
+                absent.is_staggered = true;
             }
         }
-        self.due = wait.or_else(|| self.gone.values().map(|gone| gone.next).min());
+        self.deadline = resume_at.or_else(|| self.absent_hosts.values().map(|absent| absent.next_retry_at).min());
     }
 
     /// Handles a datagram encrypted for another session. Its sender probably knew us before a restart, so a host
     /// without peers replies with a hello.
-    pub fn stray(&mut self, cx: &Context, from: SocketAddr, out: &mut Effects) {
-        let knows_others = cx.live_set.living.iter().any(|id| *id != cx.me);
-        if (!knows_others || cx.is_isolated) && self.strays.take(cx.now) {
+    pub fn handle_stray(&mut self, cx: &Context, source: SocketAddr, out: &mut Effects) {
+        let has_peers = cx.live_set.live_ids.iter().any(|id| *id != cx.local_id);
+        if (!has_peers || cx.is_isolated) && self.stray_limit.try_take(cx.now) {
             // Everything except replies is sent from the listening port plus one.
-            let port = if from.port() == cx.endpoint.port { from.port() } else { from.port().saturating_sub(1) };
-            out.push(Effect::Hello(SocketAddr::new(from.ip(), port)));
+            let port = if source.port() == cx.endpoint.port { source.port() } else { source.port().saturating_sub(1) };
+            out.push(Effect::SendHello(SocketAddr::new(source.ip(), port)));
         }
     }
 }
 
-/// Our position among the peers responsible for `gone`, if any. Only peers that were present when it disappeared can
+/// Our position among the peers responsible for `absent`, if any. Only peers that were present when it disappeared can
 /// remember it.
-fn greeters_before(cx: &Context, gone: AbsentHost) -> Option<usize> {
+fn retry_rank(cx: &Context, absent: AbsentHost) -> Option<usize> {
     let ring = &cx.live_set.ring;
-    let first = ring.partition_point(|id| *id < gone.id);
-    let around = ring[first..].iter().chain(&ring[..first]).copied();
-    let remembers =
-        |id: &NodeId| *id == cx.me || cx.roster.get(*id).is_some_and(|host| host.session_seen() <= gone.since);
-    around.filter(remembers).take(GREETERS).position(|id| id == cx.me)
+    let first = ring.partition_point(|id| *id < absent.id);
+    let successors = ring[first..].iter().chain(&ring[..first]).copied();
+    let knew_host = |id: &NodeId| {
+        *id == cx.local_id || cx.roster.get(*id).is_some_and(|host| host.session_first_seen() <= absent.absent_since)
+    };
+    successors.filter(knew_host).take(RETRYING_PEERS).position(|id| id == cx.local_id)
 }
 
 #[cfg(test)]
@@ -165,78 +170,79 @@ mod tests {
         ([10, 0, 0, host], 1288).into()
     }
 
-    /// Times, in milliseconds, at which host 0 sends hellos in the first `seconds` after host `gone` disappears.
-    fn hellos(mut fixture: Fixture, gone: usize, seconds: u64) -> Vec<u128> {
+    /// Times, in milliseconds, at which host 0 sends hellos in the first `seconds` after host `absent_index`
+    /// disappears.
+    fn collect_hello_times(mut fixture: Fixture, absent_index: usize, seconds: u64) -> Vec<u128> {
         let (start, mut reconnect) = (fixture.now, Reconnect::new(fixture.now));
-        fixture.live_set.ring.remove(gone);
-        reconnect.miss(fixture.now, fixture.id(gone), address(9));
-        let mut greeted = Vec::new();
-        while let Some(due) = reconnect.due().filter(|due| due.since(start).as_secs() < seconds) {
-            fixture.now = due;
+        fixture.live_set.ring.remove(absent_index);
+        reconnect.mark_absent(fixture.now, fixture.id(absent_index), address(9));
+        let mut hello_times = Vec::new();
+        while let Some(deadline) = reconnect.deadline().filter(|deadline| deadline.since(start).as_secs() < seconds) {
+            fixture.now = deadline;
             let mut out = Effects::new();
             reconnect.tick(&fixture.context(), &mut out);
-            greeted.extend(out.iter().map(|_| due.since(start).as_millis()));
+            hello_times.extend(out.iter().map(|_| deadline.since(start).as_millis()));
         }
-        greeted
+        hello_times
     }
 
     #[test]
-    fn the_next_two_on_the_ring_greet_who_is_gone_half_a_pause_apart_and_nobody_else_does() {
-        assert_eq!(hellos(Fixture::new(6), 5, 3), [0, 900, 1_800, 2_700]);
-        assert_eq!(hellos(Fixture::new(6), 4, 3), [450, 1_350, 2_250]);
-        assert_eq!(hellos(Fixture::new(6), 3, 30), []);
+    fn two_ring_successors_take_turns_retrying_absent_host() {
+        assert_eq!(collect_hello_times(Fixture::new(6), 5, 3), [0, 900, 1_800, 2_700]);
+        assert_eq!(collect_hello_times(Fixture::new(6), 4, 3), [450, 1_350, 2_250]);
+        assert_eq!(collect_hello_times(Fixture::new(6), 3, 30), []);
     }
 
     #[test]
-    fn who_is_gone_for_long_is_greeted_more_rarely() {
+    fn retry_interval_grows_with_absence() {
         let mut fixture = Fixture::new(3);
         let mut reconnect = Reconnect::new(fixture.now);
-        reconnect.miss(fixture.now, fixture.id(2), address(9));
+        reconnect.mark_absent(fixture.now, fixture.id(2), address(9));
         fixture.live_set.ring.pop();
-        fixture.pass(4_000_000);
+        fixture.advance_millis(4_000_000);
         reconnect.tick(&fixture.context(), &mut Effects::new());
-        assert_eq!(reconnect.due(), Some(fixture.now.after(Duration::from_secs(1))));
+        assert_eq!(reconnect.deadline(), Some(fixture.now.after(Duration::from_secs(1))));
     }
 
     #[test]
-    fn of_many_that_are_gone_ten_are_greeted_at_once_and_then_ten_a_second() {
+    fn reconnect_hellos_are_rate_limited() {
         let mut fixture = Fixture::new(2);
         let (start, mut reconnect) = (fixture.now, Reconnect::new(fixture.now));
         for host in 0..50 {
-            reconnect.miss(fixture.now, fixture.id(1), address(host));
+            reconnect.mark_absent(fixture.now, fixture.id(1), address(host));
         }
         fixture.live_set.ring.pop();
-        let mut greeted = Vec::new();
+        let mut hellos = Vec::new();
         while fixture.now.since(start) < Duration::from_secs(2) {
-            reconnect.tick(&fixture.context(), &mut greeted);
+            reconnect.tick(&fixture.context(), &mut hellos);
             if fixture.now == start {
-                assert_eq!(greeted.len(), 10);
+                assert_eq!(hellos.len(), 10);
             }
-            fixture.pass(50);
+            fixture.advance_millis(50);
         }
-        assert!((29..=30).contains(&greeted.len()), "{}", greeted.len());
+        assert!((29..=30).contains(&hellos.len()), "{}", hellos.len());
     }
 
     #[test]
-    fn who_is_found_is_greeted_no_more() {
+    fn retries_stop_when_host_returns() {
         let fixture = Fixture::new(2);
         let (mut reconnect, mut out) = (Reconnect::new(fixture.now), Effects::new());
-        reconnect.miss(fixture.now, fixture.id(1), address(1));
-        reconnect.found(address(1));
+        reconnect.mark_absent(fixture.now, fixture.id(1), address(1));
+        reconnect.mark_returned(address(1));
         reconnect.tick(&fixture.context(), &mut out);
-        assert_eq!((out, reconnect.due(), reconnect.len()), (Effects::new(), None, 0));
+        assert_eq!((out, reconnect.deadline(), reconnect.len()), (Effects::new(), None, 0));
     }
 
     #[test]
-    fn who_knows_nobody_says_hello_to_where_strays_come_from_at_most_four_at_once() {
-        let (alone, among_others) = (Fixture::new(1), Fixture::new(2));
-        let (mut reconnect, mut out) = (Reconnect::new(alone.now), Effects::new());
-        reconnect.stray(&among_others.context(), address(1), &mut out);
+    fn host_without_peers_answers_strays_with_limited_hellos() {
+        let (single_host, two_hosts) = (Fixture::new(1), Fixture::new(2));
+        let (mut reconnect, mut out) = (Reconnect::new(single_host.now), Effects::new());
+        reconnect.handle_stray(&two_hosts.context(), address(1), &mut out);
         assert_eq!(out, []);
-        reconnect.stray(&alone.context(), address(1), &mut out);
-        reconnect.stray(&alone.context(), ([10, 0, 0, 2], 1289).into(), &mut out);
-        assert_eq!(out, [Effect::Hello(address(1)), Effect::Hello(address(2))]);
-        (3..9).for_each(|host| reconnect.stray(&alone.context(), address(host), &mut out));
+        reconnect.handle_stray(&single_host.context(), address(1), &mut out);
+        reconnect.handle_stray(&single_host.context(), ([10, 0, 0, 2], 1289).into(), &mut out);
+        assert_eq!(out, [Effect::SendHello(address(1)), Effect::SendHello(address(2))]);
+        (3..9).for_each(|host| reconnect.handle_stray(&single_host.context(), address(host), &mut out));
         assert_eq!(out.len(), STRAY_BURST as usize);
     }
 }

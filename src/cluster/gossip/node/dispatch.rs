@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::model::{Destination, Dice, Message, Record, RecordKind, Timestamp};
+use crate::model::{Destination, Message, Record, RecordKind, SeededRng, Timestamp};
 
 use super::Node;
 use crate::cluster::gossip::broadcast::outbox::Outbox;
 use crate::cluster::gossip::broadcast::relay::{Fanout, Relay};
-use crate::cluster::gossip::broadcast::relay_selector::FirstHops;
+use crate::cluster::gossip::broadcast::relay_selector::RelaySelector;
 use crate::cluster::gossip::context::{Context, Effect, Effects};
 use crate::cluster::gossip::diagnostics::Diagnostics;
 use crate::cluster::gossip::failure::heartbeat::FailureDetector;
@@ -34,81 +34,86 @@ use crate::cluster::gossip::{Output, Settings};
 #[derive(Clone, Debug)]
 pub(super) struct Components {
     /// Random generator shared by the components that have none.
-    pub dice: Dice,
-    pub own: LocalHost,
+    pub rng: SeededRng,
+    pub local_host: LocalHost,
     pub verifier: RecordVerifier,
-    pub owners: StaleOwners,
+    pub stale_owners: StaleOwners,
     pub detector: FailureDetector,
     pub indirect_probes: IndirectProbes,
     pub suspicions: SuspicionChecks,
-    pub reach: Reachability,
-    pub first_hops: FirstHops,
+    pub reachability: Reachability,
+    pub relay_selector: RelaySelector,
     pub reconnect: Reconnect,
-    pub join: Discovery,
+    pub discovery: Discovery,
     pub initial_sync: InitialSync,
     pub diagnostics: Diagnostics,
-    pub repair: ReportRepair,
+    pub report_repair: ReportRepair,
     pub validator: AddressValidator,
     pub corroboration: Corroboration,
-    pub sync: DigestSync,
+    pub digest_sync: DigestSync,
     pub relay: Relay,
     pub outbox: Outbox,
 }
 
 impl Components {
-    pub fn new(now: Timestamp, own: LocalHost, interval: Duration, seed: u64) -> Self {
-        let mut dice = Dice::new(seed);
+    pub fn new(now: Timestamp, local_host: LocalHost, interval: Duration, seed: u64) -> Self {
+        let mut rng = SeededRng::new(seed);
         // Separate generators keep these components from disturbing each other's random sequences.
-        let mut own_dice = || Dice::new(dice.number());
-        let (detector, suspicions, reach) =
-            (FailureDetector::new(own_dice()), SuspicionChecks::new(now, own_dice()), Reachability::new(own_dice()));
-        let first_hops = FirstHops::new(&mut dice);
+        let mut fork_rng = || SeededRng::new(rng.next_u64());
+        let (detector, suspicions, reachability) =
+            (FailureDetector::new(fork_rng()), SuspicionChecks::new(now, fork_rng()), Reachability::new(fork_rng()));
+        let relay_selector = RelaySelector::new(&mut rng);
         Self {
-            dice,
-            own,
+            rng,
+            local_host,
             verifier: RecordVerifier::default(),
-            owners: StaleOwners::default(),
+            stale_owners: StaleOwners::default(),
             detector,
             indirect_probes: IndirectProbes::default(),
             suspicions,
-            reach,
-            first_hops,
+            reachability,
+            relay_selector,
             reconnect: Reconnect::new(now),
-            join: Discovery::new(now, interval),
+            discovery: Discovery::new(now, interval),
             initial_sync: InitialSync::new(now),
             diagnostics: Diagnostics::default(),
-            repair: ReportRepair::new(now),
+            report_repair: ReportRepair::new(now),
             validator: AddressValidator::default(),
             corroboration: Corroboration::new(now),
-            sync: DigestSync::new(now),
+            digest_sync: DigestSync::new(now),
             relay: Relay::new(now),
             outbox: Outbox::default(),
         }
     }
 
     /// The earliest time at which a timer may run ahead of its deadline.
-    pub fn ready(&self) -> Timestamp {
-        self.own.ready().min(self.repair.ready()).min(self.join.ready())
+    pub fn ready_at(&self) -> Timestamp {
+        self.local_host.ready_at().min(self.report_repair.ready_at()).min(self.discovery.ready_at())
     }
 
     /// The earliest deadline of any component except the failure detector, whose deadline may be out of date.
-    pub fn due(&self, cx: &Context) -> Timestamp {
-        let always = [self.own.due(), self.repair.due(), self.sync.due(), self.join.due(cx)];
-        let rare = [
-            self.diagnostics.due(),
-            self.reconnect.due(),
-            self.suspicions.due(),
-            self.reach.due(),
-            self.validator.due(),
+    pub fn deadline(&self, cx: &Context) -> Timestamp {
+        let periodic = [
+            self.local_host.deadline(),
+            self.report_repair.deadline(),
+            self.digest_sync.deadline(),
+            self.discovery.deadline(cx),
         ];
-        let sometimes = [
-            self.initial_sync.due(),
-            self.outbox.due(),
-            self.relay.due(),
-            self.indirect_probes.due(),
-            self.corroboration.due(),
+        let infrequent = [
+            self.diagnostics.deadline(),
+            self.reconnect.deadline(),
+            self.suspicions.deadline(),
+            self.reachability.deadline(),
+            self.validator.deadline(),
         ];
-        always.into_iter().chain(sometimes.into_iter().chain(rare).flatten()).min().unwrap_or_default()
+        let occasional = [
+            self.initial_sync.deadline(),
+            self.outbox.deadline(),
+            self.relay.deadline(),
+            self.indirect_probes.deadline(),
+            self.corroboration.deadline(),
+        ];
+        periodic.into_iter().chain(occasional.into_iter().chain(infrequent).flatten()).min().unwrap_or_default()
     }
 
     /// Builds the components' view of the node.
@@ -122,12 +127,12 @@ impl Components {
     ) -> Context<'a> {
         Context {
             now,
-            me: self.own.id(),
-            endpoint: self.own.endpoint(),
+            local_id: self.local_host.id(),
+            endpoint: self.local_host.endpoint(),
             settings,
             clock,
-            is_isolated: self.join.is_isolated(),
-            is_newcomer: self.initial_sync.is_newcomer(),
+            is_isolated: self.discovery.is_isolated(),
+            is_joining: self.initial_sync.is_joining(),
             roster,
             live_set,
         }
@@ -137,111 +142,120 @@ impl Components {
 impl Node {
     /// The read-only view of this node at `now`.
     pub(super) fn context(&self, now: Timestamp) -> Context<'_> {
-        self.parts.context(now, &self.settings, self.clock, &self.roster, &self.live_set)
+        self.components.context(now, &self.settings, self.clock, &self.roster, &self.live_set)
     }
 
-    /// Calls `decide`, then applies the effects that it produced.
-    pub(super) fn run<R>(
+    /// Calls `action`, then applies the effects that it produced.
+    pub(super) fn with_components<R>(
         &mut self,
         now: Timestamp,
-        decide: impl FnOnce(&mut Components, &Context<'_>, &mut Effects) -> R,
+        action: impl FnOnce(&mut Components, &Context<'_>, &mut Effects) -> R,
     ) -> R {
-        let cx = self.parts.context(now, &self.settings, self.clock, &self.roster, &self.live_set);
+        let cx = self.components.context(now, &self.settings, self.clock, &self.roster, &self.live_set);
         let mut effects = Effects::new();
-        let decided = decide(&mut self.parts, &cx, &mut effects);
+        let result = action(&mut self.components, &cx, &mut effects);
         for effect in effects {
-            self.apply(now, effect);
+            self.apply_effect(now, effect);
         }
-        decided
+        result
     }
 
     /// Runs a broadcast operation.
-    pub(super) fn fan_out(&mut self, now: Timestamp, tell: impl FnOnce(&mut Relay, &Context<'_>, &mut Fanout<'_>)) {
-        self.run(now, |Components { relay, dice, first_hops, reach, outbox, .. }, cx, _| {
-            tell(relay, cx, &mut Fanout { dice, first_hops, reach, outbox });
+    pub(super) fn fan_out(&mut self, now: Timestamp, action: impl FnOnce(&mut Relay, &Context<'_>, &mut Fanout<'_>)) {
+        self.with_components(now, |Components { relay, rng, relay_selector, reachability, outbox, .. }, cx, _| {
+            action(relay, cx, &mut Fanout { rng, relay_selector, reachability, outbox });
         });
     }
 
-    pub(super) fn apply(&mut self, now: Timestamp, effect: Effect) {
+    pub(super) fn apply_effect(&mut self, now: Timestamp, effect: Effect) {
         match effect {
-            Effect::Send(to, message) => self.send(now, to, message),
-            Effect::Answer(to, records) => self.send_found(now, to, records),
-            Effect::Hello(to) => self.out.push(Output::Hello { to }),
-            Effect::Broadcast(record) => self.fan_out(now, |relay, cx, by| relay.hand_over_urgent(cx, &record, by)),
-            Effect::Event(event) => self.out.push(Output::Event(event)),
-            Effect::SessionAtRisk => self.run(now, |parts, cx, out| parts.own.session_at_risk(cx, out)),
-            Effect::ReplaceSession => self.run(now, |parts, cx, out| parts.own.replace_session(cx, out)),
+            Effect::Send(destination, message) => self.send(now, destination, message),
+            Effect::SendResponse(destination, records) => self.queue_response(now, destination, records),
+            Effect::SendHello(destination) => self.out.push(Output::Hello { to: destination }),
+            Effect::Broadcast(record) => {
+                self.fan_out(now, |relay, cx, fanout| relay.hand_over_urgent(cx, &record, fanout))
+            }
+            Effect::LogEvent(event) => self.out.push(Output::Event(event)),
+            Effect::SessionAtRisk => self
+                .with_components(now, |components, cx, out| components.local_host.replace_session_if_at_risk(cx, out)),
+            Effect::ReplaceSession => {
+                self.with_components(now, |components, cx, out| components.local_host.replace_session(cx, out))
+            }
             Effect::InvalidateLiveSet => self.live_set.invalidate(),
-            Effect::Suspect(id) => self.suspect(now, id),
-            Effect::Unanswered(id, since) => self.parts.reach.note_silence(id, since),
-            Effect::CheckReachability(id) => self.run(now, |parts, cx, out| parts.reach.question(cx.now, id, out)),
-            Effect::Alive(id) => self.note_life(now, id, now),
+            Effect::RaiseSuspicion(id) => self.raise_suspicion(now, id),
+            Effect::PingsUnanswered(id, since) => self.components.reachability.record_unanswered(id, since),
+            Effect::CheckReachability(id) => {
+                self.with_components(now, |components, cx, out| components.reachability.start_check(cx.now, id, out))
+            }
+            Effect::MarkAlive(id) => self.record_alive(now, id, now),
             Effect::ExpireContact(id) => self.expire_contact(id),
-            Effect::NotHeardBy(id) => self.run(now, |parts, cx, out| parts.reach.is_not_heard_by(cx, id, out)),
-            Effect::Measure => self.out.push(Output::Measure),
-            Effect::DrawSession => self.out.push(Output::DrawSession),
+            Effect::PeerMayNotHearUs(id) => {
+                self.with_components(now, |components, cx, out| components.reachability.check_one_way_path(cx, id, out))
+            }
+            Effect::TakeSample => self.out.push(Output::TakeSample),
+            Effect::GenerateSession => self.out.push(Output::GenerateSession),
             Effect::StoreLocal(record) => self.store_local(now, record),
-            Effect::HandOver => self.fan_out(now, Relay::hand_over_report),
+            Effect::BroadcastRoutineReport => self.fan_out(now, Relay::hand_over_report),
             Effect::BroadcastLocal(kind) => self.broadcast_local(now, kind),
-            Effect::Refute => {
-                let id = self.parts.own.id();
+            Effect::BroadcastRefutation => {
+                let id = self.components.local_host.id();
                 let report = self.roster.get(id).and_then(|host| host.report.as_ref());
-                if let Some(record) = report.map(|held| Record::Report(held.record.clone())) {
-                    self.fan_out(now, |relay, cx, by| relay.refute(cx, &record, by));
+                if let Some(record) = report.map(|stored| Record::Report(stored.record.clone())) {
+                    self.fan_out(now, |relay, cx, fanout| relay.broadcast_refutation(cx, &record, fanout));
                 }
             }
             Effect::SendReport(mut witnesses) => {
-                witnesses.extend(self.parts.detector.watchers());
+                witnesses.extend(self.components.detector.watchers());
                 witnesses.sort_unstable();
                 witnesses.dedup();
-                let records = self.roster.news_about(now, self.parts.own.id());
+                let records = self.roster.latest_records(now, self.components.local_host.id());
                 for id in witnesses {
                     self.send(now, Destination::Member(id), Message::Bundle { records: records.clone() });
                 }
             }
-            Effect::Depart(departure) => {
+            Effect::BroadcastDeparture(departure) => {
                 let record = Record::Departure(departure);
-                self.fan_out(now, |_, cx, by| by.hand_over_departure(cx, &record));
+                self.fan_out(now, |_, cx, fanout| fanout.hand_over_departure(cx, &record));
             }
-            Effect::Renamed(before) => {
-                self.remove(before);
-                let id = self.parts.own.id();
-                if self.remove(id).is_some() {
-                    self.out.push(Output::Dismiss(id));
+            Effect::LocalIdChanged(old_id) => {
+                self.remove_host(old_id);
+                let id = self.components.local_host.id();
+                if self.remove_host(id).is_some() {
+                    self.out.push(Output::RemoveMember(id));
                 }
             }
             Effect::StartInitialSync => {
                 // Refresh first, or the previous id would be counted as a peer.
                 self.refresh_live_set(now);
-                self.parts.initial_sync.begin(now);
+                self.components.initial_sync.start(now);
             }
         }
     }
 
     /// Stores a local record in the table.
     fn store_local(&mut self, now: Timestamp, record: Record) {
-        let id = self.parts.own.id();
+        let id = self.components.local_host.id();
         match record {
-            Record::Card(card) => {
-                let card = Stored { made: now, record: Arc::from(card) };
-                self.roster.put_own(id, |host| host.card = Some(card));
+            Record::Card(metadata) => {
+                let metadata = Stored { created_at: now, record: Arc::from(metadata) };
+                self.roster.update_local(id, |host| host.metadata = Some(metadata));
                 self.live_set.invalidate();
             }
             Record::Report(report) => {
-                self.roster.put_own(id, |host| host.report = Some(Stored { made: now, record: report }));
+                self.roster.update_local(id, |host| host.report = Some(Stored { created_at: now, record: report }));
             }
             Record::Departure(_) | Record::Suspicion(_) | Record::Unknown(_) => {}
         }
     }
 
-    /// Broadcasts the local card or report urgently.
+    /// Broadcasts the local metadata or report urgently.
     fn broadcast_local(&mut self, now: Timestamp, kind: RecordKind) {
-        let Some(host) = self.roster.get(self.parts.own.id()) else { return };
-        let card = host.card.as_ref().filter(|_| kind == RecordKind::Card);
+        let Some(host) = self.roster.get(self.components.local_host.id()) else { return };
+        let metadata = host.metadata.as_ref().filter(|_| kind == RecordKind::Card);
         let report = host.report.as_ref().filter(|_| kind == RecordKind::Report);
-        let card = card.map(|held| Record::Card(Box::new(held.record.as_ref().clone())));
-        if let Some(record) = card.or_else(|| report.map(|held| Record::Report(held.record.clone()))) {
-            self.fan_out(now, |relay, cx, by| relay.hand_over_urgent(cx, &record, by));
+        let metadata = metadata.map(|stored| Record::Card(Box::new(stored.record.as_ref().clone())));
+        if let Some(record) = metadata.or_else(|| report.map(|stored| Record::Report(stored.record.clone()))) {
+            self.fan_out(now, |relay, cx, fanout| relay.hand_over_urgent(cx, &record, fanout));
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Coordinates a join: a handshake starts a digest comparison, the results pace the initial sync, and convergence
-//! triggers the card broadcast.
+//! triggers the metadata broadcast.
 
 use std::net::SocketAddr;
 
@@ -8,24 +8,26 @@ use crate::model::{Destination, HostState, Message, NodeId, RecordKind, Sender, 
 use super::Node;
 use crate::cluster::gossip::context::Effect;
 use crate::cluster::gossip::join::initial_sync::RoundAction;
-use crate::cluster::gossip::repair::digests::{ANSWER_SMALL, buckets_with_news, card_hash, different_buckets, is_much};
+use crate::cluster::gossip::repair::digests::{
+    SMALL_RESPONSE_RECORDS, buckets_with_new_records, differing_buckets, needs_full_resync, table_digest,
+};
 use crate::cluster::gossip::{Event, Output};
 
 impl Node {
-    pub(super) fn run_join(&mut self, now: Timestamp) {
-        self.run(now, |parts, cx, out| {
-            parts.join.notice_isolation(cx, out);
-            parts.initial_sync.ask_the_introduced(cx.now, out);
-            parts.join.tick(cx, &mut parts.dice, &parts.reconnect, out);
+    pub(super) fn tick_join(&mut self, now: Timestamp) {
+        self.with_components(now, |components, cx, out| {
+            components.discovery.detect_isolation(cx, out);
+            components.initial_sync.send_delayed_requests(cx.now, out);
+            components.discovery.tick(cx, &mut components.rng, &components.reconnect, out);
         });
-        match self.run(now, |parts, cx, _| parts.initial_sync.turn(cx)) {
+        match self.with_components(now, |components, cx, _| components.initial_sync.start_round_if_due(cx)) {
             Some(RoundAction::Compare) => {
-                self.run(now, |parts, cx, out| parts.own.align_incarnation(cx, out));
-                self.run(now, |parts, cx, out| {
-                    for (to, question) in parts.corroboration.questions(cx, &mut parts.dice) {
-                        parts.initial_sync.ask(cx, to, question, out);
+                self.with_components(now, |components, cx, out| components.local_host.align_incarnation(cx, out));
+                self.with_components(now, |components, cx, out| {
+                    for (to, request) in components.corroboration.build_requests(cx, &mut components.rng) {
+                        components.initial_sync.schedule_request(cx, to, request, out);
                     }
-                    parts.initial_sync.compare(cx, &mut parts.dice, out);
+                    components.initial_sync.send_digests(cx, &mut components.rng, out);
                 });
             }
             Some(RoundAction::End) => self.end_initial_sync(now),
@@ -34,86 +36,94 @@ impl Node {
     }
 
     /// Records contact with a member, and resyncs if that ends isolation.
-    pub(super) fn heard_a_member(&mut self, now: Timestamp) {
-        if self.parts.join.heard_a_member(now) {
+    pub(super) fn record_member_contact(&mut self, now: Timestamp) {
+        if self.components.discovery.record_member_contact(now) {
             self.out.push(Output::Event(Event::Reconnected));
-            self.parts.initial_sync.begin(now);
+            self.components.initial_sync.start(now);
         }
     }
 
-    /// Compares a peer's bucket hashes and requests the cards that differ.
-    pub(super) fn take_buckets(&mut self, now: Timestamp, sender: &Sender, hashes: &[u32]) {
-        let different = different_buckets(&self.context(now), hashes);
-        self.vouches_for_all_but(now, sender, &different);
-        let different = buckets_with_news(&self.context(now), hashes, different);
-        if different.is_empty() {
-            return self.count_agreement(now);
+    /// Compares a peer's bucket hashes and requests the metadata records that differ.
+    pub(super) fn handle_bucket_hashes(&mut self, now: Timestamp, sender: &Sender, hashes: &[u32]) {
+        let differing = differing_buckets(&self.context(now), hashes);
+        self.vouch_for_matching_buckets(now, sender, &differing);
+        let differing = buckets_with_new_records(&self.context(now), hashes, differing);
+        if differing.is_empty() {
+            return self.record_agreement(now);
         }
-        if is_much(&different) {
-            self.parts.initial_sync.begin(now);
+        if needs_full_resync(&differing) {
+            self.components.initial_sync.start(now);
         }
-        let answerer = self.context(now).reply_to(sender);
+        let responder = self.context(now).reply_destination(sender);
         if let Some(id) = sender.member {
-            self.run(now, |parts, cx, _| parts.sync.leave_alone(cx, id));
+            self.with_components(now, |components, cx, _| components.digest_sync.back_off(cx, id));
         }
-        let unasked = self.parts.initial_sync.not_asked_in_this_round(different);
-        let questions = self.parts.sync.questions(&self.context(now), &unasked);
-        self.run(now, |parts, cx, out| parts.initial_sync.spread(cx, &mut parts.dice, answerer, questions, out));
+        let unrequested = self.components.initial_sync.filter_unrequested(differing);
+        let requests = self.components.digest_sync.build_requests(&self.context(now), &unrequested);
+        self.with_components(now, |components, cx, out| {
+            components.initial_sync.distribute_requests(cx, &mut components.rng, responder, requests, out)
+        });
     }
 
     /// Updates the sync state after a response.
-    pub(super) fn count_found(&mut self, now: Timestamp, sender: &Sender, new_cards: usize) {
-        if new_cards >= ANSWER_SMALL / 2 {
-            self.parts.initial_sync.hasten(now);
+    pub(super) fn record_sync_response(&mut self, now: Timestamp, sender: &Sender, new_metadata_count: usize) {
+        if new_metadata_count >= SMALL_RESPONSE_RECORDS / 2 {
+            self.components.initial_sync.expedite_next_round(now);
         }
-        if new_cards > 0 {
-            self.parts.initial_sync.differ();
-            sender.member.into_iter().for_each(|id| self.parts.sync.learned_from(id));
+        if new_metadata_count > 0 {
+            self.components.initial_sync.reset_agreements();
+            sender.member.into_iter().for_each(|id| self.components.digest_sync.reset_backoff(id));
         }
     }
 
-    /// Records that a peer has no card that we lack.
-    pub(super) fn count_agreement(&mut self, now: Timestamp) {
-        if !self.parts.initial_sync.is_newcomer() {
+    /// Records that a peer has no metadata record that we lack.
+    pub(super) fn record_agreement(&mut self, now: Timestamp) {
+        if !self.components.initial_sync.is_joining() {
             return;
         }
-        // On a LAN, agreement follows the first cards within a millisecond, before the live set refreshes.
+        // On a LAN, agreement follows the first metadata records within a millisecond, before the live set refreshes.
         self.refresh_live_set(now);
-        if self.parts.initial_sync.agree(self.live_set.living.len().saturating_sub(1)) {
+        if self.components.initial_sync.record_agreement(self.live_set.live_ids.len().saturating_sub(1)) {
             self.end_initial_sync(now);
         }
     }
 
-    /// Ends the initial sync and broadcasts the local card.
+    /// Ends the initial sync and broadcasts the local metadata.
     fn end_initial_sync(&mut self, now: Timestamp) {
-        self.parts.initial_sync.end(now);
+        self.components.initial_sync.finish(now);
         self.refresh_live_set(now);
-        self.apply(now, Effect::BroadcastLocal(RecordKind::Card));
+        self.apply_effect(now, Effect::BroadcastLocal(RecordKind::Card));
     }
 
     /// Handles the response to our hello.
-    pub(super) fn take_welcome(&mut self, now: Timestamp, address: SocketAddr, session: SessionId) {
-        self.parts.join.answered(address);
+    pub(super) fn handle_welcome(&mut self, now: Timestamp, address: SocketAddr, session: SessionId) {
+        self.components.discovery.record_welcome(address);
         let cx = self.context(now);
-        let lives = |id: &NodeId| {
+        let is_alive = |id: &NodeId| {
             let state = cx.roster.get(*id).map(|host| cx.state_of(*id, host));
             state.is_some_and(|state| !matches!(state, HostState::Left | HostState::Dead))
         };
-        let mut there = cx.others_at(address, cx.me);
-        let known = there.find(|id| cx.roster.session_of(*id) == Some(session) && lives(id));
-        drop(there);
-        if let Some(id) = known {
-            self.heard_from(now, id);
-            self.note_answer(id);
-            if !self.parts.join.is_isolated() {
+        let mut hosts_at_address = cx.other_hosts_at(address, cx.local_id);
+        let known_host = hosts_at_address.find(|id| cx.roster.session_of(*id) == Some(session) && is_alive(id));
+        drop(hosts_at_address);
+        if let Some(id) = known_host {
+            self.record_contact(now, id);
+            self.record_reply(id);
+            if !self.components.discovery.is_isolated() {
                 return;
             }
         }
-        self.parts.join.leave_alone(now, address);
-        // The peer is unknown, has restarted, or may hold a wrong card for us. Send our card and compare digests.
+        self.components.discovery.suppress_hellos(now, address);
+        // The peer is unknown, has restarted, or may hold a wrong metadata record for us. Send our metadata and compare
+        // digests.
         let to = Destination::Stranger { address, session };
-        self.run(now, |parts, cx, out| {
-            parts.initial_sync.ask(cx, to, Message::CardHash { hash: card_hash(cx), confirm: true }, out);
+        self.with_components(now, |components, cx, out| {
+            components.initial_sync.schedule_request(
+                cx,
+                to,
+                Message::CardHash { hash: table_digest(cx), confirm: true },
+                out,
+            );
         });
     }
 }

@@ -17,20 +17,20 @@ use crate::cluster::auth::SessionKeys;
 use crate::model::{Aged, Destination, Message, Record, Sender, SessionId, Timestamp, Urgency};
 
 use super::broadcast::relay::Fanout;
-use super::broadcast::relay_selector::Peers;
+use super::broadcast::relay_selector::PeerSelector;
 use super::context::Effect;
 use super::local::LocalHost;
-use super::repair::digests::{CardRequest, answer_card_hash};
-use super::repair::reports::answer_look;
+use super::repair::digests::{MetadataRequest, handle_digest};
+use super::repair::reports::handle_report_request;
 use super::state::incarnation::IncarnationClock;
 use super::state::live_set::LiveSet;
 use super::state::roster::Roster;
-use super::validate::address::compare;
+use super::validate::address::hosts_matching_welcome;
 use super::{Identity, Input, Output, Settings};
 use dispatch::Components;
 
 /// A step this late means that the process was stopped or suspended, so peers' silence is no evidence of failure.
-const LATE_STEP: Duration = Duration::from_millis(500);
+const STALL_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// One host's gossip state machine.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ pub struct Node {
     clock: IncarnationClock,
     roster: Roster,
     live_set: LiveSet,
-    parts: Components,
+    components: Components,
     /// Outputs of the current step.
     out: Vec<Output>,
     deadline: Timestamp,
@@ -58,106 +58,112 @@ impl Node {
         seed: u64,
     ) -> Self {
         let interval = settings.interval;
-        let own = LocalHost::new(now, identity, keys, wall_seconds, interval);
+        let local_host = LocalHost::new(now, identity, keys, wall_seconds, interval);
         let mut node = Self {
             settings,
             clock: IncarnationClock::new(now, wall_seconds),
             roster: Roster::default(),
             live_set: LiveSet::new(now, interval),
-            parts: Components::new(now, own, interval, seed),
+            components: Components::new(now, local_host, interval, seed),
             out: Vec::new(),
             deadline: now,
         };
-        node.run(now, |parts, cx, out| parts.own.renew_card(cx, out));
+        node.with_components(now, |components, cx, out| components.local_host.renew_metadata(cx, out));
         node
     }
 
     /// Processes one input and appends the resulting actions to `out`. Never fails or blocks.
     pub fn step(&mut self, now: Timestamp, input: Input, out: &mut Vec<Output>) {
-        if now.since(self.deadline) > LATE_STEP {
-            self.forget_silences(now);
-            self.parts.join.wake(now);
+        if now.since(self.deadline) > STALL_THRESHOLD {
+            self.reset_silence_timers(now);
+            self.components.discovery.reset_isolation_timer(now);
         }
         self.refresh_if_due(now);
         match input {
             Input::Tick => self.tick(now),
-            Input::Measured(statement) => {
-                self.run(now, |parts, cx, out| parts.own.take_statement(cx, statement, out));
+            Input::SampleTaken(sample) => {
+                self.with_components(now, |components, cx, out| components.local_host.handle_sample(cx, sample, out));
             }
-            Input::Received { sender, lag, message } => self.receive(now, &sender, lag, message),
-            Input::Welcomed { address, session } => {
-                self.parts.diagnostics.welcomed(address);
-                let released = self.run(now, |parts, cx, out| parts.validator.answered(cx, address, session, out));
+            Input::Received { sender, queue_delay, message } => self.handle_message(now, &sender, queue_delay, message),
+            Input::WelcomeReceived { address, session } => {
+                self.components.diagnostics.handle_welcome(address);
+                let released = self.with_components(now, |components, cx, out| {
+                    components.validator.handle_welcome(cx, address, session, out)
+                });
                 if let Some(released) = released {
-                    self.take_released(now, released);
+                    self.merge_released(now, released);
                 }
-                for id in self.run(now, |_, cx, out| compare(cx, address, session, out)) {
-                    self.prove(id);
+                for id in self.with_components(now, |_, cx, out| hosts_matching_welcome(cx, address, session, out)) {
+                    self.verify_by_handshake(id);
                 }
-                self.take_welcome(now, address, session);
+                self.handle_welcome(now, address, session);
             }
-            Input::Refused { address } => self.refused(now, address),
-            Input::Strayed { from } => {
-                self.run(now, |parts, cx, out| parts.reconnect.stray(cx, from, out));
+            Input::PortUnreachable { address } => self.handle_port_unreachable(now, address),
+            Input::StrayDatagram { source: from } => {
+                self.with_components(now, |components, cx, out| components.reconnect.handle_stray(cx, from, out));
             }
-            Input::Seeds(seeds) => self.parts.join.set_seeds(seeds, now),
-            Input::Reload { valid, slow, key_ids } => {
-                self.settings.valid = valid;
-                self.parts.sync.forget_refused();
-                self.drop_invalid();
-                self.run(now, |parts, cx, out| parts.own.take_settings_and_keys(cx, slow, key_ids, out));
+            Input::Seeds(seeds) => self.components.discovery.set_seeds(seeds, now),
+            Input::Reload { allowed_networks, metadata_facts, key_ids } => {
+                self.settings.allowed_networks = allowed_networks;
+                self.components.digest_sync.clear_rejected();
+                self.remove_disallowed_hosts();
+                self.with_components(now, |components, cx, out| {
+                    components.local_host.apply_reload(cx, metadata_facts, key_ids, out)
+                });
             }
-            Input::Restate => self.run(now, |parts, _, out| parts.own.restate(out)),
-            Input::Moved(identity) => {
-                if !self.parts.own.is_at(&identity) {
-                    self.run(now, |parts, _, out| parts.own.depart(out));
+            Input::LocalStateChanged => {
+                self.with_components(now, |components, _, out| components.local_host.broadcast_state_change(out))
+            }
+            Input::AddressChanged(identity) => {
+                if !self.components.local_host.has_same_socket(&identity) {
+                    self.with_components(now, |components, _, out| components.local_host.depart(out));
                 }
-                self.run(now, |parts, cx, out| parts.own.take_identity(cx, identity, out));
+                self.with_components(now, |components, cx, out| components.local_host.set_identity(cx, identity, out));
             }
             Input::ClockJumped { wall_seconds } => {
-                let hint = self.clock.jump(now, wall_seconds).unwrap_or_default();
-                self.run(now, |parts, _, out| parts.own.begin_incarnation(hint, out));
-                self.forget_silences(now);
-                self.parts.initial_sync.begin(now);
+                let hint = self.clock.handle_jump(now, wall_seconds).unwrap_or_default();
+                self.with_components(now, |components, _, out| components.local_host.begin_incarnation(hint, out));
+                self.reset_silence_timers(now);
+                self.components.initial_sync.start(now);
             }
-            Input::SessionSpent => self.apply(now, Effect::ReplaceSession),
-            Input::SessionDrawn(keys) => {
-                self.run(now, |parts, cx, out| parts.own.take_session(cx, keys, out));
+            Input::SessionExhausted => self.apply_effect(now, Effect::ReplaceSession),
+            Input::SessionGenerated(keys) => {
+                self.with_components(now, |components, cx, out| components.local_host.set_session(cx, keys, out));
             }
-            Input::Examine => {
+            Input::StartConnectivityTest => {
                 // Include peers that have only just joined.
                 self.refresh_live_set(now);
-                self.run(now, |parts, cx, out| {
-                    parts.diagnostics.begin(cx, parts.join.seeds(), &mut parts.dice, out);
+                self.with_components(now, |components, cx, out| {
+                    components.diagnostics.start(cx, components.discovery.seeds(), &mut components.rng, out);
                 });
             }
             Input::Leave => {
                 self.refresh_live_set(now);
-                self.run(now, |parts, _, out| parts.own.depart(out));
-                for (to, message) in self.parts.outbox.take_all(now) {
+                self.with_components(now, |components, _, out| components.local_host.depart(out));
+                for (to, message) in self.components.outbox.take_all(now) {
                     self.send(now, to, message);
                 }
             }
         }
-        for (to, message) in self.parts.outbox.take_due(now) {
+        for (to, message) in self.components.outbox.take_due(now) {
             self.send(now, to, message);
         }
-        self.deadline = self.plan_tick(now);
+        self.deadline = self.schedule_tick(now);
         out.append(&mut self.out);
     }
 
     /// Chooses the time of the next tick. Waking costs more than most timers' work, so a timer that may already run
     /// does so now, while the process is awake.
-    fn plan_tick(&mut self, now: Timestamp) -> Timestamp {
-        if self.parts.ready() <= now {
+    fn schedule_tick(&mut self, now: Timestamp) -> Timestamp {
+        if self.components.ready_at() <= now {
             return now;
         }
-        let others = self.parts.due(&self.context(now)).min(self.live_set.due());
-        if self.parts.detector.due().is_some_and(|due| due < others) {
-            self.run(now, |parts, cx, _| parts.detector.postpone(cx));
+        let other_deadline = self.components.deadline(&self.context(now)).min(self.live_set.deadline());
+        if self.components.detector.deadline().is_some_and(|deadline| deadline < other_deadline) {
+            self.with_components(now, |components, cx, _| components.detector.postpone(cx));
         }
         // A deadline in the past would make the next step look like a stall.
-        self.parts.detector.due().map_or(others, |due| due.min(others)).max(now)
+        self.components.detector.deadline().map_or(other_deadline, |deadline| deadline.min(other_deadline)).max(now)
     }
 
     /// When the next [`Input::Tick`] is due.
@@ -167,119 +173,137 @@ impl Node {
     }
 
     fn tick(&mut self, now: Timestamp) {
-        self.run(now, |parts, cx, out| parts.own.tick(cx, &mut parts.dice, out));
-        self.run(now, |parts, cx, out| parts.detector.tick(cx, out));
-        self.run(now, |parts, cx, out| parts.indirect_probes.tick(cx, out));
-        self.run(now, |parts, cx, out| parts.suspicions.tick(cx, out));
-        self.run(now, |parts, cx, out| parts.reach.tick(cx, out));
-        self.run(now, |parts, cx, _| {
-            let Components { relay, validator, dice, first_hops, reach, outbox, .. } = parts;
-            relay.tick(cx, |id| validator.is_waiting(id), &mut Fanout { dice, first_hops, reach, outbox });
+        self.with_components(now, |components, cx, out| components.local_host.tick(cx, &mut components.rng, out));
+        self.with_components(now, |components, cx, out| components.detector.tick(cx, out));
+        self.with_components(now, |components, cx, out| components.indirect_probes.tick(cx, out));
+        self.with_components(now, |components, cx, out| components.suspicions.tick(cx, out));
+        self.with_components(now, |components, cx, out| components.reachability.tick(cx, out));
+        self.with_components(now, |components, cx, _| {
+            let Components { relay, validator, rng, relay_selector, reachability, outbox, .. } = components;
+            relay.tick(
+                cx,
+                |id| validator.has_pending_metadata(id),
+                &mut Fanout { rng, relay_selector, reachability, outbox },
+            );
         });
-        self.run_join(now);
-        for released in self.run(now, |parts, cx, out| parts.validator.tick(cx, out)) {
-            self.take_released(now, released);
+        self.tick_join(now);
+        for released in self.with_components(now, |components, cx, out| components.validator.tick(cx, out)) {
+            self.merge_released(now, released);
         }
-        for id in self.run(now, |parts, cx, out| parts.corroboration.tick(cx, &mut parts.validator, out)) {
-            self.forget(id);
+        for id in self.with_components(now, |components, cx, out| {
+            components.corroboration.tick(cx, &mut components.validator, out)
+        }) {
+            self.dismiss_host(id);
         }
-        self.run(now, |parts, cx, out| parts.reconnect.tick(cx, out));
-        self.run(now, |parts, cx, out| {
-            let peers = Peers { first_hops: &parts.first_hops, reach: &parts.reach };
-            parts.repair.tick(cx, &mut parts.dice, &peers, out);
+        self.with_components(now, |components, cx, out| components.reconnect.tick(cx, out));
+        self.with_components(now, |components, cx, out| {
+            let peer_selector =
+                PeerSelector { relay_selector: &components.relay_selector, reachability: &components.reachability };
+            components.report_repair.tick(cx, &mut components.rng, &peer_selector, out);
         });
-        self.run(now, |parts, cx, out| {
-            let confirm = !parts.corroboration.is_quiet();
-            let peers = Peers { first_hops: &parts.first_hops, reach: &parts.reach };
-            parts.sync.tick(cx, &mut parts.dice, &peers, confirm, out);
+        self.with_components(now, |components, cx, out| {
+            let confirm = !components.corroboration.is_empty();
+            let peer_selector =
+                PeerSelector { relay_selector: &components.relay_selector, reachability: &components.reachability };
+            components.digest_sync.tick(cx, &mut components.rng, &peer_selector, confirm, out);
         });
-        self.run(now, |parts, cx, out| parts.diagnostics.tick(cx, out));
+        self.with_components(now, |components, cx, out| components.diagnostics.tick(cx, out));
     }
 
-    fn receive(&mut self, now: Timestamp, sender: &Sender, lag: Duration, message: Message) {
+    fn handle_message(&mut self, now: Timestamp, sender: &Sender, queue_delay: Duration, message: Message) {
         if let Some(id) = sender.member {
             // Record the response first, or the peer would be classified as alive but unreachable.
             if matches!(message, Message::Pong { .. }) {
-                self.note_answer(id);
+                self.record_reply(id);
             }
-            self.heard_a_member(now);
-            self.heard_from(now, id);
+            self.record_member_contact(now);
+            self.record_contact(now, id);
         }
         match message {
             Message::Handover { bits, urgency, records } => {
-                let mut taken = self.take(now, sender, lag, records);
-                self.run(now, |parts, cx, _| {
-                    // The group got this card by initial sync too. Any member that did not will request it on the next
-                    // report.
-                    taken.origins.retain(|item| !parts.initial_sync.have_brought(cx, item));
-                    parts.relay.hold(cx, sender.member, bits, urgency, &taken.origins);
+                let mut outcome = self.merge_records(now, sender, queue_delay, records);
+                self.with_components(now, |components, cx, _| {
+                    // The group got this metadata record by initial sync too. Any member that did not will request it
+                    // on the next report.
+                    outcome.relayable.retain(|record_ref| !components.initial_sync.was_synced(cx, record_ref));
+                    components.relay.enqueue(cx, sender.member, bits, urgency, &outcome.relayable);
                 });
             }
             Message::Bundle { records } => {
-                self.take(now, sender, lag, records);
+                self.merge_records(now, sender, queue_delay, records);
             }
             Message::Found { records } => {
-                let taken = self.take(now, sender, lag, records);
-                self.count_found(now, sender, taken.new_cards);
+                let outcome = self.merge_records(now, sender, queue_delay, records);
+                self.record_sync_response(now, sender, outcome.new_metadata_count);
             }
             Message::Look { known } => {
                 // Only a request for our report alone is a complaint about the relay.
-                let is_missed = matches!(&known[..], [known] if known.id == self.id());
-                if let Some(asker) = sender.member.filter(|_| is_missed) {
-                    self.run(now, |parts, cx, _| parts.first_hops.is_missed_by(cx, asker));
+                let is_complaint = matches!(&known[..], [known] if known.id == self.id());
+                if let Some(requester) = sender.member.filter(|_| is_complaint) {
+                    self.with_components(now, |components, cx, _| {
+                        components.relay_selector.record_complaint(cx, requester)
+                    });
                 }
-                let asker = self.context(now).reply_to(sender);
-                self.run(now, |_, cx, out| answer_look(cx, asker, &known, out));
+                let requester = self.context(now).reply_destination(sender);
+                self.with_components(now, |_, cx, out| handle_report_request(cx, requester, &known, out));
             }
             Message::CardHash { hash, confirm } => {
-                self.run(now, |_, cx, out| answer_card_hash(cx, sender, hash, confirm, out));
+                self.with_components(now, |_, cx, out| handle_digest(cx, sender, hash, confirm, out));
             }
             Message::Agree => {
-                self.vouches_for_all(now, sender);
-                self.count_agreement(now);
+                self.vouch_for_digest(now, sender);
+                self.record_agreement(now);
             }
-            Message::Busy => self.parts.initial_sync.differ(),
-            Message::Buckets { hashes } => self.take_buckets(now, sender, &hashes),
+            Message::Busy => self.components.initial_sync.reset_agreements(),
+            Message::Buckets { hashes } => self.handle_bucket_hashes(now, sender, &hashes),
             Message::AskCards { from, to, known } => {
-                let (asker, member) = (self.context(now).reply_to(sender), sender.member);
-                let asked = CardRequest { asker, member, from, to, known: &known };
-                self.run(now, |parts, cx, out| parts.sync.answer_cards(cx, &mut parts.dice, &asked, out));
+                let (requester, member) = (self.context(now).reply_destination(sender), sender.member);
+                let request = MetadataRequest { requester, member, from, to, known: &known };
+                self.with_components(now, |components, cx, out| {
+                    components.digest_sync.handle_range_request(cx, &mut components.rng, &request, out)
+                });
             }
             Message::WantCards { ids } => {
-                let asker = self.context(now).reply_to(sender);
-                self.run(now, |parts, cx, out| parts.sync.answer_wanted(cx, asker, &ids, out));
+                let requester = self.context(now).reply_destination(sender);
+                self.with_components(now, |components, cx, out| {
+                    components.digest_sync.handle_id_request(cx, requester, &ids, out)
+                });
             }
             Message::Heartbeat => {
                 if let Some(id) = sender.member {
-                    self.run(now, |parts, cx, out| parts.detector.heartbeat_came(cx, id, out));
+                    self.with_components(now, |components, cx, out| components.detector.handle_heartbeat(cx, id, out));
                 }
             }
             // Pongs are handled above; reservations and history are handled outside gossip.
             Message::Pong { .. } | Message::Claim(_) | Message::Claimed { .. } | Message::Past(_) => {}
             Message::Ping { token } => {
                 if let Some(id) = sender.member {
-                    self.run(now, |parts, cx, _| parts.detector.note_heartbeat(cx, id));
-                    self.parts.diagnostics.pinged(id, token);
+                    self.with_components(now, |components, cx, _| components.detector.record_heartbeat(cx, id));
+                    self.components.diagnostics.handle_ping(id, token);
                 }
-                self.send(now, self.context(now).reply_to(sender), Message::Pong { token });
+                self.send(now, self.context(now).reply_destination(sender), Message::Pong { token });
             }
-            Message::Inquire(inquiry) => self.take_inquiry(now, self.context(now).reply_to(sender), inquiry),
+            Message::Inquire(inquiry) => self.handle_inquiry(now, self.context(now).reply_destination(sender), inquiry),
             Message::Answer { token, verdict } => {
                 if let Some(id) = sender.member {
-                    self.run(now, |parts, _, out| parts.detector.take_verdict(now, id, token, verdict, out));
+                    self.with_components(now, |components, _, out| {
+                        components.detector.handle_verdict(now, id, token, verdict, out)
+                    });
                 }
             }
             Message::YourVersion { version } => {
-                self.run(now, |parts, cx, out| parts.own.hear_version(cx, version, out));
+                self.with_components(now, |components, cx, out| {
+                    components.local_host.handle_reported_version(cx, version, out)
+                });
             }
         }
     }
 
-    fn refused(&mut self, now: Timestamp, address: SocketAddr) {
-        self.parts.diagnostics.refused(address);
-        if let Some(id) = self.context(now).living_at(address) {
-            self.fan_out(now, |relay, cx, by| relay.hand_over_elsewhere(cx, id, by));
-            self.parts.detector.is_refused(now, id);
+    fn handle_port_unreachable(&mut self, now: Timestamp, address: SocketAddr) {
+        self.components.diagnostics.handle_port_unreachable(address);
+        if let Some(id) = self.context(now).live_host_at(address) {
+            self.fan_out(now, |relay, cx, fanout| relay.retry_with_other_relay(cx, id, fanout));
+            self.components.detector.handle_port_unreachable(now, id);
         }
     }
 
@@ -288,10 +312,10 @@ impl Node {
         if let Message::CardHash { .. } = message
             && let Some(session) = self.session_of(&to)
         {
-            self.parts.corroboration.compare(now, session);
+            self.components.corroboration.record_comparison(now, session);
         }
         if let Destination::Member(id) = to {
-            self.parts.detector.note_told(now, id);
+            self.components.detector.record_sent(now, id);
         }
         self.out.push(Output::Send { to, message });
     }
@@ -304,7 +328,7 @@ impl Node {
     }
 
     /// Queues a large response in the outbox.
-    fn send_found(&mut self, now: Timestamp, to: Destination, records: Vec<Aged<Record>>) {
-        self.parts.outbox.push(now, Urgency::Urgent, to, Message::Found { records });
+    fn queue_response(&mut self, now: Timestamp, to: Destination, records: Vec<Aged<Record>>) {
+        self.components.outbox.push(now, Urgency::Urgent, to, Message::Found { records });
     }
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use crate::cluster::gossip::state::roster::Roster;
-use crate::cluster::gossip::test_records::{card, endpoint, identity, report, session, settings};
+use crate::cluster::gossip::test_records::{endpoint, identity, metadata, report, session, settings};
 use crate::cluster::gossip::{HOSTS_MAX, Identity, Input, Node, Output, Settings};
 use crate::model::{
-    Age, Aged, Body, Card, Departure, Endpoint, HostState, Inquiry, Known, Message, NetworkList, NodeId, Record,
-    Report, Sender, Statement, Suspicion, Timestamp, UnknownRecord, Urgency, Verdict, Version,
+    Age, Aged, Body, Departure, Endpoint, HostMetadata, HostState, Inquiry, KnownVersion, LocalSample, Message,
+    NetworkList, NodeId, Record, Report, Sender, Suspicion, Timestamp, UnknownRecord, Urgency, Verdict, Version,
 };
 
 /// Cases per property, including in CI.
@@ -26,17 +26,17 @@ fn versions() -> impl Strategy<Value = Version> {
     prop_oneof![8 => small, 1 => Just(Version::MAX)]
 }
 
-fn tails() -> impl Strategy<Value = Body> {
+fn record_tails() -> impl Strategy<Value = Body> {
     prop_oneof![3 => Just(Body::default()), 1 => any::<[u8; 4]>().prop_map(|bytes| Body(bytes.into()))]
 }
 
 /// Records with few distinct hosts and versions, so that they collide.
 fn records(hosts: u8) -> impl Strategy<Value = Record> {
-    (0..hosts, versions(), tails(), 0u8..3, 0u32..5).prop_map(move |(host, version, tail, content, kind)| {
+    (0..hosts, versions(), record_tails(), 0u8..3, 0u32..5).prop_map(move |(host, version, tail, content, kind)| {
         let id = endpoint(host).id();
         match kind {
             0 => Record::Report(report(host, version, content, tail)),
-            1 => Record::Card(Box::new(card(host, version, tail))),
+            1 => Record::Card(Box::new(metadata(host, version, tail))),
             2 => Record::Departure(Departure { id, version, end: None, tail }),
             3 => Record::Suspicion(Suspicion { id, version, by: endpoint(host / 2).id(), signature: None, tail }),
             _ => Record::Unknown(UnknownRecord { kind: 9 + u32::from(content), id, version, body: tail }),
@@ -48,20 +48,21 @@ fn records(hosts: u8) -> impl Strategy<Value = Record> {
 fn messages(hosts: u8, records_max: usize) -> impl Strategy<Value = Message> {
     let aged = (records(hosts), prop_oneof![6 => Just(0u32), 2 => 0u32..10_000, 1 => any::<u32>()])
         .prop_map(|(value, age)| Aged { age: Age::from_hundredths(age), value });
-    let told = (prop::collection::vec(aged, 0..records_max), 0u8..4, any::<u8>());
-    let told = told.prop_map(|(records, kind, bits)| match kind {
-        0 => Message::Handover { bits: bits % 49, urgency: Urgency::Urgent, records },
-        1 => Message::Handover { bits: bits % 49, urgency: Urgency::Routine, records },
+    let record_messages = (prop::collection::vec(aged, 0..records_max), 0u8..4, any::<u8>());
+    let record_messages = record_messages.prop_map(|(records, kind, prefix_bits)| match kind {
+        0 => Message::Handover { bits: prefix_bits % 49, urgency: Urgency::Urgent, records },
+        1 => Message::Handover { bits: prefix_bits % 49, urgency: Urgency::Routine, records },
         2 => Message::Bundle { records },
         _ => Message::Found { records },
     });
-    let known = prop::collection::vec((0..hosts, versions()), 0..Message::ASKED_MAX);
-    let asked = (known, any::<[u8; 6]>(), any::<[u8; 6]>(), any::<u64>(), 0u8..10);
-    let asked = asked.prop_map(|(known, from, to, number, kind)| {
+    let known = prop::collection::vec((0..hosts, versions()), 0..Message::REQUESTED_HOSTS_MAX);
+    let control_messages = (known, any::<[u8; 6]>(), any::<[u8; 6]>(), any::<u64>(), 0u8..10);
+    let control_messages = control_messages.prop_map(|(known, from, to, number, kind)| {
         let id = |host: u8| endpoint(host).id();
         let version = known.first().map(|(_, version)| *version).unwrap_or_default();
         let suspect = known.first().map_or(id(0), |(host, _)| id(*host));
-        let known: Vec<Known> = known.into_iter().map(|(host, version)| Known { id: id(host), version }).collect();
+        let known: Vec<KnownVersion> =
+            known.into_iter().map(|(host, version)| KnownVersion { id: id(host), version }).collect();
         let token = number as u32;
         match kind {
             0 => Message::Look { known },
@@ -76,78 +77,79 @@ fn messages(hosts: u8, records_max: usize) -> impl Strategy<Value = Message> {
             _ => Message::Agree,
         }
     });
-    prop_oneof![2 => told, 1 => asked]
+    prop_oneof![2 => record_messages, 1 => control_messages]
 }
 
 /// A node, its clock, and the largest output count of any step.
-struct Bench {
+struct Harness {
     node: Node,
     now: Timestamp,
-    widest: usize,
+    max_outputs: usize,
 }
 
-impl Bench {
+impl Harness {
     fn new(hosts_max: usize) -> Self {
         let now = Timestamp::from_micros(1_000_000_000);
-        let mut bench = Self {
+        let mut harness = Self {
             node: Node::new(now, settings(hosts_max), identity(200), session(200).into(), 3, 1),
             now,
-            widest: 0,
+            max_outputs: 0,
         };
-        bench.step(Input::Tick);
-        bench.step(Input::Measured(Statement::default()));
-        bench
+        harness.step(Input::Tick);
+        harness.step(Input::SampleTaken(LocalSample::default()));
+        harness
     }
 
     fn step(&mut self, input: Input) -> Vec<Output> {
         let mut out = Vec::new();
         self.node.step(self.now, input, &mut out);
-        assert!(self.node.next_deadline() >= self.now, "a step that is overdue at once would count as a sleep");
-        self.widest = self.widest.max(out.len());
+        assert!(self.node.next_deadline() >= self.now, "a deadline in the past would look like a stall");
+        self.max_outputs = self.max_outputs.max(out.len());
         out
     }
 
-    fn hear(&mut self, from: u8, message: Message) -> Vec<Output> {
-        let member = Some(endpoint(from).id());
-        let sender = Sender { address: endpoint(from).socket(), session: session(from), member };
-        self.step(Input::Received { sender, lag: Duration::ZERO, message })
+    fn receive(&mut self, sender_number: u8, message: Message) -> Vec<Output> {
+        let member = Some(endpoint(sender_number).id());
+        let sender = Sender { address: endpoint(sender_number).socket(), session: session(sender_number), member };
+        self.step(Input::Received { sender, queue_delay: Duration::ZERO, message })
     }
 
-    fn introduce(&mut self, host: u8, version: Version) {
-        let card = Record::Card(Box::new(card(host, version, Body::default())));
+    fn add_host(&mut self, host: u8, version: Version) {
+        let metadata = Record::Card(Box::new(metadata(host, version, Body::default())));
         let report = Record::Report(report(host, version, 0, Body::default()));
-        let records = [card, report].map(|value| Aged { age: Age::default(), value }).to_vec();
-        self.hear(host, Message::Bundle { records });
-        self.answers(host);
+        let records = [metadata, report].map(|value| Aged { age: Age::default(), value }).to_vec();
+        self.receive(host, Message::Bundle { records });
+        self.receive_welcome(host);
     }
 
     /// Delivers a welcome from `host`.
-    fn answers(&mut self, host: u8) {
-        self.step(Input::Welcomed { address: endpoint(host).socket(), session: session(host) });
+    fn receive_welcome(&mut self, host: u8) {
+        self.step(Input::WelcomeReceived { address: endpoint(host).socket(), session: session(host) });
     }
 
-    /// Runs for `span` without incoming traffic.
-    fn run(&mut self, span: Duration) -> Vec<Output> {
-        let end = self.now.after(span);
-        let mut all = Vec::new();
+    /// Runs for `duration` without incoming traffic.
+    fn run(&mut self, duration: Duration) -> Vec<Output> {
+        let end = self.now.after(duration);
+        let mut outputs = Vec::new();
         while self.node.next_deadline() <= end {
             self.now = self.now.max(self.node.next_deadline());
-            all.extend(self.step(Input::Tick));
-            let measured = all.iter().rev().take(self.widest).any(|output| *output == Output::Measure);
-            if measured {
-                all.retain(|output| *output != Output::Measure);
+            outputs.extend(self.step(Input::Tick));
+            let is_sample_requested =
+                outputs.iter().rev().take(self.max_outputs).any(|output| *output == Output::TakeSample);
+            if is_sample_requested {
+                outputs.retain(|output| *output != Output::TakeSample);
                 // A sample that starts an incarnation requests another sample.
-                let mut again = true;
-                while again {
-                    let mut out = self.step(Input::Measured(Statement::default()));
-                    again = out.contains(&Output::Measure);
-                    out.retain(|output| *output != Output::Measure);
-                    all.append(&mut out);
+                let mut needs_sample = true;
+                while needs_sample {
+                    let mut out = self.step(Input::SampleTaken(LocalSample::default()));
+                    needs_sample = out.contains(&Output::TakeSample);
+                    out.retain(|output| *output != Output::TakeSample);
+                    outputs.append(&mut out);
                 }
             }
         }
         self.now = end;
-        all
+        outputs
     }
 
     fn state(&self, host: u8) -> Option<HostState> {
@@ -161,61 +163,61 @@ proptest! {
 
     #[test]
     fn merging_is_commutative_associative_and_idempotent(
-        heard in prop::collection::vec((records(3), 0i64..4), 1..12),
-        order in any::<u64>(),
+        inputs in prop::collection::vec((records(3), 0i64..4), 1..12),
+        shuffle_seed in any::<u64>(),
     ) {
         let now = Timestamp::from_micros(100);
-        let merge = |roster: &mut Roster, (record, made): &(Record, i64)| {
-            roster.merge(now, Timestamp::from_micros(*made), record.clone());
+        let merge = |roster: &mut Roster, (record, created_at): &(Record, i64)| {
+            roster.merge(now, Timestamp::from_micros(*created_at), record.clone());
         };
         let mut in_order = Roster::default();
-        heard.iter().for_each(|one| merge(&mut in_order, one));
-        let mut shuffled = heard.clone();
-        crate::model::Dice::new(order).shuffle(&mut shuffled);
-        let mut otherwise = Roster::default();
+        inputs.iter().for_each(|input| merge(&mut in_order, input));
+        let mut shuffled = inputs.clone();
+        crate::model::SeededRng::new(shuffle_seed).shuffle(&mut shuffled);
+        let mut reordered = Roster::default();
         // Merge half of the records twice.
-        shuffled.iter().chain(&shuffled[..shuffled.len() / 2]).for_each(|one| merge(&mut otherwise, one));
-        prop_assert_eq!(in_order.slots(), otherwise.slots());
+        shuffled.iter().chain(&shuffled[..shuffled.len() / 2]).for_each(|input| merge(&mut reordered, input));
+        prop_assert_eq!(in_order.merged_records(), reordered.merged_records());
     }
 
     #[test]
-    fn no_input_makes_a_host_forget_a_living_one(
-        heard in prop::collection::vec((0u8..8, messages(4, 6)), 1..20),
+    fn no_input_removes_a_live_host(
+        inputs in prop::collection::vec((0u8..8, messages(4, 6)), 1..20),
     ) {
-        let mut bench = Bench::new(6);
+        let mut harness = Harness::new(6);
         for host in 0..4 {
-            bench.introduce(host, Version { incarnation: 4, sequence: 1 });
+            harness.add_host(host, Version { incarnation: 4, sequence: 1 });
         }
-        for (from, message) in heard {
-            bench.hear(from, message);
-            bench.run(Duration::from_millis(30));
+        for (sender_number, message) in inputs {
+            harness.receive(sender_number, message);
+            harness.run(Duration::from_millis(30));
         }
         for host in 0..4 {
-            prop_assert!(bench.state(host).is_some(), "host {} was forgotten", host);
+            prop_assert!(harness.state(host).is_some(), "host {} was forgotten", host);
             // The host supersedes the forged records if a higher incarnation exists.
-            let held = bench.node.held_version(endpoint(host).id());
-            if let Some(above) = held.next_life() {
-                bench.introduce(host, above);
-                prop_assert_eq!(bench.state(host), Some(HostState::Fresh));
+            let stored = harness.node.stored_version(endpoint(host).id());
+            if let Some(next_version) = stored.next_incarnation() {
+                harness.add_host(host, next_version);
+                prop_assert_eq!(harness.state(host), Some(HostState::Fresh));
             }
         }
     }
 
     #[test]
-    fn only_the_owner_raises_its_version(
-        heard in prop::collection::vec((0u8..4, records(4)), 1..30),
+    fn only_owner_raises_its_version(
+        inputs in prop::collection::vec((0u8..4, records(4)), 1..30),
     ) {
-        let mut bench = Bench::new(HOSTS_MAX);
+        let mut harness = Harness::new(HOSTS_MAX);
         let mut highest = [Version::default(); 4];
-        for (from, value) in heard {
+        for (sender_number, value) in inputs {
             let owner = (0..4u8).find(|host| endpoint(*host).id() == value.id()).unwrap_or_default();
             if !matches!(value, Record::Suspicion(_)) {
                 highest[usize::from(owner)] = highest[usize::from(owner)].max(value.version());
             }
-            bench.hear(from, Message::Bundle { records: vec![Aged { age: Age::default(), value }] });
-            bench.run(Duration::from_millis(30));
+            harness.receive(sender_number, Message::Bundle { records: vec![Aged { age: Age::default(), value }] });
+            harness.run(Duration::from_millis(30));
             for host in 0..4u8 {
-                prop_assert!(bench.node.held_version(endpoint(host).id()) <= highest[usize::from(host)]);
+                prop_assert!(harness.node.stored_version(endpoint(host).id()) <= highest[usize::from(host)]);
             }
         }
     }
@@ -223,37 +225,37 @@ proptest! {
     #[test]
     fn memory_and_outputs_are_bounded(
         hosts_max in 2usize..12,
-        heard in prop::collection::vec((any::<u8>(), messages(199, 40)), 1..20),
+        inputs in prop::collection::vec((any::<u8>(), messages(199, 40)), 1..20),
     ) {
-        let mut bench = Bench::new(hosts_max);
-        for (from, message) in heard {
-            bench.hear(from, message);
-            bench.run(Duration::from_millis(700));
-            prop_assert!(bench.node.roster.len() <= hosts_max);
+        let mut harness = Harness::new(hosts_max);
+        for (sender_number, message) in inputs {
+            harness.receive(sender_number, message);
+            harness.run(Duration::from_millis(700));
+            prop_assert!(harness.node.roster.len() <= hosts_max);
         }
-        prop_assert!(bench.widest <= OUTPUTS_MAX, "{} outputs in one step", bench.widest);
+        prop_assert!(harness.max_outputs <= OUTPUTS_MAX, "{} outputs in one step", harness.max_outputs);
     }
 
     #[test]
-    fn what_an_unknown_tail_holds_comes_out_of_a_relay_unchanged(bytes in any::<[u8; 9]>(), kind in 9u32..99) {
-        let mut bench = Bench::new(HOSTS_MAX);
+    fn unknown_fields_are_relayed_unchanged(bytes in any::<[u8; 9]>(), kind in 9u32..99) {
+        let mut harness = Harness::new(HOSTS_MAX);
         // Add enough hosts to form groups.
         for host in 0..60 {
-            bench.introduce(host, Version { incarnation: 4, sequence: 1 });
+            harness.add_host(host, Version { incarnation: 4, sequence: 1 });
         }
-        bench.run(Duration::from_millis(100));
-        let (me, version) = (bench.node.id(), Version { incarnation: 4, sequence: 2 });
-        let shared = |host: &u8| crate::cluster::gossip::state::groups::shared_bits(endpoint(*host).id(), me);
-        let origin = (0..60).min_by_key(shared).unwrap();
+        harness.run(Duration::from_millis(100));
+        let (local_id, version) = (harness.node.id(), Version { incarnation: 4, sequence: 2 });
+        let shared_bits = |host: &u8| crate::cluster::gossip::state::groups::shared_bits(endpoint(*host).id(), local_id);
+        let origin = (0..60).min_by_key(shared_bits).unwrap();
         let tail = Body(bytes.into());
-        let said = BTreeSet::from([
+        let sent = BTreeSet::from([
             Record::Report(report(origin, version, 3, tail.clone())),
             Record::Unknown(UnknownRecord { kind, id: endpoint(origin).id(), version, body: tail }),
         ]);
-        let records = said.iter().map(|value| Aged { age: Age::default(), value: value.clone() }).collect();
-        bench.hear(origin, Message::Handover { bits: bench.node.live_set.bits, urgency: Urgency::Routine, records });
-        let told = bench.run(Duration::from_secs(8));
-        let relayed: BTreeSet<Record> = told
+        let records = sent.iter().map(|value| Aged { age: Age::default(), value: value.clone() }).collect();
+        harness.receive(origin, Message::Handover { bits: harness.node.live_set.prefix_bits, urgency: Urgency::Routine, records });
+        let outputs = harness.run(Duration::from_secs(8));
+        let relayed: BTreeSet<Record> = outputs
             .into_iter()
             .filter_map(|output| match output {
                 Output::Send { message: Message::Bundle { records }, .. } => Some(records),
@@ -263,101 +265,104 @@ proptest! {
             .map(|aged| aged.value)
             .filter(|record| record.id() == endpoint(origin).id())
             .collect();
-        prop_assert_eq!(relayed, said);
+        prop_assert_eq!(relayed, sent);
     }
 }
 
 #[test]
-fn a_host_that_hears_of_itself_with_a_higher_version_goes_above_it() {
-    let mut bench = Bench::new(HOSTS_MAX);
-    bench.introduce(1, Version { incarnation: 1, sequence: 1 });
-    let me = bench.node.id();
-    let forged =
-        Record::Report(Report { id: me, ..report(200, Version { incarnation: 900, sequence: 7 }, 0, Body::default()) });
-    bench.hear(1, Message::Bundle { records: vec![Aged { age: Age::default(), value: forged }] });
-    assert_eq!(bench.node.held_version(me), Version { incarnation: 901, sequence: 1 });
+fn host_supersedes_forged_higher_version() {
+    let mut harness = Harness::new(HOSTS_MAX);
+    harness.add_host(1, Version { incarnation: 1, sequence: 1 });
+    let local_id = harness.node.id();
+    let forged = Record::Report(Report {
+        id: local_id,
+        ..report(200, Version { incarnation: 900, sequence: 7 }, 0, Body::default())
+    });
+    harness.receive(1, Message::Bundle { records: vec![Aged { age: Age::default(), value: forged }] });
+    assert_eq!(harness.node.stored_version(local_id), Version { incarnation: 901, sequence: 1 });
 }
 
 #[test]
-fn a_host_that_cannot_go_above_takes_another_id() {
-    let mut bench = Bench::new(HOSTS_MAX);
-    bench.introduce(1, Version { incarnation: 1, sequence: 1 });
-    let before = bench.node.id();
+fn forged_max_version_forces_new_id() {
+    let mut harness = Harness::new(HOSTS_MAX);
+    harness.add_host(1, Version { incarnation: 1, sequence: 1 });
+    let before = harness.node.id();
     let forged = Record::Report(Report { id: before, ..report(200, Version::MAX, 0, Body::default()) });
-    bench.hear(1, Message::Bundle { records: vec![Aged { age: Age::default(), value: forged }] });
-    assert_ne!(bench.node.id(), before);
-    assert!(bench.node.row(bench.now, bench.node.id()).is_some());
+    harness.receive(1, Message::Bundle { records: vec![Aged { age: Age::default(), value: forged }] });
+    assert_ne!(harness.node.id(), before);
+    assert!(harness.node.row(harness.now, harness.node.id()).is_some());
 }
 
 #[test]
-fn a_host_that_goes_above_what_others_say_keeps_its_figures_until_it_has_read_new_ones() {
-    let mut bench = Bench::new(HOSTS_MAX);
-    let (id, before) = (bench.node.id(), bench.node.held_version(bench.node.id()));
+fn new_incarnation_keeps_metrics_until_next_sample() {
+    let mut harness = Harness::new(HOSTS_MAX);
+    let (id, before) = (harness.node.id(), harness.node.stored_version(harness.node.id()));
     let forged = report(200, Version { incarnation: before.incarnation + 1, sequence: 1 }, 0, Body::default());
     let value = Record::Report(Report { id, ..forged });
-    let out = bench.hear(1, Message::Bundle { records: vec![Aged { age: Age::default(), value }] });
-    assert!(out.contains(&Output::Measure) && bench.node.held_version(id) > before);
-    assert!(bench.node.row(bench.now, id).is_some_and(|row| row.quick.is_some()));
+    let out = harness.receive(1, Message::Bundle { records: vec![Aged { age: Age::default(), value }] });
+    assert!(out.contains(&Output::TakeSample) && harness.node.stored_version(id) > before);
+    assert!(harness.node.row(harness.now, id).is_some_and(|row| row.quick.is_some()));
 }
 
 #[test]
-fn rows_of_which_nothing_new_came_are_the_same_ones() {
-    let mut bench = Bench::new(HOSTS_MAX);
+fn unchanged_rows_are_reused() {
+    let mut harness = Harness::new(HOSTS_MAX);
     for host in 1..4 {
-        bench.introduce(host, Version { incarnation: 1, sequence: 1 });
+        harness.add_host(host, Version { incarnation: 1, sequence: 1 });
     }
-    let before = bench.node.rows(bench.now, &[]);
-    bench.introduce(2, Version { incarnation: 1, sequence: 2 });
-    let after = bench.node.rows(bench.now, &before);
+    let before = harness.node.rows(harness.now, &[]);
+    harness.add_host(2, Version { incarnation: 1, sequence: 2 });
+    let after = harness.node.rows(harness.now, &before);
     let changed = after.iter().zip(&before).filter(|(new, old)| !Arc::ptr_eq(new, old));
     assert_eq!(changed.map(|(row, _)| row.card.id).collect::<Vec<_>>(), [endpoint(2).id()]);
-    assert_eq!(after, bench.node.rows(bench.now, &[]));
+    assert_eq!(after, harness.node.rows(harness.now, &[]));
 }
 
 #[test]
-fn at_the_end_of_a_life_comes_the_next_one_and_after_the_last_another_id() {
+fn sequence_overflow_starts_new_incarnation_or_id() {
     for incarnation in [7, u64::MAX] {
-        let mut bench = Bench::new(HOSTS_MAX);
-        bench.introduce(1, Version { incarnation: 1, sequence: 1 });
-        let before = bench.node.id();
-        bench.node.parts.own.wear_out(Version { incarnation, sequence: u32::MAX - 2 });
-        let mut told = Vec::new();
+        let mut harness = Harness::new(HOSTS_MAX);
+        harness.add_host(1, Version { incarnation: 1, sequence: 1 });
+        let before = harness.node.id();
+        harness.node.components.local_host.set_version(Version { incarnation, sequence: u32::MAX - 2 });
+        let mut versions = Vec::new();
         for _ in 0..8 {
-            bench.run(Duration::from_secs(20));
-            told.push(bench.node.held_version(bench.node.id()));
+            harness.run(Duration::from_secs(20));
+            versions.push(harness.node.stored_version(harness.node.id()));
         }
         if incarnation == 7 {
-            assert_eq!(bench.node.id(), before);
-            assert!(told.is_sorted() && told.last().is_some_and(|last| last.incarnation == 8), "{told:?}");
+            assert_eq!(harness.node.id(), before);
+            assert!(versions.is_sorted() && versions.last().is_some_and(|last| last.incarnation == 8), "{versions:?}");
         } else {
-            assert_ne!(bench.node.id(), before);
+            assert_ne!(harness.node.id(), before);
             // The new incarnation is in line with the peers'.
-            assert!(told.last().is_some_and(|last| last.incarnation <= 1 && last.sequence > 1), "{told:?}");
+            assert!(versions.last().is_some_and(|last| last.incarnation <= 1 && last.sequence > 1), "{versions:?}");
         }
-        let own = bench.node.row(bench.now, bench.node.id()).expect("it knows itself");
-        assert!(bench.now.since(own.measured) <= Duration::from_secs(21), "it goes on telling: {own:?}");
+        let local_row = harness.node.row(harness.now, harness.node.id()).expect("the local host has a row");
+        assert!(harness.now.since(local_row.measured) <= Duration::from_secs(21), "reports continue: {local_row:?}");
     }
 }
 
 #[test]
-fn an_answer_goes_to_where_a_stranger_asked_from() {
-    let mut bench = Bench::new(HOSTS_MAX);
+fn reply_to_unknown_peer_goes_to_source_address() {
+    let mut harness = Harness::new(HOSTS_MAX);
     let address: SocketAddr = "198.51.100.7:4000".parse().unwrap();
     let sender = Sender { address, session: session(9), member: None };
-    let out = bench.step(Input::Received { sender, lag: Duration::ZERO, message: Message::Ping { token: 5 } });
+    let out =
+        harness.step(Input::Received { sender, queue_delay: Duration::ZERO, message: Message::Ping { token: 5 } });
     let to = crate::model::Destination::Stranger { address, session: session(9) };
     assert!(out.contains(&Output::Send { to, message: Message::Pong { token: 5 } }));
 }
 
 impl Node {
-    fn held_version(&self, id: NodeId) -> Version {
-        self.roster.get(id).map(|host| host.version().max(host.card_version())).unwrap_or_default()
+    fn stored_version(&self, id: NodeId) -> Version {
+        self.roster.get(id).map(|host| host.version().max(host.metadata_version())).unwrap_or_default()
     }
 }
 
 #[test]
-fn a_card_whose_addresses_lead_nowhere_is_believed_by_nobody_whoever_brings_it() {
-    for (own, sender, addresses, taken) in [
+fn metadata_with_unusable_address_is_rejected() {
+    for (local_address, sender, addresses, is_accepted) in [
         ("10.77.0.1", "10.77.0.2", &["10.77.0.2"][..], true),
         ("10.77.0.1", "10.77.0.2", &["10.77.0.9", "fd00::9"], true),
         ("10.77.0.1", "10.77.0.2", &["127.0.0.1"], false),
@@ -379,34 +384,38 @@ fn a_card_whose_addresses_lead_nowhere_is_believed_by_nobody_whoever_brings_it()
         ("127.0.0.1", "10.77.0.2", &["127.0.0.2"], false),
     ] {
         let addresses: Vec<IpAddr> = addresses.iter().map(|address| address.parse().unwrap()).collect();
-        let at = |address: &str| Endpoint { address: address.parse().unwrap(), port: 1288, salt: 0 };
-        let identity = Identity { endpoint: at(own), ..identity(1) };
+        let endpoint_at = |address: &str| Endpoint { address: address.parse().unwrap(), port: 1288, salt: 0 };
+        let identity = Identity { endpoint: endpoint_at(local_address), ..identity(1) };
         let settings = Settings {
             interval: Duration::from_secs(20),
             collector: false,
-            valid: NetworkList::default(),
+            allowed_networks: NetworkList::default(),
             hosts_max: HOSTS_MAX,
-            without: None,
+            disabled_mechanism: None,
             max_datagram: 1200,
         };
         let now = Timestamp::default();
         let mut node = Node::new(now, settings, identity, session(1).into(), 1_800_000_000, 7);
-        let endpoint = Endpoint { address: addresses[0], ..at(own) };
+        let endpoint = Endpoint { address: addresses[0], ..endpoint_at(local_address) };
         let version = Version { incarnation: 1, sequence: 1 };
-        let card = Card {
+        let metadata = HostMetadata {
             id: endpoint.id(),
             endpoint,
             more_addresses: addresses[1..].to_vec(),
-            ..card(2, version, Body::default())
+            ..metadata(2, version, Body::default())
         };
         let report = Report { id: endpoint.id(), ..report(2, version, 0, Body::default()) };
-        let records = [Record::Card(Box::new(card)), Record::Report(report)];
+        let records = [Record::Card(Box::new(metadata)), Record::Report(report)];
         let records = records.map(|value| Aged { age: Age::from_hundredths(0), value }).to_vec();
-        let sender = Sender { address: (at(sender).address, 1288).into(), session: session(2), member: None };
+        let sender = Sender { address: (endpoint_at(sender).address, 1288).into(), session: session(2), member: None };
         let message = Message::Bundle { records };
-        node.step(now, Input::Received { sender, lag: Duration::ZERO, message }, &mut Vec::new());
-        let answer = Input::Welcomed { address: endpoint.socket(), session: session(2) };
-        node.step(now, answer, &mut Vec::new());
-        assert_eq!(node.row(now, endpoint.id()).is_some(), taken, "{addresses:?} from {sender:?} at {own}");
+        node.step(now, Input::Received { sender, queue_delay: Duration::ZERO, message }, &mut Vec::new());
+        let welcome = Input::WelcomeReceived { address: endpoint.socket(), session: session(2) };
+        node.step(now, welcome, &mut Vec::new());
+        assert_eq!(
+            node.row(now, endpoint.id()).is_some(),
+            is_accepted,
+            "{addresses:?} from {sender:?} at {local_address}"
+        );
     }
 }

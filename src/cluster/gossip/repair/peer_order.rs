@@ -1,8 +1,8 @@
 //! Randomised round-robin peer selection, which covers every member without favouring any.
 
-use crate::model::{Dice, NodeId};
+use crate::model::{NodeId, SeededRng};
 
-use crate::cluster::gossip::broadcast::relay_selector::Peers;
+use crate::cluster::gossip::broadcast::relay_selector::PeerSelector;
 use crate::cluster::gossip::context::Context;
 
 /// Maximum unresponsive members skipped per selection.
@@ -12,41 +12,41 @@ const SKIPS_MAX: usize = 64;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerOrder {
     order: Vec<NodeId>,
-    place: usize,
+    cursor: usize,
 }
 
 impl PeerOrder {
-    /// Removes departed members and inserts new ones at random positions. `living` must be sorted.
-    fn follow(&mut self, living: &[NodeId], me: NodeId, dice: &mut Dice) {
-        self.order.retain(|id| *id != me && living.binary_search(id).is_ok());
-        if self.order.len() + 1 >= living.len() {
+    /// Removes departed members and inserts new ones at random positions. `live_ids` must be sorted.
+    fn update_members(&mut self, live_ids: &[NodeId], local_id: NodeId, rng: &mut SeededRng) {
+        self.order.retain(|id| *id != local_id && live_ids.binary_search(id).is_ok());
+        if self.order.len() + 1 >= live_ids.len() {
             return;
         }
         let mut known = self.order.clone();
         known.sort_unstable();
-        for id in living.iter().filter(|id| **id != me && known.binary_search(id).is_err()) {
+        for id in live_ids.iter().filter(|id| **id != local_id && known.binary_search(id).is_err()) {
             self.order.push(*id);
-            let (last, place) = (self.order.len() - 1, dice.below(self.order.len()));
-            self.order.swap(last, place);
+            let (last, index) = (self.order.len() - 1, rng.below(self.order.len()));
+            self.order.swap(last, index);
         }
     }
 
     /// Picks one of our relays or the next responsive member.
-    pub fn next_peer(&mut self, cx: &Context, dice: &mut Dice, peers: &Peers) -> Option<NodeId> {
-        peers.usual(cx, dice).or_else(|| {
-            self.follow(&cx.live_set.living, cx.me, dice);
-            (0..SKIPS_MAX).find_map(|_| self.next(dice).filter(|id| peers.answers(*id)))
+    pub fn next_peer(&mut self, cx: &Context, rng: &mut SeededRng, peer_selector: &PeerSelector) -> Option<NodeId> {
+        peer_selector.preferred_peer(cx, rng).or_else(|| {
+            self.update_members(&cx.live_set.live_ids, cx.local_id, rng);
+            (0..SKIPS_MAX).find_map(|_| self.next(rng).filter(|id| peer_selector.is_responsive(*id)))
         })
     }
 
     /// The next member, reshuffling after each pass.
-    fn next(&mut self, dice: &mut Dice) -> Option<NodeId> {
-        if self.place >= self.order.len() {
-            dice.shuffle(&mut self.order);
-            self.place = 0;
+    fn next(&mut self, rng: &mut SeededRng) -> Option<NodeId> {
+        if self.cursor >= self.order.len() {
+            rng.shuffle(&mut self.order);
+            self.cursor = 0;
         }
-        let id = self.order.get(self.place).copied();
-        self.place += 1;
+        let id = self.order.get(self.cursor).copied();
+        self.cursor += 1;
         id
     }
 }
@@ -56,13 +56,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_walk_forgets_nobody_and_takes_in_newcomers() {
+    fn visits_every_current_member_after_churn() {
         let ids: Vec<NodeId> = (0..30u8).map(|i| NodeId::from_bytes([i, 0, 0, 0, 0, 0])).collect();
-        let (mut walk, mut dice) = (PeerOrder::default(), Dice::new(1));
-        walk.follow(&ids[..20], ids[0], &mut dice);
-        walk.next(&mut dice);
-        walk.follow(&ids[5..], ids[5], &mut dice);
-        let mut seen: Vec<NodeId> = (0..48).filter_map(|_| walk.next(&mut dice)).collect();
+        let (mut peer_order, mut rng) = (PeerOrder::default(), SeededRng::new(1));
+        peer_order.update_members(&ids[..20], ids[0], &mut rng);
+        peer_order.next(&mut rng);
+        peer_order.update_members(&ids[5..], ids[5], &mut rng);
+        let mut seen: Vec<NodeId> = (0..48).filter_map(|_| peer_order.next(&mut rng)).collect();
         seen.sort_unstable();
         seen.dedup();
         assert_eq!(seen, ids[6..]);

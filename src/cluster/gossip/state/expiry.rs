@@ -11,23 +11,23 @@ pub(crate) struct Expiry {
 
 impl Expiry {
     /// Fresh up to this age.
-    pub fn fresh(self) -> Duration {
+    pub fn max_fresh_age(self) -> Duration {
         (self.interval * 2).max(Duration::from_secs(1))
     }
 
     /// Late up to this age, dead above it.
-    pub fn removal(self) -> Duration {
+    pub fn removal_age(self) -> Duration {
         (self.interval * 6).max(Duration::from_secs(3))
     }
 
     /// Maximum record age for adding a host. It is half the removal age, so that a sync cannot revive a host that peers
     /// are about to drop.
-    pub fn entry(self) -> Duration {
-        self.removal() / 2
+    pub fn max_admission_age(self) -> Duration {
+        self.removal_age() / 2
     }
 
     /// How long departed and dead hosts are kept in order to reject old copies of their records.
-    pub fn tombstone(self) -> Duration {
-        self.removal() * 10
+    pub fn tombstone_age(self) -> Duration {
+        self.removal_age() * 10
     }
 }

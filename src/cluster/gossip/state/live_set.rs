@@ -3,96 +3,96 @@
 
 use std::time::Duration;
 
-use crate::model::{Card, HostState, NodeId, StateCounts, Timestamp};
+use crate::model::{HostMetadata, HostState, NodeId, StateCounts, Timestamp};
 
 use super::expiry::Expiry;
 use super::groups;
 use super::roster::{Host, Roster};
-use crate::cluster::gossip::{Event, Omission, Settings};
+use crate::cluster::gossip::{Event, Mechanism, Settings};
 
 /// Hosts age without any input, so the set refreshes every fifth of the median T, clamped to this range.
 const REFRESH_DIVISOR: u32 = 5;
-const REFRESH_MIN: Duration = Duration::from_millis(500);
-const REFRESH_MAX: Duration = Duration::from_secs(5);
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(500);
+const REFRESH_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Minimum time between refreshes, which coalesces bursts of changes.
-const REFRESH_PAUSE: Duration = Duration::from_millis(20);
+const REFRESH_DEBOUNCE: Duration = Duration::from_millis(20);
 
 /// A suspect is logged only after this delay. In a partial partition many suspicions are refuted within a second.
-const SUSPICION_TOLD_AFTER: Duration = Duration::from_millis(1_500);
+const SUSPICION_LOG_DELAY: Duration = Duration::from_millis(1_500);
 
 /// The result of the latest refresh.
 #[derive(Clone, Debug)]
 pub(crate) struct LiveSet {
     /// Verified fresh, late and suspect hosts, including the local one, in ring order.
-    pub living: Vec<NodeId>,
-    /// `living` without suspect and unreachable hosts. Watchers and helpers come from here.
+    pub live_ids: Vec<NodeId>,
+    /// `live_ids` without suspect and unreachable hosts. Watchers and helpers come from here.
     pub ring: Vec<NodeId>,
     /// The group prefix length.
-    pub bits: u8,
+    pub prefix_bits: u8,
     /// The median interval of the live hosts.
-    pub median: Duration,
+    pub median_interval: Duration,
     /// Counts of verified hosts by state.
     pub counts: StateCounts,
     /// Per-host state for change detection, sorted by id.
-    marks: Vec<(NodeId, Mark)>,
-    taken: Timestamp,
-    ready: Timestamp,
-    due: Timestamp,
+    tracked_states: Vec<(NodeId, TrackedState)>,
+    refreshed_at: Timestamp,
+    ready_at: Timestamp,
+    deadline: Timestamp,
 }
 
 /// A host's state at the last refresh.
 #[derive(Clone, Copy, Debug, Default)]
-struct Mark {
+struct TrackedState {
     /// Whether it is absent and being retried.
-    is_missed: bool,
+    is_absent: bool,
     /// The last logged state.
-    told: Option<HostState>,
+    logged_state: Option<HostState>,
 }
 
 /// Changes since the previous refresh.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
     /// Expired hosts to remove from the table.
-    pub forgotten: Vec<NodeId>,
+    pub expired: Vec<NodeId>,
     pub events: Vec<Event>,
     /// Hosts that became absent (true) or returned (false).
-    pub missed: Vec<(NodeId, bool)>,
+    pub absence_changes: Vec<(NodeId, bool)>,
 }
 
 impl LiveSet {
     pub fn new(now: Timestamp, interval: Duration) -> Self {
         Self {
-            living: Vec::new(),
+            live_ids: Vec::new(),
             ring: Vec::new(),
-            bits: groups::DIRECT,
-            median: interval,
+            prefix_bits: groups::DIRECT_MODE_BITS,
+            median_interval: interval,
             counts: StateCounts::default(),
-            marks: Vec::new(),
-            taken: now.before(REFRESH_PAUSE),
-            ready: now,
-            due: now,
+            tracked_states: Vec::new(),
+            refreshed_at: now.before(REFRESH_DEBOUNCE),
+            ready_at: now,
+            deadline: now,
         }
     }
 
     /// Schedules a refresh after a membership change.
     pub fn invalidate(&mut self) {
-        self.due = self.due.min(self.taken.after(REFRESH_PAUSE));
+        self.deadline = self.deadline.min(self.refreshed_at.after(REFRESH_DEBOUNCE));
     }
 
     /// From this time, any step refreshes the set.
-    pub fn ready(&self) -> Timestamp {
-        self.ready.min(self.due)
+    pub fn ready_at(&self) -> Timestamp {
+        self.ready_at.min(self.deadline)
     }
 
     /// When a refresh needs a tick of its own.
-    pub fn due(&self) -> Timestamp {
-        self.due
+    pub fn deadline(&self) -> Timestamp {
+        self.deadline
     }
 
     /// The age thresholds for `host`.
     pub fn expiry(&self, host: &Host) -> Expiry {
-        Expiry { interval: host.interval().max(self.median) }
+        Expiry { interval: host.interval().max(self.median_interval) }
     }
 
     /// The state of `host`. The local host is always fresh.
@@ -100,56 +100,58 @@ impl LiveSet {
         if is_local { HostState::Fresh } else { host.state(now, self.expiry(host)) }
     }
 
-    pub fn is_living(&self, id: NodeId) -> bool {
-        self.living.binary_search(&id).is_ok()
+    pub fn is_live(&self, id: NodeId) -> bool {
+        self.live_ids.binary_search(&id).is_ok()
     }
 
     /// Computes the next live set from the table. An isolated node expires no entries.
-    pub fn refreshed(
+    pub fn compute_next(
         &self,
         now: Timestamp,
-        me: NodeId,
+        local_id: NodeId,
         roster: &Roster,
         settings: &Settings,
         is_isolated: bool,
         is_unreachable: impl Fn(NodeId) -> bool,
     ) -> (Self, Changes) {
-        let mut live_set = Self::new(now, self.median);
+        let mut live_set = Self::new(now, self.median_interval);
         let mut changes = Changes::default();
-        let mut before = self.marks.iter().peekable();
-        let mut intervals = Vec::with_capacity(self.living.len());
-        let mut graces_end = Timestamp::from_micros(i64::MAX);
+        let mut previous = self.tracked_states.iter().peekable();
+        let mut intervals = Vec::with_capacity(self.live_ids.len());
+        let mut earliest_grace_end = Timestamp::from_micros(i64::MAX);
         for (id, host) in roster.iter() {
-            if id != me && host.forgotten(self.expiry(host)) < now && !is_isolated {
-                changes.forgotten.push(id);
+            if id != local_id && host.expires_at(self.expiry(host)) < now && !is_isolated {
+                changes.expired.push(id);
                 continue;
             }
-            while before.next_if(|(other, _)| *other < id).is_some() {}
-            let mark = before.next_if(|(other, _)| *other == id).map(|(_, mark)| *mark);
-            let Some(card) = host.card.as_ref().filter(|_| host.is_proven()) else {
+            while previous.next_if(|(other, _)| *other < id).is_some() {}
+            let tracked = previous.next_if(|(other, _)| *other == id).map(|(_, tracked)| *tracked);
+            let Some(metadata) = host.metadata.as_ref().filter(|_| host.is_verified()) else {
                 // Keep the mark so that a restart is not logged as a join.
-                live_set.marks.extend(mark.map(|mark| (id, mark)));
+                live_set.tracked_states.extend(tracked.map(|tracked| (id, tracked)));
                 continue;
             };
-            let mut mark = mark.unwrap_or_default();
-            let state = self.state_of(now, host, id == me);
-            *count_of(&mut live_set.counts, state) += 1;
-            let graces = host.grace_ends().into_iter().flat_map(|end| [end, end.after(SUSPICION_TOLD_AFTER)]);
-            let next = graces.filter(|end| *end > now).min();
-            graces_end = next.into_iter().fold(graces_end, Timestamp::min);
-            if mark.told != Some(state) && !(state == HostState::Suspect && next.is_some()) {
-                let by = host.suspicion.as_ref().map(|held| held.record.by);
-                let told = mark.told.replace(state);
-                changes.events.extend(event(&card.record, told, state, by).filter(|_| id != me));
+            let mut tracked = tracked.unwrap_or_default();
+            let state = self.state_of(now, host, id == local_id);
+            *counter_for(&mut live_set.counts, state) += 1;
+            let grace_ends = host.grace_end().into_iter().flat_map(|end| [end, end.after(SUSPICION_LOG_DELAY)]);
+            let next_grace_end = grace_ends.filter(|end| *end > now).min();
+            earliest_grace_end = next_grace_end.into_iter().fold(earliest_grace_end, Timestamp::min);
+            if tracked.logged_state != Some(state) && !(state == HostState::Suspect && next_grace_end.is_some()) {
+                let accuser = host.suspicion.as_ref().map(|stored| stored.record.by);
+                let logged_state = tracked.logged_state.replace(state);
+                changes.events.extend(
+                    transition_event(&metadata.record, logged_state, state, accuser).filter(|_| id != local_id),
+                );
             }
-            let is_missed = matches!(state, HostState::Suspect | HostState::Left | HostState::Dead);
-            if mark.is_missed != is_missed && id != me {
-                mark.is_missed = is_missed;
-                changes.missed.push((id, is_missed));
+            let is_absent = matches!(state, HostState::Suspect | HostState::Left | HostState::Dead);
+            if tracked.is_absent != is_absent && id != local_id {
+                tracked.is_absent = is_absent;
+                changes.absence_changes.push((id, is_absent));
             }
-            live_set.marks.push((id, mark));
+            live_set.tracked_states.push((id, tracked));
             if matches!(state, HostState::Fresh | HostState::Late | HostState::Suspect) {
-                live_set.living.push(id);
+                live_set.live_ids.push(id);
                 if state != HostState::Suspect && !is_unreachable(id) {
                     live_set.ring.push(id);
                 }
@@ -158,23 +160,24 @@ impl LiveSet {
         }
         if !intervals.is_empty() {
             let middle = intervals.len() / 2;
-            live_set.median = *intervals.select_nth_unstable(middle).1;
+            live_set.median_interval = *intervals.select_nth_unstable(middle).1;
         }
-        let is_same = live_set.living == self.living;
-        live_set.bits = match settings.without {
-            Some(Omission::Groups) => groups::DIRECT,
-            _ if is_same => self.bits,
-            _ => groups::bits(&live_set.living),
+        let is_unchanged = live_set.live_ids == self.live_ids;
+        live_set.prefix_bits = match settings.disabled_mechanism {
+            Some(Mechanism::Groups) => groups::DIRECT_MODE_BITS,
+            _ if is_unchanged => self.prefix_bits,
+            _ => groups::choose_prefix_bits(&live_set.live_ids),
         };
-        let age = (live_set.median / REFRESH_DIVISOR).clamp(REFRESH_MIN, REFRESH_MAX);
-        live_set.taken = now;
-        live_set.ready = now.after(age);
-        live_set.due = now.after(age + age / 2).min(graces_end);
+        let refresh_interval =
+            (live_set.median_interval / REFRESH_DIVISOR).clamp(REFRESH_INTERVAL_MIN, REFRESH_INTERVAL_MAX);
+        live_set.refreshed_at = now;
+        live_set.ready_at = now.after(refresh_interval);
+        live_set.deadline = now.after(refresh_interval + refresh_interval / 2).min(earliest_grace_end);
         (live_set, changes)
     }
 }
 
-fn count_of(counts: &mut StateCounts, state: HostState) -> &mut u32 {
+fn counter_for(counts: &mut StateCounts, state: HostState) -> &mut u32 {
     match state {
         HostState::Fresh => &mut counts.fresh,
         HostState::Late => &mut counts.late,
@@ -184,19 +187,24 @@ fn count_of(counts: &mut StateCounts, state: HostState) -> &mut u32 {
     }
 }
 
-/// The event for a transition from `told`, the last logged state, to `state`. `by` is the accuser, if any.
-fn event(card: &Card, told: Option<HostState>, state: HostState, by: Option<NodeId>) -> Option<Event> {
-    let (name, address) = (card.name.clone(), card.endpoint.socket());
-    let was_here = matches!(told, Some(HostState::Fresh | HostState::Late | HostState::Suspect));
+/// The event for a transition from `logged_state` to `state`.
+fn transition_event(
+    metadata: &HostMetadata,
+    logged_state: Option<HostState>,
+    state: HostState,
+    accuser: Option<NodeId>,
+) -> Option<Event> {
+    let (name, address) = (metadata.name.clone(), metadata.endpoint.socket());
+    let was_live = matches!(logged_state, Some(HostState::Fresh | HostState::Late | HostState::Suspect));
     match state {
-        HostState::Fresh | HostState::Late if told == Some(HostState::Suspect) => {
+        HostState::Fresh | HostState::Late if logged_state == Some(HostState::Suspect) => {
             Some(Event::Recovered { name, address })
         }
-        HostState::Fresh | HostState::Late if was_here => None,
+        HostState::Fresh | HostState::Late if was_live => None,
         HostState::Fresh | HostState::Late => Some(Event::Joined { name, address }),
-        HostState::Suspect => by.map(|by| Event::Suspected { name, address, by }),
-        HostState::Left if was_here => Some(Event::Left { name, address }),
-        HostState::Dead if was_here => Some(Event::Lost { name, address }),
+        HostState::Suspect => accuser.map(|accuser| Event::Suspected { name, address, accuser }),
+        HostState::Left if was_live => Some(Event::Left { name, address }),
+        HostState::Dead if was_live => Some(Event::Lost { name, address }),
         HostState::Left | HostState::Dead => None,
     }
 }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::model::{
-    Card, Departure, HostState, IdMap, NodeId, Record, Report, SessionId, Suspicion, Timestamp, UnknownRecord, Version,
+    Departure, HostMetadata, HostState, IdMap, NodeId, Record, Report, SessionId, Suspicion, Timestamp, UnknownRecord,
+    Version,
 };
 
 use super::expiry::Expiry;
@@ -32,49 +33,49 @@ const SUSPICION_SLACK: Duration = Duration::from_millis(300);
 /// A record and its creation time on the local clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stored<R> {
-    pub made: Timestamp,
+    pub created_at: Timestamp,
     pub record: R,
 }
 
-/// Evidence for the address and session on a host's card.
+/// Evidence for the address and session on a host's metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Vouched {
+enum Verification {
     #[default]
-    ByNobody,
+    Unverified,
     /// One member, at this address, vouches for it.
-    By(IpAddr),
+    VouchedBy(IpAddr),
     /// The host completed a handshake, or members at two addresses vouch for it.
-    Proven,
+    Verified,
 }
 
 /// The table entry of one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Host {
-    pub card: Option<Stored<Arc<Card>>>,
-    /// Frequently read card fields, cached to avoid pointer chasing in table scans.
-    facts: CardCache,
+    pub metadata: Option<Stored<Arc<HostMetadata>>>,
+    /// Frequently read metadata fields, cached to avoid pointer chasing in table scans.
+    metadata_cache: MetadataCache,
     pub report: Option<Stored<Report>>,
     /// Arrival time of the report, so that a false age cannot expire the host immediately.
-    report_came: Option<Timestamp>,
-    pub unknown: Vec<Stored<UnknownRecord>>,
+    report_received_at: Option<Timestamp>,
+    pub unknown_records: Vec<Stored<UnknownRecord>>,
     /// Boxed, like `suspicion`, because few hosts have one.
     pub departure: Option<Box<Stored<Departure>>>,
     pub suspicion: Option<Box<Stored<Suspicion>>>,
     /// Arrival time of the suspicion, which starts the grace period.
-    pub suspicion_came: Timestamp,
+    pub suspicion_received_at: Timestamp,
     /// The latest stored version that an accuser also knew. That report is no refutation, whatever age it claims.
-    covered: Option<Version>,
+    accused_version: Option<Version>,
     /// When the host's current session was first seen.
-    session_seen: Timestamp,
+    session_first_seen: Timestamp,
     /// Evidence for the current session.
-    vouched: Vouched,
+    verification: Verification,
     /// When an authenticated datagram last arrived from the host.
-    pub heard: Option<Timestamp>,
+    pub last_heard: Option<Timestamp>,
 }
 
-/// Cached card fields, all zero without a card.
+/// Cached metadata fields, all zero without metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct CardCache {
+struct MetadataCache {
     version: Version,
     interval: Duration,
     /// The session id.
@@ -83,11 +84,11 @@ struct CardCache {
 
 /// The result of merging a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Merged {
+pub(crate) enum MergeResult {
     /// The record is new.
-    News,
+    New,
     /// The record was already known.
-    Nothing,
+    AlreadyKnown,
     /// This newer version is stored.
     Outdated(Version),
     /// Different content is stored under the same version, so two hosts share an id.
@@ -95,66 +96,70 @@ pub(crate) enum Merged {
 }
 
 impl Host {
-    /// Creation time of the latest report, or of a card from a later incarnation.
-    pub fn newest(&self) -> Option<Timestamp> {
-        match (&self.report, &self.card) {
-            (Some(report), Some(card)) if self.facts.version.incarnation > report.record.version.incarnation => {
-                Some(card.made.max(report.made))
+    /// Creation time of the latest report, or of a metadata record from a later incarnation.
+    pub fn newest_record_at(&self) -> Option<Timestamp> {
+        match (&self.report, &self.metadata) {
+            (Some(report), Some(metadata))
+                if self.metadata_cache.version.incarnation > report.record.version.incarnation =>
+            {
+                Some(metadata.created_at.max(report.created_at))
             }
-            (Some(report), _) => Some(report.made),
-            (None, Some(card)) => Some(card.made),
+            (Some(report), _) => Some(report.created_at),
+            (None, Some(metadata)) => Some(metadata.created_at),
             (None, None) => None,
         }
     }
 
     /// When the host's current session was first seen.
-    pub fn session_seen(&self) -> Timestamp {
-        self.session_seen
+    pub fn session_first_seen(&self) -> Timestamp {
+        self.session_first_seen
     }
 
     /// Whether the address and session are verified. Only verified hosts are listed, relayed and used as peers.
-    pub fn is_proven(&self) -> bool {
-        self.vouched == Vouched::Proven
+    pub fn is_verified(&self) -> bool {
+        self.verification == Verification::Verified
     }
 
     /// The latest report or departure version.
     pub fn version(&self) -> Version {
-        let report = self.report.as_ref().map(|held| held.record.version);
-        let departure = self.departure.as_ref().map(|held| held.record.version);
+        let report = self.report.as_ref().map(|stored| stored.record.version);
+        let departure = self.departure.as_ref().map(|stored| stored.record.version);
         report.max(departure).unwrap_or_default()
     }
 
-    /// The card's version, or zero without a card.
-    pub fn card_version(&self) -> Version {
-        self.facts.version
+    /// The metadata's version, or zero without metadata.
+    pub fn metadata_version(&self) -> Version {
+        self.metadata_cache.version
     }
 
-    /// Identifies the card in digests.
-    pub fn card_mark(&self) -> (Version, u64) {
-        (self.facts.version, self.facts.session)
+    /// Identifies the metadata in digests.
+    pub fn metadata_fingerprint(&self) -> (Version, u64) {
+        (self.metadata_cache.version, self.metadata_cache.session)
     }
 
     /// Detects an inflated age, which could expire a live host. A report cannot predate its predecessor, and a copy
     /// cannot be much older than the first one received.
-    pub fn is_made_older(&self, made: Timestamp, report: &Report, expiry: Expiry) -> bool {
-        let Some((held, came)) = self.report.as_ref().zip(self.report_came) else { return false };
+    pub fn has_inflated_age(&self, created_at: Timestamp, report: &Report, expiry: Expiry) -> bool {
+        let Some((stored, received_at)) = self.report.as_ref().zip(self.report_received_at) else { return false };
         let is_next =
-            report.version > held.record.version && report.version.incarnation == held.record.version.incarnation;
-        let is_copy = report.version == held.record.version;
-        made < held.made && (is_next || is_copy && made < came.before(expiry.fresh()))
+            report.version > stored.record.version && report.version.incarnation == stored.record.version.incarnation;
+        let is_copy = report.version == stored.record.version;
+        created_at < stored.created_at
+            && (is_next || is_copy && created_at < received_at.before(expiry.max_fresh_age()))
     }
 
-    /// The advertised interval, or zero without a card.
+    /// The advertised interval, or zero without metadata.
     pub fn interval(&self) -> Duration {
-        self.facts.interval
+        self.metadata_cache.interval
     }
 
-    /// Whether the card is at least as new as the one that the report refers to.
-    pub fn card_is_current(&self) -> bool {
-        match (&self.card, &self.report) {
+    /// Whether the metadata is at least as new as the one that the report refers to.
+    pub fn has_current_metadata(&self) -> bool {
+        match (&self.metadata, &self.report) {
             (Some(_), Some(report)) => {
-                let wanted = Version { incarnation: report.record.version.incarnation, sequence: report.record.card };
-                self.facts.version >= wanted
+                let required_version =
+                    Version { incarnation: report.record.version.incarnation, sequence: report.record.card };
+                self.metadata_cache.version >= required_version
             }
             (Some(_), None) => true,
             (None, _) => false,
@@ -162,127 +167,144 @@ impl Host {
     }
 
     pub fn has_left(&self) -> bool {
-        let life = self.report.as_ref().map(|held| held.record.version).unwrap_or_default();
-        self.departure.as_ref().is_some_and(|held| {
-            held.record.version >= life && held.record.version.incarnation >= self.card_version().incarnation
+        let report_version = self.report.as_ref().map(|stored| stored.record.version).unwrap_or_default();
+        self.departure.as_ref().is_some_and(|stored| {
+            stored.record.version >= report_version
+                && stored.record.version.incarnation >= self.metadata_version().incarnation
         })
     }
 
     /// Whether an unrefuted suspicion is stored.
-    pub fn is_accused(&self) -> bool {
-        let covers = |held: &Stored<Suspicion>| {
-            let is_known =
-                self.covered == Some(self.version()) && self.version().incarnation >= self.card_version().incarnation;
-            is_known || self.newest().is_none_or(|made| made <= held.made.before(SUSPICION_SLACK))
+    pub fn has_unrefuted_suspicion(&self) -> bool {
+        let is_unrefuted = |stored: &Stored<Suspicion>| {
+            let is_accused_version = self.accused_version == Some(self.version())
+                && self.version().incarnation >= self.metadata_version().incarnation;
+            is_accused_version
+                || self
+                    .newest_record_at()
+                    .is_none_or(|created_at| created_at <= stored.created_at.before(SUSPICION_SLACK))
         };
-        self.suspicion.as_deref().is_some_and(covers)
+        self.suspicion.as_deref().is_some_and(is_unrefuted)
     }
 
     /// Whether that suspicion is active locally. Later direct contact overrides it.
     pub fn is_suspected(&self) -> bool {
-        self.is_accused() && self.suspicion.as_ref().is_some_and(|held| self.heard <= Some(held.made))
+        self.has_unrefuted_suspicion()
+            && self.suspicion.as_ref().is_some_and(|stored| self.last_heard <= Some(stored.created_at))
     }
 
     /// When the active suspicion takes effect.
-    pub fn grace_ends(&self) -> Option<Timestamp> {
-        self.is_suspected().then(|| self.suspicion_came.after(SUSPICION_GRACE))
+    pub fn grace_end(&self) -> Option<Timestamp> {
+        self.is_suspected().then(|| self.suspicion_received_at.after(SUSPICION_GRACE))
     }
 
     pub fn state(&self, now: Timestamp, expiry: Expiry) -> HostState {
         if self.has_left() {
             return HostState::Left;
         }
-        let age = self.newest().map_or(Duration::MAX, |made| now.since(made));
-        if age > expiry.removal() {
+        let age = self.newest_record_at().map_or(Duration::MAX, |created_at| now.since(created_at));
+        if age > expiry.removal_age() {
             HostState::Dead
-        } else if self.grace_ends().is_some_and(|end| end <= now) {
+        } else if self.grace_end().is_some_and(|end| end <= now) {
             HostState::Suspect
-        } else if age > expiry.fresh() {
+        } else if age > expiry.max_fresh_age() {
             HostState::Late
         } else {
             HostState::Fresh
         }
     }
 
-    /// When the entry expires, which is sooner without a card. A report's age on arrival is capped at the removal age,
-    /// since a greater one must be false.
-    pub fn forgotten(&self, expiry: Expiry) -> Timestamp {
-        let departed = self.departure.as_ref().map(|held| held.made);
-        let came = self.report_came.map(|came| came.before(expiry.removal()));
-        let newest = self.newest().max(departed).max(came).unwrap_or(Timestamp::from_micros(i64::MIN));
-        newest.after(if self.card.is_some() { expiry.tombstone() } else { expiry.removal() })
+    /// When the entry expires, which is sooner without metadata. A report's age on arrival is capped at the removal
+    /// age, since a greater one must be false.
+    pub fn expires_at(&self, expiry: Expiry) -> Timestamp {
+        let departed_at = self.departure.as_ref().map(|stored| stored.created_at);
+        let received_at = self.report_received_at.map(|received_at| received_at.before(expiry.removal_age()));
+        let newest_record_at =
+            self.newest_record_at().max(departed_at).max(received_at).unwrap_or(Timestamp::from_micros(i64::MIN));
+        newest_record_at.after(if self.metadata.is_some() { expiry.tombstone_age() } else { expiry.removal_age() })
     }
 
-    fn note_facts(&mut self) {
-        let facts = |held: &Stored<Arc<Card>>| CardCache {
-            version: held.record.version,
-            interval: held.record.interval(),
-            session: held.record.session.get(),
+    fn update_metadata_cache(&mut self) {
+        let to_cache = |stored: &Stored<Arc<HostMetadata>>| MetadataCache {
+            version: stored.record.version,
+            interval: stored.record.interval(),
+            session: stored.record.session.get(),
         };
-        self.facts = self.card.as_ref().map(facts).unwrap_or_default();
+        self.metadata_cache = self.metadata.as_ref().map(to_cache).unwrap_or_default();
     }
 
-    fn merge(&mut self, now: Timestamp, made: Timestamp, record: Record) -> Merged {
+    fn merge(&mut self, now: Timestamp, created_at: Timestamp, record: Record) -> MergeResult {
         match record {
             // Slots merge independently so that arrival order is irrelevant. Versions decide whether a departure
             // supersedes the rest.
             Record::Report(report) => {
-                let gone = self.departure.as_ref().map(|held| held.record.version);
-                let outdated = gone.filter(|gone| *gone >= report.version).map(Merged::Outdated);
-                let merged = merge_slot(&mut self.report, made, report, |report| report.version);
-                if merged == Merged::News {
-                    self.report_came = Some(now);
+                let departure_version = self.departure.as_ref().map(|stored| stored.record.version);
+                let outdated = departure_version
+                    .filter(|departure_version| *departure_version >= report.version)
+                    .map(MergeResult::Outdated);
+                let merged = merge_slot(&mut self.report, created_at, report, |report| report.version);
+                if merged == MergeResult::New {
+                    self.report_received_at = Some(now);
                 }
                 outdated.unwrap_or(merged)
             }
-            Record::Card(card) => {
-                let gone = self.departure.as_ref().map(|held| held.record.version);
-                let outdated = gone.filter(|gone| gone.incarnation >= card.version.incarnation).map(Merged::Outdated);
-                let merged = merge_slot(&mut self.card, made, Arc::from(card), |card| card.version);
+            Record::Card(metadata) => {
+                let departure_version = self.departure.as_ref().map(|stored| stored.record.version);
+                let outdated = departure_version
+                    .filter(|departure_version| departure_version.incarnation >= metadata.version.incarnation)
+                    .map(MergeResult::Outdated);
+                let merged =
+                    merge_slot(&mut self.metadata, created_at, Arc::from(metadata), |metadata| metadata.version);
                 outdated.unwrap_or(merged)
             }
             Record::Departure(departure) => {
-                let life = self.report.as_ref().map(|held| held.record.version);
-                let outdated = life.filter(|life| *life > departure.version).map(Merged::Outdated);
-                let merged = merge_slot(&mut self.departure, made, departure, |departure| departure.version);
+                let report_version = self.report.as_ref().map(|stored| stored.record.version);
+                let outdated = report_version
+                    .filter(|report_version| *report_version > departure.version)
+                    .map(MergeResult::Outdated);
+                let merged = merge_slot(&mut self.departure, created_at, departure, |departure| departure.version);
                 outdated.unwrap_or(merged)
             }
             Record::Suspicion(suspicion) => {
                 // The latest suspicion wins, and content breaks ties.
                 let already_suspected = self.is_suspected();
-                let is_repeated = self.suspicion.as_ref().is_some_and(|held| held.record.version == suspicion.version);
+                let is_repeated =
+                    self.suspicion.as_ref().is_some_and(|stored| stored.record.version == suspicion.version);
                 if suspicion.version >= self.version() {
-                    self.covered = Some(self.version());
+                    self.accused_version = Some(self.version());
                 }
-                let better = self.suspicion.as_ref().is_none_or(|held| (made, &suspicion) > (held.made, &held.record));
-                if better {
-                    self.suspicion = Some(Box::new(Stored { made, record: suspicion }));
+                let is_newer = self
+                    .suspicion
+                    .as_ref()
+                    .is_none_or(|stored| (created_at, &suspicion) > (stored.created_at, &stored.record));
+                if is_newer {
+                    self.suspicion = Some(Box::new(Stored { created_at, record: suspicion }));
                 } else if already_suspected || !self.is_suspected() {
-                    return Merged::Nothing;
+                    return MergeResult::AlreadyKnown;
                 }
                 // A repeated suspicion that appears refuted gets no second grace period.
                 if !already_suspected && (self.is_suspected() || !is_repeated) {
-                    self.suspicion_came = now;
+                    self.suspicion_received_at = now;
                 }
-                if self.is_suspected() { Merged::News } else { Merged::Nothing }
+                if self.is_suspected() { MergeResult::New } else { MergeResult::AlreadyKnown }
             }
             Record::Unknown(unknown) => {
-                let slot = self.unknown.iter_mut().find(|held| held.record.kind == unknown.kind);
+                let slot = self.unknown_records.iter_mut().find(|stored| stored.record.kind == unknown.kind);
                 match slot {
-                    Some(held) => {
-                        let mut taken = Some(held.clone());
-                        let merged = merge_slot(&mut taken, made, unknown, |unknown| unknown.version);
-                        if let Some(taken) = taken {
-                            *held = taken;
+                    Some(stored) => {
+                        let mut updated = Some(stored.clone());
+                        let merged = merge_slot(&mut updated, created_at, unknown, |unknown| unknown.version);
+                        if let Some(updated) = updated {
+                            *stored = updated;
                         }
                         merged
                     }
                     None => {
-                        let position = self.unknown.partition_point(|held| held.record.kind < unknown.kind);
-                        self.unknown.insert(position, Stored { made, record: unknown });
+                        let position = self.unknown_records.partition_point(|stored| stored.record.kind < unknown.kind);
+                        self.unknown_records.insert(position, Stored { created_at, record: unknown });
                         // Keep the lowest kinds, regardless of arrival order.
-                        self.unknown.truncate(UNKNOWN_KINDS_MAX);
-                        Merged::News
+                        self.unknown_records.truncate(UNKNOWN_KINDS_MAX);
+                        MergeResult::New
                     }
                 }
             }
@@ -293,30 +315,30 @@ impl Host {
 /// The lattice join for one slot.
 fn merge_slot<R: Ord>(
     slot: &mut Option<impl BorrowMut<Stored<R>> + From<Stored<R>>>,
-    made: Timestamp,
+    created_at: Timestamp,
     record: R,
     version: impl Fn(&R) -> Version,
-) -> Merged {
-    let Some(held) = slot.as_mut().map(BorrowMut::borrow_mut) else {
-        *slot = Some(Stored { made, record }.into());
-        return Merged::News;
+) -> MergeResult {
+    let Some(stored) = slot.as_mut().map(BorrowMut::borrow_mut) else {
+        *slot = Some(Stored { created_at, record }.into());
+        return MergeResult::New;
     };
-    match version(&record).cmp(&version(&held.record)) {
+    match version(&record).cmp(&version(&stored.record)) {
         std::cmp::Ordering::Greater => {
-            *held = Stored { made, record };
-            Merged::News
+            *stored = Stored { created_at, record };
+            MergeResult::New
         }
-        std::cmp::Ordering::Less => Merged::Outdated(version(&held.record)),
+        std::cmp::Ordering::Less => MergeResult::Outdated(version(&stored.record)),
         std::cmp::Ordering::Equal => {
-            held.made = held.made.min(made);
-            if record == held.record {
-                return Merged::Nothing;
+            stored.created_at = stored.created_at.min(created_at);
+            if record == stored.record {
+                return MergeResult::AlreadyKnown;
             }
             let version = version(&record);
-            if record < held.record {
-                held.record = record;
+            if record < stored.record {
+                stored.record = record;
             }
-            Merged::Conflicting(version)
+            MergeResult::Conflicting(version)
         }
     }
 }
@@ -326,7 +348,7 @@ fn merge_slot<R: Ord>(
 pub(crate) struct Roster {
     hosts: IdMap<Host>,
     /// Index of peers by address, with at most [`HOSTS_PER_ADDRESS_MAX`] each.
-    per_address: BTreeSet<(IpAddr, NodeId)>,
+    by_address: BTreeSet<(IpAddr, NodeId)>,
 }
 
 impl Roster {
@@ -340,18 +362,18 @@ impl Roster {
 
     /// A host's advertised address and port.
     pub fn socket_of(&self, id: NodeId) -> Option<SocketAddr> {
-        self.get(id)?.card.as_ref().map(|held| held.record.endpoint.socket())
+        self.get(id)?.metadata.as_ref().map(|stored| stored.record.endpoint.socket())
     }
 
-    /// The session on a host's card.
+    /// The session on a host's metadata.
     pub fn session_of(&self, id: NodeId) -> Option<SessionId> {
-        SessionId::new(self.get(id)?.facts.session)
+        SessionId::new(self.get(id)?.metadata_cache.session)
     }
 
     /// The locally active suspicion of `id`.
     pub fn active_suspicion(&self, id: NodeId) -> Option<&Suspicion> {
         let host = self.get(id).filter(|host| host.is_suspected())?;
-        host.suspicion.as_ref().map(|held| &held.record)
+        host.suspicion.as_ref().map(|stored| &stored.record)
     }
 
     /// The accuser in that suspicion.
@@ -370,37 +392,39 @@ impl Roster {
     }
 
     /// Updates the local host's entry.
-    pub fn put_own(&mut self, id: NodeId, put: impl FnOnce(&mut Host)) {
+    pub fn update_local(&mut self, id: NodeId, update: impl FnOnce(&mut Host)) {
         let host = self.hosts.get_or_insert_with(id, Host::default);
-        host.vouched = Vouched::Proven;
-        put(host);
-        host.note_facts();
+        host.verification = Verification::Verified;
+        update(host);
+        host.update_metadata_cache();
     }
 
-    pub fn is_proven(&self, id: NodeId) -> bool {
-        self.get(id).is_some_and(Host::is_proven)
+    pub fn is_verified(&self, id: NodeId) -> bool {
+        self.get(id).is_some_and(Host::is_verified)
     }
 
     /// Marks `id` as verified. Returns whether this is a change.
-    pub fn prove(&mut self, id: NodeId) -> bool {
-        let Some(host) = self.hosts.get_mut(id).filter(|host| host.card.is_some()) else { return false };
-        std::mem::replace(&mut host.vouched, Vouched::Proven) != Vouched::Proven
+    pub fn mark_verified(&mut self, id: NodeId) -> bool {
+        let Some(host) = self.hosts.get_mut(id).filter(|host| host.metadata.is_some()) else { return false };
+        std::mem::replace(&mut host.verification, Verification::Verified) != Verification::Verified
     }
 
     /// Whether `voucher` adds evidence: `id` is unverified, is at another address, and has not been vouched for from
     /// there.
-    pub fn is_news_from(&self, id: NodeId, voucher: IpAddr) -> bool {
-        let is_new = |host: &Host| host.vouched != Vouched::Proven && host.vouched != Vouched::By(voucher);
+    pub fn is_new_voucher(&self, id: NodeId, voucher: IpAddr) -> bool {
+        let is_new = |host: &Host| {
+            host.verification != Verification::Verified && host.verification != Verification::VouchedBy(voucher)
+        };
         self.get(id).is_some_and(is_new) && self.socket_of(id).is_some_and(|address| address.ip() != voucher)
     }
 
     /// Records that a member at `voucher` vouches for `id`. Returns whether this verifies it.
     pub fn vouch(&mut self, id: NodeId, voucher: IpAddr) -> bool {
-        let is_news = self.is_news_from(id, voucher);
-        let Some(host) = self.hosts.get_mut(id).filter(|_| is_news) else { return false };
-        let is_second = host.vouched != Vouched::ByNobody;
-        host.vouched = if is_second { Vouched::Proven } else { Vouched::By(voucher) };
-        is_second
+        let is_new_voucher = self.is_new_voucher(id, voucher);
+        let Some(host) = self.hosts.get_mut(id).filter(|_| is_new_voucher) else { return false };
+        let is_second_voucher = host.verification != Verification::Unverified;
+        host.verification = if is_second_voucher { Verification::Verified } else { Verification::VouchedBy(voucher) };
+        is_second_voucher
     }
 
     pub fn len(&self) -> usize {
@@ -408,62 +432,62 @@ impl Roster {
     }
 
     /// The hosts that are known at `address`.
-    pub fn at_address(&self, address: IpAddr) -> impl Iterator<Item = NodeId> {
-        let from_there = self.per_address.range((address, NodeId::from_u64(0))..);
-        from_there.take_while(move |(at, _)| *at == address).map(|(_, id)| *id)
+    pub fn hosts_at(&self, address: IpAddr) -> impl Iterator<Item = NodeId> {
+        let entries = self.by_address.range((address, NodeId::from_u64(0))..);
+        entries.take_while(move |(entry_address, _)| *entry_address == address).map(|(_, id)| *id)
     }
 
     /// Whether `address` has reached its host limit.
-    pub fn is_crowded(&self, address: IpAddr) -> bool {
-        self.at_address(address).count() >= HOSTS_PER_ADDRESS_MAX
+    pub fn is_address_full(&self, address: IpAddr) -> bool {
+        self.hosts_at(address).count() >= HOSTS_PER_ADDRESS_MAX
     }
 
-    /// Merges one record created at `made`.
-    pub fn merge(&mut self, now: Timestamp, made: Timestamp, record: Record) -> Merged {
+    /// Merges one record created at `created_at`.
+    pub fn merge(&mut self, now: Timestamp, created_at: Timestamp, record: Record) -> MergeResult {
         let id = record.id();
         let host = self.hosts.get_or_insert_with(id, Host::default);
         if !matches!(record, Record::Card(_)) {
-            return host.merge(now, made, record);
+            return host.merge(now, created_at, record);
         }
-        let before = host.card.as_ref().map(|held| held.record.endpoint.address);
-        let life = host.card.as_ref().map(|held| held.record.session);
-        let merged = host.merge(now, made, record);
-        host.note_facts();
-        if host.card.as_ref().map(|held| held.record.session) != life {
-            host.session_seen = now;
-            host.vouched = Vouched::ByNobody;
+        let old_address = host.metadata.as_ref().map(|stored| stored.record.endpoint.address);
+        let old_session = host.metadata.as_ref().map(|stored| stored.record.session);
+        let merged = host.merge(now, created_at, record);
+        host.update_metadata_cache();
+        if host.metadata.as_ref().map(|stored| stored.record.session) != old_session {
+            host.session_first_seen = now;
+            host.verification = Verification::Unverified;
         }
-        let after = host.card.as_ref().map(|held| held.record.endpoint.address);
-        if before != after {
-            self.note_address(id, before, after);
+        let new_address = host.metadata.as_ref().map(|stored| stored.record.endpoint.address);
+        if old_address != new_address {
+            self.update_address_index(id, old_address, new_address);
         }
         merged
     }
 
     pub fn remove(&mut self, id: NodeId) -> Option<Host> {
         let host = self.hosts.remove(id)?;
-        self.note_address(id, host.card.as_ref().map(|held| held.record.endpoint.address), None);
+        self.update_address_index(id, host.metadata.as_ref().map(|stored| stored.record.endpoint.address), None);
         Some(host)
     }
 
     /// The merged records without local arrival metadata.
     #[cfg(test)]
-    pub fn slots(&self) -> Vec<Host> {
-        let bare = |host: &Host| Host {
-            card: host.card.clone(),
+    pub fn merged_records(&self) -> Vec<Host> {
+        let strip_local_state = |host: &Host| Host {
+            metadata: host.metadata.clone(),
             report: host.report.clone(),
-            unknown: host.unknown.clone(),
+            unknown_records: host.unknown_records.clone(),
             departure: host.departure.clone(),
             suspicion: host.suspicion.clone(),
             ..Host::default()
         };
-        self.hosts.iter().map(|(_, host)| bare(host)).collect()
+        self.hosts.iter().map(|(_, host)| strip_local_state(host)).collect()
     }
 
-    fn note_address(&mut self, id: NodeId, before: Option<IpAddr>, after: Option<IpAddr>) {
-        if let Some(address) = before {
-            self.per_address.remove(&(address, id));
+    fn update_address_index(&mut self, id: NodeId, old_address: Option<IpAddr>, new_address: Option<IpAddr>) {
+        if let Some(address) = old_address {
+            self.by_address.remove(&(address, id));
         }
-        self.per_address.extend(after.map(|address| (address, id)));
+        self.by_address.extend(new_address.map(|address| (address, id)));
     }
 }

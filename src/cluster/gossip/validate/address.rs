@@ -1,128 +1,131 @@
-//! Address validation: a host must answer a hello at the address and in the session on its card. A key holder can spoof
-//! any source address, so only a round trip is evidence.
+//! Address validation: a host must answer a hello at the address and in the session on its metadata. A key holder can
+//! spoof any source address, so only a round trip is evidence.
 //!
-//! A card that would replace a known host or session is held until its address responds. A live owner responds in its
-//! own session, which exposes a forged card.
+//! A metadata record that would replace a known host or session is held until its address responds. A live owner
+//! responds in its own session, which exposes a forged metadata record.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::model::{Aged, Card, Destination, Message, NodeId, Record, Report, Sender, SessionId, Timestamp};
+use crate::model::{Aged, Destination, HostMetadata, Message, NodeId, Record, Report, Sender, SessionId, Timestamp};
 
 use crate::cluster::gossip::context::{Context, Effect, Effects};
 use crate::cluster::gossip::state::roster::Stored;
 
 /// Attempts per validation. At 30% loss all three fail once in eight, and the address is treated as unresponsive.
-const HELLOS: u8 = 3;
-const HELLO_PAUSE: Duration = Duration::from_millis(150);
+const HELLO_ATTEMPTS: u8 = 3;
+const HELLO_INTERVAL: Duration = Duration::from_millis(150);
 
-/// How long a result is cached. No card triggers another hello during this time.
-const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
+/// How long a result is cached. No metadata record triggers another hello during this time.
+const RESULT_CACHE_TTL: Duration = Duration::from_secs(1);
 
-/// Maximum concurrent validations, sized for a cold start. Excess cards are dropped and recovered by digest sync.
-const ASKED_MAX: usize = 4_096;
+/// Maximum concurrent validations, sized for a cold start. Excess metadata records are dropped and recovered by digest
+/// sync.
+const VALIDATIONS_MAX: usize = 4_096;
 
-/// Above this many validations no further cards are held, which bounds memory.
-const WAITING_MAX: usize = 1_024;
+/// Above this many validations no further metadata records are held, which bounds memory.
+const PENDING_METADATA_MAX: usize = 1_024;
 
-/// Ring neighbours on each side that echo a third-party card to its owner.
-const SHOWN_BY: usize = 3;
+/// Ring neighbours on each side that echo a third-party metadata record to its owner.
+const ECHO_NEIGHBOURS: usize = 3;
 
 /// Pending validations and cached results.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AddressValidator {
-    asked: BTreeMap<SocketAddr, Validation>,
-    due: Option<Timestamp>,
+    validations: BTreeMap<SocketAddr, Validation>,
+    deadline: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
 struct Validation {
-    hellos: u8,
+    hellos_sent: u8,
     /// Time of the next retry, the timeout, or the expiry of the result.
-    next: Timestamp,
-    answer: Option<Answer>,
+    next_step_at: Timestamp,
+    result: Option<ValidationResult>,
     /// Revalidate when the result expires, since the host may have restarted.
-    is_wanted_again: bool,
-    /// The card awaiting the result.
-    card: Option<Stored<Box<Card>>>,
+    needs_revalidation: bool,
+    /// The metadata awaiting the result.
+    metadata: Option<Stored<Box<HostMetadata>>>,
     /// The report that accompanied it.
     report: Option<Stored<Report>>,
-    /// Members that supplied the card. Two suffice if the address does not respond.
+    /// Members that supplied the metadata. Two suffice if the address does not respond.
     vouchers: [Option<IpAddr>; 2],
 }
 
-/// A held card that may now be merged.
+/// A held metadata record that may now be merged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ReleasedCard {
+pub(crate) struct ReleasedMetadata {
     pub address: SocketAddr,
-    pub card: Stored<Box<Card>>,
+    pub metadata: Stored<Box<HostMetadata>>,
     pub report: Option<Stored<Report>>,
     pub vouchers: [Option<IpAddr>; 2],
 }
 
 /// The result of a validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
-    In(SessionId),
-    Nobody,
+enum ValidationResult {
+    Responded(SessionId),
+    TimedOut,
 }
 
 impl AddressValidator {
-    pub fn due(&self) -> Option<Timestamp> {
-        self.due
+    pub fn deadline(&self) -> Option<Timestamp> {
+        self.deadline
     }
 
-    /// Whether a card of `id` is awaiting validation.
-    pub fn is_waiting(&self, id: NodeId) -> bool {
-        self.asked.values().any(|asked| asked.card.as_ref().is_some_and(|card| card.record.id == id))
+    /// Whether a metadata record of `id` is awaiting validation.
+    pub fn has_pending_metadata(&self, id: NodeId) -> bool {
+        self.validations
+            .values()
+            .any(|validation| validation.metadata.as_ref().is_some_and(|metadata| metadata.record.id == id))
     }
 
-    /// Whether `card` must be held because it conflicts with a known host or its address is full. Starts the necessary
-    /// validations.
-    pub fn must_wait(
+    /// Whether `metadata` must be held because it conflicts with a known host or its address is full. Starts the
+    /// necessary validations.
+    pub fn defer_if_contested(
         &mut self,
         cx: &Context,
-        made: Timestamp,
-        card: &Card,
+        created_at: Timestamp,
+        metadata: &HostMetadata,
         voucher: Option<IpAddr>,
         out: &mut Effects,
     ) -> bool {
-        let address = card.endpoint.socket();
-        let held = cx.roster.get(card.id).and_then(|host| Some((host, host.card.as_ref()?)));
-        let is_contested = match held {
-            Some((host, held)) => {
-                let is_offered = cx.state_of(card.id, host).is_offered();
-                held.record.session != card.session && card.version > held.record.version && is_offered
+        let address = metadata.endpoint.socket();
+        let stored = cx.roster.get(metadata.id).and_then(|host| Some((host, host.metadata.as_ref()?)));
+        let is_contested = match stored {
+            Some((host, stored)) => {
+                let is_available = cx.state_of(metadata.id, host).is_available();
+                stored.record.session != metadata.session && metadata.version > stored.record.version && is_available
             }
-            None => cx.others_at(address, card.id).next().is_some() || cx.roster.is_crowded(address.ip()),
+            None => cx.other_hosts_at(address, metadata.id).next().is_some() || cx.roster.is_address_full(address.ip()),
         };
         if !is_contested {
             return false;
         }
-        match self.asked.get(&address).and_then(|asked| asked.answer) {
-            Some(Answer::In(session)) if session == card.session => false,
+        match self.validations.get(&address).and_then(|validation| validation.result) {
+            Some(ValidationResult::Responded(session)) if session == metadata.session => false,
             // An unresponsive host keeps its entry while its reports arrive.
-            Some(Answer::Nobody) => {
-                held.is_none()
-                    && (cx.roster.is_crowded(address.ip())
-                        || cx.others_at(address, card.id).any(|id| is_offered(cx, id)))
+            Some(ValidationResult::TimedOut) => {
+                stored.is_none()
+                    && (cx.roster.is_address_full(address.ip())
+                        || cx.other_hosts_at(address, metadata.id).any(|id| is_available(cx, id)))
             }
-            Some(Answer::In(_)) | None => {
-                self.validate(cx.now, address, Some(Stored { made, record: Box::new(card.clone()) }), out);
-                self.asked.get_mut(&address).into_iter().for_each(|asked| asked.add_voucher(voucher));
-                self.ask_the_unproven(cx, address.ip(), out);
+            Some(ValidationResult::Responded(_)) | None => {
+                self.validate(cx.now, address, Some(Stored { created_at, record: Box::new(metadata.clone()) }), out);
+                self.validations.get_mut(&address).into_iter().for_each(|validation| validation.add_voucher(voucher));
+                self.validate_unverified_hosts(cx, address.ip(), out);
                 true
             }
         }
     }
 
     /// Validates the unverified hosts at a full address.
-    fn ask_the_unproven(&mut self, cx: &Context, address: IpAddr, out: &mut Effects) {
-        if cx.roster.is_crowded(address) {
-            let there = cx.roster.at_address(address);
-            let unproven = there.filter(|id| !cx.roster.is_proven(*id));
-            let addresses: Vec<SocketAddr> = unproven.filter_map(|id| cx.roster.socket_of(id)).collect();
+    fn validate_unverified_hosts(&mut self, cx: &Context, address: IpAddr, out: &mut Effects) {
+        if cx.roster.is_address_full(address) {
+            let hosts_at_address = cx.roster.hosts_at(address);
+            let unverified = hosts_at_address.filter(|id| !cx.roster.is_verified(*id));
+            let addresses: Vec<SocketAddr> = unverified.filter_map(|id| cx.roster.socket_of(id)).collect();
             addresses.into_iter().for_each(|address| self.validate(cx.now, address, None, out));
         }
     }
@@ -132,178 +135,201 @@ impl AddressValidator {
         &mut self,
         now: Timestamp,
         address: SocketAddr,
-        card: Option<Stored<Box<Card>>>,
+        metadata: Option<Stored<Box<HostMetadata>>>,
         out: &mut Effects,
     ) {
-        let card = card.filter(|_| self.asked.len() < WAITING_MAX);
-        if let Some(asked) = self.asked.get_mut(&address) {
-            if card.is_some() {
-                (asked.card, asked.report) = (card, None);
+        let metadata = metadata.filter(|_| self.validations.len() < PENDING_METADATA_MAX);
+        if let Some(validation) = self.validations.get_mut(&address) {
+            if metadata.is_some() {
+                (validation.metadata, validation.report) = (metadata, None);
             }
-            asked.is_wanted_again = asked.answer.is_some();
-        } else if self.asked.len() < ASKED_MAX {
-            let next = now.after(HELLO_PAUSE);
-            self.asked.insert(
+            validation.needs_revalidation = validation.result.is_some();
+        } else if self.validations.len() < VALIDATIONS_MAX {
+            let next_step_at = now.after(HELLO_INTERVAL);
+            self.validations.insert(
                 address,
                 Validation {
-                    hellos: 1,
-                    next,
-                    answer: None,
-                    is_wanted_again: false,
-                    card,
+                    hellos_sent: 1,
+                    next_step_at,
+                    result: None,
+                    needs_revalidation: false,
+                    metadata,
                     report: None,
                     vouchers: [None; 2],
                 },
             );
-            self.wake_at(next);
-            out.push(Effect::Hello(address));
+            self.wake_at(next_step_at);
+            out.push(Effect::SendHello(address));
         }
     }
 
     /// Whether `address` recently responded in `session`.
-    pub fn answered_in(&self, address: SocketAddr, session: SessionId) -> bool {
-        self.asked.get(&address).is_some_and(|asked| asked.answer == Some(Answer::In(session)))
+    pub fn has_responded_in(&self, address: SocketAddr, session: SessionId) -> bool {
+        self.validations
+            .get(&address)
+            .is_some_and(|validation| validation.result == Some(ValidationResult::Responded(session)))
     }
 
     /// Whether `sender` was recently validated. Its source port is its listening port or the next one.
-    pub fn has_answered(&self, sender: &Sender) -> bool {
+    pub fn is_validated(&self, sender: &Sender) -> bool {
         let (ip, port) = (sender.address.ip().to_canonical(), sender.address.port());
-        [port, port.saturating_sub(1)].iter().any(|port| self.answered_in(SocketAddr::new(ip, *port), sender.session))
+        [port, port.saturating_sub(1)]
+            .iter()
+            .any(|port| self.has_responded_in(SocketAddr::new(ip, *port), sender.session))
     }
 
     /// The unverified host at `address` to evict first.
-    pub fn least_proven(cx: &Context, address: IpAddr) -> Option<NodeId> {
-        let unproven = cx.roster.at_address(address).filter_map(|id| {
-            let host = cx.roster.get(id).filter(|host| id != cx.me && !host.is_proven())?;
-            Some((host.heard, host.session_seen(), id))
+    pub fn eviction_candidate(cx: &Context, address: IpAddr) -> Option<NodeId> {
+        let unverified = cx.roster.hosts_at(address).filter_map(|id| {
+            let host = cx.roster.get(id).filter(|host| id != cx.local_id && !host.is_verified())?;
+            Some((host.last_heard, host.session_first_seen(), id))
         });
-        unproven.min().map(|(.., id)| id)
+        unverified.min().map(|(.., id)| id)
     }
 
-    /// Holds the latest report with its pending card. Returns whether there is such a card.
-    pub fn wait_with(&mut self, id: NodeId, made: Timestamp, record: &Record) -> bool {
+    /// Holds the latest report with its pending metadata. Returns whether any is pending.
+    pub fn defer_report(&mut self, id: NodeId, created_at: Timestamp, record: &Record) -> bool {
         let Record::Report(report) = record else { return false };
-        let mut waiting = self.asked.values_mut();
-        let asked = waiting.find(|asked| asked.card.as_ref().is_some_and(|card| card.record.id == id));
-        let is_newer = |held: &Stored<Report>| held.record.version < report.version;
-        asked
-            .map(|asked| {
-                if asked.report.as_ref().is_none_or(is_newer) {
-                    asked.report = Some(Stored { made, record: report.clone() });
+        let mut validations = self.validations.values_mut();
+        let validation = validations
+            .find(|validation| validation.metadata.as_ref().is_some_and(|metadata| metadata.record.id == id));
+        let is_newer = |stored: &Stored<Report>| stored.record.version < report.version;
+        validation
+            .map(|validation| {
+                if validation.report.as_ref().is_none_or(is_newer) {
+                    validation.report = Some(Stored { created_at, record: report.clone() });
                 }
             })
             .is_some()
     }
 
-    /// Handles any welcome. Releases the held card if its session matches; otherwise the card may be forged, and ring
-    /// neighbours echo it to the responder.
-    pub fn answered(
+    /// Handles any welcome. Releases the held metadata record if its session matches; otherwise the metadata may be
+    /// forged, and ring neighbours echo it to the responder.
+    pub fn handle_welcome(
         &mut self,
         cx: &Context,
         address: SocketAddr,
         session: SessionId,
         out: &mut Effects,
-    ) -> Option<ReleasedCard> {
-        let (answer, next) = (Some(Answer::In(session)), cx.now.after(ANSWER_AGE_MAX));
-        if let Some(asked) = self.asked.get_mut(&address) {
-            (asked.answer, asked.next, asked.is_wanted_again) = (answer, next, false);
-            let card = asked.card.take()?;
-            if card.record.session != session {
-                if is_beside(cx, card.record.id) {
-                    let records = vec![Aged::at(cx.now, card.made, Record::Card(card.record))];
+    ) -> Option<ReleasedMetadata> {
+        let (result, next_step_at) = (Some(ValidationResult::Responded(session)), cx.now.after(RESULT_CACHE_TTL));
+        if let Some(validation) = self.validations.get_mut(&address) {
+            (validation.result, validation.next_step_at, validation.needs_revalidation) = (result, next_step_at, false);
+            let metadata = validation.metadata.take()?;
+            if metadata.record.session != session {
+                if is_echo_neighbour(cx, metadata.record.id) {
+                    let records = vec![Aged::new(cx.now, metadata.created_at, Record::Card(metadata.record))];
                     out.push(Effect::Send(Destination::Stranger { address, session }, Message::Bundle { records }));
                 }
                 return None;
             }
-            return Some(ReleasedCard { address, card, report: asked.report.take(), vouchers: [None; 2] });
+            return Some(ReleasedMetadata { address, metadata, report: validation.report.take(), vouchers: [None; 2] });
         }
-        if self.asked.len() < ASKED_MAX {
-            let (card, report, vouchers) = (None, None, [None; 2]);
-            let asked = Validation { hellos: 0, next, answer, is_wanted_again: false, card, report, vouchers };
-            self.asked.insert(address, asked);
-            self.wake_at(next);
+        if self.validations.len() < VALIDATIONS_MAX {
+            let (metadata, report, vouchers) = (None, None, [None; 2]);
+            let validation = Validation {
+                hellos_sent: 0,
+                next_step_at,
+                result,
+                needs_revalidation: false,
+                metadata,
+                report,
+                vouchers,
+            };
+            self.validations.insert(address, validation);
+            self.wake_at(next_step_at);
         }
         None
     }
 
-    /// Retries and restarts validations. Returns the cards released by a timeout.
-    pub fn tick(&mut self, cx: &Context, out: &mut Effects) -> Vec<ReleasedCard> {
-        let mut unanswered = Vec::new();
-        if self.due.is_none_or(|due| due > cx.now) {
-            return unanswered;
+    /// Retries and restarts validations. Returns the metadata records released by a timeout.
+    pub fn tick(&mut self, cx: &Context, out: &mut Effects) -> Vec<ReleasedMetadata> {
+        let mut timed_out = Vec::new();
+        if self.deadline.is_none_or(|deadline| deadline > cx.now) {
+            return timed_out;
         }
-        for (address, asked) in self.asked.iter_mut().filter(|(_, asked)| asked.next <= cx.now) {
-            if std::mem::take(&mut asked.is_wanted_again) {
-                (asked.answer, asked.hellos) = (None, 0);
+        for (address, validation) in
+            self.validations.iter_mut().filter(|(_, validation)| validation.next_step_at <= cx.now)
+        {
+            if std::mem::take(&mut validation.needs_revalidation) {
+                (validation.result, validation.hellos_sent) = (None, 0);
             }
-            if asked.answer.is_none() && asked.hellos < HELLOS {
-                asked.hellos += 1;
-                asked.next = cx.now.after(HELLO_PAUSE);
-                out.push(Effect::Hello(*address));
-            } else if asked.answer.is_none() {
-                (asked.answer, asked.next) = (Some(Answer::Nobody), cx.now.after(ANSWER_AGE_MAX));
-                unanswered.extend(asked.card.take().map(|card| ReleasedCard {
+            if validation.result.is_none() && validation.hellos_sent < HELLO_ATTEMPTS {
+                validation.hellos_sent += 1;
+                validation.next_step_at = cx.now.after(HELLO_INTERVAL);
+                out.push(Effect::SendHello(*address));
+            } else if validation.result.is_none() {
+                (validation.result, validation.next_step_at) =
+                    (Some(ValidationResult::TimedOut), cx.now.after(RESULT_CACHE_TTL));
+                timed_out.extend(validation.metadata.take().map(|metadata| ReleasedMetadata {
                     address: *address,
-                    card,
-                    report: asked.report.take(),
-                    vouchers: asked.vouchers,
+                    metadata,
+                    report: validation.report.take(),
+                    vouchers: validation.vouchers,
                 }));
             }
         }
-        self.asked.retain(|_, asked| asked.next > cx.now);
-        self.due = self.asked.values().map(|asked| asked.next).min();
-        unanswered
+        self.validations.retain(|_, validation| validation.next_step_at > cx.now);
+        self.deadline = self.validations.values().map(|validation| validation.next_step_at).min();
+        timed_out
     }
 
-    fn wake_at(&mut self, next: Timestamp) {
-        self.due = Some(self.due.map_or(next, |due| due.min(next)));
+    fn wake_at(&mut self, next_step_at: Timestamp) {
+        self.deadline = Some(self.deadline.map_or(next_step_at, |deadline| deadline.min(next_step_at)));
     }
 }
 
 impl Validation {
     fn add_voucher(&mut self, voucher: Option<IpAddr>) {
         if !self.vouchers.contains(&voucher)
-            && let Some(free) = self.vouchers.iter_mut().find(|free| free.is_none())
+            && let Some(empty_slot) = self.vouchers.iter_mut().find(|empty_slot| empty_slot.is_none())
         {
-            *free = voucher;
+            *empty_slot = voucher;
         }
     }
 }
 
-/// Returns the hosts at `address` whose cards match the session in a welcome.
-pub(crate) fn compare(cx: &Context, address: SocketAddr, session: SessionId, out: &mut Effects) -> Vec<NodeId> {
-    let (proven, others): (Vec<NodeId>, Vec<NodeId>) =
-        cx.others_at(address, cx.me).partition(|id| cx.roster.session_of(*id) == Some(session));
+/// Returns the hosts at `address` whose metadata records match the session in a welcome.
+pub(crate) fn hosts_matching_welcome(
+    cx: &Context,
+    address: SocketAddr,
+    session: SessionId,
+    out: &mut Effects,
+) -> Vec<NodeId> {
+    let (matching, others): (Vec<NodeId>, Vec<NodeId>) =
+        cx.other_hosts_at(address, cx.local_id).partition(|id| cx.roster.session_of(*id) == Some(session));
     for id in others {
-        // The stored card is forged, or the host has restarted and will ignore it.
-        show_card(cx, id, Destination::Stranger { address, session }, out);
+        // The stored metadata record is forged, or the host has restarted and will ignore it.
+        echo_metadata(cx, id, Destination::Stranger { address, session }, out);
     }
-    proven
+    matching
 }
 
-fn is_offered(cx: &Context, id: NodeId) -> bool {
-    cx.roster.get(id).is_some_and(|host| cx.state_of(id, host).is_offered())
+fn is_available(cx: &Context, id: NodeId) -> bool {
+    cx.roster.get(id).is_some_and(|host| cx.state_of(id, host).is_available())
 }
 
-/// Echoes the stored card to its owner, which supersedes it if it is forged.
-pub(crate) fn show_card(cx: &Context, id: NodeId, to: Destination, out: &mut Effects) {
-    let card = cx.roster.card_of(cx.now, id);
-    out.extend(card.map(|card| Effect::Send(to, Message::Bundle { records: vec![card] })));
+/// Echoes the stored metadata record to its owner, which supersedes it if it is forged.
+pub(crate) fn echo_metadata(cx: &Context, id: NodeId, destination: Destination, out: &mut Effects) {
+    let metadata = cx.roster.metadata_of(cx.now, id);
+    out.extend(metadata.map(|metadata| Effect::Send(destination, Message::Bundle { records: vec![metadata] })));
 }
 
-/// Echoes a card received from a third party if we are its owner's ring neighbour.
-pub(crate) fn let_owner_see_card(cx: &Context, id: NodeId, out: &mut Effects) {
-    if is_beside(cx, id) {
-        show_card(cx, id, Destination::Member(id), out);
+/// Echoes a metadata record received from a third party if we are its owner's ring neighbour.
+pub(crate) fn echo_metadata_if_neighbour(cx: &Context, id: NodeId, out: &mut Effects) {
+    if is_echo_neighbour(cx, id) {
+        echo_metadata(cx, id, Destination::Member(id), out);
     }
 }
 
-/// Whether we are responsible for echoing cards to `id`.
-fn is_beside(cx: &Context, id: NodeId) -> bool {
+/// Whether we are responsible for echoing metadata records to `id`.
+fn is_echo_neighbour(cx: &Context, id: NodeId) -> bool {
     let ring = &cx.live_set.ring;
-    let (Ok(place), Ok(own)) = (ring.binary_search(&id), ring.binary_search(&cx.me)) else { return false };
-    let steps = place.abs_diff(own);
-    steps.min(ring.len() - steps) <= SHOWN_BY && !cx.is_newcomer
+    let (Ok(index), Ok(local_index)) = (ring.binary_search(&id), ring.binary_search(&cx.local_id)) else {
+        return false;
+    };
+    let distance = index.abs_diff(local_index);
+    distance.min(ring.len() - distance) <= ECHO_NEIGHBOURS && !cx.is_joining
 }
 
 #[cfg(test)]
@@ -312,94 +338,102 @@ mod tests {
     use crate::cluster::gossip::context::fixture::Fixture;
     use crate::model::Version;
 
-    /// A newer card for `host` with a different session.
-    fn next_card(fixture: &Fixture, host: usize) -> Card {
-        let held = fixture.roster.get(fixture.id(host)).and_then(|host| host.card.as_ref()).unwrap();
+    /// A newer metadata record for `host` with a different session.
+    fn restarted_metadata(fixture: &Fixture, host: usize) -> HostMetadata {
+        let stored = fixture.roster.get(fixture.id(host)).and_then(|host| host.metadata.as_ref()).unwrap();
         let session = SessionId::from_entropy(99);
-        Card { session, version: Version { incarnation: 2, sequence: 1 }, ..held.record.as_ref().clone() }
+        HostMetadata { session, version: Version { incarnation: 2, sequence: 1 }, ..stored.record.as_ref().clone() }
     }
 
     #[test]
-    fn a_card_with_another_session_waits_until_its_host_has_answered_in_that_one() {
+    fn new_session_is_deferred_until_handshake() {
         let fixture = Fixture::new(3);
-        let (card, cx) = (next_card(&fixture, 1), fixture.context());
-        let (address, mut validator, mut out) = (card.endpoint.socket(), AddressValidator::default(), Effects::new());
-        assert!(validator.must_wait(&cx, fixture.now, &card, None, &mut out));
-        assert_eq!((&out[..], validator.is_waiting(card.id)), (&[Effect::Hello(address)][..], true));
+        let (metadata, cx) = (restarted_metadata(&fixture, 1), fixture.context());
+        let (address, mut validator, mut out) =
+            (metadata.endpoint.socket(), AddressValidator::default(), Effects::new());
+        assert!(validator.defer_if_contested(&cx, fixture.now, &metadata, None, &mut out));
+        assert_eq!((&out[..], validator.has_pending_metadata(metadata.id)), (&[Effect::SendHello(address)][..], true));
         // A duplicate causes no second hello.
-        assert!(validator.must_wait(&cx, fixture.now, &card, None, &mut out));
+        assert!(validator.defer_if_contested(&cx, fixture.now, &metadata, None, &mut out));
         assert_eq!(out.len(), 1);
-        let proven = validator.answered(&cx, address, card.session, &mut out);
-        assert_eq!(proven.map(|released| *released.card.record), Some(card.clone()));
-        assert!(!validator.must_wait(&cx, fixture.now, &card, None, &mut out) && !validator.is_waiting(card.id));
+        let result = validator.handle_welcome(&cx, address, metadata.session, &mut out);
+        assert_eq!(result.map(|released| *released.metadata.record), Some(metadata.clone()));
+        assert!(
+            !validator.defer_if_contested(&cx, fixture.now, &metadata, None, &mut out)
+                && !validator.has_pending_metadata(metadata.id)
+        );
     }
 
     #[test]
-    fn a_card_is_dropped_when_its_owner_answers_in_another_session_and_for_a_second_nobody_is_asked_again() {
+    fn session_mismatch_drops_metadata_and_caches_result() {
         let mut fixture = Fixture::new(3);
-        let card = next_card(&fixture, 1);
-        let own = fixture.roster.session_of(card.id).unwrap();
-        let (address, mut validator, mut out) = (card.endpoint.socket(), AddressValidator::default(), Effects::new());
-        validator.must_wait(&fixture.context(), fixture.now, &card, None, &mut out);
-        assert_eq!(validator.answered(&fixture.context(), address, own, &mut out), None);
-        let shown = out.pop();
-        assert!(matches!(shown, Some(Effect::Send(Destination::Stranger { .. }, _))), "its owner sees it: {shown:?}");
-        for (millis, hellos) in [(0, 1), (999, 1), (1, 2)] {
-            fixture.pass(millis);
+        let metadata = restarted_metadata(&fixture, 1);
+        let owner_session = fixture.roster.session_of(metadata.id).unwrap();
+        let (address, mut validator, mut out) =
+            (metadata.endpoint.socket(), AddressValidator::default(), Effects::new());
+        validator.defer_if_contested(&fixture.context(), fixture.now, &metadata, None, &mut out);
+        assert_eq!(validator.handle_welcome(&fixture.context(), address, owner_session, &mut out), None);
+        let echo = out.pop();
+        assert!(
+            matches!(echo, Some(Effect::Send(Destination::Stranger { .. }, _))),
+            "the record is echoed to its owner: {echo:?}"
+        );
+        for (millis, expected_hellos) in [(0, 1), (999, 1), (1, 2)] {
+            fixture.advance_millis(millis);
             assert_eq!(validator.tick(&fixture.context(), &mut out), []);
-            assert!(validator.must_wait(&fixture.context(), fixture.now, &card, None, &mut out));
-            assert_eq!(out.len(), hellos, "{millis}");
+            assert!(validator.defer_if_contested(&fixture.context(), fixture.now, &metadata, None, &mut out));
+            assert_eq!(out.len(), expected_hellos, "{millis}");
         }
     }
 
     #[test]
-    fn where_nobody_answers_three_hellos_a_card_counts_after_450_milliseconds() {
+    fn metadata_is_released_after_three_unanswered_hellos() {
         let mut fixture = Fixture::new(3);
-        let (start, card) = (fixture.now, next_card(&fixture, 1));
+        let (start, metadata) = (fixture.now, restarted_metadata(&fixture, 1));
         let (mut validator, mut out) = (AddressValidator::default(), Effects::new());
-        validator.must_wait(&fixture.context(), fixture.now, &card, None, &mut out);
-        let counts = loop {
-            fixture.now = validator.due().unwrap();
+        validator.defer_if_contested(&fixture.context(), fixture.now, &metadata, None, &mut out);
+        let released_metadata = loop {
+            fixture.now = validator.deadline().unwrap();
             if let Some(released) = validator.tick(&fixture.context(), &mut out).pop() {
-                break released.card;
+                break released.metadata;
             }
         };
         assert_eq!((out.len(), fixture.now.since(start).as_millis()), (3, 450));
-        assert_eq!((*counts.record, counts.made), (card.clone(), start));
-        assert!(!validator.must_wait(&fixture.context(), fixture.now, &card, None, &mut out));
+        assert_eq!((*released_metadata.record, released_metadata.created_at), (metadata.clone(), start));
+        assert!(!validator.defer_if_contested(&fixture.context(), fixture.now, &metadata, None, &mut out));
     }
 
     #[test]
-    fn a_card_of_a_later_version_in_the_same_session_waits_for_nothing() {
+    fn same_session_update_needs_no_validation() {
         let fixture = Fixture::new(3);
         let session = fixture.roster.session_of(fixture.id(1)).unwrap();
-        let card = Card { session, ..next_card(&fixture, 1) };
+        let metadata = HostMetadata { session, ..restarted_metadata(&fixture, 1) };
         let (mut validator, mut out) = (AddressValidator::default(), Effects::new());
-        assert!(!validator.must_wait(&fixture.context(), fixture.now, &card, None, &mut out));
+        assert!(!validator.defer_if_contested(&fixture.context(), fixture.now, &metadata, None, &mut out));
         assert_eq!(out, []);
     }
 
     #[test]
-    fn an_answer_is_whose_card_names_its_session_and_another_card_is_shown_to_who_is_there() {
+    fn welcome_verifies_matching_session_and_echoes_mismatch() {
         let fixture = Fixture::new(3);
         let (id, cx) = (fixture.id(1), fixture.context());
         let address = cx.roster.socket_of(id).unwrap();
         let (session, mut out) = (SessionId::from_entropy(99), Effects::new());
-        assert_eq!(compare(&cx, address, session, &mut out), []);
-        let records = vec![cx.roster.card_of(cx.now, id).unwrap()];
-        let shown = Effect::Send(Destination::Stranger { address, session }, Message::Bundle { records });
-        assert_eq!(out, [shown]);
-        assert_eq!(compare(&cx, address, cx.roster.session_of(id).unwrap(), &mut Effects::new()), [id]);
+        assert_eq!(hosts_matching_welcome(&cx, address, session, &mut out), []);
+        let records = vec![cx.roster.metadata_of(cx.now, id).unwrap()];
+        let echo = Effect::Send(Destination::Stranger { address, session }, Message::Bundle { records });
+        assert_eq!(out, [echo]);
+        assert_eq!(hosts_matching_welcome(&cx, address, cx.roster.session_of(id).unwrap(), &mut Effects::new()), [id]);
     }
 
     #[test]
-    fn three_neighbours_on_either_side_show_a_host_its_card() {
+    fn three_neighbours_on_each_side_echo_metadata() {
         let fixture = Fixture::new(9);
-        let shown_by_this_host = |host: &usize| {
+        let is_echoed = |host: &usize| {
             let mut out = Effects::new();
-            let_owner_see_card(&fixture.context(), fixture.id(*host), &mut out);
+            echo_metadata_if_neighbour(&fixture.context(), fixture.id(*host), &mut out);
             !out.is_empty()
         };
-        assert_eq!((1..9).filter(shown_by_this_host).collect::<Vec<_>>(), [1, 2, 3, 6, 7, 8]);
+        assert_eq!((1..9).filter(is_echoed).collect::<Vec<_>>(), [1, 2, 3, 6, 7, 8]);
     }
 }

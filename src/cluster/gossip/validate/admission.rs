@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::model::{Card, Record, Sender, Timestamp, can_be_told};
+use crate::model::{HostMetadata, Record, Sender, Timestamp, is_advertisable};
 
 use crate::cluster::gossip::context::Context;
 use crate::cluster::gossip::state::expiry::Expiry;
@@ -15,59 +15,64 @@ pub(crate) enum Admission {
     /// Drop it. A newer one may be accepted.
     Denied,
     /// Reject the host, and do not request it again before this time.
-    NoPlace(Timestamp),
+    RejectedUntil(Timestamp),
 }
 
-/// Checks a record. `alive` is the creation time of its host's youngest record in the datagram. `is_unwanted` means
+/// Checks a record. `alive_at` is the creation time of its host's youngest record in the datagram. `was_rejected` means
 /// that the host was recently rejected.
 pub(crate) fn check_admission(
     cx: &Context,
-    alive: Timestamp,
+    alive_at: Timestamp,
     sender: &Sender,
     record: &Record,
-    is_unwanted: bool,
+    was_rejected: bool,
 ) -> Admission {
     let host = cx.roster.get(record.id());
     let expiry = cx.expiry_of(record.id());
-    let living = host.is_some_and(|host| host.newest().is_some_and(|made| cx.now.since(made) <= expiry.removal()));
-    let silence = cx.now.since(alive);
+    let is_live = host.is_some_and(|host| {
+        host.newest_record_at().is_some_and(|created_at| cx.now.since(created_at) <= expiry.removal_age())
+    });
+    let silence = cx.now.since(alive_at);
     if record.version().incarnation > cx.clock.max_incarnation(cx.now) {
         return Admission::Denied;
     }
-    let is_taken = match record {
-        Record::Card(card) => {
-            if !has_usable_addresses(cx, card, sender) || !may_have_place(cx, card) {
-                return Admission::NoPlace(cx.now.after(expiry.removal()));
+    let is_admitted = match record {
+        Record::Card(metadata) => {
+            if !has_usable_addresses(cx, metadata, sender) || !is_endpoint_allowed(cx, metadata) {
+                return Admission::RejectedUntil(cx.now.after(expiry.removal_age()));
             }
             // The host's interval may be longer than the known ones.
-            let own = Expiry { interval: card.interval().max(expiry.interval) };
-            let known_life = host.is_some_and(|host| card.version.incarnation <= host.version().incarnation);
-            living && known_life || silence <= own.entry()
+            let advertised_expiry = Expiry { interval: metadata.interval().max(expiry.interval) };
+            let is_known_incarnation =
+                host.is_some_and(|host| metadata.version.incarnation <= host.version().incarnation);
+            is_live && is_known_incarnation || silence <= advertised_expiry.max_admission_age()
         }
         Record::Report(_) | Record::Unknown(_) => {
-            let room = host.is_some() || cx.roster.len() < cx.settings.hosts_max;
-            room && !is_unwanted && (living || silence <= expiry.entry())
+            let has_room = host.is_some() || cx.roster.len() < cx.settings.hosts_max;
+            has_room && !was_rejected && (is_live || silence <= expiry.max_admission_age())
         }
         // Departures and suspicions of unknown hosts could be used to fill the table.
-        Record::Departure(_) => host.is_some() && silence <= expiry.tombstone(),
-        Record::Suspicion(_) => host.is_some() && silence <= expiry.removal(),
+        Record::Departure(_) => host.is_some() && silence <= expiry.tombstone_age(),
+        Record::Suspicion(_) => host.is_some() && silence <= expiry.removal_age(),
     };
-    if is_taken { Admission::Granted } else { Admission::Denied }
+    if is_admitted { Admission::Granted } else { Admission::Denied }
 }
 
-/// Whether all addresses on a card are usable. Loopback is allowed only if we and the sender are both on loopback.
-fn has_usable_addresses(cx: &Context, card: &Card, sender: &Sender) -> bool {
-    let one_machine = cx.endpoint.address.is_loopback() && sender.address.ip().to_canonical().is_loopback();
-    let leads = |address: &IpAddr| can_be_told(*address) || one_machine && address.is_loopback();
-    leads(&card.endpoint.address) && card.more_addresses.iter().all(leads)
+/// Whether all addresses on a metadata record are usable. Loopback is allowed only if we and the sender are both on
+/// loopback.
+fn has_usable_addresses(cx: &Context, metadata: &HostMetadata, sender: &Sender) -> bool {
+    let is_loopback_cluster = cx.endpoint.address.is_loopback() && sender.address.ip().to_canonical().is_loopback();
+    let is_usable = |address: &IpAddr| is_advertisable(*address) || is_loopback_cluster && address.is_loopback();
+    is_usable(&metadata.endpoint.address) && metadata.more_addresses.iter().all(is_usable)
 }
 
-fn may_have_place(cx: &Context, card: &Card) -> bool {
-    let address = card.endpoint.address;
-    let held = cx.roster.get(card.id).and_then(|host| host.card.as_ref()).map(|held| held.record.endpoint);
+fn is_endpoint_allowed(cx: &Context, metadata: &HostMetadata) -> bool {
+    let address = metadata.endpoint.address;
+    let stored =
+        cx.roster.get(metadata.id).and_then(|host| host.metadata.as_ref()).map(|stored| stored.record.endpoint);
     // On an id collision, the host with the higher address changes its salt.
-    let keeps_id = held.is_none_or(|held| (held.address, held.port) == (address, card.endpoint.port));
-    cx.settings.valid.accepts(address) && keeps_id && card.endpoint.socket() != cx.endpoint.socket()
+    let keeps_id = stored.is_none_or(|stored| (stored.address, stored.port) == (address, metadata.endpoint.port));
+    cx.settings.allowed_networks.accepts(address) && keeps_id && metadata.endpoint.socket() != cx.endpoint.socket()
 }
 
 #[cfg(test)]
@@ -76,10 +81,10 @@ mod tests {
 
     use super::*;
     use crate::cluster::gossip::context::fixture::Fixture;
-    use crate::cluster::gossip::test_records::{card, endpoint, report};
+    use crate::cluster::gossip::test_records::{endpoint, metadata, report};
     use crate::model::{Body, Departure, SessionId, Version};
 
-    const NEXT: Version = Version { incarnation: 1, sequence: 9 };
+    const NEXT_VERSION: Version = Version { incarnation: 1, sequence: 9 };
 
     fn admission(fixture: &Fixture, record: &Record, silence: Duration) -> Admission {
         let sender = Sender { address: endpoint(1).socket(), session: SessionId::from_entropy(9), member: None };
@@ -87,21 +92,24 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_in_the_table_enters_it_only_with_news_that_is_younger_than_three_intervals() {
+    fn new_host_needs_record_younger_than_three_intervals() {
         let fixture = Fixture::new(3);
-        let (card, report) = (card(77, NEXT, Body::default()), report(77, NEXT, 0, Body::default()));
-        for record in [Record::Card(Box::new(card)), Record::Report(report)] {
+        let (metadata, report) =
+            (metadata(77, NEXT_VERSION, Body::default()), report(77, NEXT_VERSION, 0, Body::default()));
+        for record in [Record::Card(Box::new(metadata)), Record::Report(report)] {
             assert_eq!(admission(&fixture, &record, Duration::from_secs(60)), Admission::Granted);
             assert_eq!(admission(&fixture, &record, Duration::from_secs(61)), Admission::Denied);
         }
     }
 
     #[test]
-    fn nobody_takes_the_place_of_this_host_or_leaves_who_was_never_there() {
+    fn rejects_local_address_and_unknown_host_departure() {
         let fixture = Fixture::new(3);
-        let at_my_address = Record::Card(Box::new(card(fixture.number(0), NEXT, Body::default())));
-        assert!(matches!(admission(&fixture, &at_my_address, Duration::ZERO), Admission::NoPlace(_)));
-        let departure = |id| Record::Departure(Departure { id, version: NEXT, end: None, tail: Body::default() });
+        let local_address_record =
+            Record::Card(Box::new(metadata(fixture.host_number(0), NEXT_VERSION, Body::default())));
+        assert!(matches!(admission(&fixture, &local_address_record, Duration::ZERO), Admission::RejectedUntil(_)));
+        let departure =
+            |id| Record::Departure(Departure { id, version: NEXT_VERSION, end: None, tail: Body::default() });
         assert_eq!(admission(&fixture, &departure(endpoint(77).id()), Duration::ZERO), Admission::Denied);
         assert_eq!(admission(&fixture, &departure(fixture.id(1)), Duration::ZERO), Admission::Granted);
     }

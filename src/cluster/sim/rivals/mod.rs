@@ -8,16 +8,16 @@ pub(super) mod swim;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::model::{Dice, Timestamp};
+use crate::model::{SeededRng, Timestamp};
 
 use super::measure::Survey;
-use super::network::{FRAMING, HostTraffic, Network};
-use super::scenario::{Lab, Scenario};
+use super::network::{FRAMING_BYTES, HostTraffic, Network};
+use super::scenario::{Scenario, SimulatedLab};
 
 /// The size of a CBOR report with its age, and the encryption overhead of a datagram.
-pub(super) const REPORT: u64 = 26;
-pub(super) const SEAL: u64 = 36;
-pub(super) const DATAGRAM: u64 = 1_200;
+pub(super) const REPORT_BYTES: u64 = 26;
+pub(super) const SEAL_BYTES: u64 = 36;
+pub(super) const DATAGRAM_BYTES: u64 = 1_200;
 
 /// One host's part in a protocol. Hosts are numbers, and all know each other at the start.
 pub(super) trait Protocol {
@@ -25,23 +25,23 @@ pub(super) trait Protocol {
     type Message;
 
     /// Handles a timer: sends messages and returns the time of the next wake-up.
-    fn tick(&mut self, talk: &mut HostTurn<'_, Self::Message>) -> Timestamp;
+    fn tick(&mut self, turn: &mut HostTurn<'_, Self::Message>) -> Timestamp;
 
-    fn receive(&mut self, from: usize, message: Self::Message, talk: &mut HostTurn<'_, Self::Message>);
+    fn receive(&mut self, from: usize, message: Self::Message, turn: &mut HostTurn<'_, Self::Message>);
 
-    /// When its load value for `about` was sampled. `None` if it has none or considers that host dead.
-    fn shown(&self, now: Timestamp, about: usize) -> Option<Timestamp>;
+    /// When its load value for `subject` was sampled. `None` if it has none or considers that host dead.
+    fn sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp>;
 
     /// The payload size.
-    fn bytes(message: &Self::Message) -> u64;
+    fn payload_bytes(message: &Self::Message) -> u64;
 }
 
 /// The actions available to a host during an event.
 pub(super) struct HostTurn<'a, M> {
     pub now: Timestamp,
-    pub dice: &'a mut Dice,
+    pub rng: &'a mut SeededRng,
     /// The messages to send, with their recipients.
-    pub sent: Vec<(usize, M)>,
+    pub outbox: Vec<(usize, M)>,
 }
 
 enum RivalEvent<M> {
@@ -55,12 +55,12 @@ type HostEvent<M> = (usize, RivalEvent<M>);
 /// Hosts that run one of these protocols, and the network between them.
 pub(super) struct RivalLab<P: Protocol> {
     now: Timestamp,
-    dice: Dice,
+    rng: SeededRng,
     network: Network,
     hosts: Vec<P>,
     is_up: Vec<bool>,
     /// The messages queued for stalled hosts.
-    waiting: Vec<Option<Vec<RivalEvent<P::Message>>>>,
+    stalled_events: Vec<Option<Vec<RivalEvent<P::Message>>>>,
     traffic: HostTraffic,
     /// Events in time order. Simultaneous ones are in scheduling order.
     queue: BTreeMap<(Timestamp, u64), HostEvent<P::Message>>,
@@ -73,15 +73,15 @@ impl<P: Protocol> RivalLab<P> {
     /// `host` creates the initial state of one host.
     pub fn new(scenario: &Scenario, host: impl Fn(usize) -> P) -> Self {
         let mut network = Network::new();
-        network.islands = vec![0; scenario.hosts];
+        network.partitions = vec![0; scenario.hosts];
         (network.loss, network.delay) = (scenario.loss, scenario.delay);
         let mut lab = Self {
             now: Timestamp::ZERO,
-            dice: Dice::new(scenario.seed),
+            rng: SeededRng::new(scenario.seed),
             network,
             hosts: (0..scenario.hosts).map(host).collect(),
             is_up: vec![true; scenario.hosts],
-            waiting: (0..scenario.hosts).map(|_| None).collect(),
+            stalled_events: (0..scenario.hosts).map(|_| None).collect(),
             traffic: HostTraffic::default(),
             queue: BTreeMap::new(),
             sequence: 0,
@@ -89,58 +89,58 @@ impl<P: Protocol> RivalLab<P> {
             fingerprint: scenario.seed,
         };
         for host in 0..scenario.hosts {
-            let at = lab.dice.within(scenario.interval);
-            lab.schedule(Timestamp::ZERO.after(at), host, RivalEvent::Tick);
+            let time = lab.rng.duration_below(scenario.interval);
+            lab.schedule(Timestamp::ZERO.after(time), host, RivalEvent::Tick);
         }
         lab
     }
 
-    fn schedule(&mut self, at: Timestamp, host: usize, event: RivalEvent<P::Message>) {
+    fn schedule(&mut self, time: Timestamp, host: usize, event: RivalEvent<P::Message>) {
         self.sequence += 1;
-        self.queue.insert((at, self.sequence), (host, event));
+        self.queue.insert((time, self.sequence), (host, event));
     }
 
-    fn happen(&mut self, host: usize, event: RivalEvent<P::Message>) {
+    fn handle_event(&mut self, host: usize, event: RivalEvent<P::Message>) {
         if !self.is_up[host] {
             return;
         }
-        if let Some(waiting) = &mut self.waiting[host] {
-            return waiting.push(event);
+        if let Some(stalled_events) = &mut self.stalled_events[host] {
+            return stalled_events.push(event);
         }
         self.fingerprint = (self.fingerprint ^ self.now.as_micros() as u64 ^ host as u64)
             .wrapping_mul(0x9e37_79b9_7f4a_7c15)
             .rotate_left(29);
-        let mut talk = HostTurn { now: self.now, dice: &mut self.dice, sent: Vec::new() };
-        let next = match event {
-            RivalEvent::Tick => Some(self.hosts[host].tick(&mut talk)),
+        let mut turn = HostTurn { now: self.now, rng: &mut self.rng, outbox: Vec::new() };
+        let next_tick = match event {
+            RivalEvent::Tick => Some(self.hosts[host].tick(&mut turn)),
             RivalEvent::Arrival(from, message) => {
-                self.hosts[host].receive(from, message, &mut talk);
+                self.hosts[host].receive(from, message, &mut turn);
                 None
             }
         };
-        let sent = talk.sent;
-        if let Some(at) = next {
-            self.schedule(at.max(self.now), host, RivalEvent::Tick);
+        let outbox = turn.outbox;
+        if let Some(time) = next_tick {
+            self.schedule(time.max(self.now), host, RivalEvent::Tick);
         }
-        for (to, message) in sent {
-            let payload = P::bytes(&message);
-            let datagrams = payload.div_ceil(DATAGRAM - SEAL).max(1);
+        for (to, message) in outbox {
+            let payload = P::payload_bytes(&message);
+            let datagrams = payload.div_ceil(DATAGRAM_BYTES - SEAL_BYTES).max(1);
             self.traffic.sent += datagrams;
-            self.traffic.sent_bytes += payload + datagrams * (SEAL + FRAMING);
-            if let [Some(delay), _] = self.network.carry(&mut self.dice, host, to) {
+            self.traffic.sent_bytes += payload + datagrams * (SEAL_BYTES + FRAMING_BYTES);
+            if let [Some(delay), _] = self.network.delivery_delays(&mut self.rng, host, to) {
                 self.schedule(self.now.after(delay), to, RivalEvent::Arrival(host, message));
             }
         }
     }
 }
 
-impl<P: Protocol> Lab for RivalLab<P> {
-    fn run(&mut self, span: Duration) {
-        let end = self.now.after(span);
+impl<P: Protocol> SimulatedLab for RivalLab<P> {
+    fn run(&mut self, duration: Duration) {
+        let end = self.now.after(duration);
         while let Some(entry) = self.queue.first_entry().filter(|next| next.key().0 <= end) {
-            let ((at, _), (host, event)) = entry.remove_entry();
-            self.now = self.now.max(at);
-            self.happen(host, event);
+            let ((time, _), (host, event)) = entry.remove_entry();
+            self.now = self.now.max(time);
+            self.handle_event(host, event);
         }
         self.now = end;
     }
@@ -149,12 +149,14 @@ impl<P: Protocol> Lab for RivalLab<P> {
         self.traffic
     }
 
-    fn look(&self, survey: &mut Survey, watchers: usize) {
-        let living: Vec<usize> = (0..self.hosts.len()).filter(|host| self.is_up[*host]).collect();
-        for who in living.iter().step_by((living.len() / watchers.max(1)).max(1)) {
-            for about in living.iter().filter(|about| *about != who) {
-                let made = self.hosts[*who].shown(self.now, *about);
-                survey.note(made.map(|made| self.now.since(made).as_secs_f64() / self.interval.as_secs_f64()));
+    fn sample_ages(&self, survey: &mut Survey, max_observers: usize) {
+        let live_hosts: Vec<usize> = (0..self.hosts.len()).filter(|host| self.is_up[*host]).collect();
+        for observer in live_hosts.iter().step_by((live_hosts.len() / max_observers.max(1)).max(1)) {
+            for subject in live_hosts.iter().filter(|subject| *subject != observer) {
+                let sampled_at = self.hosts[*observer].sample_time(self.now, *subject);
+                survey.record(
+                    sampled_at.map(|sampled_at| self.now.since(sampled_at).as_secs_f64() / self.interval.as_secs_f64()),
+                );
             }
         }
     }
@@ -162,7 +164,7 @@ impl<P: Protocol> Lab for RivalLab<P> {
     fn crash(&mut self, host: usize) {
         self.is_up[host] = false;
         // Cancel its timers; a restart schedules new ones.
-        self.queue.retain(|_, (whose, event)| *whose != host || !matches!(event, RivalEvent::Tick));
+        self.queue.retain(|_, (event_host, event)| *event_host != host || !matches!(event, RivalEvent::Tick));
     }
 
     /// None of the papers defines a departure message.
@@ -176,19 +178,24 @@ impl<P: Protocol> Lab for RivalLab<P> {
     }
 
     fn stop(&mut self, host: usize) {
-        self.waiting[host].get_or_insert_default();
+        self.stalled_events[host].get_or_insert_default();
     }
 
-    fn go_on(&mut self, host: usize) {
-        for event in self.waiting[host].take().into_iter().flatten() {
+    fn resume(&mut self, host: usize) {
+        for event in self.stalled_events[host].take().into_iter().flatten() {
             self.schedule(self.now, host, event);
         }
     }
 
-    fn offered(&self, gone: &[usize]) -> u64 {
-        let living = (0..self.hosts.len()).filter(|host| self.is_up[*host]);
-        living
-            .map(|who| gone.iter().filter(|about| self.hosts[who].shown(self.now, **about).is_some()).count() as u64)
+    fn count_available_pairs(&self, absent_hosts: &[usize]) -> u64 {
+        let live_hosts = (0..self.hosts.len()).filter(|host| self.is_up[*host]);
+        live_hosts
+            .map(|observer| {
+                absent_hosts
+                    .iter()
+                    .filter(|subject| self.hosts[observer].sample_time(self.now, **subject).is_some())
+                    .count() as u64
+            })
             .sum()
     }
 
@@ -196,7 +203,7 @@ impl<P: Protocol> Lab for RivalLab<P> {
         &mut self.network
     }
 
-    fn wrong_suspicions(&self) -> Option<u64> {
+    fn false_suspicions(&self) -> Option<u64> {
         None
     }
 

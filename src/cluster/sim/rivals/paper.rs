@@ -3,24 +3,24 @@
 
 use std::time::Duration;
 
-use super::{HostTurn, Protocol, REPORT};
-use crate::cluster::sim::original::{Choice, Table};
+use super::{HostTurn, Protocol, REPORT_BYTES};
+use crate::cluster::sim::original::{PeerSelection, Table};
 use crate::model::Timestamp;
 
 /// How a host chooses the recipients of its table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cluster::sim) enum PaperPeers {
     /// As the paper describes.
-    Chosen(Choice),
+    AsPublished(PeerSelection),
     /// As version 1.1 behaves on many hosts: all send to the same three, which have waited longest. A host thus
     /// receives a table every N / 3 rounds and forgets its entries after ten, so above thirty hosts some are always
     /// missing. The rule is fitted to measurements with 64 and 100 hosts; the program's source was not read.
-    TheSame,
+    SameForAll,
 }
 
 /// One host.
 pub(in crate::cluster::sim) struct PaperHost {
-    me: usize,
+    local_index: usize,
     interval: Duration,
     peers: PaperPeers,
     hosts: usize,
@@ -28,14 +28,14 @@ pub(in crate::cluster::sim) struct PaperHost {
 }
 
 impl PaperHost {
-    pub fn new(me: usize, hosts: usize, interval: Duration, peers: PaperPeers) -> Self {
+    pub fn new(local_index: usize, hosts: usize, interval: Duration, peers: PaperPeers) -> Self {
         let mut table = Table::new(hosts);
         for id in 0..hosts {
             table.learn(id, 0.0);
             // All hosts know each other from the start.
-            table.note_sent(id);
+            table.mark_sent(id);
         }
-        Self { me, interval, peers, hosts, table }
+        Self { local_index, interval, peers, hosts, table }
     }
 
     /// The table counts time in rounds.
@@ -48,31 +48,32 @@ impl Protocol for PaperHost {
     /// The whole table.
     type Message = Vec<(usize, f32)>;
 
-    fn tick(&mut self, talk: &mut HostTurn<'_, Self::Message>) -> Timestamp {
-        let round = self.round(talk.now);
-        self.table.learn(self.me, round);
-        self.table.drop_old(round);
+    fn tick(&mut self, turn: &mut HostTurn<'_, Self::Message>) -> Timestamp {
+        let round = self.round(turn.now);
+        self.table.learn(self.local_index, round);
+        self.table.remove_expired(round);
         let peers = match self.peers {
-            PaperPeers::Chosen(choice) => self.table.peers(self.me, choice, talk.dice),
-            PaperPeers::TheSame => (0..3).map(|nth| (3 * round as usize + nth) % self.hosts).collect(),
+            PaperPeers::AsPublished(selection) => self.table.pick_peers(self.local_index, selection, turn.rng),
+            PaperPeers::SameForAll => (0..3).map(|index| (3 * round as usize + index) % self.hosts).collect(),
         };
-        for peer in peers.into_iter().filter(|peer| *peer != self.me) {
-            talk.sent.push((peer, self.table.entries().collect()));
-            self.table.note_sent(peer);
+        for peer in peers.into_iter().filter(|peer| *peer != self.local_index) {
+            turn.outbox.push((peer, self.table.entries().collect()));
+            self.table.mark_sent(peer);
         }
-        talk.now.after(self.interval)
+        turn.now.after(self.interval)
     }
 
     fn receive(&mut self, _: usize, message: Self::Message, _: &mut HostTurn<'_, Self::Message>) {
-        message.into_iter().for_each(|(id, made)| self.table.learn(id, made));
+        message.into_iter().for_each(|(id, created_at)| self.table.learn(id, created_at));
     }
 
-    fn shown(&self, now: Timestamp, about: usize) -> Option<Timestamp> {
-        let made = self.table.made(about).filter(|made| !Table::is_old(*made, self.round(now)))?;
-        Some(Timestamp::ZERO.after(self.interval.mul_f32(made.max(0.0))))
+    fn sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
+        let created_at =
+            self.table.created_at(subject).filter(|created_at| !Table::is_expired(*created_at, self.round(now)))?;
+        Some(Timestamp::ZERO.after(self.interval.mul_f32(created_at.max(0.0))))
     }
 
-    fn bytes(message: &Self::Message) -> u64 {
-        message.len() as u64 * REPORT
+    fn payload_bytes(message: &Self::Message) -> u64 {
+        message.len() as u64 * REPORT_BYTES
     }
 }

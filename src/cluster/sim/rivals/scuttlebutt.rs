@@ -5,29 +5,29 @@
 
 use std::time::Duration;
 
-use super::{DATAGRAM, HostTurn, Protocol, REPORT, SEAL};
+use super::{DATAGRAM_BYTES, HostTurn, Protocol, REPORT_BYTES, SEAL_BYTES};
 use crate::model::Timestamp;
 
 /// The round length, as in Cassandra.
-const ROUND: Duration = Duration::from_secs(1);
+const ROUND_LENGTH: Duration = Duration::from_secs(1);
 
 /// An id and a version.
-const DIGEST: u64 = 12;
+const DIGEST_ENTRY_BYTES: u64 = 12;
 
 /// φ = 8 with exponential intervals corresponds to 8 ln 10 times the mean.
-const SILENCE: f64 = 18.42;
+const PHI_SILENCE_FACTOR: f64 = 18.42;
 
 /// The weight of a new interval in the mean.
-const NEW_PART: f64 = 0.02;
+const SMOOTHING_WEIGHT: f64 = 0.02;
 
 #[derive(Clone, Copy, Debug)]
 struct ScuttlebuttEntry {
     /// Each round is a heartbeat, so versions grow by one a round.
     version: u64,
-    made: Timestamp,
+    created_at: Timestamp,
     /// When a newer version last arrived, and the mean interval between arrivals.
-    renewed: Timestamp,
-    pause: f64,
+    updated_at: Timestamp,
+    mean_interval: f64,
 }
 
 pub(in crate::cluster::sim) enum ScuttlebuttMessage {
@@ -39,89 +39,98 @@ pub(in crate::cluster::sim) enum ScuttlebuttMessage {
 
 /// One host.
 pub(in crate::cluster::sim) struct ScuttlebuttHost {
-    me: usize,
+    local_index: usize,
     interval: Duration,
     entries: Vec<ScuttlebuttEntry>,
-    load_due: Timestamp,
+    next_sample_at: Timestamp,
 }
 
 impl ScuttlebuttHost {
-    pub fn new(me: usize, hosts: usize, interval: Duration) -> Self {
-        let (pause, start) = (5.0, Timestamp::ZERO);
-        let entry = ScuttlebuttEntry { version: 0, made: start, renewed: start, pause };
-        Self { me, interval, entries: vec![entry; hosts], load_due: start }
+    pub fn new(local_index: usize, hosts: usize, interval: Duration) -> Self {
+        let (mean_interval, start) = (5.0, Timestamp::ZERO);
+        let entry = ScuttlebuttEntry { version: 0, created_at: start, updated_at: start, mean_interval };
+        Self { local_index, interval, entries: vec![entry; hosts], next_sample_at: start }
     }
 
     fn versions(&self) -> Vec<u64> {
         self.entries.iter().map(|entry| entry.version).collect()
     }
 
-    /// The entries that are newer than `theirs`, most outdated first (scuttle-depth), as many as fit.
-    fn deltas(&self, theirs: &[u64]) -> Vec<(usize, u64, Timestamp)> {
-        let newer = self.entries.iter().zip(theirs).enumerate().filter(|(_, (entry, theirs))| entry.version > **theirs);
-        let mut missing: Vec<(u64, usize)> = newer.map(|(id, (entry, theirs))| (entry.version - theirs, id)).collect();
+    /// The entries that are newer than `peer_versions`, most outdated first (scuttle-depth), as many as fit.
+    fn deltas(&self, peer_versions: &[u64]) -> Vec<(usize, u64, Timestamp)> {
+        let newer = self
+            .entries
+            .iter()
+            .zip(peer_versions)
+            .enumerate()
+            .filter(|(_, (entry, peer_version))| entry.version > **peer_version);
+        let mut missing: Vec<(u64, usize)> =
+            newer.map(|(id, (entry, peer_version))| (entry.version - peer_version, id)).collect();
         missing.sort_unstable_by_key(|(missing, id)| (std::cmp::Reverse(*missing), *id));
-        missing.truncate(((DATAGRAM - SEAL) / REPORT) as usize);
-        missing.into_iter().map(|(_, id)| (id, self.entries[id].version, self.entries[id].made)).collect()
+        missing.truncate(((DATAGRAM_BYTES - SEAL_BYTES) / REPORT_BYTES) as usize);
+        missing.into_iter().map(|(_, id)| (id, self.entries[id].version, self.entries[id].created_at)).collect()
     }
 
-    fn take(&mut self, now: Timestamp, deltas: Vec<(usize, u64, Timestamp)>) {
-        for (id, version, made) in deltas {
+    fn apply_deltas(&mut self, now: Timestamp, deltas: Vec<(usize, u64, Timestamp)>) {
+        for (id, version, created_at) in deltas {
             let entry = &mut self.entries[id];
             if version > entry.version {
-                let pause = entry.pause * (1.0 - NEW_PART) + now.since(entry.renewed).as_secs_f64() * NEW_PART;
-                *entry = ScuttlebuttEntry { version, made, renewed: now, pause };
+                let mean_interval = entry.mean_interval * (1.0 - SMOOTHING_WEIGHT)
+                    + now.since(entry.updated_at).as_secs_f64() * SMOOTHING_WEIGHT;
+                *entry = ScuttlebuttEntry { version, created_at, updated_at: now, mean_interval };
             }
         }
     }
 
-    fn is_gone(&self, now: Timestamp, id: usize) -> bool {
+    fn is_dead(&self, now: Timestamp, id: usize) -> bool {
         let entry = &self.entries[id];
-        id != self.me && now.since(entry.renewed).as_secs_f64() > SILENCE * entry.pause
+        id != self.local_index && now.since(entry.updated_at).as_secs_f64() > PHI_SILENCE_FACTOR * entry.mean_interval
     }
 }
 
 impl Protocol for ScuttlebuttHost {
     type Message = ScuttlebuttMessage;
 
-    fn tick(&mut self, talk: &mut HostTurn<'_, Self::Message>) -> Timestamp {
-        let own = &mut self.entries[self.me];
-        own.version += 1;
-        if self.load_due <= talk.now {
-            self.load_due = talk.now.after(self.interval);
-            own.made = talk.now;
+    fn tick(&mut self, turn: &mut HostTurn<'_, Self::Message>) -> Timestamp {
+        let local_entry = &mut self.entries[self.local_index];
+        local_entry.version += 1;
+        if self.next_sample_at <= turn.now {
+            self.next_sample_at = turn.now.after(self.interval);
+            local_entry.created_at = turn.now;
         }
-        let others: Vec<usize> =
-            (0..self.entries.len()).filter(|id| *id != self.me && !self.is_gone(talk.now, *id)).collect();
-        if let Some(peer) = talk.dice.pick(&others).copied() {
-            talk.sent.push((peer, ScuttlebuttMessage::Digest(self.versions())));
+        let live_peers: Vec<usize> =
+            (0..self.entries.len()).filter(|id| *id != self.local_index && !self.is_dead(turn.now, *id)).collect();
+        if let Some(peer) = turn.rng.choose(&live_peers).copied() {
+            turn.outbox.push((peer, ScuttlebuttMessage::Digest(self.versions())));
         }
-        talk.now.after(ROUND)
+        turn.now.after(ROUND_LENGTH)
     }
 
-    fn receive(&mut self, from: usize, message: Self::Message, talk: &mut HostTurn<'_, Self::Message>) {
+    fn receive(&mut self, from: usize, message: Self::Message, turn: &mut HostTurn<'_, Self::Message>) {
         match message {
-            ScuttlebuttMessage::Digest(theirs) => {
-                let answer = ScuttlebuttMessage::Deltas(self.deltas(&theirs), Some(self.versions()));
-                talk.sent.push((from, answer));
+            ScuttlebuttMessage::Digest(peer_versions) => {
+                let reply = ScuttlebuttMessage::Deltas(self.deltas(&peer_versions), Some(self.versions()));
+                turn.outbox.push((from, reply));
             }
-            ScuttlebuttMessage::Deltas(deltas, theirs) => {
-                self.take(talk.now, deltas);
-                let back = theirs.map(|theirs| self.deltas(&theirs)).filter(|deltas| !deltas.is_empty());
-                talk.sent.extend(back.map(|deltas| (from, ScuttlebuttMessage::Deltas(deltas, None))));
+            ScuttlebuttMessage::Deltas(deltas, peer_versions) => {
+                self.apply_deltas(turn.now, deltas);
+                let reply_deltas =
+                    peer_versions.map(|peer_versions| self.deltas(&peer_versions)).filter(|deltas| !deltas.is_empty());
+                turn.outbox.extend(reply_deltas.map(|deltas| (from, ScuttlebuttMessage::Deltas(deltas, None))));
             }
         }
     }
 
-    fn shown(&self, now: Timestamp, about: usize) -> Option<Timestamp> {
-        (!self.is_gone(now, about)).then_some(self.entries[about].made)
+    fn sample_time(&self, now: Timestamp, subject: usize) -> Option<Timestamp> {
+        (!self.is_dead(now, subject)).then_some(self.entries[subject].created_at)
     }
 
-    fn bytes(message: &Self::Message) -> u64 {
+    fn payload_bytes(message: &Self::Message) -> u64 {
         match message {
-            ScuttlebuttMessage::Digest(versions) => versions.len() as u64 * DIGEST,
+            ScuttlebuttMessage::Digest(versions) => versions.len() as u64 * DIGEST_ENTRY_BYTES,
             ScuttlebuttMessage::Deltas(deltas, versions) => {
-                deltas.len() as u64 * REPORT + versions.as_ref().map_or(0, |versions| versions.len() as u64 * DIGEST)
+                deltas.len() as u64 * REPORT_BYTES
+                    + versions.as_ref().map_or(0, |versions| versions.len() as u64 * DIGEST_ENTRY_BYTES)
             }
         }
     }

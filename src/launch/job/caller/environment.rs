@@ -9,10 +9,10 @@ use std::process::Command;
 use std::{env, fs, io};
 
 /// Passed on if set, together with all `CONDA_*` variables.
-const INHERITED: [&str; 3] = ["PATH", "VIRTUAL_ENV", "VIRTUAL_ENV_PROMPT"];
+const INHERITED_VARIABLES: [&str; 3] = ["PATH", "VIRTUAL_ENV", "VIRTUAL_ENV_PROMPT"];
 
 /// Prefix of the variables into which [`hide_values`] moves values. With it they cannot affect peermon or ssh.
-const HIDDEN: &str = "PEERMON_JOB_ENV_";
+const HIDDEN_PREFIX: &str = "PEERMON_JOB_ENV_";
 
 /// The value of `--env`: `NAME` or `NAME=VALUE`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,8 +25,8 @@ impl Variable {
     pub(crate) fn parse(text: &OsStr) -> Result<Self, &'static str> {
         let mut parts = text.as_bytes().splitn(2, |byte| *byte == b'=');
         let name = parts.next().unwrap_or_default();
-        let is_word = name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
-        if !is_word || name.first().is_none_or(u8::is_ascii_digit) {
+        let is_identifier = name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
+        if !is_identifier || name.first().is_none_or(u8::is_ascii_digit) {
             return Err("expected NAME or NAME=VALUE; repeat --env for each variable");
         }
         let value = parts.next().map(|value| OsStr::from_bytes(value).to_owned());
@@ -35,31 +35,32 @@ impl Variable {
 }
 
 /// If any `--env` has a value, executes this program again with the values moved into its environment, where `ps` does not
-/// show them to other users. The last `command_words` arguments are left alone.
-pub(crate) fn hide_values(variables: &[Variable], command_words: usize) -> io::Result<()> {
-    let mut words: Vec<OsString> = env::args_os().collect();
+/// show them to other users. The last `command_len` arguments are left alone.
+pub(crate) fn hide_values(variables: &[Variable], command_len: usize) -> io::Result<()> {
+    let mut args: Vec<OsString> = env::args_os().collect();
     let mut hidden = Vec::new();
-    for index in 1..words.len().saturating_sub(command_words) {
-        let prefix = if words[index - 1] == "--env" { "" } else { "--env=" };
-        let text = words[index].as_bytes().strip_prefix(prefix.as_bytes()).map(OsStr::from_bytes);
-        let variable = text.and_then(|text| Variable::parse(text).ok()).filter(|found| variables.contains(found));
+    for index in 1..args.len().saturating_sub(command_len) {
+        let prefix = if args[index - 1] == "--env" { "" } else { "--env=" };
+        let text = args[index].as_bytes().strip_prefix(prefix.as_bytes()).map(OsStr::from_bytes);
+        let variable = text.and_then(|text| Variable::parse(text).ok()).filter(|variable| variables.contains(variable));
         if let Some(Variable { name, value: Some(value) }) = variable {
-            words[index] = format!("{prefix}{name}").into();
-            hidden.push((format!("{HIDDEN}{name}"), value));
+            args[index] = format!("{prefix}{name}").into();
+            hidden.push((format!("{HIDDEN_PREFIX}{name}"), value));
         }
     }
     if hidden.is_empty() {
         return Ok(());
     }
-    Err(Command::new(env::current_exe()?).arg0(&words[0]).args(&words[1..]).envs(hidden).exec())
+    Err(Command::new(env::current_exe()?).arg0(&args[0]).args(&args[1..]).envs(hidden).exec())
 }
 
 /// Returns the job's variables, or the name of a requested one that is not set.
 pub(crate) fn variables(requested: &[Variable]) -> Result<Vec<(OsString, OsString)>, &str> {
-    let is_inherited = |name: &str| INHERITED.contains(&name) || name.starts_with("CONDA_");
+    let is_inherited = |name: &str| INHERITED_VARIABLES.contains(&name) || name.starts_with("CONDA_");
     let mut variables: Vec<_> = env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_inherited)).collect();
     for Variable { name, value } in requested {
-        let value = value.clone().or_else(|| env::var_os(format!("{HIDDEN}{name}"))).or_else(|| env::var_os(name));
+        let value =
+            value.clone().or_else(|| env::var_os(format!("{HIDDEN_PREFIX}{name}"))).or_else(|| env::var_os(name));
         variables.push((name.into(), value.ok_or(name.as_str())?));
     }
     Ok(variables)

@@ -8,14 +8,14 @@ use super::remote::{Streams, write_blocking};
 use crate::model::HostName;
 
 /// A longer line is split.
-const LINE_MAX: usize = 1 << 20;
+const MAX_LINE_BYTES: usize = 1 << 20;
 
 /// How much of the end of a stream is remembered.
 const TAIL_BYTES: usize = 4 << 10;
 const TAIL_LINES: usize = 10;
 
 /// Held while writing. It covers both streams, because they are often the same pipe.
-static WRITING: Mutex<()> = Mutex::new(());
+static OUTPUT_LOCK: Mutex<()> = Mutex::new(());
 
 /// The two output streams of one job.
 pub(crate) struct LabelledOutput {
@@ -26,7 +26,7 @@ pub(crate) struct LabelledOutput {
 impl LabelledOutput {
     pub fn new(host: &HostName, all_to_stderr: bool) -> Self {
         let writer = |to_stderr| {
-            let lines = Lines { label: format!("{host}: "), ..Lines::default() };
+            let lines = LineBuffer { label: format!("{host}: "), ..LineBuffer::default() };
             Writer { lines: Arc::new(Mutex::new(lines)), to_stderr }
         };
         Self { output: writer(all_to_stderr), errors: writer(true) }
@@ -55,7 +55,7 @@ impl LabelledOutput {
 
 #[derive(Clone)]
 struct Writer {
-    lines: Arc<Mutex<Lines>>,
+    lines: Arc<Mutex<LineBuffer>>,
     to_stderr: bool,
 }
 
@@ -64,7 +64,7 @@ impl Writer {
         if bytes.is_empty() {
             return Ok(());
         }
-        let _turn = WRITING.lock().expect("a panic ends the process");
+        let _guard = OUTPUT_LOCK.lock().expect("a panic ends the process");
         if self.to_stderr {
             write_blocking(io::stderr().lock(), bytes)
         } else {
@@ -85,13 +85,13 @@ impl Write for Writer {
 }
 
 #[derive(Default)]
-struct Lines {
+struct LineBuffer {
     label: String,
     partial: Vec<u8>,
     recent: VecDeque<u8>,
 }
 
-impl Lines {
+impl LineBuffer {
     /// Returns the lines that `bytes` completes. A lone carriage return also ends a line, so progress bars stay live.
     fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
         self.recent.extend(bytes);
@@ -104,7 +104,7 @@ impl Lines {
             self.partial.extend(piece);
             if piece.ends_with(b"\n") {
                 self.move_line(&mut complete);
-            } else if self.partial.len() > LINE_MAX {
+            } else if self.partial.len() > MAX_LINE_BYTES {
                 complete.extend(self.finish());
             }
         }
@@ -120,9 +120,9 @@ impl Lines {
         line
     }
 
-    fn move_line(&mut self, to: &mut Vec<u8>) {
-        to.extend(self.label.as_bytes());
-        to.append(&mut self.partial);
+    fn move_line(&mut self, output: &mut Vec<u8>) {
+        output.extend(self.label.as_bytes());
+        output.append(&mut self.partial);
     }
 
     fn tail(&mut self) -> Vec<String> {
@@ -139,7 +139,7 @@ mod tests {
     fn chunking_does_not_change_lines() {
         let text = b"one\n\ntwo\r\n10%\r20%\n\xff";
         for size in 1..=text.len() {
-            let mut lines = Lines { label: "a: ".to_owned(), ..Lines::default() };
+            let mut lines = LineBuffer { label: "a: ".to_owned(), ..LineBuffer::default() };
             let mut output: Vec<u8> = text.chunks(size).flat_map(|chunk| lines.push(chunk)).collect();
             output.extend(lines.finish());
             assert_eq!(output, b"a: one\na: \na: two\r\na: 10%\ra: 20%\na: \xff\n");
@@ -148,9 +148,9 @@ mod tests {
 
     #[test]
     fn endless_line_is_split() {
-        let mut lines = Lines::default();
-        assert!(lines.push(&vec![b'x'; LINE_MAX]).is_empty());
-        assert_eq!(lines.push(b"x").len(), LINE_MAX + 2);
+        let mut lines = LineBuffer::default();
+        assert!(lines.push(&vec![b'x'; MAX_LINE_BYTES]).is_empty());
+        assert_eq!(lines.push(b"x").len(), MAX_LINE_BYTES + 2);
         assert_eq!(lines.tail().concat().len(), TAIL_BYTES);
     }
 }

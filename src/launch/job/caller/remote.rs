@@ -12,9 +12,11 @@ use std::time::Duration;
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::Pid;
 
-use super::bootstrap::NOT_FOUND;
+use super::bootstrap::NOT_FOUND_MARKER;
 use super::transport;
-use crate::launch::job::frames::{self, GREETING, HEARTBEAT, JobEnd, JobSpec, Order, Report, Role, Withdrawal};
+use crate::launch::job::frames::{
+    self, ControlMessage, GREETING, HEARTBEAT_INTERVAL, JobEnd, JobSpec, Report, Role, WithdrawalReason,
+};
 use crate::launch::ssh::command::SshCommand;
 use crate::model::Timestamp;
 use crate::os::clock;
@@ -27,10 +29,10 @@ pub(crate) const WARN_AFTER: Duration = Duration::from_secs(15);
 const OVERDUE_AFTER: Duration = Duration::from_secs(3);
 
 /// Time beyond `lost_after` for a worker's login. Other jobs may prompt for a password, and get much longer.
-const WORKER_LOGIN: Duration = Duration::from_secs(10);
+const WORKER_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often a silent connection is checked.
-pub(crate) const SILENCE_POLL: Duration = Duration::from_millis(200);
+pub(crate) const SILENCE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Time beyond the grace period for the host to confirm that a stopped job has ended.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,10 +41,10 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause before retrying a stream that is not ready.
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Longest line of shell startup output that is searched for the greeting.
-const LINE_MAX: u64 = 1 << 20;
+const MAX_LINE_BYTES: u64 = 1 << 20;
 
 /// The job's standard streams.
 pub(crate) struct Streams {
@@ -73,12 +75,12 @@ pub(crate) enum Notice {
     SlowLogin,
     Silent,
     Recovered,
-    /// Repeated while heartbeats are missing. See [`JobHandle::host_is_down`].
+    /// Repeated while heartbeats are missing. See [`JobHandle::report_host_down`].
     Overdue,
     /// The rank awaits [`JobHandle::start`]. The first rank offers a free port.
     Ready(Option<u16>),
     Started,
-    Leaving(Withdrawal),
+    Leaving(WithdrawalReason),
 }
 
 /// The result of [`RemoteJob::wait`].
@@ -106,11 +108,11 @@ enum Event {
     /// The reader is writing output. A slow consumer can block it for any length of time.
     Writing,
     Notice(Notice),
-    Order(Order),
+    Order(ControlMessage),
     HostDown,
     StreamFailed(io::Error),
     Stop(Signal),
-    Over(Outcome),
+    Finished(Outcome),
 }
 
 /// Controls a job from another thread.
@@ -125,16 +127,16 @@ impl JobHandle {
 
     /// Lets a rank that is ready start.
     pub fn start(&self, port: u16) {
-        let _ = self.0.send(Event::Order(Order::Start(port)));
+        let _ = self.0.send(Event::Order(ControlMessage::Start(port)));
     }
 
     /// Withdraws a worker.
     pub fn retire(&self) {
-        let _ = self.0.send(Event::Order(Order::Retire));
+        let _ = self.0.send(Event::Order(ControlMessage::Retire));
     }
 
     /// Gives the job up, unless its connection shows that the host is alive.
-    pub fn host_is_down(&self) {
+    pub fn report_host_down(&self) {
         let _ = self.0.send(Event::HostDown);
     }
 }
@@ -147,9 +149,9 @@ pub(crate) struct RemoteJob {
     spec: JobSpec,
     sender: Sender<Event>,
     events: Receiver<Event>,
-    orders: Sender<Order>,
+    orders: Sender<ControlMessage>,
     /// Taken when the supervisor has greeted. Until then, shell startup files could consume what is sent.
-    uplink: Option<(ChildStdin, Receiver<Order>)>,
+    uplink: Option<(ChildStdin, Receiver<ControlMessage>)>,
     /// Disconnects when ssh's own messages have been relayed.
     ssh_done: Receiver<()>,
 }
@@ -159,17 +161,17 @@ impl RemoteJob {
         let mut ssh = transport::open(ssh, spec.nice)?;
         let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
         let ((stdin, stdout), mut stderr) = pipes.expect("all three are piped");
-        let ((sender, events), (orders, queued)) = (mpsc::channel(), mpsc::channel());
-        let ((window, permits), (relaying, ssh_done)) = (mpsc::channel(), mpsc::channel());
+        let ((sender, events), (orders, queued_orders)) = (mpsc::channel(), mpsc::channel());
+        let ((permit_sender, permits), (ssh_done_sender, ssh_done)) = (mpsc::channel(), mpsc::channel());
         let Streams { input, is_terminal, output, errors } = streams;
         let (output, errors) = (Arc::new(Mutex::new(output)), Arc::new(Mutex::new(errors)));
-        let reader = Reader { events: sender.clone(), window, output, errors: Arc::clone(&errors) };
-        thread::spawn(move || reader.events.send(Event::Over(reader.run(BufReader::new(stdout)))));
+        let reader = Reader { events: sender.clone(), permit_sender, output, errors: Arc::clone(&errors) };
+        thread::spawn(move || reader.events.send(Event::Finished(reader.run(BufReader::new(stdout)))));
         thread::spawn(move || {
             while let Ok(Some(bytes)) = frames::read_chunk(&mut stderr) {
-                let _ = write_out(&errors, &bytes);
+                let _ = write_shared(&errors, &bytes);
             }
-            drop(relaying);
+            drop(ssh_done_sender);
         });
         let (input_orders, input_events) = (orders.clone(), sender.clone());
         thread::spawn(move || {
@@ -177,7 +179,7 @@ impl RemoteJob {
                 let _ = input_events.send(Event::StreamFailed(error));
             }
         });
-        Ok(Self { ssh, spec, sender, events, orders, uplink: Some((stdin, queued)), ssh_done })
+        Ok(Self { ssh, spec, sender, events, orders, uplink: Some((stdin, queued_orders)), ssh_done })
     }
 
     pub fn handle(&self) -> JobHandle {
@@ -186,7 +188,7 @@ impl RemoteJob {
 
     /// Waits for the end of the job, then closes the connection.
     pub fn wait(mut self, notify: impl FnMut(Notice)) -> Outcome {
-        let outcome = self.follow(notify);
+        let outcome = self.monitor(notify);
         if !matches!(outcome, Outcome::Cancelled(_) | Outcome::LoginTimedOut | Outcome::TimedOut | Outcome::HostDown) {
             let _ = self.ssh_done.recv_timeout(EXIT_TIMEOUT);
         }
@@ -200,19 +202,19 @@ impl RemoteJob {
         }
     }
 
-    fn follow(&mut self, mut notify: impl FnMut(Notice)) -> Outcome {
-        let (mut contact, mut is_silent) = (Some(clock::now()), false);
-        let (mut stopped, mut failure): (Option<Timestamp>, _) = (None, None);
+    fn monitor(&mut self, mut notify: impl FnMut(Notice)) -> Outcome {
+        let (mut last_contact, mut is_silent) = (Some(clock::now()), false);
+        let (mut stopped_at, mut failure): (Option<Timestamp>, _) = (None, None);
         loop {
-            let (event, now) = (self.events.recv_timeout(SILENCE_POLL), clock::now());
-            let is_overdue = contact.is_some_and(|contact| now.since(contact) >= OVERDUE_AFTER);
+            let (event, now) = (self.events.recv_timeout(SILENCE_POLL_INTERVAL), clock::now());
+            let is_overdue = last_contact.is_some_and(|last_contact| now.since(last_contact) >= OVERDUE_AFTER);
             match event {
                 Ok(Event::Greeted) => {
-                    (contact, is_silent) = (Some(now), false);
+                    (last_contact, is_silent) = (Some(now), false);
                     self.open_uplink();
                 }
-                Ok(Event::Contact) => contact = Some(now),
-                Ok(Event::Writing) => contact = None,
+                Ok(Event::Contact) => last_contact = Some(now),
+                Ok(Event::Writing) => last_contact = None,
                 Ok(Event::Notice(notice)) => notify(notice),
                 Ok(Event::Order(order)) => drop(self.orders.send(order)),
                 Ok(Event::HostDown) if is_overdue => return Outcome::HostDown,
@@ -223,15 +225,15 @@ impl RemoteJob {
                 }
                 Ok(Event::Stop(signal)) if self.uplink.is_some() => return Outcome::Cancelled(signal),
                 Ok(Event::Stop(signal)) => {
-                    let _ = self.orders.send(Order::Stop(signal as i32));
-                    stopped.get_or_insert(now);
+                    let _ = self.orders.send(ControlMessage::Stop(signal as i32));
+                    stopped_at.get_or_insert(now);
                 }
-                Ok(Event::Over(outcome)) => return failure.map_or(outcome, Outcome::StreamFailed),
+                Ok(Event::Finished(outcome)) => return failure.map_or(outcome, Outcome::StreamFailed),
                 Ok(Event::StreamFailed(_) | Event::HostDown) | Err(_) => {}
             }
-            let silence = contact.map_or(Duration::ZERO, |contact| now.since(contact));
+            let silence = last_contact.map_or(Duration::ZERO, |last_contact| now.since(last_contact));
             let is_logging_in = self.uplink.is_some();
-            let is_unconfirmed = stopped.is_some_and(|at| now.since(at) >= self.spec.grace + CONFIRM_TIMEOUT);
+            let is_unconfirmed = stopped_at.is_some_and(|time| now.since(time) >= self.spec.grace + CONFIRM_TIMEOUT);
             if is_logging_in && silence >= self.login_timeout() {
                 return Outcome::LoginTimedOut;
             }
@@ -251,7 +253,7 @@ impl RemoteJob {
 
     fn login_timeout(&self) -> Duration {
         let extra = match self.spec.role {
-            Role::Worker { .. } => WORKER_LOGIN,
+            Role::Worker { .. } => WORKER_LOGIN_TIMEOUT,
             Role::Single | Role::Rank { .. } => ARRIVAL_TIMEOUT,
         };
         self.spec.lost_after + extra
@@ -263,9 +265,9 @@ impl RemoteJob {
         thread::spawn(move || -> io::Result<()> {
             frames::write(&mut ssh, &spec)?;
             loop {
-                match orders.recv_timeout(HEARTBEAT) {
+                match orders.recv_timeout(HEARTBEAT_INTERVAL) {
                     Err(RecvTimeoutError::Disconnected) => return Ok(()),
-                    order => frames::write(&mut ssh, &order.unwrap_or(Order::Heartbeat))?,
+                    order => frames::write(&mut ssh, &order.unwrap_or(ControlMessage::Heartbeat))?,
                 }
             }
         });
@@ -275,7 +277,7 @@ impl RemoteJob {
 /// Reads the supervisor's frames.
 struct Reader {
     events: Sender<Event>,
-    window: Sender<()>,
+    permit_sender: Sender<()>,
     output: SharedWriter,
     errors: SharedWriter,
 }
@@ -290,7 +292,7 @@ impl Reader {
         while let Ok(report) = frames::read(&mut ssh) {
             match report {
                 Report::Heartbeat => {}
-                Report::WantInput => drop(self.window.send(())),
+                Report::WantInput => drop(self.permit_sender.send(())),
                 Report::Stdout(bytes) => self.write(&self.output, &bytes),
                 Report::Stderr(bytes) => self.write(&self.errors, &bytes),
                 Report::Warning(text) => notify(Notice::Warning(text)),
@@ -308,48 +310,48 @@ impl Reader {
     fn await_greeting(&self, ssh: &mut impl BufRead) -> Result<(), Outcome> {
         loop {
             let mut line = Vec::new();
-            if ssh.by_ref().take(LINE_MAX).read_until(b'\n', &mut line).unwrap_or(0) == 0 {
+            if ssh.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line).unwrap_or(0) == 0 {
                 return Err(Outcome::NotConnected(None));
             }
             if line.trim_ascii_end().ends_with(GREETING.as_bytes()) {
                 return Ok(());
             }
-            if line.trim_ascii_end().ends_with(NOT_FOUND.as_bytes()) {
+            if line.trim_ascii_end().ends_with(NOT_FOUND_MARKER.as_bytes()) {
                 return Err(Outcome::NoSupervisor);
             }
-            let _ = write_out(&self.errors, &line);
+            let _ = write_shared(&self.errors, &line);
         }
     }
 
-    fn write(&self, to: &SharedWriter, bytes: &[u8]) {
+    fn write(&self, writer: &SharedWriter, bytes: &[u8]) {
         let _ = self.events.send(Event::Writing);
-        if let Err(error) = write_out(to, bytes) {
+        if let Err(error) = write_shared(writer, bytes) {
             let _ = self.events.send(Event::StreamFailed(error));
         }
     }
 }
 
-fn write_out(to: &SharedWriter, bytes: &[u8]) -> io::Result<()> {
-    write_blocking(&mut *to.lock().expect("a panic ends the process"), bytes)
+fn write_shared(writer: &SharedWriter, bytes: &[u8]) -> io::Result<()> {
+    write_blocking(&mut *writer.lock().expect("a panic ends the process"), bytes)
 }
 
 /// Writes and flushes all of `bytes`, even if the stream is non-blocking.
-pub(super) fn write_blocking(mut to: impl Write, mut bytes: &[u8]) -> io::Result<()> {
+pub(super) fn write_blocking(mut writer: impl Write, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
-        match when_ready(|| to.write(bytes))? {
+        match retry_until_ready(|| writer.write(bytes))? {
             0 => return Err(io::ErrorKind::WriteZero.into()),
             written => bytes = &bytes[written..],
         }
     }
-    when_ready(|| to.flush())
+    retry_until_ready(|| writer.flush())
 }
 
 /// Another program that shares a stream can make it non-blocking.
-fn when_ready<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+fn retry_until_ready<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match operation() {
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
-                thread::sleep(RETRY_PAUSE);
+                thread::sleep(RETRY_DELAY);
             }
             result => return result,
         }
@@ -360,19 +362,19 @@ fn forward_input(
     mut input: impl Read,
     is_terminal: bool,
     permits: &Receiver<()>,
-    orders: &Sender<Order>,
+    orders: &Sender<ControlMessage>,
 ) -> io::Result<()> {
     // With TTIN blocked, a background read fails instead of stopping the process and its heartbeats.
     SigSet::from(Signal::SIGTTIN).thread_block()?;
     for () in permits {
         let chunk = loop {
-            match when_ready(|| frames::read_chunk(&mut input)) {
-                Err(_) if is_terminal => thread::sleep(HEARTBEAT),
+            match retry_until_ready(|| frames::read_chunk(&mut input)) {
+                Err(_) if is_terminal => thread::sleep(HEARTBEAT_INTERVAL),
                 result => break result?,
             }
         };
         let is_last = chunk.is_none();
-        if orders.send(chunk.map_or(Order::EndOfInput, Order::Input)).is_err() || is_last {
+        if orders.send(chunk.map_or(ControlMessage::EndOfInput, ControlMessage::Input)).is_err() || is_last {
             break;
         }
     }

@@ -15,74 +15,76 @@ pub(crate) const CONNECTION_FAILED: i32 = 255;
 
 /// An exit code, and the error to print with it.
 #[derive(Debug)]
-pub(crate) struct Status {
+pub(crate) struct JobStatus {
     pub code: i32,
     pub failure: Option<Failure>,
 }
 
-impl From<i32> for Status {
+impl From<i32> for JobStatus {
     fn from(code: i32) -> Self {
         Self { code, failure: None }
     }
 }
 
-impl From<Failure> for Status {
+impl From<Failure> for JobStatus {
     fn from(failure: Failure) -> Self {
-        let failure = failure.in_place_of_ssh();
+        let failure = failure.with_wrapper_exit_code();
         Self { code: failure.exit as i32, failure: Some(failure) }
     }
 }
 
-impl Status {
-    pub fn of(outcome: Outcome, host: &HostName, spec: &JobSpec) -> Self {
-        let fail = |exit, what: String, hint: &str| Self::from(Failure::new(exit, what, hint));
-        let lost =
-            |what: String| Self { code: CONNECTION_FAILED, failure: Some(Failure::new(Exit::Network, what, "")) };
+impl JobStatus {
+    pub fn from_outcome(outcome: Outcome, host: &HostName, spec: &JobSpec) -> Self {
+        let fail = |exit, message: String, hint: &str| Self::from(Failure::new(exit, message, hint));
+        let connection_lost =
+            |message: String| Self { code: CONNECTION_FAILED, failure: Some(Failure::new(Exit::Network, message, "")) };
         let program = spec.command[0].to_string_lossy();
         match outcome {
             Outcome::Ended(JobEnd::Exited(code)) => Self::from(code),
             Outcome::Ended(JobEnd::Signalled(signal)) => Self::from(signal.saturating_add(128)),
             Outcome::Cancelled(signal) => Self::from(128 + signal as i32),
-            Outcome::Ended(JobEnd::NoDirectory(why)) => {
-                let what = format!("cannot change to directory {} on {host}: {why}", spec.directory.display());
-                fail(Exit::Failed, what, "run from a shared directory, or use --chdir DIR")
+            Outcome::Ended(JobEnd::NoDirectory(reason)) => {
+                let message = format!("cannot change to directory {} on {host}: {reason}", spec.directory.display());
+                fail(Exit::Failed, message, "run from a shared directory, or use --chdir DIR")
             }
-            Outcome::Ended(JobEnd::SetupFailed(why)) => fail(Exit::Failed, format!("{host}: {why}"), ""),
-            Outcome::Ended(JobEnd::Declined(why)) => fail(Exit::Failed, format!("{host}: {}", why.explanation()), ""),
+            Outcome::Ended(JobEnd::SetupFailed(reason)) => fail(Exit::Failed, format!("{host}: {reason}"), ""),
+            Outcome::Ended(JobEnd::Declined(reason)) => {
+                fail(Exit::Failed, format!("{host}: {}", reason.explanation()), "")
+            }
             Outcome::Ended(JobEnd::NotFound) => {
                 let hint = if program.contains([' ', '=']) { "for shell syntax, use: sh -c '...'" } else { "" };
                 fail(Exit::SshNotFound, format!("{program}: command not found on {host}"), hint)
             }
-            Outcome::Ended(JobEnd::NotExecutable(why)) => {
-                fail(Exit::SshNotRun, format!("cannot execute {program} on {host}: {why}"), "")
+            Outcome::Ended(JobEnd::NotExecutable(reason)) => {
+                fail(Exit::SshNotExecutable, format!("cannot execute {program} on {host}: {reason}"), "")
             }
             Outcome::NoSupervisor => {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
                 fail(Exit::Failed, format!("found no current peermon on {host}"), hint)
             }
-            Outcome::NotConnected(Some(CONNECTION_FAILED) | None) => lost(format!("ssh to {host} failed")),
-            Outcome::LoginTimedOut => lost(format!("the login to {host} timed out")),
+            Outcome::NotConnected(Some(CONNECTION_FAILED) | None) => connection_lost(format!("ssh to {host} failed")),
+            Outcome::LoginTimedOut => connection_lost(format!("the login to {host} timed out")),
             Outcome::NotConnected(Some(code)) => {
-                let what = format!("ssh exited with status {code} before the job started on {host}");
-                fail(Exit::Failed, what, &format!("check that 'ssh {host} peermon --version' works"))
+                let message = format!("ssh exited with status {code} before the job started on {host}");
+                fail(Exit::Failed, message, &format!("check that 'ssh {host} peermon --version' works"))
             }
             Outcome::StreamFailed(error) if error.kind() == io::ErrorKind::BrokenPipe => Self::from(128 + SIGPIPE),
-            Outcome::StreamFailed(error) => cannot("relay the job's input or output")(error).into(),
-            Outcome::Disconnected => lost(format!("the connection to {host} closed before the job ended")),
+            Outcome::StreamFailed(error) => io_failure("relay the job's input or output")(error).into(),
+            Outcome::Disconnected => connection_lost(format!("the connection to {host} closed before the job ended")),
             Outcome::TimedOut | Outcome::HostDown => {
-                lost(format!("lost contact with {host}; if it is still up, it will end the job"))
+                connection_lost(format!("lost contact with {host}; if it is still up, it will end the job"))
             }
         }
     }
 
     /// Prints the error, if any, and returns the code.
     pub fn report(self, console: &Console) -> i32 {
-        self.failure.inspect(|failure| console.fail(failure));
+        self.failure.inspect(|failure| console.print_failure(failure));
         self.code
     }
 }
 
-pub(crate) fn cannot(action: &str) -> impl Fn(io::Error) -> Failure {
+pub(crate) fn io_failure(action: &str) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::new(Exit::Failed, format_args!("cannot {action}: {error}"), "")
 }
 
@@ -95,7 +97,7 @@ pub(crate) fn print_notice(notice: &Notice, host: &HostName, spec: &JobSpec, con
             "no contact with {host} for {WARN_AFTER:?}; the job will be ended after {:?}",
             spec.lost_after
         )),
-        Notice::Recovered => console.say(format_args!("contact with {host} restored")),
+        Notice::Recovered => console.info(format_args!("contact with {host} restored")),
         Notice::Overdue | Notice::Ready(_) | Notice::Started | Notice::Leaving(_) => {}
     }
 }

@@ -8,19 +8,22 @@ use procfs::process::Process;
 
 use super::bootstrap;
 use crate::launch::ssh::command::SshCommand;
-use crate::launch::ssh::effective::Effective;
+use crate::launch::ssh::effective::EffectiveConfig;
 
 /// Starts a supervisor through `ssh`. All three streams are piped: ssh would make a shared stderr non-blocking.
 pub(super) fn open(ssh: SshCommand, nice: u8) -> io::Result<Child> {
     // ssh's own keep-alive would end the job during an outage that `lost_after` allows.
-    let mut ssh = ssh.with(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
+    let mut ssh = ssh.with_options(&[("ServerAliveInterval", "0".to_owned())]).with_flag("-T");
     // This ssh ends with the job, and would end every session that shares its connection.
-    if Effective::said_by(&mut ssh.clone().with_flag("-G").into_process()).is_foreground_master {
-        ssh = ssh.with(&[("ControlMaster", "no".to_owned())]);
+    if EffectiveConfig::from_command(&mut ssh.clone().with_flag("-G").into_process()).is_foreground_master {
+        ssh = ssh.with_options(&[("ControlMaster", "no".to_owned())]);
     }
     // ssh stays in the foreground process group to prompt for passwords, but must survive Ctrl-C to relay it.
     let mut command = Command::new("/bin/sh");
-    command.args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"]).args(ssh.words()).arg(bootstrap::supervisor(nice));
+    command
+        .args(["-c", r#"trap '' INT TERM; exec "$@""#, "sh"])
+        .args(ssh.args())
+        .arg(bootstrap::supervisor_command(nice));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // On a shared connection, ssh handles even the signals that it inherits as ignored, so they are also blocked.
     let blocked: SigSet = [Signal::SIGINT, Signal::SIGTERM].into_iter().chain(ignored_hangup()).collect();

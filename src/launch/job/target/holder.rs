@@ -13,23 +13,23 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::unistd::{setsid, ttyname};
 use serde::{Deserialize, Serialize};
 
-use super::processes::{JobProcesses, Leader, MARKER};
+use super::processes::{JobProcesses, Leader, MARKER_VAR};
 use super::takeover::Ticket;
-use crate::client::{Candidate, Client, Daemon, Place};
+use crate::client::{Client, DaemonEndpoint, DaemonLocation, DaemonSelector};
 use crate::config::Environment;
 use crate::config::client::read_files;
-use crate::config::seeds::Machine;
+use crate::config::seeds::HostAddress;
 use crate::model::reservation::{Hold, HoldAnswer};
 use crate::os::clock;
 
 /// Well inside the grace period of a restarted daemon.
-const RENEWAL: Duration = Duration::from_secs(1);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The default of `[ssh] gpu_idle_timeout`.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// The job inherits the holder's pipe at or above this number, out of the way of shell redirections.
-const PIPE_DESCRIPTOR_MIN: i32 = 100;
+const MIN_PIPE_FD: i32 = 100;
 
 /// Decides whether a reservation can lapse while the job's first process is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ pub(super) enum JobKind {
 
 /// The holder's instructions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Assignment {
+pub(crate) struct HolderConfig {
     ticket: Ticket,
     kind: JobKind,
     leader: Leader,
@@ -55,25 +55,25 @@ enum DaemonAddress {
     Tcp(SocketAddr),
 }
 
-impl Assignment {
-    fn stage(&self, name: &str) -> io::Result<Command> {
+impl HolderConfig {
+    fn step_command(&self, name: &str) -> io::Result<Command> {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("peermon").args(["hold", name, &serde_json::to_string(self)?]).current_dir("/");
         Ok(command)
     }
 
     fn connect(&self) -> Option<Client> {
-        let place = match &self.daemon {
-            DaemonAddress::Unix(path) => Place::Socket(path.into()),
-            DaemonAddress::Tcp(address) => Place::Tcp(Machine::Address(*address)),
+        let endpoint = match &self.daemon {
+            DaemonAddress::Unix(path) => DaemonLocation::Socket(path.into()),
+            DaemonAddress::Tcp(address) => DaemonLocation::Tcp(HostAddress::Address(*address)),
         };
-        Client::connect(&Daemon::At(place), &Environment::default()).ok()
+        Client::connect(&DaemonSelector::At(endpoint), &Environment::default()).ok()
     }
 
     /// Returns how long the GPUs have been idle, if the daemon answers.
     fn renew(&self, age: Duration) -> Option<Duration> {
         let age_seconds = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
-        let hold = Hold { running_on: self.ticket.devices, age_seconds, ..self.ticket.hold() };
+        let hold = Hold { running_on: self.ticket.devices, age_seconds, ..self.ticket.hold_request() };
         match self.connect()?.hold(hold).ok()? {
             HoldAnswer::Held { idle_seconds, .. } => Some(Duration::from_secs(idle_seconds.into())),
             HoldAnswer::Settling | HoldAnswer::Unavailable | HoldAnswer::WrongDaemon => None,
@@ -98,64 +98,65 @@ impl Assignment {
 pub(super) fn start(
     ticket: Ticket,
     kind: JobKind,
-    daemon: &Candidate,
+    daemon: &DaemonEndpoint,
     command: &mut Command,
     warn: impl Fn(&str),
 ) -> io::Result<()> {
-    command.env(MARKER, ticket.request.to_string());
+    command.env(MARKER_VAR, ticket.request.to_string());
     let settings =
         read_files(&Environment::of_process()).inspect_err(|error| warn(&format!("ignoring the settings: {error}")));
     let idle_timeout = settings.ok().and_then(|(settings, _)| settings.ssh.gpu_idle_timeout);
-    let assignment = Assignment {
+    let config = HolderConfig {
         ticket,
         kind,
         leader: Leader::this_process()?,
         daemon: match daemon {
-            Candidate::Unix(path) => DaemonAddress::Unix(std::path::absolute(path)?.into()),
-            Candidate::Tcp(address) => DaemonAddress::Tcp(*address),
+            DaemonEndpoint::Unix(path) => DaemonAddress::Unix(std::path::absolute(path)?.into()),
+            DaemonEndpoint::Tcp(address) => DaemonAddress::Tcp(*address),
         },
         terminal: ttyname(io::stderr()).ok().map(OsString::from),
-        idle_timeout: idle_timeout.map_or(IDLE_TIMEOUT, |timeout| timeout.0),
+        idle_timeout: idle_timeout.map_or(DEFAULT_IDLE_TIMEOUT, |timeout| timeout.0),
     };
     let (reader, writer) = io::pipe()?;
-    let mut parent = assignment.stage("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    let mut parent =
+        config.step_command("detach")?.stdin(reader).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let ready = parent.stdout.take().expect("stdout is piped").read_exact(&mut [0]);
     parent.wait()?;
     ready.map_err(|_| io::Error::other("the reservation holder did not start"))?;
     // The duplicate stays open on purpose, and is not close-on-exec.
-    fcntl(&writer, FcntlArg::F_DUPFD(PIPE_DESCRIPTOR_MIN))?;
+    fcntl(&writer, FcntlArg::F_DUPFD(MIN_PIPE_FD))?;
     Ok(())
 }
 
 /// The middle step of a double fork: the holder must be neither a child of the job nor in its session.
-pub(crate) fn detach(assignment: &Assignment) -> io::Result<()> {
+pub(crate) fn detach(config: &HolderConfig) -> io::Result<()> {
     setsid()?;
-    assignment.stage("watch")?.spawn().map(drop)
+    config.step_command("watch")?.spawn().map(drop)
 }
 
 /// Holds the reservation. Standard input is the pipe that the job inherits.
-pub(crate) fn watch(assignment: &Assignment) -> io::Result<()> {
+pub(crate) fn watch(config: &HolderConfig) -> io::Result<()> {
     // Otherwise `ps` and `top` would show the name "exe".
     nix::sys::prctl::set_name(c"peermon-hold")?;
-    let mut job = JobProcesses::new(assignment.leader, assignment.ticket.request);
+    let mut job = JobProcesses::new(config.leader, config.ticket.request);
     let started = clock::now();
-    assignment.renew(Duration::ZERO);
+    config.renew(Duration::ZERO);
     io::stdout().write_all(b"\n")?;
-    let mut command_seen = started;
-    while job.outlasts(RENEWAL) {
-        let (now, has_leader) = (clock::now(), assignment.leader.is_running());
-        let idle = assignment.renew(now.since(started));
-        if has_leader && assignment.kind == JobKind::Command {
-            command_seen = now;
-        } else if idle.is_some_and(|idle| idle.min(now.since(command_seen)) >= assignment.idle_timeout) {
+    let mut command_seen_at = started;
+    while job.is_running_after(RENEWAL_INTERVAL) {
+        let (now, has_leader) = (clock::now(), config.leader.is_running());
+        let idle = config.renew(now.since(started));
+        if has_leader && config.kind == JobKind::Command {
+            command_seen_at = now;
+        } else if idle.is_some_and(|idle| idle.min(now.since(command_seen_at)) >= config.idle_timeout) {
             // After a logout the terminal may belong to another session.
             if has_leader {
-                let _ = assignment.announce_lapse();
+                let _ = config.announce_lapse();
             }
             break;
         }
     }
     // A daemon that misses this notices that the processes have ended.
-    let _ = assignment.connect().map(|mut daemon| daemon.release(assignment.ticket.request));
+    let _ = config.connect().map(|mut daemon| daemon.release(config.ticket.request));
     Ok(())
 }

@@ -6,42 +6,42 @@ use std::time::Duration;
 
 use crate::facts::{Presence, drain_of};
 use crate::launch::job::find_daemon::{FindError, HostDaemon};
-use crate::launch::job::frames::Withdrawal;
+use crate::launch::job::frames::WithdrawalReason;
 use crate::model::HostView;
-use crate::sensors::{Slice, ThisMachine};
+use crate::sensors::{LocalMachine, Slice};
 
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct HostWatch {
     daemon: HostDaemon,
     /// The daemon's latest answer, which stays in force while the daemon is down.
-    own: HostView,
-    machine: ThisMachine,
+    local_host: HostView,
+    machine: LocalMachine,
 }
 
 impl HostWatch {
     pub fn new(daemon: HostDaemon) -> Result<Self, FindError> {
-        let (_, own) = daemon.find()?;
-        Ok(Self { daemon, own, machine: ThisMachine::at(Path::new("/proc"), Slice::Host) })
+        let (_, local_host) = daemon.find()?;
+        Ok(Self { daemon, local_host, machine: LocalMachine::new(Path::new("/proc"), Slice::Host) })
     }
 
-    pub fn reason(&self) -> Option<Withdrawal> {
-        if drain_of(&self.own).is_some() {
-            return Some(Withdrawal::Drained);
+    pub fn withdrawal_reason(&self) -> Option<WithdrawalReason> {
+        if drain_of(&self.local_host).is_some() {
+            return Some(WithdrawalReason::Drained);
         }
         // The sessions are also read directly: a changing load uses up the daemon's budget for early reports.
-        let shared = Presence::of(&self.own)?;
-        (shared.console || self.machine.has_console_user()).then_some(Withdrawal::Console)
+        let presence = Presence::from_host(&self.local_host)?;
+        (presence.console || self.machine.has_console_user()).then_some(WithdrawalReason::Console)
     }
 
     /// Blocks until there is a reason to leave.
-    pub fn wait(mut self) -> Withdrawal {
+    pub fn wait(mut self) -> WithdrawalReason {
         loop {
-            thread::sleep(POLL);
-            if let Ok((_, own)) = self.daemon.find() {
-                self.own = own;
+            thread::sleep(POLL_INTERVAL);
+            if let Ok((_, local_host)) = self.daemon.find() {
+                self.local_host = local_host;
             }
-            if let Some(reason) = self.reason() {
+            if let Some(reason) = self.withdrawal_reason() {
                 return reason;
             }
         }

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::os::clock;
 
 /// The environment variable that marks a job's processes.
-pub(super) const MARKER: &str = "PEERMON_RESERVATION";
+pub(super) const MARKER_VAR: &str = "PEERMON_RESERVATION";
 
 /// After the pipe has closed, the pause between checks doubles from the first value to the second.
 const POLL_MIN: Duration = Duration::from_millis(1);
@@ -49,38 +49,43 @@ pub(super) struct JobProcesses {
     marker: String,
     /// Id and start time of one process of the job. `/proc` is searched only when it ends.
     watched: (i32, u64),
-    pause: Duration,
+    poll_interval: Duration,
 }
 
 impl JobProcesses {
     pub fn new(leader: Leader, request: u64) -> Self {
-        Self { leader, marker: format!("{MARKER}={request}"), watched: (leader.pid, leader.started), pause: POLL_MIN }
+        Self {
+            leader,
+            marker: format!("{MARKER_VAR}={request}"),
+            watched: (leader.pid, leader.started),
+            poll_interval: POLL_MIN,
+        }
     }
 
     /// Waits for `period`, or returns false as soon as the job has ended.
-    pub fn outlasts(&mut self, period: Duration) -> bool {
-        let (until, pipe) = (clock::now().after(period), io::stdin());
+    pub fn is_running_after(&mut self, period: Duration) -> bool {
+        let (deadline, pipe) = (clock::now().after(period), io::stdin());
         // With no events requested, only a hang-up ends the poll.
         let timeout = PollTimeout::try_from(period).unwrap_or(PollTimeout::MAX);
         if poll(&mut [PollFd::new(pipe.as_fd(), PollFlags::empty())], timeout) != Ok(1) {
             return true;
         }
-        while clock::now() < until {
+        while clock::now() < deadline {
             if !is_running(self.watched.0, self.watched.1) {
                 // One pass can miss a process that forks and exits while the pass runs.
                 let Some(next) = self.find_member().or_else(|| self.find_member()) else { return false };
                 self.watched = (next.pid, next.starttime);
             }
-            thread::sleep(self.pause);
-            self.pause = (self.pause * 2).min(POLL_MAX);
+            thread::sleep(self.poll_interval);
+            self.poll_interval = (self.poll_interval * 2).min(POLL_MAX);
         }
         true
     }
 
     fn find_member(&self) -> Option<Stat> {
-        let Leader { pid, started } = self.leader;
-        running()
-            .find(|stat| stat.starttime >= started && (stat.session == pid || has_variable(stat.pid, &self.marker)))
+        let Leader { pid, started: start_time } = self.leader;
+        running_processes()
+            .find(|stat| stat.starttime >= start_time && (stat.session == pid || has_variable(stat.pid, &self.marker)))
     }
 }
 
@@ -94,21 +99,21 @@ pub(super) struct ProcessSet {
 impl ProcessSet {
     /// Whether any member other than a zombie is left.
     pub fn is_running(&self) -> bool {
-        running().any(|stat| stat.pgrp == self.group.as_raw() || self.is_marked(&stat))
+        running_processes().any(|stat| stat.pgrp == self.group.as_raw() || self.is_marked(&stat))
     }
 
     /// Errors are ignored, because any member may already have ended.
     pub fn signal(&self, signal: Signal) {
-        let others: Vec<Stat> =
-            running().filter(|stat| stat.pgrp != self.group.as_raw() && self.is_marked(stat)).collect();
+        let escaped_members: Vec<Stat> =
+            running_processes().filter(|stat| stat.pgrp != self.group.as_raw() && self.is_marked(stat)).collect();
         let _ = killpg(self.group, signal);
-        for stat in others {
+        for stat in escaped_members {
             let _ = kill(Pid::from_raw(stat.pid), signal);
         }
     }
 
     /// Starts a process that kills the group if this process dies before killing it.
-    pub fn guard(&self) -> io::Result<Child> {
+    pub fn spawn_guard(&self) -> io::Result<Child> {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", &format!("read -r _; kill -s KILL -- -{}", self.group)]).process_group(0);
         shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
@@ -126,14 +131,14 @@ fn has_variable(pid: i32, assignment: &str) -> bool {
     variables.split(|byte| *byte == 0).any(|variable| variable == assignment.as_bytes())
 }
 
-fn running() -> impl Iterator<Item = Stat> {
+fn running_processes() -> impl Iterator<Item = Stat> {
     all_processes().into_iter().flatten().flatten().flat_map(|process| process.stat()).filter(has_threads)
 }
 
-fn is_running(pid: i32, started: u64) -> bool {
+fn is_running(pid: i32, start_time: u64) -> bool {
     Process::new(pid)
         .and_then(|process| process.stat())
-        .is_ok_and(|stat| stat.starttime == started && has_threads(&stat))
+        .is_ok_and(|stat| stat.starttime == start_time && has_threads(&stat))
 }
 
 /// A process whose main thread has exited shows as a zombie while its other threads run.

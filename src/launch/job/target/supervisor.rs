@@ -23,30 +23,30 @@ use super::host_watch::HostWatch;
 use super::processes::{Leader, ProcessSet};
 use super::takeover::take_over;
 use crate::launch::job::frames::{
-    self, GREETING, HEARTBEAT, INPUT_WINDOW, JobEnd, JobSpec, Order, Report, Role, Withdrawal,
+    self, ControlMessage, GREETING, HEARTBEAT_INTERVAL, INPUT_WINDOW, JobEnd, JobSpec, Report, Role, WithdrawalReason,
 };
 use crate::launch::job::rendezvous;
 use crate::model::Timestamp;
 use crate::os::{clock, entropy};
 
 /// How often a job that is being stopped is checked.
-const STOP_POLL: Duration = Duration::from_millis(50);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// After a stopped job's last process, output is relayed for this long: a process outside the group may keep it open.
-const DRAIN: Duration = Duration::from_secs(1);
+const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Marks the descendants of a worker or rank. Launchers such as torchrun start theirs in new sessions.
-const MARKER: &str = "PEERMON_JOB";
+const MARKER_VAR: &str = "PEERMON_JOB";
 
 /// The number of threads that are waiting for the caller to accept output.
-static RELAYING: AtomicUsize = AtomicUsize::new(0);
+static BLOCKED_RELAYS: AtomicUsize = AtomicUsize::new(0);
 
 enum Event {
     Contact,
     Disconnected,
     Stop(Signal),
     Start(u16),
-    Withdraw(Withdrawal),
+    Withdraw(WithdrawalReason),
     Retired,
     OutputClosed,
     Exited(JobEnd),
@@ -59,7 +59,7 @@ pub(crate) fn supervise() -> io::Result<()> {
     let spec: JobSpec = frames::read(io::stdin().lock())?;
     thread::spawn(|| {
         while send(&Report::Heartbeat).is_ok() {
-            thread::sleep(HEARTBEAT);
+            thread::sleep(HEARTBEAT_INTERVAL);
         }
     });
     let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
@@ -75,18 +75,20 @@ pub(crate) fn supervise() -> io::Result<()> {
     command.args(arguments).env("PWD", &spec.directory).envs(spec.variables.iter().cloned()).stdin(stdin);
     let mut marker = None;
     if spec.role != Role::Single {
-        let id = entropy::draw().to_string();
-        marker = Some((format!("{MARKER}={id}"), Leader::this_process()?));
-        command.env(MARKER, id);
+        let id = entropy::random_u64().to_string();
+        marker = Some((format!("{MARKER_VAR}={id}"), Leader::this_process()?));
+        command.env(MARKER_VAR, id);
     }
     let mut child = match prepare(&spec, &mut command, &sender, &events).and_then(|()| start(&mut command)) {
         Ok(child) => child,
         Err(end) => return send(&Report::Ended(end)),
     };
     let processes = ProcessSet { group: Pid::from_raw(child.id().cast_signed()), marker };
-    let mut guard = processes.guard().inspect_err(|_| processes.signal(Signal::SIGKILL))?;
+    let mut guard = processes.spawn_guard().inspect_err(|_| processes.signal(Signal::SIGKILL))?;
     let retire = match &spec.role {
-        Role::Worker { retire, .. } => retire.as_ref().map(|line| retire_command(line, &command, &child)),
+        Role::Worker { retire, .. } => {
+            retire.as_ref().map(|command_line| retire_command(command_line, &command, &child))
+        }
         Role::Single | Role::Rank { .. } => None,
     };
     drop(command);
@@ -98,7 +100,7 @@ pub(crate) fn supervise() -> io::Result<()> {
         retire,
         sender,
         events,
-        contact: Some(clock::now()),
+        last_contact: Some(clock::now()),
         open_outputs: 0,
         end: None,
         phase: Phase::Running,
@@ -137,14 +139,15 @@ fn prepare(
         Role::Single => {}
         Role::Rank { address, is_first } => {
             rendezvous::set_interface(command, *address, warn);
-            let offer = is_first.then(|| rendezvous::reserve_port(*address)).transpose();
-            let offer = offer.map_err(|error| JobEnd::SetupFailed(format!("cannot find a free port: {error}")))?;
-            let _ = send(&Report::Ready(offer.as_ref().map(|(_listener, port)| *port)));
+            let reserved_port = is_first.then(|| rendezvous::reserve_port(*address)).transpose();
+            let reserved_port =
+                reserved_port.map_err(|error| JobEnd::SetupFailed(format!("cannot find a free port: {error}")))?;
+            let _ = send(&Report::Ready(reserved_port.as_ref().map(|(_listener, port)| *port)));
             rendezvous::set_port(command, await_start(events, spec.lost_after)?);
         }
         Role::Worker { daemon, .. } => {
             let watch = HostWatch::new(daemon.clone()).map_err(|error| JobEnd::SetupFailed(error.to_string()))?;
-            if let Some(reason) = watch.reason() {
+            if let Some(reason) = watch.withdrawal_reason() {
                 return Err(JobEnd::Declined(reason));
             }
             spawn(sender, move |_| Event::Withdraw(watch.wait()));
@@ -176,9 +179,9 @@ fn spawn_group(command: &mut Command) -> io::Result<Child> {
 }
 
 /// The shell inherits the worker's marker, so it is ended with the worker.
-fn retire_command(line: &OsStr, worker: &Command, child: &Child) -> Command {
+fn retire_command(command_line: &OsStr, worker: &Command, child: &Child) -> Command {
     let mut shell = Command::new("/bin/sh");
-    shell.arg("-c").arg(line).stdin(Stdio::null());
+    shell.arg("-c").arg(command_line).stdin(Stdio::null());
     shell.envs(worker.get_envs().filter_map(|(name, value)| Some((name, value?))));
     shell.env("PEERMON_WORKER_PID", child.id().to_string());
     shell
@@ -187,7 +190,7 @@ fn retire_command(line: &OsStr, worker: &Command, child: &Child) -> Command {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Running,
-    Retiring { until: Timestamp },
+    Retiring { deadline: Timestamp },
     Stopping { kill_at: Timestamp },
 }
 
@@ -197,8 +200,8 @@ struct Supervisor {
     retire: Option<Command>,
     sender: Sender<Event>,
     events: Receiver<Event>,
-    /// When the caller was last heard; `None` once it is gone.
-    contact: Option<Timestamp>,
+    /// When the last frame from the caller arrived; `None` once it is gone.
+    last_contact: Option<Timestamp>,
     open_outputs: u8,
     end: Option<JobEnd>,
     phase: Phase,
@@ -209,39 +212,42 @@ struct Supervisor {
 impl Supervisor {
     fn run(&mut self) {
         while self.phase == Phase::Running && (self.end.is_none() || self.open_outputs > 0) {
-            self.step(HEARTBEAT);
+            self.step(HEARTBEAT_INTERVAL);
         }
-        while let Phase::Retiring { until } = self.phase {
-            if until <= clock::now() {
+        while let Phase::Retiring { deadline } = self.phase {
+            if deadline <= clock::now() {
                 self.report(Report::Warning(format!("--retire did not finish within {:?} (--grace)", self.spec.grace)));
                 self.stop(Signal::SIGTERM);
             }
-            self.step(STOP_POLL);
+            self.step(STOP_POLL_INTERVAL);
         }
         let Phase::Stopping { kill_at } = self.phase else { return };
         while self.end.is_none() || self.processes.is_running() {
             if kill_at <= clock::now() {
                 self.processes.signal(Signal::SIGKILL);
             }
-            self.step(STOP_POLL);
+            self.step(STOP_POLL_INTERVAL);
         }
-        let mut until = clock::now().after(DRAIN);
-        while self.open_outputs > 0 && clock::now() < until {
-            self.step(STOP_POLL);
+        let mut deadline = clock::now().after(OUTPUT_DRAIN_TIMEOUT);
+        while self.open_outputs > 0 && clock::now() < deadline {
+            self.step(STOP_POLL_INTERVAL);
             // A slow reader must still get the last lines of a failed worker or rank.
-            if self.spec.role != Role::Single && self.contact.is_some() && RELAYING.load(Ordering::Relaxed) > 0 {
-                until = clock::now().after(DRAIN);
+            if self.spec.role != Role::Single
+                && self.last_contact.is_some()
+                && BLOCKED_RELAYS.load(Ordering::Relaxed) > 0
+            {
+                deadline = clock::now().after(OUTPUT_DRAIN_TIMEOUT);
             }
         }
     }
 
     /// The caller hangs up on receiving the result. That must not signal the job's background processes.
     fn report_end(mut self) {
-        let Some(end) = self.end.take().filter(|_| self.contact.is_some()) else { return };
+        let Some(end) = self.end.take().filter(|_| self.last_contact.is_some()) else { return };
         self.report(Report::Ended(end));
-        let sending = self.last_report.take();
+        let report_thread = self.last_report.take();
         spawn(&self.sender, move |_| {
-            let _ = sending.map(JoinHandle::join);
+            let _ = report_thread.map(JoinHandle::join);
             Event::Reported
         });
         while !matches!(
@@ -252,22 +258,22 @@ impl Supervisor {
 
     fn step(&mut self, timeout: Duration) {
         match self.events.recv_timeout(timeout) {
-            Ok(Event::Contact) => self.contact = self.contact.map(|_| clock::now()),
-            Ok(Event::Disconnected) => self.contact = None,
+            Ok(Event::Contact) => self.last_contact = self.last_contact.map(|_| clock::now()),
+            Ok(Event::Disconnected) => self.last_contact = None,
             Ok(Event::Stop(signal)) => self.stop(signal),
             Ok(Event::Withdraw(reason)) if self.phase == Phase::Running => self.withdraw(reason),
             Ok(Event::Retired) if !self.is_stopping() => self.stop(Signal::SIGTERM),
             Ok(Event::OutputClosed) => self.open_outputs -= 1,
-            Ok(Event::Exited(end)) => self.exited(end),
+            Ok(Event::Exited(end)) => self.handle_exit(end),
             Ok(Event::Start(_) | Event::Withdraw(_) | Event::Retired | Event::Reported) | Err(_) => {}
         }
-        self.contact = self.contact.filter(|heard| clock::now().since(*heard) < self.spec.lost_after);
-        if self.contact.is_none() && !self.is_stopping() {
+        self.last_contact = self.last_contact.filter(|time| clock::now().since(*time) < self.spec.lost_after);
+        if self.last_contact.is_none() && !self.is_stopping() {
             self.stop(Signal::SIGTERM);
         }
     }
 
-    fn exited(&mut self, end: JobEnd) {
+    fn handle_exit(&mut self, end: JobEnd) {
         let may_leave_processes = match self.spec.role {
             Role::Single => true,
             Role::Rank { .. } => end == JobEnd::Exited(0),
@@ -279,12 +285,12 @@ impl Supervisor {
         }
     }
 
-    fn withdraw(&mut self, reason: Withdrawal) {
+    fn withdraw(&mut self, reason: WithdrawalReason) {
         self.report(Report::Leaving(reason));
         let Some(mut retire) = self.retire.take() else { return self.stop(Signal::SIGTERM) };
         match spawn_group(retire.env("PEERMON_REASON", reason.name())) {
             Ok(mut child) => {
-                self.phase = Phase::Retiring { until: clock::now().after(self.spec.grace) };
+                self.phase = Phase::Retiring { deadline: clock::now().after(self.spec.grace) };
                 self.relay_output(&mut child);
                 spawn(&self.sender, move |_| {
                     if let Some(code @ 1..) = child.wait().ok().and_then(|status| status.code()) {
@@ -339,12 +345,12 @@ fn send(report: &Report) -> io::Result<()> {
     frames::write(io::stdout().lock(), report)
 }
 
-fn relay(mut output: impl Read, frame: fn(ByteBuf) -> Report) -> Event {
+fn relay(mut output: impl Read, to_report: fn(ByteBuf) -> Report) -> Event {
     while let Ok(Some(bytes)) = frames::read_chunk(&mut output) {
-        RELAYING.fetch_add(1, Ordering::Relaxed);
+        BLOCKED_RELAYS.fetch_add(1, Ordering::Relaxed);
         // Keep reading if the caller is gone, so that the job can still print while it shuts down.
-        let _ = send(&frame(bytes));
-        RELAYING.fetch_sub(1, Ordering::Relaxed);
+        let _ = send(&to_report(bytes));
+        BLOCKED_RELAYS.fetch_sub(1, Ordering::Relaxed);
     }
     Event::OutputClosed
 }
@@ -365,12 +371,14 @@ fn read_orders(input: &Sender<Option<ByteBuf>>, events: &Sender<Event>) -> Event
     while let Ok(order) = frames::read(io::stdin().lock()) {
         let _ = events.send(Event::Contact);
         match order {
-            Order::Heartbeat => {}
-            Order::Input(bytes) => drop(input.send(Some(bytes))),
-            Order::EndOfInput => drop(input.send(None)),
-            Order::Start(port) => drop(events.send(Event::Start(port))),
-            Order::Retire => drop(events.send(Event::Withdraw(Withdrawal::Scaled))),
-            Order::Stop(number) => drop(events.send(Event::Stop(Signal::try_from(number).unwrap_or(Signal::SIGTERM)))),
+            ControlMessage::Heartbeat => {}
+            ControlMessage::Input(bytes) => drop(input.send(Some(bytes))),
+            ControlMessage::EndOfInput => drop(input.send(None)),
+            ControlMessage::Start(port) => drop(events.send(Event::Start(port))),
+            ControlMessage::Retire => drop(events.send(Event::Withdraw(WithdrawalReason::Scaled))),
+            ControlMessage::Stop(signal_number) => {
+                drop(events.send(Event::Stop(Signal::try_from(signal_number).unwrap_or(Signal::SIGTERM))))
+            }
         }
     }
     Event::Disconnected

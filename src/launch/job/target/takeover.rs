@@ -9,7 +9,7 @@ use std::{env, io, thread};
 use serde::{Deserialize, Serialize};
 
 use super::holder::{self, JobKind};
-use crate::client::{Client, ClientError, Daemon};
+use crate::client::{Client, ClientError, DaemonSelector};
 use crate::launch::gpu_env::Devices;
 use crate::launch::job::find_daemon::{FindError, HostDaemon};
 use crate::launch::reserve::Grant;
@@ -18,8 +18,8 @@ use crate::model::reservation::{Hold, HoldAnswer};
 use crate::os::clock;
 
 /// Covers a restart of the daemon, its grace period and a slow first sample.
-const TIMEOUT: Duration = Duration::from_secs(25);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(25);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Describes a grant to the target host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub(crate) struct Ticket {
 
 impl Ticket {
     /// Returns `None` if the grant includes no GPUs.
-    pub fn new(host: NodeId, Grant { claim, devices }: Grant, by_uuid: bool, daemon: &Daemon) -> Option<Self> {
+    pub fn new(host: NodeId, Grant { claim, devices }: Grant, by_uuid: bool, daemon: &DaemonSelector) -> Option<Self> {
         let (daemon, request, fitting, count) =
             (HostDaemon::new(host, daemon), claim.request, claim.fitting, claim.count);
         (devices != 0).then_some(Self { daemon, request, fitting, count, devices, by_uuid })
@@ -46,9 +46,9 @@ impl Ticket {
     }
 
     /// The request of a job that has not started yet.
-    pub(super) fn hold(&self) -> Hold {
+    pub(super) fn hold_request(&self) -> Hold {
         let Self { request, fitting, count, .. } = *self;
-        Hold { host: self.daemon.host(), request, fitting, count, running_on: 0, age_seconds: 0 }
+        Hold { host: self.daemon.host(), request, acceptable_gpus: fitting, count, running_on: 0, age_seconds: 0 }
     }
 }
 
@@ -74,13 +74,13 @@ pub(super) fn take_over(
     command: &mut Command,
     warn: impl Fn(&str),
 ) -> Result<(), TakeoverError> {
-    let deadline = clock::now().after(TIMEOUT);
+    let deadline = clock::now().after(TAKEOVER_TIMEOUT);
     let (client, held, devices) = loop {
-        match attempt(ticket) {
-            Err(TakeoverError::Daemon(FindError::Silent) | TakeoverError::NoSample | TakeoverError::Client(_))
+        match try_hold(ticket) {
+            Err(TakeoverError::Daemon(FindError::NoResponse) | TakeoverError::NoSample | TakeoverError::Client(_))
                 if clock::now() < deadline =>
             {
-                thread::sleep(RETRY_PAUSE);
+                thread::sleep(RETRY_DELAY);
             }
             result => break result?,
         }
@@ -99,36 +99,41 @@ pub(super) fn take_over(
 }
 
 /// Replaces this process with the user's shell, so that signals, the terminal and the exit status work as with plain ssh.
-/// `unheld` is the equivalent `sh` command without a holder. Returns only on failure.
-pub(crate) fn exec_shell(ticket: &Ticket, line: &OsStr, unheld: &OsStr, warn: impl Fn(&str)) -> TakeoverError {
+/// `fallback_command` is the equivalent `sh` command without a holder. Returns only on failure.
+pub(crate) fn exec_shell(
+    ticket: &Ticket,
+    command_line: &OsStr,
+    fallback_command: &OsStr,
+    warn: impl Fn(&str),
+) -> TakeoverError {
     let mut shell = Command::new(env::var_os("SHELL").unwrap_or_else(|| "/bin/sh".into()));
-    let (kind, arguments) = if line.is_empty() {
+    let (kind, arguments) = if command_line.is_empty() {
         (JobKind::Login, vec![OsStr::new("-l")])
     } else {
-        (JobKind::Command, vec![OsStr::new("-c"), line])
+        (JobKind::Command, vec![OsStr::new("-c"), command_line])
     };
     match take_over(ticket, kind, shell.args(arguments), &warn) {
         Ok(()) => shell.exec().into(),
         // A login under another name cannot use the caller's private daemon.
-        Err(error @ TakeoverError::Daemon(FindError::Foreign)) => {
+        Err(error @ TakeoverError::Daemon(FindError::OtherUser)) => {
             warn(&format!("{error}; the GPUs are reserved only briefly"));
-            Command::new("/bin/sh").arg("-c").arg(unheld).exec().into()
+            Command::new("/bin/sh").arg("-c").arg(fallback_command).exec().into()
         }
         Err(error) => error,
     }
 }
 
 /// Returns the daemon, the held GPUs (`None` with an older daemon) and their description.
-fn attempt(ticket: &Ticket) -> Result<(Client, Option<u32>, Devices), TakeoverError> {
-    let (mut client, own) = ticket.daemon.find()?;
-    let held = match client.hold(ticket.hold()) {
+fn try_hold(ticket: &Ticket) -> Result<(Client, Option<u32>, Devices), TakeoverError> {
+    let (mut client, local_host) = ticket.daemon.find()?;
+    let held = match client.hold(ticket.hold_request()) {
         Ok(HoldAnswer::Held { devices, .. }) => Some(devices),
         Ok(HoldAnswer::Settling) => return Err(TakeoverError::NoSample),
         Ok(HoldAnswer::Unavailable) => return Err(TakeoverError::Expired),
-        Ok(HoldAnswer::WrongDaemon) => return Err(FindError::Silent.into()),
+        Ok(HoldAnswer::WrongDaemon) => return Err(FindError::NoResponse.into()),
         Err(error) if error.is_from_older_daemon() => None,
         Err(error) => return Err(error.into()),
     };
-    let devices = Devices::new(&own, held.unwrap_or(ticket.devices), ticket.by_uuid);
+    let devices = Devices::new(&local_host, held.unwrap_or(ticket.devices), ticket.by_uuid);
     Ok((client, held, devices.ok_or(TakeoverError::NoSample)?))
 }

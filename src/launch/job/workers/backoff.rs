@@ -10,12 +10,12 @@ use std::time::Duration;
 use crate::model::{NodeId, Timestamp};
 
 /// This many failed waves in a row end the command.
-pub(super) const ATTEMPTS: u32 = 5;
+pub(super) const MAX_ATTEMPTS: u32 = 5;
 
 /// A worker that has run for this long clears the record of failures.
 pub(super) const STABLE_AFTER: Duration = Duration::from_secs(60);
 
-const DELAY_MAX: Duration = Duration::from_secs(60);
+const MAX_DELAY: Duration = Duration::from_secs(60);
 
 /// A host's failures are forgotten this long after its delay, so that it regains its rank.
 const FORGET_AFTER: Duration = Duration::from_secs(300);
@@ -36,11 +36,15 @@ impl Backoff {
     }
 
     pub fn allows(&self, now: Timestamp, host: NodeId) -> bool {
-        self.next_wave.is_none_or(|at| at <= now) && self.hosts.get(&host).is_none_or(|(_, at)| *at <= now)
+        self.next_wave.is_none_or(|retry_at| retry_at <= now)
+            && self.hosts.get(&host).is_none_or(|(_, retry_at)| *retry_at <= now)
     }
 
     pub fn failures(&self, now: Timestamp, host: NodeId) -> u32 {
-        self.hosts.get(&host).filter(|(_, at)| now < at.after(FORGET_AFTER)).map_or(0, |(failures, _)| *failures)
+        self.hosts
+            .get(&host)
+            .filter(|(_, retry_at)| now < retry_at.after(FORGET_AFTER))
+            .map_or(0, |(failures, _)| *failures)
     }
 
     /// Delays the next attempt on `host` without counting a failure.
@@ -49,32 +53,32 @@ impl Backoff {
     }
 
     /// Delays the next attempt on `host` by at least `minimum`.
-    pub fn host_failed(&mut self, now: Timestamp, host: NodeId, minimum: Duration) {
+    pub fn record_host_failure(&mut self, now: Timestamp, host: NodeId, minimum: Duration) {
         let failures = self.failures(now, host).saturating_add(1);
         self.hosts.insert(host, (failures, now.after(delay(failures).max(minimum))));
     }
 
-    pub fn host_worked(&mut self, host: NodeId) {
+    pub fn record_host_success(&mut self, host: NodeId) {
         self.hosts.remove(&host);
     }
 
     /// Records the failure of a worker of `wave`, given the oldest wave that still runs. Returns whether to give up.
-    pub fn command_failed(&mut self, now: Timestamp, wave: u64, oldest: Option<u64>) -> bool {
-        if wave == self.wave && oldest.is_none_or(|oldest| oldest == wave) {
+    pub fn record_command_failure(&mut self, now: Timestamp, wave: u64, oldest_wave: Option<u64>) -> bool {
+        if wave == self.wave && oldest_wave.is_none_or(|oldest_wave| oldest_wave == wave) {
             self.wave += 1;
             self.failed_waves += 1;
             self.next_wave = Some(now.after(delay(self.failed_waves)));
         }
-        self.failed_waves >= ATTEMPTS
+        self.failed_waves >= MAX_ATTEMPTS
     }
 
-    pub fn command_worked(&mut self) {
+    pub fn record_command_success(&mut self) {
         (self.failed_waves, self.next_wave) = (0, None);
     }
 }
 
 fn delay(failures: u32) -> Duration {
-    Duration::from_secs(2_u64.saturating_pow(failures - 1)).min(DELAY_MAX)
+    Duration::from_secs(2_u64.saturating_pow(failures - 1)).min(MAX_DELAY)
 }
 
 #[cfg(test)]
@@ -89,32 +93,32 @@ mod tests {
         let mut backoff = Backoff::default();
         for seconds in [1, 2, 4, 8] {
             let wave = backoff.wave();
-            assert!((0..100).all(|_| !backoff.command_failed(NOW, wave, Some(wave))));
+            assert!((0..100).all(|_| !backoff.record_command_failure(NOW, wave, Some(wave))));
             assert!(!backoff.allows(NOW.after(Duration::from_secs(seconds - 1)), HOST));
             assert!(backoff.allows(NOW.after(Duration::from_secs(seconds)), HOST));
         }
-        assert!(backoff.clone().command_failed(NOW, backoff.wave(), None));
-        backoff.command_worked();
-        assert!(!backoff.command_failed(NOW, backoff.wave(), None));
+        assert!(backoff.clone().record_command_failure(NOW, backoff.wave(), None));
+        backoff.record_command_success();
+        assert!(!backoff.record_command_failure(NOW, backoff.wave(), None));
     }
 
     #[test]
-    fn failures_are_forgotten() {
+    fn host_failures_expire() {
         let mut backoff = Backoff::default();
-        backoff.host_failed(NOW, HOST, Duration::ZERO);
-        assert_eq!(backoff.failures(NOW.after(DELAY_MAX), HOST), 1);
-        assert_eq!(backoff.failures(NOW.after(DELAY_MAX + FORGET_AFTER), HOST), 0);
+        backoff.record_host_failure(NOW, HOST, Duration::ZERO);
+        assert_eq!(backoff.failures(NOW.after(MAX_DELAY), HOST), 1);
+        assert_eq!(backoff.failures(NOW.after(MAX_DELAY + FORGET_AFTER), HOST), 0);
     }
 
     #[test]
-    fn one_bad_host_delays_only_itself() {
+    fn failing_host_does_not_delay_others() {
         let mut backoff = Backoff::default();
         for _ in 0..100 {
-            backoff.host_failed(NOW, HOST, Duration::ZERO);
-            assert!(!backoff.command_failed(NOW, backoff.wave(), Some(0)));
+            backoff.record_host_failure(NOW, HOST, Duration::ZERO);
+            assert!(!backoff.record_command_failure(NOW, backoff.wave(), Some(0)));
         }
         let soon = NOW.after(Duration::from_secs(1));
         assert!(backoff.allows(soon, NodeId::from_u64(2)) && !backoff.allows(soon, HOST));
-        assert!(backoff.allows(NOW.after(DELAY_MAX), HOST));
+        assert!(backoff.allows(NOW.after(MAX_DELAY), HOST));
     }
 }

@@ -6,20 +6,20 @@ use serde::Serialize;
 
 use crate::cli::console::Console;
 use crate::cli::exit::Failure;
-use crate::launch::job::frames::Withdrawal;
+use crate::launch::job::frames::WithdrawalReason;
 use crate::model::HostView;
 use crate::os::clock;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Change {
+pub(super) enum WorkerChange {
     Joined,
-    Leaving(Withdrawal),
-    Left(Withdrawal),
-    Lost(Loss),
+    Leaving(WithdrawalReason),
+    Left(WithdrawalReason),
+    Lost(LossReason),
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Loss {
+pub(super) enum LossReason {
     Down,
     Timeout,
     Disconnected,
@@ -27,7 +27,7 @@ pub(super) enum Loss {
 }
 
 #[derive(Serialize)]
-struct Record<'a> {
+struct EventRecord<'a> {
     event: &'a str,
     worker: &'a str,
     host: &'a str,
@@ -39,32 +39,32 @@ struct Record<'a> {
     status: Option<i32>,
 }
 
-impl Change {
+impl WorkerChange {
     pub fn print_json(self, worker: &str, host: &HostView, console: &Console) -> Result<(), Failure> {
         let (event, reason, status) = match self {
             Self::Joined => ("joined", None, None),
             Self::Leaving(reason) => ("leaving", Some(reason.name()), None),
             Self::Left(reason) => ("left", Some(reason.name()), None),
-            Self::Lost(Loss::Down) => ("lost", Some("down"), None),
-            Self::Lost(Loss::Timeout) => ("lost", Some("timeout"), None),
-            Self::Lost(Loss::Disconnected) => ("lost", Some("disconnected"), None),
-            Self::Lost(Loss::Exited(status)) => ("lost", Some("exited"), Some(status)),
+            Self::Lost(LossReason::Down) => ("lost", Some("down"), None),
+            Self::Lost(LossReason::Timeout) => ("lost", Some("timeout"), None),
+            Self::Lost(LossReason::Disconnected) => ("lost", Some("disconnected"), None),
+            Self::Lost(LossReason::Exited(status)) => ("lost", Some("exited"), Some(status)),
         };
         let (host, address, time) = (host.name.as_str(), host.address, clock::wall_seconds());
-        let record = Record { event, worker, host, address, time, reason, status };
+        let record = EventRecord { event, worker, host, address, time, reason, status };
         console.print(&(serde_json::to_string(&record).expect("only strings and numbers") + "\n"))
     }
 
     pub fn print_text(self, host: &HostView, console: &Console) {
         let host = &host.name;
-        console.say(match self {
+        console.info(match self {
             Self::Joined => format!("started a worker on {host}"),
-            Self::Leaving(Withdrawal::Shutdown) | Self::Left(_) => return,
+            Self::Leaving(WithdrawalReason::Shutdown) | Self::Left(_) => return,
             Self::Leaving(reason) => format!("withdrawing the worker on {host}: {}", reason.explanation()),
-            Self::Lost(Loss::Down) => format!("lost the worker on {host}: the host is down"),
-            Self::Lost(Loss::Timeout) => format!("lost the worker on {host}: the connection timed out"),
-            Self::Lost(Loss::Disconnected) => format!("lost the worker on {host}: the connection closed"),
-            Self::Lost(Loss::Exited(status)) => format!("the worker on {host} exited with status {status}"),
+            Self::Lost(LossReason::Down) => format!("lost the worker on {host}: the host is down"),
+            Self::Lost(LossReason::Timeout) => format!("lost the worker on {host}: the connection timed out"),
+            Self::Lost(LossReason::Disconnected) => format!("lost the worker on {host}: the connection closed"),
+            Self::Lost(LossReason::Exited(status)) => format!("the worker on {host} exited with status {status}"),
         });
     }
 }

@@ -18,16 +18,16 @@ use nix::sys::signal::Signal;
 
 use super::caller::remote::{Notice, Outcome};
 use super::caller::signals::SignalRelay;
-use super::caller::status::Status;
+use super::caller::status::JobStatus;
 use super::frames::JobSpec;
 use crate::cli::console::Console;
 use crate::launch::launcher::Launcher;
 use crate::launch::reserve::Reserver;
 use pool::Pool;
-use search::{Demand, Found};
+use search::{Demand, SearchResult};
 
 /// What to keep running.
-pub(crate) struct Plan {
+pub(crate) struct PoolConfig {
     pub count: usize,
     pub spec: JobSpec,
     pub retire: Option<OsString>,
@@ -39,10 +39,10 @@ pub(crate) struct Plan {
 
 /// Workers are identified by their serial number.
 enum Event {
-    Found(Found),
+    SearchDone(SearchResult),
     Notice(u64, Notice),
     /// Includes the last lines of the worker's error stream.
-    Over(u64, Outcome, Vec<String>),
+    Finished(u64, Outcome, Vec<String>),
     Scale(usize),
     /// Stop all workers and exit with this code.
     Shutdown(i32),
@@ -50,38 +50,38 @@ enum Event {
 
 /// Runs until it is stopped or gives up, and then waits for the workers to end.
 pub(crate) fn run(
-    plan: Plan,
+    config: PoolConfig,
     launcher: Launcher<'static>,
     reserver: Reserver,
     signals: &SignalRelay,
     console: &'static Console,
-) -> Status {
-    let ((sender, events), (search, requests)) = (mpsc::channel(), mpsc::channel());
-    let (signalled, mut was_interrupted) = (sender.clone(), false);
+) -> JobStatus {
+    let ((sender, events), (search_requests, requests)) = (mpsc::channel(), mpsc::channel());
+    let (signal_sender, mut was_interrupted) = (sender.clone(), false);
     signals.forward_to(move |signal| match signal {
         // A second Ctrl-C exits at once. The hosts then end the workers by themselves.
         Signal::SIGINT if mem::replace(&mut was_interrupted, true) => false,
-        Signal::SIGINT => signalled.send(Event::Shutdown(128 + signal as i32)).is_ok(),
-        _ => signalled.send(Event::Shutdown(0)).is_ok(),
+        Signal::SIGINT => signal_sender.send(Event::Shutdown(128 + signal as i32)).is_ok(),
+        _ => signal_sender.send(Event::Shutdown(0)).is_ok(),
     });
-    if plan.control {
+    if config.control {
         let sender = sender.clone();
         thread::spawn(move || read_commands(&sender, console));
     }
-    let mut pool = Pool::new(plan, launcher.question.clone(), sender.clone(), console);
+    let mut pool = Pool::new(config, launcher.query.clone(), sender.clone(), console);
     let demand = Arc::new(Mutex::new(Demand::default()));
-    let shared = Arc::clone(&demand);
-    thread::spawn(move || search::serve(launcher, reserver, &shared, &requests, &sender));
+    let shared_demand = Arc::clone(&demand);
+    thread::spawn(move || search::serve(launcher, reserver, &shared_demand, &requests, &sender));
     let mut is_searching = false;
     loop {
         let current = pool.demand();
         let needs_host = current.active < current.target;
         *demand.lock().expect("a panic ends the process") = current;
         if needs_host && !is_searching {
-            is_searching = search.send(()).is_ok();
+            is_searching = search_requests.send(()).is_ok();
         }
         let event = events.recv().expect("the pool has a sender");
-        is_searching &= !matches!(event, Event::Found(_));
+        is_searching &= !matches!(event, Event::SearchDone(_));
         if let Some(status) = pool.handle(event) {
             return status;
         }

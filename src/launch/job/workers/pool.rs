@@ -7,19 +7,19 @@ use std::{io, thread};
 
 use nix::sys::signal::Signal;
 
-use super::backoff::{ATTEMPTS, Backoff, STABLE_AFTER};
-use super::events::{Change, Loss};
-use super::search::{Demand, Found};
-use super::{Event, Plan};
+use super::backoff::{Backoff, MAX_ATTEMPTS, STABLE_AFTER};
+use super::events::{LossReason, WorkerChange};
+use super::search::{Demand, SearchResult};
+use super::{Event, PoolConfig};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::Question;
+use crate::cli::host_query::HostQuery;
 use crate::client::Client;
 use crate::launch::job::caller::labelled::LabelledOutput;
-use crate::launch::job::caller::remote::{JobHandle, Notice, Outcome, RemoteJob, SILENCE_POLL};
-use crate::launch::job::caller::status::{Status, cannot, print_notice};
+use crate::launch::job::caller::remote::{JobHandle, Notice, Outcome, RemoteJob, SILENCE_POLL_INTERVAL};
+use crate::launch::job::caller::status::{JobStatus, io_failure, print_notice};
 use crate::launch::job::find_daemon::HostDaemon;
-use crate::launch::job::frames::{JobEnd, Role, Withdrawal};
+use crate::launch::job::frames::{JobEnd, Role, WithdrawalReason};
 use crate::launch::job::target::takeover::Ticket;
 use crate::launch::launcher::Connection;
 use crate::launch::reserve::Reserver;
@@ -36,19 +36,19 @@ struct Worker {
     job: JobHandle,
     wave: u64,
     /// When its command started.
-    joined: Option<Timestamp>,
-    leaving: Option<Withdrawal>,
+    joined_at: Option<Timestamp>,
+    leaving: Option<WithdrawalReason>,
 }
 
 impl Worker {
     fn is_stable(&self) -> bool {
-        self.joined.is_some_and(|joined| clock::now().since(joined) >= STABLE_AFTER)
+        self.joined_at.is_some_and(|joined_at| clock::now().since(joined_at) >= STABLE_AFTER)
     }
 }
 
 pub(super) struct Pool<'a> {
-    plan: Plan,
-    question: Question,
+    config: PoolConfig,
+    query: HostQuery,
     events: Sender<Event>,
     console: &'a Console,
     /// By serial number, and so oldest first.
@@ -58,56 +58,56 @@ pub(super) struct Pool<'a> {
     /// The hosts on which the command has started at some time.
     started_on: BTreeSet<NodeId>,
     /// The hosts that gossip reports as down, and when the daemon was asked.
-    down: Option<(BTreeSet<NodeId>, Timestamp)>,
+    down_hosts_cache: Option<(BTreeSet<NodeId>, Timestamp)>,
     /// Set once the pool is shutting down.
-    result: Option<Status>,
+    result: Option<JobStatus>,
 }
 
 impl<'a> Pool<'a> {
-    pub fn new(plan: Plan, question: Question, events: Sender<Event>, console: &'a Console) -> Self {
+    pub fn new(config: PoolConfig, query: HostQuery, events: Sender<Event>, console: &'a Console) -> Self {
         let (workers, backoff) = (BTreeMap::new(), Backoff::default());
         Self {
-            plan,
-            question,
+            config,
+            query,
             events,
             console,
             workers,
             serial: 0,
             backoff,
             started_on: BTreeSet::new(),
-            down: None,
+            down_hosts_cache: None,
             result: None,
         }
     }
 
     pub fn demand(&self) -> Demand {
         let occupied = self.workers.values().map(|worker| worker.host.id).collect();
-        Demand { target: self.plan.count, active: self.active().len(), occupied, backoff: self.backoff.clone() }
+        Demand { target: self.config.count, active: self.active().len(), occupied, backoff: self.backoff.clone() }
     }
 
     /// Returns the result once the pool has shut down.
-    pub fn handle(&mut self, event: Event) -> Option<Status> {
+    pub fn handle(&mut self, event: Event) -> Option<JobStatus> {
         match event {
-            Event::Found(Found::Host(found)) => {
+            Event::SearchDone(SearchResult::Host(found)) => {
                 let (connection, mut reserver) = *found;
-                if self.active().len() >= self.plan.count || !self.backoff.allows(clock::now(), connection.host.id) {
-                    return_grant(&self.question, &mut reserver);
+                if self.active().len() >= self.config.count || !self.backoff.allows(clock::now(), connection.host.id) {
+                    return_grant(&self.query, &mut reserver);
                 } else if let Err(error) = self.start(connection, reserver) {
-                    self.shut_down(cannot("start ssh")(error).into());
+                    self.shut_down(io_failure("start ssh")(error).into());
                 }
             }
-            Event::Found(Found::Unreachable(host, why)) => {
-                self.backoff.host_failed(clock::now(), host, Duration::ZERO);
+            Event::SearchDone(SearchResult::Unreachable(host, failure)) => {
+                self.backoff.record_host_failure(clock::now(), host, Duration::ZERO);
                 if self.started_on.is_empty() {
-                    self.count_failure(self.backoff.wave(), why.into(), &[]);
+                    self.count_failure(self.backoff.wave(), failure.into(), &[]);
                 }
             }
-            Event::Found(Found::Failed(why)) => self.shut_down(why.into()),
-            Event::Notice(serial, notice) => self.notice(serial, &notice),
-            Event::Over(serial, outcome, errors) => self.ended(serial, outcome, &errors),
+            Event::SearchDone(SearchResult::Failed(failure)) => self.shut_down(failure.into()),
+            Event::Notice(serial, notice) => self.handle_notice(serial, &notice),
+            Event::Finished(serial, outcome, errors) => self.handle_worker_end(serial, outcome, &errors),
             Event::Scale(count) if self.result.is_none() => self.scale(count),
             Event::Shutdown(code) => self.shut_down(code.into()),
-            Event::Found(Found::NotNeeded) | Event::Scale(_) => {}
+            Event::SearchDone(SearchResult::NotNeeded) | Event::Scale(_) => {}
         }
         self.result.take_if(|_| self.workers.is_empty())
     }
@@ -119,88 +119,90 @@ impl<'a> Pool<'a> {
 
     fn start(&mut self, Connection { host, grant, ssh }: Connection, mut reserver: Reserver) -> io::Result<()> {
         self.serial += 1;
-        let (serial, question, events) = (self.serial, self.question.clone(), self.events.clone());
-        let (id, mut spec) = (format!("{}-{serial}", host.name), self.plan.spec.clone());
-        spec.ticket = grant.and_then(|grant| Ticket::new(host.id, grant, self.plan.gpus_by_uuid, &question.daemon));
+        let (serial, query, events) = (self.serial, self.query.clone(), self.events.clone());
+        let (id, mut spec) = (format!("{}-{serial}", host.name), self.config.spec.clone());
+        spec.ticket = grant.and_then(|grant| Ticket::new(host.id, grant, self.config.gpus_by_uuid, &query.daemon));
         spec.role =
-            Role::Worker { daemon: HostDaemon::new(host.id, &question.daemon), retire: self.plan.retire.clone() };
+            Role::Worker { daemon: HostDaemon::new(host.id, &query.daemon), retire: self.config.retire.clone() };
         spec.variables.extend([
             ("PEERMON_WORKER".into(), id.as_str().into()),
             ("PEERMON_WORKER_HOST".into(), host.name.as_str().into()),
             ("PEERMON_WORKER_ADDRESS".into(), host.address.to_string().into()),
         ]);
-        let output = LabelledOutput::new(&host.name, self.plan.json);
+        let output = LabelledOutput::new(&host.name, self.config.json);
         let job = RemoteJob::start(ssh, spec, output.streams(false))?;
-        let worker = Worker { id, host, job: job.handle(), wave: self.backoff.wave(), joined: None, leaving: None };
+        let worker = Worker { id, host, job: job.handle(), wave: self.backoff.wave(), joined_at: None, leaving: None };
         self.workers.insert(serial, worker);
         thread::spawn(move || {
             let outcome = job.wait(|notice| drop(events.send(Event::Notice(serial, notice))));
             let outcome = output.finish().map_or_else(Outcome::StreamFailed, |()| outcome);
-            return_grant(&question, &mut reserver);
-            let _ = events.send(Event::Over(serial, outcome, output.last_errors()));
+            return_grant(&query, &mut reserver);
+            let _ = events.send(Event::Finished(serial, outcome, output.last_errors()));
         });
         Ok(())
     }
 
-    fn notice(&mut self, serial: u64, notice: &Notice) {
+    fn handle_notice(&mut self, serial: u64, handle_notice: &Notice) {
         let Some(worker) = self.workers.get_mut(&serial) else { return };
-        match notice {
+        match handle_notice {
             Notice::Started if worker.leaving.is_none() => {
-                worker.joined = Some(clock::now());
+                worker.joined_at = Some(clock::now());
                 self.started_on.insert(worker.host.id);
                 let worker = worker.clone();
-                self.announce(&worker, Change::Joined);
+                self.announce(&worker, WorkerChange::Joined);
             }
             Notice::Leaving(reason) => self.mark_leaving(serial, *reason),
             Notice::Overdue => {
                 let (host, job) = (worker.host.id, worker.job.clone());
                 if self.is_down(host) {
-                    job.host_is_down();
+                    job.report_host_down();
                 }
             }
-            _ => print_notice(notice, &worker.host.name, &self.plan.spec, self.console),
+            _ => print_notice(handle_notice, &worker.host.name, &self.config.spec, self.console),
         }
     }
 
     /// An unknown host is not down: the local daemon may have just restarted.
     fn is_down(&mut self, host: NodeId) -> bool {
-        self.down.take_if(|(_, asked)| clock::now().since(*asked) >= SILENCE_POLL / 2);
-        let (down, _) = self.down.get_or_insert_with(|| {
-            let hosts = connect(&self.question)
+        self.down_hosts_cache.take_if(|(_, fetched_at)| clock::now().since(*fetched_at) >= SILENCE_POLL_INTERVAL / 2);
+        let (down_hosts, _) = self.down_hosts_cache.get_or_insert_with(|| {
+            let hosts = connect(&self.query)
                 .and_then(|mut client| client.hosts().ok())
                 .into_iter()
                 .flat_map(|table| table.hosts);
-            (hosts.filter(|host| !host.state.is_offered()).map(|host| host.id).collect(), clock::now())
+            (hosts.filter(|host| !host.state.is_available()).map(|host| host.id).collect(), clock::now())
         });
-        down.contains(&host)
+        down_hosts.contains(&host)
     }
 
-    fn ended(&mut self, serial: u64, outcome: Outcome, errors: &[String]) {
+    fn handle_worker_end(&mut self, serial: u64, outcome: Outcome, errors: &[String]) {
         if self.workers.values().any(Worker::is_stable) {
-            self.backoff.command_worked();
+            self.backoff.record_command_success();
         }
         let Some(worker) = self.workers.remove(&serial) else { return };
         let (now, host) = (clock::now(), worker.host.id);
         if worker.is_stable() {
-            self.backoff.host_worked(host);
+            self.backoff.record_host_success(host);
         }
         match (outcome, worker.leaving) {
             (outcome @ Outcome::StreamFailed(_), _) => {
-                self.shut_down(Status::of(outcome, &worker.host.name, &self.plan.spec));
-                self.announce(&worker, Change::Left(Withdrawal::Shutdown));
+                self.shut_down(JobStatus::from_outcome(outcome, &worker.host.name, &self.config.spec));
+                self.announce(&worker, WorkerChange::Left(WithdrawalReason::Shutdown));
             }
-            (Outcome::HostDown, _) => self.lost(&worker, Loss::Down),
-            (Outcome::TimedOut, _) if worker.joined.is_some() => self.lost(&worker, Loss::Timeout),
-            (Outcome::Disconnected, _) if worker.joined.is_some() => self.lost(&worker, Loss::Disconnected),
+            (Outcome::HostDown, _) => self.handle_loss(&worker, LossReason::Down),
+            (Outcome::TimedOut, _) if worker.joined_at.is_some() => self.handle_loss(&worker, LossReason::Timeout),
+            (Outcome::Disconnected, _) if worker.joined_at.is_some() => {
+                self.handle_loss(&worker, LossReason::Disconnected)
+            }
             (Outcome::Ended(JobEnd::Declined(reason)), None) | (_, Some(reason)) => {
-                if matches!(reason, Withdrawal::Console | Withdrawal::Drained) {
+                if matches!(reason, WithdrawalReason::Console | WithdrawalReason::Drained) {
                     self.backoff.postpone(now, host, GOSSIP_LAG);
                 }
-                self.announce(&worker, Change::Left(reason));
+                self.announce(&worker, WorkerChange::Left(reason));
             }
             (outcome, None) => {
                 // Once the command has run somewhere, hosts that cannot be used are no reason to give up.
-                let is_hosts_fault = match outcome {
+                let is_host_fault = match outcome {
                     Outcome::Ended(JobEnd::Exited(_) | JobEnd::Signalled(_)) => false,
                     // If it started here before, the files have been removed.
                     Outcome::Ended(JobEnd::NoDirectory(_) | JobEnd::NotFound | JobEnd::NotExecutable(_)) => {
@@ -208,13 +210,13 @@ impl<'a> Pool<'a> {
                     }
                     _ => true,
                 };
-                let status = Status::of(outcome, &worker.host.name, &self.plan.spec);
+                let status = JobStatus::from_outcome(outcome, &worker.host.name, &self.config.spec);
                 match &status.failure {
-                    Some(failure) => self.console.warn(&failure.what),
-                    None => self.announce(&worker, Change::Lost(Loss::Exited(status.code))),
+                    Some(failure) => self.console.warn(&failure.message),
+                    None => self.announce(&worker, WorkerChange::Lost(LossReason::Exited(status.code))),
                 }
-                self.backoff.host_failed(now, host, Duration::ZERO);
-                if !is_hosts_fault || self.started_on.is_empty() {
+                self.backoff.record_host_failure(now, host, Duration::ZERO);
+                if !is_host_fault || self.started_on.is_empty() {
                     self.count_failure(worker.wave, status, errors);
                 }
             }
@@ -222,14 +224,18 @@ impl<'a> Pool<'a> {
     }
 
     /// The worker may still be running, so its host gets no other until it must have ended.
-    fn lost(&mut self, worker: &Worker, loss: Loss) {
-        self.backoff.host_failed(clock::now(), worker.host.id, self.plan.spec.lost_after + self.plan.spec.grace);
-        self.announce(worker, Change::Lost(loss));
+    fn handle_loss(&mut self, worker: &Worker, loss: LossReason) {
+        self.backoff.record_host_failure(
+            clock::now(),
+            worker.host.id,
+            self.config.spec.lost_after + self.config.spec.grace,
+        );
+        self.announce(worker, WorkerChange::Lost(loss));
     }
 
-    fn count_failure(&mut self, wave: u64, Status { code, failure }: Status, errors: &[String]) {
-        let oldest = self.workers.values().map(|worker| worker.wave).min();
-        if !self.backoff.command_failed(clock::now(), wave, oldest) {
+    fn count_failure(&mut self, wave: u64, JobStatus { code, failure }: JobStatus, errors: &[String]) {
+        let oldest_wave = self.workers.values().map(|worker| worker.wave).min();
+        if !self.backoff.record_command_failure(clock::now(), wave, oldest_wave) {
             return;
         }
         let mut failure = failure.unwrap_or_else(|| {
@@ -242,53 +248,53 @@ impl<'a> Pool<'a> {
             )
         });
         let errors: String = errors.iter().map(|line| format!("\n    {line}")).collect();
-        failure.what = format!("giving up after {ATTEMPTS} attempts: {}{errors}", failure.what);
-        self.shut_down(Status { code: code.max(1), failure: Some(failure) });
+        failure.message = format!("giving up after {MAX_ATTEMPTS} attempts: {}{errors}", failure.message);
+        self.shut_down(JobStatus { code: code.max(1), failure: Some(failure) });
     }
 
     fn scale(&mut self, count: usize) {
-        self.plan.count = count;
+        self.config.count = count;
         let mut active = self.active();
-        active.sort_by_key(|serial| self.workers[serial].joined.is_none());
+        active.sort_by_key(|serial| self.workers[serial].joined_at.is_none());
         for serial in active.into_iter().skip(count) {
             let worker = &self.workers[&serial];
-            if worker.joined.is_some() {
+            if worker.joined_at.is_some() {
                 worker.job.retire();
             } else {
                 worker.job.stop(Signal::SIGTERM);
             }
-            self.mark_leaving(serial, Withdrawal::Scaled);
+            self.mark_leaving(serial, WithdrawalReason::Scaled);
         }
     }
 
-    fn shut_down(&mut self, status: Status) {
+    fn shut_down(&mut self, status: JobStatus) {
         if self.result.is_some() {
             return;
         }
-        (self.result, self.plan.count) = (Some(status), 0);
+        (self.result, self.config.count) = (Some(status), 0);
         // Stop all of them first, because printing can block.
         for worker in self.workers.values() {
             worker.job.stop(Signal::SIGTERM);
         }
         for serial in self.active() {
-            self.mark_leaving(serial, Withdrawal::Shutdown);
+            self.mark_leaving(serial, WithdrawalReason::Shutdown);
         }
     }
 
-    fn mark_leaving(&mut self, serial: u64, reason: Withdrawal) {
+    fn mark_leaving(&mut self, serial: u64, reason: WithdrawalReason) {
         if let Some(worker) = self.workers.get_mut(&serial).filter(|worker| worker.leaving.is_none()) {
             worker.leaving = Some(reason);
             let worker = worker.clone();
-            self.announce(&worker, Change::Leaving(reason));
+            self.announce(&worker, WorkerChange::Leaving(reason));
         }
     }
 
     /// Prints nothing about a worker that never joined.
-    fn announce(&mut self, worker: &Worker, change: Change) {
-        if worker.joined.is_none() {
+    fn announce(&mut self, worker: &Worker, change: WorkerChange) {
+        if worker.joined_at.is_none() {
             return;
         }
-        if !self.plan.json {
+        if !self.config.json {
             change.print_text(&worker.host, self.console);
         } else if let Err(failure) = change.print_json(&worker.id, &worker.host, self.console) {
             self.shut_down(failure.into());
@@ -296,13 +302,13 @@ impl<'a> Pool<'a> {
     }
 }
 
-fn connect(question: &Question) -> Option<Client> {
-    Client::connect(&question.daemon, &question.settings.environment).ok()
+fn connect(query: &HostQuery) -> Option<Client> {
+    Client::connect(&query.daemon, &query.settings.environment).ok()
 }
 
 /// Has no effect on a grant that a holder took over. If the daemon is down, the grant expires instead.
-fn return_grant(question: &Question, reserver: &mut Reserver) {
-    if let Some(mut client) = connect(question) {
+fn return_grant(query: &HostQuery, reserver: &mut Reserver) {
+    if let Some(mut client) = connect(query) {
         reserver.cancel(&mut client, |_| true);
     }
 }

@@ -12,7 +12,7 @@ use crate::launch::launcher::{Connection, Launcher};
 use crate::launch::reserve::Reserver;
 use crate::model::NodeId;
 use crate::os::clock;
-use crate::scheduler::placement::{LeftOut, Ranking};
+use crate::scheduler::placement::{Exclusion, Ranking};
 
 /// The pool's needs. They can change during a search.
 #[derive(Default)]
@@ -25,7 +25,7 @@ pub(super) struct Demand {
     pub backoff: Backoff,
 }
 
-pub(super) enum Found {
+pub(super) enum SearchResult {
     Host(Box<(Connection, Reserver)>),
     /// No sshd answered. This host was the best.
     Unreachable(NodeId, Failure),
@@ -33,7 +33,7 @@ pub(super) enum Found {
     Failed(Failure),
 }
 
-/// Answers each request with one [`Event::Found`].
+/// Answers each request with one [`Event::SearchDone`].
 pub(super) fn serve(
     mut launcher: Launcher<'_>,
     mut reserver: Reserver,
@@ -44,34 +44,36 @@ pub(super) fn serve(
     for () in requests {
         let mut best = None;
         let result = launcher.connect_among(&mut reserver, |ranking| {
-            demand.lock().expect("a panic ends the process").narrow(ranking)?;
+            demand.lock().expect("a panic ends the process").filter_ranking(ranking)?;
             best = ranking.eligible.first().map(|ranked| ranked.host.id);
             Ok(())
         });
-        let next = reserver.successor();
-        let found = match (result, best) {
+        let next_reserver = reserver.successor();
+        let search_result = match (result, best) {
             (Ok(connection), _) => {
                 // `--min` applies only until the first worker starts.
-                launcher.question.min = None;
-                Found::Host(Box::new((connection, reserver)))
+                launcher.query.min = None;
+                SearchResult::Host(Box::new((connection, reserver)))
             }
-            (Err(why), _) if why.exit == Exit::Done => Found::NotNeeded,
-            (Err(why), Some(host)) if why.exit == Exit::Network => Found::Unreachable(host, why),
-            (Err(why), _) => Found::Failed(why),
+            (Err(failure), _) if failure.exit == Exit::Success => SearchResult::NotNeeded,
+            (Err(failure), Some(host)) if failure.exit == Exit::Network => SearchResult::Unreachable(host, failure),
+            (Err(failure), _) => SearchResult::Failed(failure),
         };
-        reserver = next;
-        let _ = events.send(Event::Found(found));
+        reserver = next_reserver;
+        let _ = events.send(Event::SearchDone(search_result));
     }
 }
 
 impl Demand {
-    /// Keeps the hosts that can take a worker now. Fails with [`Exit::Done`] to cancel the search.
-    fn narrow(&self, ranking: &mut Ranking<'_>) -> Result<(), Failure> {
+    /// Keeps the hosts that can take a worker now. Fails with [`Exit::Success`] to cancel the search.
+    fn filter_ranking(&self, ranking: &mut Ranking<'_>) -> Result<(), Failure> {
         let (Self { target, active, occupied, backoff }, now) = (self, clock::now());
         if active >= target {
-            return Err(Failure::new(Exit::Done, "no further worker is needed", ""));
+            return Err(Failure::new(Exit::Success, "no further worker is needed", ""));
         }
-        ranking.leave_out(&LeftOut::Console, |host| Presence::of(host).is_some_and(|presence| presence.console));
+        ranking.exclude(&Exclusion::ConsoleInUse, |host| {
+            Presence::from_host(host).is_some_and(|presence| presence.console)
+        });
         if ranking.eligible.is_empty() && occupied.is_empty() {
             // The launcher explains why the hosts are excluded.
             return Ok(());
@@ -82,7 +84,7 @@ impl Demand {
         ranking.eligible.sort_by_key(|ranked| backoff.failures(now, ranked.host.id));
         if ranking.eligible.is_empty() {
             return Err(Failure::new(
-                Exit::NobodyEligible,
+                Exit::NoEligibleHost,
                 format_args!("{active} of {target} workers; {obstacle}"),
                 "",
             ));

@@ -5,15 +5,15 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use super::not_changed;
+use super::write_failure;
 use crate::cli::exit::{Exit, Failure};
 use crate::model::HostName;
 
 /// The extension of drop-in files.
-const DROP_IN: &str = "conf";
+const DROP_IN_EXTENSION: &str = "conf";
 
 /// The subdirectory for picks that ssh has read.
-pub(super) const READ: &str = "read";
+pub(super) const USED_PICKS_DIR: &str = "read";
 
 /// The user's `~/.ssh`.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ pub(super) struct SshDirectory(PathBuf);
 
 impl SshDirectory {
     /// The current user's directory.
-    pub fn of_user() -> Result<Self, Failure> {
+    pub fn for_current_user() -> Result<Self, Failure> {
         let home = dirs::home_dir().filter(|home| home.is_absolute());
         home.map(|home| Self(home.join(".ssh"))).ok_or_else(|| {
             Failure::new(Exit::Failed, "cannot find your home directory", "set HOME to an absolute path")
@@ -29,7 +29,7 @@ impl SshDirectory {
     }
 
     /// The directory recorded by `install`. ssh ignores HOME, and its caller may have changed it.
-    pub fn at(directory: PathBuf) -> Self {
+    pub fn new(directory: PathBuf) -> Self {
         Self(directory)
     }
 
@@ -37,61 +37,63 @@ impl SshDirectory {
         &self.0
     }
 
-    pub fn config(&self) -> PathBuf {
+    pub fn config_path(&self) -> PathBuf {
         self.0.join("config")
     }
 
     /// The copy of the configuration made by `install`.
-    pub fn backup(&self) -> PathBuf {
+    pub fn backup_path(&self) -> PathBuf {
         self.0.join("config.before-peermon")
     }
 
-    fn own(&self) -> PathBuf {
+    fn peermon_dir(&self) -> PathBuf {
         self.0.join("peermon")
     }
 
-    pub fn picks(&self) -> PathBuf {
-        self.own().join("picks")
+    pub fn picks_dir(&self) -> PathBuf {
+        self.peermon_dir().join("picks")
     }
 
     /// Used picks move here, so that other ssh processes need not evaluate them.
-    pub fn read_picks(&self) -> PathBuf {
-        self.picks().join(READ)
+    pub fn used_picks_dir(&self) -> PathBuf {
+        self.picks_dir().join(USED_PICKS_DIR)
     }
 
     /// The drop-in file of an alias.
-    pub fn drop_in(&self, name: &HostName) -> PathBuf {
-        self.own().join(format!("{name}.{DROP_IN}"))
+    pub fn drop_in_path(&self, name: &HostName) -> PathBuf {
+        self.peermon_dir().join(format!("{name}.{DROP_IN_EXTENSION}"))
     }
 
     /// The line added to the user's configuration.
     pub fn include_line(&self) -> Result<String, Failure> {
-        Ok(format!("Include \"{}/*.{DROP_IN}\"", for_ssh(&self.own())?))
+        Ok(format!("Include \"{}/*.{DROP_IN_EXTENSION}\"", ssh_safe_path(&self.peermon_dir())?))
     }
 
     pub fn drop_ins(&self) -> Vec<PathBuf> {
-        files_in(&self.own()).filter(|path| path.extension().is_some_and(|extension| extension == DROP_IN)).collect()
+        files_in(&self.peermon_dir())
+            .filter(|path| path.extension().is_some_and(|extension| extension == DROP_IN_EXTENSION))
+            .collect()
     }
 
     pub fn all_picks(&self) -> Vec<PathBuf> {
-        files_in(&self.picks()).chain(files_in(&self.read_picks())).filter(|path| !path.is_dir()).collect()
+        files_in(&self.picks_dir()).chain(files_in(&self.used_picks_dir())).filter(|path| !path.is_dir()).collect()
     }
 
     /// Creates missing directories with mode 0700.
-    pub fn make(&self) -> Result<(), Failure> {
-        self.make_each(&[&self.0, &self.own(), &self.picks()])
+    pub fn create(&self) -> Result<(), Failure> {
+        self.create_each(&[&self.0, &self.peermon_dir(), &self.picks_dir()])
     }
 
     /// Also creates the directory for used picks.
-    pub fn make_for_picks(&self) -> Result<(), Failure> {
-        self.make_each(&[&self.0, &self.own(), &self.picks(), &self.read_picks()])
+    pub fn create_for_picks(&self) -> Result<(), Failure> {
+        self.create_each(&[&self.0, &self.peermon_dir(), &self.picks_dir(), &self.used_picks_dir()])
     }
 
-    fn make_each(&self, folders: &[&PathBuf]) -> Result<(), Failure> {
-        for directory in folders {
+    fn create_each(&self, dirs: &[&PathBuf]) -> Result<(), Failure> {
+        for directory in dirs {
             match DirBuilder::new().mode(0o700).create(directory) {
                 Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-                    return Err(not_changed(directory, &error));
+                    return Err(write_failure(directory, &error));
                 }
                 Ok(()) | Err(_) => {}
             }
@@ -101,7 +103,7 @@ impl SshDirectory {
 
     /// Removes peermon's subdirectories.
     pub fn remove_empty(&self) {
-        for directory in [self.read_picks(), self.picks(), self.own()] {
+        for directory in [self.used_picks_dir(), self.picks_dir(), self.peermon_dir()] {
             // A directory that contains other files stays.
             let _ = fs::remove_dir(directory);
         }
@@ -113,13 +115,13 @@ fn files_in(directory: &Path) -> impl Iterator<Item = PathBuf> {
 }
 
 /// Returns `path` if neither ssh nor any shell would interpret it between quotes.
-pub(crate) fn for_ssh(path: &Path) -> Result<&str, Failure> {
-    let text = path
-        .to_str()
-        .filter(|text| !text.contains(|letter: char| letter.is_control() || "\"'\\%$*?[]{}`!".contains(letter)));
+pub(crate) fn ssh_safe_path(path: &Path) -> Result<&str, Failure> {
+    let text = path.to_str().filter(|text| {
+        !text.contains(|character: char| character.is_control() || "\"'\\%$*?[]{}`!".contains(character))
+    });
     text.ok_or_else(|| {
-        let what = format!("'{}' cannot be used in an ssh_config file", path.display());
-        Failure::new(Exit::Usage, what, "avoid control characters, quotes and \\ % $ * ? [ ] { } ` !")
+        let message = format!("'{}' cannot be used in an ssh_config file", path.display());
+        Failure::new(Exit::Usage, message, "avoid control characters, quotes and \\ % $ * ? [ ] { } ` !")
     })
 }
 
@@ -130,10 +132,10 @@ mod tests {
     #[test]
     fn rejects_special_characters() {
         for text in ["/home/ada/.local/bin/peermon", "/mnt/home of ada/peermon", "--exclude=node1,node2", "ä"] {
-            assert_eq!(for_ssh(Path::new(text)).unwrap(), text);
+            assert_eq!(ssh_safe_path(Path::new(text)).unwrap(), text);
         }
         for text in ["it's", "a\"b", "a\\b", "100%", "$HOME", "a*", "[a]", "a\nb", "`id`", "~{a,b}"] {
-            assert!(for_ssh(Path::new(text)).is_err(), "{text}");
+            assert!(ssh_safe_path(Path::new(text)).is_err(), "{text}");
         }
     }
 }

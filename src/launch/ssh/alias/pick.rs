@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use super::directory::{READ, SshDirectory, for_ssh};
-use super::not_changed;
+use super::directory::{SshDirectory, USED_PICKS_DIR, ssh_safe_path};
 use super::options::AliasOptions;
+use super::write_failure;
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::Question;
+use crate::cli::host_query::HostQuery;
 use crate::launch::ssh::banner;
-use crate::launch::ssh::candidates::{ProbeResults, probes, report_retry};
-use crate::launch::ssh::effective::Effective;
+use crate::launch::ssh::candidates::{ProbeResults, is_probing_enabled, report_retry};
+use crate::launch::ssh::effective::EffectiveConfig;
 use crate::launch::ssh::handover::Handover;
 use crate::launch::ssh::route::address_of;
 use crate::launch::ssh::sticky::{Chooser, lease};
@@ -27,83 +27,81 @@ use crate::os::process::parent::{self, Parent};
 use crate::scheduler::placement::Policy;
 
 /// Set while we run `ssh -G`, to stop the recursion.
-const INNER: &str = "PEERMON_SSH_CONFIG_INNER";
+const RECURSION_GUARD_VAR: &str = "PEERMON_SSH_CONFIG_INNER";
 
 /// Another machine's picks are removed at this age. A pick is normally read within milliseconds, and each leftover
 /// slows every ssh.
-const PICK_AGE_MAX: Duration = Duration::from_secs(5);
+const MAX_REMOTE_PICK_AGE: Duration = Duration::from_secs(5);
 
 /// Local picks get longer, because those of dead processes are removed anyway and a busy host can be slow.
-const OWN_PICK_AGE_MAX: Duration = Duration::from_secs(60);
+const MAX_LOCAL_PICK_AGE: Duration = Duration::from_secs(60);
 
 /// The options of ssh(1) that take a value.
-const WITH_VALUE: &[u8] = b"BbcDEeFIiJLlmOoPpQRSWw";
+const OPTIONS_WITH_VALUE: &[u8] = b"BbcDEeFIiJLlmOoPpQRSWw";
 
 /// Writes the pick for the calling ssh. On failure, ssh treats the alias as a host name.
 pub(crate) fn run(args: &AliasOptions, directory: &Path, console: &Console) -> Result<Exit, Failure> {
-    if env::var_os(INNER).is_some() {
+    if env::var_os(RECURSION_GUARD_VAR).is_some() {
         return Ok(Exit::Failed);
     }
-    pick(args, &SshDirectory::at(directory.to_owned()), console).map_err(|failure| {
-        let what = format!("{}; ssh will use the literal host name {}", failure.what, args.name);
-        Failure { what, ..failure }
+    write_pick(args, &SshDirectory::new(directory.to_owned()), console).map_err(|failure| {
+        let message = format!("{}; ssh will use the literal host name {}", failure.message, args.name);
+        Failure { message, ..failure }
     })
 }
 
-fn pick(args: &AliasOptions, directory: &SshDirectory, console: &Console) -> Result<Exit, Failure> {
-    let (parent, realm) = Parent::of_process().and_then(|parent| Ok((parent, parent::realm()?))).map_err(|error| {
-        let what = format!("cannot identify the calling ssh ({error})");
-        Failure::new(Exit::Failed, what, "use 'smarterSSH --print' to see the chosen host")
-    })?;
-    let Some(ssh) = ssh_of(&parent) else {
+fn write_pick(args: &AliasOptions, directory: &SshDirectory, console: &Console) -> Result<Exit, Failure> {
+    let (parent, realm) =
+        Parent::current().and_then(|parent| Ok((parent, parent::pid_namespace_id()?))).map_err(|error| {
+            let message = format!("cannot identify the calling ssh ({error})");
+            Failure::new(Exit::Failed, message, "use 'smarterSSH --print' to see the chosen host")
+        })?;
+    let Some(ssh) = parent_ssh_path(&parent) else {
         // Other programs that read ssh_config get no pick.
         return Ok(Exit::Failed);
     };
-    let name = format!("{}:{realm}:{}", args.name, parent.mark);
-    let path = directory.picks().join(&name);
+    let name = format!("{}:{realm}:{}", args.name, parent.unique_id);
+    let path = directory.picks_dir().join(&name);
     // ssh reads its configuration twice with CanonicalizeHostname.
-    if path.exists() || fs::rename(directory.read_picks().join(&name), &path).is_ok() {
-        return Ok(Exit::Done);
+    if path.exists() || fs::rename(directory.used_picks_dir().join(&name), &path).is_ok() {
+        return Ok(Exit::Success);
     }
     remove_orphaned_picks(directory, &realm);
-    let question = Question::read(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
-    let mut chooser = if args.sticky {
-        Chooser::sticky(&question, &args.choose, console)
-    } else {
-        Chooser::stateless(&question, console)
-    };
+    let query = HostQuery::from_args(&args.choose, &args.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?;
+    let mut chooser =
+        if args.sticky { Chooser::sticky(&query, &args.choose, console) } else { Chooser::stateless(&query, console) };
     chooser.counts_as_pending = !args.no_pending;
-    let connects = !does_not_connect(&parent.arguments);
-    let picked = chooser.choose(args.num, |candidates| {
-        if connects && probes(&question.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
-            return probed(&ssh, &parent, candidates, args.sticky, console);
+    let will_connect = !does_not_connect(&parent.arguments);
+    let destination = chooser.choose(args.num, |candidates| {
+        if will_connect && is_probing_enabled(&query.settings) && !args.no_probe && !sets_proxy(&parent.arguments) {
+            return probe_candidates(&ssh, &parent, candidates, args.sticky, console);
         }
         let host = candidates[0].clone();
-        let has_master = connects && effective(&ssh, &parent, Some(&host)).has_master;
-        Ok(Picked { address: host.address, host, given: Vec::new(), has_master, socket_inode: None })
+        let has_master = will_connect && effective_config(&ssh, &parent, Some(&host)).has_master;
+        Ok(Destination { address: host.address, host, handover_options: Vec::new(), has_master, socket_inode: None })
     })?;
-    directory.make_for_picks()?;
-    let text = text(args, &picked, &parent.mark, &path)?;
-    atomic_file::pass(&path, &text).map_err(|error| not_changed(&path, &error))?;
+    directory.create_for_picks()?;
+    let text = pick_text(args, &destination, &parent.unique_id, &path)?;
+    atomic_file::write_unsynced(&path, &text).map_err(|error| write_failure(&path, &error))?;
     remove_expired_picks(directory, &realm, &path);
     // If the ControlPath does not depend on the host, ssh ignores the pick and stays on the master's host.
-    let is_ignored = picked.has_master && effective(&ssh, &parent, None).has_master;
-    if connects
+    let is_ignored = destination.has_master && effective_config(&ssh, &parent, None).has_master;
+    if will_connect
         && !is_ignored
-        && let Some(lease) = chooser.commit(&picked.host)
-        && let Err(error) = lease.hold_for_ssh(&parent.mark, picked.socket_inode)
+        && let Some(lease) = chooser.commit(&destination.host)
+        && let Err(error) = lease.hold_for_ssh(&parent.unique_id, destination.socket_inode)
     {
         console.warn(format_args!("cannot track this connection ({error}); later ones may reach another host"));
     }
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
 /// The chosen destination.
-struct Picked {
+struct Destination {
     host: HostView,
     address: IpAddr,
     /// The ssh options that hand over the probed connection.
-    given: Vec<(&'static str, String)>,
+    handover_options: Vec<(&'static str, String)>,
     /// Whether ssh will use a running ControlMaster.
     has_master: bool,
     /// Identifies the probed connection.
@@ -111,59 +109,67 @@ struct Picked {
 }
 
 /// Returns the best host whose sshd answers, or simply the best if probing is not possible.
-fn probed(
+fn probe_candidates(
     ssh: &Path,
     parent: &Parent,
     candidates: &[&HostView],
     is_sticky: bool,
     console: &Console,
-) -> Result<Picked, Failure> {
+) -> Result<Destination, Failure> {
     let handover = Handover::prepare();
-    let mut routes: Vec<Option<(IpAddr, Effective)>> = vec![None; candidates.len()];
-    let target = |place: usize| {
-        let host = candidates[place];
-        let effective = effective(ssh, parent, Some(host));
+    let mut routes: Vec<Option<(IpAddr, EffectiveConfig)>> = vec![None; candidates.len()];
+    let target = |index: usize| {
+        let host = candidates[index];
+        let effective = effective_config(ssh, parent, Some(host));
         let address = address_of(host, effective.family);
         let target = match address {
-            _ if effective.alone.is_some() || handover.is_err() => ProbeTarget::Unseen,
-            None => ProbeTarget::Nowhere,
-            Some(address) => ProbeTarget::At(vec![SocketAddr::new(address, effective.port)]),
+            _ if effective.no_probe_reason.is_some() || handover.is_err() => ProbeTarget::SkipProbe,
+            None => ProbeTarget::Unreachable,
+            Some(address) => ProbeTarget::Addresses(vec![SocketAddr::new(address, effective.port)]),
         };
-        routes[place] = Some((address.unwrap_or(host.address), effective));
+        routes[index] = Some((address.unwrap_or(host.address), effective));
         target
     };
     let outcome = if is_sticky {
-        banner::first(candidates, target, console)
+        banner::first_with_banner(candidates, target, console)
     } else {
-        probe::first_to_greet(candidates.len(), target, |answers| report_retry(candidates, answers, console))
+        probe::find_first_responsive(candidates.len(), target, |results| report_retry(candidates, results, console))
     };
     let ports = routes.iter().map(|route| route.as_ref().map_or(0, |(_, effective)| effective.port)).collect();
-    let taken = ProbeResults { candidates, ports, answers: &outcome.answers }.taken(console)?;
-    let (address, effective) = routes[taken].take().expect("the chosen host was probed");
+    let chosen = ProbeResults { candidates, ports, results: &outcome.results }.chosen_index(console)?;
+    let (address, effective) = routes[chosen].take().expect("the chosen host was probed");
     let socket_inode = outcome.connection.as_ref().and_then(lease::socket_inode);
-    let given = outcome.connection.zip(handover.ok()).and_then(|(connection, handover)| {
+    let handover_options = outcome.connection.zip(handover.ok()).and_then(|(connection, handover)| {
         // If the handover fails, ssh opens its own connection.
-        handover.give(&connection, effective.keep_alive).ok()
+        handover.send_connection(&connection, effective.keep_alive).ok()
     });
-    let given = given.into_iter().flatten().collect();
-    Ok(Picked { host: candidates[taken].clone(), address, given, has_master: effective.has_master, socket_inode })
+    let handover_options = handover_options.into_iter().flatten().collect();
+    Ok(Destination {
+        host: candidates[chosen].clone(),
+        address,
+        handover_options,
+        has_master: effective.has_master,
+        socket_inode,
+    })
 }
 
 /// The configuration that the calling ssh would use for `host`, or without a pick.
-fn effective(ssh: &Path, parent: &Parent, host: Option<&HostView>) -> Effective {
+fn effective_config(ssh: &Path, parent: &Parent, host: Option<&HostView>) -> EffectiveConfig {
     let options = host
         .into_iter()
         .flat_map(|host| [format!("-oHostName={}", host.address), format!("-oHostKeyAlias={}", host.name)]);
-    Effective::said_by(Command::new(ssh).arg("-G").args(options).args(&parent.arguments).env(INNER, "1"))
+    EffectiveConfig::from_command(
+        Command::new(ssh).arg("-G").args(options).args(&parent.arguments).env(RECURSION_GUARD_VAR, "1"),
+    )
 }
 
 /// Returns the parent's executable if it is ssh; running anything else with `-G` would be unsafe. The process name
 /// decides if the executable is hidden or an emulator.
-fn ssh_of(parent: &Parent) -> Option<PathBuf> {
+fn parent_ssh_path(parent: &Parent) -> Option<PathBuf> {
     let is_ssh = |name: &str| name.starts_with("ssh") || name.ends_with("ssh");
-    let executable = parent.program.as_deref().and_then(Path::file_name).and_then(OsStr::to_str);
+    let executable = parent.executable.as_deref().and_then(Path::file_name).and_then(OsStr::to_str);
     match executable {
-        Some(name) if is_ssh(name) => parent.program.clone(),
+        Some(name) if is_ssh(name) => parent.executable.clone(),
         Some(name) if !name.starts_with("qemu") => None,
         Some(_) | None => is_ssh(&parent.name).then(|| PathBuf::from(&parent.name)),
     }
@@ -172,33 +178,33 @@ fn ssh_of(parent: &Parent) -> Option<PathBuf> {
 /// Whether the arguments set a proxy, which would override the pick.
 fn sets_proxy(arguments: &[OsString]) -> bool {
     let keywords = ["proxycommand", "proxyjump", "proxyusefdpass"];
-    arguments.iter().any(|word| {
-        let word = word.to_string_lossy().to_ascii_lowercase();
-        keywords.iter().any(|keyword| word.contains(keyword))
+    arguments.iter().any(|arg| {
+        let arg = arg.to_string_lossy().to_ascii_lowercase();
+        keywords.iter().any(|keyword| arg.contains(keyword))
     })
 }
 
 /// Whether ssh only prints its configuration (`-G`) or controls a master (`-O`).
 fn does_not_connect(arguments: &[OsString]) -> bool {
-    let mut words = arguments.iter().map(|word| word.as_encoded_bytes());
-    let mut host_is_named = false;
-    while let Some(word) = words.next() {
-        let letters = match word.strip_prefix(b"-") {
+    let mut args = arguments.iter().map(|arg| arg.as_encoded_bytes());
+    let mut has_seen_host = false;
+    while let Some(arg) = args.next() {
+        let letters = match arg.strip_prefix(b"-") {
             Some(letters) if letters != b"-" => letters,
             // Options can follow the host. The next other word starts the command.
-            None if !host_is_named => {
-                host_is_named = true;
+            None if !has_seen_host => {
+                has_seen_host = true;
                 continue;
             }
             Some(_) | None => return false,
         };
-        let with_value = letters.iter().position(|letter| WITH_VALUE.contains(letter));
-        let is_switch = |letter| letters[..with_value.unwrap_or(letters.len())].contains(letter);
-        if is_switch(&b'G') || with_value.is_some_and(|place| letters[place] == b'O') {
+        let value_option_index = letters.iter().position(|letter| OPTIONS_WITH_VALUE.contains(letter));
+        let is_switch = |letter| letters[..value_option_index.unwrap_or(letters.len())].contains(letter);
+        if is_switch(&b'G') || value_option_index.is_some_and(|index| letters[index] == b'O') {
             return true;
         }
-        if with_value.is_some_and(|place| place + 1 == letters.len()) {
-            words.next();
+        if value_option_index.is_some_and(|index| index + 1 == letters.len()) {
+            args.next();
         }
     }
     false
@@ -206,17 +212,17 @@ fn does_not_connect(arguments: &[OsString]) -> bool {
 
 /// The pick matches only the ssh identified by `mark`, and moves itself away once read. It uses `sh` because the user's
 /// shell is unknown.
-fn text(args: &AliasOptions, picked: &Picked, mark: &str, path: &Path) -> Result<String, Failure> {
+fn pick_text(args: &AliasOptions, destination: &Destination, mark: &str, path: &Path) -> Result<String, Failure> {
     let (directory, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
-    let directory = for_ssh(directory)?;
-    let is_mine = format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {mark} || exit 1");
+    let directory = ssh_safe_path(directory)?;
+    let owner_check = format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {mark} || exit 1");
     // The path can contain spaces.
-    let leaves = format!("IFS=; cd $0 && mv {name} {READ}; true");
+    let move_to_used = format!("IFS=; cd $0 && mv {name} {USED_PICKS_DIR}; true");
     let mut text = format!(
-        "Match originalhost {} exec \"exec sh -c '{is_mine}; {leaves}' '{directory}'\"\n    HostName {}\n    HostKeyAlias {}\n",
-        args.name, picked.address, picked.host.name
+        "Match originalhost {} exec \"exec sh -c '{owner_check}; {move_to_used}' '{directory}'\"\n    HostName {}\n    HostKeyAlias {}\n",
+        args.name, destination.address, destination.host.name
     );
-    for (keyword, value) in &picked.given {
+    for (keyword, value) in &destination.handover_options {
         text += &format!("    {keyword} {value}\n");
     }
     Ok(text)
@@ -230,9 +236,9 @@ fn remove_orphaned_picks(directory: &SshDirectory, realm: &str) {
             continue;
         }
         let mut parts = name.split(':').skip(1);
-        if let (Some(found), Some(mark)) = (parts.next(), parts.next())
-            && found == realm
-            && !parent::lives(mark)
+        if let (Some(pick_realm), Some(mark)) = (parts.next(), parts.next())
+            && pick_realm == realm
+            && !parent::is_running(mark)
         {
             let _ = fs::remove_file(pick);
         }
@@ -241,14 +247,14 @@ fn remove_orphaned_picks(directory: &SshDirectory, realm: &str) {
 
 /// Compares file times only, because hosts that share a home have different clocks.
 fn remove_expired_picks(directory: &SshDirectory, realm: &str, newest: &Path) {
-    let time_of = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
-    let Some(now) = time_of(newest) else { return };
+    let modified_time = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
+    let Some(now) = modified_time(newest) else { return };
     for pick in directory.all_picks() {
         let name = pick.file_name().and_then(OsStr::to_str).unwrap_or_default();
-        let is_own = name.split(':').nth(1) == Some(realm);
-        let most = if is_own { OWN_PICK_AGE_MAX } else { PICK_AGE_MAX };
-        let is_old = |time| now.duration_since(time).is_ok_and(|age| age > most);
-        if time_of(&pick).is_some_and(is_old) {
+        let is_local = name.split(':').nth(1) == Some(realm);
+        let max_age = if is_local { MAX_LOCAL_PICK_AGE } else { MAX_REMOTE_PICK_AGE };
+        let is_old = |time| now.duration_since(time).is_ok_and(|age| age > max_age);
+        if modified_time(&pick).is_some_and(is_old) {
             let _ = fs::remove_file(pick);
         }
     }
@@ -262,7 +268,12 @@ mod tests {
     fn recognises_ssh() {
         let ssh = |program: Option<&str>, name: &str| {
             let program = program.map(PathBuf::from);
-            ssh_of(&Parent { mark: String::new(), program, name: name.into(), arguments: Vec::new() })
+            parent_ssh_path(&Parent {
+                unique_id: String::new(),
+                executable: program,
+                name: name.into(),
+                arguments: Vec::new(),
+            })
         };
         for (program, name, expected) in [
             (Some("/usr/bin/ssh"), "ssh", Some("/usr/bin/ssh")),
@@ -282,7 +293,7 @@ mod tests {
 
     #[test]
     fn detects_options_that_do_not_connect() {
-        let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
+        let split_args = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
         for line in [
             "-G lab",
             "-F config -G lab",
@@ -293,12 +304,12 @@ mod tests {
             "-Oexit lab",
             "lab -vO stop",
         ] {
-            assert!(does_not_connect(&words(line)), "{line}");
+            assert!(does_not_connect(&split_args(line)), "{line}");
         }
         for line in
             ["lab", "-F G lab", "-oG=1 lab", "-p22 lab make -j8", "-l G -- lab G", "-x -- lab sftp", "-tt lab ls -l"]
         {
-            assert!(!does_not_connect(&words(line)), "{line}");
+            assert!(!does_not_connect(&split_args(line)), "{line}");
         }
     }
 }

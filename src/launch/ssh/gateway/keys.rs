@@ -9,45 +9,47 @@ use super::known_hosts::{self, Entry, Role};
 use crate::cli::console::Console;
 use crate::cli::down_hosts;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::Question;
+use crate::cli::host_query::HostQuery;
 use crate::cli::render::fold::fold;
 use crate::client::HostTable;
-use crate::launch::ssh::effective::{Effective, SSH_PORT};
+use crate::launch::ssh::effective::{EffectiveConfig, SSH_PORT};
 use crate::model::{HostName, HostView};
 
 /// Prints the known-hosts lines, then fails if a host has none.
 pub(crate) fn print(alias: &HostName, options: &GatewayOptions, console: &Console) -> Result<Exit, Failure> {
-    let question = options.question(console)?;
-    let mut table = question.ask(console).map_err(|failure| options.explain_port(failure))?.table;
-    down_hosts::add(&question, &mut table);
-    let hosts = possible_hosts(options, &question, &table)?;
+    let query = options.host_query(console)?;
+    let mut table = query.fetch_and_warn(console).map_err(|failure| options.add_port_hint(failure))?.table;
+    down_hosts::add(&query, &mut table);
+    let hosts = possible_hosts(options, &query, &table)?;
     let revoked = revocations(&hosts, console)?;
-    let mut owners: BTreeMap<Entry, Vec<&str>> = BTreeMap::new();
-    let (mut missing, mut only_certified) = (Vec::new(), Vec::new());
+    let mut hosts_by_key: BTreeMap<Entry, Vec<&str>> = BTreeMap::new();
+    let (mut missing, mut certificate_only) = (Vec::new(), Vec::new());
     for (name, effective) in &hosts {
-        let mut entries = entries_of(name, effective)?;
+        let mut entries = known_host_entries(name, effective)?;
         entries.retain(|entry| !revoked.contains(&entry.key));
         if entries.is_empty() {
             missing.push(*name);
         } else if entries.iter().all(|entry| entry.role == Role::Authority) {
-            only_certified.push(*name);
+            certificate_only.push(*name);
         }
-        entries.into_iter().for_each(|entry| owners.entry(entry).or_default().push(name));
+        entries.into_iter().for_each(|entry| hosts_by_key.entry(entry).or_default().push(name));
     }
-    let exit = if owners.is_empty() { Exit::Failed } else { Exit::NotAll };
-    owners.extend(revoked.into_iter().map(|key| (Entry { role: Role::Revoked, key }, Vec::new())));
+    let exit = if hosts_by_key.is_empty() { Exit::Failed } else { Exit::Partial };
+    hosts_by_key.extend(revoked.into_iter().map(|key| (Entry { role: Role::Revoked, key }, Vec::new())));
     let line = |(Entry { role, key }, names): (Entry, Vec<&str>)| match role {
         Role::Host => format!("{alias} {key} {}\n", fold(names)),
         Role::Authority => format!("@cert-authority {alias} {key}\n"),
         Role::Revoked => format!("@revoked * {key}\n"),
     };
-    console.print(&owners.into_iter().map(line).collect::<String>())?;
-    if !only_certified.is_empty() {
-        console
-            .say(format_args!("the host certificates of {} must list '{alias}' as a principal", fold(only_certified)));
+    console.print(&hosts_by_key.into_iter().map(line).collect::<String>())?;
+    if !certificate_only.is_empty() {
+        console.info(format_args!(
+            "the host certificates of {} must list '{alias}' as a principal",
+            fold(certificate_only)
+        ));
     }
     if missing.is_empty() {
-        return Ok(Exit::Done);
+        return Ok(Exit::Success);
     }
     let hint = "verify each key by running 'ssh HOST' on the gateway, or add --exclude here and to 'ssh-config print'";
     Err(Failure::new(exit, format_args!("no trusted host key for {}", fold(missing)), hint))
@@ -56,16 +58,16 @@ pub(crate) fn print(alias: &HostName, options: &GatewayOptions, console: &Consol
 /// The hosts that `connect` could choose now or later, with their ssh configuration.
 fn possible_hosts<'t>(
     options: &GatewayOptions,
-    question: &Question,
+    query: &HostQuery,
     table: &'t HostTable,
-) -> Result<BTreeMap<&'t str, Effective>, Failure> {
-    let names = question.settings.files.ssh.names.as_ref();
-    let is_trusted = |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.fits(&host.name)));
+) -> Result<BTreeMap<&'t str, EffectiveConfig>, Failure> {
+    let names = query.settings.files.ssh.names.as_ref();
+    let is_trusted =
+        |host: &HostView| names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&host.name)));
     let mut hosts = BTreeMap::new();
-    for host in
-        table.hosts.iter().filter(|host| !host.collector && is_trusted(host) && question.could_match(host, table))
+    for host in table.hosts.iter().filter(|host| !host.collector && is_trusted(host) && query.could_match(host, table))
     {
-        let effective = options.effective(question, host);
+        let effective = options.effective_config(query, host);
         if effective.hostname.is_none() {
             let hint = format!("run 'ssh -G {}' to see the error", host.name);
             return Err(Failure::new(Exit::Failed, "cannot read the gateway's ssh configuration", hint));
@@ -74,7 +76,7 @@ fn possible_hosts<'t>(
     }
     if hosts.is_empty() {
         return Err(Failure::new(
-            Exit::NobodyEligible,
+            Exit::NoEligibleHost,
             "no host matches",
             "run 'peermon query --all' to list the hosts",
         ));
@@ -83,21 +85,21 @@ fn possible_hosts<'t>(
 }
 
 /// All revoked keys. The alias stands for every host, so a revocation for any name applies to it.
-fn revocations(hosts: &BTreeMap<&str, Effective>, console: &Console) -> Result<BTreeSet<String>, Failure> {
+fn revocations(hosts: &BTreeMap<&str, EffectiveConfig>, console: &Console) -> Result<BTreeSet<String>, Failure> {
     for list in hosts.values().flat_map(|host| &host.revoked_keys).collect::<BTreeSet<_>>() {
         console.warn(format_args!("{list} is not applied; copy it to the laptop and set RevokedHostKeys there"));
     }
     let files: BTreeSet<_> = hosts.values().flat_map(|host| &host.known_hosts).collect();
     let mut revoked = BTreeSet::new();
     for file in files.into_iter().filter(|file| file.exists()) {
-        revoked.extend(known_hosts::revoked(file)?);
+        revoked.extend(known_hosts::revoked_keys(file)?);
     }
     Ok(revoked)
 }
 
 /// Looks a host up as ssh does: with its port, then without. The last resort is the advertised name, which peermon's
 /// own commands use as `HostKeyAlias`.
-fn entries_of(name: &str, effective: &Effective) -> Result<BTreeSet<Entry>, Failure> {
+fn known_host_entries(name: &str, effective: &EffectiveConfig) -> Result<BTreeSet<Entry>, Failure> {
     let hostname = effective.hostname.as_deref().unwrap_or(name);
     let mut lookups = match &effective.key_alias {
         Some(alias) => vec![alias.clone()],

@@ -41,14 +41,14 @@ pub(super) fn find(file: &Path, name: &str) -> Result<Vec<Entry>, Failure> {
     })?;
     // Status 1 means that nothing matched.
     if !matches!(output.status.code(), Some(0 | 1)) {
-        return Err(unreadable(file, String::from_utf8_lossy(&output.stderr).trim()));
+        return Err(read_failure(file, String::from_utf8_lossy(&output.stderr).trim()));
     }
     Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(Entry::parse).collect())
 }
 
 /// The keys that `file` revokes for any name.
-pub(super) fn revoked(file: &Path) -> Result<Vec<String>, Failure> {
-    let bytes = fs::read(file).map_err(|error| unreadable(file, error))?;
+pub(super) fn revoked_keys(file: &Path) -> Result<Vec<String>, Failure> {
+    let bytes = fs::read(file).map_err(|error| read_failure(file, error))?;
     let text = String::from_utf8_lossy(&bytes);
     Ok(text
         .lines()
@@ -58,6 +58,6 @@ pub(super) fn revoked(file: &Path) -> Result<Vec<String>, Failure> {
         .collect())
 }
 
-fn unreadable(file: &Path, why: impl fmt::Display) -> Failure {
-    Failure::new(Exit::Failed, format_args!("cannot read {} ({why})", file.display()), "")
+fn read_failure(file: &Path, error: impl fmt::Display) -> Failure {
+    Failure::new(Exit::Failed, format_args!("cannot read {} ({error})", file.display()), "")
 }

@@ -11,11 +11,11 @@ use std::ffi::OsString;
 use clap::Args;
 
 use super::command::program;
-use super::effective::Effective;
+use super::effective::EffectiveConfig;
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::Question;
+use crate::cli::host_query::HostQuery;
 use crate::client::Port;
 use crate::model::HostView;
 use crate::scheduler::placement::Policy;
@@ -35,26 +35,26 @@ pub struct GatewayOptions {
 }
 
 impl GatewayOptions {
-    fn question(&self, console: &Console) -> Result<Question, Failure> {
-        Question::read(&self.choose, &self.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)
+    fn host_query(&self, console: &Console) -> Result<HostQuery, Failure> {
+        HostQuery::from_args(&self.choose, &self.client, Policy::CLASSIC_MEMORY_STEP_KIB, console)
     }
 
     /// The gateway's ssh configuration for `host`, or the defaults if it has no ssh client.
-    fn effective(&self, question: &Question, host: &HostView) -> Effective {
+    fn effective_config(&self, query: &HostQuery, host: &HostView) -> EffectiveConfig {
         let options: Vec<OsString> = self.ssh_port.iter().map(|port| format!("-p{port}").into()).collect();
-        let effective = Effective::ask(&program(&question.settings), &options, host.name.as_str());
-        Effective { port: self.ssh_port.map_or(effective.port, Port::get), ..effective }
+        let effective = EffectiveConfig::for_destination(&program(&query.settings), &options, host.name.as_str());
+        EffectiveConfig { port: self.ssh_port.map_or(effective.port, Port::get), ..effective }
     }
 
     /// Adds a hint for users who took `-p` for ssh's port option.
-    fn explain_port(&self, failure: Failure) -> Failure {
+    fn add_port_hint(&self, failure: Failure) -> Failure {
         let Some(port) = self.client.port.filter(|_| failure.exit == Exit::NoDaemon) else { return failure };
         Failure { hint: format!("{}; for the hosts' ssh port, use --ssh-port {port}", failure.hint), ..failure }
     }
 
-    fn explain_gpu(&self, console: &Console) {
+    fn print_gpu_notice(&self, console: &Console) {
         if self.choose.gpu.is_some() {
-            console.say("--gpu only filters hosts and reserves nothing; use 'peermon run --gpu' for a reservation");
+            console.info("--gpu only filters hosts and reserves nothing; use 'peermon run --gpu' for a reservation");
         }
     }
 }

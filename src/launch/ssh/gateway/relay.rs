@@ -37,22 +37,22 @@ pub(super) fn run(connection: &TcpStream) -> io::Result<()> {
 }
 
 /// Copies until either end is closed. The descriptors may be non-blocking.
-fn copy(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> nix::Result<()> {
+fn copy(source: BorrowedFd<'_>, destination: BorrowedFd<'_>) -> nix::Result<()> {
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
-        let mut ends = [PollFd::new(from, PollFlags::POLLIN), PollFd::new(to, PollFlags::empty())];
-        wait(&mut ends)?;
-        if ends[1].any() == Some(true) {
+        let mut poll_fds = [PollFd::new(source, PollFlags::POLLIN), PollFd::new(destination, PollFlags::empty())];
+        wait(&mut poll_fds)?;
+        if poll_fds[1].any() == Some(true) {
             return Ok(());
         }
-        let mut data = match read(from, &mut buffer) {
+        let mut data = match read(source, &mut buffer) {
             Ok(0) => return Ok(()),
             Err(Errno::EINTR | Errno::EAGAIN) => continue,
             length => &buffer[..length?],
         };
         while !data.is_empty() {
-            match write(to, data) {
-                Err(Errno::EINTR | Errno::EAGAIN) => wait(&mut [PollFd::new(to, PollFlags::POLLOUT)])?,
+            match write(destination, data) {
+                Err(Errno::EINTR | Errno::EAGAIN) => wait(&mut [PollFd::new(destination, PollFlags::POLLOUT)])?,
                 length => data = &data[length?..],
             }
         }

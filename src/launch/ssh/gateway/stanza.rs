@@ -59,34 +59,34 @@ impl fmt::Display for Gateway {
 /// Prints the stanza. It spells out the executable and the daemon, because sshd runs commands without a login profile.
 pub(crate) fn print(
     name: &HostName,
-    via: &Gateway,
+    gateway: &Gateway,
     options: &GatewayOptions,
     console: &Console,
 ) -> Result<Exit, Failure> {
-    if [name.to_string(), format!("{name}-new")].iter().any(|alias| alias.eq_ignore_ascii_case(&via.host)) {
-        let what = format!("the alias and the gateway are both named '{}'", via.host);
-        return Err(Failure::new(Exit::Usage, what, "choose another alias with --name"));
+    if [name.to_string(), format!("{name}-new")].iter().any(|alias| alias.eq_ignore_ascii_case(&gateway.host)) {
+        let message = format!("the alias and the gateway are both named '{}'", gateway.host);
+        return Err(Failure::new(Exit::Usage, message, "choose another alias with --name"));
     }
-    let question = alias::check(&options.choose, &options.client, console)?;
+    let query = alias::check_options(&options.choose, &options.client, console)?;
     // Finds a wrong port or a misspelt label now instead of at each login.
-    question.ask(console).map_err(|failure| options.explain_port(failure))?;
-    options.explain_gpu(console);
-    let mut words = canonical_args::of(&options.choose, &question.daemon);
-    words.extend(options.ssh_port.map(|port| format!("--ssh-port={port}")));
-    let arguments: String = words.iter().map(|word| format!(" {}", shell::word(word))).collect();
-    let program = shell::path(&executable()?);
-    let remote =
-        |command: &str| format!("ssh {PROXY_OPTIONS} {via} {}", quoted(&format!("{program} {command}{arguments}")));
-    let proxy = |command: &str| format!("    ProxyCommand {}", remote(command).replace('%', "%%"));
+    query.fetch_and_warn(console).map_err(|failure| options.add_port_hint(failure))?;
+    options.print_gpu_notice(console);
+    let mut args = canonical_args::build(&options.choose, &query.daemon);
+    args.extend(options.ssh_port.map(|port| format!("--ssh-port={port}")));
+    let arguments: String = args.iter().map(|arg| format!(" {}", shell::quote(arg))).collect();
+    let program = shell::quote_path(&executable()?);
+    let remote_command =
+        |command: &str| format!("ssh {PROXY_OPTIONS} {gateway} {}", quoted(&format!("{program} {command}{arguments}")));
+    let proxy_line = |command: &str| format!("    ProxyCommand {}", remote_command(command).replace('%', "%%"));
     let mut lines = vec![
         // The file that this is appended to may lack a final newline.
         String::new(),
         "# From peermon ssh-config print. To fetch or update the host keys, run:".to_owned(),
-        format!("#   {} > ~/.ssh/known_hosts.{name}", remote(&format!("ssh-config keys --name={name}"))),
+        format!("#   {} > ~/.ssh/known_hosts.{name}", remote_command(&format!("ssh-config keys --name={name}"))),
         format!("Host {name}"),
-        proxy("connect"),
+        proxy_line("connect"),
         format!("Host {name}-new"),
-        proxy("connect --new"),
+        proxy_line("connect --new"),
         "    ControlPath none".to_owned(),
         format!("Host {name} {name}-new"),
         format!("    HostKeyAlias {name}"),
@@ -95,28 +95,28 @@ pub(crate) fn print(
         // Otherwise ssh would delete the other hosts' keys as outdated.
         "    UpdateHostKeys no".to_owned(),
     ];
-    let user = via.user.clone().or_else(|| env::var("USER").ok()).filter(|user| !user.is_empty());
+    let user = gateway.user.clone().or_else(|| env::var("USER").ok()).filter(|user| !user.is_empty());
     lines.extend(user.map(|user| format!("    User {}", quoted(&user))));
     if lines.iter().any(|line| line.contains(char::is_control)) {
-        let what = "control characters cannot be used in an ssh_config file";
-        return Err(Failure::new(Exit::Usage, what, "remove tabs and line breaks from the options"));
+        let message = "control characters cannot be used in an ssh_config file";
+        return Err(Failure::new(Exit::Usage, message, "remove tabs and line breaks from the options"));
     }
     console.print(&(lines.join("\n") + "\n"))?;
-    Ok(Exit::Done)
+    Ok(Exit::Success)
 }
 
 /// Quotes one word for the laptop's shell. Double quotes keep the single quotes for the gateway's shell readable.
 fn quoted(text: &str) -> String {
-    let word = shell::word(text);
-    if word == text || text.contains(['"', '$', '`', '\\', '!']) { word } else { format!("\"{text}\"") }
+    let shell_word = shell::quote(text);
+    if shell_word == text || text.contains(['"', '$', '`', '\\', '!']) { shell_word } else { format!("\"{text}\"") }
 }
 
 /// This executable's absolute path. A symbolic link is kept, because an upgrade may change its target.
 fn executable() -> Result<PathBuf, Failure> {
     let target = alias::executable()?;
-    let called = PathBuf::from(env::args_os().next().unwrap_or_default());
-    let search = env::var_os("PATH").unwrap_or_default();
-    let mut paths = env::split_paths(&search).map(|directory| directory.join(&called));
-    let link = paths.find(|path| path.is_absolute() && fs::canonicalize(path).is_ok_and(|found| found == target));
+    let argv0 = PathBuf::from(env::args_os().next().unwrap_or_default());
+    let search_path = env::var_os("PATH").unwrap_or_default();
+    let mut paths = env::split_paths(&search_path).map(|directory| directory.join(&argv0));
+    let link = paths.find(|path| path.is_absolute() && fs::canonicalize(path).is_ok_and(|resolved| resolved == target));
     Ok(link.unwrap_or(target))
 }

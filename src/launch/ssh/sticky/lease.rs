@@ -19,8 +19,8 @@ use crate::os::process::parent;
 const RENEW_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Limits of the interval at which the watcher checks its ssh. Young connections are checked more often.
-const WATCH_MIN: Duration = Duration::from_millis(100);
-const WATCH_MAX: Duration = Duration::from_secs(5);
+const MIN_WATCH_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_WATCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The position of the inode in a line of `/proc/net/tcp`.
 const INODE_COLUMN: usize = 9;
@@ -29,14 +29,14 @@ const INODE_COLUMN: usize = 9;
 pub(crate) struct Lease(Flock<File>);
 
 impl Lease {
-    pub(super) fn take(file: File) -> io::Result<Self> {
+    pub(super) fn acquire(file: File) -> io::Result<Self> {
         file.set_modified(SystemTime::now())?;
         Flock::lock(file, FlockArg::LockSharedNonblock).map(Self).map_err(|(_, errno)| errno.into())
     }
 
     /// Holds the lease while `work` runs.
     pub fn hold<T>(self, work: impl FnOnce() -> T) -> T {
-        renewing(&self.0, work)
+        with_renewal(&self.0, work)
     }
 
     /// Passes the lease to a background process that runs [`watch`].
@@ -56,19 +56,19 @@ impl Lease {
     }
 }
 
-fn renewing<T>(file: &File, work: impl FnOnce() -> T) -> T {
-    let (running, finished) = mpsc::channel::<()>();
+fn with_renewal<T>(file: &File, work: impl FnOnce() -> T) -> T {
+    let (done_sender, done_receiver) = mpsc::channel::<()>();
     thread::scope(|scope| {
         scope.spawn(move || {
             let mut is_running = true;
             while is_running {
-                is_running = finished.recv_timeout(RENEW_INTERVAL) == Err(RecvTimeoutError::Timeout);
+                is_running = done_receiver.recv_timeout(RENEW_INTERVAL) == Err(RecvTimeoutError::Timeout);
                 // A failure only makes the choice expire sooner, and must not end the session.
                 let _ = file.set_modified(SystemTime::now());
             }
         });
         let result = work();
-        drop(running);
+        drop(done_sender);
         result
     })
 }
@@ -83,12 +83,12 @@ pub(crate) fn socket_inode(connection: &TcpStream) -> Option<u64> {
 pub(crate) fn watch(mark: &str, socket_inode: Option<u64>) -> Exit {
     let Ok(file) = io::stdin().as_fd().try_clone_to_owned() else { return Exit::Failed };
     let start = Instant::now();
-    renewing(&file.into(), || {
-        while parent::lives(mark) || socket_inode.is_some_and(is_open) {
-            thread::sleep((start.elapsed() / 10).clamp(WATCH_MIN, WATCH_MAX));
+    with_renewal(&file.into(), || {
+        while parent::is_running(mark) || socket_inode.is_some_and(is_open) {
+            thread::sleep((start.elapsed() / 10).clamp(MIN_WATCH_INTERVAL, MAX_WATCH_INTERVAL));
         }
     });
-    Exit::Done
+    Exit::Success
 }
 
 fn is_open(socket_inode: u64) -> bool {

@@ -8,50 +8,50 @@ mod store;
 use std::time::Duration;
 use std::{fs, io};
 
-use super::candidates::{keep_trusted_names, to_try};
+use super::candidates::{keep_trusted_names, select_candidates};
 use super::canonical_args;
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{Question, place};
+use crate::cli::host_query::{HostQuery, report_placements};
 use crate::cli::render::names::Naming;
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
 use crate::facts::drain_of;
-use crate::model::{Further, HostState, HostView, NodeId};
+use crate::model::{HostState, HostView, NodeId, OptionalFacts};
 use crate::scheduler::placement::Policy;
 use lease::Lease;
-use store::{Record, Store};
+use store::{StickyRecord, Store};
 
 /// How long a host is kept after the last connection: a working day.
-const IDLE_MAX: Duration = Duration::from_secs(8 * 3600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(8 * 3600);
 
 /// A daemon younger than this may not have heard of every host yet.
 const CONVERGENCE_SECONDS: u64 = 30;
 
 /// Chooses the host for one connection. While a sticky chooser exists, others with the same options wait.
 pub(crate) struct Chooser<'a> {
-    question: &'a Question,
+    query: &'a HostQuery,
     console: &'a Console,
     store: Option<Store>,
     /// The stored choice, unless it has expired.
-    previous: Option<Record>,
+    previous: Option<StickyRecord>,
     /// Whether to rank the hosts even if the previous one is usable.
-    pub chooses_again: bool,
+    pub force_reselect: bool,
     pub counts_as_pending: bool,
 }
 
 impl<'a> Chooser<'a> {
     /// A chooser that neither reads nor stores a choice.
-    pub fn stateless(question: &'a Question, console: &'a Console) -> Self {
-        Self { question, console, store: None, previous: None, chooses_again: false, counts_as_pending: true }
+    pub fn stateless(query: &'a HostQuery, console: &'a Console) -> Self {
+        Self { query, console, store: None, previous: None, force_reselect: false, counts_as_pending: true }
     }
 
     /// Loads the choice for these options. Storage errors are warnings, so that a user over quota can still log in.
-    pub fn sticky(question: &'a Question, choose: &ChooseArgs, console: &'a Console) -> Self {
-        let store = open(question, choose)
+    pub fn sticky(query: &'a HostQuery, choose: &ChooseArgs, console: &'a Console) -> Self {
+        let store = open_store(query, choose)
             .inspect_err(|failure| {
-                console.warn(format_args!("{}; connections may reach different hosts", failure.what))
+                console.warn(format_args!("{}; connections may reach different hosts", failure.message))
             })
             .ok();
         let previous = store.as_ref().and_then(|store| {
@@ -60,54 +60,57 @@ impl<'a> Chooser<'a> {
                 None
             })
         });
-        let previous = previous.filter(|record| record.idle.is_none_or(|idle| idle < IDLE_MAX));
-        Self { store, previous, ..Self::stateless(question, console) }
+        let previous = previous.filter(|record| record.idle.is_none_or(|idle| idle < IDLE_TIMEOUT));
+        Self { store, previous, ..Self::stateless(query, console) }
     }
 
-    /// Calls `reach` with the previous host alone and, if that fails, with the best other hosts.
+    /// Calls `try_connect` with the previous host alone and, if that fails, with the best other hosts.
     pub fn choose<T>(
         &self,
         tries: Option<Count>,
-        mut reach: impl FnMut(&[&HostView]) -> Result<T, Failure>,
+        mut try_connect: impl FnMut(&[&HostView]) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let Self { question, console, .. } = *self;
-        let previous = self.previous.as_ref().filter(|_| !self.chooses_again);
-        let table = match (question.ask(console), previous) {
-            (Err(why), Some(record)) if why.exit == Exit::NoDaemon && self.is_trusted(record) => {
-                console.warn(format_args!("{}; using your previous host {}", why.what, record.name));
-                return reach(&[&unlisted(record)]);
+        let Self { query, console, .. } = *self;
+        let previous = self.previous.as_ref().filter(|_| !self.force_reselect);
+        let table = match (query.fetch_and_warn(console), previous) {
+            (Err(failure), Some(record)) if failure.exit == Exit::NoDaemon && self.is_trusted(record) => {
+                console.warn(format_args!("{}; using your previous host {}", failure.message, record.name));
+                return try_connect(&[&placeholder_host(record)]);
             }
-            (answer, _) => answer?.table,
+            (reply, _) => reply?.table,
         };
-        let mut ranking = question.rank(&table);
-        console.explain(&question.explanation(&ranking, Naming::Names));
-        let mut unreachable = None;
+        let mut ranking = query.rank(&table);
+        console.print_stderr(&query.explanation(&ranking, Naming::Names));
+        let mut previous_failure = None;
         if let Some(record) = previous {
-            match self.usable(record, &table).map(|host| reach(&[&host])) {
-                Ok(Ok(reached)) => return Ok(reached),
+            match self.check_previous(record, &table).map(|host| try_connect(&[&host])) {
+                Ok(Ok(connected)) => return Ok(connected),
                 Ok(Err(failure)) => {
                     ranking.eligible.retain(|ranked| ranked.host.name != record.name);
-                    unreachable = Some(failure);
+                    previous_failure = Some(failure);
                 }
-                Err(why) => console.say(format_args!("your previous host {} is {why}", record.name)),
+                Err(reason) => console.info(format_args!("your previous host {} is {reason}", record.name)),
             }
         }
-        keep_trusted_names(question, &mut ranking, Some(console));
-        reach(&to_try(question, &table, &ranking, tries).map_err(|failure| unreachable.unwrap_or(failure))?)
+        keep_trusted_names(query, &mut ranking, Some(console));
+        try_connect(
+            &select_candidates(query, &table, &ranking, tries)
+                .map_err(|failure| previous_failure.unwrap_or(failure))?,
+        )
     }
 
     /// Returns the previous host, or the reason to leave it. While a connection is open, only the probe decides whether
     /// the host is down, because a stopped daemon does not end ssh sessions.
-    fn usable(&self, record: &Record, table: &HostTable) -> Result<HostView, &'static str> {
+    fn check_previous(&self, record: &StickyRecord, table: &HostTable) -> Result<HostView, &'static str> {
         if !self.is_trusted(record) {
             return Err("not listed in [ssh] names");
         }
-        let named = table.hosts.iter().filter(|host| host.name == record.name);
-        let is_open = record.idle.is_none();
-        match named.min_by_key(|host| (!host.state.is_offered(), host.address != record.address)) {
-            None if is_open || table.up_seconds < CONVERGENCE_SECONDS => Ok(unlisted(record)),
+        let same_name = table.hosts.iter().filter(|host| host.name == record.name);
+        let has_open_connection = record.idle.is_none();
+        match same_name.min_by_key(|host| (!host.state.is_available(), host.address != record.address)) {
+            None if has_open_connection || table.up_seconds < CONVERGENCE_SECONDS => Ok(placeholder_host(record)),
             None => Err("down"),
-            Some(host) if is_open => Ok(host.clone()),
+            Some(host) if has_open_connection => Ok(host.clone()),
             Some(host) if matches!(host.state, HostState::Dead | HostState::Left) => Err("down"),
             Some(host) if drain_of(host).is_some() => Err("drained"),
             Some(host) if host.not_offered || host.collector => Err("not accepting work"),
@@ -115,36 +118,36 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    fn is_trusted(&self, record: &Record) -> bool {
-        let names = self.question.settings.files.ssh.names.as_ref();
-        names.is_none_or(|names| names.iter().any(|pattern| pattern.fits(&record.name)))
+    fn is_trusted(&self, record: &StickyRecord) -> bool {
+        let names = self.query.settings.files.ssh.names.as_ref();
+        names.is_none_or(|names| names.iter().any(|pattern| pattern.matches(&record.name)))
     }
 
     /// Records a connection to `host`. Only a change of host counts as pending load.
     pub fn commit(self, host: &HostView) -> Option<Lease> {
-        let is_new = self.previous.as_ref().is_none_or(|record| record.name != host.name);
+        let is_new_host = self.previous.as_ref().is_none_or(|record| record.name != host.name);
         // Probing can outlast the daemon's deadline for the first connection.
-        if is_new
+        if is_new_host
             && self.counts_as_pending
-            && let Ok(mut client) = Client::connect(&self.question.daemon, &self.question.settings.environment)
+            && let Ok(mut client) = Client::connect(&self.query.daemon, &self.query.settings.environment)
         {
-            place(&mut client, [(host, 1)]);
+            report_placements(&mut client, [(host, 1)]);
         }
         let store = self.store?;
-        if is_new || self.chooses_again {
-            self.console.say(format_args!("using {}", host.name));
+        if is_new_host || self.force_reselect {
+            self.console.info(format_args!("using {}", host.name));
         }
         let warn = |error: &io::Error| {
             let path = store.host_file();
-            let what = format!("cannot write {} ({error}); connections may reach different hosts", path.display());
-            self.console.warn(what);
+            let message = format!("cannot write {} ({error}); connections may reach different hosts", path.display());
+            self.console.warn(message);
         };
         store.write(host).inspect_err(warn).ok()
     }
 }
 
-fn open(question: &Question, choose: &ChooseArgs) -> Result<Store, Failure> {
-    let directory = Store::directory(&question.settings.environment, &canonical_args::of(choose, &question.daemon))
+fn open_store(query: &HostQuery, choose: &ChooseArgs) -> Result<Store, Failure> {
+    let directory = Store::directory(&query.settings.environment, &canonical_args::build(choose, &query.daemon))
         .ok_or_else(|| Failure::new(Exit::Failed, "cannot find your home directory", "set HOME to an absolute path"))?;
     Store::open(directory.clone())
         .map_err(|error| Failure::new(Exit::Failed, format_args!("cannot use {} ({error})", directory.display()), ""))
@@ -152,9 +155,9 @@ fn open(question: &Question, choose: &ChooseArgs) -> Result<Store, Failure> {
 
 /// `peermon ssh-config forget`: makes the next connection with these options choose again.
 pub(crate) fn forget(choose: &ChooseArgs, client: &ClientArgs, console: &Console) -> Result<Exit, Failure> {
-    let store = open(&Question::read(choose, client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?, choose)?;
+    let store = open_store(&HostQuery::from_args(choose, client, Policy::CLASSIC_MEMORY_STEP_KIB, console)?, choose)?;
     let path = store.host_file();
-    fs::remove_file(&path).map(|()| Exit::Done).map_err(|error| match error.kind() {
+    fs::remove_file(&path).map(|()| Exit::Success).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => {
             let hint = "give the same options for choosing hosts as the alias has";
             Failure::new(Exit::Failed, "no host is stored for these options", hint)
@@ -164,7 +167,7 @@ pub(crate) fn forget(choose: &ChooseArgs, client: &ClientArgs, console: &Console
 }
 
 /// A row for a stored host that the daemon does not list.
-fn unlisted(record: &Record) -> HostView {
+fn placeholder_host(record: &StickyRecord) -> HostView {
     HostView {
         id: NodeId::derive(record.address, 0, 0),
         name: record.name.clone(),
@@ -183,6 +186,6 @@ fn unlisted(record: &Record) -> HostView {
         labels: Vec::new(),
         software: "".into(),
         not_offered: true,
-        further: Further::default(),
+        further: OptionalFacts::default(),
     }
 }

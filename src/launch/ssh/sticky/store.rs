@@ -23,10 +23,10 @@ use crate::os::fs::lock::{self, Lock};
 
 /// Longer than probing overloaded hosts takes. After that, the lock's holder is probably suspended.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
-const LOCK_PAUSE: Duration = Duration::from_millis(10);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A stored choice.
-pub(super) struct Record {
+pub(super) struct StickyRecord {
     pub name: HostName,
     pub address: IpAddr,
     /// The time since the last connection closed, or `None` while one is open.
@@ -40,22 +40,22 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// The directory for the options in `words`.
-    pub fn directory(environment: &Environment, words: &[String]) -> Option<PathBuf> {
-        let hash: String = Sha256::digest(words.join("\0"))[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    /// The directory for the options in `args`.
+    pub fn directory(environment: &Environment, args: &[String]) -> Option<PathBuf> {
+        let hash: String = Sha256::digest(args.join("\0"))[..8].iter().map(|byte| format!("{byte:02x}")).collect();
         Some(environment.state_folder.as_ref()?.join("peermon/sticky-hosts").join(hash))
     }
 
     /// Waits for the lock.
     pub fn open(directory: PathBuf) -> io::Result<Self> {
         let path = directory.join("lock");
-        atomic_file::make_folder_of(&path)?;
+        atomic_file::create_parent_dirs(&path)?;
         let start = Instant::now();
         while start.elapsed() < LOCK_TIMEOUT {
-            if let Some(lock) = lock::take(&path)? {
+            if let Some(lock) = lock::try_acquire(&path)? {
                 return Ok(Self { directory, _lock: lock });
             }
-            thread::sleep(LOCK_PAUSE);
+            thread::sleep(LOCK_POLL_INTERVAL);
         }
         Err(io::Error::new(io::ErrorKind::TimedOut, "locked by another process"))
     }
@@ -68,31 +68,31 @@ impl Store {
         self.directory.join(format!("open.{name}"))
     }
 
-    fn host(&self) -> io::Result<(HostName, IpAddr)> {
+    fn read_host(&self) -> io::Result<(HostName, IpAddr)> {
         let text = fs::read_to_string(self.host_file())?;
-        let mut words = text.split_whitespace();
-        let name = words.next().and_then(|name| name.parse().ok());
-        let address = words.next().and_then(|address| address.parse().ok());
+        let mut fields = text.split_whitespace();
+        let name = fields.next().and_then(|name| name.parse().ok());
+        let address = fields.next().and_then(|address| address.parse().ok());
         name.zip(address).ok_or_else(|| io::Error::other("expected a host name and an address"))
     }
 
-    pub fn read(&self) -> io::Result<Option<Record>> {
-        let (name, address) = match self.host() {
+    pub fn read(&self) -> io::Result<Option<StickyRecord>> {
+        let (name, address) = match self.read_host() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             host => host?,
         };
         let path = self.lease_file(&name);
-        let is_closed = lock::take(&path)?.is_some();
+        let is_closed = lock::try_acquire(&path)?.is_some();
         let idle = fs::metadata(&path)?.modified()?.elapsed().unwrap_or_default();
-        Ok(Some(Record { name, address, idle: is_closed.then_some(idle) }))
+        Ok(Some(StickyRecord { name, address, idle: is_closed.then_some(idle) }))
     }
 
     /// Stores `host` and registers one open connection to it.
     pub fn write(&self, host: &HostView) -> io::Result<Lease> {
-        if !self.host().is_ok_and(|(name, address)| name == host.name && address == host.address) {
+        if !self.read_host().is_ok_and(|(name, address)| name == host.name && address == host.address) {
             atomic_file::replace_secret(&self.host_file(), &format!("{} {}\n", host.name, host.address), None)?;
         }
         // On NFS, a shared lock needs read access.
-        Lease::take(File::options().read(true).append(true).create(true).open(self.lease_file(&host.name))?)
+        Lease::acquire(File::options().read(true).append(true).create(true).open(self.lease_file(&host.name))?)
     }
 }

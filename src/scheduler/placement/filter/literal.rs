@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use super::{Comparison, Name};
+use super::{Comparison, Identifier};
 use crate::facts::Unit;
 use crate::model::parse::hostlist::HostList;
 use crate::model::parse::pattern::Pattern;
@@ -37,8 +37,8 @@ pub(super) enum Operand {
 
 impl Literal {
     /// Reads `text` for a comparison with `name`. It is an error if no host could ever match.
-    pub fn parse(name: &Name, comparison: Comparison, text: &str) -> Result<Self, ValueError> {
-        Ok(Self { text: text.to_owned(), value: operand(name, comparison, text)? })
+    pub fn parse(name: &Identifier, comparison: Comparison, text: &str) -> Result<Self, ValueError> {
+        Ok(Self { text: text.to_owned(), value: parse_operand(name, comparison, text)? })
     }
 
     /// Stands in for a value that [`Literal::parse`] rejects, in a settings file that must still load.
@@ -51,35 +51,40 @@ impl Literal {
     }
 }
 
-fn operand(name: &Name, comparison: Comparison, text: &str) -> Result<Operand, ValueError> {
+fn parse_operand(name: &Identifier, comparison: Comparison, text: &str) -> Result<Operand, ValueError> {
     let is_pattern = matches!(comparison, Comparison::Like | Comparison::Unlike);
     let bytes = || size::memory(text).map(|bytes| Operand::Number(bytes as f64));
-    let number = |number: Option<f64>| number.map(Operand::Number).ok_or_else(|| ValueError::of(text, "a number"));
+    let number =
+        |number: Option<f64>| number.map(Operand::Number).ok_or_else(|| ValueError::expected(text, "a number"));
     let Some(field) = name.field() else {
         return match name {
-            Name::Free(_) => bytes(),
+            Identifier::FreeSpace(_) => bytes(),
             _ if is_pattern => text.parse().map(Operand::Pattern),
-            _ if comparison.is_ordering() => number(super::values::magnitude(text)).map(|_| Operand::Text),
+            _ if comparison.is_ordering() => number(super::values::parse_magnitude(text)).map(|_| Operand::Text),
             _ => Ok(Operand::Text),
         };
     };
     match field.unit {
         Unit::Bytes => bytes(),
-        Unit::Age | Unit::Span => duration::parse(text).map(|span| Operand::Number(span.as_secs_f64())),
+        Unit::Age | Unit::Seconds => {
+            duration::parse(text).map(|duration_value| Operand::Number(duration_value.as_secs_f64()))
+        }
         _ if field.name.ends_with("_percent") => number(parse::number(text.strip_suffix('%').unwrap_or(text))),
         unit if unit.is_number() && text.ends_with('%') => {
-            Err(ValueError::because(&format_args!("{field} is not a percentage; use a plain number such as 0.5")))
+            Err(ValueError::from_error(&format_args!("{field} is not a percentage; use a plain number such as 0.5")))
         }
         unit if unit.is_number() => number(parse::number(text)),
         _ if comparison.is_ordering() => {
-            Err(ValueError::because(&format_args!("{field} is not numeric; compare it with ==, != or =~")))
+            Err(ValueError::from_error(&format_args!("{field} is not numeric; compare it with ==, != or =~")))
         }
-        Unit::Flag => parse::boolean(text).map(Operand::Flag).ok_or_else(|| ValueError::of(text, "true or false")),
-        Unit::State => state(text, is_pattern),
+        Unit::Flag => {
+            parse::boolean(text).map(Operand::Flag).ok_or_else(|| ValueError::expected(text, "true or false"))
+        }
+        Unit::State => parse_state(text, is_pattern),
         _ if is_pattern => text.parse().map(Operand::Pattern),
         _ => match field.name {
             "name" | "address" | "addresses" if text.contains(['*', '?']) => {
-                Err(ValueError::about(text, "is a pattern; compare it with =~ or !~"))
+                Err(ValueError::with_problem(text, "is a pattern; compare it with =~ or !~"))
             }
             "name" => text.parse::<HostList<HostPattern>>().map(any_of),
             "address" | "addresses" => text.parse::<HostList<IpAddr>>().map(any_of),
@@ -92,7 +97,7 @@ fn any_of<T: ToString>(list: HostList<T>) -> Operand {
     Operand::AnyOf(list.0.iter().map(ToString::to_string).collect())
 }
 
-fn state(text: &str, is_pattern: bool) -> Result<Operand, ValueError> {
+fn parse_state(text: &str, is_pattern: bool) -> Result<Operand, ValueError> {
     let states = [&AVAILABLE_STATES[..], &UNAVAILABLE_STATES[..]].concat();
     let operand = if is_pattern {
         let pattern: Pattern = text.parse()?;
@@ -100,13 +105,13 @@ fn state(text: &str, is_pattern: bool) -> Result<Operand, ValueError> {
     } else {
         states.iter().any(|state| state.eq_ignore_ascii_case(text)).then_some(Operand::Text)
     };
-    operand.ok_or_else(|| ValueError::of(text, &format!("a state ({})", states.join(", "))))
+    operand.ok_or_else(|| ValueError::expected(text, &format!("a state ({})", states.join(", "))))
 }
 
 /// Quoted unless it is a single word.
 impl fmt::Display for Literal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_word = !self.text.is_empty() && self.text.chars().all(super::parse::is_in_word);
+        let is_word = !self.text.is_empty() && self.text.chars().all(super::parse::is_word_char);
         if is_word && !super::parse::is_keyword(&self.text) {
             return f.write_str(&self.text);
         }

@@ -17,8 +17,8 @@ mod values;
 use std::fmt;
 
 use self::literal::Literal;
-use self::values::Found;
-use crate::facts::{Field, GpuWish, Gpus, Unit, gpu_inventory, memory_available, memory_total};
+use self::values::HostValue;
+use crate::facts::{Field, GpuRequest, Gpus, Unit, gpu_inventory, memory_available, memory_total};
 use crate::model::HostView;
 
 pub use parse::FilterError;
@@ -43,26 +43,26 @@ enum Expression {
     /// A disjunction.
     Any(Vec<Expression>),
     Not(Box<Expression>),
-    /// A name on its own; see [`Found::holds`].
-    Is(Name),
+    /// A name on its own; see [`Found::is_truthy`].
+    Truthy(Identifier),
     /// The value is known.
-    Has(Name),
-    Compare(Name, Comparison, Literal),
-    In(Name, Vec<Literal>),
+    Has(Identifier),
+    Compare(Identifier, Comparison, Literal),
+    In(Identifier, Vec<Literal>),
     /// The host has free GPUs for this request.
-    Gpus(GpuWish),
+    Gpus(GpuRequest),
 }
 
 /// The left side of a comparison.
 #[derive(Clone, Debug)]
-enum Name {
+enum Identifier {
     Field(Field),
     /// A field name typed with capitals. A label with exactly that key takes precedence.
     Capitalised(String, Field),
     /// A custom fact from `facts.d`.
     Fact(String),
     /// The free space in a directory of `[sense] paths`.
-    Free(String),
+    FreeSpace(String),
     Label(String),
     /// A word that is not a field and may be a label, with its position in the text.
     Bare(String, usize),
@@ -71,16 +71,16 @@ enum Name {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Comparison {
     Equal,
-    Unequal,
+    NotEqual,
     Less,
     AtMost,
-    More,
+    Greater,
     AtLeast,
     Like,
     Unlike,
 }
 
-impl PartialEq for Name {
+impl PartialEq for Identifier {
     /// Ignores the position in the text.
     fn eq(&self, other: &Self) -> bool {
         self.to_string() == other.to_string()
@@ -90,8 +90,8 @@ impl PartialEq for Name {
 impl Filter {
     /// The filter for `--gpu`.
     #[must_use]
-    pub fn of_gpus(wish: GpuWish) -> Self {
-        Self { text: format!("gpu({wish})"), expression: Expression::Gpus(wish) }
+    pub fn for_gpus(request: GpuRequest) -> Self {
+        Self { text: format!("gpu({request})"), expression: Expression::Gpus(request) }
     }
 
     /// Returns the source text.
@@ -102,14 +102,14 @@ impl Filter {
 
     /// Whether `host` matches; `None` if that depends on an unknown value.
     #[must_use]
-    pub fn accepts(&self, host: &HostView) -> Option<bool> {
-        self.expression.of(host)
+    pub fn evaluate(&self, host: &HostView) -> Option<bool> {
+        self.expression.evaluate(host)
     }
 
     /// Whether `host` could match once it is idle. Only its name, labels, cores and total memory can rule that out.
     #[must_use]
     pub fn could_match(&self, host: &HostView) -> bool {
-        self.expression.could_be(true, host)
+        self.expression.could_evaluate_to(true, host)
     }
 
     /// Whether only unavailable hosts can match, as with `state == drained`.
@@ -120,48 +120,50 @@ impl Filter {
 
     /// The first condition that `host` fails, with the host's value. Empty if the host matches.
     #[must_use]
-    pub fn why_not(&self, host: &HostView) -> String {
-        self.expression.failing(host).map_or_else(String::new, |part| match (part.value(host), part.of(host)) {
-            (Some(value), _) => format!("{} (actual: {value})", part.shown()),
-            (None, None) => format!("{} (not reported)", part.shown()),
-            (None, Some(_)) => part.shown(),
+    pub fn explain_mismatch(&self, host: &HostView) -> String {
+        self.expression.failing_condition(host).map_or_else(String::new, |part| {
+            match (part.actual_value(host), part.evaluate(host)) {
+                (Some(value), _) => format!("{} (actual: {value})", part.to_display_string()),
+                (None, None) => format!("{} (not reported)", part.to_display_string()),
+                (None, Some(_)) => part.to_display_string(),
+            }
         })
     }
 
     /// One sentence for each required condition that some of the available `hosts` fail.
     #[must_use]
-    pub fn counts(&self, hosts: &[&HostView]) -> Vec<String> {
+    pub fn mismatch_summaries(&self, hosts: &[&HostView]) -> Vec<String> {
         let parts = if let Expression::All(parts) = &self.expression {
             &parts[..]
         } else {
             std::slice::from_ref(&self.expression)
         };
-        let sentence = |part: &Expression| {
-            let count = |result: Option<bool>| hosts.iter().filter(|host| part.of(host) == result).count();
+        let summarize = |part: &Expression| {
+            let count = |result: Option<bool>| hosts.iter().filter(|host| part.evaluate(host) == result).count();
             let (singular, plural, object) = match part {
                 Expression::Gpus(request) => ("has", "have", {
                     let installed = gpu_inventory(hosts.iter().copied());
                     if installed.is_empty() {
                         return (!hosts.is_empty()).then(|| "no available host reports a GPU".to_owned());
                     }
-                    let together = if request.count > 1 { " (all must be on one host)" } else { "" };
-                    format!("free GPUs for the request '{request}'{together}; installed: {installed}")
+                    let same_host_note = if request.count > 1 { " (all must be on one host)" } else { "" };
+                    format!("free GPUs for the request '{request}'{same_host_note}; installed: {installed}")
                 }),
-                _ => ("matches", "match", part.shown()),
+                _ => ("matches", "match", part.to_display_string()),
             };
             let subject = match (count(Some(true)), hosts.len()) {
-                (matching, all) if matching == all => return None,
+                (matching, total) if matching == total => return None,
                 (_, 1) => format!("the only available host does not {plural}"),
-                (0, all) => format!("none of the {all} available hosts {singular}"),
-                (1, all) => format!("1 of the {all} available hosts {singular}"),
-                (matching, all) => format!("{matching} of the {all} available hosts {plural}"),
+                (0, total) => format!("none of the {total} available hosts {singular}"),
+                (1, total) => format!("1 of the {total} available hosts {singular}"),
+                (matching, total) => format!("{matching} of the {total} available hosts {plural}"),
             };
             Some(match count(None) {
                 0 => format!("{subject} {object}"),
                 unknown => format!("{subject} {object} (not reported by {unknown})"),
             })
         };
-        parts.iter().filter_map(sentence).collect()
+        parts.iter().filter_map(summarize).collect()
     }
 
     /// Whether the expression reads the field with this full name.
@@ -174,36 +176,36 @@ impl Filter {
 
     /// The first name that is neither a field nor a label of any of `hosts`, and its position.
     #[must_use]
-    pub fn stranger(&self, hosts: &[HostView]) -> Option<(&str, usize)> {
-        let mut strangers = Vec::new();
+    pub fn first_unknown_name(&self, hosts: &[HostView]) -> Option<(&str, usize)> {
+        let mut unknown_names = Vec::new();
         self.expression.visit_names(&mut |name| {
-            if let Name::Bare(word, place) = name
+            if let Identifier::Bare(word, position) = name
                 && !hosts.iter().any(|host| host.labels.iter().any(|label| label.key().eq_ignore_ascii_case(word)))
             {
-                strangers.push((word.as_str(), *place));
+                unknown_names.push((word.as_str(), *position));
             }
         });
-        strangers.into_iter().next()
+        unknown_names.into_iter().next()
     }
 }
 
 impl Expression {
-    /// Whether this could ever evaluate to `wanted` on `host`. In doubt, it could.
-    fn could_be(&self, wanted: bool, host: &HostView) -> bool {
+    /// Whether this could ever evaluate to `target` on `host`. If that is uncertain, it could.
+    fn could_evaluate_to(&self, target: bool, host: &HostView) -> bool {
         match self {
-            Self::All(parts) | Self::Any(parts) if matches!(self, Self::All(_)) == wanted => {
-                parts.iter().all(|part| part.could_be(wanted, host))
+            Self::All(parts) | Self::Any(parts) if matches!(self, Self::All(_)) == target => {
+                parts.iter().all(|part| part.could_evaluate_to(target, host))
             }
-            Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.could_be(wanted, host)),
-            Self::Not(part) => part.could_be(!wanted, host),
-            Self::Compare(name, comparison @ (Comparison::More | Comparison::AtLeast), literal)
-                if wanted && name.is_field(memory_available::NAME) =>
+            Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.could_evaluate_to(target, host)),
+            Self::Not(part) => part.could_evaluate_to(!target, host),
+            Self::Compare(name, comparison @ (Comparison::Greater | Comparison::AtLeast), literal)
+                if target && name.is_field(memory_available::NAME) =>
             {
-                let total = |mib: u32| Found::Number((u64::from(mib) << 20) as f64, Unit::Bytes);
+                let total = |mib: u32| HostValue::Number((u64::from(mib) << 20) as f64, Unit::Bytes);
                 host.memory_total_mib.is_none_or(|mib| total(mib).compare(*comparison, literal) == Some(true))
             }
-            Self::Is(name) | Self::Has(name) | Self::Compare(name, ..) | Self::In(name, _) => {
-                !name.is_fixed() || name.of(host) == Found::Unknown || self.of(host) == Some(wanted)
+            Self::Truthy(name) | Self::Has(name) | Self::Compare(name, ..) | Self::In(name, _) => {
+                !name.is_fixed() || name.resolve(host) == HostValue::Unknown || self.evaluate(host) == Some(target)
             }
             Self::Gpus(_) => true,
         }
@@ -215,50 +217,50 @@ impl Expression {
             Self::Any(parts) => parts.iter().all(Self::requires_unavailable),
             Self::Compare(name, Comparison::Equal, literal) => name.is_field("state") && literal.is_unavailable_state(),
             Self::In(name, literals) => name.is_field("state") && literals.iter().all(Literal::is_unavailable_state),
-            Self::Is(name) => name.is_field("drained") || name.is_field("collector"),
+            Self::Truthy(name) => name.is_field("drained") || name.is_field("collector"),
             Self::Not(_) | Self::Has(_) | Self::Compare(..) | Self::Gpus(_) => false,
         }
     }
 
     /// The expression without its outer parentheses.
-    fn shown(&self) -> String {
+    fn to_display_string(&self) -> String {
         let text = self.to_string();
         text.strip_prefix('(').and_then(|text| text.strip_suffix(')')).unwrap_or(&text).to_owned()
     }
 
-    fn of(&self, host: &HostView) -> Option<bool> {
+    fn evaluate(&self, host: &HostView) -> Option<bool> {
         match self {
-            Self::All(parts) => all(parts.iter().map(|part| part.of(host)), false),
-            Self::Any(parts) => all(parts.iter().map(|part| part.of(host)), true),
-            Self::Not(part) => part.of(host).map(|is_so| !is_so),
-            Self::Is(name) => name.of(host).holds(),
-            Self::Has(name) => Some(name.of(host).is_known()),
-            Self::Compare(name, comparison, literal) => name.of(host).compare(*comparison, literal),
+            Self::All(parts) => fold_three_valued(parts.iter().map(|part| part.evaluate(host)), false),
+            Self::Any(parts) => fold_three_valued(parts.iter().map(|part| part.evaluate(host)), true),
+            Self::Not(part) => part.evaluate(host).map(|is_true| !is_true),
+            Self::Truthy(name) => name.resolve(host).is_truthy(),
+            Self::Has(name) => Some(name.resolve(host).is_known()),
+            Self::Compare(name, comparison, literal) => name.resolve(host).compare(*comparison, literal),
             Self::In(name, literals) => {
-                let found = name.of(host);
-                all(literals.iter().map(|literal| found.compare(Comparison::Equal, literal)), true)
+                let host_value = name.resolve(host);
+                fold_three_valued(literals.iter().map(|literal| host_value.compare(Comparison::Equal, literal)), true)
             }
-            Self::Gpus(wish) => wish.fits(host),
+            Self::Gpus(request) => request.fits(host),
         }
     }
 
     /// The innermost condition that alone prevents a match.
-    fn failing(&self, host: &HostView) -> Option<&Self> {
-        if self.of(host) == Some(true) {
+    fn failing_condition(&self, host: &HostView) -> Option<&Self> {
+        if self.evaluate(host) == Some(true) {
             return None;
         }
         match self {
-            Self::All(parts) => parts.iter().find_map(|part| part.failing(host)),
+            Self::All(parts) => parts.iter().find_map(|part| part.failing_condition(host)),
             _ => Some(self),
         }
     }
 
     /// The host's value, if this condition tests a single one.
-    fn value(&self, host: &HostView) -> Option<String> {
+    fn actual_value(&self, host: &HostView) -> Option<String> {
         match self {
-            Self::Compare(name, ..) | Self::In(name, _) | Self::Is(name) => name.of(host).shown(),
-            Self::Not(part) => part.value(host),
-            Self::Gpus(_) => Gpus::of(host).map(|gpus| match gpu_inventory([host]) {
+            Self::Compare(name, ..) | Self::In(name, _) | Self::Truthy(name) => name.resolve(host).to_display_string(),
+            Self::Not(part) => part.actual_value(host),
+            Self::Gpus(_) => Gpus::from_host(host).map(|gpus| match gpu_inventory([host]) {
                 _ if gpus.list.is_empty() && gpus.trouble.is_none() => "no GPUs".to_owned(),
                 models if models.is_empty() => gpus.summary(),
                 models => format!("{models}; {}", gpus.summary()),
@@ -267,22 +269,22 @@ impl Expression {
         }
     }
 
-    fn visit_names<'a>(&'a self, visit: &mut impl FnMut(&'a Name)) {
+    fn visit_names<'a>(&'a self, visit: &mut impl FnMut(&'a Identifier)) {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().for_each(|part| part.visit_names(visit)),
             Self::Not(part) => part.visit_names(visit),
-            Self::Is(name) | Self::Has(name) | Self::Compare(name, ..) | Self::In(name, _) => visit(name),
+            Self::Truthy(name) | Self::Has(name) | Self::Compare(name, ..) | Self::In(name, _) => visit(name),
             Self::Gpus(_) => {}
         }
     }
 }
 
-/// Three-valued AND, or OR if `decides` is true. One operand equal to `decides` settles the result.
-fn all(parts: impl Iterator<Item = Option<bool>>, decides: bool) -> Option<bool> {
-    let mut result = Some(!decides);
+/// Three-valued AND, or OR if `dominant` is true. One operand equal to `dominant` settles the result.
+fn fold_three_valued(parts: impl Iterator<Item = Option<bool>>, dominant: bool) -> Option<bool> {
+    let mut result = Some(!dominant);
     for part in parts {
         match part {
-            Some(is_so) if is_so == decides => return part,
+            Some(is_true) if is_true == dominant => return part,
             Some(_) => {}
             None => result = None,
         }
@@ -290,11 +292,11 @@ fn all(parts: impl Iterator<Item = Option<bool>>, decides: bool) -> Option<bool>
     result
 }
 
-impl Name {
+impl Identifier {
     fn field(&self) -> Option<&Field> {
         match self {
             Self::Field(field) | Self::Capitalised(_, field) => Some(field),
-            Self::Fact(_) | Self::Free(_) | Self::Label(_) | Self::Bare(..) => None,
+            Self::Fact(_) | Self::FreeSpace(_) | Self::Label(_) | Self::Bare(..) => None,
         }
     }
 
@@ -306,26 +308,26 @@ impl Name {
         matches!(self, Self::Label(_) | Self::Bare(..)) || FIXED_FIELDS.iter().any(|name| self.is_field(name))
     }
 
-    fn of(&self, host: &HostView) -> Found {
+    fn resolve(&self, host: &HostView) -> HostValue {
         match self {
             Self::Capitalised(key, _) if host.labels.iter().any(|label| label.key() == key) => {
-                Found::of_label(key, host)
+                HostValue::from_label(key, host)
             }
-            Self::Field(field) | Self::Capitalised(_, field) => Found::of_field(field, host),
-            Self::Label(key) | Self::Bare(key, _) => Found::of_label(key, host),
-            Self::Fact(key) => Found::of_fact(key, host),
-            Self::Free(name) => Found::of_folder(name, host),
+            Self::Field(field) | Self::Capitalised(_, field) => HostValue::from_field(field, host),
+            Self::Label(key) | Self::Bare(key, _) => HostValue::from_label(key, host),
+            Self::Fact(key) => HostValue::from_fact(key, host),
+            Self::FreeSpace(name) => HostValue::from_free_space(name, host),
         }
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for Identifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Field(field) => f.write_str(field.name),
             Self::Label(key) => write!(f, "label.{key}"),
             Self::Fact(key) => write!(f, "fact.{key}"),
-            Self::Free(name) => write!(f, "free.{name}"),
+            Self::FreeSpace(name) => write!(f, "free.{name}"),
             Self::Bare(word, _) | Self::Capitalised(word, _) => f.write_str(word),
         }
     }
@@ -333,26 +335,27 @@ impl fmt::Display for Name {
 
 impl Comparison {
     /// The operators of C, plus `=~` for glob matching.
-    const SIGNS: [(Self, &str); 8] = [
+    const OPERATORS: [(Self, &str); 8] = [
         (Self::Equal, "=="),
-        (Self::Unequal, "!="),
+        (Self::NotEqual, "!="),
         (Self::AtMost, "<="),
         (Self::AtLeast, ">="),
         (Self::Less, "<"),
-        (Self::More, ">"),
+        (Self::Greater, ">"),
         (Self::Like, "=~"),
         (Self::Unlike, "!~"),
     ];
 
     fn is_ordering(self) -> bool {
-        matches!(self, Self::Less | Self::AtMost | Self::More | Self::AtLeast)
+        matches!(self, Self::Less | Self::AtMost | Self::Greater | Self::AtLeast)
     }
 }
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let sign = Self::SIGNS.iter().find(|(comparison, _)| comparison == self).map_or("", |(_, sign)| sign);
-        f.write_str(sign)
+        let operator =
+            Self::OPERATORS.iter().find(|(comparison, _)| comparison == self).map_or("", |(_, operator)| operator);
+        f.write_str(operator)
     }
 }
 
@@ -365,22 +368,22 @@ impl fmt::Display for Filter {
 
 impl fmt::Display for Expression {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let joined = |f: &mut fmt::Formatter<'_>, parts: &[Self], sign: &str| {
+        let write_joined = |f: &mut fmt::Formatter<'_>, parts: &[Self], operator: &str| {
             let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
-            write!(f, "({})", parts.join(sign))
+            write!(f, "({})", parts.join(operator))
         };
         match self {
-            Self::All(parts) => joined(f, parts, " && "),
-            Self::Any(parts) => joined(f, parts, " || "),
+            Self::All(parts) => write_joined(f, parts, " && "),
+            Self::Any(parts) => write_joined(f, parts, " || "),
             Self::Not(part) => write!(f, "!{part}"),
-            Self::Is(name) => name.fmt(f),
+            Self::Truthy(name) => name.fmt(f),
             Self::Has(name) => write!(f, "has({name})"),
             Self::Compare(name, comparison, literal) => write!(f, "({name} {comparison} {literal})"),
             Self::In(name, literals) => {
                 let literals: Vec<String> = literals.iter().map(ToString::to_string).collect();
                 write!(f, "({name} in ({}))", literals.join(", "))
             }
-            Self::Gpus(wish) => write!(f, "gpu({wish})"),
+            Self::Gpus(request) => write!(f, "gpu({request})"),
         }
     }
 }

@@ -3,9 +3,9 @@
 use std::str::FromStr;
 
 use super::literal::Literal;
-use super::values::magnitude;
-use super::{Comparison, Expression, Filter, Name};
-use crate::facts::{Field, GpuWish};
+use super::values::parse_magnitude;
+use super::{Comparison, Expression, Filter, Identifier};
+use crate::facts::{Field, GpuRequest};
 
 /// Limits that bound the time and the stack that parsing needs.
 const LENGTH_MAX: usize = 512;
@@ -16,29 +16,29 @@ const KEYWORDS: [&str; 4] = ["and", "or", "not", "in"];
 
 /// What is wrong with an expression, and where.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{what}\n    {text}\n    {caret:>width$}", caret = '^', width = .place + 1)]
+#[error("{message}\n    {text}\n    {caret:>width$}", caret = '^', width = .position + 1)]
 pub struct FilterError {
-    what: String,
+    message: String,
     text: String,
     /// The position, in characters.
-    place: usize,
+    position: usize,
 }
 
 impl FilterError {
-    /// Creates an error at `place` in `text`.
+    /// Creates an error at `position` in `text`.
     #[must_use]
-    pub fn at(text: &str, place: usize, what: impl Into<String>) -> Self {
+    pub fn new(text: &str, position: usize, message: impl Into<String>) -> Self {
         // Escapes are longer than what they replace, so the marker has to move with them.
-        let shown =
+        let escape =
             |char: char| if "\"'\\".contains(char) { char.to_string() } else { char.escape_debug().to_string() };
-        let place = text.chars().take(place).map(|char| shown(char).chars().count()).sum();
-        Self { what: what.into(), text: text.chars().map(shown).collect(), place }
+        let position = text.chars().take(position).map(|char| escape(char).chars().count()).sum();
+        Self { message: message.into(), text: text.chars().map(escape).collect(), position }
     }
 
     /// The message without the quoted expression.
     #[must_use]
     pub fn message(&self) -> &str {
-        &self.what
+        &self.message
     }
 }
 
@@ -47,15 +47,15 @@ enum Token {
     Word(String),
     /// Quoted text, which is always a value.
     Quoted(String),
-    Sign(&'static str),
+    Operator(&'static str),
 }
 
 /// Longer operators come first.
-const SIGNS: [&str; 16] = ["&&", "||", "==", "!=", "<=", ">=", "=~", "!~", "<", ">", "=", "!", "&", "|", "(", ")"];
+const OPERATORS: [&str; 16] = ["&&", "||", "==", "!=", "<=", ">=", "=~", "!~", "<", ">", "=", "!", "&", "|", "(", ")"];
 const COMMA: &str = ",";
 
 /// Whether an unquoted word may contain this character.
-pub(super) fn is_in_word(char: char) -> bool {
+pub(super) fn is_word_char(char: char) -> bool {
     char.is_alphanumeric() || "_.-+*?%:/@".contains(char)
 }
 
@@ -67,8 +67,8 @@ impl FromStr for Filter {
     type Err = FilterError;
 
     fn from_str(text: &str) -> Result<Self, FilterError> {
-        let (filter, invalid) = Self::parse_lenient(text)?;
-        invalid.map_or(Ok(filter), Err)
+        let (filter, first_invalid) = Self::parse_lenient(text)?;
+        first_invalid.map_or(Ok(filter), Err)
     }
 }
 
@@ -77,62 +77,63 @@ impl Filter {
     /// settings file with one bad pool still loads.
     pub fn parse_lenient(text: &str) -> Result<(Self, Option<FilterError>), FilterError> {
         if text.chars().count() > LENGTH_MAX {
-            let short: String = text.chars().take(20).collect();
-            return Err(FilterError::at(
-                &(short + "…"),
+            let prefix: String = text.chars().take(20).collect();
+            return Err(FilterError::new(
+                &(prefix + "…"),
                 0,
                 format!("the expression is longer than {LENGTH_MAX} characters"),
             ));
         }
-        let mut parser = Parser { text, tokens: tokens(text)?, place: 0, invalid: None };
-        let expression = parser.any(0)?;
-        match parser.tokens.get(parser.place) {
-            None => Ok((Self { expression, text: text.to_owned() }, parser.invalid)),
-            Some(_) => Err(parser.wrong("expected && or ||")),
+        let mut parser = Parser { text, tokens: tokenize(text)?, position: 0, first_invalid: None };
+        let expression = parser.parse_or(0)?;
+        match parser.tokens.get(parser.position) {
+            None => Ok((Self { expression, text: text.to_owned() }, parser.first_invalid)),
+            Some(_) => Err(parser.error_here("expected && or ||")),
         }
     }
 }
 
-fn tokens(text: &str) -> Result<Vec<(usize, Token)>, FilterError> {
-    let letters: Vec<char> = text.chars().collect();
-    let (mut tokens, mut at) = (Vec::new(), 0);
-    while at < letters.len() {
-        let begin = at;
-        match letters[at] {
-            char if char.is_whitespace() => at += 1,
+fn tokenize(text: &str) -> Result<Vec<(usize, Token)>, FilterError> {
+    let chars: Vec<char> = text.chars().collect();
+    let (mut tokens, mut index) = (Vec::new(), 0);
+    while index < chars.len() {
+        let start = index;
+        match chars[index] {
+            char if char.is_whitespace() => index += 1,
             quote @ ('"' | '\'') => {
                 let mut word = String::new();
-                at += 1;
-                while letters.get(at).is_some_and(|char| *char != quote) {
-                    at += usize::from(letters[at] == '\\' && at + 1 < letters.len());
-                    word.push(letters[at]);
-                    at += 1;
+                index += 1;
+                while chars.get(index).is_some_and(|char| *char != quote) {
+                    index += usize::from(chars[index] == '\\' && index + 1 < chars.len());
+                    word.push(chars[index]);
+                    index += 1;
                 }
-                if at == letters.len() {
-                    return Err(FilterError::at(text, begin, "unclosed quote"));
+                if index == chars.len() {
+                    return Err(FilterError::new(text, start, "unclosed quote"));
                 }
-                at += 1;
-                tokens.push((begin, Token::Quoted(word)));
+                index += 1;
+                tokens.push((start, Token::Quoted(word)));
             }
-            char if is_in_word(char) || char == '[' => {
-                while letters.get(at).is_some_and(|char| is_in_word(*char) || *char == '[') {
-                    if letters[at] == '[' {
-                        let inside =
-                            letters[at..].iter().take_while(|char| !char.is_control()).position(|char| *char == ']');
-                        at += inside.ok_or_else(|| FilterError::at(text, at, "unclosed '['"))?;
+            char if is_word_char(char) || char == '[' => {
+                while chars.get(index).is_some_and(|char| is_word_char(*char) || *char == '[') {
+                    if chars[index] == '[' {
+                        let bracket_length =
+                            chars[index..].iter().take_while(|char| !char.is_control()).position(|char| *char == ']');
+                        index += bracket_length.ok_or_else(|| FilterError::new(text, index, "unclosed '['"))?;
                     }
-                    at += 1;
+                    index += 1;
                 }
-                tokens.push((begin, Token::Word(letters[begin..at].iter().collect())));
+                tokens.push((start, Token::Word(chars[start..index].iter().collect())));
             }
             _ => {
-                let is_here =
-                    |sign: &&&str| sign.chars().zip(&letters[begin..]).filter(|(a, b)| a == *b).count() == sign.len();
-                let Some(sign) = SIGNS.iter().chain([&COMMA]).find(is_here) else {
-                    return Err(FilterError::at(text, begin, "unexpected character"));
+                let starts_here = |operator: &&&str| {
+                    operator.chars().zip(&chars[start..]).filter(|(a, b)| a == *b).count() == operator.len()
                 };
-                at += sign.len();
-                tokens.push((begin, Token::Sign(sign)));
+                let Some(operator) = OPERATORS.iter().chain([&COMMA]).find(starts_here) else {
+                    return Err(FilterError::new(text, start, "unexpected character"));
+                };
+                index += operator.len();
+                tokens.push((start, Token::Operator(operator)));
             }
         }
     }
@@ -142,147 +143,151 @@ fn tokens(text: &str) -> Result<Vec<(usize, Token)>, FilterError> {
 struct Parser<'a> {
     text: &'a str,
     tokens: Vec<(usize, Token)>,
-    place: usize,
+    position: usize,
     /// The first value that does not suit its field.
-    invalid: Option<FilterError>,
+    first_invalid: Option<FilterError>,
 }
 
 impl Parser<'_> {
-    fn wrong(&self, what: impl Into<String>) -> FilterError {
+    fn error_here(&self, message: impl Into<String>) -> FilterError {
         let end = self.text.chars().count();
-        FilterError::at(self.text, self.tokens.get(self.place).map_or(end, |(place, _)| *place), what)
+        FilterError::new(self.text, self.tokens.get(self.position).map_or(end, |(position, _)| *position), message)
     }
 
-    /// Consumes the next token if it is one of `wanted`.
-    fn takes(&mut self, wanted: &[&str]) -> bool {
-        let is_it = match self.tokens.get(self.place) {
-            Some((_, Token::Sign(sign))) => wanted.contains(sign),
-            Some((_, Token::Word(word))) => is_keyword(word) && wanted.contains(&word.to_ascii_lowercase().as_str()),
+    /// Consumes the next token if it is one of `expected`.
+    fn consume(&mut self, expected: &[&str]) -> bool {
+        let is_match = match self.tokens.get(self.position) {
+            Some((_, Token::Operator(operator))) => expected.contains(operator),
+            Some((_, Token::Word(word))) => is_keyword(word) && expected.contains(&word.to_ascii_lowercase().as_str()),
             Some((_, Token::Quoted(_))) | None => false,
         };
-        self.place += usize::from(is_it);
-        is_it
+        self.position += usize::from(is_match);
+        is_match
     }
 
-    fn any(&mut self, depth: usize) -> Result<Expression, FilterError> {
-        let mut parts = vec![self.all(depth)?];
-        while self.takes(&["||", "|", "or"]) {
-            parts.push(self.all(depth)?);
+    fn parse_or(&mut self, depth: usize) -> Result<Expression, FilterError> {
+        let mut parts = vec![self.parse_and(depth)?];
+        while self.consume(&["||", "|", "or"]) {
+            parts.push(self.parse_and(depth)?);
         }
-        Ok(one_or(parts, Expression::Any))
+        Ok(single_or_joined(parts, Expression::Any))
     }
 
-    fn all(&mut self, depth: usize) -> Result<Expression, FilterError> {
-        let mut parts = vec![self.part(depth)?];
-        while self.takes(&["&&", "&", "and"]) {
-            parts.push(self.part(depth)?);
+    fn parse_and(&mut self, depth: usize) -> Result<Expression, FilterError> {
+        let mut parts = vec![self.parse_condition(depth)?];
+        while self.consume(&["&&", "&", "and"]) {
+            parts.push(self.parse_condition(depth)?);
         }
-        Ok(one_or(parts, Expression::All))
+        Ok(single_or_joined(parts, Expression::All))
     }
 
-    fn part(&mut self, depth: usize) -> Result<Expression, FilterError> {
+    fn parse_condition(&mut self, depth: usize) -> Result<Expression, FilterError> {
         if depth >= DEPTH_MAX {
-            return Err(self.wrong(format!("the expression is nested more than {DEPTH_MAX} levels deep")));
+            return Err(self.error_here(format!("the expression is nested more than {DEPTH_MAX} levels deep")));
         }
-        if self.takes(&["!", "not"]) {
-            return Ok(Expression::Not(Box::new(self.part(depth + 1)?)));
+        if self.consume(&["!", "not"]) {
+            return Ok(Expression::Not(Box::new(self.parse_condition(depth + 1)?)));
         }
-        if self.takes(&["("]) {
-            let inner = self.any(depth + 1)?;
-            return if self.takes(&[")"]) { Ok(inner) } else { Err(self.wrong("expected ')'")) };
+        if self.consume(&["("]) {
+            let inner = self.parse_or(depth + 1)?;
+            return if self.consume(&[")"]) { Ok(inner) } else { Err(self.error_here("expected ')'")) };
         }
-        let Some((place, Token::Word(word))) = self.tokens.get(self.place).cloned() else {
-            return Err(self.wrong("expected a field name (see 'peermon query --fields help')"));
+        let Some((position, Token::Word(word))) = self.tokens.get(self.position).cloned() else {
+            return Err(self.error_here("expected a field name (see 'peermon query --fields help')"));
         };
         if is_keyword(&word) {
-            return Err(self.wrong(format!("expected a condition before '{word}'")));
+            return Err(self.error_here(format!("expected a condition before '{word}'")));
         }
-        self.place += 1;
+        self.position += 1;
         let function = word.to_ascii_lowercase();
-        if ["has", "gpu"].contains(&function.as_str()) && self.takes(&["("]) {
-            let (start, argument) = self.phrase(|_| function == "gpu")?;
-            if !self.takes(&[")"]) {
-                return Err(self.wrong("expected ')'"));
+        if ["has", "gpu"].contains(&function.as_str()) && self.consume(&["("]) {
+            let (start, argument) = self.parse_phrase(|_| function == "gpu")?;
+            if !self.consume(&[")"]) {
+                return Err(self.error_here("expected ')'"));
             }
             if function == "has" {
-                return Ok(Expression::Has(name(&argument, start)));
+                return Ok(Expression::Has(parse_name(&argument, start)));
             }
-            return Ok(argument.parse::<GpuWish>().map(Expression::Gpus).unwrap_or_else(|error| {
-                self.reject(start, &error);
+            return Ok(argument.parse::<GpuRequest>().map(Expression::Gpus).unwrap_or_else(|error| {
+                self.record_invalid(start, &error);
                 Expression::Any(Vec::new())
             }));
         }
-        let name = name(&word, place);
-        if self.takes(&["in"]) {
-            let list = self.list(&name)?;
+        let name = parse_name(&word, position);
+        if self.consume(&["in"]) {
+            let list = self.parse_list(&name)?;
             return Ok(Expression::In(name, list));
         }
-        let signs = Comparison::SIGNS.iter().chain([&(Comparison::Equal, "=")]);
-        for (comparison, sign) in signs {
-            if self.takes(&[sign]) {
-                let value = self.value_for(&name, *comparison)?;
+        let operators = Comparison::OPERATORS.iter().chain([&(Comparison::Equal, "=")]);
+        for (comparison, operator) in operators {
+            if self.consume(&[operator]) {
+                let value = self.parse_value(&name, *comparison)?;
                 return Ok(Expression::Compare(name, *comparison, value));
             }
         }
-        Ok(Expression::Is(name))
+        Ok(Expression::Truthy(name))
     }
 
-    fn list(&mut self, name: &Name) -> Result<Vec<Literal>, FilterError> {
-        if !self.takes(&["("]) {
-            return Err(self.wrong("expected a list such as (a, b)"));
+    fn parse_list(&mut self, name: &Identifier) -> Result<Vec<Literal>, FilterError> {
+        if !self.consume(&["("]) {
+            return Err(self.error_here("expected a list such as (a, b)"));
         }
-        let mut literals = vec![self.value_for(name, Comparison::Equal)?];
-        while self.takes(&[COMMA]) {
-            literals.push(self.value_for(name, Comparison::Equal)?);
+        let mut literals = vec![self.parse_value(name, Comparison::Equal)?];
+        while self.consume(&[COMMA]) {
+            literals.push(self.parse_value(name, Comparison::Equal)?);
         }
-        if self.takes(&[")"]) { Ok(literals) } else { Err(self.wrong("expected ')'")) }
+        if self.consume(&[")"]) { Ok(literals) } else { Err(self.error_here("expected ')'")) }
     }
 
-    fn value_for(&mut self, name: &Name, comparison: Comparison) -> Result<Literal, FilterError> {
-        let (start, text) = self.phrase(|words| magnitude(words).is_some())?;
+    fn parse_value(&mut self, name: &Identifier, comparison: Comparison) -> Result<Literal, FilterError> {
+        let (start, text) = self.parse_phrase(|words| parse_magnitude(words).is_some())?;
         Ok(Literal::parse(name, comparison, &text).unwrap_or_else(|error| {
-            self.reject(start, &error);
+            self.record_invalid(start, &error);
             Literal::unchecked(&text)
         }))
     }
 
-    /// Consumes a quoted string, or the longest run of words that `belong_together`, as in `32 GiB`. Returns it with its position.
-    fn phrase(&mut self, belong_together: impl Fn(&str) -> bool) -> Result<(usize, String), FilterError> {
-        let Some((start, Token::Word(first) | Token::Quoted(first))) = self.tokens.get(self.place).cloned() else {
-            return Err(self.wrong("expected a value, such as 24G or \"B12\""));
+    /// Consumes a quoted string, or the longest run of words that forms one value, as in `32 GiB`. Returns it with its
+    /// position.
+    fn parse_phrase(&mut self, is_one_value: impl Fn(&str) -> bool) -> Result<(usize, String), FilterError> {
+        let Some((start, Token::Word(first) | Token::Quoted(first))) = self.tokens.get(self.position).cloned() else {
+            return Err(self.error_here("expected a value, such as 24G or \"B12\""));
         };
-        let words = self.tokens[self.place..].iter().map_while(|(_, token)| match token {
+        let words = self.tokens[self.position..].iter().map_while(|(_, token)| match token {
             Token::Word(word) => Some(word.as_str()),
-            Token::Quoted(_) | Token::Sign(_) => None,
+            Token::Quoted(_) | Token::Operator(_) => None,
         });
         let words: Vec<&str> = words.collect();
         let mut runs = (2..=words.len()).rev().map(|count| (count, words[..count].join(" ")));
-        let (count, text) = runs.find(|(_, text)| belong_together(text)).unwrap_or((1, first));
-        self.place += count;
+        let (count, text) = runs.find(|(_, text)| is_one_value(text)).unwrap_or((1, first));
+        self.position += count;
         Ok((start, text))
     }
 
-    fn reject(&mut self, start: usize, error: &impl ToString) {
-        self.invalid.get_or_insert_with(|| FilterError::at(self.text, start, error.to_string()));
+    fn record_invalid(&mut self, start: usize, error: &impl ToString) {
+        self.first_invalid.get_or_insert_with(|| FilterError::new(self.text, start, error.to_string()));
     }
 }
 
-fn one_or(mut parts: Vec<Expression>, join: fn(Vec<Expression>) -> Expression) -> Expression {
+fn single_or_joined(mut parts: Vec<Expression>, join: fn(Vec<Expression>) -> Expression) -> Expression {
     if parts.len() == 1 { parts.remove(0) } else { join(parts) }
 }
 
-pub(super) fn name(word: &str, place: usize) -> Name {
-    for (prefix, make) in [("label.", Name::Label as fn(String) -> Name), ("fact.", Name::Fact), ("free.", Name::Free)]
-    {
+pub(super) fn parse_name(word: &str, position: usize) -> Identifier {
+    for (prefix, constructor) in [
+        ("label.", Identifier::Label as fn(String) -> Identifier),
+        ("fact.", Identifier::Fact),
+        ("free.", Identifier::FreeSpace),
+    ] {
         if let Some((_, key)) =
             word.split_at_checked(prefix.len()).filter(|(start, _)| start.eq_ignore_ascii_case(prefix))
         {
-            return make(key.to_owned());
+            return constructor(key.to_owned());
         }
     }
     match word.to_ascii_lowercase().parse::<Field>() {
-        Ok(field) if word.contains(char::is_uppercase) => Name::Capitalised(word.to_owned(), field),
-        Ok(field) => Name::Field(field),
-        Err(_) => Name::Bare(word.to_owned(), place),
+        Ok(field) if word.contains(char::is_uppercase) => Identifier::Capitalised(word.to_owned(), field),
+        Ok(field) => Identifier::Field(field),
+        Err(_) => Identifier::Bare(word.to_owned(), position),
     }
 }

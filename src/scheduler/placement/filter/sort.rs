@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 use std::str::FromStr;
 
-use super::Name;
-use super::values::{Found, magnitude};
+use super::Identifier;
+use super::values::{HostValue, parse_magnitude};
 use crate::model::HostView;
 use crate::model::parse::ValueError;
 use crate::model::parse::hostlist::natural_order;
@@ -12,7 +12,7 @@ use crate::model::parse::hostlist::natural_order;
 /// A field, `label.KEY`, `fact.KEY` or `free.NAME`. A leading `-` reverses the order, as in `ps --sort`.
 #[derive(Clone, Debug)]
 pub struct SortKey {
-    name: Name,
+    name: Identifier,
     is_descending: bool,
 }
 
@@ -21,8 +21,10 @@ impl FromStr for SortKey {
 
     fn from_str(text: &str) -> Result<Self, ValueError> {
         let text = text.trim();
-        match super::parse::name(text.strip_prefix(['-', '+']).unwrap_or(text), 0) {
-            Name::Bare(word, _) => Err(ValueError::of(&word, "a field (see --fields help), label.KEY or fact.KEY")),
+        match super::parse::parse_name(text.strip_prefix(['-', '+']).unwrap_or(text), 0) {
+            Identifier::Bare(word, _) => {
+                Err(ValueError::expected(&word, "a field (see --fields help), label.KEY or fact.KEY"))
+            }
             name => Ok(Self { name, is_descending: text.starts_with('-') }),
         }
     }
@@ -32,7 +34,7 @@ impl SortKey {
     /// Sorts `hosts` by `keys`. Ties keep their order, and hosts without a value come last in either direction.
     pub fn sort(keys: &[Self], hosts: &mut Vec<&HostView>) {
         for key in keys.iter().rev() {
-            let mut keyed: Vec<_> = hosts.iter().map(|host| (key.value(host), *host)).collect();
+            let mut keyed: Vec<_> = hosts.iter().map(|host| (key.sort_value(host), *host)).collect();
             keyed.sort_by(|(left, _), (right, _)| match (left, right) {
                 (Some(left), Some(right)) if key.is_descending => compare(right, left),
                 (Some(left), Some(right)) => compare(left, right),
@@ -43,16 +45,16 @@ impl SortKey {
     }
 
     /// A number and a text. Text that is not a number sorts after all numbers.
-    fn value(&self, host: &HostView) -> Option<(f64, String)> {
-        let text = match self.name.of(host) {
-            Found::Unknown | Found::Absent => return None,
-            Found::Number(number, _) => return Some((number, String::new())),
-            Found::Flag(flag) => flag.to_string(),
-            Found::Texts(texts) => texts.join(" "),
-            Found::Aliases(texts) => texts.into_iter().next()?,
-            Found::Fact(text) => text,
+    fn sort_value(&self, host: &HostView) -> Option<(f64, String)> {
+        let text = match self.name.resolve(host) {
+            HostValue::Unknown | HostValue::Absent => return None,
+            HostValue::Number(number, _) => return Some((number, String::new())),
+            HostValue::Flag(flag) => flag.to_string(),
+            HostValue::Texts(texts) => texts.join(" "),
+            HostValue::Aliases(texts) => texts.into_iter().next()?,
+            HostValue::Fact(text) => text,
         };
-        let number = magnitude(&text).filter(|_| self.name.field().is_none());
+        let number = parse_magnitude(&text).filter(|_| self.name.field().is_none());
         (!text.is_empty()).then(|| (number.unwrap_or(f64::INFINITY), text))
     }
 }

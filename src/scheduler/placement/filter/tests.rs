@@ -3,22 +3,22 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::facts::{HostFacts, Presence, Space, TMP, Traits, tell_own};
+use crate::facts::{DiskSpace, HostFacts, HostFlags, Presence, TMP, add_custom_facts};
 use crate::model::{HostState, NodeId};
 
 /// A host without GPUs that has a label, a console user and custom facts.
 fn host() -> HostView {
     let mut facts = HostFacts::default();
-    Presence { users: 2, console: true, is_avoided: true }.tell(&mut facts, &["ada".to_owned(), "bob".to_owned()]);
-    Traits { tells_people: true, has_no_gpus: true, needs_reboot: None, ..Traits::default() }.tell(&mut facts);
-    Space { swap_used: Some(0), free: vec![(TMP, Some(1 << 40)), ("scratch", Some(1 << 41))] }.tell(&mut facts);
-    tell_own(
+    Presence { users: 2, console: true, is_avoided: true }.add_to(&mut facts, &["ada".to_owned(), "bob".to_owned()]);
+    HostFlags { reports_users: true, has_no_gpus: true, needs_reboot: None, ..HostFlags::default() }.add_to(&mut facts);
+    DiskSpace { swap_used: Some(0), free: vec![(TMP, Some(1 << 40)), ("scratch", Some(1 << 41))] }.add_to(&mut facts);
+    add_custom_facts(
         &["licences=3", "site=north wing", "os=22.04", "ok=false", "disk=1G", "backup=2h"]
             .map(|line| line.parse().unwrap()),
         &mut facts,
     );
-    let mut further = facts.more_slow;
-    facts.more_quick.iter().for_each(|(number, bytes)| further.put(number, bytes));
+    let mut optional_facts = facts.metadata_facts;
+    facts.report_facts.iter().for_each(|(number, bytes)| optional_facts.put(number, bytes));
     let address = [10, 0, 0, 7].into();
     HostView {
         id: NodeId::derive(address, 1288, 0),
@@ -38,16 +38,16 @@ fn host() -> HostView {
         labels: vec!["racks=12".parse().unwrap(), "room=B12".parse().unwrap()],
         software: "2.0.0".into(),
         not_offered: false,
-        further,
+        further: optional_facts,
     }
 }
 
-fn judged(text: &str) -> Option<bool> {
-    text.parse::<Filter>().unwrap_or_else(|error| panic!("{text}: {error}")).accepts(&host())
+fn evaluate(text: &str) -> Option<bool> {
+    text.parse::<Filter>().unwrap_or_else(|error| panic!("{text}: {error}")).evaluate(&host())
 }
 
 #[test]
-fn what_is_so_is_taken() {
+fn true_expressions_match() {
     for text in [
         "load < 3 && cores >= 8",
         "load1 == 2.5",
@@ -79,12 +79,12 @@ fn what_is_so_is_taken() {
         "fact.os <= 22.04 && fact.os =~ 22.* && !fact.ok",
         "fact.disk < 2000m && fact.backup > 30M",
     ] {
-        assert_eq!(judged(text), Some(true), "{text}");
+        assert_eq!(evaluate(text), Some(true), "{text}");
     }
 }
 
 #[test]
-fn what_is_unknown_is_neither_so_nor_not_so() {
+fn unreported_values_evaluate_to_unknown() {
     for text in [
         "memory_total > 1G",
         "!(memory_total > 1G)",
@@ -97,30 +97,30 @@ fn what_is_unknown_is_neither_so_nor_not_so() {
         "fact.disk > 2h",
         "memory_total > 1G || cores > 9",
     ] {
-        assert_eq!(judged(text), None, "{text}");
+        assert_eq!(evaluate(text), None, "{text}");
     }
     // An unknown operand does not matter if the others decide the result.
-    assert_eq!(judged("memory_total > 1G || cores == 8"), Some(true));
-    assert_eq!(judged("memory_total > 1G && cores == 9"), Some(false));
-    assert_eq!(judged("label.gpu"), Some(false), "a label is there or not");
+    assert_eq!(evaluate("memory_total > 1G || cores == 8"), Some(true));
+    assert_eq!(evaluate("memory_total > 1G && cores == 9"), Some(false));
+    assert_eq!(evaluate("label.gpu"), Some(false), "a missing label is false, not unknown");
 }
 
 #[test]
-fn what_was_read_is_shown_with_all_its_parentheses() {
-    for (text, read) in [
+fn display_is_fully_parenthesised() {
+    for (text, expected) in [
         ("a or b and not c", "(a || (b && !c))"),
         ("load<3&cores>=8|console", "(((load1 < 3) && (cores >= 8)) || console)"),
         ("mem >= 24G", "(memory_available_bytes >= 24G)"),
         ("x in (a, \"b c\")", "(x in (a, \"b c\"))"),
         ("gpu(2x24G)", "gpu(2x24G)"),
     ] {
-        assert_eq!(text.parse::<Filter>().unwrap().to_string(), read);
+        assert_eq!(text.parse::<Filter>().unwrap().to_string(), expected);
     }
 }
 
 #[test]
-fn what_cannot_be_read_is_said_with_its_place() {
-    for (text, what, place) in [
+fn parse_errors_point_at_the_position() {
+    for (text, expected, position) in [
         ("load <", "expected a value", 6),
         ("load < 3 cores", "expected && or ||", 9),
         ("(load < 3", "expected ')'", 9),
@@ -146,10 +146,10 @@ fn what_cannot_be_read_is_said_with_its_place() {
         ("free.home > 5%", "is not a size", 12),
         ("", "expected a field name", 0),
     ] {
-        let said = text.parse::<Filter>().expect_err(text).to_string();
-        let lines: Vec<&str> = said.lines().collect();
-        assert!(lines[0].contains(what), "{text}: {said}");
-        assert_eq!(lines[2].find('^'), Some(4 + place), "{text}: {said}");
+        let message = text.parse::<Filter>().expect_err(text).to_string();
+        let lines: Vec<&str> = message.lines().collect();
+        assert!(lines[0].contains(expected), "{text}: {message}");
+        assert_eq!(lines[2].find('^'), Some(4 + position), "{text}: {message}");
     }
     let deep = "(".repeat(40) + "load" + &")".repeat(40);
     assert!(deep.parse::<Filter>().unwrap_err().to_string().contains("more than 32"));
@@ -157,25 +157,29 @@ fn what_cannot_be_read_is_said_with_its_place() {
 }
 
 #[test]
-fn a_word_that_no_field_and_no_label_has_is_a_stranger() {
-    let stranger =
-        |text: &str| text.parse::<Filter>().unwrap().stranger(&[host()]).map(|(name, place)| (name.to_owned(), place));
-    assert_eq!(stranger("load < 3 && room == B12 && label.any == 1"), None);
-    assert_eq!(stranger("load < 3 && rom == B12"), Some(("rom".to_owned(), 12)));
+fn detects_unknown_names() {
+    let unknown_name = |text: &str| {
+        text.parse::<Filter>()
+            .unwrap()
+            .first_unknown_name(&[host()])
+            .map(|(name, position)| (name.to_owned(), position))
+    };
+    assert_eq!(unknown_name("load < 3 && room == B12 && label.any == 1"), None);
+    assert_eq!(unknown_name("load < 3 && rom == B12"), Some(("rom".to_owned(), 12)));
 }
 
 #[test]
-fn it_is_said_which_part_keeps_a_host_out_and_how_many_each_does() {
-    let why = |text: &str| text.parse::<Filter>().unwrap().why_not(&host());
-    assert_eq!(why("load < 3"), "");
-    assert_eq!(why("load < 3 && cores > 8"), "cores > 8 (actual: 8)");
-    assert_eq!(why("memory_total > 1G"), "memory_total_bytes > 1G (not reported)");
-    assert_eq!(why("!console"), "!console (actual: true)");
-    assert_eq!(why("gpu(2)"), "gpu(2) (actual: no GPUs)");
+fn explains_and_counts_failing_conditions() {
+    let explain = |text: &str| text.parse::<Filter>().unwrap().explain_mismatch(&host());
+    assert_eq!(explain("load < 3"), "");
+    assert_eq!(explain("load < 3 && cores > 8"), "cores > 8 (actual: 8)");
+    assert_eq!(explain("memory_total > 1G"), "memory_total_bytes > 1G (not reported)");
+    assert_eq!(explain("!console"), "!console (actual: true)");
+    assert_eq!(explain("gpu(2)"), "gpu(2) (actual: no GPUs)");
     let (host, filter) = (host(), "cores > 8 && memory_total > 1G".parse::<Filter>().unwrap());
-    let counts = filter.counts(&[&host, &host]);
+    let summaries = filter.mismatch_summaries(&[&host, &host]);
     assert_eq!(
-        counts,
+        summaries,
         [
             "none of the 2 available hosts matches cores > 8",
             "none of the 2 available hosts matches memory_total_bytes > 1G (not reported by 2)"
@@ -184,8 +188,8 @@ fn it_is_said_which_part_keeps_a_host_out_and_how_many_each_does() {
 }
 
 #[test]
-fn a_glob_is_a_shells() {
-    for (text, glob, fits) in [
+fn globs_follow_shell_rules() {
+    for (text, glob, expected) in [
         ("node7", "node*", true),
         ("node7", "NODE?", true),
         ("node77", "node?", false),
@@ -195,45 +199,51 @@ fn a_glob_is_a_shells() {
         ("", "?", false),
         ("abcabd", "*abd", true),
     ] {
-        assert_eq!(glob.parse::<crate::model::parse::pattern::Pattern>().unwrap().matches(text), fits, "{text} {glob}");
+        assert_eq!(
+            glob.parse::<crate::model::parse::pattern::Pattern>().unwrap().matches(text),
+            expected,
+            "{text} {glob}"
+        );
     }
 }
 
 #[test]
 fn only_fixed_fields_rule_a_host_out() {
     let host = HostView { memory_total_mib: Some(32 << 10), ..host() };
-    let could = |text: &str| text.parse::<Filter>().unwrap().could_match(&host);
+    let could_match = |text: &str| text.parse::<Filter>().unwrap().could_match(&host);
     for text in ["load < 1", "mem > 30G", "cores > 8 || !console", "!(room == B12 && load > 1)"] {
-        assert!(could(text), "{text}");
+        assert!(could_match(text), "{text}");
     }
     for text in ["mem > 33G", "cores > 8 && load < 1", "!room", "label.site == a"] {
-        assert!(!could(text), "{text}");
+        assert!(!could_match(text), "{text}");
     }
 }
 
-fn names() -> impl Strategy<Value = Name> {
+fn names() -> impl Strategy<Value = Identifier> {
     prop_oneof![
-        prop::sample::select(&["load1", "cores", "console", "room", "nothing", "mem"][..])
-            .prop_map(|name| name.parse::<Field>().map_or_else(|_| Name::Bare(name.to_owned(), 0), Name::Field)),
-        prop::sample::select(&["a", "room"][..]).prop_map(|key| Name::Label(key.to_owned())),
+        prop::sample::select(&["load1", "cores", "console", "room", "nothing", "mem"][..]).prop_map(|name| name
+            .parse::<Field>()
+            .map_or_else(|_| Identifier::Bare(name.to_owned(), 0), Identifier::Field)),
+        prop::sample::select(&["a", "room"][..]).prop_map(|key| Identifier::Label(key.to_owned())),
     ]
 }
 
 fn expressions() -> impl Strategy<Value = Expression> {
     let literal = prop_oneof!["[a-z0-9]{1,4}", "[0-9]{1,2}G?", "[ -~]{0,6}"];
-    let read =
-        |name: &Name, sign, text: &str| Literal::parse(name, sign, text).unwrap_or_else(|_| Literal::unchecked(text));
-    let comparison = prop::sample::select(&Comparison::SIGNS[..]).prop_map(|(comparison, _)| comparison);
+    let parse_literal = |name: &Identifier, operator, text: &str| {
+        Literal::parse(name, operator, text).unwrap_or_else(|_| Literal::unchecked(text))
+    };
+    let comparison = prop::sample::select(&Comparison::OPERATORS[..]).prop_map(|(comparison, _)| comparison);
     let leaf = prop_oneof![
-        names().prop_map(Expression::Is),
+        names().prop_map(Expression::Truthy),
         names().prop_map(Expression::Has),
-        (names(), comparison, literal.clone()).prop_map(move |(name, sign, text)| Expression::Compare(
+        (names(), comparison, literal.clone()).prop_map(move |(name, operator, text)| Expression::Compare(
             name.clone(),
-            sign,
-            read(&name, sign, &text)
+            operator,
+            parse_literal(&name, operator, &text)
         )),
         (names(), prop::collection::vec(literal, 1..3)).prop_map(move |(name, texts)| {
-            let literals = texts.iter().map(|text| read(&name, Comparison::Equal, text)).collect();
+            let literals = texts.iter().map(|text| parse_literal(&name, Comparison::Equal, text)).collect();
             Expression::In(name, literals)
         }),
     ];
@@ -248,19 +258,19 @@ fn expressions() -> impl Strategy<Value = Expression> {
 }
 
 /// A reference evaluation from the truth tables of three-valued logic, given the value of each condition.
-fn naive(expression: &Expression, host: &HostView) -> Option<bool> {
+fn reference_evaluate(expression: &Expression, host: &HostView) -> Option<bool> {
     match expression {
         Expression::All(parts) | Expression::Any(parts) => {
-            let decides = matches!(expression, Expression::Any(_));
-            let parts: Vec<Option<bool>> = parts.iter().map(|part| naive(part, host)).collect();
-            match (parts.contains(&Some(decides)), parts.contains(&None)) {
-                (true, _) => Some(decides),
+            let dominant = matches!(expression, Expression::Any(_));
+            let parts: Vec<Option<bool>> = parts.iter().map(|part| reference_evaluate(part, host)).collect();
+            match (parts.contains(&Some(dominant)), parts.contains(&None)) {
+                (true, _) => Some(dominant),
                 (false, true) => None,
-                (false, false) => Some(!decides),
+                (false, false) => Some(!dominant),
             }
         }
-        Expression::Not(part) => naive(part, host).map(|is_so| !is_so),
-        leaf => leaf.of(host),
+        Expression::Not(part) => reference_evaluate(part, host).map(|is_true| !is_true),
+        leaf => leaf.evaluate(host),
     }
 }
 
@@ -268,20 +278,20 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_printed_is_read_as_the_same(expression in expressions()) {
+    fn display_and_parse_round_trip(expression in expressions()) {
         let text = expression.to_string();
         prop_assume!(text.chars().count() <= 512);
-        let (read, _) = Filter::parse_lenient(&text).unwrap_or_else(|error| panic!("{error}"));
-        prop_assert_eq!(read.expression.to_string(), text);
-        prop_assert_eq!(read.accepts(&host()), expression.of(&host()));
-        prop_assert_eq!(naive(&expression, &host()), expression.of(&host()));
-        prop_assert_eq!(read.why_not(&host()).is_empty(), expression.of(&host()) == Some(true));
+        let (reparsed, _) = Filter::parse_lenient(&text).unwrap_or_else(|error| panic!("{error}"));
+        prop_assert_eq!(reparsed.expression.to_string(), text);
+        prop_assert_eq!(reparsed.evaluate(&host()), expression.evaluate(&host()));
+        prop_assert_eq!(reference_evaluate(&expression, &host()), expression.evaluate(&host()));
+        prop_assert_eq!(reparsed.explain_mismatch(&host()).is_empty(), expression.evaluate(&host()) == Some(true));
     }
 
     #[test]
-    fn nothing_that_is_typed_makes_it_panic(text in "[ -~]{0,60}|[a-z(!&|<=~\"]{0,40}|\\PC{0,20}") {
+    fn arbitrary_input_does_not_panic(text in "[ -~]{0,60}|[a-z(!&|<=~\"]{0,40}|\\PC{0,20}") {
         if let Ok(filter) = text.parse::<Filter>() {
-            let _ = (filter.accepts(&host()), filter.why_not(&host()), filter.to_string());
+            let _ = (filter.evaluate(&host()), filter.explain_mismatch(&host()), filter.to_string());
         }
     }
 }

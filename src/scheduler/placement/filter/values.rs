@@ -2,13 +2,13 @@
 
 use super::Comparison;
 use super::literal::{Literal, Operand};
-use crate::facts::{self, Field, OwnValue, Unit, Value};
+use crate::facts::{self, CustomValue, Field, Unit, Value};
 use crate::model::HostView;
 use crate::model::parse::{self, duration, size};
 
 /// The value that a host reports.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Found {
+pub(super) enum HostValue {
     Unknown,
     /// A label that the host does not have.
     Absent,
@@ -22,21 +22,21 @@ pub(super) enum Found {
     Fact(String),
 }
 
-impl Found {
-    pub fn of_field(field: &Field, host: &HostView) -> Self {
+impl HostValue {
+    pub fn from_field(field: &Field, host: &HostView) -> Self {
         if field.unit == Unit::State {
-            return Self::Aliases(states(host));
+            return Self::Aliases(state_names(host));
         }
         if field.name == Field::NAME.name {
             return Self::Aliases(vec![host.name.to_string(), host.name.short().to_owned()]);
         }
         let count = |count: usize| Self::Number(count as f64, Unit::Count);
-        match field.of(host) {
+        match field.value(host) {
             Value::Unknown => Self::Unknown,
             Value::Flag(flag) => Self::Flag(flag),
-            Value::Number(number) => Self::Number(number as f64 / f64::from(field.unit.steps()), field.unit),
+            Value::Number(number) => Self::Number(number as f64 / f64::from(field.unit.scale()), field.unit),
             Value::Text(text) => Self::Texts(vec![text]),
-            Value::Texts(texts) => Self::Texts(texts),
+            Value::TextList(texts) => Self::Texts(texts),
             Value::Labels(labels) => Self::Texts(labels.iter().map(ToString::to_string).collect()),
             Value::Amounts(amounts) => count(amounts.len()),
             Value::Devices(devices) => count(devices.len()),
@@ -45,22 +45,22 @@ impl Found {
     }
 
     /// A label with exactly this key takes precedence over one that differs in letter case.
-    pub fn of_label(key: &str, host: &HostView) -> Self {
+    pub fn from_label(key: &str, host: &HostView) -> Self {
         let labels = host.labels.iter().filter(|label| label.key().eq_ignore_ascii_case(key));
         let label = labels.min_by_key(|label| label.key() != key);
         label.map_or(Self::Absent, |label| Self::Aliases(vec![label.value().to_owned()]))
     }
 
-    pub fn of_fact(key: &str, host: &HostView) -> Self {
-        let fact = facts::own_text_of(host).into_iter().find(|(known, _)| known.eq_ignore_ascii_case(key));
+    pub fn from_fact(key: &str, host: &HostView) -> Self {
+        let fact = facts::custom_text_of(host).into_iter().find(|(fact_key, _)| fact_key.eq_ignore_ascii_case(key));
         match fact.and_then(|(_, value)| value) {
-            Some(OwnValue::Number(number)) => Self::Fact(number.to_string()),
-            Some(OwnValue::Text(text)) => Self::Fact(text),
+            Some(CustomValue::Number(number)) => Self::Fact(number.to_string()),
+            Some(CustomValue::Text(text)) => Self::Fact(text),
             None => Self::Unknown,
         }
     }
 
-    pub fn of_folder(name: &str, host: &HostView) -> Self {
+    pub fn from_free_space(name: &str, host: &HostView) -> Self {
         let free = facts::free_in(host, &name.to_ascii_lowercase());
         free.map_or(Self::Unknown, |bytes| Self::Number(bytes as f64, Unit::Bytes))
     }
@@ -70,7 +70,7 @@ impl Found {
     }
 
     /// The truth of a name on its own: false for zero, for an empty field, for `false`, `no` and `off`, and for a missing label.
-    pub fn holds(&self) -> Option<bool> {
+    pub fn is_truthy(&self) -> Option<bool> {
         match self {
             Self::Unknown => None,
             Self::Absent => Some(false),
@@ -78,22 +78,22 @@ impl Found {
             Self::Number(number, _) => Some(*number > 0.0),
             Self::Texts(texts) => Some(texts.iter().any(|text| !text.is_empty())),
             Self::Aliases(texts) => Some(texts.iter().any(|text| parse::boolean(text) != Some(false))),
-            Self::Fact(text) => parse::boolean(text).or(Some(magnitude(text).is_none_or(|number| number > 0.0))),
+            Self::Fact(text) => parse::boolean(text).or(Some(parse_magnitude(text).is_none_or(|number| number > 0.0))),
         }
     }
 
     pub fn compare(&self, comparison: Comparison, literal: &Literal) -> Option<bool> {
         match comparison {
-            Comparison::Unequal => return self.compare(Comparison::Equal, literal).map(|holds| !holds),
-            Comparison::Unlike => return self.compare(Comparison::Like, literal).map(|holds| !holds),
+            Comparison::NotEqual => return self.compare(Comparison::Equal, literal).map(|is_match| !is_match),
+            Comparison::Unlike => return self.compare(Comparison::Like, literal).map(|is_match| !is_match),
             _ => {}
         }
         match (self, &literal.value) {
-            (Self::Flag(flag), Operand::Flag(wanted)) => Some(flag == wanted),
-            (Self::Number(number, _), Operand::Number(other)) => Some(order(comparison, *number, *other)),
+            (Self::Flag(flag), Operand::Flag(expected)) => Some(flag == expected),
+            (Self::Number(number, _), Operand::Number(other)) => Some(compare_numbers(comparison, *number, *other)),
             (Self::Unknown | Self::Absent | Self::Flag(_) | Self::Number(..), _) => None,
             (Self::Texts(texts) | Self::Aliases(texts), _) => {
-                super::all(texts.iter().map(|text| compare_text(text, comparison, literal)), true)
+                super::fold_three_valued(texts.iter().map(|text| compare_text(text, comparison, literal)), true)
             }
             (Self::Fact(text), _) => {
                 compare_amounts(text, comparison, &literal.text).or_else(|| compare_text(text, comparison, literal))
@@ -102,7 +102,7 @@ impl Found {
     }
 
     /// The value for an explanation; `None` if it is unknown. Sizes are rounded down, so that too little never looks like enough.
-    pub fn shown(&self) -> Option<String> {
+    pub fn to_display_string(&self) -> Option<String> {
         Some(match self {
             Self::Unknown => return None,
             Self::Absent => "no such label".to_owned(),
@@ -115,7 +115,7 @@ impl Found {
                     format!("{}G", (mib * 10.0 / 1024.0).floor() / 10.0)
                 }
             }
-            Self::Number(seconds, Unit::Age | Unit::Span) => format!("{seconds}s"),
+            Self::Number(seconds, Unit::Age | Unit::Seconds) => format!("{seconds}s"),
             Self::Number(number, _) => number.to_string(),
             Self::Texts(texts) if texts.iter().all(String::is_empty) => "none".to_owned(),
             Self::Texts(texts) => texts.join(" "),
@@ -126,8 +126,8 @@ impl Found {
 }
 
 /// Every state that some output shows for `host`: the table, JSON and the history use different words.
-fn states(host: &HostView) -> Vec<String> {
-    let is_alive = host.state.is_offered();
+fn state_names(host: &HostView) -> Vec<String> {
+    let is_alive = host.state.is_available();
     let is_drained = is_alive && facts::drain_of(host).is_some();
     let states = [
         (is_alive && host.collector, "collector"),
@@ -139,15 +139,15 @@ fn states(host: &HostView) -> Vec<String> {
     states.into_iter().filter(|(applies, _)| *applies).map(|(_, state)| state.to_owned()).collect()
 }
 
-fn order(comparison: Comparison, number: f64, other: f64) -> bool {
+fn compare_numbers(comparison: Comparison, number: f64, other: f64) -> bool {
     let is_equal = (number - other).abs() < 1e-9 * number.abs().max(1.0);
     match comparison {
         Comparison::Less => number < other,
         Comparison::AtMost => number <= other,
-        Comparison::More => number > other,
+        Comparison::Greater => number > other,
         Comparison::AtLeast => number >= other,
         Comparison::Equal | Comparison::Like => is_equal,
-        Comparison::Unequal | Comparison::Unlike => !is_equal,
+        Comparison::NotEqual | Comparison::Unlike => !is_equal,
     }
 }
 
@@ -166,25 +166,31 @@ fn compare_text(text: &str, comparison: Comparison, literal: &Literal) -> Option
 /// Compares a label or fact, which has no declared type. If both sides have units, they must be of the same kind: `512m` is a
 /// size next to `2G` and a duration next to `2h`.
 fn compare_amounts(text: &str, comparison: Comparison, other: &str) -> Option<bool> {
-    let both = |read: fn(&str) -> Option<f64>| read(text).zip(read(other));
-    let (number, other) =
-        if plain(text).or(plain(other)).is_some() { both(magnitude) } else { both(bytes).or_else(|| both(seconds)) }?;
-    Some(order(comparison, number, other))
+    let parse_both = |parser: fn(&str) -> Option<f64>| parser(text).zip(parser(other));
+    let (number, other) = if parse_plain_number(text).or(parse_plain_number(other)).is_some() {
+        parse_both(parse_magnitude)
+    } else {
+        parse_both(parse_bytes).or_else(|| parse_both(parse_seconds))
+    }?;
+    Some(compare_numbers(comparison, number, other))
 }
 
 /// The value of a number with any unit. With nothing else to go by, `m` is minutes and `M` is MiB.
-pub(super) fn magnitude(text: &str) -> Option<f64> {
-    facts::quantity(text).or_else(|| plain(text)).or_else(|| bytes(text)).or_else(|| seconds(text))
+pub(super) fn parse_magnitude(text: &str) -> Option<f64> {
+    facts::parse_quantity(text)
+        .or_else(|| parse_plain_number(text))
+        .or_else(|| parse_bytes(text))
+        .or_else(|| parse_seconds(text))
 }
 
-fn plain(text: &str) -> Option<f64> {
+fn parse_plain_number(text: &str) -> Option<f64> {
     parse::number(text.strip_suffix('%').unwrap_or(text))
 }
 
-fn bytes(text: &str) -> Option<f64> {
+fn parse_bytes(text: &str) -> Option<f64> {
     size::bytes(text).ok().map(|bytes| bytes as f64)
 }
 
-fn seconds(text: &str) -> Option<f64> {
-    duration::parse(text).ok().map(|span| span.as_secs_f64())
+fn parse_seconds(text: &str) -> Option<f64> {
+    duration::parse(text).ok().map(|duration_value| duration_value.as_secs_f64())
 }

@@ -9,42 +9,42 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// How often it is looked at.
-const PAUSE: Duration = Duration::from_millis(5);
+/// The interval between checks for the process's exit.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A process that ends with this value.
+/// A process that is killed on drop.
 #[derive(Debug)]
 pub struct Daemon(Child);
 
 impl Daemon {
-    /// Starts it; what it writes to stdout and stderr goes to these files.
-    pub fn start(mut command: Command, out: &Path, log: &Path) -> Self {
-        let [out, log] = [out, log].map(|path| File::create(path).expect("a folder of the test's own"));
-        command.stdin(Stdio::null()).stdout(out).stderr(log);
+    /// Starts the process with its stdout and stderr redirected to these files.
+    pub fn start(mut command: Command, stdout: &Path, stderr: &Path) -> Self {
+        let [stdout, stderr] = [stdout, stderr].map(|path| File::create(path).expect("the test directory is writable"));
+        command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
         Self(command.spawn().expect("setpriv and peermon can be run"))
     }
 
-    /// Its process id.
+    /// The process ID.
     pub fn pid(&self) -> u32 {
         self.0.id()
     }
 
-    /// Sends it a signal.
+    /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
-        let pid = i32::try_from(self.pid()).expect("process ids are small");
-        // It may have ended by itself.
+        let pid = i32::try_from(self.pid()).expect("process IDs fit in i32");
+        // The process may already have exited.
         let _ = kill(Pid::from_raw(pid), signal);
     }
 
-    /// How it ended; `None`: it still runs after `patience`.
-    pub fn ended(&mut self, patience: Duration) -> Option<ExitStatus> {
-        let begin = Instant::now();
+    /// Waits for the exit status. `None` if the process is still running after `timeout`.
+    pub fn wait_timeout(&mut self, timeout: Duration) -> Option<ExitStatus> {
+        let start = Instant::now();
         loop {
-            let status = self.0.try_wait().expect("a child of ours");
-            if status.is_some() || begin.elapsed() > patience {
+            let status = self.0.try_wait().expect("the child can be waited for");
+            if status.is_some() || start.elapsed() > timeout {
                 return status;
             }
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! One host: a network, a folder with all that a daemon reads and writes, and the daemon while it lives.
+//! One host: a network namespace, a directory for all of the daemon's files, and the daemon while it runs.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -8,16 +8,16 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use peermon::client::{Client, ClientError, Daemon as Asked, HostTable, Place};
+use peermon::client::{Client, ClientError, DaemonLocation, DaemonSelector, HostTable};
 use peermon::config::Environment;
 use peermon::model::{DaemonStatus, HostView};
 
 use super::daemon::Daemon;
 use super::namespace::Namespace;
 
-/// What a host says of itself, invented.
+/// The fake metrics that a host reports.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Figures {
+pub struct Metrics {
     pub load: f64,
     pub cores: u32,
     pub memory_total_mib: u32,
@@ -29,140 +29,143 @@ pub struct Figures {
 #[derive(Debug)]
 pub struct Host {
     pub name: String,
-    /// Where others reach it.
+    /// The address at which peers reach the host.
     pub address: IpAddr,
-    /// The word before them: `daemon`.
-    pub command: Option<&'static str>,
-    /// What its daemon is given: `-u -n 1`, its name and its figures, unless the test changes that.
+    /// The subcommand, normally `daemon`.
+    pub subcommand: Option<&'static str>,
+    /// The daemon's arguments. The defaults are `-u -n 1`, `--name` and `--proc-root`.
     pub arguments: Vec<String>,
-    /// Variables that its daemon is given.
-    pub variables: Vec<(String, String)>,
-    /// What the daemon is started through, like `unshare -m`.
+    /// The daemon's environment variables.
+    pub env_vars: Vec<(String, String)>,
+    /// A command prefix for the daemon, such as `unshare -m`.
     pub wrapper: Vec<String>,
     pub network: Namespace,
-    pub folder: PathBuf,
-    pub figures: Figures,
+    pub dir: PathBuf,
+    pub metrics: Metrics,
     daemon: Option<Daemon>,
-    lives: u32,
+    start_count: u32,
 }
 
-/// The binary that is tested: what is installed where tests/run says so.
+/// The binary under test. tests/run can select an installed one.
 pub fn binary() -> PathBuf {
     env::var_os("PEERMON_BINARY").map_or_else(|| env!("CARGO_BIN_EXE_peermon").into(), PathBuf::from)
 }
 
 impl Host {
-    /// A host without a daemon, in `network`; its files lie in `folder`.
-    pub fn new(name: String, address: IpAddr, network: Namespace, folder: PathBuf, figures: Figures) -> Self {
-        for inner in ["config/peermon", "run", "proc"] {
-            fs::create_dir_all(folder.join(inner)).expect("a folder of the test's own");
+    /// Creates a host in `network` with its files in `dir`. No daemon is started.
+    pub fn new(name: String, address: IpAddr, network: Namespace, dir: PathBuf, metrics: Metrics) -> Self {
+        for subdir in ["config/peermon", "run", "proc"] {
+            fs::create_dir_all(dir.join(subdir)).expect("the test directory is writable");
         }
         let mut host = Self {
             name,
             address,
-            command: Some("daemon"),
+            subcommand: Some("daemon"),
             arguments: Vec::new(),
-            variables: Vec::new(),
+            env_vars: Vec::new(),
             wrapper: Vec::new(),
             network,
-            folder,
-            figures,
+            dir,
+            metrics,
             daemon: None,
-            lives: 0,
+            start_count: 0,
         };
-        host.set(figures);
-        let (name, figures) = (host.name.clone(), host.proc_root().display().to_string());
-        host.give(&["-u", "-n", "1", "--name", &name, "--proc-root", &figures]);
+        host.set_metrics(metrics);
+        let (name, proc_root) = (host.name.clone(), host.proc_root().display().to_string());
+        host.add_args(&["-u", "-n", "1", "--name", &name, "--proc-root", &proc_root]);
         host
     }
 
-    /// Gives its daemon these arguments too.
-    pub fn give(&mut self, arguments: &[&str]) {
+    /// Appends to the daemon's arguments.
+    pub fn add_args(&mut self, arguments: &[&str]) {
         self.arguments.extend(arguments.iter().map(|argument| (*argument).to_owned()));
     }
 
-    /// Takes an option with a value away from its daemon.
-    pub fn take(&mut self, option: &str) {
-        let place = self.arguments.iter().position(|argument| argument == option).expect("it was given");
-        self.arguments.drain(place..place + 2);
+    /// Removes an option and its value from the daemon's arguments.
+    pub fn remove_option(&mut self, option: &str) {
+        let index = self.arguments.iter().position(|argument| argument == option).expect("the option is present");
+        self.arguments.drain(index..index + 2);
     }
 
-    /// Its figures are these from now on.
-    pub fn set(&mut self, figures: Figures) {
-        self.figures = figures;
-        let Figures { load, cores, memory_total_mib, memory_available_mib, uptime_seconds } = figures;
+    /// Writes these metrics to the fake /proc.
+    pub fn set_metrics(&mut self, metrics: Metrics) {
+        self.metrics = metrics;
+        let Metrics { load, cores, memory_total_mib, memory_available_mib, uptime_seconds } = metrics;
         let processors: String = (0..cores).map(|core| format!("processor\t: {core}\n\n")).collect();
         let memory = [("MemTotal", memory_total_mib), ("MemAvailable", memory_available_mib)]
             .map(|(field, mib)| format!("{field}: {} kB\n", u64::from(mib) << 10));
-        self.write_figure("cpuinfo", &processors);
-        self.write_figure("meminfo", &memory.concat());
-        self.write_figure("uptime", &format!("{uptime_seconds}.00 0.00\n"));
-        self.write_figure("loadavg", &format!("{load:.2} 0.00 0.00 1/100 1\n"));
+        self.write_proc_file("cpuinfo", &processors);
+        self.write_proc_file("meminfo", &memory.concat());
+        self.write_proc_file("uptime", &format!("{uptime_seconds}.00 0.00\n"));
+        self.write_proc_file("loadavg", &format!("{load:.2} 0.00 0.00 1/100 1\n"));
     }
 
-    /// Its load is this from now on.
+    /// Changes only the load.
     pub fn set_load(&mut self, load: f64) {
-        self.set(Figures { load, ..self.figures });
+        self.set_metrics(Metrics { load, ..self.metrics });
     }
 
-    fn write_figure(&self, file: &str, text: &str) {
-        // Renamed, so that the daemon never reads half of it.
-        let [old, new] = [file.to_owned(), format!("{file}.new")].map(|file| self.proc_root().join(file));
-        fs::write(&new, text).and_then(|()| fs::rename(new, old)).expect("a folder of the test's own");
+    fn write_proc_file(&self, file: &str, text: &str) {
+        // Rename, so that the daemon never reads a partial file.
+        let [path, temp_path] = [file.to_owned(), format!("{file}.new")].map(|file| self.proc_root().join(file));
+        fs::write(&temp_path, text).and_then(|()| fs::rename(temp_path, path)).expect("the test directory is writable");
     }
 
-    /// Where its figures are read.
+    /// The directory of the fake /proc.
     pub fn proc_root(&self) -> PathBuf {
-        self.folder.join("proc")
+        self.dir.join("proc")
     }
 
-    /// A file in its config folder, like `machines.txt`.
-    pub fn config(&self, file: &str) -> PathBuf {
-        self.folder.join("config/peermon").join(file)
+    /// The path of a config file, such as `machines.txt`.
+    pub fn config_path(&self, file: &str) -> PathBuf {
+        self.dir.join("config/peermon").join(file)
     }
 
-    /// Its config folder has this file from now on.
+    /// Writes a config file.
     pub fn write_config(&self, file: &str, text: &str) {
-        fs::write(self.config(file), text).expect("a folder of the test's own");
+        fs::write(self.config_path(file), text).expect("the test directory is writable");
     }
 
-    /// Its config folder has this secret from now on, which nobody else can read.
+    /// Writes a config file that only its owner can read.
     pub fn write_secret(&self, file: &str, text: &str) {
         self.write_config(file, text);
-        fs::set_permissions(self.config(file), Permissions::from_mode(0o600)).expect("a file of the test's own");
+        fs::set_permissions(self.config_path(file), Permissions::from_mode(0o600)).expect("the test owns the file");
     }
 
-    /// Its daemon finds an `/etc` with these files in it and no others.
-    pub fn give_etc(&mut self, files: &[(&str, &str)]) {
-        let etc = self.folder.join("etc");
+    /// Gives the daemon an `/etc` that contains only these files.
+    pub fn mount_etc(&mut self, files: &[(&str, &str)]) {
+        let etc = self.dir.join("etc");
         for (file, text) in files {
             let path = etc.join(file);
-            fs::create_dir_all(path.parent().expect("it lies in etc")).expect("a folder of the test's own");
-            fs::write(path, text).expect("a folder of the test's own");
+            fs::create_dir_all(path.parent().expect("the path has a parent")).expect("the test directory is writable");
+            fs::write(path, text).expect("the test directory is writable");
         }
         self.mount(&etc, "/etc");
     }
 
-    /// Its daemon finds `source` in the place of `target`; nobody else does.
+    /// Bind-mounts `source` over `target` for the daemon only.
     pub fn mount(&mut self, source: &Path, target: &str) {
         let script = "mount --bind \"$0\" \"$1\" && shift && exec \"$@\"";
-        let words = ["unshare", "--mount", "sh", "-c", script].map(str::to_owned);
-        self.wrapper.extend(words);
+        let args = ["unshare", "--mount", "sh", "-c", script].map(str::to_owned);
+        self.wrapper.extend(args);
         self.wrapper.extend([source.display().to_string(), target.to_owned()]);
     }
 
-    /// Where clients find its daemon.
+    /// The path of the daemon's client socket.
     pub fn socket(&self) -> PathBuf {
-        self.folder.join("run/peermon/1981.sock")
+        self.dir.join("run/peermon/1981.sock")
     }
 
-    /// `program` with this host's variables and no others. A daemon that a user of this machine has in the background is
-    /// not on this host, so its folder in /tmp is not either.
+    /// A command for `program` with only this host's environment. It hides the directory in /tmp of any detached
+    /// daemon that the user runs on the real machine.
     pub fn program(&self, program: &Path) -> Command {
-        let own = PathBuf::from(format!("/tmp/peermon-{}", nix::unistd::geteuid()));
-        let mut command = if own.exists() {
+        let detached_dir = PathBuf::from(format!("/tmp/peermon-{}", nix::unistd::geteuid()));
+        let mut command = if detached_dir.exists() {
             let mut hidden = Command::new("unshare");
-            hidden.args(["--mount", "sh", "-c", "mount -t tmpfs none \"$0\" && exec \"$@\""]).arg(own).arg(program);
+            hidden
+                .args(["--mount", "sh", "-c", "mount -t tmpfs none \"$0\" && exec \"$@\""])
+                .arg(detached_dir)
+                .arg(program);
             hidden
         } else {
             Command::new(program)
@@ -170,120 +173,125 @@ impl Host {
         command
             .env_clear()
             .env("PATH", env::var_os("PATH").unwrap_or_default())
-            .env("XDG_CONFIG_HOME", self.folder.join("config"))
-            .env("XDG_RUNTIME_DIR", self.folder.join("run"))
-            .env("XDG_STATE_HOME", self.folder.join("state"))
-            .envs(self.variables.iter().cloned())
-            .current_dir(&self.folder);
+            .env("XDG_CONFIG_HOME", self.dir.join("config"))
+            .env("XDG_RUNTIME_DIR", self.dir.join("run"))
+            .env("XDG_STATE_HOME", self.dir.join("state"))
+            .envs(self.env_vars.iter().cloned())
+            .current_dir(&self.dir);
         command
     }
 
-    /// What is typed to start its daemon. It dies with the thread that starts it.
+    /// The command that starts the daemon. The daemon dies with the thread that spawns it.
     pub fn daemon_command(&self) -> Command {
         let mut command = self.program(Path::new("setpriv"));
         command.args(["--pdeathsig", "KILL", "--"]).args(&self.wrapper).arg(binary());
-        command.args(self.command).args(&self.arguments);
+        command.args(self.subcommand).args(&self.arguments);
         command
     }
 
-    /// Starts its daemon.
+    /// Starts the daemon.
     pub fn start(&mut self) {
-        assert!(!self.is_running(), "{} runs already", self.name);
+        assert!(!self.is_running(), "{} is already running", self.name);
         let command = self.daemon_command();
-        self.lives += 1;
-        let [out, log] = ["out", "log"].map(|file| self.folder.join(format!("{file}.{}", self.lives)));
-        self.daemon = Some(self.network.within(|| Daemon::start(command, &out, &log)));
+        self.start_count += 1;
+        let [stdout, log] = ["out", "log"].map(|file| self.dir.join(format!("{file}.{}", self.start_count)));
+        self.daemon = Some(self.network.within(|| Daemon::start(command, &stdout, &log)));
     }
 
-    /// Its daemon.
+    /// The running daemon.
     pub fn daemon(&mut self) -> &mut Daemon {
-        self.daemon.as_mut().expect("a daemon was started here")
+        self.daemon.as_mut().expect("the daemon has been started")
     }
 
-    /// Ends its daemon so that it cannot say goodbye.
+    /// Kills the daemon, so that it cannot announce its departure.
     pub fn kill(&mut self) {
         self.daemon = None;
     }
 
-    /// Whether its daemon lives, as far as the test made it live.
+    /// Whether the test has started the daemon and not killed it.
     pub fn is_running(&self) -> bool {
         self.daemon.is_some()
     }
 
-    /// What its daemons have said so far, one after another.
+    /// The concatenated logs of all daemons started on this host.
     pub fn log(&self) -> String {
-        self.said("log")
+        self.read_outputs("log")
     }
 
-    /// Whether they have said this.
-    pub fn has_logged(&self, words: &str) -> Result<(), String> {
+    /// Checks that the log contains `text`.
+    pub fn has_logged(&self, text: &str) -> Result<(), String> {
         let log = self.log();
-        if log.contains(words) { Ok(()) } else { Err(format!("no '{words}' in\n{log}")) }
+        if log.contains(text) { Ok(()) } else { Err(format!("no '{text}' in\n{log}")) }
     }
 
-    /// What they have written to stdout, where nothing belongs.
-    pub fn out(&self) -> String {
-        self.said("out")
+    /// The concatenated stdout of all daemons started on this host, which should be empty.
+    pub fn stdout(&self) -> String {
+        self.read_outputs("out")
     }
 
-    fn said(&self, file: &str) -> String {
-        let files = (1..=self.lives).map(|life| self.folder.join(format!("{file}.{life}")));
+    fn read_outputs(&self, file: &str) -> String {
+        let files = (1..=self.start_count).map(|number| self.dir.join(format!("{file}.{number}")));
         files.map(|file| fs::read_to_string(file).unwrap_or_default()).collect()
     }
 
     fn client(&self) -> Result<Client, ClientError> {
-        Client::connect(&Asked::At(Place::Socket(self.socket())), &Environment::default())
+        Client::connect(&DaemonSelector::At(DaemonLocation::Socket(self.socket())), &Environment::default())
     }
 
-    /// All that its daemon knows of the hosts.
+    /// The daemon's host table.
     pub fn table(&self) -> Result<HostTable, ClientError> {
         self.client()?.hosts()
     }
 
-    /// What its daemon says of itself.
+    /// The daemon's status.
     pub fn status(&self) -> Result<DaemonStatus, ClientError> {
         self.client()?.status()
     }
 
-    /// Whether `holds` of what its daemon says of itself.
-    pub fn reports(&self, holds: impl FnOnce(&DaemonStatus) -> bool) -> Result<(), String> {
+    /// Checks that the daemon's status satisfies `condition`.
+    pub fn check_status(&self, condition: impl FnOnce(&DaemonStatus) -> bool) -> Result<(), String> {
         let status = self.status().map_err(|error| error.to_string())?;
-        if holds(&status) { Ok(()) } else { Err(format!("{status:?}")) }
+        if condition(&status) { Ok(()) } else { Err(format!("{status:?}")) }
     }
 
-    /// The names that its daemon offers.
-    pub fn offers(&self) -> Result<BTreeSet<String>, ClientError> {
+    /// The names of the hosts that the daemon lists as available.
+    pub fn available_hosts(&self) -> Result<BTreeSet<String>, ClientError> {
         let table = self.table()?;
-        Ok(table.hosts.iter().filter(|host| host.is_offered()).map(|host| host.name.to_string()).collect())
+        Ok(table.hosts.iter().filter(|host| host.is_available()).map(|host| host.name.to_string()).collect())
     }
 
-    /// What its daemon knows of the host called `name`: the newest life, where there were several.
+    /// The daemon's row for host `name`. If there are several incarnations, the newest one.
     pub fn view_of(&self, name: &str) -> Option<HostView> {
         let hosts = self.table().ok()?.hosts.into_iter();
         hosts.filter(|host| host.name.as_str() == name).min_by_key(|host| host.age_hundredths)
     }
 
-    /// Who sent the last datagram that its daemon refused for `reason`.
-    pub fn refused(&self, reason: &str) -> Option<IpAddr> {
+    /// The sender of the last datagram that the daemon rejected for `reason`.
+    pub fn last_rejected_sender(&self, reason: &str) -> Option<IpAddr> {
         let rejects = self.status().ok()?.rejects;
         rejects.into_iter().find(|reject| reject.reason == reason)?.last_sender
     }
 
-    /// Runs `peermon` with these words on this host.
-    pub fn run(&self, words: &[&str]) -> Output {
+    /// Runs `peermon` with these arguments on this host.
+    pub fn run(&self, args: &[&str]) -> Output {
         let mut command = self.program(&binary());
-        command.args(words);
+        command.args(args);
         self.output(command)
     }
 
-    /// Runs what would start its daemon, which must end by itself.
+    /// Runs the daemon's command line and waits for it to exit.
     pub fn run_daemon(&self) -> Output {
         let mut command = self.program(Path::new("timeout"));
-        command.args(["-s", "KILL", "10"]).args(&self.wrapper).arg(binary()).args(self.command).args(&self.arguments);
+        command
+            .args(["-s", "KILL", "10"])
+            .args(&self.wrapper)
+            .arg(binary())
+            .args(self.subcommand)
+            .args(&self.arguments);
         self.output(command)
     }
 
     fn output(&self, mut command: Command) -> Output {
-        self.network.within(|| command.stdin(Stdio::null()).output()).expect("it can be run")
+        self.network.within(|| command.stdin(Stdio::null()).output()).expect("the command can be run")
     }
 }

@@ -1,6 +1,6 @@
-//! Hosts on one machine: each a network of its own, all joined by a bridge, which can be split and made to lose.
+//! Hosts on one machine, each in its own network namespace, joined by a bridge that can partition or drop traffic.
 //!
-//! Nothing here needs tidying up: the networks go with the file descriptors that hold them, and daemons with the thread
+//! No cleanup is needed: the namespaces disappear with their file descriptors, and the daemons die with the thread
 //! that started them.
 
 mod daemon;
@@ -22,36 +22,36 @@ use std::time::{Duration, Instant};
 use peermon::cluster::session::new_key_file;
 use tempfile::TempDir;
 
-pub use host::{Figures, Host, binary};
+pub use host::{Host, Metrics, binary};
 pub use namespace::Namespace;
 pub use wire::{Packet, Spoofer, Wiretap, flood};
 
-/// Hosts that know one that the others know get to know each other within this.
-const ACQUAINTED: Duration = Duration::from_secs(1);
+/// The target time for hosts with a common seed to converge.
+const CONVERGENCE_TIME: Duration = Duration::from_secs(1);
 
-/// How often a promise is looked at.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The polling interval of [`Lab::wait_until`].
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How often something is looked at that must hold all the time.
-const KEEPS_PAUSE: Duration = Duration::from_millis(50);
+/// The polling interval of [`Lab::assert_holds_for`].
+const INVARIANT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How many times the promised time a test waits: two noisy cores run all hosts and all other tests.
-const PATIENCE: u32 = 3;
+/// The timeout as a multiple of the target time. All hosts and all other tests may share two noisy cores.
+const TIMEOUT_FACTOR: u32 = 3;
 
-/// With more hosts than this the kernel's table of neighbours, which all networks share, would overflow (1,024 entries);
-/// entries that are written by hand don't count there.
-const NEIGHBOURS_MAX: usize = 20;
+/// With more hosts, the kernel's neighbor table (1,024 entries, shared by all namespaces) would overflow. Static
+/// entries do not count toward that limit.
+const MAX_DYNAMIC_NEIGHBORS: usize = 20;
 
-/// Which addresses the hosts of a lab have.
+/// The address family of a lab's hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Families {
+pub enum AddressFamily {
     V4,
     V6,
 }
 
-/// What a host has sent.
+/// A host's outgoing traffic.
 #[derive(Clone, Copy, Debug)]
-pub struct Sent {
+pub struct TrafficCounters {
     pub bytes: u64,
     pub packets: u64,
 }
@@ -61,48 +61,48 @@ pub struct Sent {
 pub struct Lab {
     hosts: Vec<Host>,
     bridge: Namespace,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Lab {
-    /// `count` hosts with IPv4 addresses, and no daemon yet.
+    /// Creates `count` hosts with IPv4 addresses. No daemon is started.
     pub fn new(count: usize) -> Self {
-        Self::of(count, Families::V4)
+        Self::with_family(count, AddressFamily::V4)
     }
 
-    /// `count` hosts with addresses of these families, and no daemon yet.
-    pub fn of(count: usize, families: Families) -> Self {
-        let folder = tempfile::Builder::new().prefix("lab").tempdir().expect("a folder for temporary files");
-        let bridge = Namespace::new().expect("whoever made one namespace may make more");
-        let hosts = (0..count).map(|place| Self::host(place, families, &folder)).collect();
-        let lab = Self { hosts, bridge, _folder: folder };
-        lab.connect(families);
+    /// Creates `count` hosts with addresses of this family. No daemon is started.
+    pub fn with_family(count: usize, family: AddressFamily) -> Self {
+        let dir = tempfile::Builder::new().prefix("lab").tempdir().expect("a temporary directory can be created");
+        let bridge = Namespace::new().expect("namespaces can be created");
+        let hosts = (0..count).map(|index| Self::create_host(index, family, &dir)).collect();
+        let lab = Self { hosts, bridge, _dir: dir };
+        lab.connect(family);
         lab
     }
 
-    /// `count` hosts that all start from the first `seeds` of them, and no daemon yet.
+    /// Creates `count` hosts that use the first `seeds` of them as seeds. No daemon is started.
     pub fn seeded(count: usize, seeds: usize) -> Self {
         let lab = Self::new(count);
-        lab.seeds(seeds);
+        lab.set_seeds(seeds);
         lab
     }
 
-    /// `count` hosts whose daemons run and know each other, having started from the first `seeds` of them.
+    /// Like [`Self::seeded`], but also starts the daemons and waits until they converge.
     #[track_caller]
-    pub fn settled(count: usize, seeds: usize) -> Self {
+    pub fn converged(count: usize, seeds: usize) -> Self {
         let mut lab = Self::seeded(count, seeds);
-        lab.settle();
+        lab.converge();
         lab
     }
 
-    fn host(place: usize, families: Families, folder: &TempDir) -> Host {
-        let number = u16::try_from(place + 1).expect("a lab is small");
-        let network = Namespace::new().expect("whoever made one namespace may make more");
-        if families == Families::V4 {
-            // Routers and neighbours are not looked for: 50 hosts would be busy with that for a second.
+    fn create_host(index: usize, family: AddressFamily, dir: &TempDir) -> Host {
+        let number = u16::try_from(index + 1).expect("the host count fits in u16");
+        let network = Namespace::new().expect("namespaces can be created");
+        if family == AddressFamily::V4 {
+            // Avoid router and neighbor discovery, which would keep 50 hosts busy for a second.
             network.within(|| fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1")).ok();
         }
-        let figures = Figures {
+        let metrics = Metrics {
             load: f64::from(number) * 0.25,
             cores: 4 << (number % 4),
             memory_total_mib: 16_384,
@@ -110,59 +110,59 @@ impl Lab {
             uptime_seconds: 1_000 * u64::from(number),
         };
         let name = format!("host-{number}");
-        let files = folder.path().join(&name);
-        Host::new(name, address(number, families), network, files, figures)
+        let host_dir = dir.path().join(&name);
+        Host::new(name, host_address(number, family), network, host_dir, metrics)
     }
 
-    fn connect(&self, families: Families) {
-        let mut words = "link add br0 type bridge mcast_snooping 0\nlink set br0 up\n".to_owned();
-        for (place, host) in self.hosts.iter().enumerate() {
-            let (peer, hardware) = (host.network.path(), hardware(place));
-            writeln!(words, "link add p{place} type veth peer name eth0 address {hardware} netns {peer}").unwrap();
-            writeln!(words, "link set p{place} master br0 up").unwrap();
+    fn connect(&self, family: AddressFamily) {
+        let mut commands = "link add br0 type bridge mcast_snooping 0\nlink set br0 up\n".to_owned();
+        for (index, host) in self.hosts.iter().enumerate() {
+            let (peer, mac) = (host.network.path(), mac_address(index));
+            writeln!(commands, "link add p{index} type veth peer name eth0 address {mac} netns {peer}").unwrap();
+            writeln!(commands, "link set p{index} master br0 up").unwrap();
         }
-        self.bridge.ip(&words);
+        self.bridge.ip(&commands);
         for host in &self.hosts {
-            let mut words = "link set lo up\nlink set eth0 up\n".to_owned();
-            match families {
-                Families::V4 => writeln!(words, "address add {}/16 dev eth0", host.address).unwrap(),
-                Families::V6 => writeln!(words, "address add {}/64 dev eth0 nodad", host.address).unwrap(),
+            let mut commands = "link set lo up\nlink set eth0 up\n".to_owned();
+            match family {
+                AddressFamily::V4 => writeln!(commands, "address add {}/16 dev eth0", host.address).unwrap(),
+                AddressFamily::V6 => writeln!(commands, "address add {}/64 dev eth0 nodad", host.address).unwrap(),
             }
-            if self.hosts.len() > NEIGHBOURS_MAX {
-                for (place, other) in self.hosts.iter().enumerate().filter(|(_, other)| other.name != host.name) {
-                    let (address, hardware) = (other.address, hardware(place));
-                    writeln!(words, "neigh add {address} lladdr {hardware} dev eth0 nud permanent").unwrap();
+            if self.hosts.len() > MAX_DYNAMIC_NEIGHBORS {
+                for (index, other) in self.hosts.iter().enumerate().filter(|(_, other)| other.name != host.name) {
+                    let (address, mac) = (other.address, mac_address(index));
+                    writeln!(commands, "neigh add {address} lladdr {mac} dev eth0 nud permanent").unwrap();
                 }
             }
-            host.network.ip(&words);
+            host.network.ip(&commands);
         }
     }
 
-    /// All hosts know the first `count` of them to start from.
-    pub fn seeds(&self, count: usize) {
-        let machines: String = self.hosts[..count].iter().map(|host| format!("{}\n", host.address)).collect();
+    /// Makes the first `count` hosts the seeds of all hosts.
+    pub fn set_seeds(&self, count: usize) {
+        let seed_list: String = self.hosts[..count].iter().map(|host| format!("{}\n", host.address)).collect();
         for host in &self.hosts {
-            host.write_config("machines.txt", &machines);
+            host.write_config("machines.txt", &seed_list);
         }
     }
 
-    /// The host at `place` has one more interface, `eth1`, with this address and on the same bridge.
-    pub fn add_interface(&self, place: usize, address: &str) {
-        let peer = self[place].network.path();
+    /// Adds an interface `eth1` with this address to host `index`, on the same bridge.
+    pub fn add_interface(&self, index: usize, address: &str) {
+        let peer = self[index].network.path();
         self.bridge
-            .ip(&format!("link add q{place} type veth peer name eth1 netns {peer}\nlink set q{place} master br0 up\n"));
-        self[place].network.ip(&format!("address add {address} dev eth1\nlink set eth1 up\n"));
+            .ip(&format!("link add q{index} type veth peer name eth1 netns {peer}\nlink set q{index} master br0 up\n"));
+        self[index].network.ip(&format!("address add {address} dev eth1\nlink set eth1 up\n"));
     }
 
-    /// No frame of more than `bytes` passes between the hosts.
+    /// Sets the MTU of all links.
     pub fn set_mtu(&self, bytes: u32) {
-        for (place, host) in self.hosts.iter().enumerate() {
-            self.bridge.ip(&format!("link set p{place} mtu {bytes}\n"));
+        for (index, host) in self.hosts.iter().enumerate() {
+            self.bridge.ip(&format!("link set p{index} mtu {bytes}\n"));
             host.network.ip(&format!("link set eth0 mtu {bytes}\n"));
         }
     }
 
-    /// Listens to all that passes between the hosts.
+    /// Captures all traffic between the hosts.
     pub fn wiretap(&self) -> Wiretap {
         Wiretap::new(&self.bridge)
     }
@@ -172,73 +172,73 @@ impl Lab {
         &self.hosts
     }
 
-    /// The hosts, to change them.
+    /// The hosts, mutably.
     pub fn hosts_mut(&mut self) -> &mut [Host] {
         &mut self.hosts
     }
 
-    /// Starts the daemons of all hosts, and says when the last one was started.
+    /// Starts all daemons. Returns the time at which the last one was started.
     pub fn start(&mut self) -> Instant {
         self.hosts.iter_mut().for_each(Host::start);
         Instant::now()
     }
 
-    /// Starts the daemons of all hosts, and waits until everybody knows everybody. Says when the last one was started.
+    /// Starts all daemons and waits until they converge. Returns the time at which the last one was started.
     #[track_caller]
-    pub fn settle(&mut self) -> Instant {
-        self.settle_first(self.hosts.len())
+    pub fn converge(&mut self) -> Instant {
+        self.converge_first(self.hosts.len())
     }
 
-    /// As [`Self::settle`], where only the first `count` hosts get a daemon.
+    /// Like [`Self::converge`], but starts only the first `count` daemons.
     #[track_caller]
-    pub fn settle_first(&mut self, count: usize) -> Instant {
+    pub fn converge_first(&mut self, count: usize) -> Instant {
         self.hosts[..count].iter_mut().for_each(Host::start);
-        let (started, all) = (Instant::now(), (0..count).collect::<Vec<_>>());
-        self.expect("everybody knows everybody", ACQUAINTED, started, |lab| lab.all_offer(&all));
+        let (started, all_hosts) = (Instant::now(), (0..count).collect::<Vec<_>>());
+        self.wait_until("the hosts converge", CONVERGENCE_TIME, started, |lab| lab.all_see_available(&all_hosts));
         started
     }
 
-    /// Splits the network: hosts hear only those of their own group. Who is in no group stays with the others who are in none.
-    pub fn split(&self, groups: &[&[usize]]) {
-        let mut words = String::new();
+    /// Partitions the network into these groups. Hosts that are in no group stay connected to each other.
+    pub fn partition(&self, groups: &[&[usize]]) {
+        let mut commands = String::new();
         for (number, group) in (1..).zip(groups) {
-            writeln!(words, "link add br{number} type bridge mcast_snooping 0\nlink set br{number} up").unwrap();
-            for place in *group {
-                writeln!(words, "link set p{place} master br{number}").unwrap();
+            writeln!(commands, "link add br{number} type bridge mcast_snooping 0\nlink set br{number} up").unwrap();
+            for index in *group {
+                writeln!(commands, "link set p{index} master br{number}").unwrap();
             }
         }
-        self.bridge.ip(&words);
+        self.bridge.ip(&commands);
     }
 
-    /// Joins what was split into `groups` groups.
-    pub fn join(&self, groups: usize) {
-        let mut words = String::new();
-        for place in 0..self.hosts.len() {
-            writeln!(words, "link set p{place} master br0").unwrap();
+    /// Heals a partition into `groups` groups.
+    pub fn heal_partition(&self, groups: usize) {
+        let mut commands = String::new();
+        for index in 0..self.hosts.len() {
+            writeln!(commands, "link set p{index} master br0").unwrap();
         }
         for number in 1..=groups {
-            writeln!(words, "link del br{number}").unwrap();
+            writeln!(commands, "link del br{number}").unwrap();
         }
-        self.bridge.ip(&words);
+        self.bridge.ip(&commands);
     }
 
-    /// So many of a hundred packets get lost, wherever they go.
-    pub fn lose(&self, percent: u8) {
-        self.filter(&format!("meta protocol {{ ip, ip6 }} numgen random mod 100 < {percent} counter drop"));
+    /// Drops this percentage of all packets.
+    pub fn set_packet_loss(&self, percent: u8) {
+        self.add_nft_rule(&format!("meta protocol {{ ip, ip6 }} numgen random mod 100 < {percent} counter drop"));
     }
 
-    /// Adds a rule of `nft` for what passes the bridge.
-    pub fn filter(&self, rule: &str) {
-        let words = format!(
+    /// Adds an `nft` rule for traffic that crosses the bridge.
+    pub fn add_nft_rule(&self, rule: &str) {
+        let commands = format!(
             "add table bridge lab\n\
              add chain bridge lab passing {{ type filter hook forward priority 0; policy accept; }}\n\
              add rule bridge lab passing {rule}\n"
         );
-        self.bridge.tell("nft", &["-f", "-"], &words);
+        self.bridge.run_with_input("nft", &["-f", "-"], &commands);
     }
 
-    /// How many packets the rules with a counter have counted.
-    pub fn filtered(&self) -> u64 {
+    /// The total packet count of all rules with a counter.
+    pub fn counted_packets(&self) -> u64 {
         let listing = self.bridge.within(|| Command::new("nft").args(["list", "ruleset"]).output()).unwrap();
         let listing = String::from_utf8(listing.stdout).unwrap();
         let counts = listing.split("counter packets ").skip(1).map(|rest| rest.split(' ').next().unwrap());
@@ -246,71 +246,71 @@ impl Lab {
     }
 
     /// What each host has sent so far, ARP and Ethernet headers included.
-    pub fn sent(&self) -> Vec<Sent> {
+    pub fn traffic(&self) -> Vec<TrafficCounters> {
         let listing = self.bridge.within(|| fs::read_to_string("/proc/thread-self/net/dev")).unwrap();
-        let received = |place: usize| {
-            let port = format!("p{place}:");
+        let received = |index: usize| {
+            let port = format!("p{index}:");
             let line = listing.lines().find_map(|line| line.trim_start().strip_prefix(&port))?;
             let mut counters = line.split_whitespace().map_while(|counter| counter.parse().ok());
-            Some(Sent { bytes: counters.next()?, packets: counters.next()? })
+            Some(TrafficCounters { bytes: counters.next()?, packets: counters.next()? })
         };
-        (0..self.hosts.len()).map(|place| received(place).expect("each host has a port")).collect()
+        (0..self.hosts.len()).map(|index| received(index).expect("each host has a port")).collect()
     }
 
-    /// Waits until `holds`, at most three times as long as `promised` from `since` on. Says how long it took.
+    /// Waits until `condition` holds, and returns the time elapsed since `since`.
     ///
     /// # Panics
-    /// When it took longer.
+    /// If that takes more than three times `target_time`.
     #[track_caller]
-    pub fn expect(
+    pub fn wait_until(
         &self,
-        what: &str,
-        promised: Duration,
+        description: &str,
+        target_time: Duration,
         since: Instant,
-        mut holds: impl FnMut(&Self) -> Result<(), String>,
+        mut condition: impl FnMut(&Self) -> Result<(), String>,
     ) -> Duration {
         loop {
-            // Taken before it is looked at: looking at fifty hosts takes its time too.
-            let (took, seen) = (since.elapsed(), holds(self));
-            match seen {
+            // Read the clock first, because polling fifty hosts takes time too.
+            let (elapsed, result) = (since.elapsed(), condition(self));
+            match result {
                 Ok(()) => {
-                    eprintln!("{what}: after {took:.2?}, promised within {promised:.2?}");
-                    return took;
+                    eprintln!("{description}: after {elapsed:.2?}, target {target_time:.2?}");
+                    return elapsed;
                 }
-                Err(why) if took > promised * PATIENCE => {
-                    panic!("{what}: not after {took:.2?}, promised within {promised:.2?}: {why}")
+                Err(error) if elapsed > target_time * TIMEOUT_FACTOR => {
+                    panic!("{description}: timed out after {elapsed:.2?}, target {target_time:.2?}: {error}")
                 }
-                Err(_) => thread::sleep(PAUSE),
+                Err(_) => thread::sleep(POLL_INTERVAL),
             }
         }
     }
 
-    /// Looks again and again for `span`: it must hold all the time.
+    /// Polls `condition` for `duration`, and panics if it ever fails.
     #[track_caller]
-    pub fn keeps(&self, span: Duration, mut holds: impl FnMut(&Self) -> Result<(), String>) {
-        let begin = Instant::now();
-        while begin.elapsed() < span {
-            if let Err(why) = holds(self) {
-                panic!("after {:.2?}: {why}", begin.elapsed());
+    pub fn assert_holds_for(&self, duration: Duration, mut condition: impl FnMut(&Self) -> Result<(), String>) {
+        let start = Instant::now();
+        while start.elapsed() < duration {
+            if let Err(error) = condition(self) {
+                panic!("after {:.2?}: {error}", start.elapsed());
             }
-            thread::sleep(KEEPS_PAUSE);
+            thread::sleep(INVARIANT_POLL_INTERVAL);
         }
     }
 
-    /// Whether `holds` of every host whose daemon runs.
-    pub fn each(&self, holds: impl Fn(&Host) -> Result<(), String>) -> Result<(), String> {
+    /// Checks `condition` on every host whose daemon is running.
+    pub fn check_each(&self, condition: impl Fn(&Host) -> Result<(), String>) -> Result<(), String> {
         let mut running = self.hosts.iter().filter(|host| host.is_running());
-        running.try_for_each(|host| holds(host).map_err(|why| format!("{}: {why}", host.name)))
+        running.try_for_each(|host| condition(host).map_err(|error| format!("{}: {error}", host.name)))
     }
 
-    /// Whether every running daemon, asked now, offers exactly the hosts at these places.
-    pub fn all_offer(&self, places: &[usize]) -> Result<(), String> {
-        let wanted: BTreeSet<String> = places.iter().map(|place| self[*place].name.clone()).collect();
-        self.each(|host| {
-            let offered = host.offers().map_err(|error| error.to_string())?;
-            let missing: Vec<_> = wanted.difference(&offered).collect();
-            let surplus: Vec<_> = offered.difference(&wanted).collect();
-            if offered == wanted { Ok(()) } else { Err(format!("offers not {missing:?}, and offers {surplus:?}")) }
+    /// Checks that every running daemon currently lists exactly these hosts as available.
+    pub fn all_see_available(&self, indices: &[usize]) -> Result<(), String> {
+        let expected: BTreeSet<String> = indices.iter().map(|index| self[*index].name.clone()).collect();
+        self.check_each(|host| {
+            let available = host.available_hosts().map_err(|error| error.to_string())?;
+            let missing: Vec<_> = expected.difference(&available).collect();
+            let surplus: Vec<_> = available.difference(&expected).collect();
+            if available == expected { Ok(()) } else { Err(format!("missing {missing:?}, unexpected {surplus:?}")) }
         })
     }
 }
@@ -318,14 +318,14 @@ impl Lab {
 impl Index<usize> for Lab {
     type Output = Host;
 
-    fn index(&self, place: usize) -> &Host {
-        &self.hosts[place]
+    fn index(&self, index: usize) -> &Host {
+        &self.hosts[index]
     }
 }
 
 impl IndexMut<usize> for Lab {
-    fn index_mut(&mut self, place: usize) -> &mut Host {
-        &mut self.hosts[place]
+    fn index_mut(&mut self, index: usize) -> &mut Host {
+        &mut self.hosts[index]
     }
 }
 
@@ -333,56 +333,56 @@ impl Drop for Lab {
     fn drop(&mut self) {
         if thread::panicking() {
             for host in &self.hosts {
-                eprintln!("--- {} said:\n{}", host.name, host.log());
+                eprintln!("--- log of {}:\n{}", host.name, host.log());
             }
         }
     }
 }
 
 impl Namespace {
-    /// Lets `ip` do these lines in it.
+    /// Runs these `ip` commands in the namespace.
     #[track_caller]
-    pub fn ip(&self, lines: &str) {
-        self.tell("ip", &["-batch", "-"], lines);
+    pub fn ip(&self, commands: &str) {
+        self.run_with_input("ip", &["-batch", "-"], commands);
     }
 
     #[track_caller]
-    fn tell(&self, program: &str, words: &[&str], lines: &str) {
+    fn run_with_input(&self, program: &str, args: &[&str], input: &str) {
         let mut command = Command::new(program);
-        command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = self.within(|| command.spawn()).expect("it is installed");
-        child.stdin.take().expect("a pipe").write_all(lines.as_bytes()).expect("it reads");
-        let output = child.wait_with_output().expect("it ends");
-        assert!(output.status.success(), "{program}: {}\n{lines}", String::from_utf8_lossy(&output.stderr));
+        command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = self.within(|| command.spawn()).expect("the program is installed");
+        child.stdin.take().expect("stdin is piped").write_all(input.as_bytes()).expect("the program reads its input");
+        let output = child.wait_with_output().expect("the program exits");
+        assert!(output.status.success(), "{program}: {}\n{input}", String::from_utf8_lossy(&output.stderr));
     }
 }
 
-/// Waits for a datagram again where a signal ended the wait.
-pub fn through_signals<T>(mut wait: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+/// Retries `operation` if a signal interrupts it.
+pub fn retry_on_eintr<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
-        match wait() {
+        match operation() {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            done => return done,
+            result => return result,
         }
     }
 }
 
-/// The text of a key file: the same for the same `seed`.
-pub fn key(seed: u8) -> String {
-    let byte = |place: usize| (place as u8).wrapping_mul(37).wrapping_add(seed);
+/// The text of a key file, derived from `seed`.
+pub fn key_file_text(seed: u8) -> String {
+    let byte = |offset: usize| (offset as u8).wrapping_mul(37).wrapping_add(seed);
     new_key_file(&array::from_fn(byte))
 }
 
-fn address(number: u16, families: Families) -> IpAddr {
-    match families {
-        Families::V4 => {
+fn host_address(number: u16, family: AddressFamily) -> IpAddr {
+    match family {
+        AddressFamily::V4 => {
             let [high, low] = number.to_be_bytes();
             Ipv4Addr::new(10, 77, high, low).into()
         }
-        Families::V6 => Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, number).into(),
+        AddressFamily::V6 => Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, number).into(),
     }
 }
 
-fn hardware(place: usize) -> String {
-    format!("02:77:00:00:{:02x}:{:02x}", place >> 8, place & 0xff)
+fn mac_address(index: usize) -> String {
+    format!("02:77:00:00:{:02x}:{:02x}", index >> 8, index & 0xff)
 }

@@ -1,4 +1,4 @@
-//! A network of its own, which nothing outside sees.
+//! An isolated network namespace.
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -7,41 +7,41 @@ use std::thread;
 
 use nix::sched::{CloneFlags, setns, unshare};
 
-/// The network of the calling thread.
-const MINE: &str = "/proc/thread-self/ns/net";
+/// The network namespace of the calling thread.
+const CURRENT_NETNS: &str = "/proc/thread-self/ns/net";
 
-/// A network namespace. It goes when this value and what was started in it are gone, however this process ends.
+/// A network namespace. It disappears with this value and the processes in it, however this process exits.
 #[derive(Debug)]
 pub struct Namespace(File);
 
 impl Namespace {
-    /// A new one, in which nothing is up. `Err`: this process may not make one.
+    /// Creates a namespace with all interfaces down. Fails if this process lacks the privilege.
     pub fn new() -> Result<Self, String> {
-        let made = thread::spawn(|| {
-            unshare(CloneFlags::CLONE_NEWNET).map_err(|errno| format!("no network namespace can be made: {errno}"))?;
-            File::open(MINE).map(Self).map_err(|error| format!("{MINE}: {error}"))
+        let creator = thread::spawn(|| {
+            unshare(CloneFlags::CLONE_NEWNET).map_err(|errno| format!("cannot create a network namespace: {errno}"))?;
+            File::open(CURRENT_NETNS).map(Self).map_err(|error| format!("{CURRENT_NETNS}: {error}"))
         });
-        made.join().expect("the thread above only makes a namespace")
+        creator.join().expect("creating a namespace does not panic")
     }
 
-    /// Does `act` in it. Sockets and processes that are made there stay there.
-    pub fn within<T>(&self, act: impl FnOnce() -> T) -> T {
-        let _way_back = WayBack(File::open(MINE).expect("a thread has a network"));
-        setns(&self.0, CloneFlags::CLONE_NEWNET).expect("a namespace of ours can be entered");
-        act()
+    /// Runs `action` in the namespace. Sockets and processes that it creates stay there.
+    pub fn within<T>(&self, action: impl FnOnce() -> T) -> T {
+        let _guard = RestoreNamespace(File::open(CURRENT_NETNS).expect("every thread has a network namespace"));
+        setns(&self.0, CloneFlags::CLONE_NEWNET).expect("the namespace can be entered");
+        action()
     }
 
-    /// How `ip` finds it, as long as this value lives.
+    /// The namespace's path for `ip`, which is valid while this value lives.
     pub fn path(&self) -> String {
         format!("/proc/{}/fd/{}", process::id(), self.0.as_raw_fd())
     }
 }
 
-/// Brings the thread back, also when it panics.
-struct WayBack(File);
+/// Returns the thread to its previous namespace, even on a panic.
+struct RestoreNamespace(File);
 
-impl Drop for WayBack {
+impl Drop for RestoreNamespace {
     fn drop(&mut self) {
-        setns(&self.0, CloneFlags::CLONE_NEWNET).expect("whoever left a namespace may come back");
+        setns(&self.0, CloneFlags::CLONE_NEWNET).expect("the previous namespace can be entered");
     }
 }
