@@ -17,12 +17,6 @@ pub const SYSTEM_CONFIG_DIR: &str = "/etc/peermon";
 /// The directory of the system daemon's sockets.
 pub const SYSTEM_RUNTIME_DIR: &str = "/run/peermon";
 
-/// Shell words for the places where another host may have peermon: PATH, the installers' and that of `peermon net up`.
-pub const EXECUTABLE_LOCATIONS: &str = concat!(
-    r#"peermon /usr/local/bin/peermon /usr/bin/peermon "$HOME/.local/bin/peermon" "$HOME/.cargo/bin/peermon" "#,
-    r#""${XDG_DATA_HOME:-$HOME/.local/share}/peermon/net/bin/peermon""#,
-);
-
 /// The environment variables and XDG directories that peermon uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {

@@ -3,11 +3,12 @@
 //! sshd accepts only the variables listed in `AcceptEnv`, so the remote command itself sets them.
 
 use std::ffi::OsString;
-use std::fmt::{self, Write};
+use std::fmt;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 
+use super::ssh::remote_shell::escape_for_printf;
 use crate::facts::{Gpu, GpuRequest, GpuVendor, Gpus};
 use crate::model::HostView;
 
@@ -128,18 +129,6 @@ impl Devices {
             format!(r#"{env} /bin/sh -c 'exec "$SHELL" -c "$(printf %b "$0")"' '{escaped}'"#)
         }
     }
-}
-
-/// Escapes, for `printf %b`, every byte that some shell interprets between single quotes.
-pub(crate) fn escape_for_printf(text: &[u8]) -> String {
-    let mut escaped = String::new();
-    for byte in text {
-        match byte {
-            b'\'' | b'\\' | b'!' | 0..=0x1f | 0x7f.. => write!(escaped, r"\0{byte:03o}").expect("cannot fail"),
-            byte => escaped.push(char::from(*byte)),
-        }
-    }
-    escaped
 }
 
 impl fmt::Display for Devices {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::reserve::{Grant, Reserver, Round};
 use super::ssh::candidates::{ProbeResults, is_probing_enabled, keep_trusted_names, report_retry, select_candidates};
 use super::ssh::command::{Login, SshCommand};
 use super::ssh::handover::Handover;
@@ -12,11 +13,10 @@ use crate::cli::args::ClientArgs;
 use crate::cli::console::Console;
 use crate::cli::demo;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::host_query::{HostQuery, TableReply, report_placements};
+use crate::cli::host_query::{HostQuery, report_placements};
 use crate::cli::render::{self, table};
 use crate::client::{Client, HostTable};
 use crate::config::values::Count;
-use crate::launch::reserve::{Grant, Reserver};
 use crate::model::{HostName, HostView, NodeId, Timestamp};
 use crate::os::clock;
 use crate::os::net::probe;
@@ -77,8 +77,9 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    /// Returns the best host that grants the request and whose sshd answers, waiting as long as `reserver` allows.
-    pub fn connect(&mut self, reserver: &mut Reserver) -> Result<Connection, Failure> {
+    /// Returns the best hosts that grant the request and whose sshd answers, as many as `reserver` requests, waiting as long
+    /// as it allows. It holds no grant while it waits, so competing requests cannot deadlock.
+    pub fn connect(&mut self, reserver: &mut Reserver) -> Result<Vec<Connection>, Failure> {
         self.connect_among(reserver, |_| Ok(()))
     }
 
@@ -87,58 +88,28 @@ impl<'a> Launcher<'a> {
         &mut self,
         reserver: &mut Reserver,
         mut narrow: impl FnMut(&mut Ranking<'_>) -> Result<(), Failure>,
-    ) -> Result<Connection, Failure> {
-        // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
-        let query = self.query.clone().including_busy_gpus();
-        loop {
-            let TableReply { mut client, table, .. } = reserver.begin_round(&query, self.console)?;
-            let mut ranking = self.rank(&query, &table, reserver.is_first_round());
-            let hosts = narrow(&mut ranking).and_then(|()| self.candidates(&table, &ranking, Some(reserver)));
-            let result = hosts.and_then(|hosts| {
-                if reserver.needs_grant() {
-                    self.connect_first_granted(&hosts, reserver, &mut client, &table)
-                } else {
-                    self.connect_first_reachable(&hosts)
-                }
-            });
-            match result {
-                Ok(connection) => {
-                    reserver.cancel(&mut client, |host| host != connection.host.id);
-                    if self.counts_as_pending {
-                        report_placements(&mut client, [(&connection.host, 1)]);
-                    }
-                    return Ok(connection);
-                }
-                Err(failure) if failure.message == demo::NO_SSH_MESSAGE => {
-                    reserver.cancel(&mut client, |_| true);
-                    return Err(failure);
-                }
-                Err(failure) => reserver.end_round(&query, &mut client, &ranking, failure, self.console)?,
+    ) -> Result<Vec<Connection>, Failure> {
+        let query = self.query.clone();
+        let (connections, mut reply) = reserver.acquire(&query, self.console, |reserver, round| {
+            self.adjust_ranking(&mut round.ranking, reserver.is_first_round());
+            narrow(&mut round.ranking)?;
+            match reserver.host_count() {
+                1 => self.connect_one(reserver, round).map(|connection| vec![connection]),
+                count => self.connect_many(count, reserver, round),
             }
+        })?;
+        if self.counts_as_pending {
+            report_placements(&mut reply.client, connections.iter().map(|connection| (&connection.host, 1)));
         }
-    }
-
-    /// Returns `count` hosts. It holds no grant while it waits, so competing requests cannot deadlock.
-    pub fn connect_all(&mut self, reserver: &mut Reserver, count: usize) -> Result<Vec<Connection>, Failure> {
-        let query = self.query.clone().including_busy_gpus();
-        loop {
-            let TableReply { mut client, table, .. } = reserver.begin_round(&query, self.console)?;
-            let mut ranking = self.rank(&query, &table, reserver.is_first_round());
-            let result = query.check_all_hosts(&ranking, &table, count);
-            match result.and_then(|()| self.connect_to_count(&mut ranking, count, reserver, &mut client, &table)) {
-                Ok(connections) => {
-                    report_placements(&mut client, connections.iter().map(|connection| (&connection.host, 1)));
-                    return Ok(connections);
-                }
-                Err(failure) => reserver.end_round(&query, &mut client, &ranking, failure, self.console)?,
-            }
-        }
+        Ok(connections)
     }
 
     /// Returns the best host without contacting it.
     pub fn preview(&self) -> Result<Connection, Failure> {
         let table = self.query.fetch_and_warn(self.console)?.table;
-        let host = self.candidates(&table, &self.rank(&self.query, &table, true), None)?[0];
+        let mut ranking = self.query.rank(&table);
+        self.adjust_ranking(&mut ranking, true);
+        let host = self.candidates(&table, &ranking, None)?[0];
         let route =
             if self.should_probe { Route::resolve(&self.login, host) } else { Route::unprobed(&self.login, host) };
         if self.should_probe && self.verbose {
@@ -161,16 +132,15 @@ impl<'a> Launcher<'a> {
         self.excluded.insert(host, (failure, None));
     }
 
-    fn rank<'t>(&self, query: &HostQuery, table: &'t HostTable, should_explain: bool) -> Ranking<'t> {
-        let mut ranking = query.rank(table);
-        keep_trusted_names(query, &mut ranking, should_explain.then_some(self.console));
+    /// Applies `[ssh] names` and `--sticky`.
+    fn adjust_ranking(&self, ranking: &mut Ranking<'_>, should_explain: bool) {
+        keep_trusted_names(&self.query, ranking, should_explain.then_some(self.console));
         if self.selection == Selection::Sticky {
             ranking.prefer_usual_host(&privileges::current_uid().to_string());
         }
         if should_explain {
-            self.console.print_stderr(&query.explanation(&ranking, self.login.naming));
+            self.console.print_stderr(&self.query.explanation(ranking, self.login.naming));
         }
-        ranking
     }
 
     /// Returns at least one host, best first.
@@ -212,37 +182,52 @@ impl<'a> Launcher<'a> {
         retry_at.is_none_or(|time| clock::now() < time).then_some(failure)
     }
 
+    fn connect_one(&mut self, reserver: &mut Reserver, round: &mut Round<'_>) -> Result<Connection, Failure> {
+        let hosts = self.candidates(round.table, &round.ranking, Some(reserver))?;
+        if !reserver.needs_grant() {
+            return self.connect_first_reachable(&hosts);
+        }
+        let mut last_failure = None;
+        for host in hosts {
+            let Some(grant) = reserver.request_grant(round.client, host, self.console) else { continue };
+            match self.connect_first_reachable(&[host]) {
+                Ok(connection) => {
+                    reserver.cancel(round.client, |id| id != host.id);
+                    return Ok(Connection { grant: Some(grant), ..connection });
+                }
+                Err(failure) => last_failure = Some(self.skip_unreachable(host.id, failure, reserver, round.client)?),
+            }
+        }
+        let failure = last_failure.filter(|_| !reserver.may_be_granted_later());
+        Err(failure.unwrap_or_else(|| reserver.refusal_error(round.table)))
+    }
+
     /// Probes only once enough hosts have agreed, because sshd penalises connections that are not used.
-    fn connect_to_count(
+    fn connect_many(
         &mut self,
-        ranking: &mut Ranking<'_>,
         count: usize,
         reserver: &mut Reserver,
-        client: &mut Client,
-        table: &HostTable,
+        round: &mut Round<'_>,
     ) -> Result<Vec<Connection>, Failure> {
+        self.query.check_all_hosts(&round.ranking, round.table, count)?;
         let mut probed = BTreeMap::new();
         loop {
-            let first_failure = ranking.eligible.iter().find_map(|ranked| self.exclusion_reason(ranked.host));
-            ranking.eligible.retain(|ranked| self.exclusion_reason(ranked.host).is_none());
-            if let Some(failure) = first_failure.filter(|_| ranking.eligible.len() < count) {
+            let eligible = &mut round.ranking.eligible;
+            let first_failure = eligible.iter().find_map(|ranked| self.exclusion_reason(ranked.host));
+            eligible.retain(|ranked| self.exclusion_reason(ranked.host).is_none());
+            if let Some(failure) = first_failure.filter(|_| eligible.len() < count) {
                 return Err(failure.clone());
             }
-            let (mut hosts, mut grants) = (ranking.best(usize::MAX), BTreeMap::new());
+            let (mut hosts, mut grants) = (round.ranking.best(usize::MAX), BTreeMap::new());
             if reserver.needs_grant() {
-                let reserved = reserver.reserve_all(client, ranking, |reserved| reserved.len() == count, self.console);
-                grants.extend(reserved.ok_or_else(|| reserver.refusal_error(table))?);
+                grants.extend(reserver.reserve_all(round, |reserved| reserved.len() == count, self.console)?);
                 hosts.retain(|host| grants.contains_key(&host.id));
             }
             let mut connections = Vec::new();
             for host in hosts.into_iter().take(count) {
                 match probed.remove(&host.id).map_or_else(|| self.connect_first_reachable(&[host]), Ok) {
                     Ok(connection) => connections.push(Connection { grant: grants.remove(&host.id), ..connection }),
-                    Err(failure) if failure.message == demo::NO_SSH_MESSAGE => return Err(failure),
-                    Err(failure) => {
-                        reserver.cancel(client, |id| id == host.id);
-                        self.excluded.insert(host.id, (failure, Some(clock::now().after(UNREACHABLE_BACKOFF))));
-                    }
+                    Err(failure) => drop(self.skip_unreachable(host.id, failure, reserver, round.client)?),
                 }
             }
             if connections.len() == count {
@@ -252,27 +237,20 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    fn connect_first_granted(
+    /// Returns the host's grant and avoids the host for a while. Fails if no host has an sshd, as in the demo.
+    fn skip_unreachable(
         &mut self,
-        hosts: &[&HostView],
+        host: NodeId,
+        failure: Failure,
         reserver: &mut Reserver,
         client: &mut Client,
-        table: &HostTable,
-    ) -> Result<Connection, Failure> {
-        let mut last_failure = None;
-        for host in hosts {
-            let Some(grant) = reserver.request_grant(client, host, self.console) else { continue };
-            match self.connect_first_reachable(&[host]) {
-                Ok(connection) => return Ok(Connection { grant: Some(grant), ..connection }),
-                Err(failure) if failure.message == demo::NO_SSH_MESSAGE => return Err(failure),
-                Err(failure) => {
-                    reserver.cancel(client, |id| id == host.id);
-                    self.excluded.insert(host.id, (failure.clone(), Some(clock::now().after(UNREACHABLE_BACKOFF))));
-                    last_failure = Some(failure);
-                }
-            }
+    ) -> Result<Failure, Failure> {
+        if failure.message == demo::NO_SSH_MESSAGE {
+            return Err(failure);
         }
-        Err(last_failure.filter(|_| !reserver.may_be_granted_later()).unwrap_or_else(|| reserver.refusal_error(table)))
+        reserver.cancel(client, |id| id == host);
+        self.excluded.insert(host, (failure.clone(), Some(clock::now().after(UNREACHABLE_BACKOFF))));
+        Ok(failure)
     }
 
     /// Probes the hosts in order and hands the first successful connection to ssh.
@@ -327,7 +305,7 @@ impl<'a> Launcher<'a> {
                 .options
                 .extend(route.forwardings.iter().flat_map(|keyword| ["-o".into(), format!("{keyword}=no").into()]));
         }
-        Connection { host: host.clone(), grant: None, ssh: SshCommand::new(&self.login, &route) }
+        Connection { host: host.clone(), grant: None, ssh: SshCommand::for_route(&self.login, &route) }
     }
 }
 

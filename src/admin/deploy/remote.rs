@@ -7,7 +7,7 @@
 use std::ffi::OsString;
 use std::fmt;
 use std::io::{self, Read, Write};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use super::error::HostError;
 use super::protocol::{AgentReply, AgentRequest};
 use crate::config::ssh_hosts::SshHost;
+use crate::launch::ssh::command::{EXIT_SSH_FAILED, SshCommand};
 
 /// The script that runs on the remote host.
 const BOOTSTRAP: &str = include_str!("bootstrap.sh");
@@ -53,9 +54,6 @@ const FORCED_OPTIONS: [&str; 13] = [
 /// Defaults that the user can override: 10 s to connect, 15 s to detect a dead connection.
 const DEFAULT_OPTIONS: [&str; 6] =
     ["-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=3"];
-
-/// The exit code for ssh's own errors.
-const SSH_FAILED: i32 = 255;
 
 /// Limit on remote output: enough for 2 MiB of log or a table of a thousand hosts.
 const STDOUT_MAX: u64 = 4 << 20;
@@ -181,13 +179,11 @@ impl SshTransport {
     /// Runs `request` on `host`.
     pub fn send(&self, host: &SshHost, request: &RemoteRequest) -> Result<RemoteReply, HostError> {
         let script = request.script();
-        let mut ssh = Command::new(&self.program)
-            .args(FORCED_OPTIONS)
-            .args(&self.args)
-            .args(DEFAULT_OPTIONS)
-            .arg("--")
-            .arg(host.to_string())
-            .arg(remote_command(script.len()))
+        let options = FORCED_OPTIONS.map(OsString::from).into_iter().chain(self.args.iter().cloned());
+        let options = options.chain(DEFAULT_OPTIONS.map(OsString::from));
+        let mut ssh = SshCommand::new(&self.program, options, &host.to_string())
+            .with_remote_command(&[remote_command(script.len()).into()])
+            .into_process()
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -223,7 +219,7 @@ impl SshTransport {
         let error_text = stderr.recv_timeout(STDERR_GRACE).unwrap_or_default();
         let error_text = String::from_utf8_lossy(&error_text).into_owned();
         Err(match status.code() {
-            Some(SSH_FAILED) => HostError::Ssh(error_text),
+            Some(EXIT_SSH_FAILED) => HostError::Ssh(error_text),
             _ if reply.has_keyword("cut") => HostError::Shell(String::new()),
             _ if reply.has_keyword("sh") => HostError::Shell(error_text),
             _ => HostError::from_unexpected_output(if error_text.trim().is_empty() {
@@ -271,6 +267,7 @@ fn wait(ssh: &mut Child, stdout: &Receiver<Vec<u8>>, deadline: Instant) -> Optio
 mod tests {
     use std::fs;
     use std::os::unix::fs::PermissionsExt;
+    use std::process::Command;
 
     use super::*;
     use crate::admin::deploy::ports::Ports;

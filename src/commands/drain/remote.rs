@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::io::{self, Write};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{ExitStatus, Stdio};
 
 use crate::admin::deploy::store::{DataDir, SavedNetwork};
 use crate::cli::args::ClientArgs;
@@ -11,11 +11,9 @@ use crate::cli::render::fold::fold;
 use crate::cli::settings::LoadedSettings;
 use crate::client::{Client, DaemonLocation, DaemonSelector, DrainOrder, Port};
 use crate::config::deployment;
-use crate::config::paths::EXECUTABLE_LOCATIONS;
 use crate::config::ssh_hosts::SshHost;
-
-/// The exit code of ssh when it cannot connect or log in.
-const EXIT_SSH_FAILED: i32 = 255;
+use crate::launch::ssh::command::{EXIT_SSH_FAILED, SshCommand};
+use crate::launch::ssh::remote_shell;
 
 /// The exit code of a shell that cannot find a program.
 const EXIT_NOT_FOUND: i32 = 127;
@@ -83,16 +81,13 @@ impl RemoteDrainer {
     fn run(&self, host: &SshHost, order: Option<&DrainOrder>) -> io::Result<ExitStatus> {
         let text = order.map(serde_json::to_string).transpose()?.unwrap_or_default();
         let command = self.remote_command(if order.is_some() { "drain --stdin" } else { "undrain" });
-        let mut child = Command::new(&self.ssh)
-            .args(&self.saved_network.ssh_args)
-            .args(["--", &self.saved_network.resolve(host).to_string(), &command])
-            .stdin(Stdio::piped())
-            .spawn()?;
+        let destination = self.saved_network.resolve(host).to_string();
+        let ssh = SshCommand::new(&self.ssh, self.saved_network.ssh_args.iter().map(OsString::from), &destination);
+        let mut child = ssh.with_remote_command(&[command.into()]).into_process().stdin(Stdio::piped()).spawn()?;
         let write_result = child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(text.as_bytes()));
         child.wait().and_then(|status| if status.success() { write_result.map(|()| status) } else { Ok(status) })
     }
 
-    /// The remote command line. It hands over to `/bin/sh` at once, because the login shell may be csh or fish.
     fn remote_command(&self, action: &str) -> String {
         let action = self.port.map_or_else(|| action.to_owned(), |port| format!("{action} -p {port}"));
         // Root must not run a copy in the user's home. Some distributions omit /usr/local/bin from sudo's PATH.
@@ -100,8 +95,9 @@ impl RemoteDrainer {
             r#"p=/usr/local/bin/peermon; [ -x $p ] || p=peermon; [ "$(id -u)" = 0 ] || exec sudo -n $p {action}; "#
         );
         let sudo = if self.is_private { "" } else { &sudo };
-        let attempt = format!(r#"command -v "$p" >/dev/null && exec "$p" {action}"#);
-        format!("exec /bin/sh -c '{sudo}for p in {EXECUTABLE_LOCATIONS}; do {attempt}; done; exit {EXIT_NOT_FOUND}'")
+        let attempt = format!(r#"command -v "$peermon" >/dev/null && exec "$peermon" {action}"#);
+        let search = remote_shell::for_each_executable(&attempt);
+        remote_shell::command_line(&format!("{sudo}{search}; exit {EXIT_NOT_FOUND}"), [])
     }
 
     fn failure_hint(&self, host: &SshHost, result: io::Result<ExitStatus>) -> String {

@@ -17,12 +17,12 @@ use crate::launch::job::caller::environment;
 use crate::launch::job::caller::ranks::{self, PlacedJob};
 use crate::launch::job::caller::remote::{Outcome, RemoteJob, Streams};
 use crate::launch::job::caller::signals::SignalRelay;
-use crate::launch::job::caller::status::{CONNECTION_FAILED, JobStatus, io_failure, print_notice};
+use crate::launch::job::caller::status::{JobStatus, io_failure, print_notice};
 use crate::launch::job::frames::{JobEnd, JobSpec, Role};
-use crate::launch::job::target::takeover::Ticket;
+use crate::launch::job::ticket::Ticket;
 use crate::launch::launcher::{Connection, Launcher, add_port_hint};
 use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
-use crate::launch::ssh::command::Login;
+use crate::launch::ssh::command::{EXIT_SSH_FAILED, Login};
 use crate::launch::ssh::options::SshOptions;
 use crate::model::HostView;
 use crate::scheduler::placement::Policy;
@@ -63,18 +63,17 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
     };
     let mut failed_logins: Vec<Failure> = Vec::new();
     loop {
-        let result = if args.num.is_some() {
-            launcher.connect_all(&mut reserver, host_count).map(|connections| {
-                let placed = connections.into_iter().map(to_placed_job).collect();
-                ranks::run(placed, gpus.map(|request| request.count), &signals, console)
-            })
-        } else {
-            launcher.connect(&mut reserver).map(|connection| run_single(to_placed_job(connection), &signals, console))
-        };
+        let result = launcher.connect(&mut reserver).map(|connections| {
+            let mut placed: Vec<_> = connections.into_iter().map(to_placed_job).collect();
+            match args.num {
+                Some(_) => ranks::run(placed, gpus.map(|request| request.count), &signals, console),
+                None => run_single(placed.remove(0), &signals, console),
+            }
+        });
         let result = match result {
             // No other host is eligible.
             Err(failure) if failed_logins.contains(&failure) => {
-                return Ok(JobStatus { code: CONNECTION_FAILED, failure: Some(failure) }.report(console));
+                return Ok(JobStatus { code: EXIT_SSH_FAILED, failure: Some(failure) }.report(console));
             }
             result => result?,
         };
@@ -83,8 +82,7 @@ fn launch(args: &RunArgs, console: &Console) -> Result<i32, Failure> {
         }
         let (host, outcome) = result.map_err(io_failure("start ssh"))?;
         let has_no_peermon = matches!(outcome, Outcome::NoSupervisor);
-        let has_login_failed =
-            matches!(outcome, Outcome::NotConnected(Some(CONNECTION_FAILED)) | Outcome::LoginTimedOut);
+        let has_login_failed = matches!(outcome, Outcome::NotConnected(Some(EXIT_SSH_FAILED)) | Outcome::LoginTimedOut);
         match JobStatus::from_outcome(outcome, &host.name, &spec) {
             JobStatus { failure: Some(failure), .. } if has_no_peermon => launcher.exclude(host.id, failure),
             JobStatus { failure: Some(failure), .. }

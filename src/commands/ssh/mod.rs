@@ -14,7 +14,7 @@ use crate::cli::render::{self, table};
 use crate::config::values::Count;
 use crate::launch::gpu_env::Devices;
 use crate::launch::job::caller::bootstrap;
-use crate::launch::job::target::takeover::Ticket;
+use crate::launch::job::ticket::Ticket;
 use crate::launch::launcher::{Connection, Launcher, Selection, add_port_hint};
 use crate::launch::reserve::{Purpose, Reserver, to_wait_limit};
 use crate::launch::ssh::candidates::keep_trusted_names;
@@ -101,7 +101,7 @@ fn connect(args: &SshArgs, mut launcher: Launcher<'_>, console: &Console) -> Res
     }
     let purpose = if has_session(args) { Purpose::Session } else { Purpose::Listing };
     let mut reserver = Reserver::new(args.choose.gpu.as_ref(), to_wait_limit(args.wait), purpose);
-    let Connection { host, grant, ssh } = launcher.connect(&mut reserver)?;
+    let Connection { host, grant, ssh } = launcher.connect(&mut reserver)?.remove(0);
     let wrapper = grant.and_then(|grant| {
         let ticket = Ticket::new(host.id, grant, args.gpu_uuid, &launcher.query.daemon)?;
         let devices = Devices::new(&host, grant.devices, args.gpu_uuid)?;

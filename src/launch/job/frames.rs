@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::find_daemon::HostDaemon;
-use super::target::takeover::Ticket;
+use super::ticket::Ticket;
 
 /// The supervisor's first line. Anything before it comes from the user's shell startup files.
 pub(super) const GREETING: &str = "peermon-supervisor-1";

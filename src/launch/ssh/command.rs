@@ -1,6 +1,6 @@
 //! Builds the ssh command line. The destination always follows `--`.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::process::Command;
 
@@ -9,6 +9,9 @@ use super::route::Route;
 use crate::cli::render::names::Naming;
 use crate::cli::settings::LoadedSettings;
 use crate::os::shell;
+
+/// The exit code of ssh when it cannot connect or log in.
+pub(crate) const EXIT_SSH_FAILED: i32 = 255;
 
 /// The parts of an ssh command that do not depend on the host.
 #[derive(Clone, Debug)]
@@ -71,12 +74,14 @@ pub(crate) fn passthrough_args(options: &SshOptions) -> Vec<OsString> {
 
 impl SshCommand {
     /// Builds the command up to the destination.
-    pub fn new(login: &Login, route: &Route) -> Self {
-        let mut args = vec![login.program.clone()];
-        args.extend(passthrough_args(&login.options));
-        args.extend(route.options.iter().cloned());
-        args.extend(["--".into(), route.destination.clone().into()]);
-        Self(args)
+    pub fn new(program: &OsStr, options: impl IntoIterator<Item = OsString>, destination: &str) -> Self {
+        Self([program.to_owned()].into_iter().chain(options).chain(["--".into(), destination.into()]).collect())
+    }
+
+    /// Like [`SshCommand::new`], with the user's options followed by those of the route.
+    pub fn for_route(login: &Login, route: &Route) -> Self {
+        let options = passthrough_args(&login.options).into_iter().chain(route.options.iter().cloned());
+        Self::new(&login.program, options, &route.destination)
     }
 
     /// Adds a flag after all other options. Call it before [`SshCommand::with_remote_command`].

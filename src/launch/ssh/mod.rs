@@ -11,6 +11,7 @@ pub mod gateway;
 pub mod handover;
 pub mod last_host;
 pub mod options;
+pub mod remote_shell;
 pub mod resolve;
 pub mod route;
 pub mod sticky;

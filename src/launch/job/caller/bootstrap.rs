@@ -1,17 +1,14 @@
-//! The command line that finds peermon on the target host and starts it.
-//!
-//! sshd passes it to the user's login shell, which may be csh or fish. It is therefore one line of single-quoted words
-//! without quotes, `!` or double backslashes inside, and hands over to `/bin/sh` at once.
+//! The remote commands that start a supervisor or a GPU session.
 
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 
-use crate::config::paths::EXECUTABLE_LOCATIONS;
-use crate::launch::gpu_env::{Devices, escape_for_printf};
-use crate::launch::job::target::takeover::Ticket;
+use crate::launch::gpu_env::Devices;
+use crate::launch::job::ticket::Ticket;
 use crate::launch::ssh::handover::peermon_executable;
+use crate::launch::ssh::remote_shell;
 
 /// What `peermon hold protocol` prints. A later build that adds a version prints both.
 pub(crate) const PROTOCOL: &str = "peermon-hold-1.";
@@ -44,11 +41,10 @@ fn build_script(wrapper: &str, action: &str, fallback: &str, arguments: &[&[u8]]
     let attempt = format!(
         r#"case $("$peermon" hold protocol </dev/null 2>&1) in (*{PROTOCOL}*) exec {wrapper}"$peermon" hold {action};; esac"#
     );
-    let args = [local_executable.as_os_str().as_bytes()].into_iter().chain(arguments.iter().copied());
-    let args: Vec<String> = args.map(|arg| format!("'{}'", escape_for_printf(arg))).collect();
-    format!(
-        "exec /bin/sh -c 'attempt() {{ {attempt}; }}; for peermon in {EXECUTABLE_LOCATIONS}; do attempt \"$@\"; done; \
-         peermon=$(printf %b \"$0\"); [ \"$(stat -Lc %u \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback}' {}",
-        args.join(" ")
-    )
+    let search = remote_shell::for_each_executable(r#"attempt "$@""#);
+    let script = format!(
+        "attempt() {{ {attempt}; }}; {search}; \
+         peermon=$(printf %b \"$0\"); [ \"$(stat -Lc %u \"$peermon\" 2>&1)\" = {owner} ] && attempt \"$@\"; {fallback}"
+    );
+    remote_shell::command_line(&script, [local_executable.as_os_str().as_bytes()].iter().chain(arguments).copied())
 }

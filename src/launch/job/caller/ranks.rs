@@ -2,9 +2,9 @@
 //!
 //! Each supervisor first takes over its GPUs and enters the directory. No command starts until all have done so.
 
-use std::sync::mpsc::{self, Receiver, Sender};
 use std::{io, thread};
 
+use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::Signal;
 
 use super::labelled::LabelledOutput;
@@ -38,7 +38,7 @@ pub(crate) fn run(
     console: &Console,
 ) -> io::Result<(HostView, Outcome)> {
     let mut hosts: Vec<HostView> = ranks.iter().map(|placed| placed.host.clone()).collect();
-    let ((sender, events), mut jobs) = (mpsc::channel(), Vec::new());
+    let ((sender, events), mut jobs) = (channel::unbounded(), Vec::new());
     let signal_sender = sender.clone();
     signals.forward_to(move |signal| signal_sender.send(Event::Signal(signal)).is_ok());
     for (rank, mut placed) in ranks.into_iter().enumerate() {

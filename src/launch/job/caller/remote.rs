@@ -4,11 +4,11 @@
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::process::{Child, ChildStdin, ChildStdout};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use crossbeam::channel::{self, Receiver, RecvTimeoutError, Sender};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::Pid;
 
@@ -161,8 +161,8 @@ impl RemoteJob {
         let mut ssh = transport::open(ssh, spec.nice)?;
         let pipes = ssh.stdin.take().zip(ssh.stdout.take()).zip(ssh.stderr.take());
         let ((stdin, stdout), mut stderr) = pipes.expect("all three are piped");
-        let ((sender, events), (orders, queued_orders)) = (mpsc::channel(), mpsc::channel());
-        let ((permit_sender, permits), (ssh_done_sender, ssh_done)) = (mpsc::channel(), mpsc::channel());
+        let ((sender, events), (orders, queued_orders)) = (channel::unbounded(), channel::unbounded());
+        let ((permit_sender, permits), (ssh_done_sender, ssh_done)) = (channel::unbounded(), channel::unbounded());
         let Streams { input, is_terminal, output, errors } = streams;
         let (output, errors) = (Arc::new(Mutex::new(output)), Arc::new(Mutex::new(errors)));
         let reader = Reader { events: sender.clone(), permit_sender, output, errors: Arc::clone(&errors) };

@@ -8,10 +8,8 @@ use super::remote::{Notice, Outcome, WARN_AFTER};
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};
 use crate::launch::job::frames::{JobEnd, JobSpec};
+use crate::launch::ssh::command::EXIT_SSH_FAILED;
 use crate::model::HostName;
-
-/// The exit code for a failed connection, as in ssh.
-pub(crate) const CONNECTION_FAILED: i32 = 255;
 
 /// An exit code, and the error to print with it.
 #[derive(Debug)]
@@ -37,7 +35,7 @@ impl JobStatus {
     pub fn from_outcome(outcome: Outcome, host: &HostName, spec: &JobSpec) -> Self {
         let fail = |exit, message: String, hint: &str| Self::from(Failure::new(exit, message, hint));
         let connection_lost =
-            |message: String| Self { code: CONNECTION_FAILED, failure: Some(Failure::new(Exit::Network, message, "")) };
+            |message: String| Self { code: EXIT_SSH_FAILED, failure: Some(Failure::new(Exit::Network, message, "")) };
         let program = spec.command[0].to_string_lossy();
         match outcome {
             Outcome::Ended(JobEnd::Exited(code)) => Self::from(code),
@@ -62,7 +60,7 @@ impl JobStatus {
                 let hint = "upgrade peermon on that host, or copy this executable to ~/.local/bin there";
                 fail(Exit::Failed, format!("found no current peermon on {host}"), hint)
             }
-            Outcome::NotConnected(Some(CONNECTION_FAILED) | None) => connection_lost(format!("ssh to {host} failed")),
+            Outcome::NotConnected(Some(EXIT_SSH_FAILED) | None) => connection_lost(format!("ssh to {host} failed")),
             Outcome::LoginTimedOut => connection_lost(format!("the login to {host} timed out")),
             Outcome::NotConnected(Some(code)) => {
                 let message = format!("ssh exited with status {code} before the job started on {host}");

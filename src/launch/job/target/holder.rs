@@ -14,11 +14,11 @@ use nix::unistd::{setsid, ttyname};
 use serde::{Deserialize, Serialize};
 
 use super::processes::{JobProcesses, Leader, MARKER_VAR};
-use super::takeover::Ticket;
 use crate::client::{Client, DaemonEndpoint, DaemonLocation, DaemonSelector};
 use crate::config::Environment;
 use crate::config::client::read_files;
 use crate::config::seeds::HostAddress;
+use crate::launch::job::ticket::Ticket;
 use crate::model::reservation::{Hold, HoldAnswer};
 use crate::os::clock;
 

@@ -7,11 +7,11 @@ use std::io::{self, PipeWriter, Read, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{env, fs, thread};
 
+use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getsid};
 use serde_bytes::ByteBuf;
@@ -63,8 +63,8 @@ pub(crate) fn supervise() -> io::Result<()> {
         }
     });
     let mut signals = Signals::new([SIGHUP, SIGINT, SIGTERM])?;
-    let (sender, events) = mpsc::channel();
-    let ((stdin, job_input), (input, chunks)) = (io::pipe()?, mpsc::channel());
+    let (sender, events) = channel::unbounded();
+    let ((stdin, job_input), (input, chunks)) = (io::pipe()?, channel::unbounded());
     spawn(&sender, move |events| read_orders(&input, events));
     spawn(&sender, move |_| {
         signals.forever().next();

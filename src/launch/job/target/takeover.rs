@@ -6,51 +6,17 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, io, thread};
 
-use serde::{Deserialize, Serialize};
-
 use super::holder::{self, JobKind};
-use crate::client::{Client, ClientError, DaemonSelector};
+use crate::client::{Client, ClientError};
 use crate::launch::gpu_env::Devices;
-use crate::launch::job::find_daemon::{FindError, HostDaemon};
-use crate::launch::reserve::Grant;
-use crate::model::NodeId;
-use crate::model::reservation::{Hold, HoldAnswer};
+use crate::launch::job::find_daemon::FindError;
+use crate::launch::job::ticket::Ticket;
+use crate::model::reservation::HoldAnswer;
 use crate::os::clock;
 
 /// Covers a restart of the daemon, its grace period and a slow first sample.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(25);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// Describes a grant to the target host.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ticket {
-    #[serde(flatten)]
-    daemon: HostDaemon,
-    pub request: u64,
-    fitting: u32,
-    count: u8,
-    pub devices: u32,
-    by_uuid: bool,
-}
-
-impl Ticket {
-    /// Returns `None` if the grant includes no GPUs.
-    pub fn new(host: NodeId, Grant { claim, devices }: Grant, by_uuid: bool, daemon: &DaemonSelector) -> Option<Self> {
-        let (daemon, request, fitting, count) =
-            (HostDaemon::new(host, daemon), claim.request, claim.fitting, claim.count);
-        (devices != 0).then_some(Self { daemon, request, fitting, count, devices, by_uuid })
-    }
-
-    pub fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("only strings and numbers")
-    }
-
-    /// The request of a job that has not started yet.
-    pub(super) fn hold_request(&self) -> Hold {
-        let Self { request, fitting, count, .. } = *self;
-        Hold { host: self.daemon.host(), request, acceptable_gpus: fitting, count, running_on: 0, age_seconds: 0 }
-    }
-}
 
 /// Why the job must not start.
 #[derive(Debug, thiserror::Error)]

@@ -10,10 +10,10 @@ mod search;
 
 use std::ffi::OsString;
 use std::io::{self, BufRead};
-use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex};
 use std::{mem, thread};
 
+use crossbeam::channel::{self, Sender};
 use nix::sys::signal::Signal;
 
 use super::caller::remote::{Notice, Outcome};
@@ -56,7 +56,7 @@ pub(crate) fn run(
     signals: &SignalRelay,
     console: &'static Console,
 ) -> JobStatus {
-    let ((sender, events), (search_requests, requests)) = (mpsc::channel(), mpsc::channel());
+    let ((sender, events), (search_requests, requests)) = (channel::unbounded(), channel::unbounded());
     let (signal_sender, mut was_interrupted) = (sender.clone(), false);
     signals.forward_to(move |signal| match signal {
         // A second Ctrl-C exits at once. The hosts then end the workers by themselves.

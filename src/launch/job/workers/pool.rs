@@ -1,10 +1,10 @@
 //! The set of workers: starts them, withdraws them and decides what each ending means.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::mpsc::Sender;
 use std::time::Duration;
 use std::{io, thread};
 
+use crossbeam::channel::Sender;
 use nix::sys::signal::Signal;
 
 use super::backoff::{Backoff, MAX_ATTEMPTS, STABLE_AFTER};
@@ -20,7 +20,7 @@ use crate::launch::job::caller::remote::{JobHandle, Notice, Outcome, RemoteJob, 
 use crate::launch::job::caller::status::{JobStatus, io_failure, print_notice};
 use crate::launch::job::find_daemon::HostDaemon;
 use crate::launch::job::frames::{JobEnd, Role, WithdrawalReason};
-use crate::launch::job::target::takeover::Ticket;
+use crate::launch::job::ticket::Ticket;
 use crate::launch::launcher::Connection;
 use crate::launch::reserve::Reserver;
 use crate::model::{HostView, NodeId, Timestamp};

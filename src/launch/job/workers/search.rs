@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
-use std::sync::mpsc::{Receiver, Sender};
+
+use crossbeam::channel::{Receiver, Sender};
 
 use super::Event;
 use super::backoff::Backoff;
@@ -50,10 +51,10 @@ pub(super) fn serve(
         });
         let next_reserver = reserver.successor();
         let search_result = match (result, best) {
-            (Ok(connection), _) => {
+            (Ok(mut connections), _) => {
                 // `--min` applies only until the first worker starts.
                 launcher.query.min = None;
-                SearchResult::Host(Box::new((connection, reserver)))
+                SearchResult::Host(Box::new((connections.remove(0), reserver)))
             }
             (Err(failure), _) if failure.exit == Exit::Success => SearchResult::NotNeeded,
             (Err(failure), Some(host)) if failure.exit == Exit::Network => SearchResult::Unreachable(host, failure),

@@ -1,0 +1,42 @@
+//! The description of a grant that the caller passes to the target host.
+
+use serde::{Deserialize, Serialize};
+
+use super::find_daemon::HostDaemon;
+use crate::client::DaemonSelector;
+use crate::launch::reserve::Grant;
+use crate::model::NodeId;
+use crate::model::reservation::Hold;
+
+/// Describes a grant to the target host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ticket {
+    #[serde(flatten)]
+    pub daemon: HostDaemon,
+    pub request: u64,
+    /// One bit per GPU that would satisfy the request.
+    #[serde(rename = "fitting")]
+    pub acceptable_gpus: u32,
+    pub count: u8,
+    pub devices: u32,
+    pub by_uuid: bool,
+}
+
+impl Ticket {
+    /// Returns `None` if the grant includes no GPUs.
+    pub fn new(host: NodeId, Grant { claim, devices }: Grant, by_uuid: bool, daemon: &DaemonSelector) -> Option<Self> {
+        let (daemon, request, acceptable_gpus, count) =
+            (HostDaemon::new(host, daemon), claim.request, claim.fitting, claim.count);
+        (devices != 0).then_some(Self { daemon, request, acceptable_gpus, count, devices, by_uuid })
+    }
+
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("only strings and numbers")
+    }
+
+    /// The request of a job that has not started yet.
+    pub(super) fn hold_request(&self) -> Hold {
+        let Self { request, acceptable_gpus, count, .. } = *self;
+        Hold { host: self.daemon.host(), request, acceptable_gpus, count, running_on: 0, age_seconds: 0 }
+    }
+}

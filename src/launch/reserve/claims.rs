@@ -1,0 +1,150 @@
+//! Sends a request's claims to the hosts and interprets their answers.
+
+use std::thread;
+use std::time::Duration;
+
+use super::{Grant, Reserver, Round};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::client::{Client, HostTable};
+use crate::model::reservation::lowest_bits;
+use crate::model::{Claim, ClaimAnswer, HostView, NodeId};
+use crate::os::clock;
+use crate::scheduler::placement::Ranked;
+use crate::scheduler::reservation::waiter::{Obstacle, Verdict, WaitLimit};
+
+/// The pause between polls for a host's answer doubles from the first value to the second.
+const POLL_MIN: Duration = Duration::from_millis(1);
+const POLL_MAX: Duration = Duration::from_millis(32);
+
+impl Reserver {
+    /// Orders the eligible hosts for asking: all that seem to have free GPUs, then a shortlist of the busy ones.
+    pub fn order_candidates<'a>(&self, ranked: Vec<&'a HostView>) -> Vec<&'a HostView> {
+        let seems_free = |host: &&HostView| self.gpus.as_ref().is_none_or(|request| request.fits(host) == Some(true));
+        let (mut hosts, busy): (Vec<_>, Vec<_>) = ranked.into_iter().partition(seems_free);
+        let shortlist = self.waiter.shortlist(busy.iter().map(|host| host.id).collect());
+        hosts.extend(busy.into_iter().filter(|host| shortlist.contains(&host.id)));
+        hosts
+    }
+
+    /// Asks `host` for a grant.
+    pub fn request_grant(&mut self, client: &mut Client, host: &HostView, console: &Console) -> Option<Grant> {
+        let matching_slots =
+            self.gpus.as_ref().map_or(Claim::JOB_SLOT, |request| request.clone().including_busy().slot_mask(host));
+        let (claim, mut poll_interval) = (self.waiter.build_claim(clock::now(), host.id, matching_slots), POLL_MIN);
+        loop {
+            let answer = self.send(client, host.id, claim);
+            match self.waiter.interpret(clock::now(), host.id, answer) {
+                Some(Verdict::Granted(devices)) => return Some(Grant { claim, devices }),
+                Some(Verdict::Unreserved) => return self.grant_without_reservation(host, claim, console),
+                Some(Verdict::Blocked(_)) => return None,
+                None if self.connection_error.is_some() => return None,
+                None => thread::sleep(poll_interval),
+            }
+            poll_interval = (poll_interval * 2).min(POLL_MAX);
+        }
+    }
+
+    /// Returns grants and leaves the queues at the selected hosts.
+    pub fn cancel(&mut self, client: &mut Client, is_selected: impl Fn(NodeId) -> bool) {
+        for (host, claim) in self.waiter.cancel(false, is_selected) {
+            self.send(client, host, claim);
+        }
+    }
+
+    /// Whether a host asked in this round may grant the request later.
+    pub fn may_be_granted_later(&self) -> bool {
+        self.waiter.most_promising_host().is_some()
+    }
+
+    /// Explains why this round brought no grant.
+    pub fn refusal_error(&self, table: &HostTable) -> Failure {
+        if let Some(error) = &self.connection_error {
+            return Failure::new(Exit::NoEligibleHost, format_args!("cannot reserve: {error}"), "try again");
+        }
+        let name = |id| table.hosts.iter().find(|host| host.id == id).map_or("a host", |host| host.name.as_str());
+        let (reserved_message, hint) = match (&self.gpus, self.wait_limit) {
+            (None, _) => ("all matching hosts are reserved", ""),
+            (Some(_), WaitLimit::None) => {
+                ("all matching GPUs are reserved or busy", "use --wait to queue; 'peermon gpus' lists reservations")
+            }
+            (Some(_), _) => ("all matching GPUs are reserved or busy", "'peermon gpus' lists reservations"),
+        };
+        let doctor_hint = "run 'peermon doctor' on that host";
+        let (message, hint) = match self.waiter.most_promising_host() {
+            Some((Obstacle::Settling, id)) => (format!("{} is not ready to reserve GPUs", name(id)), doctor_hint),
+            Some((Obstacle::Silent, id)) => (format!("{} does not answer reservation requests", name(id)), doctor_hint),
+            Some((Obstacle::Queued(ahead), id)) if self.wait_limit != WaitLimit::None => {
+                (format!("{reserved_message} (queue position {} on {})", ahead + 1, name(id)), hint)
+            }
+            Some((Obstacle::Queued(_), _)) | None => (reserved_message.to_owned(), hint),
+        };
+        Failure::new(Exit::NoEligibleHost, message, hint)
+    }
+
+    /// Takes enough hosts or none, so that two competing requests cannot deadlock.
+    ///
+    /// They could still take a part each in every round. Under contention they therefore ask in the same order, and stop
+    /// as soon as the remaining hosts are too few.
+    pub fn reserve_all(
+        &mut self,
+        Round { client, table, ranking }: &mut Round<'_>,
+        is_enough: impl Fn(&[Ranked<'_>]) -> bool,
+        console: &Console,
+    ) -> Result<Vec<(NodeId, Grant)>, Failure> {
+        let (mut reserved, mut grants) = (Vec::<Ranked<'_>>::new(), Vec::new());
+        let ranked = |host: &HostView| ranking.eligible.iter().find(|ranked| ranked.host.id == host.id).copied();
+        let mut hosts: Vec<_> =
+            self.order_candidates(ranking.best(usize::MAX)).into_iter().filter_map(ranked).collect();
+        if self.is_contended {
+            hosts.sort_by_key(|ranked| ranked.host.id);
+        }
+        let mut remaining = &hosts[..];
+        while let [next, rest @ ..] = remaining {
+            remaining = rest;
+            let Some(grant) = self.request_grant(client, next.host, console) else {
+                if self.is_contended && !is_enough(&[&reserved[..], remaining].concat()) {
+                    break;
+                }
+                continue;
+            };
+            grants.push((next.host.id, grant));
+            reserved.push(*next);
+            if is_enough(&reserved) {
+                self.cancel(client, |host| grants.iter().all(|(id, _)| *id != host));
+                return Ok(grants);
+            }
+        }
+        if !reserved.is_empty() {
+            self.is_contended = true;
+            self.waiter.wait_for_slow_hosts();
+        }
+        let is_unused = |host| reserved.iter().chain(remaining).any(|ranked| ranked.host.id == host);
+        for (host, claim) in self.waiter.cancel(true, is_unused) {
+            self.send(client, host, claim);
+        }
+        Err(self.refusal_error(table))
+    }
+
+    pub(super) fn send(&mut self, client: &mut Client, host: NodeId, claim: Claim) -> Option<ClaimAnswer> {
+        match &self.connection_error {
+            // The first release has no reservations at all.
+            Some(error) => error.is_from_older_daemon().then_some(ClaimAnswer::Open),
+            None => client.claim(host, claim).unwrap_or_else(|error| {
+                self.connection_error = Some(error);
+                self.send(client, host, claim)
+            }),
+        }
+    }
+
+    /// Chooses from the host's metrics if an older daemon makes no reservation.
+    fn grant_without_reservation(&self, host: &HostView, claim: Claim, console: &Console) -> Option<Grant> {
+        let devices = self.gpus.as_ref().map(|request| lowest_bits(request.slot_mask(host), claim.count));
+        if devices.is_some_and(|devices| devices.count_ones() < u32::from(claim.count)) {
+            return None;
+        }
+        console
+            .warn(format_args!("an older daemon made no reservation on {}; other jobs may start there too", host.name));
+        Some(Grant { claim, devices: devices.unwrap_or(0) })
+    }
+}

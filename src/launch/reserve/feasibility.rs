@@ -1,0 +1,80 @@
+//! Detects a request that no known host could ever satisfy.
+
+use std::time::Duration;
+
+use super::{Purpose, Reserver};
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::HostQuery;
+use crate::client::HostTable;
+use crate::facts::{Gpus, gpu_inventory};
+use crate::model::HostView;
+use crate::os::clock;
+use crate::scheduler::reservation::waiter::WaitLimit;
+
+/// A daemon that has run for fewer seconds may not know all hosts yet.
+const JOIN_GRACE_SECONDS: u64 = 5;
+
+/// A host whose GPUs are unknown is assumed to match for this long, in case its sensor is starting.
+const SENSOR_STARTUP_GRACE: Duration = Duration::from_secs(15);
+
+impl Reserver {
+    pub(super) fn has_hardware(&self, host: &HostView) -> Option<bool> {
+        self.gpus.as_ref().map_or(Some(true), |request| request.clone().including_busy().fits(host))
+    }
+
+    /// Fails or warns, once, if no known host could ever satisfy the request.
+    pub(super) fn check_feasible(
+        &mut self,
+        query: &HostQuery,
+        table: &HostTable,
+        console: &Console,
+    ) -> Result<(), Failure> {
+        if self.is_feasibility_known || self.gpus.is_none() && !matches!(self.purpose, Purpose::Job | Purpose::Worker) {
+            return Ok(());
+        }
+        let candidate_hosts = || table.hosts.iter().filter(|host| !host.collector && query.could_match(host, table));
+        let capable_count = candidate_hosts().filter(|host| self.has_hardware(host) == Some(true)).count();
+        self.is_feasibility_known = capable_count >= self.host_count;
+        let will_wait = self.wait_limit != WaitLimit::None;
+        let awaits_sensor = self.gpus.is_some()
+            && clock::now().since(self.started) < SENSOR_STARTUP_GRACE
+            && candidate_hosts().any(|host| Gpus::from_host(host).is_none());
+        if self.is_feasibility_known || will_wait && (table.up_seconds < JOIN_GRACE_SECONDS || awaits_sensor) {
+            return Ok(());
+        }
+        self.is_feasibility_known = true;
+        let (message, hint) = match self.gpus.as_ref().filter(|_| candidate_hosts().next().is_some()) {
+            _ if capable_count > 0 => (
+                format!("-n {}: only {capable_count} of the known hosts can satisfy this request", self.host_count),
+                "'peermon query --all' lists the hosts",
+            ),
+            Some(request) => match gpu_inventory(candidate_hosts()) {
+                inventory if inventory.is_empty() => (
+                    format!("no host can satisfy --gpu {request}: no matching host reports a GPU"),
+                    "run 'peermon doctor' on a host that has one",
+                ),
+                inventory => {
+                    let same_host_note = if request.count > 1 { ": all GPUs must be on one host" } else { "" };
+                    (
+                        format!("no host can satisfy --gpu {request}{same_host_note} (known GPUs: {inventory})"),
+                        "'peermon gpus' lists them by host",
+                    )
+                }
+            },
+            None => {
+                let largest =
+                    |size: fn(&HostView) -> Option<u32>| table.hosts.iter().filter_map(size).max().unwrap_or(0);
+                let (cores, gib) = (largest(|host| host.cores), largest(|host| host.memory_total_mib) >> 10);
+                let summary =
+                    format!("known hosts: {}, with up to {cores} cores and {gib}G of memory", table.hosts.len());
+                (format!("no host can satisfy this request ({summary})"), "'peermon query --all' lists the hosts")
+            }
+        };
+        if !will_wait || self.purpose == Purpose::Job {
+            return Err(Failure::new(Exit::NoEligibleHost, message, hint));
+        }
+        console.warn(message);
+        Ok(())
+    }
+}

@@ -1,0 +1,281 @@
+//! The reservation loop of `run`, `workers`, `smarterSSH` and `--wait`.
+//!
+//! [`Reserver::acquire`] repeats a [`Round`] until it succeeds: it fetches and ranks the hosts, lets the caller claim some,
+//! reports progress and sleeps. `claims` talks to the hosts, and `feasibility` rejects a request that can never succeed.
+
+mod claims;
+mod feasibility;
+
+use std::thread;
+use std::time::Duration;
+
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::{HostQuery, TableReply};
+use crate::client::notifications::Subscription;
+use crate::client::{Client, ClientError, HostTable};
+use crate::config::values::WaitTime;
+use crate::facts::GpuRequest;
+use crate::model::reservation::{RequestId, Topic};
+use crate::model::{Claim, NodeId, Timestamp};
+use crate::os::{clock, entropy};
+use crate::scheduler::placement::{Ranked, Ranking};
+use crate::scheduler::reservation::waiter::{Obstacle, WaitLimit, Waiter};
+
+/// Minimum time between two progress messages.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long a job waits for a daemon that does not answer at first. Without it, a restart would fail most of a sweep.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
+const RESTART_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Converts the value of `--wait [TIME]`.
+pub(crate) fn to_wait_limit(wait: Option<Option<WaitTime>>) -> WaitLimit {
+    match wait {
+        None => WaitLimit::None,
+        Some(None) => WaitLimit::Forever,
+        Some(Some(WaitTime(limit))) => WaitLimit::For(limit),
+    }
+}
+
+/// What the reservation is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// The user starts the work, so there will be no holder.
+    Listing,
+    /// An ssh session.
+    Session,
+    /// A job of `peermon run`. It waits by default, so an impossible request is an error, and without GPUs it queues only
+    /// if no host is eligible at first.
+    Job,
+    /// A worker of `peermon workers`. It may wait for days, so it queues only for GPUs.
+    Worker,
+}
+
+/// Permission to start on a host.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Grant {
+    pub claim: Claim,
+    /// One bit per GPU.
+    pub devices: u32,
+}
+
+/// One attempt to obtain hosts.
+pub(crate) struct Round<'a> {
+    pub client: &'a mut Client,
+    pub table: &'a HostTable,
+    pub ranking: Ranking<'a>,
+}
+
+/// One command's request, from the first claim to the last.
+#[derive(Debug)]
+pub(crate) struct Reserver {
+    waiter: Waiter,
+    topic: Topic,
+    gpus: Option<GpuRequest>,
+    wait_limit: WaitLimit,
+    purpose: Purpose,
+    /// The number of hosts that a job needs.
+    host_count: usize,
+    started: Timestamp,
+    has_waited: bool,
+    /// Whether a round has brought some hosts, but too few.
+    is_contended: bool,
+    is_feasibility_known: bool,
+    /// Why this round's connection is unusable. After a timeout its next reply could belong to an earlier claim.
+    connection_error: Option<ClientError>,
+    subscription: Option<Subscription>,
+    last_progress: Option<(Timestamp, String)>,
+    /// The grants that `wait_for_hosts` obtained.
+    grants: Vec<(NodeId, Grant)>,
+}
+
+impl Reserver {
+    pub fn new(gpus: Option<&GpuRequest>, wait_limit: WaitLimit, purpose: Purpose) -> Self {
+        let expects_holder = gpus.is_some() && purpose != Purpose::Listing;
+        let id = RequestId { expects_holder, waiter: entropy::random_u64() as u32, attempt: 0 };
+        let count = gpus.map_or(1, |request| u8::try_from(request.count).unwrap_or(u8::MAX));
+        let started = clock::now();
+        Self {
+            waiter: Waiter::new(started, id, count, wait_limit),
+            topic: Topic::Waiter(id.waiter),
+            gpus: gpus.cloned(),
+            wait_limit,
+            purpose,
+            host_count: 1,
+            started,
+            has_waited: false,
+            is_contended: false,
+            is_feasibility_known: false,
+            connection_error: None,
+            subscription: None,
+            last_progress: None,
+            grants: Vec::new(),
+        }
+    }
+
+    /// Requests this many hosts at once.
+    pub fn with_host_count(self, host_count: usize) -> Self {
+        Self { host_count, ..self }
+    }
+
+    pub fn host_count(&self) -> usize {
+        self.host_count
+    }
+
+    /// A further request of the same kind. It repeats no warnings, and outlasts a restart of the daemon from the start.
+    pub fn successor(&mut self) -> Self {
+        self.subscription = None;
+        let fresh = Self::new(self.gpus.as_ref(), self.wait_limit, self.purpose);
+        Self { has_waited: true, is_feasibility_known: true, last_progress: self.last_progress.take(), ..fresh }
+    }
+
+    /// Whether a host has to agree before the work starts.
+    pub fn needs_grant(&self) -> bool {
+        let should_queue = match self.purpose {
+            Purpose::Listing | Purpose::Session => true,
+            Purpose::Job => self.has_waited,
+            Purpose::Worker => false,
+        };
+        self.gpus.is_some() || self.wait_limit != WaitLimit::None && should_queue
+    }
+
+    /// Whether this is the first round.
+    pub fn is_first_round(&self) -> bool {
+        !self.has_waited
+    }
+
+    /// Calls `attempt` with a new ranking until it succeeds, fails permanently or the wait limit is reached. Also returns the
+    /// last round's table, which predates its grants.
+    pub fn acquire<T>(
+        &mut self,
+        query: &HostQuery,
+        console: &Console,
+        mut attempt: impl FnMut(&mut Self, &mut Round<'_>) -> Result<T, Failure>,
+    ) -> Result<(T, TableReply), Failure> {
+        // Gossip lags behind releases, so hosts whose GPUs look taken are asked too.
+        let query = query.clone().including_busy_gpus();
+        loop {
+            let TableReply { mut client, table, .. } = self.begin_round(&query, console)?;
+            let mut round = Round { client: &mut client, table: &table, ranking: query.rank(&table) };
+            match attempt(self, &mut round) {
+                Ok(value) => return Ok((value, TableReply { client, table, warnings: Vec::new() })),
+                Err(failure) => self.end_round(&query, &mut round, failure, console)?,
+            }
+        }
+    }
+
+    /// Starts a round by fetching the table. Once waiting has begun, it outlasts a restart of the daemon.
+    fn begin_round(&mut self, query: &HostQuery, console: &Console) -> Result<TableReply, Failure> {
+        self.connection_error = None;
+        loop {
+            match if self.has_waited { query.fetch() } else { query.fetch_and_warn(console) } {
+                Ok(reply) => return self.check_feasible(query, &reply.table, console).map(|()| reply),
+                // This includes an unknown label in `--where`: a restarted daemon knows no labels at first.
+                Err(failure) if self.has_waited => self.wait_for_next_round(query, failure, console)?,
+                Err(failure)
+                    if failure.exit == Exit::NoDaemon && clock::now().since(self.started) < self.restart_timeout() =>
+                {
+                    self.report_progress(failure.message, console);
+                    thread::sleep(RESTART_POLL_INTERVAL);
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+    }
+
+    fn restart_timeout(&self) -> Duration {
+        match (self.purpose, self.wait_limit) {
+            (Purpose::Job, WaitLimit::Forever) => RESTART_TIMEOUT,
+            (Purpose::Job, WaitLimit::For(limit)) => limit.min(RESTART_TIMEOUT),
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Prints why the request is waiting, if the reason has changed.
+    fn report_progress(&mut self, reason: String, console: &Console) {
+        let now = clock::now();
+        if self.last_progress.as_ref().is_none_or(|(reported_at, last_reason)| {
+            *last_reason != reason && now.since(*reported_at) >= PROGRESS_INTERVAL
+        }) {
+            console.info(format_args!("waiting: {reason}"));
+            self.last_progress = Some((now, reason));
+        }
+    }
+
+    /// Ends a round that failed with `failure`. Sleeps until the next round, or returns the error if there will be none.
+    fn end_round(
+        &mut self,
+        query: &HostQuery,
+        Round { client, ranking, .. }: &mut Round<'_>,
+        failure: Failure,
+        console: &Console,
+    ) -> Result<(), Failure> {
+        let is_retryable = matches!(failure.exit, Exit::NoEligibleHost | Exit::Partial);
+        if is_retryable && self.wait_limit != WaitLimit::None && self.purpose != Purpose::Worker {
+            let filtered_out = ranking.filtered_out().filter(|host| self.has_hardware(host) == Some(true));
+            for host in self.waiter.shortlist(filtered_out.map(|host| host.id).collect()) {
+                let claim = self.waiter.build_claim(clock::now(), host, 0);
+                // The first call may only collect the previous round's answer.
+                self.send(client, host, claim).and_then(|_| self.send(client, host, claim));
+            }
+        }
+        let result = if is_retryable { self.wait_for_next_round(query, failure, console) } else { Err(failure) };
+        result.inspect_err(|_| self.cancel(client, |_| true))
+    }
+
+    /// Waits until at least `host_count` hosts have agreed and `missing_cpus` returns zero, and limits `query` to them.
+    /// The returned table predates the grants, so it does not show them as taken.
+    pub fn wait_for_hosts(
+        &mut self,
+        query: &mut HostQuery,
+        host_count: usize,
+        missing_cpus: impl Fn(&[Ranked<'_>]) -> u32,
+        console: &Console,
+    ) -> Result<TableReply, Failure> {
+        let min_hosts = query.min.map_or(1, |min| min.0 as usize).max(host_count);
+        let is_enough = |hosts: &[Ranked<'_>]| hosts.len() >= min_hosts && missing_cpus(hosts) == 0;
+        let (grants, reply) = self.acquire(query, console, |reserver, round| {
+            query.check_all_hosts(&round.ranking, round.table, host_count)?;
+            if let shortfall @ 1.. = missing_cpus(&round.ranking.eligible) {
+                let requested = missing_cpus(&[]);
+                let message = format!("{} of {requested} CPUs are eligible", requested.saturating_sub(shortfall));
+                let hint = "run with --explain and without --wait to see why";
+                return Err(Failure::new(Exit::NoEligibleHost, message, hint));
+            }
+            reserver.reserve_all(round, is_enough, console)
+        })?;
+        *query = query.clone().including_busy_gpus();
+        query.limit_to(grants.iter().map(|(host, _)| *host).collect());
+        self.grants = grants;
+        Ok(reply)
+    }
+
+    /// The slot mask of the GPUs that [`Self::wait_for_hosts`] reserved on `host`.
+    pub fn granted_gpus(&self, host: NodeId) -> u32 {
+        let grant = self.grants.iter().find(|(id, _)| *id == host && self.gpus.is_some());
+        grant.map_or(0, |(_, grant)| grant.devices)
+    }
+
+    /// Sleeps until the next round or a wake-up, or returns `failure` if the time is up.
+    fn wait_for_next_round(&mut self, query: &HostQuery, failure: Failure, console: &Console) -> Result<(), Failure> {
+        let now = clock::now();
+        let is_brief = matches!(self.waiter.most_promising_host(), Some((Obstacle::Settling | Obstacle::Silent, _)))
+            && now.since(self.started) < PROGRESS_INTERVAL;
+        let Some(delay) = self.waiter.end_round(now) else {
+            let WaitLimit::For(limit) = self.wait_limit else { return Err(failure) };
+            return Err(Failure { message: format!("timed out after {limit:?}: {}", failure.message), ..failure });
+        };
+        self.has_waited = true;
+        if !is_brief && self.wait_limit != WaitLimit::None {
+            self.report_progress(failure.message, console);
+        }
+        let open = || Subscription::open(&query.daemon, &query.settings.environment, self.topic).ok();
+        let subscription = self.subscription.take().or_else(open);
+        self.subscription = subscription.and_then(|mut events| events.wait(delay).is_ok().then_some(events));
+        if self.subscription.is_none() {
+            thread::sleep(now.after(delay).since(clock::now()));
+        }
+        Ok(())
+    }
+}
