@@ -1,8 +1,6 @@
-//! The layout of `peermon --help`: commands grouped by task, then examples.
+//! The layout of `--help`: commands grouped by task, and examples.
 
 use clap::Command;
-
-use super::manual;
 
 /// Headings and their commands, in display order. All other commands appear under [`ADMINISTRATION`].
 const GROUPS: [(&str, &[&str]); 3] = [
@@ -12,6 +10,19 @@ const GROUPS: [(&str, &[&str]); 3] = [
 ];
 
 const ADMINISTRATION: &str = "Administration";
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon daemon --user --detach", "Start a daemon without root"),
+    ("peermon query -n 3 --mem-free 8G", "List the best three hosts with 8 GiB of free memory"),
+    ("peermon ssh", "Log in to the best host"),
+    ("peermon run --gpu 1 -- python train.py", "Run a job on the next free GPU"),
+];
+
+/// Formats pairs of a command line and its description. The man pages take their examples from this text.
+pub(super) fn examples(examples: &[(&str, &str)]) -> String {
+    let entries = examples.iter().flat_map(|&(command, description)| ["\n  ", command, "\n          ", description]);
+    ["Examples:"].into_iter().chain(entries).collect()
+}
 
 /// Replaces clap's flat list of subcommands with the grouped one.
 pub(super) fn with_grouped_help(command: Command) -> Command {
@@ -31,6 +42,6 @@ pub(super) fn with_grouped_help(command: Command) -> Command {
     command.help_template(template).after_help(format!(
         "Use 'peermon COMMAND -h' for a command's common options and '--help' for all.\n\
          Options without a command start the daemon, as in 'peermon -p 1288'.\n\n{}",
-        manual::examples("peermon")
+        examples(EXAMPLES)
     ))
 }

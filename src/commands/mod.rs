@@ -1,7 +1,7 @@
 //! The subcommands and their dispatch.
 //!
-//! Each command has a directory with its arguments (`args.rs`), handler (`mod.rs`) and manual text (`manual.rs`). Man
-//! pages and completions are generated from them.
+//! Each command has a directory with its arguments and examples (`args.rs`) and its handler (`mod.rs`). Completions
+//! are generated from the arguments, and man pages from the arguments and the text in `packaging/man/src`.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_macros,
@@ -25,7 +25,6 @@ mod invite;
 pub mod invocation;
 mod join;
 mod keygen;
-pub mod manual;
 mod mpigen;
 mod net;
 mod query;
@@ -52,6 +51,7 @@ pub use crate::cli::console::{Console, install_panic_hook};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::usage;
 use crate::commands::invocation::Invocation;
+pub use crate::dashboard::tui::screen::KEYS as TOP_KEYS;
 use args::Command;
 use query::monitoring;
 

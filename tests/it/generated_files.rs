@@ -6,13 +6,12 @@ use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use clap_mangen::Man;
 use peermon::commands::invocation::Program;
-use peermon::commands::manual::{self, Page};
 use peermon::config::FileSettings;
 use peermon::facts::{FIELDS, Field, Unit, Value};
 
 use crate::completion_files;
+use crate::man_pages::{self, man_page};
 use crate::rows::{host, with_all_facts, without_metrics};
 
 /// Set to 1 to regenerate the files.
@@ -36,8 +35,11 @@ fn man_pages_are_up_to_date() {
         }
         pages.insert(format!("{}.1", program.name()), man_page(command, program.name()));
     }
-    let manual_pages: Vec<String> = manual::PAGES.iter().map(|page| format!("{}.1", page.name)).collect();
-    assert_eq!(pages.len(), manual_pages.len(), "{manual_pages:?} describe {:?}", pages.keys());
+    let sources = file_paths(&man_pages::source_dir());
+    let has_page =
+        |source: &&PathBuf| pages.contains_key(source.with_extension("1").file_name().unwrap().to_str().unwrap());
+    let unused: Vec<&PathBuf> = sources.iter().filter(|source| !has_page(source)).collect();
+    assert!(unused.is_empty(), "these files describe no command: {unused:?}");
     check_files("packaging/man", &pages);
 }
 
@@ -52,7 +54,7 @@ fn completions_are_up_to_date() {
 
 #[test]
 fn daemon_man_page_lists_every_setting() {
-    let page = manual::page("peermon-daemon").unwrap();
+    let page = man_pages::Page::read("peermon-daemon", &Program::Peermon.command());
     let settings = page.sections.iter().find(|section| section.title == "SETTINGS").unwrap();
     for (table, key) in FileSettings::keys() {
         let tag = if table.is_empty() { key.to_owned() } else { format!("[{table}]") };
@@ -131,6 +133,11 @@ fn list_files_recursively(dir: &Path) -> Vec<PathBuf> {
     entries.flat_map(|path| if path.is_dir() { list_files_recursively(&path) } else { vec![path] }).collect()
 }
 
+/// The files directly in `dir`.
+fn file_paths(dir: &Path) -> Vec<PathBuf> {
+    fs::read_dir(dir).unwrap().map(|item| item.unwrap().path()).filter(|path| !path.is_dir()).collect()
+}
+
 fn should_bless() -> bool {
     env::var_os(BLESS).is_some_and(|value| value == "1")
 }
@@ -145,7 +152,7 @@ fn check_files(dir: &str, files: &BTreeMap<String, String>) {
             fs::write(dir.join(name), text).unwrap();
         }
     }
-    let existing: Vec<PathBuf> = fs::read_dir(&dir).unwrap().map(|item| item.unwrap().path()).collect();
+    let existing = file_paths(&dir);
     let stray: Vec<&PathBuf> =
         existing.iter().filter(|path| !files.contains_key(path.file_name().unwrap().to_str().unwrap())).collect();
     assert!(stray.is_empty(), "these files are no longer generated: {stray:?}");
@@ -155,58 +162,4 @@ fn check_files(dir: &str, files: &BTreeMap<String, String>) {
         .map(|(name, _)| name)
         .collect();
     assert!(outdated.is_empty(), "{outdated:?} are out of date: run {BLESS}=1 cargo test generated_files");
-}
-
-/// Renders the man page of one command from its clap definition and its text in src/commands/manual.
-fn man_page(command: clap::Command, name: &str) -> String {
-    let page = manual::page(name).unwrap_or_else(|| panic!("src/commands/manual has no page {name}"));
-    let mut usage = command.clone();
-    let usage = usage.render_usage().to_string();
-    let usage = usage.strip_prefix("Usage: ").expect("clap's usage").to_owned();
-    let (has_options, has_subcommands) = (command.get_arguments().next().is_some(), command.has_subcommands());
-    let version = env!("CARGO_PKG_VERSION");
-    let man = Man::new(command).title(name).source(format!("peermon {version}")).manual("peermon");
-    let mut text = Vec::new();
-    man.render_title(&mut text).unwrap();
-    man.render_name_section(&mut text).unwrap();
-    text.extend(format!(".SH SYNOPSIS\n{}\n", escape_roff(&usage)).into_bytes());
-    man.render_description_section(&mut text).unwrap();
-    for paragraph in page.description {
-        text.extend(format!(".PP\n{}\n", escape_roff(paragraph)).into_bytes());
-    }
-    if has_options {
-        man.render_options_section(&mut text).unwrap();
-    }
-    if has_subcommands {
-        man.render_subcommands_section(&mut text).unwrap();
-    }
-    text.extend(render_sections(page).into_bytes());
-    String::from_utf8(text).unwrap()
-}
-
-fn render_sections(page: &Page) -> String {
-    let mut text = String::new();
-    for section in page.sections {
-        text += &format!(".SH \"{}\"\n", section.title);
-        for (tag, description) in section.items {
-            text += &format!(".TP\n\\fB{}\\fR\n{}\n", escape_roff(tag), escape_roff(description));
-        }
-    }
-    if !page.see_also.is_empty() {
-        let pages: Vec<String> = page.see_also.iter().map(|page| bold_name(page)).collect();
-        text += &format!(".SH \"SEE ALSO\"\n{}\n", pages.join(", "));
-    }
-    text
-}
-
-/// Formats `name(1)` with the name in bold.
-fn bold_name(page: &str) -> String {
-    let (name, section) = page.split_once('(').expect("name(section)");
-    format!("\\fB{}\\fR({section}", escape_roff(name))
-}
-
-/// Escapes `text` for roff. Hyphens become literal minus signs, which are not line break points.
-fn escape_roff(text: &str) -> String {
-    let escaped = text.replace('\\', "\\e").replace('-', "\\-");
-    if escaped.starts_with(['.', '\'']) { format!("\\&{escaped}") } else { escaped }
 }

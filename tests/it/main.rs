@@ -28,6 +28,7 @@ mod invite;
 mod keygen;
 mod layering;
 mod legacy_python_call;
+mod man_pages;
 mod mpigen;
 mod msrv;
 mod notices;

@@ -33,8 +33,8 @@ fn check_contains(text: &str, parts: &[&str]) {
 /// Lists the file names in the project directory `path`.
 fn project_file_names(path: &str) -> Vec<String> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
-    let entries = fs::read_dir(dir).into_iter().flatten();
-    entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    let entries = fs::read_dir(dir).into_iter().flatten().map(Result::unwrap);
+    entries.filter(|entry| entry.path().is_file()).map(|entry| entry.file_name().into_string().unwrap()).collect()
 }
 
 #[test]

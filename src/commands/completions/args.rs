@@ -2,11 +2,19 @@
 
 use clap::{Args, ValueEnum};
 
-use crate::commands::manual;
+use crate::commands::help;
+
+const EXAMPLES: &[(&str, &str)] = &[
+    (
+        "source <(peermon completions bash)",
+        "Add this to ~/.bashrc; for zsh, add the equivalent to ~/.zshrc after compinit",
+    ),
+    ("peermon completions fish >~/.config/fish/conf.d/peermon.fish", "Install completions for fish"),
+];
 
 /// `peermon completions`
 #[derive(Clone, Copy, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-completions"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct CompletionsArgs {
     /// Generate completions for this shell
     #[arg(value_name = "SHELL", value_enum)]

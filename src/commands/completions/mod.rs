@@ -1,7 +1,6 @@
 //! `peermon completions`: prints the embedded completion scripts, for installations that lack the files.
 
 pub mod args;
-pub mod manual;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};

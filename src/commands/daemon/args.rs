@@ -1,17 +1,24 @@
 //! Arguments of `peermon daemon`.
 
 use crate::client::Port;
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::values::{Interval, LogLevel, MaxDatagram, NetworkName};
 use crate::model::{HostName, Label};
 use clap::{ArgAction, Args};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon daemon", "Run the system daemon, configured in /etc/peermon (as root)"),
+    ("peermon daemon -p 1288 -c", "Collect data without accepting work, for example on a DNS server"),
+    ("peermon daemon --user --detach", "Run a private network in the background"),
+    ("peermon daemon --check && systemctl restart peermon", "Restart only if the configuration is valid"),
+];
+
 /// `peermon daemon`
 #[derive(Debug, Args)]
 #[command(version, display_name = "peermon", disable_version_flag = true)]
-#[command(after_long_help = manual::examples("peermon-daemon"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct DaemonArgs {
     /// Listen for gossip on this UDP port; PORT+1 is used too [default: 1288]
     #[arg(short, long, value_name = "PORT", allow_hyphen_values = true)]

@@ -2,7 +2,6 @@
 
 pub mod args;
 mod detach;
-pub mod manual;
 
 use std::env;
 use std::io;

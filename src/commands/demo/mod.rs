@@ -2,7 +2,6 @@
 
 pub mod args;
 mod fleet;
-pub mod manual;
 mod simulated_host;
 
 use std::borrow::Cow;

@@ -6,10 +6,30 @@ use clap::{Args, ValueEnum};
 use ipnet::IpNet;
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::values::{Count, Percent, Timeout, Ttl};
 use crate::dns::Zone;
 use crate::model::NetworkList;
+
+const EXAMPLES: &[(&str, &str)] = &[
+    (
+        "peermon dns-update --zone cs.example.edu --n 5",
+        "Point peermon.cs.example.edu at the five best hosts, using the local name server",
+    ),
+    (
+        "peermon dns-update --zone cs.example.edu --name cslab --key-file /etc/peermon/dns.key",
+        "Update cslab.cs.example.edu with a TSIG key",
+    ),
+    (
+        "peermon dns-update --zone cs.example.edu --server ns1.example.edu --key-file dns.key --dry-run | nsupdate -k dns.key",
+        "Send the update through nsupdate",
+    ),
+    ("peermon dns-update --zone cs.example.edu --dry-run --explain", "Preview the update and explain the ranking"),
+    (
+        "* * * * * /usr/local/bin/peermon dns-update --zone cs.example.edu --n 5",
+        "Run every minute from a crontab; cron needs the full path",
+    ),
+];
 
 /// `--family`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -26,7 +46,7 @@ pub enum FamilyArg {
 
 /// `peermon dns-update`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-dns-update"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct DnsUpdateArgs {
     /// Update a name in ZONE
     #[arg(long, value_name = "ZONE")]

@@ -4,7 +4,6 @@
 pub mod args;
 mod hints;
 mod key;
-pub mod manual;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

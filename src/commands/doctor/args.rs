@@ -3,11 +3,20 @@
 use clap::Args;
 
 use crate::cli::args::ClientArgs;
-use crate::commands::manual;
+use crate::commands::help;
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon doctor", "Check this host"),
+    ("sudo peermon doctor", "Also identify processes and firewall rules"),
+    (
+        "peermon doctor --json | jq '.checks[] | select(.verdict != \"ok\")'",
+        "Print the checks that did not pass, as JSON",
+    ),
+];
 
 /// `peermon doctor`
 #[derive(Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-doctor"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct DoctorArgs {
     /// Print the results as one JSON object
     #[arg(long)]

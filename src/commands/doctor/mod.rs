@@ -1,7 +1,6 @@
 //! `peermon doctor`: diagnoses the local daemon and its network.
 
 pub mod args;
-pub mod manual;
 
 use crate::admin::doctor::{self, Report};
 use crate::cli::console::Console;

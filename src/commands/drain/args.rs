@@ -3,11 +3,22 @@
 use clap::Args;
 
 use crate::cli::args::ClientArgs;
-use crate::commands::manual;
+use crate::commands::help;
+
+const DRAIN_EXAMPLES: &[(&str, &str)] = &[
+    ("sudo peermon drain \"new disk\" --until 18:00", "Drain this host until 18:00"),
+    ("peermon drain 'node[1-3,7]' --reason exam --until 'tomorrow 08:00'", "Drain four hosts overnight"),
+    ("peermon drain --list", "List drained hosts"),
+];
+
+const UNDRAIN_EXAMPLES: &[(&str, &str)] = &[
+    ("sudo peermon undrain", "Return this host to service"),
+    ("peermon undrain 'node[1-3,7]'", "Return four hosts to service"),
+];
 
 /// `peermon drain`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-drain"))]
+#[command(after_long_help = help::examples(DRAIN_EXAMPLES))]
 #[command(override_usage = "peermon drain [OPTIONS] [HOSTS]... [REASON]")]
 pub struct DrainArgs {
     /// Hosts such as node7 or 'node[1-3]' [default: this host]. Without --reason, the last argument is the reason
@@ -32,7 +43,7 @@ pub struct DrainArgs {
 
 /// `peermon undrain`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-undrain"))]
+#[command(after_long_help = help::examples(UNDRAIN_EXAMPLES))]
 pub struct UndrainArgs {
     /// Hosts such as node7, root@node7 or 'node[1-3]' [default: this host]
     #[arg(value_name = "HOSTS")]

@@ -2,7 +2,6 @@
 
 pub mod args;
 mod list;
-pub mod manual;
 mod remote;
 mod targets;
 

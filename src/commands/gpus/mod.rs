@@ -1,7 +1,6 @@
 //! `peermon gpus`: lists one GPU per line.
 
 pub mod args;
-pub mod manual;
 
 use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;

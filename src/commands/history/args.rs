@@ -3,8 +3,20 @@
 use clap::{Args, ValueEnum};
 
 use crate::cli::args::ClientArgs;
-use crate::commands::manual;
+use crate::commands::help;
 use crate::scheduler::placement::HostPattern;
+
+const HISTORY_EXAMPLES: &[(&str, &str)] = &[
+    ("peermon history node7", "Show the last 24 hours of node7"),
+    ("peermon history node7 --since 10m", "Show the last ten minutes in detail"),
+    ("peermon query --at 03:10", "Show all hosts as they were at 03:10"),
+    ("peermon history node7 --csv --field load", "Export the load as CSV"),
+];
+
+const EVENTS_EXAMPLES: &[(&str, &str)] = &[
+    ("peermon events", "List the events of the last 24 hours"),
+    ("peermon events --since 22:00", "List the events since 22:00"),
+];
 
 /// `--field`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -21,7 +33,7 @@ pub enum HistoryField {
 
 /// `peermon history`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-history"))]
+#[command(after_long_help = help::examples(HISTORY_EXAMPLES))]
 pub struct HistoryArgs {
     /// Host name or IP address
     #[arg(value_name = "HOST")]
@@ -45,7 +57,7 @@ pub struct HistoryArgs {
 
 /// `peermon events`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-events"))]
+#[command(after_long_help = help::examples(EVENTS_EXAMPLES))]
 pub struct EventsArgs {
     /// Start at TIME, such as 3h (ago), 03:00 or 'yesterday 22:00'
     #[arg(long, value_name = "TIME")]

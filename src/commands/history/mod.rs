@@ -1,7 +1,6 @@
 //! `peermon history`, `peermon events` and `peermon query --at`.
 
 pub mod args;
-pub mod manual;
 
 use std::env;
 

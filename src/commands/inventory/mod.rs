@@ -1,7 +1,6 @@
 //! `peermon inventory`, which Ansible calls as `peermon-inventory`.
 
 pub mod args;
-pub mod manual;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};

@@ -7,12 +7,24 @@ use clap::Args;
 use crate::cli::args::ClientArgs;
 use crate::client::Port;
 use crate::cluster::session::pairing::{JoinCode, JoinCodeError};
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::seeds::{HostAddress, HostAddressError};
+
+const INVITE_EXAMPLES: &[(&str, &str)] = &[
+    ("peermon invite", "Invite one host"),
+    ("sudo peermon invite --uses 20", "Invite 20 hosts to the system-wide network"),
+    ("peermon invite --expire 60", "Make the code valid for one minute"),
+];
+
+const JOIN_EXAMPLES: &[(&str, &str)] = &[
+    ("peermon join node1", "Join node1's network with your private daemon"),
+    ("sudo peermon join 192.168.7.31", "Join with the system daemon"),
+    ("peermon join node1:2288", "Use the port that peermon invite printed"),
+];
 
 /// `peermon invite`
 #[derive(Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-invite"))]
+#[command(after_long_help = help::examples(INVITE_EXAMPLES))]
 pub struct InviteArgs {
     /// Allow N hosts to join with the code
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -37,7 +49,7 @@ fn parse_expiry(text: &str) -> Result<u32, String> {
 
 /// `peermon join`
 #[derive(Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-join"))]
+#[command(after_long_help = help::examples(JOIN_EXAMPLES))]
 pub struct JoinArgs {
     /// Connect to the host running peermon invite; prompts for the code if CODE@ is omitted
     #[arg(value_name = "[CODE@]HOST[:PORT]")]

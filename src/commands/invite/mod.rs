@@ -1,7 +1,6 @@
 //! `peermon invite`: prints a short code and sends the cluster key to hosts that prove they know it.
 
 pub mod args;
-pub mod manual;
 
 use std::ffi::OsStr;
 use std::io;

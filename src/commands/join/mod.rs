@@ -1,7 +1,5 @@
 //! `peermon join`: fetches the cluster key and seed hosts from a host running `peermon invite`.
 
-pub mod manual;
-
 use std::fs;
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::net::SocketAddr;

@@ -1,12 +1,19 @@
 //! Arguments of `peermon keygen`.
 
-use crate::commands::manual;
+use crate::commands::help;
 use clap::Args;
 use std::path::PathBuf;
 
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon keygen /etc/peermon/gossip.key", "Create the key for the system-wide network"),
+    ("peermon keygen ~/.config/peermon/gossip.key", "Create the key for a private network"),
+    ("peermon keygen >> gossip.key", "Append a new key for rotation"),
+    ("peermon keygen --check gossip.key new.key", "Check that two files have a key in common"),
+];
+
 /// `peermon keygen`
 #[derive(Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-keygen"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct KeygenArgs {
     /// Write the key to FILE, which must not exist; `-` means stdout
     #[arg(value_name = "FILE", default_value = "-")]

@@ -1,7 +1,6 @@
 //! `peermon keygen`: generates and checks cluster keys.
 
 pub mod args;
-pub mod manual;
 
 use std::fs;
 use std::io;

@@ -8,8 +8,27 @@ use clap::builder::{PossibleValuesParser, TypedValueParser, ValueParser};
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
 use crate::cli::render::hostfile::HostfileFormat;
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::values::{Count, ValueError, WaitTime};
+
+const EXAMPLES: &[(&str, &str)] = &[
+    (
+        "autoMPIgen -n 20 -s cores hosts && mpirun --hostfile hosts ./a.out",
+        "Run one rank per core on the 20 best hosts",
+    ),
+    ("autoMPIgen -n 64 -s cores -x --exact hosts", "Choose enough hosts for exactly 64 ranks"),
+    ("autoMPIgen -n 20 -I -s 4 hosts", "Write addresses, with four slots each"),
+    ("autoMPIgen -n 4 -q --format slurm h", "Write a file for SLURM_HOSTFILE=h srun --distribution=arbitrary"),
+    (
+        "autoMPIgen -n 4 -s gpus --format deepspeed --print-include hosts",
+        "Choose four GPU hosts, and print their free GPUs for deepspeed --include",
+    ),
+    (
+        "torchrun $(autoMPIgen -n 2 -s gpus --format torchrun -) train.py",
+        "Generate the torchrun options that all hosts share",
+    ),
+    ("autoMPIgen -n 8 -q --format parallel h && parallel --sshloginfile h ...", "Run GNU parallel on eight hosts"),
+];
 
 /// `--slots`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +57,7 @@ impl FromStr for SlotsArg {
 
 /// `peermon mpigen`, `autoMPIgen`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-mpigen"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct MpigenArgs {
     /// Write the host file here (- for stdout)
     #[arg(value_name = "HOSTFILE", required_unless_present = "info")]

@@ -1,7 +1,6 @@
 //! `peermon mpigen` and `autoMPIgen`: write a host file of the best hosts. After any failure the old file is unchanged.
 
 pub mod args;
-pub mod manual;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -5,10 +5,18 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::ssh_hosts::{self, SshHost};
 use crate::config::values::{Count, Port};
 use crate::model::parse::hostlist::HostList;
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon net up node1 node2 node3", "Start a network on three hosts"),
+    ("peermon net up -f lab.txt -u ada", "Start the hosts listed in lab.txt, logging in as ada"),
+    ("peermon net up --ssh-arg -p --ssh-arg 2222 node1", "Use ssh port 2222, now and in later commands"),
+    ("peermon net status", "Show which hosts are up"),
+    ("peermon net down", "Stop all daemons"),
+];
 
 /// `peermon net`
 #[derive(Clone, Debug, Args)]
@@ -22,7 +30,7 @@ pub struct NetArgs {
 #[derive(Clone, Debug, Subcommand)]
 pub enum NetAction {
     /// Install and start a private daemon on each host
-    #[command(after_long_help = manual::examples("peermon-net-up"))]
+    #[command(after_long_help = help::examples(EXAMPLES))]
     Up(UpArgs),
     /// Show each host's state, version, uptime and peer count
     Status(StatusArgs),

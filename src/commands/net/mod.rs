@@ -1,7 +1,6 @@
 //! `peermon net`: a private network over a list of hosts, through ssh and without root.
 
 pub mod args;
-pub(super) mod manual;
 
 use crate::admin::deploy::fleet::SshOptions;
 use crate::admin::deploy::ports::RequestedPorts;

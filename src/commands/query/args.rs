@@ -6,10 +6,27 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser, Value
 use clap::{Args, ValueEnum};
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::values::{Count, Seconds, WaitTime};
 use crate::facts::{FIELDS, Field};
 use crate::scheduler::placement::{Filter, SortKey};
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon query", "List eligible hosts, best first"),
+    ("peermon query --all --sort name", "List all hosts by name"),
+    ("peermon query -n 3 -c", "List the three hosts with the lowest load per core"),
+    ("peermon query --fold --min 8", "Print a host list; exit 4 if it has fewer than 8 hosts"),
+    ("peermon query --json | jq '.nodes[0]'", "Show every field of the best host"),
+    ("peermon query --explain", "Find out why a host is missing or ranked low"),
+    ("peermon query --status", "Check the daemon"),
+    ("peermon query --health || [ $? != 3 ]", "Fail only if the daemon needs a restart"),
+    ("peermon query --watch", "Refresh the table every 2 seconds"),
+    ("peermon query -n 1 --gpu 24G --wait 1h", "Wait up to an hour for a free 24 GB GPU"),
+    ("peermon query --check 'load < 2' && make -j2", "Build only if this host's load is low"),
+    ("peermon query --watch --write slf", "Maintain a host file for GNU parallel --slf"),
+    ("peermon query --output nagios", "Act as a Nagios plugin (exit codes 0 to 3)"),
+    ("parallel --limit \"peermon query --check-limit 'mem > 8G'\" ...", "Start jobs only while 8 GiB are available"),
+];
 
 /// `--output`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -60,7 +77,7 @@ fn field_parser() -> ValueParser {
 
 /// `peermon query`
 #[derive(Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-query"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct QueryArgs {
     /// List at most N hosts
     #[arg(short, long, visible_alias = "n", value_name = "N", allow_hyphen_values = true)]

@@ -2,7 +2,6 @@
 
 pub mod args;
 mod health;
-pub mod manual;
 pub(super) mod monitoring;
 pub(super) mod status;
 

@@ -7,13 +7,24 @@ use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::values::{Count, WaitTime};
 use crate::launch::job::caller::environment::Variable;
 
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon run -- make -j8", "Build on the best host."),
+    ("peermon run --gpu 2x24G -- python train.py", "Wait for two GPUs with 24 GB each."),
+    ("peermon run -n 2 --gpu 2 -- torchrun train.py", "Train on two hosts with two GPUs each."),
+    (
+        "parallel -j8 peermon run --gpu 1 -- python train.py --seed {} ::: {1..100}",
+        "Run 100 jobs, eight at a time, each on its own GPU.",
+    ),
+    ("peermon run --gpu 1 -- sh -c 'nohup python train.py >log 2>&1 &'", "Start a job that outlives its caller."),
+];
+
 /// `peermon run`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-run"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct RunArgs {
     /// Start one copy on each of N hosts, all or none, with the variables that torchrun needs
     #[arg(short, long, value_name = "N", allow_hyphen_values = true)]

@@ -1,7 +1,6 @@
 //! `peermon run`: runs a command on the best host, as `srun` does.
 
 pub mod args;
-pub mod manual;
 
 use std::process;
 use std::time::Duration;

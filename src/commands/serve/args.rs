@@ -7,12 +7,18 @@ use clap::Args;
 use nix::unistd::Group;
 
 use crate::cli::args::ClientArgs;
-use crate::commands::manual;
+use crate::commands::help;
 use crate::dashboard::web::listener::{ListenAddress, parse_tcp_address};
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon serve", "Serve the dashboard at http://127.0.0.1:9180/"),
+    ("peermon serve --listen 0.0.0.0:9180 --allow interfaces", "Serve this host's networks"),
+    ("peermon serve --haproxy-agent 127.0.0.1:1990", "Also report host weights to HAProxy"),
+];
 
 /// `peermon serve`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-serve"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct ServeArgs {
     /// Listen on PORT (loopback only), ADDRESS:PORT or unix:PATH
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9180")]

@@ -1,7 +1,6 @@
 //! `peermon serve`: validates the options and starts the web server.
 
 pub mod args;
-pub mod manual;
 
 use std::io;
 use std::path::Path;

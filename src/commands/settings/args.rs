@@ -4,12 +4,19 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::edit::SettingName;
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("sudo peermon settings set gossip.interval 5", "Report every 5 seconds after the next restart"),
+    ("peermon settings set --user host.labels rack=7 gpu=a100", "Set a list in your own settings"),
+    ("peermon settings get gossip.port", "Print the port, if the file sets one"),
+    ("peermon settings check --file new.toml", "Check a file before deploying it"),
+];
 
 /// `peermon settings`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-settings"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct SettingsArgs {
     /// The subcommand.
     #[command(subcommand)]

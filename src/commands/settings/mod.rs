@@ -1,7 +1,6 @@
 //! `peermon settings`: reads, changes and checks `peermon.toml`.
 
 pub mod args;
-pub mod manual;
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -3,12 +3,17 @@
 use clap::Args;
 
 use crate::cli::args::ClientArgs;
-use crate::commands::manual;
+use crate::commands::help;
 use crate::scheduler::placement::HostPattern;
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon show node7", "Show the details of node7"),
+    ("peermon show 192.168.7.31 --json", "Print the host with this address as JSON"),
+];
 
 /// `peermon show`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-show"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct ShowArgs {
     /// Show the host with this name or address
     #[arg(value_name = "HOST")]

@@ -1,7 +1,6 @@
 //! `peermon show`: prints the details of one host.
 
 pub mod args;
-pub mod manual;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};

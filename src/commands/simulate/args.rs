@@ -6,9 +6,18 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::values::{Count, Interval, Percent, RandomSeed, WaitTime};
 use crate::model::parse;
+
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon simulate -n 500", "Simulate 500 hosts for six minutes"),
+    ("peermon simulate --loss 10% --kill 10%", "Crash a tenth of the hosts on a lossy network"),
+    (
+        "peermon simulate --system peermon,swim,scuttlebutt,paper --plot lab.svg",
+        "Compare four protocols and plot the results",
+    ),
+];
 
 /// The protocol to simulate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -93,7 +102,7 @@ impl FromStr for Hours {
 
 /// `peermon simulate`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-simulate"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct SimulateArgs {
     /// Simulate this many hosts (2 to 16,384)
     #[arg(short = 'n', value_name = "HOSTS", default_value = "100")]

@@ -1,7 +1,6 @@
 //! `peermon simulate`: runs a cluster in virtual time.
 
 pub mod args;
-pub mod manual;
 mod report;
 
 use std::time::Duration;

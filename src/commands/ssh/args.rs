@@ -6,14 +6,27 @@ use std::str::FromStr;
 use clap::Args;
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::values::{Count, WaitTime};
 use crate::launch::ssh::options::SshOptions;
 use crate::model::HostName;
 
+const EXAMPLES: &[(&str, &str)] = &[
+    ("smarterSSH", "Open a shell on the best host."),
+    ("smarterSSH alice@ -- make -j8", "Run a command there as alice."),
+    ("smarterSSH ada@ad.example.com@", "Log in with a domain user name."),
+    ("smarterSSH -c", "Choose by CPU load only."),
+    ("smarterSSH --gpu 2x24G -- python train.py", "Run a command with two 24 GB GPUs."),
+    ("smarterSSH --gpu h200 --wait 2h", "Wait up to two hours for an H200."),
+    ("smarterSSH ada@gpu", "Log in as ada to the best host in [pool.gpu]."),
+    ("smarterSSH --back", "Return to your previous host."),
+    ("smarterSSH -i -v -n 20", "List the 20 best hosts in a table."),
+    ("smarterSSH --print -- uptime", "Print the ssh command without running it."),
+];
+
 /// `peermon ssh`, `smarterSSH`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-ssh"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct SshArgs {
     /// List the best hosts instead of logging in
     #[arg(short, long)]

@@ -1,7 +1,6 @@
 //! `peermon ssh` and `smarterSSH`: choose the best host and execute ssh.
 
 pub mod args;
-pub mod manual;
 
 use std::io;
 use std::os::unix::process::CommandExt;

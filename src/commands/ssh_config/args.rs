@@ -5,15 +5,31 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::cli::args::{ChooseArgs, ClientArgs};
-use crate::commands::manual;
+use crate::commands::help;
 use crate::launch::ssh::alias::options::AliasOptions;
 use crate::launch::ssh::gateway::GatewayOptions;
 use crate::launch::ssh::gateway::stanza::Gateway;
 use crate::model::HostName;
 
+const SSH_CONFIG_EXAMPLES: &[(&str, &str)] = &[
+    ("peermon ssh-config install && scp big.tar lab:", "Copy a file to the best host."),
+    ("peermon ssh-config install --name bigmem -m", "Add an alias that chooses by available memory."),
+    ("peermon ssh-config install --sticky", "Keep the same host across connections."),
+    ("ssh -G lab | grep -i host", "Show the current choice without connecting."),
+    ("peermon ssh-config remove", "Remove all aliases."),
+];
+
+const SSH_CONFIG_PRINT_EXAMPLES: &[(&str, &str)] = &[
+    ("peermon ssh-config print --via ada@gate.example.edu", "Print the alias lab."),
+    ("peermon ssh-config print --via gate:2222 --name gpu --gpu 1", "Print an alias for hosts with a free GPU."),
+];
+
+const SSH_CONFIG_KEYS_EXAMPLES: &[(&str, &str)] =
+    &[("peermon ssh-config keys --name big --cores 32", "Print the keys for the alias big.")];
+
 /// `peermon ssh-config`
 #[derive(Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-ssh-config"))]
+#[command(after_long_help = help::examples(SSH_CONFIG_EXAMPLES))]
 pub struct SshConfigArgs {
     /// The subcommand.
     #[command(subcommand)]
@@ -24,15 +40,15 @@ pub struct SshConfigArgs {
 #[derive(Debug, Subcommand)]
 pub enum SshConfigAction {
     /// Add an alias to ~/.ssh/config
-    #[command(after_long_help = manual::examples("peermon-ssh-config"))]
+    #[command(after_long_help = help::examples(SSH_CONFIG_EXAMPLES))]
     Install(Box<AliasOptions>),
     /// Remove aliases
     Remove(RemoveArgs),
     /// Print an alias for a laptop that connects through this host
-    #[command(after_long_help = manual::examples("peermon-ssh-config-print"))]
+    #[command(after_long_help = help::examples(SSH_CONFIG_PRINT_EXAMPLES))]
     Print(Box<PrintArgs>),
     /// Print the known-hosts lines for a laptop's alias
-    #[command(after_long_help = manual::examples("peermon-ssh-config-keys"))]
+    #[command(after_long_help = help::examples(SSH_CONFIG_KEYS_EXAMPLES))]
     Keys(Box<LaptopArgs>),
     /// Make a sticky alias choose its host again
     Forget(Box<ForgetArgs>),

@@ -1,7 +1,6 @@
 //! `peermon ssh-config`: manages ssh aliases that connect to the best host.
 
 pub mod args;
-pub mod manual;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};

@@ -3,11 +3,13 @@
 use clap::Args;
 
 use crate::cli::args::ClientArgs;
-use crate::commands::manual;
+use crate::commands::help;
+
+const EXAMPLES: &[(&str, &str)] = &[("peermon status", "Check the daemon and see which hosts are drained or down")];
 
 /// `peermon status`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-status"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct StatusArgs {
     /// Print the daemon's status as JSON
     #[arg(long)]

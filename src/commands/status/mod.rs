@@ -1,7 +1,6 @@
 //! `peermon status`: the state of the daemon and a summary of the hosts.
 
 pub mod args;
-pub mod manual;
 
 use super::query::status::{self, StatusFormat};
 use crate::cli::console::Console;

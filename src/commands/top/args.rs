@@ -3,15 +3,21 @@
 use clap::Args;
 
 use crate::cli::args::ClientArgs;
-use crate::commands::manual;
+use crate::commands::help;
 use crate::config::values::Seconds;
 use crate::dashboard::tui::listing::{SortKey, View};
 use crate::facts::GpuRequest;
 use crate::scheduler::placement::Filter;
 
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon top --group room", "Show all hosts by room"),
+    ("peermon top --view gpus", "Show one row per GPU"),
+    ("peermon top --once", "Print one snapshot"),
+];
+
 /// `peermon top`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-top"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct TopArgs {
     /// Sort hosts by KEY
     #[arg(long, value_name = "KEY", default_value = "best", ignore_case = true)]

@@ -1,7 +1,6 @@
 //! `peermon top`: a live table of hosts or GPUs.
 
 pub mod args;
-pub mod manual;
 
 use crate::cli::args::ChooseArgs;
 use crate::cli::console::Console;

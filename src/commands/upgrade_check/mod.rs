@@ -1,7 +1,6 @@
 //! `peermon upgrade-check`: lists the version of each host and explains any differences.
 
 pub mod args;
-pub mod manual;
 
 use crate::cli::console::Console;
 use crate::cli::exit::{Exit, Failure};

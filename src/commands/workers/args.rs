@@ -4,13 +4,21 @@ use std::ffi::OsString;
 
 use clap::Args;
 
-use crate::commands::manual;
+use crate::commands::help;
 use crate::commands::run::args::JobArgs;
 use crate::config::values::WaitTime;
 
+const EXAMPLES: &[(&str, &str)] = &[
+    ("peermon workers -n 8 --mem-free 8G -- ./worker", "Keep eight workers running."),
+    (
+        "peermon workers -n 4 --gpu 1 --retire ./checkpoint --grace 1m -- ./worker",
+        "Reserve a GPU for each worker, and save its state before it leaves.",
+    ),
+];
+
 /// `peermon workers`
 #[derive(Clone, Debug, Args)]
-#[command(after_long_help = manual::examples("peermon-workers"))]
+#[command(after_long_help = help::examples(EXAMPLES))]
 pub struct WorkersArgs {
     /// Keep one worker on each of N hosts
     #[arg(short, long, value_name = "N", allow_hyphen_values = true, value_parser = parse_count)]

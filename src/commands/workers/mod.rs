@@ -1,7 +1,6 @@
 //! `peermon workers`: keeps a command running on the best idle hosts.
 
 pub mod args;
-pub mod manual;
 
 use std::process;
 

@@ -19,7 +19,7 @@ const HOSTS_PER_DRAIN: usize = 5;
 const HEADER_LINES: u16 = 2;
 
 /// The keys, for the help screen and the manual.
-pub(crate) const KEYS: &[(&str, &str)] = &[
+pub const KEYS: &[(&str, &str)] = &[
     ("Up, Down, j, k", "Select a row (also PgUp, PgDn, Home, End and the mouse)"),
     ("Enter", "Log in to the selected host"),
     ("s", "Show its details and history"),
