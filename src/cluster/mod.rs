@@ -7,5 +7,6 @@ pub mod auth;
 pub mod gossip;
 pub mod history;
 pub mod membership;
+mod rate_limit;
 pub mod session;
 pub mod sim;

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::cluster::auth::{CHAIN_LINKS, HashChain, SessionKeys, report_mac, sign_metadata, sign_suspicion};
+use crate::cluster::rate_limit::TokenBucket;
 use crate::model::{
     Age, Body, ChainLink, Departure, Endpoint, HostMetadata, LocalSample, NodeId, OriginProof, Record, RecordKind,
     Report, SeededRng, Suspicion, Timestamp, Version,
@@ -13,7 +14,6 @@ use crate::model::{
 
 use super::context::{Context, Effect, Effects};
 use super::failure::liveness_report::{LivenessReply, LivenessRequests};
-use super::rate_limit::TokenBucket;
 use super::state::incarnation::IncarnationClock;
 use super::{Event, Identity};
 

@@ -39,7 +39,6 @@ mod interface;
 mod join;
 mod local;
 mod node;
-mod rate_limit;
 mod repair;
 mod settings;
 mod state;

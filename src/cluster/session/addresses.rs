@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::budget::{Rate, TokenBucket};
 use super::lru::LruMap;
+use crate::cluster::rate_limit::{Rate, TokenBucket};
 use crate::model::Timestamp;
 use crate::wire::limits::DATAGRAM_MAX;
 
@@ -55,12 +55,12 @@ impl AddressLimits {
 
     /// Whether a hello from this address may be answered.
     pub fn allow_hello(&mut self, now: Timestamp, address: IpAddr) -> bool {
-        self.state_mut(now, address).hellos.try_take(now, HELLO_RATE)
+        self.state_mut(now, address).hellos.try_take(now)
     }
 
     /// Whether a datagram from a non-member at this address may be accepted.
     pub fn allow_request(&mut self, now: Timestamp, address: IpAddr) -> bool {
-        self.state_mut(now, address).requests.try_take(now, REQUEST_RATE)
+        self.state_mut(now, address).requests.try_take(now)
     }
 
     /// Credits the address with one datagram of this size from a non-member.
@@ -104,8 +104,8 @@ impl AddressLimits {
         let address = address.to_canonical();
         if self.0.get(address).is_none() {
             let initial = AddressState {
-                hellos: TokenBucket::full(now, HELLO_RATE),
-                requests: TokenBucket::full(now, REQUEST_RATE),
+                hellos: TokenBucket::with_rate(now, HELLO_RATE),
+                requests: TokenBucket::with_rate(now, REQUEST_RATE),
                 credit: Credit::default(),
                 key_id: 0,
             };

@@ -14,7 +14,6 @@
 //! - Keys never appear in errors or debug output.
 
 mod addresses;
-mod budget;
 mod hellos;
 mod keyring;
 mod lru;
@@ -31,6 +30,7 @@ mod window;
 use std::net::{IpAddr, SocketAddr};
 
 use crate::cluster::auth::{SessionKeys, SharedSecret};
+use crate::cluster::rate_limit::TokenBucket;
 use crate::model::{
     Destination, Member, Message, NetworkList, NodeId, PublicKey, RejectCount, Sender, SessionId, Timestamp,
 };
@@ -39,7 +39,6 @@ use crate::wire::limits::SEAL_OVERHEAD;
 use crate::wire::notice;
 
 use addresses::AddressLimits;
-use budget::TokenBucket;
 use hellos::{Challenge, Hellos};
 use keyring::{Cipher, Key};
 use lru::LruMap;
@@ -146,7 +145,7 @@ impl Session {
             addresses: AddressLimits::new(),
             verified_sessions: LruMap::new(addresses::ADDRESSES_MAX),
             peer_keys: LruMap::new(addresses::ADDRESSES_MAX),
-            agreement_budgets: [TokenBucket::full(now, AGREEMENT_RATE); 2],
+            agreement_budgets: [TokenBucket::with_rate(now, AGREEMENT_RATE); 2],
             strays: StraySenders::new(),
             rejects: Rejects::default(),
             notices: Vec::new(),

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::budget::Rate;
 use super::hellos::Challenge;
 use super::keyring::{Cipher, Key};
 use super::rejects::Reject;
 use super::seal::Header;
 use super::{Session, SharedSecret};
+use crate::cluster::rate_limit::Rate;
 use crate::model::{PublicKey, SessionId, Timestamp};
 
 /// The rate limit for key agreements: a burst, then 500 a second, which is a fortieth of a CPU. In a cold start of two
@@ -54,7 +54,7 @@ impl Session {
             PairKey::Agreed(secret) => return Ok(Some(*secret)),
             PairKey::Pending(key) => key,
         };
-        if !budget.try_take(now, AGREEMENT_RATE) {
+        if !budget.try_take(now) {
             return Err(Reject::StrangerBudget);
         }
         let secret = self.keys.shared_secret(key).ok_or(Reject::Malformed)?;

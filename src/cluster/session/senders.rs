@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::budget::{Rate, TokenBucket};
 use super::keyring::KEYS_MAX;
 use super::lru::LruMap;
 use super::pairs::PairKey;
 use super::window::{ReplayWindow, WINDOW};
+use crate::cluster::rate_limit::{Rate, TokenBucket};
 use crate::model::{IdMap, Member, NodeId, SessionId, Timestamp};
 use crate::wire::limits::HOSTS_MAX;
 
@@ -145,7 +145,7 @@ impl Senders {
 
     /// Whether a member's rate limit allows another datagram.
     pub fn allow_datagram(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.members.get_mut(id).is_some_and(|peer| peer.budget.try_take(now, MEMBER_RATE))
+        self.members.get_mut(id).is_some_and(|peer| peer.budget.try_take(now))
     }
 
     /// Whether `counter` was, or may have been, seen before in `session`.
@@ -193,7 +193,7 @@ impl Senders {
 
     /// Whether a hello may be sent to an unverified member.
     pub fn allow_hello(&mut self, now: Timestamp, id: NodeId) -> bool {
-        self.members.get_mut(id).is_some_and(|peer| peer.hello_budget.try_take(now, HELLO_RATE))
+        self.members.get_mut(id).is_some_and(|peer| peer.hello_budget.try_take(now))
     }
 
     /// Records that `address` answered our hello in `session`. Returns the members that this verifies.
@@ -232,10 +232,10 @@ impl Senders {
                 .filter(|peer| peer.session == member.session)
                 .and_then(|peer| peer.pair_key)
                 .or(member.key.map(PairKey::Pending)),
-            budget: existing.map_or_else(|| TokenBucket::full(now, MEMBER_RATE), |peer| peer.budget),
+            budget: existing.map_or_else(|| TokenBucket::with_rate(now, MEMBER_RATE), |peer| peer.budget),
             is_verified: is_verified
                 || existing.is_some_and(|peer| peer.is_verified && peer.has_address_and_session(member)),
-            hello_budget: existing.map_or_else(|| TokenBucket::full(now, HELLO_RATE), |peer| peer.hello_budget),
+            hello_budget: existing.map_or_else(|| TokenBucket::with_rate(now, HELLO_RATE), |peer| peer.hello_budget),
         };
         self.members.insert(member.id, peer);
         self.claim(member.session, member.id);

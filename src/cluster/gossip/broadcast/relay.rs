@@ -15,8 +15,8 @@ use super::relay_selector::RelaySelector;
 use crate::cluster::gossip::Mechanism;
 use crate::cluster::gossip::context::Context;
 use crate::cluster::gossip::failure::reachability::Reachability;
-use crate::cluster::gossip::rate_limit::TokenBucket;
 use crate::cluster::gossip::state::groups;
+use crate::cluster::rate_limit::TokenBucket;
 
 /// A routine report is batched for T divided by this.
 const BATCH_DELAY_DIVISOR: u32 = 4;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::model::{NodeId, Timestamp};
 
 use crate::cluster::gossip::context::Context;
-use crate::cluster::gossip::rate_limit::TokenBucket;
+use crate::cluster::rate_limit::TokenBucket;
 
 /// Rate limit for requests.
 const REQUEST_BURST: u32 = 8;

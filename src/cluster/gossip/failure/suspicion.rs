@@ -12,8 +12,8 @@ use crate::model::{Destination, Message, NodeId, Record, SeededRng, Timestamp};
 
 use super::heartbeat::WATCHERS;
 use crate::cluster::gossip::context::{Context, Effect, Effects};
-use crate::cluster::gossip::rate_limit::TokenBucket;
 use crate::cluster::gossip::state::roster::Host;
+use crate::cluster::rate_limit::TokenBucket;
 
 /// Pings within the grace period. At 30% loss all four fail once in 15 checks.
 const PINGS_PER_CHECK: u8 = 4;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::model::{NodeId, Timestamp};
 
 use crate::cluster::gossip::context::{Context, Effect, Effects};
-use crate::cluster::gossip::rate_limit::TokenBucket;
+use crate::cluster::rate_limit::TokenBucket;
 
 /// Peers that retry each absent host. One of them may be unreachable or absent too.
 const RETRYING_PEERS: usize = 2;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::model::{SeededRng, Timestamp};
 
-use crate::cluster::gossip::rate_limit::TokenBucket;
+use crate::cluster::rate_limit::TokenBucket;
 
 /// Batch size, which covers a typical list.
 const BATCH_SIZE: usize = 16;

@@ -13,8 +13,8 @@ use crate::cluster::gossip::Mechanism;
 use crate::cluster::gossip::broadcast::relay_selector::PeerSelector;
 use crate::cluster::gossip::contacts;
 use crate::cluster::gossip::context::{Context, Effect, Effects};
-use crate::cluster::gossip::rate_limit::TokenBucket;
 use crate::cluster::gossip::state::roster::Host;
+use crate::cluster::rate_limit::TokenBucket;
 
 /// Comparisons per T in the steady state.
 const SYNCS_PER_INTERVAL: u32 = 4;

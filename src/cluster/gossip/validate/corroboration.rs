@@ -13,8 +13,8 @@ use crate::model::{Destination, KnownVersion, Message, NodeId, SeededRng, Sessio
 use super::address::AddressValidator;
 use crate::cluster::gossip::contacts;
 use crate::cluster::gossip::context::{Context, Effects};
-use crate::cluster::gossip::rate_limit::TokenBucket;
 use crate::cluster::gossip::state::groups;
+use crate::cluster::rate_limit::TokenBucket;
 
 /// How long to wait for a second voucher before a handshake. This exceeds the relays' batching delay.
 const CORROBORATION_WAIT: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ use crate::model::{
 };
 
 use crate::cluster::gossip::context::Context;
-use crate::cluster::gossip::rate_limit::TokenBucket;
+use crate::cluster::rate_limit::TokenBucket;
 
 /// Ring successors whose suspicions are accepted. This is twice the number of watchers, because views of the ring
 /// differ.

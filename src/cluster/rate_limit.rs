@@ -4,7 +4,14 @@ use std::time::Duration;
 
 use crate::model::Timestamp;
 
-/// Holds up to `burst` tokens and gains one every `refill_interval`.
+/// The parameters of a [`TokenBucket`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rate {
+    pub burst: u32,
+    pub refill_interval: Duration,
+}
+
+/// Holds up to `burst` tokens and gains one every `refill_interval`. It starts full.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TokenBucket {
     burst: u32,
@@ -16,6 +23,10 @@ pub(crate) struct TokenBucket {
 impl TokenBucket {
     pub fn new(now: Timestamp, burst: u32, refill_interval: Duration) -> Self {
         Self { burst, refill_interval, tokens: burst, refilled_at: now }
+    }
+
+    pub fn with_rate(now: Timestamp, rate: Rate) -> Self {
+        Self::new(now, rate.burst, rate.refill_interval)
     }
 
     /// Takes one token if available.
@@ -72,6 +83,9 @@ mod tests {
         assert!(bucket.try_take(at_millis(500)));
         assert!(!bucket.try_take(at_millis(900)));
         assert!(bucket.try_take(at_millis(1000)));
+        assert_eq!((0..9).filter(|_| bucket.try_take(at_millis(2_200))).count(), 2);
+        assert!(!bucket.try_take(at_millis(2_499)));
+        assert!(bucket.try_take(at_millis(2_500)), "a partial interval is carried over");
         assert_eq!((0..9).filter(|_| bucket.try_take(at_millis(60_000))).count(), 3);
     }
 }
