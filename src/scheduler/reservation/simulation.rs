@@ -1,4 +1,4 @@
-//! Runs 10,000 jobs through real waiters and endpoints in virtual time, with packet loss, reordering, partitions, daemon
+//! Runs jobs through real waiters and endpoints in virtual time, with packet loss, reordering, partitions, daemon
 //! restarts, slow logins and killed clients. The simulation keeps its own record of which job runs on which GPU.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,16 +10,27 @@ use super::waiter::{Verdict, WaitLimit, Waiter};
 use crate::model::reservation::{Hold, HoldAnswer, RequestId, Topic};
 use crate::model::{Claim, ClaimAnswer, Message, NodeId, SeededRng, Timestamp};
 
-const JOBS: u32 = 10_000;
-/// Jobs in the system at any time. They want about twice the GPUs that exist.
-const CONCURRENT: usize = 30;
-/// Jobs are submitted on all hosts. The first three have eight GPUs each.
+/// Jobs are submitted on all hosts. Only the first three have GPUs.
 const HOSTS: usize = 5;
 const GPU_HOSTS: usize = 3;
-const GPUS: u32 = 0xff;
 const LOSS_PERCENT: usize = 10;
-/// A job that waits longer counts as starved. One lost grant can block a queue for two minutes.
-const WAIT_MAX: Duration = Duration::from_secs(600);
+const HOUR_MILLIS: usize = 3_600_000;
+
+#[derive(Clone, Copy)]
+struct Workload {
+    jobs: u32,
+    /// The number of jobs in the system at any time.
+    concurrent: usize,
+    /// The GPUs of each GPU host.
+    gpus: u32,
+    /// Each job's GPU count is chosen from these.
+    sizes: &'static [u8],
+    run_millis: fn(&mut SeededRng) -> usize,
+    /// Whether there are partitions, daemon restarts and killed waiters.
+    has_faults: bool,
+    /// A job of this size that waits longer counts as starved.
+    wait_max: fn(u8) -> Duration,
+}
 
 enum Event {
     Step(u32),
@@ -40,6 +51,7 @@ enum Phase {
 
 struct Job {
     origin: usize,
+    size: u8,
     waiter: Waiter,
     submitted: Timestamp,
     deadline: Timestamp,
@@ -57,7 +69,9 @@ struct Host {
 
 #[derive(Debug, Default)]
 struct Totals {
-    completed: u32,
+    /// By GPU count.
+    submitted: BTreeMap<u8, u32>,
+    completed: BTreeMap<u8, u32>,
     cancelled: u32,
     too_late: u32,
     restarts: u32,
@@ -65,6 +79,7 @@ struct Totals {
 }
 
 struct Simulation {
+    workload: Workload,
     now: Timestamp,
     rng: SeededRng,
     events: BTreeMap<(Timestamp, u64), Event>,
@@ -78,8 +93,9 @@ fn id(host: usize) -> NodeId {
 }
 
 impl Simulation {
-    fn run(seed: u64) -> Totals {
+    fn run(workload: Workload, seed: u64) -> Totals {
         let mut world = Self {
+            workload,
             now: Timestamp::default(),
             rng: SeededRng::new(seed),
             events: BTreeMap::new(),
@@ -87,12 +103,14 @@ impl Simulation {
             jobs: BTreeMap::new(),
             totals: Totals::default(),
         };
-        for event in (0..HOSTS).map(Event::Start).chain([Event::Tick, Event::Fault]) {
+        for event in
+            (0..HOSTS).map(Event::Start).chain([Event::Tick]).chain(workload.has_faults.then_some(Event::Fault))
+        {
             world.schedule(0, event);
         }
-        let mut job_ids = 0..JOBS;
+        let mut job_ids = 0..workload.jobs;
         while !job_ids.is_empty() || !world.jobs.is_empty() {
-            job_ids.by_ref().take(CONCURRENT - world.jobs.len()).for_each(|job_id| world.submit(job_id));
+            job_ids.by_ref().take(workload.concurrent - world.jobs.len()).for_each(|job_id| world.submit(job_id));
             world.next_event();
         }
         let end = world.now.after(Duration::from_secs(150));
@@ -115,11 +133,12 @@ impl Simulation {
     }
 
     fn submit(&mut self, job_id: u32) {
-        let count = *self.rng.choose(&[1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4, 8]).unwrap();
+        let size = *self.rng.choose(self.workload.sizes).unwrap();
+        *self.totals.submitted.entry(size).or_default() += 1;
         let request = RequestId { expects_holder: true, waiter: job_id, attempt: 0 };
-        let waiter = Waiter::new(self.now, request, count, WaitLimit::Forever);
+        let waiter = Waiter::new(self.now, request, size, WaitLimit::Forever);
         let (origin, deadline) = (self.rng.below(HOSTS), self.schedule(0, Event::Step(job_id)));
-        self.jobs.insert(job_id, Job { origin, waiter, submitted: self.now, deadline, phase: Phase::Paused });
+        self.jobs.insert(job_id, Job { origin, size, waiter, submitted: self.now, deadline, phase: Phase::Paused });
     }
 
     fn next_event(&mut self) {
@@ -144,8 +163,9 @@ impl Simulation {
                 self.with_daemon(to, |daemon| daemon.receive_answer(id(from), request, answer));
             }
             Event::Sample(host) => {
-                let free = GPUS & !self.hosts[host].visible;
-                self.with_daemon(host, |daemon| daemon.ledger.observe(now, (GPUS, free)));
+                let gpus = self.workload.gpus;
+                let free = gpus & !self.hosts[host].visible;
+                self.with_daemon(host, |daemon| daemon.ledger.observe(now, (gpus, free)));
             }
             Event::Start(host) => self.hosts[host].daemon = Some(Endpoint::new(now)),
             Event::Tick => {
@@ -174,13 +194,14 @@ impl Simulation {
     fn step(&mut self, job_id: u32, job: &mut Job) -> Option<usize> {
         let (now, owner) = (self.now, Owner { uid: 0, pid: Some(job_id), name: None });
         match job.phase {
-            Phase::Paused if self.rng.below(200) == 0 => {
+            Phase::Paused if self.workload.has_faults && self.rng.below(200) == 0 => {
                 self.totals.cancelled += 1;
                 None
             }
             Phase::Paused => {
-                assert!(now.since(job.submitted) < WAIT_MAX, "job {job_id} is starving");
-                job.phase = Phase::Claiming(0, job.waiter.build_claim(now, id(0), GPUS));
+                let wait_max = (self.workload.wait_max)(job.size);
+                assert!(now.since(job.submitted) < wait_max, "job {job_id} with {} GPUs is starving", job.size);
+                job.phase = Phase::Claiming(0, job.waiter.build_claim(now, id(0), self.workload.gpus));
                 self.step(job_id, job)
             }
             Phase::Claiming(host, claim) => Some(self.poll_claim(job_id, job, host, claim)),
@@ -192,7 +213,7 @@ impl Simulation {
                     self.hosts[host].occupied |= devices;
                     // Half of the jobs never show in a sample, so only the reservation protects them.
                     self.hosts[host].visible |= devices * (job_id % 2);
-                    let millis = if self.rng.below(500) == 0 { 60_000 } else { self.rng.below(2_000) };
+                    let millis = (self.workload.run_millis)(&mut self.rng);
                     job.phase = Phase::Running(host, Hold { running_on: devices, ..hold }, self.after_millis(millis));
                     Some(millis.min(1_000))
                 }
@@ -213,7 +234,7 @@ impl Simulation {
                 if self.rng.below(10) != 0 {
                     self.with_daemon(host, |daemon| daemon.ledger.release(now, hold.request, 0));
                 }
-                self.totals.completed += 1;
+                *self.totals.completed.entry(job.size).or_default() += 1;
                 None
             }
         }
@@ -235,7 +256,8 @@ impl Simulation {
                 if self.rng.below(1_000) == 0 { 130_000 } else { self.rng.below(300) }
             }
             Some(Verdict::Blocked(_)) if host + 1 < GPU_HOSTS => {
-                job.phase = Phase::Claiming(host + 1, job.waiter.build_claim(self.now, id(host + 1), GPUS));
+                job.phase =
+                    Phase::Claiming(host + 1, job.waiter.build_claim(self.now, id(host + 1), self.workload.gpus));
                 0
             }
             Some(Verdict::Blocked(_)) => {
@@ -285,8 +307,39 @@ impl Simulation {
 
 #[test]
 fn no_double_booking_or_starvation() {
-    let totals = Simulation::run(1);
-    assert_eq!(totals.completed + totals.cancelled + totals.too_late, JOBS);
-    assert!(totals.completed > 9_000 && (1..50).contains(&totals.too_late), "{totals:?}");
+    // The jobs want about twice the GPUs that exist.
+    let workload = Workload {
+        jobs: 10_000,
+        concurrent: 30,
+        gpus: 0xff,
+        sizes: &[1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 4, 8],
+        run_millis: |rng| if rng.below(500) == 0 { 60_000 } else { rng.below(2_000) },
+        has_faults: true,
+        // One lost grant can block a queue for two minutes.
+        wait_max: |_| Duration::from_secs(600),
+    };
+    let totals = Simulation::run(workload, 1);
+    // Waiters are killed at a fixed rate, so a size that was passed over would rarely complete.
+    for (size, submitted) in &totals.submitted {
+        assert!(totals.completed[size] * 4 > submitted * 3, "size {size}: {totals:?}");
+    }
+    assert!(totals.completed.values().sum::<u32>() > 9_000 && (1..50).contains(&totals.too_late), "{totals:?}");
     assert!(totals.cancelled > 100 && totals.restarts > 20 && totals.partitions > 20, "{totals:?}");
+}
+
+#[test]
+fn hour_long_jobs_do_not_starve_waiters() {
+    let workload = Workload {
+        jobs: 20,
+        concurrent: 7,
+        gpus: 0b11,
+        sizes: &[1, 1, 1, 2],
+        run_millis: |rng| HOUR_MILLIS - rng.below(HOUR_MILLIS / 4),
+        has_faults: false,
+        // Every job that was running at submission ends within an hour.
+        wait_max: |size| Duration::from_secs(if size == 1 { 3_700 } else { 7_400 }),
+    };
+    let totals = Simulation::run(workload, 1);
+    assert_eq!(totals.completed, totals.submitted);
+    assert_eq!(totals.submitted.len(), 2, "both sizes must occur");
 }

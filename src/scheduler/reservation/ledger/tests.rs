@@ -1,5 +1,3 @@
-use std::collections::BTreeMap;
-
 use ClaimAnswer::{Given, NotNow};
 use proptest::prelude::*;
 
@@ -168,14 +166,23 @@ fn idle_time_counts_sampled_time_since_last_use() {
     assert_eq!(ledger.attach_holder(500, 1, 1), HoldAnswer::Held { devices: 1, idle_seconds: 20 });
 }
 
+/// Free GPUs are set aside only while a waiter's host has credit, which three GPUs use up in about 11 minutes.
 #[test]
 fn long_wait_keeps_position_and_exclusivity() {
     let mut ledger = ledger_with_free(0b0111);
     for second in 0..7_200 {
         assert_eq!(ledger.submit_claim(second, 1, queued_claim(1, 4)), NotNow(0));
         assert_eq!(ledger.submit_claim(second, 2, queued_claim(2, 4)), NotNow(1));
+        let small = claim(3, 1);
+        if let Given(_) = ledger.submit_claim(second, 3, small) {
+            assert!(second > 1_200, "a small job overtook after {second} s");
+            let is_exhausted = |host| ledger.credits.is_exhausted(at_seconds(second), NodeId::from_u64(host));
+            assert!(is_exhausted(1) && is_exhausted(2), "a small job overtook a waiter that has credit");
+            ledger.submit_claim(second, 3, small.cancellation());
+        }
     }
     ledger.free_gpus = 0b1111;
+    assert_eq!(ledger.submit_claim(7_200, 3, claim(3, 1)), NotNow(2));
     assert_eq!(ledger.submit_claim(7_200, 2, queued_claim(2, 4)), NotNow(1));
     assert_eq!(ledger.submit_claim(7_200, 1, queued_claim(1, 4)), Given(0b1111));
 }
@@ -208,28 +215,86 @@ fn held_grants_cost_no_credit() {
     assert!(!ledger.credits.is_exhausted(at_seconds(9_000), NodeId::from_u64(1)));
 }
 
+#[derive(Clone, Copy, Debug)]
+enum Action {
+    Claim {
+        requester: u64,
+        count: u8,
+        waits: bool,
+    },
+    /// Takes over or renews a grant, or arrives after it has expired.
+    Hold {
+        count: u8,
+    },
+    Release,
+    Sample {
+        free_gpus: u32,
+    },
+}
+
+fn action() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        8 => (1..5_u64, 0..5_u8, any::<bool>()).prop_map(|(requester, count, waits)| Action::Claim { requester, count, waits }),
+        4 => (1..5_u8).prop_map(|count| Action::Hold { count }),
+        2 => Just(Action::Release),
+        1 => (0..16_u32).prop_map(|free_gpus| Action::Sample { free_gpus }),
+    ]
+}
+
+/// What the test expects of one grant.
+struct ExpectedGrant {
+    requester: u64,
+    request: u64,
+    devices: u32,
+    until: u64,
+    is_held: bool,
+}
+
 proptest! {
     #[test]
-    fn nothing_is_granted_twice(steps in proptest::collection::vec(
-        (0..3_u64, 1..5_u64, 0..40_u64, 0..5_u8, any::<bool>(), 0..16_u32), 1..60,
-    )) {
+    fn nothing_is_granted_twice(steps in proptest::collection::vec((0..3_u64, 0..8_u64, action()), 1..60)) {
         let (mut ledger, mut now) = (ledger_with_free(0b1111), 0);
-        let mut granted: BTreeMap<(u64, u64), (u32, u64)> = BTreeMap::new();
-        for (delay, requester, request, count, waits, free_gpus) in steps {
+        let mut grants: Vec<ExpectedGrant> = Vec::new();
+        for (delay, request, action) in steps {
             now += delay;
-            if request == 0 {
+            grants.retain(|grant| grant.until > now);
+            if let Action::Sample { free_gpus } = action {
                 ledger.free_gpus = free_gpus;
             }
-            let answer = ledger.submit_claim(now, requester, Claim { waits, ..claim(request, count) });
-            prop_assert_ne!(answer, ClaimAnswer::Open);
-            granted.retain(|_, (_, until)| *until > now);
-            if count == 0 {
-                granted.remove(&(requester, request));
-            } else if let Given(devices) = answer {
-                let others = granted.iter().filter(|(key, _)| **key != (requester, request));
-                prop_assert_eq!(others.fold(0, |sum, (_, (others, _))| sum | others) & devices, 0);
-                prop_assert!(granted.contains_key(&(requester, request)) || devices & !ledger.free_gpus == 0);
-                granted.entry((requester, request)).or_insert((devices, now + 30));
+            ledger.observe(at_seconds(now), (ledger.all_gpus, ledger.free_gpus));
+            let available = grants.iter().fold(ledger.free_gpus, |free, grant| free & !grant.devices);
+            match action {
+                Action::Claim { requester, count, waits } => {
+                    let answer = ledger.submit_claim(now, requester, Claim { waits, ..claim(request, count) });
+                    prop_assert_ne!(answer, ClaimAnswer::Open);
+                    let is_own = |grant: &ExpectedGrant| (grant.requester, grant.request) == (requester, request);
+                    if count == 0 {
+                        grants.retain(|grant| grant.is_held || !is_own(grant));
+                    } else if let Some(grant) = grants.iter().find(|grant| is_own(grant)) {
+                        prop_assert_eq!(answer, Given(grant.devices));
+                    } else if let Given(devices) = answer {
+                        prop_assert_eq!(devices & !available, 0);
+                        grants.push(ExpectedGrant { requester, request, devices, until: now + 30, is_held: false });
+                    }
+                }
+                Action::Hold { count } => {
+                    let host = NodeId::from_u64(0);
+                    let hold = Hold { host, request, acceptable_gpus: 0xffff, count, running_on: 0, age_seconds: 0 };
+                    let answer = ledger.hold(at_seconds(now), hold, Owner::default());
+                    let held = if let HoldAnswer::Held { devices, .. } = answer { Some(devices) } else { None };
+                    if let Some(grant) = grants.iter_mut().find(|grant| grant.request == request) {
+                        prop_assert_eq!(held, Some(grant.devices));
+                        (grant.until, grant.is_held) = (now + 10, true);
+                    } else if let Some(devices) = held {
+                        prop_assert_eq!(devices & !available, 0);
+                        grants.push(ExpectedGrant { requester: 0, request, devices, until: now + 10, is_held: true });
+                    }
+                }
+                Action::Release => {
+                    ledger.release(at_seconds(now), request, Owner::default().uid);
+                    grants.retain(|grant| !grant.is_held || grant.request != request);
+                }
+                Action::Sample { .. } => {}
             }
         }
     }
