@@ -1,8 +1,7 @@
 //! Sends DNS requests and waits for a valid response. Uses UDP, or TCP for large messages.
 
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
-use std::sync::mpsc;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -13,6 +12,7 @@ use super::key::TsigKey;
 use super::message::{self, ADDRESS_TYPES, AddressChange, AddressSets, DATAGRAM_MAX, DnsReply, DnsRequest, EdnsMode};
 use super::name::OwnerName;
 use crate::model::SeededRng;
+use crate::os::net::resolver::Lookup;
 
 /// The first retransmission timeout, which then doubles. A server writes an update to disk before it responds.
 const INITIAL_RETRY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -264,23 +264,18 @@ fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }
 
-/// Resolves `name`. The resolver has no configurable timeout, so it runs on a thread that is abandoned if it takes too
-/// long.
 fn resolve(name: &str, port: u16, timeout: Duration) -> Result<Vec<SocketAddr>, DnsError> {
-    let resolve_error = |reason: String| DnsError::NoSuchServer { name: name.to_owned(), reason };
-    let (sender, receiver) = mpsc::channel();
-    let host = name.to_owned();
-    thread::spawn(move || {
-        let addresses = (host.as_str(), port).to_socket_addrs().map(Vec::from_iter);
-        // The caller may have stopped waiting.
-        let _ = sender.send(addresses);
-    });
-    let addresses = receiver.recv_timeout(timeout).map_err(|_| resolve_error("the resolver timed out".to_owned()))?;
-    match addresses {
-        Ok(addresses) if addresses.is_empty() => Err(resolve_error("it has no address".to_owned())),
-        Ok(addresses) => Ok(addresses),
-        Err(error) => Err(resolve_error(error.to_string())),
+    let resolve_error = |reason: &str| DnsError::NoSuchServer { name: name.to_owned(), reason: reason.to_owned() };
+    let (_, result) =
+        Lookup::start([name]).answers(timeout).next().ok_or_else(|| resolve_error("the resolver timed out"))?;
+    let mut addresses = result.map_err(|error| resolve_error(&error.to_string()))?;
+    if addresses.is_empty() {
+        return Err(resolve_error("it has no address"));
     }
+    for address in &mut addresses {
+        address.set_port(port);
+    }
+    Ok(addresses)
 }
 
 /// The Unix time, for signatures.

@@ -11,3 +11,16 @@ pub mod poller;
 pub mod process;
 pub mod services;
 pub mod shell;
+
+use std::io;
+
+use procfs::ProcError;
+
+fn to_io_error(error: ProcError) -> io::Error {
+    match error {
+        ProcError::Io(error, _) => error,
+        ProcError::NotFound(_) => io::Error::new(io::ErrorKind::NotFound, error),
+        ProcError::PermissionDenied(_) => io::Error::new(io::ErrorKind::PermissionDenied, error),
+        _ => io::Error::other(error),
+    }
+}

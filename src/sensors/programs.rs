@@ -11,10 +11,10 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use crossbeam::channel;
 use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -185,7 +185,7 @@ impl FactProgram {
 /// Collects the output until the program exits. `None` if it times out.
 fn read_with_timeout(child: &mut Child, timeout: Duration) -> Option<Vec<u8>> {
     let output = child.stdout.take()?;
-    let (sender, receiver) = mpsc::channel();
+    let (sender, receiver) = channel::unbounded();
     thread::spawn(move || {
         let mut bytes = Vec::new();
         let _ = output.take(OUTPUT_MAX as u64 + 1).read_to_end(&mut bytes);

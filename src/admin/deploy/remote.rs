@@ -9,9 +9,10 @@ use std::fmt;
 use std::io::{self, Read, Write};
 use std::process::{Child, ExitStatus, Stdio};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use crossbeam::channel::{Receiver, RecvTimeoutError, unbounded};
 
 use super::error::HostError;
 use super::protocol::{AgentReply, AgentRequest};
@@ -233,7 +234,7 @@ impl SshTransport {
 
 /// Reads up to `max_bytes` bytes of `stream` on a thread.
 fn read_in_background(stream: Option<impl Read + Send + 'static>, max_bytes: u64) -> Receiver<Vec<u8>> {
-    let (sender, receiver) = channel();
+    let (sender, receiver) = unbounded();
     thread::spawn(move || {
         let mut bytes = Vec::new();
         if let Some(mut stream) = stream {

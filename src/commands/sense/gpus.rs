@@ -8,10 +8,10 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::Duration;
 
+use crossbeam::channel::{self, Receiver, Sender};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -59,7 +59,7 @@ pub(super) fn run_reader_loop(
         processes: settings.gpu_idle_processes.unwrap_or(default.processes),
     };
     // `sender` stays alive here, so that the end of stdin does not cut the waits short.
-    let (sender, requests) = mpsc::channel();
+    let (sender, requests) = channel::unbounded();
     let request_sender = sender.clone();
     thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|_| request_sender.send(())));
     let mut idle = IdleTimer { last_active: (!exit_if_idle).then(clock::now) };
@@ -95,7 +95,7 @@ impl IdleTimer {
 pub(super) fn supervise(machine: &LocalMachine, proc_root: &Path, reporter: &Reporter) {
     let use_integrated = reporter.settings.files.sense.gpu_integrated.unwrap_or(false);
     let has_gpus = if use_integrated { gpu::has_any_gpu } else { gpu::has_discrete_gpu };
-    let (sender, events) = mpsc::channel();
+    let (sender, events) = channel::unbounded();
     let request_sender = sender.clone();
     on_sample_request(reporter.daemon.clone(), reporter.settings.environment.clone(), move || {
         drop(request_sender.send(Event::Request))

@@ -10,6 +10,7 @@ use crate::launch::ssh::alias::options::AliasOptions;
 use crate::launch::ssh::gateway::GatewayOptions;
 use crate::launch::ssh::gateway::stanza::Gateway;
 use crate::model::HostName;
+use crate::os::process::identity::ProcessIdentity;
 
 const SSH_CONFIG_EXAMPLES: &[(&str, &str)] = &[
     ("peermon ssh-config install && scp big.tar lab:", "Copy a file to the best host."),
@@ -103,7 +104,7 @@ pub struct ForgetArgs {
 #[derive(Clone, Debug, Args)]
 pub struct WatchArgs {
     /// The id and start time of the ssh process
-    pub process: String,
+    pub process: ProcessIdentity,
     /// The inode of its socket
     pub inode: Option<u64>,
 }

@@ -16,7 +16,7 @@ pub fn run(action: &SshConfigAction, console: &Console) -> Result<Exit, Failure>
         SshConfigAction::Print(args) => stanza::print(&args.laptop.name, &args.via, &args.laptop.options, console),
         SshConfigAction::Keys(args) => keys::print(&args.name, &args.options, console),
         SshConfigAction::Forget(args) => sticky::forget(&args.choose, &args.client, console),
-        SshConfigAction::Watch(args) => Ok(sticky::lease::watch(&args.process, args.inode)),
+        SshConfigAction::Watch(args) => Ok(sticky::lease::watch(args.process, args.inode)),
         SshConfigAction::Pick(args) => alias::pick::run(&args.lab, &args.folder, console),
         SshConfigAction::Keep => handover::keep(),
         SshConfigAction::Take(args) => handover::take(&args.connection, &args.host, args.port),

@@ -4,10 +4,10 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use crossbeam::channel;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
@@ -67,7 +67,7 @@ fn load(path: &Path) -> io::Result<Option<DrainRecord>> {
 /// Saves the drain atomically, or removes the file if there is none.
 pub(crate) fn write(path: &Path, drained: Option<&DrainRecord>) -> io::Result<()> {
     let text = drained.map(|drained| serde_json::to_string(drained).expect("strings and numbers serialise"));
-    let (target, (sender, result_receiver)) = (path.to_owned(), mpsc::channel());
+    let (target, (sender, result_receiver)) = (path.to_owned(), channel::unbounded());
     thread::Builder::new().name("drain".to_owned()).spawn(move || drop(sender.send(replace(&target, text))))?;
     let result = result_receiver.recv_timeout(WRITE_TIMEOUT).unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     result.inspect_err(|error| warn!("cannot save the drain state to {}: {error}", path.display()))

@@ -3,11 +3,10 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use crossbeam::channel::Receiver;
+use crossbeam::channel::{self, Receiver, RecvTimeoutError};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
@@ -111,14 +110,14 @@ impl HistoryStore {
 
     /// Saves the history at shutdown.
     pub fn shutdown(&self) {
-        if self.spawn_save().recv_timeout(FINAL_SAVE_TIMEOUT) == Err(mpsc::RecvTimeoutError::Timeout) {
+        if self.spawn_save().recv_timeout(FINAL_SAVE_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             warn!("saving history timed out; up to an hour of it may be lost");
         }
     }
 
     /// Saves in a separate thread, because the disk may hang.
-    fn spawn_save(&self) -> mpsc::Receiver<()> {
-        let (sender, done) = mpsc::channel();
+    fn spawn_save(&self) -> Receiver<()> {
+        let (sender, done) = channel::unbounded();
         let Some(path) = self.path.clone() else { return done };
         let (wall_seconds, encoded_history) = (clock::wall_seconds(), self.history.save());
         let task = move || {

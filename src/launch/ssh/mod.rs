@@ -12,6 +12,5 @@ pub mod handover;
 pub mod last_host;
 pub mod options;
 pub mod remote_shell;
-pub mod resolve;
 pub mod route;
 pub mod sticky;

@@ -2,13 +2,17 @@
 
 use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use super::command::{Login, passthrough_args};
 use super::effective::{AddressFamily, EffectiveConfig};
-use super::resolve::Lookup;
 use crate::cli::render::names::Naming;
 use crate::model::HostView;
 use crate::os::net::probe::ProbeTarget;
+use crate::os::net::resolver::Lookup;
+
+/// If a name does not resolve within this time, the host's advertised address is used.
+pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// How ssh reaches one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +39,7 @@ impl Route {
         if login.naming == Naming::Addresses {
             return Self::by_address(login, host);
         }
-        let lookup = Lookup::start(name);
+        let lookup = Lookup::start([name]);
         let effective = EffectiveConfig::for_destination(
             &login.program,
             &passthrough_args(&login.options),
@@ -44,10 +48,10 @@ impl Route {
         match effective.hostname.clone().filter(|hostname| !hostname.eq_ignore_ascii_case(name)) {
             Some(hostname) => {
                 let literal = hostname.parse().ok().map(|address: IpAddr| vec![address.to_canonical()]);
-                let addresses = literal.unwrap_or_else(|| Lookup::start(&hostname).wait());
+                let addresses = literal.unwrap_or_else(|| Lookup::start([hostname]).addresses(LOOKUP_TIMEOUT));
                 Self::from_config(login, name, effective, addresses)
             }
-            None => Self::by_name(login, host, effective, lookup.wait()),
+            None => Self::by_name(login, host, effective, lookup.addresses(LOOKUP_TIMEOUT)),
         }
     }
 
@@ -55,7 +59,9 @@ impl Route {
     pub fn unprobed(login: &Login, host: &HostView) -> Self {
         let name = host.name.as_str();
         let is_advertised = |address: &IpAddr| host.addresses.contains(address);
-        if login.naming == Naming::Addresses || Lookup::start(name).wait().iter().any(is_advertised) {
+        if login.naming == Naming::Addresses
+            || Lookup::start([name]).addresses(LOOKUP_TIMEOUT).iter().any(is_advertised)
+        {
             let options =
                 if login.naming == Naming::Addresses { vec!["-o".into(), key_alias(name)] } else { Vec::new() };
             let destination =

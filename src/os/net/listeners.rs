@@ -1,12 +1,13 @@
 //! Finds the owners of local TCP listeners in `/proc/net/tcp` and `/proc/net/tcp6`.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 
-/// `TCP_LISTEN` in the column `st`.
-const LISTENING: &str = "0A";
+use procfs::ProcError;
+use procfs::net::{TcpNetEntry, TcpState, tcp, tcp6};
+
+use crate::os::to_io_error;
 
 /// One listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,46 +28,48 @@ pub fn uids(address: SocketAddr) -> io::Result<Vec<u32>> {
 
 /// The listeners that would accept a connection to `address`. This does not connect, so they notice nothing.
 pub fn find(address: SocketAddr) -> io::Result<Vec<Listener>> {
-    let tcp = fs::read_to_string("/proc/net/tcp")?;
-    let tcp6 = match fs::read_to_string("/proc/net/tcp6") {
-        // A kernel without IPv6.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        result => result?,
-    };
-    Ok(find_in_tables(&[&tcp, &tcp6], address))
+    Ok(find_among(&tcp_sockets()?, address))
 }
 
 /// The TCP ports that have a visible listener on any address.
 #[must_use]
 pub fn ports() -> BTreeSet<u16> {
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|file| fs::read_to_string(file).unwrap_or_default());
-    tables.iter().flat_map(|table| table.lines()).filter_map(parse_listening_port).collect()
+    let sockets = tcp_sockets().unwrap_or_default();
+    sockets.iter().filter(|socket| socket.state == TcpState::Listen).map(|socket| socket.local_address.port()).collect()
 }
 
-/// The port in one line of the table, if the line is a listener.
+/// All visible TCP sockets in this network namespace.
+pub fn tcp_sockets() -> io::Result<Vec<TcpNetEntry>> {
+    let mut sockets = tcp().map_err(to_io_error)?;
+    match tcp6() {
+        // A kernel without IPv6.
+        Err(ProcError::NotFound(_)) => {}
+        result => sockets.extend(result.map_err(to_io_error)?),
+    }
+    Ok(sockets)
+}
+
+/// The port in one line of another host's table, if the line is a listener (state `0A`).
 #[must_use]
 pub fn parse_listening_port(line: &str) -> Option<u16> {
     let columns: Vec<&str> = line.split_ascii_whitespace().take(4).collect();
-    let [_, local, _, LISTENING] = columns[..] else { return None };
+    let [_, local, _, "0A"] = columns[..] else { return None };
     u16::from_str_radix(local.split_once(':')?.1, 16).ok()
 }
 
-/// Finds the listeners in the text of the tables. Only the listener's own line shows its user: a connection that has
-/// not been accepted yet is listed as root's.
-fn find_in_tables(tables: &[&str], address: SocketAddr) -> Vec<Listener> {
-    let listeners: Vec<(BindScope, Listener)> = tables
+/// Only the listener's own entry shows its user: a connection that has not been accepted yet is listed as root's.
+fn find_among(sockets: &[TcpNetEntry], address: SocketAddr) -> Vec<Listener> {
+    let scope = |socket: &TcpNetEntry| {
+        let is_candidate = socket.state == TcpState::Listen && socket.local_address.port() == address.port();
+        BindScope::for_target(socket.local_address.ip().to_canonical(), address.ip()).filter(|_| is_candidate)
+    };
+    let Some(narrowest_scope) = sockets.iter().filter_map(scope).min() else { return Vec::new() };
+    sockets
         .iter()
-        .flat_map(|table| table.lines().skip(1))
-        .filter_map(|line| parse_listener(line, address))
-        .collect();
-    let narrowest_scope = listeners.iter().map(|(scope, _)| *scope).min();
-    listeners.iter().filter(|(scope, _)| Some(*scope) == narrowest_scope).map(|(_, listener)| *listener).collect()
-}
-
-/// Returns only the users.
-#[must_use]
-pub fn uids_in_tables(tables: &[&str], address: SocketAddr) -> Vec<u32> {
-    find_in_tables(tables, address).iter().map(|listener| listener.uid).collect()
+        .filter(|socket| scope(socket) == Some(narrowest_scope))
+        // For a listener, the receive queue is the accept queue.
+        .map(|socket| Listener { uid: socket.uid, pending_connections: socket.rx_queue, inode: socket.inode })
+        .collect()
 }
 
 /// The addresses that a listener accepts, in the kernel's order of preference.
@@ -93,43 +96,12 @@ impl BindScope {
     }
 }
 
-/// `sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode …`. For a listener, rx is the length of
-/// the accept queue.
-fn parse_listener(line: &str, address: SocketAddr) -> Option<(BindScope, Listener)> {
-    let columns: Vec<&str> = line.split_ascii_whitespace().take(10).collect();
-    let [_, local, _, LISTENING, queues, _, _, uid, _, inode] = columns[..] else { return None };
-    let (ip, port) = local.split_once(':')?;
-    if u16::from_str_radix(port, 16).ok()? != address.port() {
-        return None;
-    }
-    let pending_connections = queues
-        .split_once(':')
-        .and_then(|(_, pending_connections)| u32::from_str_radix(pending_connections, 16).ok())?;
-    let listener = Listener { uid: uid.parse().ok()?, pending_connections, inode: inode.parse().ok()? };
-    Some((BindScope::for_target(parse_hex_ip(ip)?, address.ip())?, listener))
-}
-
-/// Parses 8 or 32 hex digits. Each group of eight is one word of the address in native byte order.
-pub(super) fn parse_hex_ip(hex: &str) -> Option<IpAddr> {
-    let word = |offset: usize| Some(u32::from_str_radix(hex.get(offset..offset + 8)?, 16).ok()?.to_ne_bytes());
-    match hex.len() {
-        8 => Some(IpAddr::from(word(0)?)),
-        32 => {
-            let mut octets = [0; 16];
-            for (part, offset) in octets.chunks_exact_mut(4).zip([0, 8, 16, 24]) {
-                part.copy_from_slice(&word(offset)?);
-            }
-            Some(IpAddr::V6(Ipv6Addr::from(octets)).to_canonical())
-        }
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;
 
-    use proptest::prelude::*;
+    use procfs::net::TcpNetEntries;
+    use procfs::{FromReadSI, current_system_info};
 
     use super::*;
     use crate::os::process::privileges::current_uid;
@@ -153,7 +125,9 @@ mod tests {
 
     #[track_caller]
     fn check_uids(address: &str, expected: &[u32]) {
-        assert_eq!(uids_in_tables(&[TCP, TCP6], address.parse().unwrap()), expected, "{address}");
+        let parse = |table: &str| TcpNetEntries::from_read(table.as_bytes(), current_system_info()).unwrap().0;
+        let listeners = find_among(&[parse(TCP), parse(TCP6)].concat(), address.parse().unwrap());
+        assert_eq!(listeners.iter().map(|listener| listener.uid).collect::<Vec<_>>(), expected, "{address}");
     }
 
     #[test]
@@ -196,12 +170,5 @@ mod tests {
         assert_eq!(listeners.iter().map(|found| found.pending_connections).collect::<Vec<_>>(), [2]);
         let holder = crate::os::process::processes::find_socket_holder(listeners[0].inode).unwrap();
         assert_eq!(holder.pid, std::process::id());
-    }
-
-    proptest! {
-        #[test]
-        fn arbitrary_table_does_not_panic(table in "(.{0,40}[ 0-9A-F:]{0,60}\n){0,4}") {
-            let _ = uids_in_tables(&[&table], "127.0.0.1:1981".parse().unwrap());
-        }
     }
 }

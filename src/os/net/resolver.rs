@@ -1,53 +1,65 @@
-//! Resolves many names concurrently through the system's name service, with a timeout.
+//! Resolves names through the system's name service, with a timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, ToSocketAddrs};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use crossbeam::channel::{self, Receiver};
 
 /// The number of lookup threads. At 5 ms per lookup, a thousand names take 0.2 s.
 const WORKERS_MAX: usize = 32;
 
+/// A name, and its addresses in the resolver's order of preference.
+type Answer = (String, io::Result<Vec<SocketAddr>>);
+
+/// Lookups in progress. The resolver has no timeout of its own, so they run on threads that are abandoned if it hangs.
+#[derive(Debug)]
+pub struct Lookup(Receiver<Answer>);
+
+impl Lookup {
+    /// Starts to resolve `names` concurrently.
+    pub fn start(names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let ((name_sender, pending), (sender, answers)) = (channel::unbounded::<String>(), channel::unbounded());
+        for name in names {
+            // The receiver is still in scope.
+            let _ = name_sender.send(name.into());
+        }
+        for _ in 0..pending.len().min(WORKERS_MAX) {
+            let (pending, sender) = (pending.clone(), sender.clone());
+            thread::spawn(move || {
+                pending.try_iter().try_for_each(|name| {
+                    let addresses = (name.as_str(), 0).to_socket_addrs().map(Vec::from_iter);
+                    sender.send((name, addresses))
+                })
+            });
+        }
+        Self(answers)
+    }
+
+    /// The answers that arrive within `timeout`. The ports are zero.
+    pub fn answers(self, timeout: Duration) -> impl Iterator<Item = Answer> {
+        let deadline = Instant::now() + timeout;
+        std::iter::from_fn(move || self.0.recv_deadline(deadline).ok())
+    }
+
+    /// The addresses that are found within `timeout`; empty on failure.
+    #[must_use]
+    pub fn addresses(self, timeout: Duration) -> Vec<IpAddr> {
+        self.answers(timeout).flat_map(|(_, result)| canonical_ips(result)).collect()
+    }
+}
+
 /// Resolves `names`. An empty list means that a name does not resolve, and a missing entry that no answer came within
-/// `timeout`. A thread that hangs in the resolver is abandoned.
+/// `timeout`.
 #[must_use]
 pub fn resolve_all(names: BTreeSet<String>, timeout: Duration) -> BTreeMap<String, Vec<IpAddr>> {
-    let deadline = Instant::now() + timeout;
-    let workers = names.len().min(WORKERS_MAX);
-    let pending = Arc::new(Mutex::new(names.into_iter()));
-    let (sender, receiver) = mpsc::channel();
-    for _ in 0..workers {
-        let (pending, sender) = (Arc::clone(&pending), sender.clone());
-        thread::spawn(move || {
-            while let Some(name) = next_name(&pending) {
-                let addresses = resolve(&name);
-                if sender.send((name, addresses)).is_err() {
-                    break;
-                }
-            }
-        });
-    }
-    drop(sender);
-    let mut resolved = BTreeMap::new();
-    loop {
-        match receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-            Ok((name, addresses)) => drop(resolved.insert(name, addresses)),
-            Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => return resolved,
-        }
-    }
+    Lookup::start(names).answers(timeout).map(|(name, result)| (name, canonical_ips(result))).collect()
 }
 
-fn next_name(pending: &Mutex<impl Iterator<Item = String>>) -> Option<String> {
-    pending.lock().unwrap_or_else(PoisonError::into_inner).next()
-}
-
-fn resolve(name: &str) -> Vec<IpAddr> {
-    (name, 0)
-        .to_socket_addrs()
-        .map(|addresses| addresses.map(|address| address.ip().to_canonical()).collect())
-        .unwrap_or_default()
+fn canonical_ips(result: io::Result<Vec<SocketAddr>>) -> Vec<IpAddr> {
+    result.unwrap_or_default().iter().map(|address| address.ip().to_canonical()).collect()
 }
 
 #[cfg(test)]

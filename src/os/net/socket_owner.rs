@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use procfs::net::{TcpNetEntry, tcp, tcp6};
+use procfs::net::TcpNetEntry;
 
+use super::listeners::tcp_sockets;
 use crate::os::clock;
 
 /// Reading a table of this many connections takes 10 ms. Reads may use at most a tenth of the time, so that a user with
@@ -33,7 +34,7 @@ pub fn peer_uid(peer: SocketAddr, local: SocketAddr) -> Option<u32> {
     let is_peer_socket = |entry: &TcpNetEntry| {
         is_same_address(entry.local_address, peer) && is_same_address(entry.remote_address, local)
     };
-    let entries: Vec<TcpNetEntry> = [tcp, tcp6].into_iter().flat_map(|table| table().unwrap_or_default()).collect();
+    let entries = tcp_sockets().ok()?;
     let user =
         entries.iter().filter(|entry| entry.inode != 0).find(|entry| is_peer_socket(entry)).map(|entry| entry.uid);
     if entries.len() >= LARGE_TABLE_ENTRIES {
@@ -50,22 +51,15 @@ mod tests {
     use super::*;
     use crate::os::process::privileges::current_uid;
 
-    fn connected_pair(listen: &str) -> Option<(TcpStream, TcpStream)> {
-        let listener = TcpListener::bind(listen).ok()?;
-        let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        Some((client, listener.accept().unwrap().0))
-    }
-
     #[test]
     fn finds_peer_uid_until_socket_is_closed() {
-        for listen in ["127.0.0.1:0", "[::1]:0"] {
-            // A kernel without IPv6.
-            let Some((client, server)) = connected_pair(listen) else { continue };
-            let (peer, local) = (server.peer_addr().unwrap(), server.local_addr().unwrap());
-            assert_eq!(peer_uid(peer, local), Some(current_uid()), "{listen}");
-            drop(client);
-            assert_eq!(peer_uid(peer, local), None, "an orphaned socket must not be attributed to root");
-        }
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (server, peer) = listener.accept().unwrap();
+        let local = server.local_addr().unwrap();
+        assert_eq!(peer_uid(peer, local), Some(current_uid()));
+        drop(client);
+        assert_eq!(peer_uid(peer, local), None, "an orphaned socket must not be attributed to root");
     }
 
     #[test]

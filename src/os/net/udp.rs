@@ -2,9 +2,7 @@
 //! (`/proc/net/snmp`).
 
 use std::fs;
-use std::net::IpAddr;
-
-use super::listeners::parse_hex_ip;
+use std::net::{IpAddr, Ipv6Addr};
 
 /// A bound socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +44,22 @@ pub fn parse_socket(line: &str) -> Option<UdpSocket> {
         inode: inode.parse().ok()?,
         drops: drops.parse().ok()?,
     })
+}
+
+/// Parses 8 or 32 hex digits. Each group of eight is one word of the address in native byte order.
+fn parse_hex_ip(hex: &str) -> Option<IpAddr> {
+    let word = |offset: usize| Some(u32::from_str_radix(hex.get(offset..offset + 8)?, 16).ok()?.to_ne_bytes());
+    match hex.len() {
+        8 => Some(IpAddr::from(word(0)?)),
+        32 => {
+            let mut octets = [0; 16];
+            for (part, offset) in octets.chunks_exact_mut(4).zip([0, 8, 16, 24]) {
+                part.copy_from_slice(&word(offset)?);
+            }
+            Some(IpAddr::V6(Ipv6Addr::from(octets)).to_canonical())
+        }
+        _ => None,
+    }
 }
 
 /// The host's IPv4 UDP counters since boot.

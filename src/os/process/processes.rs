@@ -1,11 +1,12 @@
 //! Inspects the visible processes on this host: their owners, names and sockets.
 
 use std::fs;
-use std::path::Path;
+use std::io;
 
 use nix::errno::Errno;
 use nix::sys::signal::kill;
 use nix::unistd::{Pid, Uid, User};
+use procfs::process::{self as proc, FDTarget};
 
 /// Maximum processes scanned in a search, more than a busy login host has.
 const PROCESSES_MAX: usize = 20_000;
@@ -23,41 +24,37 @@ pub struct Process {
 /// this is not root.
 #[must_use]
 pub fn find_socket_holder(inode: u64) -> Option<Process> {
-    let socket_link = format!("socket:[{inode}]");
-    let entries = fs::read_dir("/proc").ok()?.filter_map(Result::ok);
-    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).take(PROCESSES_MAX);
-    let mut holders = pids.filter(|pid: &u32| {
-        let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().filter_map(Result::ok);
-        let mut links = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
-        links.any(|link| link == Path::new(&socket_link))
-    });
-    let pid = holders.next()?;
-    let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-    Some(Process { pid, name: name.trim_end().to_owned() })
+    let holder = visible_processes().find(|process| {
+        process.fd().into_iter().flatten().flatten().any(|descriptor| descriptor.target == FDTarget::Socket(inode))
+    })?;
+    Some(Process { pid: holder.pid.cast_unsigned(), name: command_name(&holder).unwrap_or_default() })
 }
 
 /// Whether a process with this command name is running.
 #[must_use]
 pub fn is_running(name: &str) -> bool {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten().take(PROCESSES_MAX);
-    let mut names = entries.filter_map(|entry| fs::read_to_string(entry.path().join("comm")).ok());
-    names.any(|command_name| command_name.trim_end() == name)
+    visible_processes().any(|process| command_name(&process).as_deref() == Some(name))
+}
+
+fn visible_processes() -> impl Iterator<Item = proc::Process> {
+    proc::all_processes().into_iter().flatten().flatten().take(PROCESSES_MAX)
+}
+
+/// Reads `comm`, because `stat` blocks while a process is stuck in exec.
+pub(super) fn command_name(process: &proc::Process) -> Option<String> {
+    Some(io::read_to_string(process.open_relative("comm").ok()?).ok()?.trim_end().to_owned())
 }
 
 /// The user that a process runs as. The owner of its `/proc` files is no guide: it is root for a non-dumpable process.
 #[must_use]
 pub fn uid_of(pid: u32) -> Option<u32> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    // The real, effective, saved and file system ids (proc_pid_status(5)).
-    status.lines().find_map(|line| line.strip_prefix("Uid:"))?.split_whitespace().nth(1)?.parse().ok()
+    Some(proc::Process::new(pid.cast_signed()).ok()?.status().ok()?.euid)
 }
 
 /// Whether a process was stopped (SIGSTOP, Ctrl-Z), and can be continued.
 #[must_use]
 pub fn is_stopped(pid: u32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The state follows the name, which may contain any character (proc_pid_stat(5)).
-    stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('T'))
+    proc::Process::new(pid.cast_signed()).and_then(|process| process.stat()).is_ok_and(|stat| stat.state == 'T')
 }
 
 /// `ada`, or `user 1000` where the name is not known.

@@ -2,9 +2,10 @@
 
 use std::io::Read;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
+
+use crossbeam::channel;
 
 /// The limit on captured output.
 const OUTPUT_MAX: u64 = 1 << 20;
@@ -20,7 +21,7 @@ pub fn capture_output(program: &str, args: &[&str], timeout: Duration) -> Option
     let deadline = Instant::now() + timeout;
     let mut child = command.spawn().ok()?;
     let mut stdout = child.stdout.take()?;
-    let (sender, receiver) = mpsc::channel();
+    let (sender, receiver) = channel::unbounded();
     thread::spawn(move || {
         let mut bytes = Vec::new();
         let _ = stdout.by_ref().take(OUTPUT_MAX).read_to_end(&mut bytes);

@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 use super::AgentError;
 use crate::admin::deploy::ports::Ports;
 use crate::admin::deploy::protocol::DeployedDaemon;
-use crate::os::process::parent::identity;
+use crate::os::process::identity::{ProcessIdentity, pid_namespace_id};
 
 /// Shutdown timeout and polling interval.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,32 +19,33 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A deployed daemon, stored as one line in the file `net` next to its socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DaemonRecord {
-    pub pid: u32,
-    pub identity: String,
+    pub process: ProcessIdentity,
+    pub pid_namespace: String,
     pub daemon: DeployedDaemon,
 }
 
 impl DaemonRecord {
     /// Returns `None` if the process does not exist.
     pub fn from_pid(pid: u32, daemon: DeployedDaemon) -> Option<Self> {
-        Some(Self { pid, identity: identity(pid)?, daemon })
+        Some(Self { process: ProcessIdentity::of(pid)?, pid_namespace: pid_namespace_id().ok()?, daemon })
     }
 
     /// Parses the stored line.
     pub fn parse(line: &str) -> Option<Self> {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let [pid, start_time, realm, version, gossip, client, ref files @ ..] = fields[..] else { return None };
+        let [pid, start_time, pid_namespace, version, gossip, client, ref files @ ..] = fields[..] else { return None };
         let ports = Ports { gossip: gossip.parse().ok()?, client: client.parse().ok()? };
         let daemon = DeployedDaemon { version: version.to_owned(), ports, files: files.concat(), saying: None };
-        Some(Self { pid: pid.parse().ok()?, identity: [pid, start_time, realm].join(" "), daemon })
+        let process = ProcessIdentity { pid: pid.parse().ok()?, start_time: start_time.parse().ok()? };
+        Some(Self { process, pid_namespace: pid_namespace.to_owned(), daemon })
     }
 
     pub fn is_alive(&self) -> bool {
-        identity(self.pid).as_ref() == Some(&self.identity)
+        self.process.is_running() && pid_namespace_id().is_ok_and(|id| id == self.pid_namespace)
     }
 
     pub fn signal(&self, signal: Signal) {
-        let _ = i32::try_from(self.pid).map(|pid| kill(Pid::from_raw(pid), signal));
+        let _ = i32::try_from(self.process.pid).map(|pid| kill(Pid::from_raw(pid), signal));
     }
 
     /// Stops the daemon gracefully. SIGCONT lets a suspended process handle the SIGTERM.
@@ -55,7 +56,7 @@ impl DaemonRecord {
         while self.is_alive() {
             if start.elapsed() > STOP_TIMEOUT {
                 let message =
-                    format!("process {} did not exit within {} s of SIGTERM", self.pid, STOP_TIMEOUT.as_secs());
+                    format!("process {} did not exit within {} s of SIGTERM", self.process.pid, STOP_TIMEOUT.as_secs());
                 return Err(AgentError::new("end", message));
             }
             thread::sleep(POLL_INTERVAL);
@@ -67,7 +68,8 @@ impl DaemonRecord {
 impl fmt::Display for DaemonRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let DeployedDaemon { version, ports: Ports { gossip, client }, files, .. } = &self.daemon;
-        write!(f, "{} {version} {gossip} {client} {files}", self.identity)
+        let ProcessIdentity { pid, start_time } = self.process;
+        write!(f, "{pid} {start_time} {} {version} {gossip} {client} {files}", self.pid_namespace)
     }
 }
 
@@ -78,7 +80,8 @@ mod tests {
     #[test]
     fn record_round_trips_and_detects_pid_reuse() {
         let pid = std::process::id();
-        let line = format!("{} 2.0.0 13000 13002 ab", identity(pid).unwrap());
+        let start_time = ProcessIdentity::of(pid).unwrap().start_time;
+        let line = format!("{pid} {start_time} {} 2.0.0 13000 13002 ab", pid_namespace_id().unwrap());
         let record = DaemonRecord::parse(&format!("{line}\n")).unwrap();
         assert_eq!(
             (record.to_string(), DaemonRecord::from_pid(pid, record.daemon.clone()).as_ref()),

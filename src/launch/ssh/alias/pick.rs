@@ -23,7 +23,8 @@ use crate::launch::ssh::sticky::{Chooser, lease};
 use crate::model::HostView;
 use crate::os::fs::atomic_file;
 use crate::os::net::probe::{self, ProbeTarget};
-use crate::os::process::parent::{self, Parent};
+use crate::os::process::identity::{ProcessIdentity, pid_namespace_id};
+use crate::os::process::parent::Parent;
 use crate::scheduler::placement::Policy;
 
 /// Set while we run `ssh -G`, to stop the recursion.
@@ -51,16 +52,15 @@ pub(crate) fn run(args: &AliasOptions, directory: &Path, console: &Console) -> R
 }
 
 fn write_pick(args: &AliasOptions, directory: &SshDirectory, console: &Console) -> Result<Exit, Failure> {
-    let (parent, realm) =
-        Parent::current().and_then(|parent| Ok((parent, parent::pid_namespace_id()?))).map_err(|error| {
-            let message = format!("cannot identify the calling ssh ({error})");
-            Failure::new(Exit::Failed, message, "use 'smarterSSH --print' to see the chosen host")
-        })?;
+    let (parent, realm) = Parent::current().and_then(|parent| Ok((parent, pid_namespace_id()?))).map_err(|error| {
+        let message = format!("cannot identify the calling ssh ({error})");
+        Failure::new(Exit::Failed, message, "use 'smarterSSH --print' to see the chosen host")
+    })?;
     let Some(ssh) = parent_ssh_path(&parent) else {
         // Other programs that read ssh_config get no pick.
         return Ok(Exit::Failed);
     };
-    let name = format!("{}:{realm}:{}", args.name, parent.unique_id);
+    let name = format!("{}:{realm}:{}", args.name, parent.identity);
     let path = directory.picks_dir().join(&name);
     // ssh reads its configuration twice with CanonicalizeHostname.
     if path.exists() || fs::rename(directory.used_picks_dir().join(&name), &path).is_ok() {
@@ -81,7 +81,7 @@ fn write_pick(args: &AliasOptions, directory: &SshDirectory, console: &Console) 
         Ok(Destination { address: host.address, host, handover_options: Vec::new(), has_master, socket_inode: None })
     })?;
     directory.create_for_picks()?;
-    let text = pick_text(args, &destination, &parent.unique_id, &path)?;
+    let text = pick_text(args, &destination, parent.identity, &path)?;
     atomic_file::write_unsynced(&path, &text).map_err(|error| write_failure(&path, &error))?;
     remove_expired_picks(directory, &realm, &path);
     // If the ControlPath does not depend on the host, ssh ignores the pick and stays on the master's host.
@@ -89,7 +89,7 @@ fn write_pick(args: &AliasOptions, directory: &SshDirectory, console: &Console) 
     if will_connect
         && !is_ignored
         && let Some(lease) = chooser.commit(&destination.host)
-        && let Err(error) = lease.hold_for_ssh(&parent.unique_id, destination.socket_inode)
+        && let Err(error) = lease.hold_for_ssh(parent.identity, destination.socket_inode)
     {
         console.warn(format_args!("cannot track this connection ({error}); later ones may reach another host"));
     }
@@ -210,12 +210,17 @@ fn does_not_connect(arguments: &[OsString]) -> bool {
     false
 }
 
-/// The pick matches only the ssh identified by `mark`, and moves itself away once read. It uses `sh` because the user's
+/// The pick matches only the ssh process `owner`, and moves itself away once read. It uses `sh` because the user's
 /// shell is unknown.
-fn pick_text(args: &AliasOptions, destination: &Destination, mark: &str, path: &Path) -> Result<String, Failure> {
+fn pick_text(
+    args: &AliasOptions,
+    destination: &Destination,
+    owner: ProcessIdentity,
+    path: &Path,
+) -> Result<String, Failure> {
     let (directory, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
     let directory = ssh_safe_path(directory)?;
-    let owner_check = format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {mark} || exit 1");
+    let owner_check = format!("read s </proc/$PPID/stat; set -- $s; shift 21; test $PPID.$1 = {owner} || exit 1");
     // The path can contain spaces.
     let move_to_used = format!("IFS=; cd $0 && mv {name} {USED_PICKS_DIR}; true");
     let mut text = format!(
@@ -236,9 +241,9 @@ fn remove_orphaned_picks(directory: &SshDirectory, realm: &str) {
             continue;
         }
         let mut parts = name.split(':').skip(1);
-        if let (Some(pick_realm), Some(mark)) = (parts.next(), parts.next())
+        if let (Some(pick_realm), Some(owner)) = (parts.next(), parts.next())
             && pick_realm == realm
-            && !parent::is_running(mark)
+            && !owner.parse().is_ok_and(ProcessIdentity::is_running)
         {
             let _ = fs::remove_file(pick);
         }
@@ -269,7 +274,7 @@ mod tests {
         let ssh = |program: Option<&str>, name: &str| {
             let program = program.map(PathBuf::from);
             parent_ssh_path(&Parent {
-                unique_id: String::new(),
+                identity: ProcessIdentity { pid: 1, start_time: 0 },
                 executable: program,
                 name: name.into(),
                 arguments: Vec::new(),

@@ -9,11 +9,11 @@ use crate::cli::host_query::HostQuery;
 use crate::launch::ssh::banner;
 use crate::launch::ssh::candidates::ProbeResults;
 use crate::launch::ssh::effective::EffectiveConfig;
-use crate::launch::ssh::resolve::Lookup;
-use crate::launch::ssh::route::address_of;
+use crate::launch::ssh::route::{LOOKUP_TIMEOUT, address_of};
 use crate::launch::ssh::sticky::Chooser;
 use crate::model::HostView;
 use crate::os::net::probe::{ProbeResult, ProbeTarget};
+use crate::os::net::resolver::Lookup;
 
 /// Returns when the connection has ended.
 pub(crate) fn run(options: &GatewayOptions, force_reselect: bool, console: &Console) -> Result<Exit, Failure> {
@@ -63,7 +63,7 @@ fn connect_to_first(
 /// The addresses of a configured `HostName` if it resolves, otherwise the advertised address.
 fn resolve_addresses(host: &HostView, effective: &EffectiveConfig) -> Vec<IpAddr> {
     let configured_name = effective.hostname.as_ref().filter(|name| !name.eq_ignore_ascii_case(host.name.as_str()));
-    let mut addresses = configured_name.map(|name| Lookup::start(name).wait()).unwrap_or_default();
+    let mut addresses = configured_name.map(|name| Lookup::start([name]).addresses(LOOKUP_TIMEOUT)).unwrap_or_default();
     addresses.retain(|address| effective.family.contains(address));
     if addresses.is_empty() {
         addresses.extend(address_of(host, effective.family));

@@ -1,19 +1,20 @@
 //! Marks a connection as open with a shared file lock, which the kernel releases however the process ends.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::net::TcpStream;
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant, SystemTime};
 use std::{env, io, mem, thread};
 
+use crossbeam::channel::{self, RecvTimeoutError};
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::stat::fstat;
 
 use crate::cli::exit::Exit;
-use crate::os::process::parent;
+use crate::os::net::listeners::tcp_sockets;
+use crate::os::process::identity::ProcessIdentity;
 
 /// How often the time of last use is stored. A killed process cannot store it on exit.
 const RENEW_INTERVAL: Duration = Duration::from_secs(300);
@@ -21,9 +22,6 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(300);
 /// Limits of the interval at which the watcher checks its ssh. Young connections are checked more often.
 const MIN_WATCH_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_WATCH_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The position of the inode in a line of `/proc/net/tcp`.
-const INODE_COLUMN: usize = 9;
 
 /// One open connection to the sticky host.
 pub(crate) struct Lease(Flock<File>);
@@ -40,9 +38,9 @@ impl Lease {
     }
 
     /// Passes the lease to a background process that runs [`watch`].
-    pub fn hold_for_ssh(self, mark: &str, socket_inode: Option<u64>) -> io::Result<()> {
+    pub fn hold_for_ssh(self, ssh: ProcessIdentity, socket_inode: Option<u64>) -> io::Result<()> {
         Command::new(env::current_exe()?)
-            .args(["ssh-config", "watch", mark])
+            .args(["ssh-config", "watch", &ssh.to_string()])
             .args(socket_inode.map(|inode| inode.to_string()))
             .stdin(self.0.try_clone()?)
             .stdout(Stdio::null())
@@ -57,7 +55,7 @@ impl Lease {
 }
 
 fn with_renewal<T>(file: &File, work: impl FnOnce() -> T) -> T {
-    let (done_sender, done_receiver) = mpsc::channel::<()>();
+    let (done_sender, done_receiver) = channel::unbounded::<()>();
     thread::scope(|scope| {
         scope.spawn(move || {
             let mut is_running = true;
@@ -78,13 +76,13 @@ pub(crate) fn socket_inode(connection: &TcpStream) -> Option<u64> {
     fstat(connection).ok().map(|stat| stat.st_ino)
 }
 
-/// `peermon ssh-config watch`: holds the lease on stdin until the ssh identified by `mark` has exited and its socket is
+/// `peermon ssh-config watch`: holds the lease on stdin until the process `ssh` has exited and its socket is
 /// closed. With `-f` or ControlPersist, the socket outlives that process.
-pub(crate) fn watch(mark: &str, socket_inode: Option<u64>) -> Exit {
+pub(crate) fn watch(ssh: ProcessIdentity, socket_inode: Option<u64>) -> Exit {
     let Ok(file) = io::stdin().as_fd().try_clone_to_owned() else { return Exit::Failed };
     let start = Instant::now();
     with_renewal(&file.into(), || {
-        while parent::is_running(mark) || socket_inode.is_some_and(is_open) {
+        while ssh.is_running() || socket_inode.is_some_and(is_open) {
             thread::sleep((start.elapsed() / 10).clamp(MIN_WATCH_INTERVAL, MAX_WATCH_INTERVAL));
         }
     });
@@ -92,8 +90,6 @@ pub(crate) fn watch(mark: &str, socket_inode: Option<u64>) -> Exit {
 }
 
 fn is_open(socket_inode: u64) -> bool {
-    let inode = socket_inode.to_string();
     // The kernel can skip a line while other sockets close, so a miss is checked again.
-    let mut tables = ["/proc/net/tcp", "/proc/net/tcp6"].repeat(2).into_iter().flat_map(fs::read_to_string);
-    tables.any(|table| table.lines().any(|line| line.split_whitespace().nth(INODE_COLUMN) == Some(&inode)))
+    (0..2).any(|_| tcp_sockets().is_ok_and(|sockets| sockets.iter().any(|socket| socket.inode == socket_inode)))
 }

@@ -1,0 +1,102 @@
+//! Identifies a process in a way that survives the reuse of its id.
+
+use std::num::ParseIntError;
+use std::str::FromStr;
+use std::{fmt, fs, io};
+
+use procfs::process::{Process, Stat};
+
+use crate::os::to_io_error;
+
+/// A process's id and start time, which together are unique within a PID namespace. The text form is `PID.START`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ProcessIdentity {
+    /// The process id.
+    pub pid: u32,
+    /// The start time, in clock ticks since boot.
+    pub start_time: u64,
+}
+
+impl ProcessIdentity {
+    /// The identity of process `pid`, or `None` if it does not exist or is a zombie.
+    #[must_use]
+    pub fn of(pid: u32) -> Option<Self> {
+        Self::from_stat(&Process::new(pid.cast_signed()).ok()?.stat().ok()?)
+    }
+
+    /// Returns `None` for a zombie.
+    #[must_use]
+    pub fn from_stat(stat: &Stat) -> Option<Self> {
+        (!matches!(stat.state, 'Z' | 'X')).then(|| Self { pid: stat.pid.cast_unsigned(), start_time: stat.starttime })
+    }
+
+    /// Whether this process, and not a later one with the same id, is running.
+    #[must_use]
+    pub fn is_running(self) -> bool {
+        Self::of(self.pid) == Some(self)
+    }
+}
+
+impl fmt::Display for ProcessIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.pid, self.start_time)
+    }
+}
+
+impl FromStr for ProcessIdentity {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (pid, start_time) = text.split_once('.').unwrap_or((text, ""));
+        Ok(Self { pid: pid.parse()?, start_time: start_time.parse()? })
+    }
+}
+
+/// Identifies this process's PID namespace. It differs between machines and containers, which may share a home
+/// directory.
+pub fn pid_namespace_id() -> io::Result<String> {
+    let boot_id = procfs::sys::kernel::random::boot_id().map_err(to_io_error)?;
+    let namespace_link = fs::read_link("/proc/self/ns/pid")?;
+    let digits: String = namespace_link.to_string_lossy().chars().filter(char::is_ascii_digit).collect();
+    Ok(format!("{}-{digits}", boot_id.split('-').next().unwrap_or_default()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::{self, Command};
+
+    use nix::sys::wait::{Id, WaitPidFlag, waitid};
+    use nix::unistd::Pid;
+
+    use super::*;
+
+    #[test]
+    fn text_form_round_trips() {
+        let identity = ProcessIdentity { pid: 77, start_time: 13_001 };
+        assert_eq!((identity.to_string().as_str(), "77.13001".parse()), ("77.13001", Ok(identity)));
+        for text in ["", "77", "77.", "self.1", "77.1.2"] {
+            assert!(text.parse::<ProcessIdentity>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn reused_pid_is_not_running() {
+        let identity = ProcessIdentity::of(process::id()).unwrap();
+        assert!(identity.is_running());
+        assert!(!ProcessIdentity { start_time: identity.start_time + 1, ..identity }.is_running());
+        assert!(!ProcessIdentity { pid: 99_999_999, ..identity }.is_running());
+    }
+
+    #[test]
+    fn zombie_has_no_identity() {
+        let mut child = Command::new("true").spawn().unwrap();
+        waitid(Id::Pid(Pid::from_raw(child.id().cast_signed())), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT).unwrap();
+        assert_eq!(ProcessIdentity::of(child.id()), None);
+        child.wait().unwrap();
+    }
+
+    #[test]
+    fn namespace_id_includes_boot_id() {
+        assert!(pid_namespace_id().unwrap().len() > 9, "{:?}", pid_namespace_id());
+    }
+}
