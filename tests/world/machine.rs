@@ -24,6 +24,9 @@ pub const SOURCE: &str = "/mnt/the source";
 pub const STUBS_DIR: &str = "/mnt/stand-ins";
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
+/// Bash functions that create hosts, networks, accounts, sshds and daemons inside a machine.
+pub const HOSTS_SCRIPT: &str = include_str!("hosts.bash");
+
 /// A daemon samples its metrics at startup, which takes longer while other tests are running.
 const FIRST_METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -45,13 +48,13 @@ ip address add 10.9.8.7/24 dev lan0
 cd "$2"
 exec 3<"$3"
 mount -t tmpfs tmpfs /mnt
-for folder in $4; do
-    mkdir -p "/mnt/own$folder/upper" "/mnt/own$folder/work"
-    mount -t overlay -o "lowerdir=$folder,upperdir=/mnt/own$folder/upper,workdir=/mnt/own$folder/work" overlay "$folder"
+for dir in $4; do
+    mkdir -p "/mnt/overlays$dir/upper" "/mnt/overlays$dir/work"
+    mount -t overlay -o "lowerdir=$dir,upperdir=/mnt/overlays$dir/upper,workdir=/mnt/overlays$dir/work" overlay "$dir"
 done
 mkdir "/mnt/home of ada" "/mnt/the source" /mnt/stand-ins
-for part in install.sh packaging completions docs Cargo.toml *.md LICENSE-* THIRD-PARTY-NOTICES; do
-    [ ! -e "$part" ] || cp -R "$part" "/mnt/the source/"
+for path in install.sh packaging completions docs Cargo.toml *.md LICENSE-* THIRD-PARTY-NOTICES; do
+    [ ! -e "$path" ] || cp -R "$path" "/mnt/the source/"
 done
 cat <&3 >/mnt/peermon
 chmod 755 /mnt/peermon
@@ -175,6 +178,14 @@ impl Machine {
         let outcome = self.shell(line);
         assert_eq!(outcome.code, Some(0), "{line}: {outcome:?}");
         outcome.stdout
+    }
+
+    /// Runs `script` with the functions of `hosts.bash`, and asserts that it succeeds.
+    #[track_caller]
+    pub fn run_hosts_script(&self, script: &str) {
+        let outcome: Outcome =
+            self.command("bash").args(["-c", &format!("{HOSTS_SCRIPT}\n{script}")]).output().unwrap().into();
+        assert_eq!(outcome.code, Some(0), "{script}: {outcome:?}");
     }
 
     /// Runs install.sh with these shell variable assignments.

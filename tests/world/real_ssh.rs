@@ -11,57 +11,40 @@ use crate::command::Outcome;
 use crate::machine::Machine;
 use crate::skip;
 
-/// Sets up keys, known_hosts, the ssh config and sshds for node1 to node3 at 127.0.0.2 to 127.0.0.4. ssh takes the
-/// home directory from the account, so the machine's home is mounted there.
+/// Sets up root's ssh files, and sshds for node1 to node3 at 127.0.0.2 to 127.0.0.4.
 const SETUP_SCRIPT: &str = r#"
-set -e
-chmod 755 "$HOME"
-mount --bind "$HOME" ~root
-mkdir -m 700 "$HOME/.ssh"
-mkdir -p /run/sshd /tmp/sshd
-cd /tmp/sshd
-ssh-keygen -q -t ed25519 -N '' -f userkey
+set_up_root
+link_commands peermon smarterSSH
 for n in 1 2 3; do
-    ssh-keygen -q -t ed25519 -N '' -f "key$n"
-    echo "node$n $(cut -d' ' -f1,2 "key$n.pub")" >>"$HOME/.ssh/known_hosts"
-    cat >"config$n" <<END
-ListenAddress 127.0.0.$((n + 1))
-HostKey /tmp/sshd/key$n
-PidFile /tmp/sshd/pid$n
-AuthorizedKeysFile /tmp/sshd/userkey.pub
-PermitRootLogin prohibit-password
-StrictModes no
-UsePAM no
-LogLevel VERBOSE
-SetEnv SERVER=node$n
-Subsystem sftp internal-sftp
-END
-    sshd -f "/tmp/sshd/config$n" -E "/tmp/sshd/log$n"
+    add_sshd node$n "ListenAddress 127.0.0.$((n + 1))" "SetEnv SERVER=node$n" 'Subsystem sftp internal-sftp'
+    echo "node$n $(host_key node$n)" >>~/.ssh/known_hosts
 done
-cat >"$HOME/.ssh/config" <<END
+cat >~/.ssh/config <<END
 Host *
-    IdentityFile /tmp/sshd/userkey
+    IdentityFile ~/.ssh/id_ed25519
     IdentitiesOnly yes
     BatchMode yes
     StrictHostKeyChecking yes
 END
-chmod 600 "$HOME/.ssh/config" userkey
-ln -s /mnt/peermon /mnt/stand-ins/peermon
-ln -s /mnt/peermon /mnt/stand-ins/smarterSSH
 "#;
 
-/// The system's sshd, configured to accept many simultaneous logins.
-const SYSTEM_SSHD: &str = r#"
-sshd() { /usr/sbin/sshd -o MaxStartups=100 "$@"; }
-"#;
-
-/// The sshd of Debian 13 in `/mnt/trixie`, with its default settings.
+/// Selects the sshd of Debian 13 in `/mnt/trixie`, with its default limits.
 const TRIXIE_SSHD: &str = r#"
-mkdir -p /tmp/sshd /mnt/trixie/tmp/sshd
-mount --bind /tmp/sshd /mnt/trixie/tmp/sshd
+mkdir -p $LAB_DIR /mnt/trixie$LAB_DIR
+mount --bind $LAB_DIR /mnt/trixie$LAB_DIR
 mount --bind /dev /mnt/trixie/dev
 mount -t proc proc /mnt/trixie/proc
-sshd() { chroot /mnt/trixie /usr/sbin/sshd "$@"; }
+SSHD=(chroot /mnt/trixie /usr/sbin/sshd)
+"#;
+
+/// Waits until the sshds have logged everything: no connection is open or waiting to be accepted, and the process of
+/// each connection has exited.
+const WAIT_FOR_IDLE_SSHDS: &str = r#"
+idle() {
+    [ -z "$(ss -Htn exclude listening exclude time-wait 'sport = :22')" ] &&
+        [ -z "$(pgrep --parent "$(cat $LAB_DIR/node*/sshd | paste -sd,)")" ]
+}
+eventually idle
 "#;
 
 /// A user's session in a lab of three hosts that accept ssh connections.
@@ -73,7 +56,7 @@ pub struct Lab {
 impl Lab {
     /// Returns `None` if the test is skipped.
     pub fn new() -> Option<Self> {
-        Self::with_sshd(SYSTEM_SSHD, None)
+        Self::with_sshd("", None)
     }
 
     /// Like [`Self::new`], with the sshd of Debian 13.
@@ -101,7 +84,7 @@ impl Lab {
             let copied = Command::new("cp").arg("-a").arg(root).arg(machine.path("/mnt/trixie")).status().unwrap();
             assert!(copied.success());
         }
-        machine.stdout_of(&format!("{sshd}{SETUP_SCRIPT}"));
+        machine.run_hosts_script(&format!("{sshd}{SETUP_SCRIPT}"));
         let start = Instant::now();
         let demo = machine.start_demo("4");
         // These hosts do run sshd.
@@ -128,19 +111,22 @@ impl Lab {
         stdout
     }
 
-    /// Stops the sshd of `node`.
-    fn stop_sshd(&self, node: u8) {
-        self.stdout_of(&format!("kill $(cat /tmp/sshd/pid{node})"));
-        let wait_for_exit = format!("for n in $(seq 500); do [ -e /tmp/sshd/pid{node} ] || break; sleep 0.02; done");
-        self.stdout_of(&wait_for_exit);
+    /// Runs `script` with the functions of `hosts.bash`.
+    #[track_caller]
+    pub fn run_hosts_script(&self, script: &str) {
+        self.machine.run_hosts_script(script);
+    }
+
+    #[track_caller]
+    pub fn stop_sshd(&self, node: u8) {
+        self.run_hosts_script(&format!("stop_sshd node{node}"));
     }
 
     /// Checks that the sshds received exactly this many connections, and that each one logged in.
     #[track_caller]
     fn check_all_logged_in(&self, connections: usize) {
-        // An sshd logs a disconnect only once it notices it.
-        thread::sleep(Duration::from_millis(300));
-        let log = self.stdout_of("cat /tmp/sshd/log*");
+        self.run_hosts_script(WAIT_FOR_IDLE_SSHDS);
+        let log = self.stdout_of("cat /tmp/lab/sshd-*.log");
         let count_lines = |pattern: &str| log.lines().filter(|line| line.contains(pattern)).count();
         assert_eq!(
             (count_lines("Connection from"), count_lines("Accepted publickey")),
@@ -237,10 +223,10 @@ fn lab_alias_works_with_ssh_scp_sftp_and_rsync() {
 
     lab.stdout_of("peermon ssh-config install -r");
     let repeat_until_skip =
-        "for n in $(seq 60); do ssh lab 'echo $SERVER' 2>>/tmp/said; grep -q skipped /tmp/said && break; done";
+        "for n in $(seq 60); do ssh lab 'echo $SERVER' 2>>/tmp/stderr; grep -q skipped /tmp/stderr && break; done";
     let outcome = lab.shell(repeat_until_skip);
     assert!(outcome.stdout.lines().all(|line| line == "node3") && !outcome.stdout.is_empty(), "{outcome:?}");
-    let stderr = lab.stdout_of("cat /tmp/said");
+    let stderr = lab.stdout_of("cat /tmp/stderr");
     let is_skip_notice = |line: &str| {
         line.starts_with("peermon ssh-config: skipped node") && line.ends_with(": connection refused on port 22")
     };
@@ -256,31 +242,19 @@ fn lab_alias_works_with_ssh_scp_sftp_and_rsync() {
 #[test]
 fn host_certificate_is_checked_against_real_name() {
     let Some(lab) = Lab::new() else { return };
-    lab.stdout_of(
-        "cd /tmp/sshd; ssh-keygen -q -t ed25519 -N '' -f ca
-        echo \"@cert-authority node* $(cut -d' ' -f1,2 ca.pub)\" >~/.ssh/known_hosts
-        for n in 1 2 3; do
-            ssh-keygen -q -s ca -I node$n -h -n node$n key$n.pub
-            echo HostCertificate /tmp/sshd/key$n-cert.pub >>config$n
-            kill -HUP $(cat pid$n)
-        done
-        peermon ssh-config install",
+    lab.run_hosts_script(
+        r#"cd $LAB_DIR; ssh-keygen -q -t ed25519 -N '' -f ca
+        echo "@cert-authority node* $(cut -d' ' -f1,2 ca.pub)" >~/.ssh/known_hosts
+        for host in node1 node2 node3; do
+            ssh-keygen -q -s ca -I $host -h -n $host $host/key.pub
+            start_sshd $host -c $LAB_DIR/$host/key-cert.pub
+        done"#,
     );
-    // Wait until every sshd has reloaded its configuration.
-    lab.stdout_of(
-        "for n in 1 2 3; do for try in $(seq 100); do
-            ssh -o HostName=127.0.0.$((n + 1)) -o HostKeyAlias=node$n node$n true 2>/dev/null && break || sleep 0.05
-        done; done",
-    );
+    lab.stdout_of("peermon ssh-config install");
     assert!(lab.stdout_of("ssh lab 'echo $SERVER'").starts_with("node"));
     assert!(lab.stdout_of("smarterSSH -I -- 'echo $SERVER'").starts_with("node"));
     // A host that presents another host's certificate is refused.
-    lab.stdout_of("cp /tmp/sshd/key2-cert.pub /tmp/sshd/key1-cert.pub; cp /tmp/sshd/key2 /tmp/sshd/key1; kill -HUP $(cat /tmp/sshd/pid1)");
-    let to_node1 = "ssh -o HostName=127.0.0.2 -o HostKeyAlias=node1 node1 true";
-    // The sshd refuses connections while it reloads.
-    lab.stdout_of(&format!(
-        "for try in $(seq 100); do {to_node1} 2>&1 | grep -q 'Certificate invalid' && break; sleep 0.05; done"
-    ));
+    lab.run_hosts_script("cp $LAB_DIR/node2/key* $LAB_DIR/node1; start_sshd node1 -c $LAB_DIR/node1/key-cert.pub");
     let outcome = lab.shell("smarterSSH --exclude node2,node3 -- true");
     assert!(
         outcome.code == Some(255) && outcome.stderr.contains("Certificate invalid: name is not a listed principal"),
@@ -343,7 +317,7 @@ fn no_helper_process_remains_during_session() {
     assert_eq!(children, Vec::<&str>::new());
     // The helper that held the connection has exited. Nothing reaps it on this machine.
     let list_helpers =
-        "for words in /proc/[0-9]*/cmdline; do tr '\\0' ' ' <$words | grep ssh-config; done 2>/dev/null; true";
+        "for cmdline in /proc/[0-9]*/cmdline; do tr '\\0' ' ' <$cmdline | grep ssh-config; done 2>/dev/null; true";
     let helpers: Vec<String> = lab
         .stdout_of(list_helpers)
         .lines()
@@ -379,7 +353,7 @@ fn shell_startup_output_does_not_break_connection() {
 /// Runs `line` fifty times concurrently, and returns the number of successes.
 fn run_fifty_concurrently(lab: &Lab, line: &str) -> String {
     lab.shell(&format!(
-        "rm -f /tmp/well-*; for n in $(seq 50); do {{ {line} 2>>/tmp/said && touch /tmp/well-$n; }} & done; wait; ls /tmp | grep -c well-"
+        "rm -f /tmp/succeeded-*; for n in $(seq 50); do {{ {line} 2>>/tmp/stderr && touch /tmp/succeeded-$n; }} & done; wait; ls /tmp | grep -c succeeded-"
     ))
     .stdout
 }
@@ -390,13 +364,13 @@ fn logins_never_trigger_sshd_penalties() {
     lab.stdout_of("peermon ssh-config install --exclude node2,node3");
     // Nineteen connections without a login would trigger its penalty.
     for (line, connections) in [("smarterSSH --exclude node2,node3 -- true", 25), ("ssh lab true", 50)] {
-        let sequential_logins = format!("for n in $(seq 25); do {line} && echo well; done | grep -c well");
+        let sequential_logins = format!("for n in $(seq 25); do {line} && echo ok; done | grep -c ok");
         assert_eq!(lab.stdout_of(&sequential_logins), "25\n", "{line}");
         lab.check_all_logged_in(connections);
     }
     // This exceeds its limit of ten unauthenticated connections, so some are dropped and retried.
     for line in ["smarterSSH --exclude node2,node3 -- true", "ssh lab true"] {
-        assert_eq!(run_fifty_concurrently(&lab, line), "50\n", "{line}: {}", lab.stdout_of("cat /tmp/said"));
+        assert_eq!(run_fifty_concurrently(&lab, line), "50\n", "{line}: {}", lab.stdout_of("cat /tmp/stderr"));
     }
-    lab.stdout_of("grep -h -e 'onnection .*preauth' -e penalty /tmp/sshd/log* && exit 1 || true");
+    lab.stdout_of("grep -h -e 'onnection .*preauth' -e penalty /tmp/lab/sshd-*.log && exit 1 || true");
 }

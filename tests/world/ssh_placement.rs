@@ -175,11 +175,12 @@ export PEERMON_SOCKET=$(echo /tmp/peermon-demo-*/peermon)/$((${SERVER#node} + 1)
 exec /mnt/peermon "$@"
 "#;
     lab.stdout_of(&format!(
-        "mkdir -p /tmp/own\ncat >/tmp/own/peermon <<'END'\n{wrapper}END\nchmod 755 /tmp/own/peermon\n\
-         for n in 1 2 3; do printf 'Host node%s\\n HostName 127.0.0.%s\\n HostKeyAlias node%s\\n' $n $((n + 1)) $n; done >>~/.ssh/config\n\
-         for n in 1 2 3; do kill $(cat /tmp/sshd/pid$n); done; sleep 0.5\n\
-         for n in 1 2 3; do /usr/sbin/sshd -f /tmp/sshd/config$n -E /tmp/sshd/log$n -o \"SetEnv=SERVER=node$n PATH=/tmp/own:/usr/bin:/bin\"; done"
+        "mkdir -p /tmp/wrapper\ncat >/tmp/wrapper/peermon <<'END'\n{wrapper}END\nchmod 755 /tmp/wrapper/peermon\n\
+         for n in 1 2 3; do printf 'Host node%s\\n HostName 127.0.0.%s\\n HostKeyAlias node%s\\n' $n $((n + 1)) $n; done >>~/.ssh/config"
     ));
+    lab.run_hosts_script(
+        r#"for host in node1 node2 node3; do start_sshd $host -o "SetEnv=SERVER=$host PATH=/tmp/wrapper:/usr/bin:/bin"; done"#,
+    );
     lab.stdout_of("peermon drain 'node[2-3]' \"it's the fan!\"");
     let start = Instant::now();
     while !lab.stdout_of("peermon drain").contains("node[2-3]") {
@@ -206,7 +207,7 @@ exec /mnt/peermon "$@"
         assert!(outcome.code == Some(2) && outcome.stderr.contains(message), "{command_line}: {outcome:?}");
     }
     assert_eq!(lab.stdout_of("peermon drain").lines().count(), 1, "no host is drained");
-    lab.stdout_of("kill $(cat /tmp/sshd/pid3); sleep 0.5");
+    lab.stop_sshd(3);
     let Outcome { stderr, code, .. } = lab.shell("peermon drain node1 node3 gone");
     assert!(
         code == Some(1) && stderr.contains("failed to drain node3") && stderr.contains("ssh node3 true"),

@@ -1,8 +1,9 @@
-//! Runs a bash script in a lab of real daemons and sshds. `lab.bash` has the functions that scripts can use.
+//! Runs a bash script in a lab of real daemons and sshds. Scripts can use the functions of `lab.bash` and
+//! `../hosts.bash`.
 
 use std::fs;
 
-use crate::machine::Machine;
+use crate::machine::{HOSTS_SCRIPT, Machine};
 use crate::skip;
 
 /// Returns the script's output, or `None` if this machine cannot host the lab. Panics if a command fails.
@@ -13,7 +14,7 @@ pub fn run(script: &str) -> Option<String> {
         return None;
     }
     let machine = Machine::new("lab")?;
-    fs::write(machine.path("/tmp/script"), format!("{}\n{script}", include_str!("lab.bash"))).unwrap();
+    fs::write(machine.path("/tmp/script"), format!("{HOSTS_SCRIPT}\n{}\n{script}", include_str!("lab.bash"))).unwrap();
     // Files, because background processes would keep a pipe open.
     let status = machine.shell("timeout 600 bash /tmp/script >/tmp/stdout 2>/tmp/stderr").code;
     assert_eq!(status, Some(0), "{}", machine.stdout_of("cat /tmp/stdout /tmp/stderr"));

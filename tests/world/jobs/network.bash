@@ -3,28 +3,20 @@
 # Host N has address 10.77.0.N on interface ethN and, as on Debian, resolves its own name to 127.0.1.1.
 NET=10.77.0
 
-entry() {
-    enter=()
-    [ "$1" = 1 ] || enter=(nsenter --target "$(<"/tmp/lab/$1/keeper")" --net --mount --uts env --chdir "$PWD")
-}
-
 create_host() {
     local root=/tmp/lab/$1
     mkdir -p "$root/run/systemd/sessions" /run/systemd/sessions
     if [ "$1" = 1 ]; then
         ip link del lan0
-        ip link add eth1 address 02:00:00:00:00:01 type bridge
+        hostname node1
+        ip link set lo up
+        create_bridge 1 eth1 $NET.1
     else
-        unshare --net --mount --uts sh -c "echo \$\$ >$root/keeper; exec sleep 600" &
-        disown
-        eventually test -s "$root/keeper"
-        ip link add "cable$1" type veth peer name "eth$1" netns "$(<"$root/keeper")"
-        ip link set "cable$1" master eth1 up
+        create_namespaces "$1" "node$1"
+        connect_host "$1" "eth$1" "$NET.$1" 1 eth1
     fi
     { printf '127.0.0.1 localhost\n127.0.1.1 node%s\n' "$1" && grep -v "node$1" /tmp/lab/hosts; } >"$root/hosts"
-    on "$1" sh -ec "hostname node$1; mount --bind $root/hosts /etc/hosts
-        mount --bind $root/run/systemd/sessions /run/systemd/sessions
-        ip link set lo up; ip address add $NET.$1/24 dev eth$1; ip link set eth$1 up"
+    on "$1" sh -ec "mount --bind $root/hosts /etc/hosts; mount --bind $root/run/systemd/sessions /run/systemd/sessions"
 }
 
 # has_hosts COUNT [OPTION...]: whether both login hosts see that many eligible hosts.
@@ -41,11 +33,11 @@ start_network() {
     eventually has_hosts $#
 }
 
-# power_off HOST: no packet announces it.
+# power_off HOST: disconnects the host, then kills its processes, so that peers get no notice.
 power_off() {
     local process network
     ip link set "cable$1" nomaster
-    exec {network}<"/proc/$(<"/tmp/lab/$1/keeper")/ns/net"
+    exec {network}<"/proc/$(<"/tmp/lab/$1/holder")/ns/net"
     for process in /proc/[0-9]*; do
         if [ "$process/ns/net" -ef "/proc/self/fd/$network" ]; then kill -9 "${process#/proc/}" || true; fi
     done
@@ -57,12 +49,6 @@ sit_down() {
     mv "/tmp/lab/$1/session" "/tmp/lab/$1/run/systemd/sessions/1"
 }
 stand_up() { rm "/tmp/lab/$1/run/systemd/sessions/1"; }
-
-# set_load HOST LOAD
-set_load() {
-    echo "$2.00 $2.00 $2.00 $(($2 + 1))/200 1" >"/tmp/lab/$1/loadavg.new"
-    mv "/tmp/lab/$1/loadavg.new" "/tmp/lab/$1/loadavg"
-}
 
 # all_ended FILE...: whether the processes listed in these files have ended.
 all_ended() {

@@ -111,7 +111,7 @@ fn queue_order_holds_while_gpu_is_used_externally() {
 start_lab 1
 use_gpu 3 0 90
 sleep 6
-reserved
+busy
 peermon query --gpu 1 --wait 60 >first 2>first.err &
 first=$!
 eventually grep -q 'position 1' first.err

@@ -117,7 +117,9 @@ restart_daemon 1
 start_daemon 3
 add_host 4 1
 running 4
+eventually all_gpus utilization_percent 90 node3
 use_gpu 3 0 0
+eventually all_gpus utilization_percent 0 node3
 reserved
 count l 0
 stop

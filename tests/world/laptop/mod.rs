@@ -175,13 +175,13 @@ known=$GATE_HOME/.ssh/known_hosts
 start_sshd gate -p 2200
 start_sshd node1 -p 2222
 printf 'GlobalKnownHostsFile "/tmp/site keys"\nHost node1\n Port 2222\n' >$GATE_HOME/.ssh/config
-printf '%s\n' "[node1]:2222 $(key node1)" "node1 $(key gate)" "elsewhere $(key gate)" >$known
+printf '%s\n' "[node1]:2222 $(host_key node1)" "node1 $(host_key gate)" "elsewhere $(host_key gate)" >$known
 ssh-keygen -q -H -f $known
 echo damaged >>$known
-echo "node*,!node1,!node3 $(key node2)" >'/tmp/site keys'
+echo "node*,!node1,!node3 $(host_key node2)" >'/tmp/site keys'
 via=root@gate:2200
 exits 5 'no trusted host key for node3' set_up_alias
-same "$(sort -k4 ~/.ssh/known_hosts.lab | xargs)" "lab $(key node1) node1 lab $(key node2) node2"
+same "$(sort -k4 ~/.ssh/known_hosts.lab | xargs)" "lab $(host_key node1) node1 lab $(host_key node2) node2"
 same "$(ssh lab hostname)" node1
 exits 1 'no trusted host key' set_up_alias --name third --exclude 'node[1-2]' --ssh-port 2223
 start_sshd node3 -p 2223
@@ -193,15 +193,15 @@ certify() {
     ssh-keygen -q -s /tmp/lab/ca/key -I node3 -h -n $1 /tmp/lab/node3/key.pub
     start_sshd node3 -p 2223 -c /tmp/lab/node3/key-cert.pub
 }
-printf '@cert-authority %s\n' "node* $(key ca)" "*.example.org $(key gate)" >>'/tmp/site keys'
+printf '@cert-authority %s\n' "node* $(host_key ca)" "*.example.org $(host_key gate)" >>'/tmp/site keys'
 exits 0 "'third' as a principal" gate ssh-config keys --name third --exclude 'node[1-2]' >~/.ssh/known_hosts.third
-same "$(<~/.ssh/known_hosts.third)" "@cert-authority third $(key ca)"
+same "$(<~/.ssh/known_hosts.third)" "@cert-authority third $(host_key ca)"
 certify node3
 exits 255 'not a listed principal' ssh third true
 certify node3,third
 same "$(ssh third hostname)" node3
 
-printf '@revoked %s\n' "* $(key node1)" "retired $(key node3)" >>$known
+printf '@revoked %s\n' "* $(host_key node1)" "retired $(host_key node3)" >>$known
 for name in lab third; do
     exits 5 'key for node1' gate ssh-config keys --name $name >~/.ssh/known_hosts.$name
     exits 255 REVOKED ssh $name true
@@ -211,7 +211,7 @@ exits 5 '/tmp/krl is not applied' gate ssh-config keys
 printf '[ssh]\nnames = ["node2"]\n' >$GATE_HOME/.config/peermon/peermon.toml
 exits 0 'using node2' ssh lab true
 drain node2
-same "$(gate ssh-config keys | grep -v ^@)" "lab $(key node2) node2"
+same "$(gate ssh-config keys | grep -v ^@)" "lab $(host_key node2) node2"
 "#);
 }
 

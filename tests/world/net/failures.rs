@@ -158,10 +158,10 @@ exit $code
 #[test]
 fn reports_daemon_killed_at_logout() {
     let Some(lab) = SshLab::new(2, Homes::Separate) else { return };
-    std::fs::write(lab.workstation.path("/mnt/lab/ends-all"), KILL_ON_LOGOUT_SHELL).unwrap();
+    std::fs::write(lab.workstation.path("/mnt/lab/kill-on-logout"), KILL_ON_LOGOUT_SHELL).unwrap();
     lab.stdout_on(
         1,
-        "chmod 755 /mnt/lab/ends-all; sed 's|:/home/ada:/bin/sh|:/home/ada:/mnt/lab/ends-all|' /etc/passwd >/mnt/lab/passwd1
+        "chmod 755 /mnt/lab/kill-on-logout; sed 's|:/home/ada:/bin/sh|:/home/ada:/mnt/lab/kill-on-logout|' /etc/passwd >/mnt/lab/passwd1
         mount --bind /mnt/lab/passwd1 /etc/passwd",
     );
     let up = lab.run_as("ada", "peermon net up node1 node2");
@@ -253,7 +253,7 @@ fn shell_startup_files_are_tolerated_or_diagnosed() {
 #[test]
 fn ssh_banner_does_not_hide_errors() {
     let Some(lab) = SshLab::new(1, Homes::Separate) else { return };
-    lab.stdout_on(1, "printf 'Authorized use only!\\n\\n(all is logged)\\n' >/mnt/lab/banner; echo 'Banner /mnt/lab/banner' >>/mnt/lab/sshd1; kill -HUP 1");
+    lab.stdout_on(1, "printf 'Authorized use only!\\n\\n(all is logged)\\n' >/mnt/lab/banner; echo 'Banner /mnt/lab/banner' >>/mnt/lab/node1/sshd_config; kill -HUP $(cat /mnt/lab/node1/sshd)");
     let run = |line: &str| lab.run_as("ada", line);
     for _ in 0..100 {
         if run("ssh node1 true").stderr.contains("all is logged") {
