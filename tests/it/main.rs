@@ -25,6 +25,7 @@ mod host_selection;
 mod host_state;
 mod install_docs;
 mod invite;
+mod ipv6;
 mod keygen;
 mod layering;
 mod legacy_python_call;

@@ -473,28 +473,4 @@ mod tests {
         let error = GossipSockets::bind(ListenAddress::All, port - 1).expect_err("the port is in use");
         assert!(error.is_in_use(), "{error}");
     }
-
-    #[test]
-    fn receives_ipv6_datagrams() {
-        let (sockets, port) = bind_free_ports(ListenAddress::All);
-        let Ok(peer) = UdpSocket::bind("[::1]:0") else {
-            // A host without IPv6 still listens.
-            assert!(!sockets.request_sockets.is_empty());
-            return;
-        };
-        peer.send_to(b"six", (Ipv6Addr::LOCALHOST, port)).unwrap();
-        wait_for_input(&sockets);
-        let mut received = Vec::new();
-        sockets.receive(
-            &mut ReceiveBuffer::default(),
-            10,
-            |_| true,
-            |event| {
-                let SocketEvent::Datagram { from, to, .. } = event else { panic!("{event:?}") };
-                received.push((from, to));
-            },
-        );
-        assert_eq!(received, [(peer.local_addr().unwrap(), Some(Ipv6Addr::LOCALHOST.into()))]);
-        sockets.send_reply(Some(Ipv6Addr::LOCALHOST.into()), peer.local_addr().unwrap(), b"six").unwrap();
-    }
 }
