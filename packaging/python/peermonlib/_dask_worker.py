@@ -19,6 +19,9 @@ from . import _dask_tls
 #: The variable that holds the output of ``encode``. Other users can read a process's arguments, but not its environment.
 SETTINGS = "PEERMON_DASK_SETTINGS"
 
+#: The variable that holds, as a JSON list, the directories to put first in the worker's ``sys.path``.
+MODULE_PATH = "PEERMON_DASK_MODULE_PATH"
+
 #: The value of ``--retire``. TERM cannot start the handover, because it also reaches the process that holds the results.
 RETIRE = "kill -USR1 $PEERMON_WORKER_PID; while kill -0 $PEERMON_WORKER_PID 2>/dev/null; do sleep 0.2; done"
 
@@ -49,6 +52,8 @@ async def _retire(nanny: Nanny, requested: asyncio.Event) -> None:
 
 async def _main(scheduler: str) -> None:
     certificate, key, options = json.loads(os.environ.pop(SETTINGS))
+    # The process that Nanny starts inherits sys.path.
+    sys.path[:] = dict.fromkeys([*json.loads(os.environ.pop(MODULE_PATH, "[]")), *sys.path])
     options.setdefault("death_timeout", 60)
     # Nanny restores the log level before its last message.
     logging.getLogger("distributed").setLevel(options["silence_logs"])

@@ -50,7 +50,7 @@ class LabCluster(SpecCluster):
     """Keeps one Dask worker on each of the best ``n_workers`` hosts, connected by TLS.
 
     The constructor returns once the first worker has connected. The hosts need the current directory and this Python
-    environment at the same paths.
+    environment at the same paths. Workers can import the same modules as this process, such as those beside the script.
 
     :param where: A host filter, such as ``"mem > 8G"``.
     :param gpu: The GPUs to reserve for each worker, such as ``1`` or ``"2x24G"``.
@@ -113,6 +113,7 @@ class LabCluster(SpecCluster):
             _dask_worker.SETTINGS: _dask_worker.encode(
                 certificate, key, {"silence_logs": silence_logs, **(worker_options or {})}
             ),
+            _dask_worker.MODULE_PATH: json.dumps(_module_path(python, env or {})),
             "DASK_INTERNAL_INHERIT_CONFIG": dask.config.serialize(dask.config.global_config),
         }
         # `--env NAME` looks for this prefix first. It keeps a worker's PATH or HOME from affecting the local ssh.
@@ -267,6 +268,12 @@ def _count(workers: int) -> int:
 
 def _inherited(name: str) -> dict[str, str]:
     return {name: os.environ[name]} if name in os.environ else {}
+
+
+def _module_path(python: str, env: Mapping[str, str]) -> list[str]:
+    """Like ``multiprocessing``, passes on ``sys.path``; only the script's directory if the workers have their own."""
+    has_own_path = python != sys.executable or "PYTHONPATH" in env
+    return [os.path.abspath(entry) for entry in (sys.path[:1] if has_own_path else sys.path)]
 
 
 def _flags(**options: str | float | list[str] | None) -> Iterator[str]:
