@@ -351,7 +351,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand run" -l version -d 'Prin
 complete -c peermon -n "__fish_peermon_using_subcommand run" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -s n -l num -d 'Keep one worker on each of N hosts' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l retire -d 'Run this shell command on a worker\'s host before withdrawing the worker' -r -f
-complete -c peermon -n "__fish_peermon_using_subcommand workers" -l nice -d 'Lower the workers\' priority by N, from 0 to 19' -r -f
+complete -c peermon -n "__fish_peermon_using_subcommand workers" -l nice -d 'Lower the workers\' priority by N, from 0 to 19; under systemd, other users may not benefit' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l lost-after -d 'End a worker after TIME without contact' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l chdir -d 'Run in DIR [default: the current directory]' -r -F
 complete -c peermon -n "__fish_peermon_using_subcommand workers" -l env -d 'Pass or set an environment variable; may be repeated' -r -f

@@ -26,7 +26,7 @@ pub struct WorkersArgs {
     /// Run this shell command on a worker's host before withdrawing the worker
     #[arg(long, value_name = "COMMAND")]
     pub retire: Option<OsString>,
-    /// Lower the workers' priority by N, from 0 to 19
+    /// Lower the workers' priority by N, from 0 to 19; under systemd, other users may not benefit
     #[arg(long, value_name = "N", default_value = "10", allow_hyphen_values = true, value_parser = parse_nice)]
     pub nice: u8,
     /// Print events as JSON lines, and send the workers' output to stderr
