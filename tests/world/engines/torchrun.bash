@@ -21,3 +21,15 @@ eventually free_gpus 4
 rm result.*
 timeout 200 peermon run -n 2 -- torchrun train.py
 same "$(sort result.*)" "$(printf 'node%s none 3\n' 3 4)"
+rm result.*
+timeout 200 peermon run -n 1 --gpu 2 --exclude node4 -- torchrun train.py
+same "$(sort result.*)" "$(printf 'node3 0,1 3\n%.0s' 1 2)"
+# Two jobs run on one host at the same time, each with the port that it was given.
+cat >meet <<'END'
+touch "started.$1"
+until [ -e started.1 ] && [ -e started.2 ]; do sleep 0.1; done
+[ "$MASTER_PORT" = "$PET_MASTER_PORT" ]
+END
+timeout 200 peermon run --gpu 1 --exclude node4 -- torchrun --master-addr 127.0.0.1 --no-python sh meet 1 &
+timeout 200 peermon run --gpu 1 --exclude node4 -- torchrun --no-python sh meet 2
+wait $!

@@ -136,7 +136,11 @@ fn prepare(
         let _ = fs::write("/proc/self/autogroup", spec.nice.to_string());
     }
     match &spec.role {
-        Role::Single => {}
+        Role::Single => {
+            if let Err(error) = rendezvous::set_default_port(command) {
+                warn(&format!("MASTER_PORT is not set, because no port is free: {error}"));
+            }
+        }
         Role::Rank { address, is_first } => {
             rendezvous::set_interface(command, *address, warn);
             let reserved_port = is_first.then(|| rendezvous::reserve_port(*address)).transpose();
