@@ -89,13 +89,28 @@ use_python_tools() {
 # Test labs hide /root, /tmp and /mnt, where the source tree may be, so their Python environments are kept outside it.
 readonly ENGINES=/var/cache/peermon-tests
 
-# install_dask, install_torch: only root can run the tests that need these.
-install_dask() {
-    local prefix=$ENGINES/dask packages=(distributed==2026.11.0 cryptography asyncssh)
-    [ "$(id -u)" = 0 ] && ! grep -sqxF "${packages[*]}" $prefix/installed || return 0
-    /usr/bin/python3 -m venv --clear $prefix &&
-        $prefix/bin/pip install --quiet --disable-pip-version-check "${packages[@]}" &&
-        echo "${packages[*]}" >$prefix/installed
+# Only root can run the tests that need these environments, so the installers do nothing for other users.
+# install_venv NAME REQUIREMENT...
+install_venv() {
+    local prefix=$ENGINES/$1
+    shift
+    [ "$(id -u)" = 0 ] && ! grep -sqxF "$*" "$prefix/installed" || return 0
+    /usr/bin/python3 -m venv --clear "$prefix" &&
+        "$prefix/bin/pip" install --quiet --disable-pip-version-check "$@" &&
+        echo "$*" >"$prefix/installed"
+}
+
+install_dask() { install_venv dask distributed==2026.11.0 cryptography asyncssh; }
+install_snakemake() { install_venv snakemake snakemake==9.27.1 snakemake-executor-plugin-cluster-sync==0.1.5; }
+
+# Nothing is pinned and the environment is always rebuilt, so that it has the current Python and OpenSSL.
+install_conda_dask() {
+    local prefix=$ENGINES/conda-dask
+    [ "$(id -u)" = 0 ] || return 0
+    rm -rf $prefix
+    micromamba create --quiet --yes --prefix $prefix --channel conda-forge python openssl distributed cryptography &&
+        $prefix/bin/python -c 'import ssl, sys; print("Python", sys.version.split()[0], ssl.OPENSSL_VERSION)' &&
+        touch $prefix/installed
 }
 
 install_torch() {

@@ -1,17 +1,21 @@
 """Tests of LabCluster, run on host 1 of network.bash's lab. The argument names a function."""
 
 import asyncio
+import faulthandler
 import os
 import signal
+import socket
+import ssl
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import CancelledError
+from concurrent.futures import CancelledError, ThreadPoolExecutor
+from pathlib import Path
 from unittest import TestCase
 
-from distributed import Client
+from distributed import Client, Security
 from peermonlib import DaemonUnreachable, PeermonError, PeermonLib
 from peermonlib.dask import LabCluster
 
@@ -154,6 +158,65 @@ def errors() -> None:
     example = subprocess.run([sys.executable, "/tmp/example"], capture_output=True, text=True, check=False)
     assert (example.returncode, example.stdout) == (0, "328350\n") and "Traceback" not in example.stderr, example
     eventually(nothing_runs)
+
+
+IMPORTING_SCRIPT = """
+import os, sys
+sys.path.append("lib")
+import extra, maths
+from peermonlib.dask import LabCluster
+with LabCluster(1, nice=0) as cluster, cluster.get_client() as client:
+    print(client.submit(maths.square, 6).result(), client.submit(extra.double, 6).result())
+with LabCluster(1, nice=0, env={"PYTHONPATH": "override:" + os.environ["PYTHONPATH"]}) as cluster, cluster.get_client() as client:
+    print(client.submit(maths.square, 6).result(), client.submit(extra.double, 6).result())
+"""
+
+
+def imports() -> None:
+    for name, text in {
+        "src: a/main.py": IMPORTING_SCRIPT,
+        "src: a/maths.py": "def square(n): return n * n",
+        "lib/extra.py": "def double(n): return n + n",
+        "override/extra.py": "def double(n): return 'overridden'",
+    }.items():
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).write_text(text)
+    output = subprocess.check_output([sys.executable, "src: a/main.py"], text=True)
+    assert output == "36 12\n36 overridden\n", output
+
+
+def connected_pair(security: Security) -> tuple[ssl.SSLSocket, ssl.SSLSocket]:
+    server, client = security.get_listen_args("scheduler"), security.get_connection_args("client")
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
+        connecting = pool.submit(client["ssl_context"].wrap_socket, socket.create_connection(listener.getsockname()))
+        return server["ssl_context"].wrap_socket(listener.accept()[0], server_side=True), connecting.result()
+
+
+def broken_connections() -> None:
+    """Writing to a peer that has gone must not affect other connections, on either side."""
+    with LabCluster(0) as cluster:
+        healthy, _peer = connected_pair(cluster.security)
+        healthy.setblocking(False)
+        for side in (0, 1):
+            pair = connected_pair(cluster.security)
+            pair[1 - side].close()
+            with raises(OSError, ""):
+                while True:
+                    pair[side].send(b"x")
+            with raises(ssl.SSLWantReadError, ""):
+                healthy.recv(1)
+
+
+def repeated(runs: int = 20) -> None:
+    """The runs share one process, which saves start-up time."""
+    broken_connections()
+    for run in range(runs):
+        faulthandler.dump_traceback_later(120, exit=True)
+        workers = 2 if run % 4 == 0 else 1
+        with LabCluster(workers, nice=0) as cluster, cluster.get_client() as client:
+            cluster.wait_for_workers(workers)
+            assert client.submit(sum, client.map(square, range(100))).result() == 328350
+        print(f"run {run + 1} of {runs} passed", flush=True)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-//! Dask, torchrun, DeepSpeed, GNU parallel and Ansible, on hosts that each have a network namespace and an sshd.
+//! Dask, torchrun, DeepSpeed, Snakemake, GNU parallel and Ansible, on hosts that each have a network namespace and an sshd.
 
 use crate::doc_pages::read_page;
 use crate::jobs::lab::run_on_network;
@@ -14,10 +14,15 @@ fn write_file_script(name: &str, text: &str) -> String {
     format!("cat >/tmp/{name} <<'END_OF_FILE'\n{text}\nEND_OF_FILE\n")
 }
 
+/// The code block of `document` that contains `marker`.
+fn example(document: &str, marker: &str) -> String {
+    let mut texts = code_blocks(&read_page(document)).into_iter().map(|block| block.lines.join("\n"));
+    texts.find(|text| text.contains(marker)).unwrap()
+}
+
 /// Shell commands that save the documented example containing `marker` as `/tmp/example`.
 fn write_example_script(document: &str, marker: &str) -> String {
-    let mut texts = code_blocks(&read_page(document)).into_iter().map(|block| block.lines.join("\n"));
-    write_file_script("example", &texts.find(|text| text.contains(marker)).unwrap())
+    write_file_script("example", &example(document, marker))
 }
 
 /// Runs `script` with a Python environment activated.
@@ -35,28 +40,50 @@ fn run_in_environment(environment: &str, script: &str) {
 
 /// Runs a function of `dask_scenarios.py` on hosts with these numbers of GPUs.
 #[track_caller]
-fn run_dask_scenario(gpus: &str, scenario: &str) {
+fn run_dask_scenario(environment: &str, gpus: &str, scenario: &str) {
     let files = write_file_script("scenarios.py", include_str!("dask_scenarios.py"))
         + &write_example_script("jobs.md", "LabCluster(");
     run_in_environment(
-        "dask",
+        environment,
         &format!("{files}start_network {gpus}\ndeclare -f >/tmp/lab/functions\npython /tmp/scenarios.py {scenario}"),
     );
 }
 
 #[test]
 fn dask_survives_power_loss_and_console_user() {
-    run_dask_scenario("0 0 0 0", "faults");
+    run_dask_scenario("dask", "0 0 0 0", "faults");
 }
 
 #[test]
 fn dask_is_private_and_scales() {
-    run_dask_scenario("1 1", "lifecycle");
+    run_dask_scenario("dask", "1 1", "lifecycle");
 }
 
 #[test]
 fn dask_reports_errors() {
-    run_dask_scenario("0", "errors");
+    run_dask_scenario("dask", "0", "errors");
+}
+
+#[test]
+fn dask_imports_the_callers_modules() {
+    run_dask_scenario("dask", "0", "imports");
+}
+
+#[test]
+fn workflow_dask_passes_20_runs_under_conda() {
+    run_dask_scenario("conda-dask", "0 0", "repeated");
+}
+
+#[test]
+fn workflow_snakemake_retries_and_orders_jobs() {
+    let files = write_file_script("Snakefile", &example("integrations.md", "rule train:"))
+        + &write_example_script("integrations.md", "cluster-sync");
+    run_in_environment("snakemake", &(files + include_str!("snakemake.bash")));
+}
+
+#[test]
+fn rendezvous_defaults_yield_to_user_settings() {
+    run_on_network(include_str!("rendezvous.bash"));
 }
 
 #[test]
