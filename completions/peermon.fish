@@ -119,6 +119,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand query" -l sort -d 'Sort 
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l at -l ago -d 'Show all hosts as they were at TIME, such as 03:10 or 2h (ago); --json is the only other output option' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l watch -d 'Repeat every INTERVAL [default: 2s]; with --json, print one object per line' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l write -d 'Write the output to FILE atomically, unless it is empty; with --watch, keep the file up to date' -r -F
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l max-down -d 'With --output nagios or checkmk, warn if more than N hosts are down [default: 5% of the hosts]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l words -d 'List field or pool names for shell completion' -r -f -a "where\t''
 pool\t''"
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l wait -d 'Wait until enough hosts are eligible, for at most DURATION, such as 1h30m' -r -f
@@ -150,6 +151,7 @@ complete -c peermon -n "__fish_peermon_using_subcommand query" -l count -d 'Prin
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l self -d 'Show only this host'
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l status -d 'Show the daemon\'s health and counters'
 complete -c peermon -n "__fish_peermon_using_subcommand query" -l health -d 'Exit 3 if the daemon does not answer or has stalled (for watchdogs; reads no settings files)'
+complete -c peermon -n "__fish_peermon_using_subcommand query" -l checks -d 'With --output nagios or checkmk, let failed checks, full disks and failed GPUs change the state'
 complete -c peermon -n "__fish_peermon_using_subcommand query" -s c -l cpu -d 'Rank by CPU load per core (with -m: by both)'
 complete -c peermon -n "__fish_peermon_using_subcommand query" -s m -l mem -d 'Rank by available memory'
 complete -c peermon -n "__fish_peermon_using_subcommand query" -s r -l random -d 'Rank in random order'
@@ -211,7 +213,8 @@ complete -c peermon -n "__fish_peermon_using_subcommand history" -s h -l help -d
 complete -c peermon -n "__fish_peermon_using_subcommand events" -l since -d 'Start at TIME, such as 3h (ago), 03:00 or \'yesterday 22:00\'' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand events" -s p -l port -d 'Use the local daemon with this client port [default: 1981]' -r -f
 complete -c peermon -n "__fish_peermon_using_subcommand events" -l socket -d 'Connect to the daemon at this Unix socket or TCP address' -r -F
-complete -c peermon -n "__fish_peermon_using_subcommand events" -l json -d 'Print JSON'
+complete -c peermon -n "__fish_peermon_using_subcommand events" -s f -l follow -d 'Print new events as they happen, until interrupted'
+complete -c peermon -n "__fish_peermon_using_subcommand events" -l json -d 'Print JSON; with --follow, one object per line'
 complete -c peermon -n "__fish_peermon_using_subcommand events" -l version -d 'Print the version'
 complete -c peermon -n "__fish_peermon_using_subcommand events" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c peermon -n "__fish_peermon_using_subcommand inventory" -l host -d 'Print the variables of one host' -r -f

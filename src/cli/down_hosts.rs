@@ -1,6 +1,6 @@
 //! Down hosts that have expired from the gossip table but are still in the history.
 //!
-//! Only listings add them. Placement, metrics and DNS use the daemon's table unchanged.
+//! Only listings and metrics add them. Placement and DNS use the daemon's table unchanged.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

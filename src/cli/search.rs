@@ -2,7 +2,7 @@
 
 use super::host_query::check_filter_names;
 use crate::client::HostTable;
-use crate::facts::{Gpus, Presence, drain_of};
+use crate::facts::{Gpus, Presence, Severity, drain_of};
 use crate::model::parse::pattern::Pattern;
 use crate::model::{HostState, HostView};
 use crate::scheduler::placement::Filter;
@@ -53,6 +53,7 @@ fn search(text: &str, hosts: &[HostView]) -> Vec<bool> {
                 .as_ref()
                 .is_some_and(|pattern| pattern.matches(host.name.as_str()) || pattern.matches(host.name.short()))
             || [status(host), host.state.as_str()].contains(&text)
+            || Severity::of_host(host).is_some_and(|severity| severity.as_str() == text)
             || host.labels.iter().any(|label| has_text(label.value()))
             || Gpus::from_host(host).is_some_and(|gpus| gpus.list.iter().any(|gpu| has_text(&gpu.model)))
     };

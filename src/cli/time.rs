@@ -46,6 +46,11 @@ pub(crate) fn format_local(unix_seconds: u64) -> String {
     format(unix_seconds, "%Y-%m-%dT%H:%M")
 }
 
+/// Formats a Unix time with seconds and the local offset, such as `2026-03-01T14:05:09+01:00`.
+pub(crate) fn format_rfc3339(unix_seconds: u64) -> String {
+    format(unix_seconds, "%Y-%m-%dT%H:%M:%S%:z")
+}
+
 /// Returns a function that formats "this many seconds ago" as the time that the local clock showed then.
 pub(crate) fn clock_formatter() -> impl Fn(u64) -> String {
     let now = clock::wall_seconds();

@@ -56,7 +56,7 @@ impl TryFrom<String> for CheckAction {
 pub struct EnabledChecks {
     /// sshd accepts connections.
     pub sshd: Option<CheckAction>,
-    /// `/` and `/tmp` have free space.
+    /// `/`, `/tmp` and the directories of `sense.paths` have free space. The latter only warn.
     pub disk: Option<CheckAction>,
     /// `/` can be written.
     pub readonly: Option<CheckAction>,

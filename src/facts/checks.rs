@@ -6,7 +6,15 @@ use super::fact::{Fact, Kind};
 use super::fields::{Field, Section, Unit, Value, text};
 use crate::model::{HostState, HostView, NodeId};
 
+/// The worst result. Layout: level (1 byte), reason.
 const NUMBER: u32 = 28;
+
+/// The remaining results. Layout: for each, a length (1 byte) and the layout above.
+const OTHERS_NUMBER: u32 = 48;
+
+/// Limits on the remaining results, which share the host metadata with labels and custom facts.
+const OTHERS_MAX: usize = 7;
+const OTHERS_BYTES_MAX: usize = 126;
 
 /// Maximum length of the message.
 const REASON_MAX: usize = 64;
@@ -35,6 +43,14 @@ pub(super) const FACT: Fact = Fact::optional(
     |published, current| published.metadata_facts.get(NUMBER) != current.metadata_facts.get(NUMBER),
 );
 
+pub(super) const OTHERS: Fact = Fact::optional(
+    OTHERS_NUMBER,
+    Kind::Metadata,
+    &[],
+    |bytes| read_others(bytes).is_some(),
+    |published, current| published.metadata_facts.get(OTHERS_NUMBER) != current.metadata_facts.get(OTHERS_NUMBER),
+);
+
 /// The severity of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckLevel {
@@ -46,7 +62,7 @@ pub enum CheckLevel {
     Drained = 3,
 }
 
-/// The most severe problem found.
+/// The result of a check that does not pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckResult {
     /// The severity.
@@ -69,13 +85,47 @@ impl CheckResult {
         facts.metadata_facts.put(NUMBER, &[&[self.level as u8], self.reason.as_bytes()].concat());
     }
 
-    /// The result in this host's facts.
+    /// Adds `results`, worst first, to this host's facts. Returns how many did not fit. Messages are shortened first.
+    pub fn add_all_to(results: &[Self], facts: &mut HostFacts) -> usize {
+        let Some((worst, others)) = results.split_first() else { return 0 };
+        worst.add_to(facts);
+        let reason_max = (OTHERS_BYTES_MAX / others.len().clamp(1, OTHERS_MAX)) - 2;
+        let (mut bytes, mut omitted) = (Vec::new(), others.len());
+        for result in others.iter().take(OTHERS_MAX) {
+            let len = reason_max.max(result.name_and_message().0.len());
+            let reason = result.reason.get(..len).unwrap_or(&result.reason);
+            if bytes.len() + 2 + reason.len() <= OTHERS_BYTES_MAX {
+                bytes.extend([1 + reason.len() as u8, result.level as u8]);
+                bytes.extend(reason.bytes());
+                omitted -= 1;
+            }
+        }
+        if !bytes.is_empty() {
+            facts.metadata_facts.put(OTHERS_NUMBER, &bytes);
+        }
+        omitted
+    }
+
+    /// The name of the check, and its message, which may be empty.
+    #[must_use]
+    pub fn name_and_message(&self) -> (&str, &str) {
+        self.reason.split_once(": ").unwrap_or_else(|| (self.reason.trim_end_matches(':'), ""))
+    }
+
+    /// All results that `host` reports, worst first. Older versions report only the worst.
+    #[must_use]
+    pub fn all_from_host(host: &HostView) -> Vec<Self> {
+        let others = host.further.get(OTHERS_NUMBER).and_then(read_others).unwrap_or_default();
+        Self::from_host(host).into_iter().chain(others).collect()
+    }
+
+    /// The worst result in this host's facts.
     #[must_use]
     pub fn from_facts(facts: &HostFacts) -> Option<Self> {
         facts.metadata_facts.get(NUMBER).and_then(read)
     }
 
-    /// The result that `host` reports.
+    /// The worst result that `host` reports.
     #[must_use]
     pub fn from_host(host: &HostView) -> Option<Self> {
         host.further.get(NUMBER).and_then(read)
@@ -93,6 +143,16 @@ fn read(bytes: &[u8]) -> Option<CheckResult> {
     let reason = str::from_utf8(reason).ok().filter(|reason| reason.len() <= REASON_MAX)?;
     let is_plain = reason.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
     is_plain.then(|| CheckResult { level, reason: reason.to_owned() })
+}
+
+fn read_others(mut bytes: &[u8]) -> Option<Vec<CheckResult>> {
+    let mut results = Vec::new();
+    while let Some((len, rest)) = bytes.split_first() {
+        let (entry, rest) = rest.split_at_checked(usize::from(*len))?;
+        results.push(read(entry)?);
+        bytes = rest;
+    }
+    (results.len() <= OTHERS_MAX).then_some(results)
 }
 
 /// Whether the failing host `local_id` may drain itself, given all known `hosts`. Checks may drain a fifth of the live
@@ -117,6 +177,20 @@ pub fn may_drain(local_id: NodeId, hosts: &[HostView]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn many_results_keep_their_names() {
+        let names = ["sshd", "disk.scratch_1234", "c", "d", "e", "f", "g", "h", "i"];
+        let results = names.map(|name| CheckResult::new(CheckLevel::Warning, name, &"x".repeat(60)));
+        let mut facts = HostFacts::default();
+        assert_eq!(CheckResult::add_all_to(&results[..4], &mut facts), 0);
+        assert_eq!(CheckResult::from_facts(&facts).as_ref(), results.first());
+        let others = read_others(facts.metadata_facts.get(OTHERS_NUMBER).unwrap()).unwrap();
+        assert_eq!(others.iter().map(|result| result.name_and_message().0).collect::<Vec<_>>(), names[1..4]);
+        assert_eq!(CheckResult::add_all_to(&results, &mut facts), 2);
+        assert!(facts.metadata_facts.get(OTHERS_NUMBER).unwrap().len() <= OTHERS_BYTES_MAX);
+        assert_eq!((read_others(b"\x05\x01a"), read_others(b"\x00")), (None, None));
+    }
 
     #[test]
     fn check_result_round_trips_without_control_characters() {

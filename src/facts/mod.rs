@@ -24,6 +24,7 @@ pub mod memory_used;
 pub mod physical_cores;
 mod placements;
 mod pressure;
+mod problems;
 #[cfg(test)]
 mod proptests;
 pub mod recent_load;
@@ -50,7 +51,8 @@ pub use gpus::{
 };
 pub use placements::{PLACED_JOBS_MAX, PLACEMENT_TARGETS_MAX, PlacedJobs};
 pub use pressure::Pressure;
-pub use space::{DIR_NAME_MAX, DIRS_MAX, DiskSpace, TMP, free_in, is_valid_dir_name};
+pub use problems::{Problem, Severity, disk_check_name};
+pub use space::{DIR_NAME_MAX, DIRS_MAX, DiskSpace, TMP, free_in, from_host as disk_space_of, is_valid_dir_name};
 pub use users::{ConsolePolicy, Presence};
 pub use view::{unreadable_fact_count, view};
 
@@ -88,6 +90,7 @@ pub const FACTS: &[Fact] = &[
     drain::DETAILS,
     custom::PRINTED,
     custom::ERROR,
+    checks::OTHERS,
     #[cfg(feature = "test-fact")]
     memory_used::FACT,
 ];
@@ -106,7 +109,9 @@ pub enum FactSource {
 pub fn submitted_fact_kind(source: FactSource, number: u32) -> Option<Kind> {
     let allowed: &[Fact] = match source {
         FactSource::Sensor => gpus::SENSOR_FACTS,
-        FactSource::Programs => &[custom::FACT, custom::KEYS, custom::PRINTED, custom::ERROR, checks::FACT],
+        FactSource::Programs => {
+            &[custom::FACT, custom::KEYS, custom::PRINTED, custom::ERROR, checks::FACT, checks::OTHERS]
+        }
     };
     allowed.iter().find(|fact| fact.number == number).map(|fact| fact.kind)
 }

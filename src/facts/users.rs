@@ -46,7 +46,7 @@ pub(super) const USER_NAMES: Fact = Fact::optional(
     NAMES_NUMBER,
     Kind::Metadata,
     &[Field::new("user_names", "WHO", "names of logged-in users, if the host shares them", Unit::TextList, |host| {
-        Value::TextList(host.further.get(NAMES_NUMBER).and_then(read_names).unwrap_or_default())
+        Value::TextList(Presence::names(host))
     })
     .shown_in(Section::Users, "Names")],
     |bytes| read_names(bytes).is_some(),
@@ -109,6 +109,12 @@ impl Presence {
     #[must_use]
     pub fn is_avoided_at(host: &HostView) -> bool {
         matches!(host.further.get(NUMBER), Some([byte]) if byte & CONSOLE != 0 && byte & AVOIDED != 0)
+    }
+
+    /// The names of the logged-in users, if `host` shares them.
+    #[must_use]
+    pub fn names(host: &HostView) -> Vec<String> {
+        host.further.get(NAMES_NUMBER).and_then(read_names).unwrap_or_default()
     }
 
     /// Adds the value to this host's facts if any user is present.

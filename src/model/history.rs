@@ -12,7 +12,7 @@ pub enum HistoryQuery {
     Host(HostName),
     /// All hosts as they were this many seconds ago.
     Then(u32),
-    /// The state changes of all hosts.
+    /// The events of all hosts.
     Events,
 }
 
@@ -101,7 +101,7 @@ pub struct MetricSeries {
     pub max: Vec<Option<u16>>,
 }
 
-/// A change in a host's state.
+/// A change in a host's state, or the start or end of one of its problems.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabEvent {
     /// The age of the event.
@@ -109,10 +109,12 @@ pub struct LabEvent {
     /// The host name.
     #[serde(with = "serde_adapters::text")]
     pub name: HostName,
-    /// `joined`, `back`, `suspected`, `left`, `dead`, `drained` or `undrained`.
+    /// `joined`, `back`, `suspected`, `left`, `dead`, `drained` or `undrained`; for a problem, `warning`, `failing` or
+    /// `recovered`. Later versions may add others.
     #[serde(deserialize_with = "serde_adapters::plain")]
     pub what: String,
-    /// The reason, or an empty string if none was given.
+    /// The reason, or an empty string if none was given. For a problem, `NAME: MESSAGE`, or only the name once it has
+    /// ended.
     #[serde(deserialize_with = "serde_adapters::printable")]
     pub reason: String,
 }

@@ -2,16 +2,19 @@
 
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, thread};
 
+use crossbeam::channel::{self, Receiver};
 use nix::sys::statvfs::{Statvfs, statvfs};
 use procfs::process::MountInfo;
 
 use super::machine::{LocalMachine, read};
 use crate::os::process::tool;
 
-/// The timeout for sshd and timedatectl.
+/// The timeout for sshd, timedatectl and network file systems.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A file system with a smaller percentage free counts as full.
@@ -65,7 +68,10 @@ impl BuiltInCheck {
     pub fn run(self, machine: &LocalMachine) -> CheckOutcome {
         match self {
             Self::Sshd => check_sshd(SocketAddr::from((Ipv4Addr::LOCALHOST, SSH_PORT))),
-            Self::Disk => check_disk_space(&["/", "/tmp"]),
+            Self::Disk => match check_disk_space(Path::new("/"))? {
+                None => check_disk_space(Path::new("/tmp")),
+                problem => Ok(problem),
+            },
             Self::ReadOnly => {
                 check_read_only_root(&read(&machine.proc.join("self/mountinfo")).ok_or("cannot read mountinfo")?)
             }
@@ -97,8 +103,47 @@ fn check_sshd(address: SocketAddr) -> CheckOutcome {
     if read_result.is_ok() && banner == *b"SSH-" { Ok(None) } else { problem("sends no SSH banner on") }
 }
 
-fn stat_file_system(path: &str) -> Result<Statvfs, String> {
-    statvfs(Path::new(path)).map_err(|errno| format!("cannot read the free space of {path}: {errno}"))
+/// The disk check for one directory of `sense.paths`. It uses a thread, so that a hung NFS server stops no other check.
+#[derive(Debug)]
+pub struct DirCheck {
+    path: PathBuf,
+    /// The outcome of an earlier run that is still blocked.
+    pending: Option<Receiver<CheckOutcome>>,
+}
+
+impl DirCheck {
+    /// Creates the check for `path`.
+    #[must_use]
+    pub fn new(path: PathBuf) -> Self {
+        Self { path, pending: None }
+    }
+
+    /// Runs the check, unless the previous run is still blocked.
+    pub fn run(&mut self) -> CheckOutcome {
+        let (outcome, timeout) = match self.pending.take() {
+            Some(outcome) => (outcome, Duration::ZERO),
+            None => {
+                let ((sender, outcome), path) = (channel::bounded(1), self.path.clone());
+                thread::Builder::new()
+                    .spawn(move || drop(sender.send(check_disk_space(&path))))
+                    .map_err(|error| format!("cannot start a thread: {error}"))?;
+                (outcome, CHECK_TIMEOUT)
+            }
+        };
+        outcome.recv_timeout(timeout).unwrap_or_else(|_| {
+            self.pending = Some(outcome);
+            Err(format!("{} does not respond", self.path.display()))
+        })
+    }
+}
+
+/// The statistics of the file system that holds `path`.
+pub(super) fn stat_file_system(path: &Path) -> Result<Statvfs, String> {
+    // systemd hides a directory by mounting one with mode 000 over it, whose free space is meaningless.
+    if fs::metadata(path).is_ok_and(|directory| directory.mode() & 0o777 == 0) {
+        return Err(format!("{} is hidden from this service", path.display()));
+    }
+    statvfs(path).map_err(|errno| format!("cannot read the free space of {}: {errno}", path.display()))
 }
 
 /// Reads the superblock options. The mount's own flags, and so `statvfs`, always report read-only under systemd's
@@ -110,15 +155,10 @@ fn check_read_only_root(mountinfo: &str) -> CheckOutcome {
     Ok(is_read_only.then(|| "/ is read-only".to_owned()))
 }
 
-fn check_disk_space(paths: &[&str]) -> CheckOutcome {
-    for path in paths {
-        let stats = stat_file_system(path)?;
-        let (free, total) = (stats.blocks_available(), stats.blocks());
-        if total > 0 && free * 100 < total * FREE_PERCENT_MIN {
-            return Ok(Some(format!("{path} is full")));
-        }
-    }
-    Ok(None)
+fn check_disk_space(path: &Path) -> CheckOutcome {
+    let stats = stat_file_system(path)?;
+    let (free, total) = (stats.blocks_available(), stats.blocks());
+    Ok((free * 100 < total * FREE_PERCENT_MIN).then(|| format!("{} is full", path.display())))
 }
 
 fn check_thrashing(pressure: &str) -> CheckOutcome {
@@ -133,7 +173,6 @@ fn check_thrashing(pressure: &str) -> CheckOutcome {
 mod tests {
     use std::io::Write;
     use std::net::TcpListener;
-    use std::thread;
 
     use super::*;
 
@@ -165,6 +204,24 @@ mod tests {
     }
 
     #[test]
+    fn hung_directory_keeps_one_thread() {
+        let (answer, outcome) = channel::bounded(1);
+        let mut check = DirCheck { path: "/proc".into(), pending: Some(outcome) };
+        assert_eq!(check.run(), Err("/proc does not respond".to_owned()));
+        answer.send(Ok(Some("full".to_owned()))).unwrap();
+        assert_eq!(check.run(), Ok(Some("full".to_owned())));
+        assert_eq!(check.run(), Ok(None));
+    }
+
+    #[test]
+    fn missing_or_hidden_directory_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(DirCheck::new(dir.path().join("missing")).run().is_err());
+        fs::set_permissions(&dir, std::os::unix::fs::PermissionsExt::from_mode(0o000)).unwrap();
+        assert!(DirCheck::new(dir.path().to_owned()).run().is_err());
+    }
+
+    #[test]
     fn swap_check_detects_thrashing() {
         let pressure =
             |full: &str| format!("some avg10=99.00 avg60=0 avg300=0 total=1\nfull avg10={full} avg60=0 total=1\n");
@@ -174,6 +231,6 @@ mod tests {
             Ok(Some("all tasks stalled on memory 42 % of the time".to_owned()))
         );
         assert!(check_thrashing("").is_err());
-        assert_eq!(check_disk_space(&["/proc"]), Ok(None), "a file system without blocks is not full");
+        assert_eq!(check_disk_space(Path::new("/proc")), Ok(None), "a file system without blocks is not full");
     }
 }

@@ -1,14 +1,11 @@
 //! Reads one metric repeatedly, keeping its open files and cached results between samples.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::statvfs::statvfs;
-
 use super::cgroup::Cgroups;
+use super::checks::stat_file_system;
 use super::condition::HostCondition;
 use super::cpus::{LogicalCpus, PhysicalCores};
 use super::drain_files::DrainFile;
@@ -148,8 +145,6 @@ impl Probe {
 
 /// The space available to unprivileged users.
 fn free_bytes(path: &Path) -> Option<u64> {
-    // systemd hides a directory by mounting one with mode 000 over it, whose free space is meaningless.
-    let is_hidden = fs::metadata(path).is_ok_and(|directory| directory.mode() & 0o777 == 0);
-    let disk = statvfs(path).ok().filter(|_| !is_hidden)?;
+    let disk = stat_file_system(path).ok()?;
     Some(disk.blocks_available().saturating_mul(disk.fragment_size()))
 }

@@ -30,6 +30,7 @@ mod keygen;
 mod layering;
 mod legacy_python_call;
 mod man_pages;
+mod monitoring;
 mod mpigen;
 mod msrv;
 mod notices;

@@ -8,4 +8,5 @@ pub mod nvml;
 pub mod python;
 pub mod rows;
 pub mod skip;
+pub mod troubled_lab;
 pub mod trusted;

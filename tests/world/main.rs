@@ -14,6 +14,8 @@ mod demo;
 mod dns;
 mod doc_pages;
 mod engines;
+mod events;
+
 mod guest;
 mod history;
 mod install;

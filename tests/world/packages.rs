@@ -84,6 +84,8 @@ fn deb_has_native_architecture_and_debian_layout() {
         "./etc/peermon/peermon.toml",
         "./usr/share/doc/peermon/copyright",
         "./usr/share/doc/peermon/examples/client_template.py",
+        "./usr/share/doc/peermon/packaging/grafana/peermon.json",
+        "./usr/share/doc/peermon/packaging/prometheus/alerts.yml",
         "./usr/share/doc/peermon/README.md",
         "./usr/share/doc/peermon/docs/admin.md",
         "./usr/share/doc/peermon/THIRD-PARTY-NOTICES",

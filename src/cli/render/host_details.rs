@@ -1,8 +1,8 @@
 //! The details of one host, for `peermon show` and `top`.
 
-use super::table::{Alignment, Cell, Emphasis, cell, format_rows};
+use super::table::{Alignment, Cell, Emphasis, cell, format_rows, severity_emphasis};
 use super::{Style, explain, gpus, units};
-use crate::facts::{DRAINED_UNTIL, FIELDS, Field, Section, Value};
+use crate::facts::{DRAINED_UNTIL, FIELDS, Field, Problem, Section, Value};
 use crate::model::HostView;
 use crate::scheduler::placement::{Policy, Ranking};
 
@@ -48,8 +48,15 @@ pub fn host(
     let summary = row("State", state_cell(host))
         + &row("Last seen", format!("{} ago", units::format_age(host.age_hundredths)).into())
         + &row("Eligible", eligibility(host, ranking, policy).into());
-    let mut sections =
-        vec![section(host.name.as_str(), summary), section("GPUs", gpus::table(&gpus::rows(host), style))];
+    let problem_row = |problem: Problem| {
+        row(&problem.name, Cell { text: problem.message, emphasis: severity_emphasis(problem.severity) })
+    };
+    let problems = Problem::list(host).into_iter().map(problem_row).collect();
+    let mut sections = vec![
+        section(host.name.as_str(), summary),
+        section("Problems", problems),
+        section("GPUs", gpus::table(&gpus::rows(host), style)),
+    ];
     // A host without an address comes from the history, which has none of these fields.
     if !host.address.is_unspecified() {
         sections.extend(SECTIONS.iter().map(|(kind, title)| section(title, fields(*kind))));
@@ -61,6 +68,7 @@ fn state_cell(host: &HostView) -> Cell {
     let cell = cell(&"state".parse().expect("state is a field"), host);
     match cell.text.as_str() {
         "fresh" => Cell { text: "up".to_owned(), ..cell },
+        "warning" | "failing" => Cell { text: format!("up, {}", cell.text), ..cell },
         "late" => Cell { text: "up, but its latest report is late".to_owned(), ..cell },
         _ => cell,
     }

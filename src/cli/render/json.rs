@@ -6,7 +6,7 @@ use serde_json::{Map, json};
 use super::doctor::{CheckVerdict, Finding};
 use super::escape_to_ascii;
 use crate::facts::{DRAIN_REASON, FIELDS, Field, Value};
-use crate::model::{DaemonStatus, HistoryReply, HostName, HostView};
+use crate::model::{DaemonStatus, HistoryReply, HostName, HostView, LabEvent};
 
 /// Incremented when a name or a meaning changes, but not when a name is added.
 const SCHEMA: u32 = 1;
@@ -56,6 +56,19 @@ pub fn history(history: &HistoryReply) -> String {
         past: &'a HistoryReply,
     }
     to_json_line(&HistoryObject { schema: SCHEMA, past: history })
+}
+
+/// One line of `peermon events --follow --json`.
+#[must_use]
+pub fn event(time: &str, event: &LabEvent) -> String {
+    #[derive(serde::Serialize)]
+    struct EventObject<'a> {
+        schema: u32,
+        time: &'a str,
+        #[serde(flatten)]
+        event: &'a LabEvent,
+    }
+    to_json_line(&EventObject { schema: SCHEMA, time, event })
 }
 
 /// The output of `peermon doctor --json`: `{"schema":1,"self":NAME,"ok":…,"checks":[…]}`. `ok` is false if a check

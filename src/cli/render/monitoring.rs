@@ -1,13 +1,17 @@
 //! One-line output for monitoring systems: Nagios-compatible plugins (Monitoring Plugins Development Guidelines) and
 //! Checkmk local checks.
 
-use super::one_line;
+use std::borrow::Borrow;
 
-/// Maximum hosts named, since the line may be sent as a phone alert.
+use super::one_line;
+use crate::facts::{Problem, Severity};
+use crate::model::HostName;
+
+/// Maximum entries in each list, since the line may be sent as a phone alert.
 const LISTED_MAX: usize = 5;
 
 /// A plugin state. Its number is the exit code.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum MonitoringState {
     /// OK.
@@ -55,6 +59,13 @@ impl CountedHosts {
         }
     }
 
+    /// Counts live hosts, of which up to `max_down` may be missing. More are a warning, or critical as usual.
+    #[must_use]
+    pub fn for_max_down(count: usize, total: usize, max_down: usize) -> Self {
+        let (usual, warning_threshold) = (Self::for_liveness(count, total), total.saturating_sub(max_down));
+        Self { warning_threshold, critical_threshold: usual.critical_threshold.min(warning_threshold), ..usual }
+    }
+
     /// Counts eligible hosts against a required number.
     #[must_use]
     pub fn for_availability(count: usize, total: usize, required: usize) -> Self {
@@ -73,24 +84,33 @@ impl CountedHosts {
         }
     }
 
-    /// Formats the result line.
+    /// Formats the result line, which names the hosts that are `down` and the `problems` of the others.
     #[must_use]
-    pub fn format_line(&self, format: MonitoringFormat, missing: &[&str]) -> String {
+    pub fn format_line(
+        &self,
+        format: MonitoringFormat,
+        state: MonitoringState,
+        down: &[&str],
+        problems: &[(&HostName, Problem)],
+    ) -> String {
         let Self { label, count, total, warning_threshold, critical_threshold } = self;
         let perf_data = format!("{label}={count};{warning_threshold}:;{critical_threshold}:;0;{total}");
-        let listed = missing[..missing.len().min(LISTED_MAX)].join(", ");
-        let remaining = missing.len().saturating_sub(LISTED_MAX);
-        let missing = match (listed.is_empty(), remaining) {
-            (true, _) => String::new(),
-            (false, 0) => format!("; down: {listed}"),
-            (false, remaining) => format!("; down: {listed} and {remaining} more"),
-        };
-        format_status_line(
-            format,
-            self.state(),
-            &format!("{count} of {total} hosts {label}{missing}"),
-            Some(&perf_data),
-        )
+        let mut text = format!("{count} of {total} hosts {label}{}", format_list("down", down));
+        for severity in [Severity::Failing, Severity::Warning] {
+            let matching = problems.iter().filter(|(_, problem)| problem.severity == severity);
+            let entries: Vec<String> = matching.map(|(host, problem)| format!("{host} ({problem})")).collect();
+            text += &format_list(severity.as_str(), &entries);
+        }
+        format_status_line(format, state, &text, Some(&perf_data))
+    }
+}
+
+fn format_list(heading: &str, entries: &[impl Borrow<str>]) -> String {
+    let listed = entries[..entries.len().min(LISTED_MAX)].join(", ");
+    match entries.len().saturating_sub(LISTED_MAX) {
+        _ if entries.is_empty() => String::new(),
+        0 => format!("; {heading}: {listed}"),
+        remaining => format!("; {heading}: {listed} and {remaining} more"),
     }
 }
 
@@ -137,11 +157,11 @@ mod tests {
     fn formats_nagios_and_checkmk_lines() {
         let hosts = CountedHosts::for_liveness(98, 100);
         assert_eq!(
-            hosts.format_line(MonitoringFormat::Nagios, &["node7", "node9"]),
+            hosts.format_line(MonitoringFormat::Nagios, hosts.state(), &["node7", "node9"], &[]),
             "PEERMON OK - 98 of 100 hosts fresh; down: node7, node9|fresh=98;95:;90:;0;100\n"
         );
         let checkmk = "0 \"peermon hosts\" fresh=98;95:;90:;0;100 98 of 100 hosts fresh\n";
-        assert_eq!(hosts.format_line(MonitoringFormat::Checkmk, &[]), checkmk);
+        assert_eq!(hosts.format_line(MonitoringFormat::Checkmk, hosts.state(), &[], &[]), checkmk);
         let escaped = format_status_line(MonitoringFormat::Nagios, MonitoringState::Unknown, "no|pipe\nhere", None);
         assert_eq!(escaped, "PEERMON UNKNOWN - no/pipe\\nhere\n");
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::fold::fold;
 use super::names::Naming;
 use super::{Style, csv, units};
-use crate::facts::{FIELDS, Field, Gpus, Unit, Value, custom_text_of, drain_of};
+use crate::facts::{FIELDS, Field, Gpus, Severity, Unit, Value, custom_text_of, drain_of};
 use crate::model::{HostState, HostView};
 
 /// The selected columns, or the defaults for these `hosts`. With `-I`, addresses replace names.
@@ -212,7 +212,7 @@ fn format_gpu_counts(host: &HostView) -> String {
     }
 }
 
-/// The state. A live collector is shown as a collector, since it is never eligible.
+/// The state. A live host is shown as drained, as having a problem, or as a collector, which is never eligible.
 fn state_cell(host: &HostView) -> Cell {
     let emphasis = match host.state {
         HostState::Fresh => Emphasis::Plain,
@@ -220,10 +220,18 @@ fn state_cell(host: &HostView) -> Cell {
         HostState::Suspect => Emphasis::Error,
         HostState::Left | HostState::Dead => Emphasis::Dim,
     };
-    let (text, emphasis) = match host.state.is_available() {
-        true if host.collector => ("collector", emphasis),
-        true if drain_of(host).is_some() => ("drained", Emphasis::Warning),
-        _ => (host.state.as_str(), emphasis),
+    let (text, emphasis) = match (host.state.is_available(), Severity::of_host(host)) {
+        (true, None) if host.collector => ("collector", emphasis),
+        (true, _) if !host.collector && drain_of(host).is_some() => ("drained", Emphasis::Warning),
+        (_, Some(severity)) => (severity.as_str(), severity_emphasis(severity)),
+        (_, None) => (host.state.as_str(), emphasis),
     };
     Cell { text: text.to_owned(), emphasis }
+}
+
+pub(super) fn severity_emphasis(severity: Severity) -> Emphasis {
+    match severity {
+        Severity::Warning => Emphasis::Warning,
+        Severity::Failing => Emphasis::Error,
+    }
 }

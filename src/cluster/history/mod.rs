@@ -7,6 +7,7 @@
 mod backfill;
 mod metric;
 mod persistence;
+mod problems;
 mod ring;
 
 use std::collections::btree_map::Entry;
@@ -22,6 +23,7 @@ use crate::model::{
 use backfill::{BackfilledRange, Gap};
 pub use metric::Metric;
 pub use persistence::RestoreError;
+use problems::{OpenProblem, ProblemChange};
 use ring::{HostRing, RING_BYTES_MAX};
 
 /// The sample interval.
@@ -41,7 +43,7 @@ const BYTES_MAX: usize = 16 << 20;
 
 const HOSTS_MAX: usize = BYTES_MAX / RING_BYTES_MAX;
 
-/// Limits on events in total and per host, so that a flapping host cannot evict the others' events.
+/// Limits on each event log in total and per host, so that a flapping host cannot evict the others' events.
 const EVENTS_MAX: usize = 2_000;
 const EVENTS_PER_HOST_MAX: usize = 40;
 
@@ -94,6 +96,17 @@ struct StateChange {
     new_state: RecordedState,
 }
 
+/// An entry in one of the event logs.
+trait HostEvent {
+    fn host(&self) -> NodeId;
+}
+
+impl HostEvent for StateChange {
+    fn host(&self) -> NodeId {
+        self.host
+    }
+}
+
 impl StateChange {
     fn event_name(&self) -> &'static str {
         match (&self.old_state, &self.new_state) {
@@ -118,6 +131,7 @@ pub struct History {
     records_users: bool,
     hosts: BTreeMap<NodeId, HostRing>,
     events: VecDeque<StateChange>,
+    problem_events: VecDeque<ProblemChange>,
     unrecorded_hosts: u32,
     /// Hosts first seen before this step were already running and get no "joined" event.
     startup_end_step: u64,
@@ -140,6 +154,7 @@ impl History {
             records_users,
             hosts: BTreeMap::new(),
             events: VecDeque::new(),
+            problem_events: VecDeque::new(),
             unrecorded_hosts: 0,
             startup_end_step: first_step + STARTUP_STEPS,
             gap: Gap::between(0, first_step, &[]),
@@ -172,6 +187,7 @@ impl History {
         while self.events.front().is_some_and(|event| event.step < oldest) {
             self.events.pop_front();
         }
+        self.problem_events.retain(|event| event.step >= oldest);
         self.backfilled.retain(|range| range.ends_after(oldest));
     }
 
@@ -241,6 +257,12 @@ impl History {
         }
         if ring.state.is_alive() {
             ring.name.clone_from(&host.name);
+            if self.step > ring.last_step + 1 {
+                for problem in ring.problems.values_mut() {
+                    *problem = OpenProblem::after_outage(problem.severity, self.step);
+                }
+            }
+            problems::record(self.step, host, &mut ring.problems, &mut self.problem_events);
             ring.last_step = self.step;
             for metric in Metric::ALL.into_iter().filter(|metric| self.records_users || *metric != Metric::Users) {
                 ring.record(self.step, metric, metric.sample(host));
@@ -261,9 +283,12 @@ impl History {
             events: Vec::new(),
             heard_from: self.backfilled_periods(now),
         };
-        let mut events: Vec<&StateChange> = self.events.iter().collect();
+        let states = self.events.iter().map(|event| (event.host, to_lab_event(event, seconds_ago(event.step))));
+        let problems =
+            self.problem_events.iter().map(|event| (event.host, event.to_lab_event(seconds_ago(event.step))));
+        let events = states.chain(problems);
         match query {
-            HistoryQuery::Events => {}
+            HistoryQuery::Events => reply.events = events.map(|(_, event)| event).collect(),
             HistoryQuery::Host(name) => {
                 // A host that changed its address has several ids.
                 let mut rings: Vec<&HostRing> = self.hosts.values().filter(|ring| ring.name == *name).collect();
@@ -272,7 +297,8 @@ impl History {
                     rings.into_iter().map(|ring| ring.to_host_history(self.step, self.cells, seconds_ago)).collect();
                 // Events from before a rename carry the old name.
                 let is_renamed = |id: &NodeId| self.hosts.get(id).is_some_and(|ring| ring.name == *name);
-                events.retain(|event| event.name == *name || is_renamed(&event.host));
+                let events = events.filter(|(host, event)| event.name == *name || is_renamed(host));
+                reply.events = events.map(|(_, event)| event).collect();
             }
             HistoryQuery::Then(age_seconds) => {
                 let step = now.before(Duration::from_secs((*age_seconds).into())).since(self.origin).as_secs()
@@ -282,10 +308,9 @@ impl History {
                 if self.step.saturating_sub(step) <= (self.cells * STEPS_PER_CELL) as u64 {
                     reply.hosts = self.snapshot_at(step, seconds_ago(step));
                 }
-                events.clear();
             }
         }
-        reply.events = events.into_iter().map(|event| to_lab_event(event, seconds_ago(event.step))).collect();
+        reply.events.sort_by_key(|event| std::cmp::Reverse(event.ago_seconds));
         reply
     }
 
@@ -319,10 +344,10 @@ impl History {
 }
 
 /// Appends an event. At a limit, evicts the oldest event of the same host, or else the oldest of all.
-fn push_event(events: &mut VecDeque<StateChange>, event: StateChange) {
-    let host_event_count = events.iter().filter(|other| other.host == event.host).count();
+fn push_event<E: HostEvent>(events: &mut VecDeque<E>, event: E) {
+    let host_event_count = events.iter().filter(|other| other.host() == event.host()).count();
     if host_event_count >= EVENTS_PER_HOST_MAX
-        && let Some(index) = events.iter().position(|other| other.host == event.host)
+        && let Some(index) = events.iter().position(|other| other.host() == event.host())
     {
         events.remove(index);
     } else if events.len() >= EVENTS_MAX {

@@ -7,12 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use super::backfill::{BackfilledRange, Gap};
 use super::metric::GAP;
+use super::problems::{OpenProblem, ProblemChange};
 use super::ring::{HostRing, MetricRing, ring_index};
 use super::{History, Metric, RECENT_SAMPLES, RecordedState, STEP, STEPS_PER_CELL, StateChange};
+use crate::facts::Severity;
 use crate::model::cbor::{Reader, Writer};
 use crate::model::{NodeId, Timestamp};
 
-/// Version of the file format.
+/// Version of the file format. Readers ignore unknown fields, so a new field with a default needs no new version.
 const FORMAT_VERSION: u8 = 2;
 
 /// Why saved history cannot be restored.
@@ -43,6 +45,8 @@ struct SavedHistory {
     /// The start of an unfinished backfill.
     absent_from: Option<u64>,
     hearsay: Vec<BackfilledRange>,
+    #[serde(default)]
+    problem_events: Vec<SavedProblemEvent>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,6 +58,8 @@ struct SavedHost {
     condition: RecordedState,
     /// For each metric: the recent samples, then two bytes per cell.
     columns: Vec<Option<SavedColumn>>,
+    #[serde(default)]
+    problems: BTreeMap<String, Severity>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,6 +72,15 @@ struct SavedEvent {
     name: String,
     before: Option<RecordedState>,
     now: RecordedState,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SavedProblemEvent {
+    step: u64,
+    host: [u8; 6],
+    name: String,
+    severity: Option<Severity>,
+    reason: String,
 }
 
 impl History {
@@ -84,6 +99,7 @@ impl History {
             heard: ring.last_step,
             condition: ring.state.clone(),
             columns: ring.columns.iter().map(|metric_ring| metric_ring.as_deref().map(column)).collect(),
+            problems: ring.problems.iter().map(|(name, problem)| (name.clone(), problem.severity)).collect(),
         };
         let event = |event: &StateChange| SavedEvent {
             step: event.step,
@@ -91,6 +107,13 @@ impl History {
             name: event.name.to_string(),
             before: event.old_state.clone(),
             now: event.new_state.clone(),
+        };
+        let problem_event = |event: &ProblemChange| SavedProblemEvent {
+            step: event.step,
+            host: *event.host.as_bytes(),
+            name: event.name.to_string(),
+            severity: event.severity,
+            reason: event.reason.clone(),
         };
         let mut out = Writer::default();
         out.object(&SavedHistory {
@@ -102,6 +125,7 @@ impl History {
             first: self.first_step,
             absent_from: self.gap.map(|gap| gap.from),
             hearsay: self.backfilled.clone(),
+            problem_events: self.problem_events.iter().map(problem_event).collect(),
         });
         out.into_bytes()
     }
@@ -121,6 +145,7 @@ impl History {
 
     /// Returns `None` if `saved` is inconsistent.
     fn with_saved(mut self, now: Timestamp, saved: SavedHistory, age: Duration) -> Option<Self> {
+        let restart_step = saved.step.checked_add(age.as_secs() / STEP.as_secs())?;
         let column = |SavedColumn(bytes): SavedColumn| {
             let (recent, cells) = bytes.split_at_checked(RECENT_SAMPLES)?;
             let cells: Box<[(u8, u8)]> = cells.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
@@ -131,6 +156,8 @@ impl History {
         let host = |host: SavedHost| {
             let mut ring = HostRing::new(host.name.parse().ok()?, host.since.min(saved.step), host.condition);
             ring.last_step = host.heard.clamp(ring.first_step, saved.step);
+            let reopen = |(name, severity)| (name, OpenProblem::after_outage(severity, restart_step));
+            ring.problems = host.problems.into_iter().map(reopen).collect();
             let columns = ring.columns.iter_mut().zip(host.columns).zip(Metric::ALL);
             for ((slot, saved), _) in columns.filter(|(_, metric)| self.records_users || *metric != Metric::Users) {
                 if let Some(saved) = saved {
@@ -149,12 +176,16 @@ impl History {
                 new_state: event.now,
             })
         };
+        let problem_event = |SavedProblemEvent { step, host, name, severity, reason }| {
+            Some(ProblemChange { step, host: NodeId::from_bytes(host), name: name.parse().ok()?, severity, reason })
+        };
+        self.problem_events =
+            saved.problem_events.into_iter().take(super::EVENTS_MAX).map(problem_event).collect::<Option<_>>()?;
         self.hosts = saved.hosts.into_iter().take(super::HOSTS_MAX).map(host).collect::<Option<BTreeMap<_, _>>>()?;
         self.events = saved.events.into_iter().take(super::EVENTS_MAX).map(event).collect::<Option<_>>()?;
         (self.step, self.first_step, self.backfilled) = (saved.step, saved.first, saved.hearsay);
         self.origin = now.before(age + STEP * u32::try_from(saved.step).ok()?);
         // Hosts in the first samples after a restart have not newly joined.
-        let restart_step = saved.step + age.as_secs() / STEP.as_secs();
         self.startup_end_step = restart_step + super::STARTUP_STEPS;
         self.gap = Gap::between(saved.absent_from.unwrap_or(saved.step + 1), restart_step, &self.backfilled);
         Some(self)

@@ -1,6 +1,9 @@
 //! The ring buffers of one host.
 
+use std::collections::BTreeMap;
+
 use super::metric::GAP;
+use super::problems::OpenProblem;
 use super::{Metric, RECENT_SAMPLES, RecordedState, STEP, STEPS_PER_CELL};
 use crate::model::{HistorySpan, HostHistory, HostName, MetricSeries};
 
@@ -32,6 +35,8 @@ pub(super) struct HostRing {
     pub first_step: u64,
     pub last_step: u64,
     pub state: RecordedState,
+    /// By name.
+    pub problems: BTreeMap<String, OpenProblem>,
     /// In the order of [`Metric::ALL`]; `None` for metrics that the host never reported.
     pub columns: [Option<Box<MetricRing>>; Metric::ALL.len()],
 }
@@ -42,7 +47,7 @@ pub(super) fn ring_index(step: u64, ring_len: usize) -> usize {
 
 impl HostRing {
     pub fn new(name: HostName, step: u64, state: RecordedState) -> Self {
-        Self { name, first_step: step, last_step: step, state, columns: Default::default() }
+        Self { name, first_step: step, last_step: step, state, problems: BTreeMap::new(), columns: Default::default() }
     }
 
     /// Whether the host has lived long enough to get cells.

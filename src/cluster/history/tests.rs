@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::facts::{Drain, HostFacts};
+use crate::facts::{CheckLevel, CheckResult, Drain, HostFacts};
 use crate::model::{BackfillMessage, HostName, OptionalFacts};
 
 fn host(name: &str, load: f64) -> HostView {
@@ -103,6 +103,60 @@ fn state_changes_are_logged_with_reasons() {
         (states_ago(60), states_ago(120), states_ago(180)),
         (vec!["a up".to_owned(), "b up".to_owned()], vec!["a drained".to_owned()], vec!["a up".to_owned()])
     );
+}
+
+fn host_with_checks(checks: &[(CheckLevel, &str, &str)]) -> [HostView; 1] {
+    let results: Vec<_> = checks.iter().map(|(level, name, message)| CheckResult::new(*level, name, message)).collect();
+    let mut facts = HostFacts::default();
+    CheckResult::add_all_to(&results, &mut facts);
+    [HostView { further: facts.metadata_facts, ..host("a", 0.5) }]
+}
+
+fn event_texts(history: &History, now: Timestamp) -> Vec<String> {
+    let events = history.query(now, &HistoryQuery::Events).events;
+    events.iter().map(|event| format!("{} {}", event.what, event.reason)).collect()
+}
+
+#[test]
+fn each_problem_logs_start_escalation_and_end() {
+    let mut history = History::new(START, 24, false);
+    let reboot = (CheckLevel::Warning, "reboot", "due");
+    record_steps(&mut history, 0..=10, &host_with_checks(&[reboot]));
+    record_steps(&mut history, 11..=15, &host_with_checks(&[reboot, (CheckLevel::Warning, "swap", "20 %")]));
+    record_steps(&mut history, 16..=20, &host_with_checks(&[reboot, (CheckLevel::Warning, "swap", "30 %")]));
+    record_steps(&mut history, 21..=25, &host_with_checks(&[(CheckLevel::Failing, "swap", "90 %"), reboot]));
+    record_steps(&mut history, 26..=30, &host_with_checks(&[(CheckLevel::Drained, "swap", "90 %"), reboot]));
+    let now = record_steps(&mut history, 31..=40, &host_with_checks(&[reboot]));
+    let expected = ["warning reboot: due", "warning swap: 20 %", "failing swap: 90 %", "recovered swap"];
+    assert_eq!(event_texts(&history, now), expected);
+    assert_eq!(history.query(now, &HistoryQuery::Host("a".parse().unwrap())).events.len(), expected.len());
+}
+
+#[test]
+fn restarts_neither_end_nor_repeat_problems() {
+    let mut history = History::new(START, 24, false);
+    let failing = host_with_checks(&[(CheckLevel::Failing, "sshd", "refuses")]);
+    record_steps(&mut history, 0..=10, &failing);
+    record_steps(&mut history, 11..=90, &[HostView { state: HostState::Left, ..failing[0].clone() }]);
+    record_steps(&mut history, 91..=115, &host_with_checks(&[]));
+    let now = record_steps(&mut history, 116..=120, &failing);
+    let mut history = History::new(now, 24, false).restored(now, &history.save(), Duration::ZERO).unwrap();
+    record_steps(&mut history, 121..=145, &host_with_checks(&[]));
+    let now = record_steps(&mut history, 146..=150, &failing);
+    assert_eq!(event_texts(&history, now), ["failing sshd: refuses", "left ", "back "]);
+}
+
+#[test]
+fn flapping_check_evicts_no_state_change() {
+    let mut history = History::new(START, 24, false);
+    record_steps(&mut history, 0..=9, &[]);
+    let mut now = START;
+    for step in 10..200 {
+        let level = if step % 2 == 0 { CheckLevel::Warning } else { CheckLevel::Failing };
+        now = record_steps(&mut history, step..=step, &host_with_checks(&[(level, "fan", "slow")]));
+    }
+    let events = event_texts(&history, now);
+    assert_eq!((events[0].as_str(), events.len()), ("joined ", 1 + EVENTS_PER_HOST_MAX));
 }
 
 #[test]

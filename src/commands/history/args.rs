@@ -16,6 +16,7 @@ const HISTORY_EXAMPLES: &[(&str, &str)] = &[
 const EVENTS_EXAMPLES: &[(&str, &str)] = &[
     ("peermon events", "List the events of the last 24 hours"),
     ("peermon events --since 22:00", "List the events since 22:00"),
+    ("peermon events --follow --json", "Print each new event as a line of JSON"),
 ];
 
 /// `--field`
@@ -62,7 +63,12 @@ pub struct EventsArgs {
     /// Start at TIME, such as 3h (ago), 03:00 or 'yesterday 22:00'
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
-    /// Print JSON
+    /// Print new events as they happen, until interrupted
+    ///
+    /// Earlier events are printed only with --since. The command keeps running while the daemon restarts.
+    #[arg(short, long)]
+    pub follow: bool,
+    /// Print JSON; with --follow, one object per line
     #[arg(long)]
     pub json: bool,
     /// Daemon selection.

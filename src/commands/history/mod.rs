@@ -1,6 +1,7 @@
 //! `peermon history`, `peermon events` and `peermon query --at`.
 
 pub mod args;
+mod follow;
 
 use std::env;
 
@@ -69,6 +70,9 @@ pub fn run(args: &HistoryArgs, console: &Console) -> Result<Exit, Failure> {
 /// Prints the event log.
 pub fn run_events(args: &EventsArgs, console: &Console) -> Result<Exit, Failure> {
     let since = args.since.as_deref().map(time::parse_seconds_ago).transpose()?;
+    if args.follow {
+        return follow::run(&HostQuery::with_defaults(&args.client, console)?, since, args.json, console);
+    }
     let mut history = fetch_history(&args.client, &HistoryQuery::Events, console)?;
     history.events.retain(|event| event.ago_seconds <= since.unwrap_or(u64::MAX));
     let format_time = time::clock_formatter();

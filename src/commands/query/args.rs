@@ -135,6 +135,12 @@ pub struct QueryArgs {
     #[arg(long, conflicts_with_all = ["all", "num", "fields", "ip", "fold", "count", "only_self", "status", "watch", "write", "output", "json"])]
     #[arg(conflicts_with_all = ChooseArgs::OPTION_IDS, hide_short_help = true)]
     pub health: bool,
+    /// With --output nagios or checkmk, warn if more than N hosts are down [default: 5% of the hosts]
+    #[arg(long, value_name = "N", allow_negative_numbers = true, hide_short_help = true)]
+    pub max_down: Option<usize>,
+    /// With --output nagios or checkmk, let failed checks, full disks and failed GPUs change the state
+    #[arg(long, hide_short_help = true)]
+    pub checks: bool,
     /// List field or pool names for shell completion
     #[arg(long, hide = true, value_name = "WHERE|POOL")]
     pub words: Option<CompletionKind>,

@@ -62,6 +62,10 @@ pub fn run(args: QueryArgs, console: &Console) -> Result<Exit, Failure> {
         console.print(&facts::help())?;
         return Ok(Exit::Success);
     }
+    if (args.checks || args.max_down.is_some()) && monitoring_format(&args).is_none() {
+        let hint = "add --output nagios or --output checkmk";
+        return Err(Failure::new(Exit::Usage, "--checks and --max-down apply only to monitoring output", hint));
+    }
     if args.health {
         return health::run(&args.client);
     }

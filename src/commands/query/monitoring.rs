@@ -8,6 +8,8 @@ use crate::cli::exit::{Exit, Failure};
 use crate::cli::host_query::HostQuery;
 use crate::cli::render::monitoring::{CountedHosts, MonitoringFormat, MonitoringState, format_status_line};
 use crate::config::values::Count;
+use crate::facts::{Problem, Severity};
+use crate::model::parse::hostlist::natural_order;
 use crate::model::{HistoryQuery, HostHistory, HostState};
 use crate::scheduler::placement::Policy;
 
@@ -69,8 +71,27 @@ fn evaluate(
     let hosts = if query.has_constraints() || required.is_some() {
         let required = required.map_or(1, |Count(required)| required as usize);
         CountedHosts::for_availability(query.rank(&table).eligible.len(), known_count, required)
+    } else if let Some(max_down) = args.max_down {
+        CountedHosts::for_max_down(alive, known_count, max_down)
     } else {
         CountedHosts::for_liveness(alive, known_count)
     };
-    Ok((hosts.state(), hosts.format_line(format, &missing)))
+    let mut problems: Vec<_> = table
+        .hosts
+        .iter()
+        .flat_map(|host| Problem::list(host).into_iter().map(move |problem| (&host.name, problem)))
+        .collect();
+    problems.sort_by(|(a, _), (b, _)| natural_order(a.as_str(), b.as_str()));
+    let mut state = hosts.state();
+    if args.max_down.is_some_and(|max_down| missing.len() > max_down) {
+        state = state.max(MonitoringState::Warning);
+    }
+    if args.checks {
+        let problem_states = problems.iter().map(|(_, problem)| match problem.severity {
+            Severity::Warning => MonitoringState::Warning,
+            Severity::Failing => MonitoringState::Critical,
+        });
+        state = problem_states.fold(state, MonitoringState::max);
+    }
+    Ok((state, hosts.format_line(format, state, &missing, &problems)))
 }

@@ -1,16 +1,17 @@
 //! Runs the built-in checks enabled in `[sense.checks]` and the programs in `checks.d`, which use Nagios exit codes.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::Reporter;
 use crate::config::sense::CheckAction;
-use crate::facts::{CheckLevel, CheckResult};
+use crate::facts::{CheckLevel, CheckResult, HostFacts, disk_check_name};
 use crate::model::Timestamp;
 use crate::os::clock;
 use crate::os::process::privileges;
 use crate::sensors::LocalMachine;
-use crate::sensors::checks::BuiltInCheck;
+use crate::sensors::checks::{BuiltInCheck, DirCheck};
 use crate::sensors::programs::{FactProgram, ProgramError, list};
 
 /// How often the built-in checks run.
@@ -27,6 +28,8 @@ const EXIT_CRITICAL: i32 = 2;
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum CheckSource {
     BuiltIn(BuiltInCheck, CheckAction),
+    /// The disk check for an entry of `sense.paths`. It only warns, because many hosts may share the directory.
+    Dir(String, PathBuf),
     Program(PathBuf),
 }
 
@@ -39,29 +42,38 @@ struct HostCheck {
     consecutive_runs: u32,
     /// The last problem that was logged, so that it is not repeated on every run.
     last_logged: Option<String>,
+    /// The state that a [`CheckSource::Dir`] keeps between runs.
+    dir_check: Option<DirCheck>,
 }
 
 /// All checks of this machine.
 #[derive(Debug)]
 pub(super) struct Checks {
     dir: PathBuf,
-    enabled: Vec<(BuiltInCheck, CheckAction)>,
+    built_in: Vec<CheckSource>,
     checks: Vec<HostCheck>,
+    /// How many results did not fit in the last report.
+    omitted: usize,
 }
 
 impl Checks {
-    pub fn new(dir: &Path, enabled: Vec<(BuiltInCheck, CheckAction)>) -> Self {
-        Self { dir: dir.to_owned(), enabled, checks: Vec::new() }
+    pub fn new(dir: &Path, enabled: &[(BuiltInCheck, CheckAction)], paths: &BTreeMap<String, PathBuf>) -> Self {
+        let mut built_in: Vec<_> =
+            enabled.iter().map(|(check, action)| CheckSource::BuiltIn(*check, *action)).collect();
+        if enabled.iter().any(|(check, _)| *check == BuiltInCheck::Disk) {
+            built_in.extend(paths.iter().map(|(name, path)| CheckSource::Dir(name.clone(), path.clone())));
+        }
+        Self { dir: dir.to_owned(), built_in, checks: Vec::new(), omitted: 0 }
     }
 
     /// Whether no check is configured.
     pub fn is_empty(&self) -> bool {
-        self.enabled.is_empty() && list(&self.dir).is_empty()
+        self.built_in.is_empty() && list(&self.dir).is_empty()
     }
 
     /// Runs the checks that are due and returns when the next one is.
     pub fn run(&mut self, machine: &LocalMachine, reporter: &Reporter) -> Option<Timestamp> {
-        let built_in = self.enabled.iter().map(|(check, action)| CheckSource::BuiltIn(*check, *action));
+        let built_in = self.built_in.iter().cloned();
         let sources: Vec<CheckSource> = built_in.chain(list(&self.dir).into_iter().map(CheckSource::Program)).collect();
         self.checks.retain(|check| sources.contains(&check.source));
         for source in sources {
@@ -72,6 +84,7 @@ impl Checks {
                     problem: None,
                     consecutive_runs: 0,
                     last_logged: None,
+                    dir_check: None,
                 });
             }
         }
@@ -85,12 +98,18 @@ impl Checks {
         self.checks.iter().map(|check| check.next_run).min()
     }
 
-    /// The most severe confirmed problem.
-    pub fn worst(&self) -> Option<CheckResult> {
+    /// Adds the confirmed problems to `facts`.
+    pub fn add_to(&mut self, facts: &mut HostFacts) {
         let confirmed = self.checks.iter().filter(|check| check.consecutive_runs >= CONFIRMATION_RUNS);
         let problems = confirmed.filter_map(|check| Some((check.problem.as_ref()?, check.source.name())));
-        let worst = problems.max_by_key(|((level, _), _)| *level);
-        worst.map(|((level, message), name)| CheckResult::new(*level, &name, message))
+        let mut results: Vec<_> =
+            problems.map(|((level, message), name)| CheckResult::new(*level, &name, message)).collect();
+        results.sort_by_key(|result| result.level);
+        results.reverse();
+        let omitted = CheckResult::add_all_to(&results, facts);
+        if std::mem::replace(&mut self.omitted, omitted) < omitted {
+            super::log(format_args!("too many checks fail; {omitted} of them cannot be reported"));
+        }
     }
 }
 
@@ -98,6 +117,7 @@ impl CheckSource {
     fn name(&self) -> String {
         match self {
             Self::BuiltIn(check, _) => check.as_str().to_owned(),
+            Self::Dir(name, _) => disk_check_name(name),
             Self::Program(path) => path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
         }
     }
@@ -113,6 +133,10 @@ impl HostCheck {
                 let outcome =
                     if *check == BuiltInCheck::Gpu { reporter.check_gpu_driver() } else { check.run(machine) };
                 (outcome.map(|message| message.map(|message| (level, message))), CHECK_INTERVAL)
+            }
+            CheckSource::Dir(_, path) => {
+                let outcome = self.dir_check.get_or_insert_with(|| DirCheck::new(path.clone())).run();
+                (outcome.map(|message| message.map(|message| (CheckLevel::Warning, message))), CHECK_INTERVAL)
             }
             CheckSource::Program(path) => run_program(path, &mut warning),
         };

@@ -33,8 +33,9 @@ pub fn run(args: &SenseArgs, console: &Console) -> Result<Exit, Failure> {
     }
     let reporter = Reporter { daemon: settings.daemon(&args.client)?, settings };
     if let Some(dir) = &args.programs {
-        let enabled = enabled_checks(&reporter.settings.files.sense);
-        let checks = checks::Checks::new(&dir.with_file_name(CHECKS_DIR), enabled);
+        let sense = &reporter.settings.files.sense;
+        let paths = sense.paths.clone().unwrap_or_default();
+        let checks = checks::Checks::new(&dir.with_file_name(CHECKS_DIR), &enabled_checks(sense), &paths.0);
         programs::run(dir, checks, &machine, &reporter, args.once);
         return Ok(Exit::Success);
     }

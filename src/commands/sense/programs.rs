@@ -60,7 +60,7 @@ pub(super) fn run(dir: &Path, mut checks: Checks, machine: &LocalMachine, report
         }
         // Sent even when empty, so that there is always a message that clears earlier errors and failed checks.
         add_custom_error(logged_problems.first().map_or("", String::as_str), &mut facts);
-        checks.worst().iter().for_each(|result| result.add_to(&mut facts));
+        checks.add_to(&mut facts);
         reporter.submit(&facts);
         if once {
             return;

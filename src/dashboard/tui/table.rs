@@ -9,7 +9,7 @@ use super::listing::{Listing, Row, SortKey, View};
 use crate::cli::render::units;
 use crate::cli::search;
 use crate::cli::trends::TREND_POINTS;
-use crate::facts::{Gpus, Presence, drain_of};
+use crate::facts::{Gpus, Presence, Severity, drain_of};
 use crate::model::{HostState, HostView, Timestamp};
 
 /// The terminal's capabilities.
@@ -349,9 +349,12 @@ fn drain_reason(host: &HostView) -> String {
 }
 
 fn state_cell(host: &HostView, theme: Theme) -> (String, Style) {
+    let severity = Severity::of_host(host);
     let (text, colour) = match host.state {
-        HostState::Fresh | HostState::Late if host.collector => ("collector", None),
+        HostState::Fresh | HostState::Late if host.collector && severity.is_none() => ("collector", None),
         HostState::Fresh | HostState::Late if drain_of(host).is_some() => ("drained", Some(Color::Yellow)),
+        _ if severity == Some(Severity::Failing) => ("failing", Some(Color::Red)),
+        _ if severity == Some(Severity::Warning) => ("warning", Some(Color::Yellow)),
         HostState::Fresh => ("fresh", Some(Color::Green)),
         HostState::Late => ("late", Some(Color::Yellow)),
         HostState::Suspect => ("suspect", Some(Color::Red)),

@@ -9,7 +9,7 @@ use super::seats::Room;
 use crate::cli::render::gpus::{self, GpuRow};
 use crate::cli::search::{self, status};
 use crate::client::HostTable;
-use crate::facts::{CheckResult, Presence, drain_of};
+use crate::facts::{Presence, Problem, drain_of};
 use crate::model::{HostView, NodeId};
 use crate::scheduler::placement::Ranking;
 
@@ -38,7 +38,9 @@ struct HostSummary<'a> {
     memory_total: Option<u64>,
     users: Option<u64>,
     console: bool,
-    /// The drain reason, or else the message of a health check.
+    /// `warning` or `failing` if the host has problems.
+    severity: Option<&'static str>,
+    /// The drain reason and the problems.
     note: Option<String>,
     labels: BTreeMap<&'a str, &'a str>,
     gpus: Vec<GpuRow>,
@@ -51,6 +53,14 @@ pub(super) fn gpu_rows(host: &HostView, show_users: bool) -> Vec<GpuRow> {
         rows.iter_mut().for_each(|row| row.user_names.clear());
     }
     rows
+}
+
+fn note(host: &HostView, problems: &[Problem]) -> Option<String> {
+    let drain_reason = drain_of(host).map(|drain| drain.reason);
+    // A check that drains its host supplies the reason.
+    let others = problems.iter().map(Problem::to_string).filter(|text| Some(text) != drain_reason.as_ref());
+    let parts: Vec<String> = drain_reason.iter().cloned().chain(others).filter(|text| !text.is_empty()).collect();
+    (!parts.is_empty()).then(|| parts.join("; "))
 }
 
 /// A JSON summary of every host. If `filter` is invalid, all hosts match and the error is included.
@@ -68,6 +78,7 @@ pub(super) fn overview(
         let is_up = host.state.is_available();
         let presence = Presence::from_host(host).filter(|_| show_users && is_up);
         let bytes = |mib: u32| u64::from(mib) << 20;
+        let problems = Problem::list(host);
         HostSummary {
             name: host.name.as_str(),
             status: status(host),
@@ -81,9 +92,8 @@ pub(super) fn overview(
             memory_total: host.memory_total_mib.map(bytes),
             users: presence.as_ref().map(|presence| presence.users.into()),
             console: presence.is_some_and(|presence| presence.console),
-            note: drain_of(host)
-                .map(|drain| drain.reason)
-                .or_else(|| CheckResult::from_host(host).map(|check| check.reason)),
+            severity: problems.first().map(|problem| problem.severity.as_str()),
+            note: note(host, &problems),
             labels: host.labels.iter().map(|label| (label.key(), label.value())).collect(),
             gpus: gpu_rows(host, show_users),
         }

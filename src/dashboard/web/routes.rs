@@ -126,7 +126,7 @@ impl Site {
             (["api", "v1", "events"], _) => {
                 Reply::json(render::json::history(&self.source.history(&HistoryQuery::Events)?))
             }
-            (["metrics"], _) => self.metrics(&snapshot, include_all, request),
+            (["metrics"], _) => self.metrics(&snapshot, include_all, request)?,
             (["sd"], _) => feeds::service_discovery(table, query.get("port"), query.get("state")),
             (["healthz"], _) if table.isolated => Reply::unavailable("the daemon has lost contact with all peers"),
             (["healthz"], _) => Reply::ok(TEXT_CONTENT_TYPE, "ok\n"),
@@ -154,17 +154,25 @@ impl Site {
         (!history.hosts.is_empty()).then_some(history)
     }
 
-    fn metrics(&self, Snapshot { table, status }: &Snapshot, include_all: bool, request: &Parts) -> Reply {
+    fn metrics(
+        &mut self,
+        Snapshot { table, status }: &Snapshot,
+        include_all: bool,
+        request: &Parts,
+    ) -> Result<Reply, String> {
         let is_open_metrics = accepts(&request.headers, ACCEPT, "application/openmetrics-text");
         let content_type = if is_open_metrics {
             "application/openmetrics-text; version=1.0.0; charset=utf-8"
         } else {
             "text/plain; version=0.0.4; charset=utf-8"
         };
-        let shown: Vec<&HostView> = table.hosts.iter().filter(|host| include_all || host.id == table.own).collect();
+        // Dead hosts expire from the table within an hour, which must not clear an alert.
+        let full_table = include_all.then(|| self.source.full_table()).transpose()?;
+        let hosts = &full_table.as_ref().unwrap_or(table).hosts;
+        let shown: Vec<&HostView> = hosts.iter().filter(|host| include_all || host.id == table.own).collect();
         let text =
             render::metrics::text(&shown, include_all, self.show_users, &table.hosts, status.as_ref(), is_open_metrics);
-        Reply::ok(content_type, text)
+        Ok(Reply::ok(content_type, text))
     }
 }
 

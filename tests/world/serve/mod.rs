@@ -1,7 +1,9 @@
 //! `peermon serve`, tested with the programs that consume its output.
 
+mod alerts;
 mod http;
 mod process;
+mod prometheus;
 pub mod server;
 
 use std::collections::BTreeMap;
@@ -22,6 +24,7 @@ use crate::demo::Demo;
 use crate::readme::code_blocks;
 use crate::skip;
 pub use process::{ChildGuard, TIMEOUT, free_port};
+use prometheus::{Prometheus, lint_metrics};
 
 /// A demo of four hosts with `peermon serve` in front of it.
 pub struct DemoServer {
@@ -158,26 +161,6 @@ fn recipe(kind: &str) -> String {
     code_blocks(&text).into_iter().find(|block| block.kind == kind).unwrap().lines.join("\n")
 }
 
-/// Checks that Prometheus accepts every expression in the Grafana dashboard, and that each uses only known metrics.
-#[track_caller]
-fn check_dashboard(prometheus_api: &impl Fn(&str) -> Value) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/grafana/peermon.json");
-    let dashboard: Value = serde_json::from_str(&fs::read_to_string(path).unwrap()).unwrap();
-    let targets = dashboard["panels"].as_array().unwrap().iter().flat_map(|panel| panel["targets"].as_array().unwrap());
-    let mut count = 0;
-    for expression in targets.map(|target| target["expr"].as_str().unwrap().replace("$host", ".*")) {
-        count += 1;
-        let percent_encoded = expression.bytes().map(|byte| format!("%{byte:02X}"));
-        let response = prometheus_api(&format!("/api/v1/query?query={}", percent_encoded.collect::<String>()));
-        assert_eq!(response["status"], "success", "{expression}: {response}");
-        let identifiers = expression.split(|character: char| !character.is_ascii_alphanumeric() && character != '_');
-        let names: Vec<&str> = identifiers.filter(|identifier| identifier.starts_with("peermon_")).collect();
-        let known_metrics = peermon::cli::render::metrics::names();
-        assert!(!names.is_empty() && names.iter().all(|name| known_metrics.contains(name)), "{expression}");
-    }
-    assert!(count >= 8, "{count} panels");
-}
-
 #[test]
 fn prometheus_scrapes_and_discovers_live_hosts() {
     if skip::unless_installed(&["/usr/bin/prometheus", "/usr/bin/promtool"]) {
@@ -185,40 +168,16 @@ fn prometheus_scrapes_and_discovers_live_hosts() {
     }
     let server = DemoServer::start();
     for path in ["/metrics", "/metrics?all=1"] {
-        let metrics = server.write_file("metrics", &server.get(path));
-        let mut check = Command::new("promtool")
-            .args(["check", "metrics"])
-            .stdin(fs::File::open(metrics).unwrap())
-            .output()
-            .unwrap();
-        check.stdout.append(&mut check.stderr);
-        assert!(check.status.success(), "{path}: {}", String::from_utf8_lossy(&check.stdout));
+        lint_metrics(&server.get(path));
     }
-    let prometheus_port = free_port();
     let config = recipe("yaml").replace("127.0.0.1:9180", &format!("127.0.0.1:{}", server.port));
     // The recipe may list dead hosts too; this test covers the filter.
     let config = config.replace("&state=fresh", "").replace("9100\" }", "9100&state=fresh\", refresh_interval: 1s }");
-    let config = format!("global: {{ scrape_interval: 1s }}\n{config}");
-    let config = server.write_file("prometheus.yml", &config);
-    let _prometheus = ChildGuard(
-        Command::new("prometheus")
-            .args([format!("--config.file={config}"), format!("--web.listen-address=127.0.0.1:{prometheus_port}")])
-            .arg(format!("--storage.tsdb.path={}", server.dir.path().join("data").display()))
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap(),
-    );
-    let prometheus_api = |path: &str| -> Value {
-        if TcpStream::connect(("127.0.0.1", prometheus_port)).is_err() {
-            return Value::Null;
-        }
-        let (_, body) = http_request(prometheus_port, &format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n"));
-        serde_json::from_str(&body).unwrap_or(Value::Null)
-    };
+    let prometheus = Prometheus::start(server.dir.path(), &config);
+    let prometheus_api = |path: &str| prometheus.get(path);
     let count =
         |path: &str, pointer: &str| prometheus_api(path).pointer(pointer).and_then(Value::as_array).map_or(0, Vec::len);
     server.wait_until("all hosts are scraped", || count("/api/v1/query?query=peermon_load1", "/data/result") == 4);
-    check_dashboard(&prometheus_api);
     let target_count = || count("/api/v1/targets?scrapePool=node&state=active", "/data/activeTargets");
     server.wait_until("all hosts are discovered", || target_count() >= 4);
     let before = target_count();

@@ -23,6 +23,7 @@
  * @property {number | null} memory_total
  * @property {number | null} users
  * @property {boolean} console
+ * @property {"warning" | "failing" | null} severity
  * @property {string | null} note
  * @property {Record<string, string>} labels
  * @property {Gpu[]} gpus

@@ -1,4 +1,4 @@
-// The log of state changes.
+// The log of state changes and problems.
 
 import { dateTime, duration } from "./format.js";
 import { table } from "./table.js";
@@ -29,6 +29,6 @@ export function eventTable(events, fetched) {
     "Events",
     columns,
     [{ name: "", summary: "", rows: [...events].reverse() }],
-    (event) => `${event.name} ${event.what}`,
+    (event) => `${event.name} ${event.what} ${event.reason}`,
   );
 }

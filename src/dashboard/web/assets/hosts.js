@@ -25,6 +25,14 @@ export function note(host) {
   return host.note ?? (host.status === "up" && !host.rank ? "Not accepting work" : "");
 }
 
+/**
+ * The status, or the severity of the worst problem of a host that would otherwise look healthy.
+ * @param {Host} host
+ */
+function stateLabel(host) {
+  return host.status === "drained" ? host.status : (host.severity ?? host.status);
+}
+
 /** @param {Host} host */
 function memoryCell({ memory_free, memory_total }) {
   const free = ratio(memory_free, memory_total);
@@ -48,7 +56,7 @@ export function hostTable(hosts, trends) {
   /** @type {Column<Host>[]} */
   const columns = [
     { id: "name", title: "Host", value: (host) => host.name, cell: (host) => hostLink(host.name) },
-    { id: "state", title: "State", value: (host) => host.status, cell: (host) => badge(host.status) },
+    { id: "state", title: "State", value: stateLabel, cell: (host) => badge(stateLabel(host)) },
     {
       id: "load",
       title: "Load / cores",

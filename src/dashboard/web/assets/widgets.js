@@ -9,10 +9,10 @@ const COPIED_MS = 2000;
 
 /** @type {Record<string, string[]>} */
 const TONES = {
-  good: ["up", "free", "joined", "back", "undrained"],
+  good: ["up", "free", "joined", "back", "undrained", "recovered"],
   info: ["reserved", "busy"],
   warn: ["drained", "late", "suspected", "warning"],
-  bad: ["down", "dead", "failed"],
+  bad: ["down", "dead", "failed", "failing"],
 };
 
 /** @param {string} state */

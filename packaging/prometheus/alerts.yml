@@ -1,0 +1,57 @@
+# Alert rules for the metrics of `peermon serve`. They need a scrape of /metrics?all=1 with honor_labels.
+groups:
+  - name: peermon
+    rules:
+      # A host that was shut down cleanly has the state "left" and raises no alert.
+      - alert: PeermonHostDown
+        expr: max by (instance) (peermon_state{state=~"suspect|dead"}) == 1 unless on (instance) peermon_alive == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} is down"
+
+      # Hosts publish free space when it halves, so the forecast is coarse and counts only below 50 GiB.
+      - alert: PeermonDiskFilling
+        expr: >
+          peermon_disk_free_bytes < 100 * 2^20
+          or (peermon_disk_free_bytes < 50 * 2^30 and predict_linear(peermon_disk_free_bytes[3h], 6 * 3600) < 0)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.disk }} on {{ $labels.instance }} is full or filling up"
+
+      - alert: PeermonCheckFailing
+        expr: peermon_check_failing{level="failing"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Check {{ $labels.check }} fails on {{ $labels.instance }}"
+
+      - alert: PeermonCheckWarning
+        expr: peermon_check_failing{level="warning"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Check {{ $labels.check }} warns on {{ $labels.instance }}"
+
+      - alert: PeermonGpuFailed
+        expr: peermon_gpu_state{state="failed"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "GPU {{ $labels.gpu }} on {{ $labels.instance }} has failed"
+
+      - alert: PeermonGpuReservedButIdle
+        expr: peermon_gpu_state{state="reserved"} == 1 and ignoring (state) peermon_gpu_utilization_ratio < 0.05
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "GPU {{ $labels.gpu }} on {{ $labels.instance }} is reserved but idle"
+
+      # Without the metrics, every other alert resolves.
+      - alert: PeermonMetricsMissing
+        expr: absent(peermon_alive)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: Prometheus gets no metrics from peermon serve

@@ -1,0 +1,184 @@
+//! `peermon events --follow`.
+//!
+//! Events have ages but no ids, so the command polls the whole log and compares it with the previous reply. That also
+//! works with older daemons, and with events that backfill inserts into the middle of the log.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::Duration;
+
+use crate::cli::console::Console;
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::host_query::HostQuery;
+use crate::cli::render::json;
+use crate::cli::time;
+use crate::model::{HistoryQuery, HostName, LabEvent, Timestamp};
+use crate::os::clock;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A slower reply is discarded, because the time from which its ages count is too uncertain.
+const REPLY_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// How many seconds the time of an event can differ between two replies: by rounding, and by a restart of the daemon,
+/// which moves its history by up to one sample interval. Close matches are paired first.
+const TOLERANCES: [u64; 2] = [3, 10];
+
+/// Prints new events until interrupted, after those of the last `since` seconds. Only the first query must succeed.
+pub(super) fn run(query: &HostQuery, since: Option<u64>, is_json: bool, console: &Console) -> Result<Exit, Failure> {
+    let (start, mut filter, mut is_connected) = (clock::now(), None, true);
+    loop {
+        let asked_at = clock::now();
+        match query.fetch_history(&HistoryQuery::Events) {
+            Ok(history) if clock::now().since(asked_at) <= REPLY_TIME_MAX => {
+                if !std::mem::replace(&mut is_connected, true) {
+                    console.info("the daemon answers again");
+                }
+                let filter = filter.get_or_insert_with(|| NewEvents::new(start, asked_at, since, &history.events));
+                for event in filter.take(asked_at, history.events) {
+                    console.print(&format_line(&event, is_json))?;
+                }
+            }
+            Ok(_) => {}
+            Err(failure) if filter.is_none() => return Err(failure),
+            Err(failure) => {
+                if std::mem::replace(&mut is_connected, false) {
+                    console.warn(format_args!("{}; retrying", failure.message));
+                }
+            }
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn format_line(event: &LabEvent, is_json: bool) -> String {
+    let unix_seconds = clock::wall_seconds().saturating_sub(event.ago_seconds);
+    let time = time::format_rfc3339(unix_seconds);
+    if is_json {
+        return json::event(&time, event);
+    }
+    format!("{time}  {}  {}  {}", event.name, event.what, event.reason).trim_end().to_owned() + "\n"
+}
+
+/// An event without its time: host, kind and reason.
+type Content = (HostName, String, String);
+
+fn content(event: &LabEvent) -> Content {
+    (event.name.clone(), event.what.clone(), event.reason.clone())
+}
+
+/// The name of the problem that an event is about, or `None` for the state of the host.
+fn problem_name(event: &LabEvent) -> Option<String> {
+    let name = event.reason.split_once(": ").map_or(event.reason.as_str(), |(name, _)| name);
+    matches!(&*event.what, "warning" | "failing" | "recovered").then(|| name.to_owned())
+}
+
+/// Finds the new events in successive copies of the log. Times are in seconds after `start`.
+struct NewEvents {
+    start: Timestamp,
+    /// Earlier events are not new, even if backfill has only just added them.
+    earliest: i64,
+    /// The times of the events in the previous reply, oldest first.
+    known: BTreeMap<Content, Vec<i64>>,
+    /// The last event printed for each host and problem. A daemon that has crashed finds the same changes again.
+    last_printed: BTreeMap<(HostName, Option<String>), Content>,
+}
+
+impl NewEvents {
+    /// Treats the events of `log` as known, except those of the last `since` seconds.
+    fn new(start: Timestamp, now: Timestamp, since: Option<u64>, log: &[LabEvent]) -> Self {
+        let earliest = 0_i64.saturating_sub_unsigned(since.unwrap_or(0) + TOLERANCES[1]);
+        let mut filter = Self { start, earliest, known: BTreeMap::new(), last_printed: BTreeMap::new() };
+        filter.remember(now, log.iter().filter(|event| since.is_none_or(|since| event.ago_seconds > since)));
+        filter
+    }
+
+    fn time_of(&self, now: Timestamp, event: &LabEvent) -> i64 {
+        (now.since(self.start).as_secs() as i64).saturating_sub_unsigned(event.ago_seconds)
+    }
+
+    fn remember<'a>(&mut self, now: Timestamp, log: impl Iterator<Item = &'a LabEvent>) {
+        for event in log {
+            let time = self.time_of(now, event);
+            self.known.entry(content(event)).or_default().push(time);
+        }
+    }
+
+    /// The events of `log`, fetched at `now`, that have not been seen before.
+    fn take(&mut self, now: Timestamp, log: Vec<LabEvent>) -> Vec<LabEvent> {
+        let mut previous = std::mem::take(&mut self.known);
+        self.remember(now, log.iter());
+        let mut unmatched = log;
+        for tolerance in TOLERANCES {
+            unmatched.retain(|event| {
+                let Some(times) = previous.get_mut(&content(event)) else { return true };
+                let position = times.iter().position(|time| time.abs_diff(self.time_of(now, event)) <= tolerance);
+                position.map(|position| times.remove(position)).is_none()
+            });
+        }
+        unmatched.retain(|event| {
+            let subject = (event.name.clone(), problem_name(event));
+            self.time_of(now, event) >= self.earliest
+                && self.last_printed.insert(subject, content(event)) != Some(content(event))
+        });
+        unmatched
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START: Timestamp = Timestamp::from_micros(5);
+
+    fn log(events: &[(u64, &str)]) -> Vec<LabEvent> {
+        let event = |(ago_seconds, text): &(u64, &str)| {
+            let (what, reason) = text.split_once(' ').unwrap_or((*text, ""));
+            LabEvent { ago_seconds: *ago_seconds, name: "a".parse().unwrap(), what: what.into(), reason: reason.into() }
+        };
+        events.iter().map(event).collect()
+    }
+
+    fn poll(filter: &mut NewEvents, seconds: u64, events: &[(u64, &str)]) -> Vec<String> {
+        let new = filter.take(START.after(Duration::from_secs(seconds)), log(events));
+        new.into_iter().map(|event| event.what).collect()
+    }
+
+    #[test]
+    fn old_events_are_printed_only_with_since() {
+        let events = [(100, "dead"), (2, "back")];
+        for (since, expected) in [(None, &[][..]), (Some(50), &["back"]), (Some(100), &["dead", "back"])] {
+            let mut filter = NewEvents::new(START, START, since, &log(&events));
+            assert_eq!(poll(&mut filter, 0, &events), expected);
+        }
+    }
+
+    #[test]
+    fn restart_shifts_times_without_repeating_events() {
+        let mut filter = NewEvents::new(START, START, None, &[]);
+        assert_eq!(poll(&mut filter, 30, &[(20, "dead"), (10, "back")]), ["dead", "back"]);
+        assert_eq!(poll(&mut filter, 60, &[(44, "dead"), (34, "back"), (1, "dead")]), ["dead"]);
+        assert!(poll(&mut filter, 90, &[(68, "dead"), (58, "back"), (25, "dead")]).is_empty());
+    }
+
+    #[test]
+    fn flapping_host_with_evicted_events_loses_none() {
+        let mut filter = NewEvents::new(START, START, None, &log(&[(15, "dead"), (10, "back"), (5, "dead")]));
+        assert_eq!(poll(&mut filter, 1, &[(11, "back"), (6, "dead"), (1, "back")]), ["back"]);
+        assert_eq!(poll(&mut filter, 6, &[(11, "dead"), (6, "back"), (1, "dead")]), ["dead"]);
+    }
+
+    #[test]
+    fn changes_found_again_after_crash_are_skipped() {
+        let mut filter = NewEvents::new(START, START, None, &[]);
+        assert_eq!(poll(&mut filter, 30, &[(9, "warning disk: full"), (4, "dead")]), ["warning", "dead"]);
+        assert!(poll(&mut filter, 60, &[]).is_empty());
+        assert_eq!(poll(&mut filter, 99, &[(9, "warning disk: full"), (4, "dead"), (1, "back")]), ["back"]);
+    }
+
+    #[test]
+    fn backfilled_events_count_only_after_start() {
+        let mut filter = NewEvents::new(START, START, None, &[]);
+        assert_eq!(poll(&mut filter, 900, &[(5_000, "left"), (600, "dead")]), ["dead"]);
+    }
+}

@@ -1,0 +1,122 @@
+//! What needs an administrator on a host: failed checks, full disks and failed GPUs. Events, host tables and the
+//! monitoring output all use this list.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::checks::{CheckLevel, CheckResult};
+use super::gpus::{DriverFault, GpuUnusable, Gpus};
+use super::space::{self, TMP};
+use crate::model::HostView;
+
+/// How serious a problem is. History files store the variant names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Severity {
+    /// The host still works.
+    Warning,
+    /// A check or a GPU has failed.
+    Failing,
+}
+
+impl Severity {
+    /// The name in tables, events and metrics.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Warning => "warning",
+            Self::Failing => "failing",
+        }
+    }
+
+    /// The severity of the worst problem of `host`.
+    #[must_use]
+    pub fn of_host(host: &HostView) -> Option<Self> {
+        Problem::list(host).first().map(|problem| problem.severity)
+    }
+}
+
+/// One problem of a host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// Identifies the problem on its host: a check's name, `disk.NAME`, `gpu` for the driver, or `gpu.INDEX`.
+    pub name: String,
+    /// How serious it is.
+    pub severity: Severity,
+    /// What is wrong.
+    pub message: String,
+}
+
+impl Problem {
+    /// The problems of `host`, worst first, with distinct names. Empty if the host is down.
+    #[must_use]
+    pub fn list(host: &HostView) -> Vec<Self> {
+        if !host.state.is_available() {
+            return Vec::new();
+        }
+        let checks = Self::from_checks(host).into_iter().filter(|problem| !problem.is_built_in_gpu_check());
+        let mut problems: Vec<Self> = checks.chain(failed_gpus(host)).chain(full_disks(host)).collect();
+        sort_and_deduplicate(&mut problems);
+        problems
+    }
+
+    /// The health checks of `host` that do not pass, worst first, with distinct names.
+    #[must_use]
+    pub fn from_checks(host: &HostView) -> Vec<Self> {
+        let to_problem = |result: CheckResult| {
+            let (name, message) = result.name_and_message();
+            let severity = if result.level == CheckLevel::Warning { Severity::Warning } else { Severity::Failing };
+            Self { name: name.to_owned(), severity, message: message.to_owned() }
+        };
+        let mut problems = CheckResult::all_from_host(host).into_iter().map(to_problem).collect();
+        sort_and_deduplicate(&mut problems);
+        problems
+    }
+
+    /// That check repeats the GPU facts half a minute later. A program in `checks.d` may have the same name.
+    fn is_built_in_gpu_check(&self) -> bool {
+        let is_card = self.message.starts_with("GPU") && self.message.ends_with(GpuUnusable::Failed.as_str());
+        let driver_faults = [DriverFault::Stuck, DriverFault::NeedsReboot].map(DriverFault::as_str);
+        self.name == "gpu" && (is_card || driver_faults.contains(&self.message.as_str()))
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}: {}", self.name, self.message)
+    }
+}
+
+/// Keeps the worst problem of each name, and the first of equally bad ones.
+fn sort_and_deduplicate(problems: &mut Vec<Problem>) {
+    problems.sort_by(|a, b| a.name.cmp(&b.name).then(b.severity.cmp(&a.severity)));
+    problems.dedup_by(|later, earlier| later.name == earlier.name);
+    problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+}
+
+fn failed_gpus(host: &HostView) -> Vec<Problem> {
+    let Gpus { trouble, list, .. } = Gpus::all_slots(host).unwrap_or_default();
+    let driver = trouble.map(|fault| ("gpu".to_owned(), format!("driver {}", fault.as_str())));
+    let failed = list.iter().filter(|gpu| gpu.unusable == Some(GpuUnusable::Failed));
+    let cards = failed.map(|gpu| (format!("gpu.{}", gpu.index), format!("{} failed", gpu.model)));
+    driver
+        .into_iter()
+        .chain(cards)
+        .map(|(name, message)| Problem { name, severity: Severity::Failing, message })
+        .collect()
+}
+
+/// Directories with no space at all, which count even without the disk check. They get that check's names.
+fn full_disks(host: &HostView) -> impl Iterator<Item = Problem> {
+    let dirs = space::from_host(host).unwrap_or_default().free;
+    dirs.into_iter().filter(|(_, free)| *free == Some(0)).map(|(dir, _)| {
+        let (name, dir) = if dir == TMP { ("disk".to_owned(), "/tmp") } else { (disk_check_name(dir), dir) };
+        Problem { name, severity: Severity::Warning, message: format!("{dir} is full") }
+    })
+}
+
+/// The name of the check for the entry `dir` of `sense.paths`.
+#[must_use]
+pub fn disk_check_name(dir: &str) -> String {
+    format!("disk.{dir}")
+}

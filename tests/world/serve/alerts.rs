@@ -1,0 +1,125 @@
+//! The shipped alert rules and Grafana queries.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use peermon::cluster::history::{History, STEP};
+use peermon::model::{HostState, HostView, Timestamp};
+use serde_json::Value;
+
+use super::prometheus::{Prometheus, check_with_promtool, lint_metrics};
+use super::server::Server;
+use crate::fake_daemon::{Behavior, FakeDaemon, table};
+use crate::readme::code_blocks;
+use crate::rows::host;
+use crate::skip;
+use crate::support::troubled_lab;
+
+/// The GPU-hours query has data only from the next full minute.
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
+}
+
+fn manual_block(kind: &str) -> String {
+    code_blocks(&read("docs/monitoring.md")).into_iter().find(|block| block.kind == kind).unwrap().lines.join("\n")
+}
+
+#[test]
+fn rules_and_gpu_hours_pass_promtool() {
+    if skip::unless_installed(&["/usr/bin/promtool"]) {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let query = format!("expr: {}", manual_block("promql"));
+    let tests = read("tests/data/prometheus/alerts.test.yml").replace("expr: GPU_HOURS", &query);
+    fs::write(dir.path().join("tests.yml"), tests).unwrap();
+    fs::write(dir.path().join("alerts.yml"), read("packaging/prometheus/alerts.yml")).unwrap();
+    check_with_promtool(dir.path(), "check rules alerts.yml");
+    check_with_promtool(dir.path(), "test rules tests.yml");
+}
+
+/// The troubled lab, plus the dead host `expired`, which only the history knows.
+fn daemon() -> FakeDaemon {
+    let start = Timestamp::from_micros(0);
+    let mut history = History::new(start, 24, false);
+    history.record(start, [host("expired")].into_iter());
+    history.record(start.after(STEP), [HostView { state: HostState::Dead, ..host("expired") }].into_iter());
+    let state = (table(troubled_lab::hosts()), history, start.after(STEP));
+    FakeDaemon::with_behavior(Behavior::WithHistory(Arc::new(state)))
+}
+
+#[test]
+fn prometheus_fires_alerts_and_fills_every_panel() {
+    if skip::unless_installed(&["/usr/bin/prometheus", "/usr/bin/promtool"]) {
+        return;
+    }
+    let (daemon, dir) = (daemon(), tempfile::tempdir().unwrap());
+    let server = Server::start(&daemon, "--people");
+    lint_metrics(&server.get("/metrics?all=1"));
+    // The promtool test covers the delays.
+    let rules = read("packaging/prometheus/alerts.yml");
+    let rules: Vec<&str> = rules.lines().filter(|line| !line.trim_start().starts_with("for: ")).collect();
+    fs::write(dir.path().join("alerts.yml"), rules.join("\n")).unwrap();
+    let prometheus = Prometheus::start(dir.path(), &manual_block("yaml").replace("9180", &server.port.to_string()));
+
+    let start = Instant::now();
+    let keep_waiting = |description: &str| {
+        assert!(start.elapsed() < TIMEOUT, "{description}");
+        thread::sleep(Duration::from_millis(500));
+    };
+    let firing = || {
+        let alerts = prometheus.get("/api/v1/alerts")["data"]["alerts"].as_array().cloned().unwrap_or_default();
+        let mut summaries: Vec<_> =
+            alerts.iter().map(|alert| alert["annotations"]["summary"].as_str().unwrap().to_owned()).collect();
+        summaries.sort();
+        summaries
+    };
+    let expected = [
+        "Check fan \"2\" warns on sick",
+        "Check gpu warns on gpus",
+        "Check sshd fails on sick",
+        "GPU 0 on gpus has failed",
+        "GPU 2 on gpus is reserved but idle",
+        "crashed is down",
+        "expired is down",
+        "scratch on full is full or filling up",
+    ];
+    while firing() != expected {
+        keep_waiting(&format!("{:?}", firing()));
+    }
+
+    let dashboard: Value = serde_json::from_str(&read("packaging/grafana/peermon.json")).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap();
+    assert!(panels.iter().any(|panel| panel["title"].as_str().unwrap().starts_with("GPU-hours")));
+    for target in panels.iter().flat_map(|panel| panel["targets"].as_array().unwrap()) {
+        // Some panels omit zeros, and no host in this lab is under pressure.
+        let expression = target["expr"].as_str().unwrap().replace("$host", ".*").replace(" > 0", "");
+        while prometheus.query(&expression).is_empty() {
+            keep_waiting(&expression);
+        }
+    }
+
+    drop(server);
+    while firing() != ["Prometheus gets no metrics from peermon serve"] {
+        keep_waiting(&format!("{:?}", firing()));
+    }
+}
+
+#[test]
+fn dashboard_overview_names_every_problem() {
+    let daemon = daemon();
+    let overview = Server::start(&daemon, "").overview("warning");
+    let summary = |name: &str| {
+        let host = overview["hosts"].as_array().unwrap().iter().find(|host| host["name"] == name).unwrap();
+        (host["severity"].as_str(), host["note"].as_str(), host["matches"] == true)
+    };
+    assert_eq!(summary("full"), (Some("warning"), Some("disk.scratch: scratch is full"), true));
+    assert_eq!(summary("sick"), (Some("failing"), Some("sshd: refuses port 22; fan \"2\": slow | noisy"), false));
+    assert_eq!(summary("gpus"), (Some("failing"), Some("gpu.0: A100 failed"), false));
+    assert_eq!(summary("healthy"), (None, None, false));
+}
